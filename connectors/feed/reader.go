@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -56,8 +57,13 @@ func (r *reader) snapshot(v *version.Version) *heap.Snapshot {
 	return v.Tables
 }
 
-// running fails when the relation is a view that has stopped or has faults.
+// running fails when the relation is a view that has stopped or has faults. It also keeps the exchange of a merged view from pausing.
 func (r *reader) running(v *version.Version) error {
+	if r.o.Shards != nil && !r.o.Frozen {
+		r.o.Shards.NoteUse(v.Catalog, r.rel)
+	} else if view := dist.FindPaused(v, r.rel); view != nil && !r.ownShard {
+		return dist.ErrPaused(view)
+	}
 	if err := v.Broken[r.rel.ID]; err != nil {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query: %v", r.rel.Name, err)
 	}

@@ -144,6 +144,14 @@ func (o *Options) ask(ctx context.Context, team *dist.Team, shard int, q *shardR
 	return team.Ask(ctx, shard, o.shardStream(), body, func(message []byte) error { return eachChange(message, fn) })
 }
 
+// Wake waits until the stored rows of some relations are current, if they come from a merged view that nobody was using.
+func (f *Feed) Wake(ctx context.Context, relations ...*catalog.Relation) error {
+	if f.o.Frozen {
+		return nil // reading such rows fails
+	}
+	return f.o.Shards.Wake(ctx, f.o.Log, f.o.Versions, relations...)
+}
+
 // ShardChanges calls fn with one shard's net changes of a view, from a shared cut up to the Team's version; from the zero Position, with
 // its rows. fn borrows the change. Errors: NotFound when the shard does not know its rows at that cut.
 func (f *Feed) ShardChanges(ctx context.Context, team *dist.Team, shard int, view *catalog.Relation, from log.Position, fn func(ShardChange) error) error {

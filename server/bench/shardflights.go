@@ -37,7 +37,8 @@ func (b *shardsBench) generateFlights(ctx context.Context) error {
 	return err
 }
 
-// runFlights measures each node's CPU time from the first flight until a subscriber has counted all, and all views have them.
+// runFlights measures each node's CPU time from the first flight until a subscriber of one view has counted all flights. The shards then have
+// their parts of all views. The second figure goes on until subscribers of the other views have counted them too, so every node has merged every view.
 // The records have no key, so every view has a second stage.
 func (b *shardsBench) runFlights(ctx context.Context, set *shardSet, conn *pgx.Conn, shards []string) error {
 	topic := fmt.Sprint("flights", len(shards))
@@ -47,7 +48,13 @@ func (b *shardsBench) runFlights(ctx context.Context, set *shardSet, conn *pgx.C
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	before, counted := set.usage(), make(chan error, 1)
-	go func() { counted <- countFlights(ctx, set.nodes[len(shards)-1].http, b.options.Records) }()
+	count := func(v view) error { return countFlights(ctx, set.nodes[len(shards)-1].http, v.name, b.options.Records) }
+	report := func(what string) {
+		for i, after := range set.usage() {
+			b.add("node "+shards[i], what, Figures{CPU: seconds(after.cpu - before[i].cpu)})
+		}
+	}
+	go func() { counted <- count(flightViews[0]) }()
 	client, err := bulkProducer(b.broker, kgo.DefaultProduceTopic(topic))
 	if err != nil {
 		return err
@@ -62,10 +69,12 @@ func (b *shardsBench) runFlights(ctx context.Context, set *shardSet, conn *pgx.C
 		return err
 	}
 	defer time.AfterFunc(5*equalTimeout, cancel).Stop()
-	b.result.checkCase("a subscriber counts every flight", shards[0], <-counted) // one commit has the changes of all views
-	for i, after := range set.usage() {
-		b.add("node "+shards[i], "CPU for flights", Figures{CPU: seconds(after.cpu - before[i].cpu)})
+	b.result.checkCase("a subscriber counts every flight", shards[0], <-counted)
+	report("CPU for flights")
+	for _, v := range flightViews[1:] {
+		b.result.checkCase("a subscriber counts every flight", shards[0], count(v))
 	}
+	report("CPU with all views merged")
 	for i, v := range flightViews {
 		rows, err := answerRows(ctx, conn, "SELECT "+v.columns+" FROM "+v.name)
 		if err != nil {
@@ -94,9 +103,9 @@ func (b *shardsBench) defineFlights(ctx context.Context, conn *pgx.Conn, topic s
 	return err
 }
 
-// countFlights follows the view delay_by_origin until its rows add up to a number of flights.
-func countFlights(ctx context.Context, address string, want int64) error {
-	request, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/v1/subscribe?snapshot=true&relation=delay_by_origin", nil)
+// countFlights follows a view until its rows add up to a number of flights.
+func countFlights(ctx context.Context, address, view string, want int64) error {
+	request, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/v1/subscribe?snapshot=true&relation="+view, nil)
 	answer, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err

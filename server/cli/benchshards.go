@@ -13,7 +13,7 @@ func newBenchShards() *cobra.Command {
 		Short: "What each node uses with 1, 2 and 4 shards",
 		Long: `shards starts Apache Kafka and, in turn, 1, 2 and 4 shards on this machine. Each set gets the same records, live views and queries.
 It measures each node's CPU time, fetched bytes and disk space, and the latency of small queries.
-Then it runs the views of "bench flights" with a subscriber. A ratio is to the figure of one shard.`,
+Then it runs the views of "bench flights" with a subscriber of one view, and then of all views. A ratio is to the figure of one shard.`,
 		Example: "  miracledb bench shards\n  miracledb bench shards --records 200000 --json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/raft"
 	"github.com/miracledb/miracledb/sql/dist"
@@ -42,7 +43,7 @@ func newShardSet(n *Node, roster func() []log.ShardMember, checkReport func(log.
 func (s *shardSet) openShards() {
 	s.Versions.Keep = dist.KeepCuts
 	s.shards = dist.Open(dist.Options{Database: fmt.Sprint(s.dir.meta.origin), Shard: s.config.Shard, Peers: s.peers,
-		Members: s.shardMembers, Versions: s.Versions, Catalog: s.Catalog,
+		Members: s.shardMembers, Versions: s.Versions, Catalog: s.Catalog, UsedElsewhere: s.reports.usedViews,
 		Work: func(ctx context.Context, v dist.Version, task *dist.Task) (dist.Rows, error) {
 			return s.term().database.Work(ctx, v, task)
 		}})
@@ -70,6 +71,8 @@ type shardReport struct {
 	Split   log.Split    `json:"split,omitzero"`
 	Serving bool         `json:"serving"`
 	Streams streamReport `json:"streams"`
+	// Used is dist.Cluster.UsedHere.
+	Used []delta.RelationID `json:"used,omitempty"`
 	// Member, ClusterID and End are for restored shards, which have no consumer group.
 	Member    log.Member   `json:"member"`
 	ClusterID string       `json:"cluster_id"`
@@ -95,7 +98,7 @@ type reports struct {
 
 func (s *shardSet) ownReport(ctx context.Context) shardReport {
 	r := shardReport{Shard: s.config.Shard, Split: s.dir.meta.Split, Member: s.shardSelf(), ClusterID: s.dir.meta.ClusterID, End: s.Log.End(),
-		Report: raft.Report{Age: s.replica.Age(), Notes: s.memberNotes()}, Streams: s.reportStreams()}
+		Report: raft.Report{Age: s.replica.Age(), Notes: s.memberNotes()}, Streams: s.reportStreams(), Used: s.shards.UsedHere()}
 	if log.Recovering(s.recovered) != nil {
 		return r
 	}
@@ -156,6 +159,16 @@ func (r *reports) of(id uint64) heard {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.heard[id]
+}
+
+// usedViews returns the views that any member has reported as used.
+func (r *reports) usedViews() (used []delta.RelationID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, h := range r.mu.heard {
+		used = append(used, h.Used...)
+	}
+	return used
 }
 
 // shardMembers lists the members of a sharded cluster by shard, this node among them. It asks nobody.

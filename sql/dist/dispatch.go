@@ -13,6 +13,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/peers"
 	"github.com/miracledb/miracledb/log"
@@ -49,6 +50,8 @@ type Options struct {
 	Members  func() []log.ShardMember
 	Versions *views.Latest[*version.Version]
 	Catalog  *catalog.Catalog
+	// UsedElsewhere returns Cluster.UsedHere of the other members, as they have last reported it.
+	UsedElsewhere func() []delta.RelationID
 	// Work runs a task over this node's rows.
 	Work func(context.Context, Version, *Task) (Rows, error)
 }
@@ -57,6 +60,7 @@ type Options struct {
 type Cluster struct {
 	o       Options
 	holding sync.WaitGroup
+	uses    uses
 	mu      struct {
 		sync.Mutex
 		cuts map[log.Position]*Cut
@@ -78,7 +82,7 @@ type member struct {
 
 // Open starts to answer other nodes.
 func Open(o Options) *Cluster {
-	c := &Cluster{o: o}
+	c := &Cluster{o: o, uses: uses{last: map[delta.RelationID]time.Time{}}}
 	c.mu.cuts, c.mu.slow, c.mu.lent = map[log.Position]*Cut{}, map[member]bool{}, map[Version]int{}
 	c.mu.listed = map[member]time.Time{}
 	c.serve()

@@ -49,10 +49,14 @@ func (s *Frame) findBehind(ctx context.Context, r *Route) (*catalog.Relation, er
 
 // mergedAtRead returns the route in which views are replaced by queries over their parts, as far as the statement needs that.
 func (s *Frame) mergedAtRead(ctx context.Context, r *Route) (*Route, error) {
-	if !s.readsExchanged(r) || plan.Modifies(r.node) || len(s.given) > 0 || s.session.Modes().AsOf != "" {
+	if !s.readsExchanged(r) {
 		return r, nil
 	}
 	snap := s.o.Catalog.Current()
+	s.o.Shards.NoteUse(snap, r.relations...)
+	if plan.Modifies(r.node) || len(s.given) > 0 || s.session.Modes().AsOf != "" {
+		return r, nil
+	}
 	exact := s.outer != nil || s.needsSnapshot() || compares(snap, r.relations)
 	if !exact {
 		if view, err := s.findBehind(ctx, r); view == nil || err != nil {
@@ -130,6 +134,12 @@ func (s *Frame) exchangedVersion(ctx context.Context, r *Route) (Version, error)
 		return nil, err
 	}
 	h, err := s.anyVersion(ctx, r)
+	if err == nil && !s.o.Frozen && (s.outer != nil || s.pinned != nil) { // no wait can change such a version
+		if view := dist.FindPaused(h.Value, r.relations...); view != nil {
+			return nil, errors.Join(errs.SQL(codes.SerializationFailure, "materialized view %q was not in use, and is not merged in this snapshot", view.Name).
+				WithHint("Retry the transaction."), h.Release())
+		}
+	}
 	if len(r.relations) == 1 { // else the session has seen later input, and the stored rows must not take it back in time
 		s.exchanged.needed, s.exchanged.seen = needed, s.seen
 	}

@@ -62,7 +62,14 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 			return !ok || input.Kind != catalog.View && snap.Version(id) != committed.Version(id)
 		}
 		rel, ok := snap.ByID(r.ID)
-		if !ok || rel.Version != r.Version || slices.ContainsFunc(rel.DependsOn, redefined) {
+		if !ok || rel.Version != r.Version {
+			continue
+		}
+		// The view may keep what it computes from its first input, as lookup() does.
+		if err := s.db.o.Shards.Wake(ctx, s.db.o.Log, s.db.o.Versions, committedSources(snap, committed, rel)...); err != nil {
+			return started, err
+		}
+		if slices.ContainsFunc(rel.DependsOn, redefined) {
 			continue
 		}
 		old, ok := committed.Lookup(rel.Schema, rel.Name)

@@ -104,3 +104,13 @@ func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at
 		}
 	}
 }
+
+// committedSources returns the committed definitions of the relations that a view of a transaction's catalog is computed from.
+func committedSources(snap, committed *catalog.Snapshot, view *catalog.Relation) (sources []*catalog.Relation) {
+	for _, source := range snap.WithSources(view)[1:] {
+		if rel, ok := committed.ByID(source.ID); ok {
+			sources = append(sources, rel)
+		}
+	}
+	return sources
+}

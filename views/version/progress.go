@@ -24,6 +24,8 @@ type Progress struct {
 	Through log.Position `json:"through"`
 	// Copied is the cut up to which the table has got the rows of append-only parts. It moves only with a row.
 	Copied log.Position `json:"copied,omitzero"`
+	// Paused is set while the writer copies no rows, because nobody uses the view. Its stored rows may then be of any age.
+	Paused bool `json:"paused,omitempty"`
 	// Filled is set once the table has had all rows of the view's parts.
 	Filled  bool    `json:"filled,omitempty"`
 	Trouble Trouble `json:"trouble,omitzero"`

@@ -41,7 +41,7 @@ func appendKey(key []byte, shard int, change feed.ShardChange) []byte {
 // copyViews brings the table of partial results to the survey's cut. If that fails, it copies each view by itself, so that a view whose
 // rows the log refuses fails alone.
 func (e *exchange) copyViews(ctx context.Context, s survey, through map[int64]log.Position) error {
-	e.written = 0
+	e.written, e.paused = 0, map[delta.RelationID]bool{}
 	partials, ok := s.Version.Catalog.Partials()
 	if !ok {
 		return nil
@@ -49,8 +49,14 @@ func (e *exchange) copyViews(ctx context.Context, s survey, through map[int64]lo
 	all := slices.DeleteFunc(s.Version.Catalog.Relations(), func(r *catalog.Relation) bool {
 		return !r.Exchanged() || through[version.ProgressPart(r)].IsZero()
 	})
+	unused := e.Shards.Unused(e.Catalog.Current())
 	commit := func(views []*catalog.Relation) error {
-		return (&copier{exchange: e, survey: s, partials: partials, through: through}).commit(ctx, views)
+		for written := e.written; ; e.written = written {
+			c := &copier{exchange: e, survey: s, partials: partials, through: through, unused: unused}
+			if err := c.commit(ctx, views); !errors.Is(err, errBusy) {
+				return err
+			}
+		}
 	}
 	maps.DeleteFunc(e.refused, func(_ int64, r refusal) bool { return time.Since(r.at) >= retryEvery })
 	if err := commit(all); err == nil || passes(err) {
@@ -68,6 +74,9 @@ func (e *exchange) copyViews(ctx context.Context, s survey, through map[int64]lo
 	}
 	return nil
 }
+
+// errBusy ends a transaction that has begun to copy a view which is paused instead.
+var errBusy = errors.New("an unused view has too many changes")
 
 // refusal is why the rows of a view could not be copied at a time.
 type refusal struct {
@@ -97,6 +106,9 @@ type copier struct {
 	through  map[int64]log.Position
 	tx       *txn.Tx
 	parts    []delta.RelationID // that the transaction has copied
+	// unused is dist.Cluster.Unused. mostWritten bounds exchange.written while such a view is copied; 0: there is no bound.
+	unused      map[delta.RelationID]bool
+	mostWritten int
 }
 
 func (c *copier) commit(ctx context.Context, views []*catalog.Relation) error {
@@ -134,11 +146,25 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 	for _, part := range parts {
 		now.Trouble = cmp.Or(now.Trouble, c.survey.status[part.ID].Trouble)
 	}
+	mayPause := c.unused[view.ID] && before.Filled
+	if now.Paused = mayPause && (before.Paused || c.paused[view.ID]); now.Paused {
+		c.paused[view.ID] = true
+		for _, part := range parts { // comparing its rows will cost less than reading all changes of the pause
+			delete(c.copied, part.ID)
+		}
+		return c.putProgress(id, now)
+	}
+	if c.mostWritten = 0; mayPause {
+		c.mostWritten = c.written + busyRows
+	}
 	for i := 0; i < len(parts) && now.Trouble == (version.Trouble{}); i++ {
 		if view.Stage.Streams {
 			err = c.appendPart(ctx, parts[i], before, &now)
 		} else {
 			err = c.copyPart(ctx, parts[i])
+		}
+		if c.isBusy() {
+			c.paused[view.ID], err = true, errBusy
 		}
 		if err != nil {
 			return err
@@ -148,7 +174,13 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 	if before.Through.Less(c.through[id]) && before.Through.Less(dist.LastInput(c.Log, c.Catalog.Current(), view)) {
 		now.Through = c.through[id]
 	}
-	encoded, _ := json.Marshal(now) // numbers and texts
+	return c.putProgress(id, now)
+}
+
+func (c *copier) isBusy() bool { return c.mostWritten > 0 && c.written > c.mostWritten }
+
+func (c *copier) putProgress(id int64, p version.Progress) error {
+	encoded, _ := json.Marshal(p) // numbers and texts
 	return c.put(id, nil, encoded)
 }
 
@@ -169,6 +201,9 @@ func (c *copier) readPart(ctx context.Context, part *catalog.Relation, from log.
 	var key []byte
 	for shard := 0; shard < c.survey.Size() && (shard == 0 || part.Spread != nil) && err == nil; shard++ {
 		err = c.Feed.ShardChanges(ctx, c.survey.Team, shard, part, from, func(change feed.ShardChange) error {
+			if c.isBusy() {
+				return errBusy
+			}
 			key = appendKey(key[:0], shard, change)
 			return fn(key, change.After)
 		})

@@ -31,6 +31,8 @@ const (
 	minPause, rowPause, maxPause = 20 * time.Millisecond, 200 * time.Microsecond, 3 * time.Second
 	// A large row counts once more for each rowBytes.
 	rowBytes = 1 << 10
+	// busyRows is how many rows one round may copy for a view that nobody uses. With more rows, the exchange of that view pauses.
+	busyRows = 500
 	// retryEvery is how long the rounds leave out a view whose rows the log has refused.
 	retryEvery = 3 * time.Second
 )
@@ -58,6 +60,8 @@ type exchange struct {
 	shards int
 	// refused has those views, by version.ProgressPart, whose rows the log has lately refused.
 	refused map[int64]refusal
+	// paused has the views that the last round has left out, by id.
+	paused map[delta.RelationID]bool
 	// swept is the last catalog for which the table had no rows of dropped views.
 	swept *catalog.Snapshot
 	// at is the cut of the last round, and written counts that round's rows. waits says that time alone may move a watermark.
@@ -93,19 +97,32 @@ func Run(ctx context.Context, o Options) error {
 	return nil
 }
 
-// awaitNews returns when there is a later cut.
+// awaitNews returns when there is a later cut, or when a paused view is used again.
 func (e *exchange) awaitNews(ctx context.Context) {
-	patient := ctx
-	if e.waits {
-		var cancel context.CancelFunc
-		patient, cancel = context.WithTimeout(ctx, clockEvery)
-		defer cancel()
+	for ctx.Err() == nil && !e.pausedViewIsUsed() {
+		patient, cancel := context.WithTimeout(ctx, clockEvery)
+		held, err := e.Versions.AcquireShared(patient, log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1})
+		timedOut := patient.Err() != nil
+		cancel()
+		if err == nil {
+			_ = held.Release() // nothing is written through it
+			return
+		}
+		if e.waits || !timedOut {
+			if at, err := AppendCut(ctx, e.Log, e.Clock.Now(), nil); err == nil { // the next round reports a log that fails
+				e.at = at
+			}
+			return
+		}
 	}
-	if held, err := e.Versions.AcquireShared(patient, log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}); err == nil {
-		_ = held.Release() // nothing is written through it
-	} else if at, err := AppendCut(ctx, e.Log, e.Clock.Now(), nil); err == nil { // the next round reports a log that fails
-		e.at = at
+}
+
+func (e *exchange) pausedViewIsUsed() bool {
+	if len(e.paused) == 0 {
+		return false
 	}
+	unused := e.Shards.Unused(e.Catalog.Current())
+	return slices.ContainsFunc(slices.Collect(maps.Keys(e.paused)), func(id delta.RelationID) bool { return !unused[id] })
 }
 
 // AppendCut appends a shared cut, and waits until it is durable.

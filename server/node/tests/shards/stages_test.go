@@ -44,7 +44,7 @@ func TestSecondStage(t *testing.T) {
 	}{{"small results go back to the shards", smallResults}, {"records stay where producers put them", placements}, {"merged views are ordinary", ordinaryViews},
 		{"another key", anotherKey}, {"one state of a view", oneState}, {"one watermark", oneWatermark}, {"rows of any shard expire", expiryInShards},
 		{"append-only views are published and expire", viewsExpire}, {"the order of a filter", orderOfFilters}, {"kept rows", keptRowsStayInTheirShards},
-		{"large groups", largeGroups}, {"warnings", viewWarnings},
+		{"large groups", largeGroups}, {"warnings", viewWarnings}, {"unused views pause", unusedViewsPause},
 		{"status without a shard", statusWithoutAShard}} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, w) })
 	}
