@@ -21,7 +21,7 @@ import (
 // CommitsTopic has one record for each append: its order is the order of Positions.
 const CommitsTopic = "__commits"
 
-// epoch is that of every Position: a cluster is not restored to an earlier one.
+// epoch is the first one. Each fork begins another.
 const epoch = 1
 
 // Options configure a Log. All but Brokers have defaults.
@@ -348,13 +348,14 @@ func (l *Log) defined() log.Position {
 }
 
 // Pin: see log.Log. The cluster's settings decide what it keeps, so a pin holds nothing.
-func (l *Log) Pin(_ string, p log.Position) error { return checkEpoch(p) }
+func (l *Log) Pin(_ string, p log.Position) error { return l.checkEpoch(p) }
 
 // Unpin: see Pin.
 func (l *Log) Unpin(string) {}
 
-func checkEpoch(p log.Position) error {
-	if p.Sequence != 0 && p.Epoch != epoch {
+// checkEpoch fails for a Position of another timeline. The Position before an epoch's first append may have either epoch.
+func (l *Log) checkEpoch(p log.Position) error {
+	if p.Sequence != 0 && p != l.position(p.Sequence) && p.Epoch != l.position(p.Sequence+1).Epoch {
 		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, p)
 	}
 	return nil

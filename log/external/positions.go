@@ -55,11 +55,24 @@ func (l *Log) Aborted(p log.Partition, from, to int64) (out []log.AbortedTxn, up
 	return out, to, err
 }
 
-func position(sequence uint64) log.Position {
+// position adds the epoch to a sequence of a log with some forks.
+func position(sequence uint64, forks ...log.Fork) log.Position {
 	if sequence == 0 {
 		return log.Position{}
 	}
-	return log.Position{Epoch: epoch, Sequence: sequence}
+	at := log.Position{Epoch: epoch, Sequence: sequence}
+	for _, f := range forks {
+		if f.At.After < sequence {
+			at.Epoch++
+		}
+	}
+	return at
+}
+
+func (l *Log) position(sequence uint64) log.Position {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.mu.position(sequence)
 }
 
 // PositionOf: see log.Log.
@@ -72,7 +85,7 @@ func (l *Log) PositionOf(p log.Partition, offset int64) (log.Position, error) {
 		return log.Position{}, admission.OutOfRange(p, offset, ps.Start, ps.End)
 	}
 	sequence, err := l.index.last(p, min(offset, ps.End-1))
-	return position(sequence), err
+	return l.position(sequence), err
 }
 
 // EndAt: see log.Log.
@@ -95,7 +108,7 @@ func (l *Log) PositionAt(t time.Time) (_ log.Position, err error) {
 		}
 		return err != nil || one[0].time > t.UnixNano()
 	})
-	return position(uint64(n)), err
+	return l.position(uint64(n)), err
 }
 
 // TimeOf is when an append was made. Errors: NotFound.
@@ -164,5 +177,5 @@ func (c *cluster) offsetForTime(l log.Log, topic string, p log.Partition, ms int
 func (l *Log) LastWrite(topic log.TopicID) log.Position {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return position(l.mu.Written[topic])
+	return l.mu.position(l.mu.Written[topic])
 }

@@ -159,7 +159,7 @@ func (l *Log) ReadFrom(ctx context.Context, after log.Position, maxBytes int) ([
 	if maxBytes <= 0 {
 		maxBytes = defaultReadBytes
 	}
-	if err := checkEpoch(after); err != nil {
+	if err := l.checkEpoch(after); err != nil {
 		return nil, err
 	}
 	if before := l.ranger.read.Load(); after.Sequence > before && l.ranger.read.CompareAndSwap(before, after.Sequence) && l.ranger.waits.Load() {
@@ -214,8 +214,21 @@ type window struct {
 type history struct {
 	log       *Log
 	windows   map[log.Partition]*window
-	bytes     int      // of one fetch
-	described []string // the topics whose settings were asked for
+	bytes     int           // of one fetch
+	described []string      // the topics whose settings were asked for
+	topics    []log.TopicID // the result of allButCatalog
+}
+
+// allButCatalog lists the topics whose records an append from before a fork may lack.
+func (h *history) allButCatalog() []log.TopicID {
+	if h.topics == nil {
+		for _, t := range h.log.Topics() {
+			if t.ID != log.CatalogTopicID {
+				h.topics = append(h.topics, t.ID)
+			}
+		}
+	}
+	return slices.Clip(h.topics)
 }
 
 func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) (out []log.Entry, err error) {
@@ -226,10 +239,13 @@ func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) (
 		}
 	}
 	h.bytes = max(min(maxBytes, fetchBytes)/(len(h.windows)+1), leastScan)
-	size := int64(0)
+	size, forked := int64(0), l.ForkedAt()
 	for i := range commits {
 		c := &commits[i]
 		e := log.Entry{Position: c.position, Term: 1, Index: c.position.Sequence, Time: unixNano(c.time), Txn: c.txn}
+		if !forked.Less(c.position) {
+			e.Thinned, e.Lacking = true, h.allButCatalog()
+		}
 		if err := h.fill(ctx, &e, c); err != nil {
 			return nil, err
 		}

@@ -119,7 +119,7 @@ func (l *Log) takeCommit(c *commit, from source) error {
 		return nil
 	}
 	l.mu.Ours[from.producer], l.mu.Thinned = true, l.mu.Thinned || from.afterHole && !l.mu.Claimed
-	if want := l.mu.Sequence + 1; c.position.Sequence > 0 && (c.position.Sequence != want || c.position.Epoch != epoch) {
+	if want := l.mu.Sequence + 1; c.position.Sequence > 0 && c.position != l.mu.position(want) {
 		return errs.New(errs.Corrupt, "%s has position %v where %d is expected: the cluster has lost records, or two writers have used it", CommitsTopic, c.position, want).
 			WithHint("Start on the last writer's data directory, or restore a backup and start it without --brokers.")
 	}
@@ -154,8 +154,11 @@ func (l *Log) recoverTopics(ctx context.Context) (gone []binding, err error) {
 	return gone, nil
 }
 
-// checkCommits refuses a __commits that has lost records, unless that was accepted. It returns the properties that accept it now.
+// checkCommits refuses an unfinished fork, and a __commits that has lost records, unless that was accepted. It returns the properties that accept it now.
 func (l *Log) checkCommits() (accepted map[string][]byte, err error) {
+	if err := forkStateOf(l.mu.properties.Values).check(); err != nil {
+		return nil, err
+	}
 	accepted = map[string][]byte{}
 	if l.mu.Thinned && l.mu.properties.Values[thinnedProperty] == nil {
 		if accepted[thinnedProperty] = []byte("accepted"); !l.opts.AcceptLoss {

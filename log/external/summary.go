@@ -76,7 +76,11 @@ func (s *summary) restore() {
 	}
 }
 
-func (s *summary) end() log.Position { return position(s.Sequence) }
+func (s *summary) end() log.Position { return s.position(s.Sequence) }
+
+func (s *summary) position(sequence uint64) log.Position {
+	return position(sequence, s.History.Forks...)
+}
 
 func (s *summary) partition(p log.Partition) *partition {
 	ps := s.Partitions[p]
@@ -108,6 +112,9 @@ func (s *summary) apply(c *commit) {
 	s.History.NoteChange(at, s.properties, c.properties)
 	s.properties = s.properties.With(c.properties)
 	s.History.Properties = s.properties.Values
+	if c.properties[forkProperty] != nil {
+		s.History.Forks = forkStateOf(c.properties).Forks
+	}
 }
 
 // place takes in one ref.

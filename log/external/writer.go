@@ -113,7 +113,7 @@ func (w *writer) round(ctx context.Context, scanning bool) (busy bool, err error
 func (w *writer) order(e *log.Entry, refs []ref, offsets []int64) *ordered {
 	w.sequence++
 	w.time = max(w.log.opts.Clock.Now().UnixNano(), w.time)
-	e.Position, e.Term, e.Index, e.Time = log.Position{Epoch: epoch, Sequence: w.sequence}, 1, w.sequence, unixNano(w.time)
+	e.Position, e.Term, e.Index, e.Time = w.log.position(w.sequence), 1, w.sequence, unixNano(w.time)
 	o := &ordered{commit: commit{position: e.Position, time: w.time, txn: e.Txn, refs: refs}, entry: e,
 		ticket: log.NewTicket(log.Appended{Position: e.Position, Time: e.Time, Offsets: offsets})}
 	w.ordered = append(w.ordered, o)

@@ -115,7 +115,8 @@ func tellRestored(cmd *cobra.Command, data string, r *backup.Result) error {
 			"to read all shards without Kafka, restore each with the --to-timestamp that `miracledb backup list` shows as common\n", r.Shard, data)
 	} else if !r.Shard.Whole() {
 		fmt.Fprintf(w, "this is shard %v: restore the other shards with --to-timestamp %s, and read them together with\n"+
-			"  miracledb serve --data %s --cluster HOST:PORT --shard %[1]v --follow --join OTHERS\n", r.Shard, r.Time.Format(time.RFC3339Nano), data)
+			"  miracledb serve --data %s --cluster HOST:PORT --shard %[1]v --follow --join OTHERS\n"+
+			"to take writes, replace --follow and --join with --brokers BROKERS --brokers-name NEW --brokers-resume\n", r.Shard, r.Time.Format(time.RFC3339Nano), data)
 	} else if !r.DryRun {
 		fmt.Fprintf(w, "start it with: miracledb serve --data %s\n%s\n", data, optionsNotCopied)
 	}

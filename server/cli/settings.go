@@ -42,6 +42,7 @@ var serveOptions = []option{
 	{"brokers", "", "bootstrap servers of an external Kafka cluster that stores the log, HOST:PORT,... (default: the log is in the data directory)"},
 	{"brokers-name", external.DefaultName, "name of this database in that cluster, so that several can share it"},
 	{"brokers-accept-loss", "false", "start even though --brokers has removed needed records, and clear the alarms about them"},
+	{"brokers-resume", "false", "continue the restored backup of a shard as a new database in --brokers, which takes writes"},
 	{"brokers-replication-factor", "", "replicas of each topic that the server creates in --brokers (default: 3, or one on each broker if there are fewer)"},
 	{"brokers-tls-ca", "", "CA certificate for --brokers: a PEM file, or system (default: no TLS)"},
 	{"brokers-tls-cert", "", "client certificate for --brokers: PEM file, reloaded for each connection"},
@@ -129,6 +130,7 @@ func addServeFlags(cmd *cobra.Command) {
 		cmd.Flags().String(o.name, o.value, o.help)
 	}
 	cmd.Flags().Lookup("without-views").NoOptDefVal = "true"
+	cmd.Flags().Lookup("brokers-resume").NoOptDefVal = "true"
 	cmd.Flags().Lookup("brokers-accept-loss").NoOptDefVal = "true"
 	cmd.Flags().Lookup("secure").NoOptDefVal = "true"
 	cmd.Flags().Lookup("follow").NoOptDefVal = "true"
@@ -359,6 +361,10 @@ func (e setting) parseResources(c *node.Config) (err error) {
 	case e.Name == "brokers-accept-loss":
 		if c.Cluster.AcceptLoss, err = strconv.ParseBool(e.Value); err != nil {
 			return usage{fmt.Errorf("--brokers-accept-loss must be true or false, not %q", e.Value)}
+		}
+	case e.Name == "brokers-resume":
+		if c.Cluster.Resume, err = strconv.ParseBool(e.Value); err != nil {
+			return usage{fmt.Errorf("--brokers-resume must be true or false, not %q", e.Value)}
 		}
 	case e.Name == "brokers-replication-factor" && e.Value != "":
 		if c.Cluster.Replication, err = strconv.Atoi(e.Value); err != nil || c.Cluster.Replication < 1 || c.Cluster.Replication > 100 {

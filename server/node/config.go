@@ -165,6 +165,8 @@ type Cluster struct {
 	User, Password, Mechanism string
 	// AcceptLoss starts although the cluster has removed records that are needed, and clears the alarms about them.
 	AcceptLoss bool
+	// Resume makes the restored backup of a shard a member of a new database.
+	Resume bool
 	// Replication is the replication factor of the topics that the node creates; 0: see external.Options.
 	Replication int
 }

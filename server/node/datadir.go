@@ -50,6 +50,8 @@ type meta struct {
 	Split log.Split `json:"split,omitzero"`
 	// Restored is where the snapshot of a restored directory came from, until a server has started on it.
 	Restored origin `json:"restored,omitzero"`
+	// Source is what a restored shard needs for --brokers-resume.
+	Source snapshotSource `json:"source,omitzero"`
 	// FormerClusters are the ids of the Raft clusters that the directory has left by a reset.
 	FormerClusters []string `json:"former_clusters,omitempty"`
 	// Rebuilding is set while stores that were empty or restored catch up with a Kafka cluster. Lacks has what they have missed, by topic id.
@@ -174,7 +176,8 @@ func (d *dataDir) follows(cluster string) error {
 		if _, err := os.Stat(d.dir(name)); !errors.Is(err, os.ErrNotExist) {
 			return errs.New(errs.Invalid, "the data directory %s follows another log (%s)", d.path, cmp.Or(d.meta.Log, "its own")).
 				WithHint("Choose another directory with --data, or the --brokers that it was created with. " +
-					"A restored directory can follow its Kafka cluster only after restore --to-latest, and before any other start.")
+					"A restored directory can follow its Kafka cluster only after restore --to-latest, and before any other start. " +
+					"Restored shards continue as a new database with --brokers-resume.")
 		}
 	}
 	d.meta.Log = cluster
@@ -207,7 +210,7 @@ func newClusterID() string {
 // rejoin lets the stores of a restored directory follow the log that they came from, in place of the restored copy of that log.
 func (d *dataDir) rejoin(cluster origin) error {
 	if d.meta.Restored == cluster {
-		d.meta.origin, d.meta.Restored, d.meta.Rebuilding = cluster, origin{}, true
+		d.meta.origin, d.meta.Restored, d.meta.Source, d.meta.Rebuilding = cluster, origin{}, snapshotSource{}, true
 		if err := d.writeMeta(); err != nil {
 			return err
 		}
@@ -242,7 +245,8 @@ func (d *dataDir) checkShard(shard log.Shard) error {
 		return nil // a restored copy of everything
 	case shard.IsZero() && d.has(backup.LogFolder):
 		return errs.New(errs.Invalid, "the data directory %s is a restored backup of shard %v, and lacks the other shards' rows", d.path, was).
-			WithHint("Start it with --cluster, --shard %v, --follow and --join with the other restored shards. After restore --to-latest it can instead rejoin with --brokers.", was)
+			WithHint("Start it with --cluster, --shard %v, --follow and --join with the other restored shards. After restore --to-latest it can instead rejoin with --brokers. "+
+				"With --brokers-resume the restored shards become a new database.", was)
 	case shard.IsZero():
 		return errs.New(errs.Invalid, "the data directory %s holds shard %v of a sharded cluster", d.path, was).
 			WithHint("Start it with --brokers, --cluster and --shard %v.", was)

@@ -27,6 +27,9 @@ func (c Config) validateMembership() error {
 	if !c.Shard.IsZero() && (!c.sharded() || c.restoredSet() && !c.Follow) {
 		invalid("--shard needs --brokers and --cluster: only a database in a Kafka cluster is sharded, and its restored backups are read with --cluster and --follow")
 	}
+	if c.Cluster.Resume && !c.kafkaMember() {
+		invalid("--brokers-resume needs --brokers and --cluster: it continues the restored backups of a sharded cluster")
+	}
 	if c.PGLeader.HostPort != "" && (c.Follow && !c.clustered() || c.restoredSet()) {
 		invalid("--pg-leader needs a connection to a leader, which this read replica does not have")
 	}

@@ -123,21 +123,25 @@ func (k *overKafka) finish() error                 { return nil }
 // connector opens a mode's kind of log in a Kafka cluster, and returns it with the log inside it.
 type connector func(context.Context, external.Options) (Log, *external.Log, error)
 
+// logOptions returns the options of the log that follow from the flags.
+func (k *overKafka) logOptions() (external.Options, error) {
+	options, err := k.config.Cluster.options()
+	options.Brokers, options.Warn = k.config.Brokers, func(text string) { k.slog.Warn(text) }
+	options.Dir, options.Shard = k.dir.dir(indexFolder), k.config.Shard
+	options.CopiesSchemas, options.Clock = k.config.Registry.URL != "", k.config.Log.Clock
+	return options, err
+}
+
 // openCluster opens the log in a Kafka cluster.
 func (k *overKafka) openCluster(ctx context.Context, connect connector) error {
-	options, err := k.config.Cluster.options()
+	options, err := k.logOptions()
 	if err != nil {
 		return err
 	}
-	options.Brokers, options.Warn = k.config.Brokers, func(text string) { k.slog.Warn(text) }
-	options.Dir, options.Needs, options.Grown, options.Lacks = k.dir.dir(indexFolder), k.needs, k.grown, k.noteLack
-	options.CopiesSchemas, options.Clock = k.config.Registry.URL != "", k.config.Log.Clock
-	options.Dropping, options.Shard, options.Ranging, options.Expired = k.beforeDrop, k.config.Shard, k.beforeRanges, k.expired
+	options.Needs, options.Grown, options.Lacks = k.needs, k.grown, k.noteLack
+	options.Dropping, options.Ranging, options.Expired = k.beforeDrop, k.beforeRanges, k.expired
 	options.Follow = func(clusterID string, commits log.TopicID) error {
-		name := "kafka " + clusterID
-		if options.Name != "" && options.Name != external.DefaultName {
-			name += " database " + options.Name
-		}
+		name := originName(clusterID, options.Name)
 		if err := k.dir.rejoin(origin{name, commits.String()}); err != nil {
 			return err
 		}

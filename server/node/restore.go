@@ -54,6 +54,9 @@ func forServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 			if m.Lost, m.Split = d.meta.Lost, d.meta.Split; o.Target.Latest && r.Omitted == nil {
 				m.Restored = d.meta.origin
 			}
+			if !r.Shard.IsZero() {
+				m.Source = snapshotSource{d.meta.origin, d.meta.Source.Ends}
+			}
 		}
 		b, err := json.Marshal(m)
 		if err != nil {
@@ -116,12 +119,22 @@ func Query(ctx context.Context, data string, now time.Time, database string, fn 
 // nothing expires and no view moves.
 func inSandbox(ctx context.Context, data string, now time.Time, fn func(context.Context, *Node) error) (err error) {
 	n := newNode(Config{Data: data, Log: broker.Options{Clock: clock.NewManual(now)}}.withDefaults(), slog.New(slog.DiscardHandler))
-	n.sandbox = true
-	defer func() { err = errors.Join(err, n.Close()) }()
 	if n.dir, err = openDataDir(data); err != nil {
 		return err
 	}
 	n.onClose(n.dir.close)
+	return n.runSandbox(ctx, func(ctx context.Context) error {
+		if err := n.Database().Start(ctx); err != nil {
+			return err
+		}
+		return fn(ctx, n)
+	})
+}
+
+// runSandbox opens the stores, calls fn while they follow the log, and closes the node.
+func (n *Node) runSandbox(ctx context.Context, fn func(context.Context) error) (err error) {
+	n.sandbox = true
+	defer func() { err = errors.Join(err, n.Close()) }()
 	if err := n.openStores(ctx); err != nil {
 		return err
 	}
@@ -135,12 +148,10 @@ func inSandbox(ctx context.Context, data string, now time.Time, fn func(context.
 	defer follow.stop()
 	ground.run("log", n.Log.Run)
 	follow.run("column store", n.Columnar.Run)
+	follow.run("mirrors of views", n.Mirrors.Run)
 	follow.run("views", n.Runner.Run)
 	follow.run("disk", n.awaitFatal)
-	if err = n.Database().Start(ctx); err == nil {
-		err = fn(ctx, n)
-	}
-	if err != nil && ctx.Err() != nil {
+	if err = fn(ctx); err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return err

@@ -24,7 +24,7 @@ func newRestoredShard(n *Node) *restoredShard {
 	return r
 }
 
-var errRestoredSet = errs.New(errs.Unavailable, "%w: restored shards are only read", log.ErrNotLeader).WithHint("Copy their rows into a cluster with --brokers.")
+var errRestoredSet = errs.New(errs.Unavailable, "%w: restored shards are only read", log.ErrNotLeader).WithHint("To write, start them with --brokers and --brokers-resume.")
 
 // enter refuses a directory that is not the restored backup of a shard.
 func (r *restoredShard) enter(context.Context) error {

@@ -74,7 +74,10 @@ func sameShard(m log.ShardMember, r *shardReport) error {
 	return nil
 }
 
-func (k *kafkaShard) enter(context.Context) error {
+func (k *kafkaShard) enter(ctx context.Context) error {
+	if err := k.resume(ctx); err != nil {
+		return err
+	}
 	if err := k.set.listenForPeers(); err != nil {
 		return err
 	}

@@ -91,6 +91,9 @@ func (d *dataDir) snapshot(ctx context.Context, l log.Log, c clock.Clock, linkSt
 		if err := vfs.LinkInto(vfs.Default, to.path, d.dir(metaName)); err != nil {
 			return nil, err
 		}
+		if err := to.recordEnds(l); err != nil {
+			return nil, err
+		}
 	}
 	if s.Files, err = vfs.Walk(vfs.Default, to.path); err != nil {
 		return nil, err

@@ -33,6 +33,9 @@ func (n *Node) openRowStores() error {
 	if err := n.proveCommits(); err != nil {
 		return err
 	}
+	if err := n.checkForked(); err != nil {
+		return err
+	}
 	together, err := n.checkStores()
 	if err == nil && !together {
 		err = n.beginRebuild()

@@ -3,6 +3,7 @@ package shards_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -12,15 +13,16 @@ import (
 
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/server/cli"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
-// restoreAll backs up two shards while the log goes on, restores them to their common time, and returns one of the restored nodes.
-func restoreAll(t *testing.T, w *twins) *nodetest.Member {
-	repo := t.TempDir()
-	nodetest.Exec(t, w.conn, "CREATE TABLE busy (n int) WITH (append_only, partitions = 2, shard_key = '_partition')")
+// backUpAndRestore backs up two shards while the log goes on, and restores them to their common time.
+func backUpAndRestore(t *testing.T, w *twins, repo string) (dirs []string) {
+	nodetest.Exec(t, w.conn, "CREATE TABLE IF NOT EXISTS busy (n int) WITH (append_only, partitions = 2, shard_key = '_partition')")
 	ctx, stop := context.WithCancel(t.Context())
 	var writing sync.WaitGroup
 	writing.Go(func() {
@@ -42,29 +44,92 @@ func restoreAll(t *testing.T, w *twins) *nodetest.Member {
 		t.Errorf("the list of the folder is %s", &out)
 	}
 	target := backup.Target{Time: common}
-	return nodetest.StartRestored(t, restoreShard(t, repo+"/shard-1-of-2", target), restoreShard(t, repo+"/shard-2-of-2", target))[0]
+	return []string{restoreShard(t, repo+"/shard-1-of-2", target), restoreShard(t, repo+"/shard-2-of-2", target)}
 }
 
-// TestWritesAfterRestore goes on from a point in time with a new cluster.
+var resuming = nodetest.NewVariant("resuming", func(c *node.Config) { c.Cluster.Resume = true })
+
+// resume replaces the cluster with a new database on restored directories.
+func (w *twins) resume(t *testing.T, dirs []string) {
+	w.Sharded = nodetest.NewSharded(t, w.Kafka)
+	w.Variant = resuming
+	w.AddOn(t, "2/2", dirs[1])
+	w.AddOn(t, "1/2", dirs[0])
+	w.Variant = ""
+	w.Await(t)
+	w.conn = w.Connect(t)
+}
+
+func (w *twins) stop(t *testing.T) {
+	for _, m := range w.Running() {
+		m.Stop(t)
+	}
+}
+
+// TestWritesAfterRestore goes on from a point in time: first in the same Kafka cluster, and then in an empty one.
 func TestWritesAfterRestore(t *testing.T) {
 	t.Parallel()
-	w := startTwins(t, "1/2", "2/2")
-	w.exec(t, "CREATE MATERIALIZED VIEW countries AS SELECT country, count(*) FROM clicks JOIN lookup(users) ON user_id = users.id GROUP BY 1")
+	w, repo := startTwins(t, "1/2", "2/2"), t.TempDir()
+	w.exec(t, "CREATE MATERIALIZED VIEW countries AS SELECT country, count(*) FROM clicks JOIN lookup(users) ON user_id = users.id GROUP BY 1",
+		createReadings, createChains, "UPDATE users SET country = 'it' WHERE id < 30; CREATE ROLE analyst",
+		"CREATE TABLE orders (id serial PRIMARY KEY); INSERT INTO orders DEFAULT VALUES", readingsAt(0, 8), readingsAt(1, 8))
+	nodetest.Exec(t, w.conn, "CREATE PUBLICATION out FOR TABLE hops WITH (topic = 'out')")
+	minute, rejected := 1, 0
+	writeAndCompare := func() {
+		t.Helper()
+		feeds := follow(t, w.Nodes[0], append([]string{"countries", "users"}, chains...)...)
+		minute, rejected = minute+1, rejected+1
+		w.exec(t, moreClicks(minute*1000, minute*1000+99), readingsAt(minute, 8), "INSERT INTO orders DEFAULT VALUES")
+		w.Kafka.Produce("clicks", "7", "no JSON")
+		nodetest.Eventually(t, w.conn, "SELECT count(*) FROM clicks__rejected", fmt.Sprint(rejected))
+		w.sameFeeds(t, feeds)
+		w.same(t, "SELECT count(*), sum(id) FROM clicks", "SELECT count(*) FROM orders", "SELECT rolname FROM pg_roles ORDER BY 1")
+	}
+	writeAndCompare()
+	nodetest.Until(t, "two published windows", func() bool { return len(w.Kafka.Read("out")) == 2 })
 	w.Kafka.Cut("clicks", 0, -1) // so no time before a snapshot can be restored
 	w.Kafka.Cut("clicks", 1, -1)
-	restored := restoreAll(t, w)
-	for _, m := range w.Nodes {
-		m.Kill()
+	dirs := backUpAndRestore(t, w, repo)
+	nodetest.Exec(t, w.conn, moreClicks(1, 100), "DELETE FROM users; DROP TABLE orders; DROP ROLE analyst") // the mistakes
+	produceUsers(t, w.Kafka.Client(), "clicks", 0, 40)
+	feeds := follow(t, w.Nodes[0], "users")
+	feeds["users"].Await(t, w.Nodes[1].HTTP)
+	w.stop(t)
+	w.Variant = resuming
+	expectEnd(t, w.AddOn(t, "1/2", dirs[0]), "already has a database")
+	expectEnd(t, w.Add(t, "1/2"), "needs a restored snapshot")
+
+	readers, dumped := nodetest.StartRestored(t, dirs...), nodetest.Start(t)
+	loadDump(t, readers[0].DSN(), dumped.DSN())
+	nodetest.Expect(t, dumped.Connect(t), "SELECT sum(id) FROM clicks", nodetest.Text(t, w.single, "SELECT sum(id) FROM clicks"))
+	for _, m := range readers {
+		m.Stop(t)
 	}
-	w.Kafka.Empty()
-	w.Sharded = nodetest.NewSharded(t, w.Kafka)
-	w.Add(t, "1/2")
+
+	w.resume(t, dirs)
+	writeAndCompare()
+	feeds["users"].MoveTo(w.Nodes[0].HTTP) // its token is of the abandoned timeline
+	w.sameFeeds(t, feeds)
+	nodetest.Until(t, "each window to be published once", func() bool { return len(w.Kafka.Read("out")) == 3 })
 	w.Add(t, "2/2")
 	w.Await(t)
-	loadDump(t, restored.DSN(), w.Writer(t).DSN())
+	w.Nodes[0].Kill()
+	w.Nodes[0].Start(t)
+	w.Await(t)
 	w.conn = w.Connect(t)
-	w.exec(t, moreClicks(1001, 1100))
-	w.same(t, "TABLE countries ORDER BY 1", "SELECT sum(id) FROM clicks WHERE user_id = 7")
+	writeAndCompare()
+
+	dirs = backUpAndRestore(t, w, repo)
+	w.stop(t)
+	w.Kafka.Empty()
+	w.Kafka = kafkatest.Connect(t, w.Kafka.Brokers...) // the old client remembers the ids of topics
+	w.resume(t, dirs)
+	writeAndCompare()
+	if n := len(w.Kafka.Read("users")); n != 0 {
+		t.Errorf("a consumer of a new topic gets %d records", n)
+	}
+	w.Nodes[0].Stop(t)
+	expectEnd(t, w.Add(t, "2/2"), "does not have its earlier rows")
 }
 
 // loadDump copies a database into another with pg_dump and psql.
