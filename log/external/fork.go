@@ -32,6 +32,8 @@ type Restored struct {
 	Ends map[string][]int64
 	// Copied names the topics of one partition whose records the fork needs. They get new offsets.
 	Copied []string
+	// Begun returns the changes of properties that follow from the first offsets of a topic that is not sharded.
+	Begun func(topic log.TopicID, firsts map[int32]int64) map[string][]byte
 }
 
 // forkPoint is equal for the restored shards that belong together.

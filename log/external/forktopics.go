@@ -52,7 +52,11 @@ func (f *forker) continueTopic(ctx context.Context, t log.Topic) error {
 		if err != nil {
 			return err
 		}
+		ends[index] = end
 		note.refs = append(note.refs, ref{kind: refForeign, partition: p, base: end}, ref{kind: refAdopted, partition: p, base: end})
+	}
+	if !t.Sharded {
+		note.properties = f.from.Begun(t.ID, ends)
 	}
 	if skipped > 0 {
 		f.opts.Warn(fmt.Sprintf("topic %s has about %d offsets from after the restored position, whose records are skipped", b.Name, skipped))

@@ -83,7 +83,7 @@ func (k *kafkaShard) resume(ctx context.Context) error {
 		if err := replay.Runner.Checkpoint(ctx); err != nil {
 			return err
 		}
-		fork, err = k.fork(ctx, replay.Log)
+		fork, err = k.fork(ctx, replay)
 		return err
 	})
 	if err != nil {
@@ -93,7 +93,11 @@ func (k *kafkaShard) resume(ctx context.Context) error {
 	return k.dir.writeMeta()
 }
 
-func (k *kafkaShard) fork(ctx context.Context, restored log.Log) (fork origin, err error) {
+func (k *kafkaShard) fork(ctx context.Context, replay *Node) (fork origin, err error) {
+	trees, err := replay.trees().HandOver(ctx)
+	if err != nil {
+		return fork, err
+	}
 	options, err := k.logOptions()
 	if err != nil {
 		return fork, err
@@ -103,8 +107,8 @@ func (k *kafkaShard) fork(ctx context.Context, restored log.Log) (fork origin, e
 		return nil
 	}
 	source := k.dir.meta.Source
-	err = external.Fork(ctx, options, external.Restored{Log: restored, Database: source.database(), Commits: source.Commits, Ends: source.Ends,
-		Copied: []string{log.SchemasTopic, catalog.ProgressTopic}})
+	err = external.Fork(ctx, options, external.Restored{Log: replay.Log, Database: source.database(), Commits: source.Commits, Ends: source.Ends,
+		Copied: []string{log.SchemasTopic, catalog.ProgressTopic}, Begun: trees.Properties})
 	return fork, err
 }
 

@@ -82,6 +82,7 @@ func TestWritesAfterRestore(t *testing.T) {
 		w.exec(t, moreClicks(minute*1000, minute*1000+99), readingsAt(minute, 8), "INSERT INTO orders DEFAULT VALUES")
 		w.Kafka.Produce("clicks", "7", "no JSON")
 		nodetest.Eventually(t, w.conn, "SELECT count(*) FROM clicks__rejected", fmt.Sprint(rejected))
+		nodetest.Expect(t, latest(t, w.Writer(t)), `SELECT split_part(checkpoint, E'\n', 2) FROM log_root('orders')`, fmt.Sprint(minute))
 		w.sameFeeds(t, feeds)
 		w.same(t, "SELECT count(*), sum(id) FROM clicks", "SELECT count(*) FROM orders", "SELECT rolname FROM pg_roles ORDER BY 1")
 	}
