@@ -84,8 +84,11 @@ func (l *Log) Holds(p log.Partition) bool {
 	return l.opts.Shard.Holds(p.Index) || !l.isSharded(p.Topic)
 }
 
+// offsetLister asks for one kind of offset of all partitions of some topics.
+type offsetLister func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error)
+
 // listOffsets returns an offset of each partition that the cluster has of a topic.
-func (l *Log) listOffsets(ctx context.Context, t log.Topic, list func(context.Context, ...string) (kadm.ListedOffsets, error)) (map[log.Partition]int64, error) {
+func (l *Log) listOffsets(ctx context.Context, t log.Topic, list offsetLister) (map[log.Partition]int64, error) {
 	b, err := l.binding(log.Partition{Topic: t.ID})
 	if err = cmp.Or(err, l.unreadable(b, nil)); err != nil {
 		return nil, err
@@ -111,9 +114,10 @@ func (l *Log) watchRanges(ctx context.Context) {
 		if time.Now().Before(next) && l.ranger.awaited.Load() == 0 {
 			continue
 		}
-		offsets := int64(0)
-		for _, t := range l.sharded() {
-			found, err := l.findRanges(ctx, t)
+		topics, offsets := l.sharded(), int64(0)
+		list := l.listTogether(ctx, topics)
+		for _, t := range topics {
+			found, err := l.findRanges(ctx, t, list)
 			offsets += found
 			l.ranger.fail(t.ID, err)
 		}
@@ -121,10 +125,35 @@ func (l *Log) watchRanges(ctx context.Context) {
 	}
 }
 
+// listTogether asks for the stable offsets of several topics in one request, and returns a lister of that answer. After any fault
+// the lister asks for each topic alone, so that a topic fails alone.
+func (l *Log) listTogether(ctx context.Context, topics []log.Topic) offsetLister {
+	ask := l.cluster.admin.ListCommittedOffsets
+	var names []string
+	for _, t := range topics {
+		if b, err := l.binding(log.Partition{Topic: t.ID}); err == nil {
+			names = append(names, b.Name)
+		}
+	}
+	l.ranger.mu.Lock()
+	failing := slices.ContainsFunc(topics, func(t log.Topic) bool { return l.ranger.mu.faults[t.ID].err != nil })
+	l.ranger.mu.Unlock()
+	if failing || len(names) < 2 {
+		return ask
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	all, err := ask(ctx, names...)
+	if err != nil || all.Error() != nil {
+		return ask
+	}
+	return func(context.Context, ...string) (kadm.ListedOffsets, error) { return all, nil }
+}
+
 // findRanges sends the writer the stable offsets of a topic's partitions, and returns how many offsets have no Position yet.
 // Partitions that answer do not wait for the others.
-func (l *Log) findRanges(ctx context.Context, t log.Topic) (offsets int64, _ error) {
-	stable, fault := l.listOffsets(ctx, t, l.cluster.admin.ListCommittedOffsets)
+func (l *Log) findRanges(ctx context.Context, t log.Topic, list offsetLister) (offsets int64, _ error) {
+	stable, fault := l.listOffsets(ctx, t, list)
 	for p, offset := range stable {
 		ps, _, err := l.state(p)
 		if offset < ps.Ranged {
