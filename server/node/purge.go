@@ -28,6 +28,8 @@ const (
 	purgeEvery, purgeAtLeastEvery = 500 * time.Millisecond, 15 * time.Second
 	// purgedFile has the Position of the last erasure that is complete. It lies in the log's folder, so a clone or a restore begins without it.
 	purgedFile = "purged"
+	// restoredPatience bounds how long a restored server purges before it serves clients.
+	restoredPatience = time.Minute
 	// purgesMethod answers with a member's progress, within purgesPatience.
 	purgesMethod   = "node.Purges"
 	purgesPatience = 3 * time.Second
@@ -80,6 +82,25 @@ func (p *purger) run(ctx context.Context) error {
 		done = all[len(all)-1].At
 		_ = os.WriteFile(p.path(), []byte(done.String()), 0o600)
 		clock.Sleep(ctx, time.Since(began)) // a round rewrites much, so the next erasures gather
+	}
+	return nil
+}
+
+// awaitRestored waits for the purge of the erasures from before a restore. The restored topics have the erased records again, and the restored
+// consumer groups would read them. It gives up at the first obstacle, which only a running server can remove.
+func (p *purger) awaitRestored(ctx context.Context) error {
+	forks, last := p.Log.History().Forks, log.Position{}
+	for _, e := range p.Catalog.Erasures() {
+		if n := len(forks); n > 0 && (forks[n-1].Resumed.IsZero() || e.Time < forks[n-1].Resumed.UnixNano()) {
+			last = e.At
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, restoredPatience)
+	defer cancel()
+	for parts := p.own(); p.traits.solitary && parts[len(parts)-1].Through.Less(last); parts = p.own() {
+		if slices.ContainsFunc(parts, func(part session.PurgeProgress) bool { return part.Reason != "" }) || !clock.Sleep(ctx, purgeEvery/10) {
+			break
+		}
 	}
 	return nil
 }

@@ -228,7 +228,7 @@ func (n *Node) parting(t *term) time.Duration {
 func (n *Node) startTerm(ctx context.Context, t *term) error {
 	steps := []func(context.Context) error{func(ctx context.Context) error { return n.Runner.WaitApplied(ctx, n.Log.End()) }}
 	if t.leads {
-		steps = append(steps, t.database.Start, t.sequencer.Recover, n.bootstrapUser, t.database.ReconcileErasures, n.prepareFeeds)
+		steps = append(steps, t.database.Start, t.sequencer.Recover, n.bootstrapUser, t.database.ReconcileErasures, n.purger.awaitRestored, n.prepareFeeds)
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {

@@ -61,8 +61,8 @@ func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 	return rows.DigestAs(f.rel, then, key, found)
 }
 
-// DigestOfRejected is Digest for a row of the relation's rejected records.
-func (f *KeyFinder) DigestOfRejected(l log.Log, rejected row.Row) log.KeyDigest {
+// DigestsOfRejected is Digest for a row of the relation's rejected records. A record whose key and value disagree belongs to both keys.
+func (f *KeyFinder) DigestsOfRejected(l log.Log, rejected row.Row) (ofValue, ofKey log.KeyDigest) {
 	original := func(v row.Value) []byte {
 		if v.IsNull() {
 			return nil
@@ -78,7 +78,7 @@ func (f *KeyFinder) DigestOfRejected(l log.Log, rejected row.Row) log.KeyDigest 
 		}
 		effect.Position = before
 	}
-	return f.Digest(r, effect)
+	return f.Digest(r, effect), f.Digest(record.Record{Key: r.Key}, effect)
 }
 
 // endAt is log.Log.EndAt with a cache, because it searches the log.

@@ -62,7 +62,8 @@ func MetadataOf(rel *catalog.Relation) *Metadata {
 			key = append(key, i)
 		}
 	}
-	if e := rel.Events; e != nil && key == nil && rel.Options[mapping.KeyFormat] != "none" { // the stream's key is the record's too
+	implied := rel.Events != nil && key == nil && rel.Options[mapping.KeyFormat] != "none" // the stream's key is the record's too
+	if e := rel.Events; implied {
 		c := &rel.Columns[e.Key]
 		columns, key = append(columns, MetadataColumn{mapping.Source{Part: mapping.Key, Default: true}, e.Key, c.Name, c.Type}), []int{e.Key}
 	}
@@ -74,6 +75,7 @@ func MetadataOf(rel *catalog.Relation) *Metadata {
 	switch format := rel.Options[mapping.KeyFormat]; {
 	case format == "json", format == "binary", format == "string" && len(key) == 1:
 		m.keyFormat = format
+	case implied && rel.Columns[key[0]].Type.OID != row.Bytea: // like a primary key, so that "a" and {"k": "a"} have one history
 	case len(key) == 1 && isRaw(rel.Columns[key[0]].Type):
 		m.keyFormat, m.wholeKey = "binary", true
 	}

@@ -24,12 +24,18 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// erasable returns the relation that a regclass names, if the role may erase from it.
-func (s *Session) erasable(id int64) (*catalog.Relation, error) {
+// deletable returns the relation that a regclass names, if the role may delete all its rows.
+func (s *Session) deletable(id int64) (*catalog.Relation, error) {
 	rel, err := s.relationOf(delta.RelationID(id))
-	if err == nil {
-		err = s.who().MayAllRows(s.snapshot(), rel, catalog.Delete)
+	if err != nil {
+		return nil, err
 	}
+	return rel, s.who().MayAllRows(s.snapshot(), rel, catalog.Delete)
+}
+
+// erasable is deletable for a relation that must have a key.
+func (s *Session) erasable(id int64) (*catalog.Relation, error) {
+	rel, err := s.deletable(id)
 	if err == nil && rel.ErasableKey() == nil {
 		err = errs.SQL(codes.WrongObjectType, "%q has no key to erase", rel.Name).WithDetail("Erasure applies to keyed streams, and to permanent tables with a primary key.")
 	}
@@ -172,7 +178,8 @@ func (s *Session) findRecords(ctx context.Context, w *writer, erasures map[log.K
 		return err
 	}
 	return w.EachCommitted(ctx, rejected, func(_ []byte, r row.Row) error {
-		if e := erasures[finder.DigestOfRejected(s.db.o.Log, r)]; e != nil {
+		ofValue, ofKey := finder.DigestsOfRejected(s.db.o.Log, r)
+		if e := cmp.Or(erasures[ofValue], erasures[ofKey]); e != nil {
 			e.Rejected = e.Rejected.With(int32(r[rejected.Key[0]].Int()), r[rejected.Key[1]].Int())
 		}
 		return finder.Err()
@@ -190,7 +197,7 @@ func (d *Database) ReconcileErasures(ctx context.Context) error {
 	}
 	for _, e := range log.Erasures(d.o.Log.Properties().Values) {
 		if rel, ok := d.o.Catalog.Current().ByTopic(e.Topic); ok && !unlisted[e] {
-			missing[rel] = append(missing[rel], &catalog.Erasure{Erased: e})
+			missing[rel] = append(missing[rel], &catalog.Erasure{Erased: e, Unreached: []catalog.Copy{{Kind: "backup", Name: "the source of the restore"}}})
 		}
 		delete(unlisted, e)
 	}

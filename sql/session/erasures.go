@@ -87,7 +87,7 @@ func (s *Session) erasureStatus(args []row.Value) (row.Value, error) {
 
 // erasures is erasures(relation).
 func (s *Session) erasures(args []row.Value) (row.Value, error) {
-	rel, err := s.erasable(args[0].Int())
+	rel, err := s.deletable(args[0].Int())
 	if err != nil {
 		return row.Null, err
 	}

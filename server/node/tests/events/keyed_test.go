@@ -220,7 +220,7 @@ func TestRecordKeyComesBeforeTheDefault(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE fixed (k text DEFAULT 'none', n int) WITH (append_only, key = 'k')",
 		"CREATE TABLE drawn (k text DEFAULT gen_random_uuid(), n int) WITH (append_only, key = 'k')")
 	post(t, s, `{"topic": "fixed", "key": "a", "value": {"n": 1}}, {"topic": "fixed", "value": {"n": 2}}, {"topic": "drawn", "key": "b", "value": {"n": 3}}`, 200, "")
-	nodetest.Expect(t, c, "TABLE fixed UNION ALL TABLE drawn ORDER BY n", "a|1\nnone|2\nb|3")
+	nodetest.Eventually(t, c, "TABLE fixed UNION ALL TABLE drawn ORDER BY n", "a|1\nnone|2\nb|3")
 }
 
 func TestRepeatedEventIDs(t *testing.T) {

@@ -73,5 +73,5 @@ func TestEventsOfAKeyShareAPartition(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE by_tenant (k int, _key text) WITH (append_only, key = 'k', partitions = 4)",
 		"INSERT INTO by_tenant SELECT 1, i FROM generate_series(1, 20) i")
 	post(t, s, `{"topic": "by_tenant", "key": "x", "value": {"k": 1}}, {"topic": "by_tenant", "key": "y", "value": {"k": 1}}`, 200, `"revision":22`)
-	nodetest.Expect(t, c, "SELECT count(DISTINCT _partition) FROM by_tenant", "1")
+	nodetest.Eventually(t, c, "SELECT count(*), count(DISTINCT _partition) FROM by_tenant", "22|1")
 }

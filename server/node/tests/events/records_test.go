@@ -26,6 +26,9 @@ var confusable = []struct {
 	{`(id int, schema jsonb, payload jsonb) WITH (append_only, key = 'id')`, []string{`<k> => {"schema": null, "payload": {"id": <other>, "name": "<name>"}}`}, "1"},
 	{`(line text, id text) WITH (append_only, key = 'id', format = 'text')`, []string{`<k> => <name>`, `<k> => <other>`}, "1"},
 	{`(id int PRIMARY KEY DEFAULT 1, name text)`, []string{`INSERT INTO <t> VALUES (<k>, '<name>')`, `<k> => {"name": "<name>"}`}, "1"},
+	{`(id text, name text) WITH (append_only, key = 'id')`, []string{`<k> => {"name": "<name>"}`, `"<k>" => {"name": "<name>"}`, `{"id": "<k>"} => {"name": "<name>"}`,
+		`Struct{id=<k>} => {"name": "<name>"}`, `INSERT INTO <t> VALUES ('"1"')`}, "1"},
+	{`(id text PRIMARY KEY, name text)`, []string{`<k> => {"id": "3", "name": "<name>"}`, `3 => {"id": "<k>", "name": "<name>"}`}, "1"},
 	{`(a int, b int, n int, name text, PRIMARY KEY (a, b))`, []string{`{"a": 1, "b": <k>} => {"a": 1, "name": "<name>"}`, `{"a": 1, "b": <k>} => {"n": "<name>"}`}, "{1,1}"},
 	{`(id jsonb PRIMARY KEY, name text) WITH (json_strings = 'parse')`, []string{`INSERT INTO <t> VALUES ((ARRAY['"2"', '2'])[<k>]::jsonb, '<name>')`}, `"2"`},
 	{`(id digit PRIMARY KEY, name text)`, []string{`ALTER TYPE digit ADD VALUE '1'`, `ALTER TYPE digit ADD VALUE '2'`, ` => {"id": "<k>", "name": "<name>"}`,
@@ -38,7 +41,7 @@ func TestPurgeReadsRecordsAsTheApplierDid(t *testing.T) {
 	t.Parallel()
 	s, c := start(t)
 	p := fixture.NewProducer(t, s.Kafka)
-	nodetest.Exec(t, c, "CREATE TYPE digit AS ENUM ()")
+	nodetest.Exec(t, c, "CREATE TYPE digit AS ENUM ()", "SET miracledb.read = latest")
 	var id string
 	for n, one := range confusable {
 		name := fmt.Sprint("t", n)
@@ -96,6 +99,7 @@ func TestDeclarationSkipsErasedRecords(t *testing.T) {
 	fixture.BackUp(t, s, repo)
 	const all = "SELECT string_agg(id, ' ' ORDER BY id), (SELECT count(*) FROM e__rejected) FROM e"
 	nodetest.Expect(t, c, all, "again other|0")
+	nodetest.Expect(t, c, "SELECT erasures('e')->0->'rows'", "1")
 	nodetest.Expect(t, nodetest.StartOn(t, fixture.MustRestore(t, repo, time.Time{})).Connect(t), all, "again other|0")
 }
 
