@@ -46,14 +46,14 @@ does not explain has no answer: COMMENT ON TABLE and COMMENT ON COLUMN teach it 
 
 func ask(cmd *cobra.Command, conn *pgconn.PgConn, question string, onlySQL bool) error {
 	ctx := cmd.Context()
-	r := conn.ExecParams(ctx, "SELECT sql, params, confidence, array_to_string(unexplained, ', ') FROM nl_to_sql($1)", [][]byte{[]byte(question)}, nil, nil, nil).Read()
+	r := conn.ExecParams(ctx, "SELECT sql, params, confidence, array_to_string(unexplained, ', ') FROM pg_catalog.nl_to_sql($1)", [][]byte{[]byte(question)}, nil, nil, nil).Read()
 	if r.Err != nil {
 		return refused(r.Err)
 	}
 	read := r.Rows[0]
 	if read[0] == nil {
 		// nl_query reports the reason. A language model may answer on this second attempt.
-		if err := conn.ExecParams(ctx, "SELECT nl_query($1)", [][]byte{[]byte(question)}, nil, nil, nil).Read().Err; err != nil {
+		if err := conn.ExecParams(ctx, "SELECT pg_catalog.nl_query($1)", [][]byte{[]byte(question)}, nil, nil, nil).Read().Err; err != nil {
 			return refused(err)
 		}
 		return errs.New(errs.Invalid, "the question is not understood: %s", read[3]).

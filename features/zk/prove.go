@@ -203,10 +203,10 @@ func query(ctx context.Context, conn *pgconn.PgConn, sql string, args ...any) ([
 
 // fetch gets records and their signed roots from a server: those of all partitions, or of one.
 func fetch(ctx context.Context, conn *pgconn.PgConn, topic string, all bool, partition int32, first, last int64) (*document, error) {
-	sql, args := "SELECT log_proof($1::text, $4::int4, $2::int8, $3::int8)", []any{topic, first, last, partition}
+	sql, args := "SELECT pg_catalog.log_proof($1::text, $4::int4, $2::int8, $3::int8)", []any{topic, first, last, partition}
 	if all { // an empty partition is proven by its root
-		sql, args = "SELECT CASE WHEN records = 0 THEN checkpoint ELSE log_proof(topic, partition, $2::int8, $3::int8)::text END "+
-			"FROM log_root($1::text) ORDER BY partition", args[:3]
+		sql, args = "SELECT CASE WHEN records = 0 THEN checkpoint ELSE pg_catalog.log_proof(topic, partition, $2::int8, $3::int8)::text END "+
+			"FROM pg_catalog.log_root($1::text) ORDER BY partition", args[:3]
 	}
 	rows, err := query(ctx, conn, sql, args...)
 	if err != nil {

@@ -96,7 +96,7 @@ func checkAll(cmd *cobra.Command, conn *pgconn.PgConn, relations []string, repai
 }
 
 func findings(ctx context.Context, conn *pgconn.PgConn, function, relation string) (found []finding, _ error) {
-	err := queryJSON(ctx, conn, &found, "SELECT "+function+"($1::regclass)", relation)
+	err := queryJSON(ctx, conn, &found, "SELECT pg_catalog."+function+"($1::regclass)", relation)
 	for i := range found {
 		found[i].Relation = relation
 	}

@@ -40,13 +40,13 @@ With --table alone it lists the table's newest transactions.`,
 			defer func() { _ = conn.Close(context.WithoutCancel(cmd.Context())) }() // which rolls a dry run back
 			switch {
 			case transaction != "":
-				return undo(cmd, conn, dry, "SELECT undo_transaction($1)", transaction)
+				return undo(cmd, conn, dry, "SELECT pg_catalog.undo_transaction($1)", transaction)
 			case timestamp != "":
 				if len(names) == 1 { // which a server of an earlier release understands too
-					return undo(cmd, conn, dry, "SELECT undo_table($1::regclass, $2)", names[0], timestamp)
+					return undo(cmd, conn, dry, "SELECT pg_catalog.undo_table($1::regclass, $2)", names[0], timestamp)
 				}
 				list, _ := json.Marshal(names) // texts always have an encoding
-				return undo(cmd, conn, dry, "SELECT undo_tables(ARRAY(SELECT jsonb_array_elements_text($1::jsonb)::regclass), $2)", string(list), timestamp)
+				return undo(cmd, conn, dry, "SELECT pg_catalog.undo_tables(ARRAY(SELECT jsonb_array_elements_text($1::jsonb)::regclass), $2)", string(list), timestamp)
 			}
 			return listTransactions(cmd, conn, names[0])
 		},
@@ -109,7 +109,7 @@ func listTransactions(cmd *cobra.Command, conn *pgconn.PgConn, name string) erro
 		Time     string `json:"time"`
 		Rows     int    `json:"rows"`
 	}
-	if err := queryJSON(cmd.Context(), conn, &list, "SELECT table_transactions($1::regclass)", name); err != nil {
+	if err := queryJSON(cmd.Context(), conn, &list, "SELECT pg_catalog.table_transactions($1::regclass)", name); err != nil {
 		return err
 	}
 	if wantsJSON(cmd) {

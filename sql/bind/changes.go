@@ -18,7 +18,7 @@ var changesArguments = []string{"relation", "since", "snapshot", "follow"}
 
 // changesOf returns the call of changes() that an item of FROM begins with, else nil.
 func changesOf(rf *pg.RangeFunction) *pg.FuncCall {
-	if fc := rf.Functions[0].GetList().Items[0].GetFuncCall(); fc != nil && slices.Equal(parse.Names(fc.Funcname), []string{plan.ChangesFunc.Name}) {
+	if fc := rf.Functions[0].GetList().Items[0].GetFuncCall(); builtinName(fc) == plan.ChangesFunc.Name {
 		return fc
 	}
 	return nil

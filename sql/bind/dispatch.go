@@ -27,8 +27,8 @@ func (a *analyzer) statement(n *pg.Node) (plan.Statement, error) {
 	case *pg.Node_DoStmt:
 		return a.do(t.DoStmt)
 	case *pg.Node_CallStmt:
-		if parse.LastName(t.CallStmt.Funccall.Funcname) != "retry_rejected" {
-			return a.procedureCall(t.CallStmt.Funccall)
+		if fc := t.CallStmt.Funccall; builtinName(fc) != "retry_rejected" || a.fitsRoutine(nil, fc, inWhere) {
+			return a.procedureCall(fc)
 		}
 	case *pg.Node_TransactionStmt:
 		return a.transaction(t.TransactionStmt)

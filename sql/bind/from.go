@@ -122,10 +122,10 @@ func (a *analyzer) entry(n *pg.Node, l *queryLevel, around *scope) (*source, err
 	case *pg.Node_RangeSubselect:
 		return a.rangeSubselect(t.RangeSubselect, l, around)
 	case *pg.Node_RangeFunction:
-		if windowCall(t.RangeFunction) != nil {
+		if fc := windowCall(t.RangeFunction); fc != nil && !a.fitsRoutine(newScope(around), fc, inFrom) {
 			return a.timeWindow(t.RangeFunction, l, around)
 		}
-		if changesOf(t.RangeFunction) != nil {
+		if fc := changesOf(t.RangeFunction); fc != nil && !a.fitsRoutine(newScope(around), fc, inFrom) {
 			return a.changes(t.RangeFunction, l, around)
 		}
 		return a.rangeFunction(t.RangeFunction, l, around)

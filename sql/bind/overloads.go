@@ -14,7 +14,6 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/routine"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -151,7 +150,11 @@ func (c *calling) choose(list []*catalog.Routine) (_ *overload, err error) {
 			fitting[i] = o
 		}
 	}
-	f, err := expr.ResolveWith(funcs, c.name, typesOfExprs(c.args), c.fc.FuncVariadic)
+	hiding := 0
+	for hiding < len(fitting) && BeforeCatalog(fitting[hiding].Schema, c.a.o.SearchPath) {
+		hiding++
+	}
+	f, err := expr.ResolveWith(funcs, hiding, c.name, typesOfExprs(c.args), c.fc.FuncVariadic)
 	switch i := slices.Index(funcs, f); {
 	case err != nil && state(err) != codes.UndefinedFunction:
 		return nil, c.a.at(c.fc.Location, err)
@@ -183,6 +186,9 @@ func typesOfExprs(list []expr.Expr) (types []row.Type) {
 func (o *overload) typeOf(ref catalog.TypeRef, args []row.Type) (t routine.Type, err error) {
 	if !expr.Polymorphic(ref) {
 		return withDomain(o.in, o.in.ResolveType(ref), ref)
+	}
+	if slices.Contains(args, row.T(row.AnyArray)) { // a column of pg_statistic
+		return t, errs.SQL(codes.FeatureNotSupported, "%s %s cannot accept type anyarray", o.Kind, o.Name)
 	}
 	t.Type, err = expr.Instantiate(ref, o.declared, args)
 	return t, err
@@ -250,14 +256,4 @@ func (c *calling) complete(o *overload) (fn *routine.Function, args []expr.Expr,
 		fn.Collation = input.name
 	}
 	return fn, args, err
-}
-
-// HiddenByBuiltin reports whether a call of a routine without its schema may mean a built-in function instead.
-func HiddenByBuiltin(r *catalog.Routine) bool {
-	var types []row.OID
-	for _, p := range r.Inputs() {
-		types = append(types, p.Type)
-	}
-	_, marksScan := markedScans[r.Name]
-	return expr.Lookup(r.Name, types...) != nil || marksScan || r.Name == plan.ChangesFunc.Name || timeWindows[r.Name].lengths != nil
 }

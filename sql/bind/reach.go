@@ -188,7 +188,7 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 		fromJSON, _ := expr.RecordFromJSON(name, nil)
 		found = found || expr.HasFunction(name) || fromJSON != nil
 		for _, f := range expr.Overloads(name) {
-			if len(f.Args) != len(fc.Args) && f.Variadic == 0 {
+			if len(f.Args) != len(fc.Args) && f.Variadic == 0 || len(names) == 1 && x.isHidden(f, path) {
 				continue
 			}
 			if x.builtins[r] = append(x.builtins[r], f); !f.Repeatable() {
@@ -209,6 +209,15 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 	if !found {
 		x.refuse(r, "calls %s(), which is not in its search path", name)
 	}
+}
+
+// isHidden reports whether a routine along a path takes every call that would fit a built-in function.
+func (x *Reach) isHidden(f *expr.Func, path []string) bool {
+	hides := func(r *catalog.Routine) bool {
+		return r.Kind != catalog.Procedure && f.Variadic == 0 && (!f.InPostgres() || BeforeCatalog(r.Schema, path)) &&
+			slices.EqualFunc(r.Inputs(), f.Args, func(p catalog.Param, t row.OID) bool { return p.Type == t && p.Mode != catalog.Variadic })
+	}
+	return slices.ContainsFunc(path, func(schema string) bool { return slices.ContainsFunc(x.in.Overloads(schema, f.Name), hides) })
 }
 
 func (x *Reach) addTypeName(r *catalog.Routine, n *pg.TypeName) {

@@ -45,10 +45,7 @@ func windowCall(rf *pg.RangeFunction) *pg.FuncCall {
 		return nil
 	}
 	fc := rf.Functions[0].GetList().Items[0].GetFuncCall()
-	if len(fc.GetFuncname()) != 1 {
-		return nil
-	}
-	if name := parse.LastName(fc.Funcname); name != lookupFunction && name != lateRowsFunction && timeWindows[name].lengths == nil {
+	if name := builtinName(fc); name != lookupFunction && name != lateRowsFunction && timeWindows[name].lengths == nil {
 		return nil
 	}
 	return fc

@@ -118,7 +118,7 @@ func (w *nameWalker) walk(m protoreflect.Message, hidden []string) {
 		w.name(t, hidden)
 		return
 	case *pg.RangeFunction:
-		if rv := windowRelation(t); rv != nil {
+		if rv := windowRelation(t); rv != nil && w.a.called[windowCall(t).Location] == nil {
 			if w.name(rv, hidden); w.write && rv.Schemaname != "" {
 				windowCall(t).Args[0].GetColumnRef().Fields = []*pg.Node{pg.MakeStrNode(rv.Schemaname), pg.MakeStrNode(rv.Relname)}
 			}

@@ -65,6 +65,7 @@ type Func struct {
 	bindAggregate aggregate
 	// exactFirst is Definition.ExactFirst.
 	exactFirst bool
+	inPostgres bool
 }
 
 // Accumulator is the state of one aggregate over one group.

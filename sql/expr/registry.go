@@ -90,6 +90,7 @@ func init() {
 				f.OID = own
 				own++
 			}
+			f.inPostgres = f.OID == oids[sig+")"] || family[i].traits&defaulted != 0 && strings.Contains(procOIDs, "\n"+f.Name+"(")
 			byName[f.Name] = append(byName[f.Name], f)
 			if family[i].traits&defaulted == 0 {
 				functions = append(functions, f)

@@ -39,14 +39,18 @@ func Instantiate(polymorphic row.OID, declared []row.OID, args []row.Type) (row.
 	return t, err
 }
 
-// ResolveWith is Resolve among the built-in functions of a name and some more, each of which has one parameter for each argument.
-// A built-in function hides another function with the same parameters.
-func ResolveWith(more []*Func, name string, args []row.Type, variadicArray bool) (*Func, error) {
-	builtin := candidates(byName[name], args, variadicArray)
-	matches := builtin
-	for _, f := range more {
-		if !slices.ContainsFunc(builtin, func(c candidate) bool { return slices.Equal(c.args, f.Args) }) {
+// InPostgres reports whether f, which may be nil, is in PostgreSQL's pg_catalog too.
+func (f *Func) InPostgres() bool { return f != nil && f.inPostgres }
+
+// ResolveWith is Resolve among PostgreSQL's functions of a name and some more, each of which has one parameter for each argument.
+// Of two functions with the same parameters, PostgreSQL's hides the other, unless that is one of more[:hiding].
+func ResolveWith(more []*Func, hiding int, name string, args []row.Type, variadicArray bool) (*Func, error) {
+	matches := slices.DeleteFunc(candidates(byName[name], args, variadicArray), func(c candidate) bool { return !c.f.inPostgres })
+	for n, f := range more {
+		if i := slices.IndexFunc(matches, func(c candidate) bool { return slices.Equal(c.args, f.Args) }); i < 0 {
 			matches = append(matches, candidate{f, f.Args})
+		} else if n < hiding {
+			matches[i].f = f
 		}
 	}
 	f, _, _, err := resolveAmong(matches, name, args, variadicArray)

@@ -98,7 +98,8 @@ func (d *describer) definition(r *catalog.Relation) string {
 	if r.Query == "" {
 		return ""
 	}
-	return " " + strings.TrimRight(strings.TrimSpace(d.snapshot.WithRoutineNames(bind.PrintedQuery(r, d.snapshot), qualifiedRoutine)), "; \n\t") + ";"
+	query := bind.QualifyBuiltins(bind.PrintedQuery(r, d.snapshot), d.snapshot, d.path())
+	return " " + strings.TrimRight(strings.TrimSpace(d.snapshot.WithRoutineNames(query, qualifiedRoutine)), "; \n\t") + ";"
 }
 
 func indexDefinition(d *describer, args []row.Value) (row.Value, error) {

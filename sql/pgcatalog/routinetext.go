@@ -76,7 +76,7 @@ func (d *describer) routineVisible(r *catalog.Routine) bool {
 	for _, schema := range d.path() {
 		for _, other := range d.snapshot.Overloads(schema, r.Name) {
 			if schema != catalog.TemporarySchema && slices.Equal(d.inputTypes(other), d.inputTypes(r)) {
-				return other == r && expr.Lookup(r.Name, d.inputTypes(r)...) == nil
+				return other == r && (!expr.Lookup(r.Name, d.inputTypes(r)...).InPostgres() || bind.BeforeCatalog(schema, d.path()))
 			}
 		}
 	}

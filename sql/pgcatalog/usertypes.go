@@ -6,6 +6,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -185,6 +186,7 @@ func (c *scan) userTypeFields(t row.Type, f fields) {
 
 // readable is an expression that the catalog keeps, with the names of the relations and types that it has ids of.
 func (d *describer) readable(s string) string {
+	s = bind.QualifyBuiltins(s, d.snapshot, d.path())
 	return catalog.Readable(d.snapshot.WithRoutineNames(s, d.routineName), func(id delta.RelationID) (string, bool) {
 		r, ok := d.snapshot.ByID(id)
 		if !ok {

@@ -51,10 +51,6 @@ func (s *Changer) defineRoutine(ctx context.Context, st *plan.DefineRoutine) err
 	if err := d.add(&catalog.Record{ID: next.ID, Routine: &next}); err != nil {
 		return err
 	}
-	if st.Routine.ID == 0 && bind.HiddenByBuiltin(&next) {
-		s.raise("WARNING", errs.SQL(codes.Warning, "the built-in function %s takes precedence over this %s", next.Name, next.Kind).
-			WithHint("Call it as %s.%s(...), or give it another name.", next.Schema, next.Name))
-	}
 	env := s.session.Expression().Env
 	if check, _ := env.Setting("check_function_bodies"); check == "off" || next.Kind == catalog.Aggregate || !strings.HasPrefix(st.Word, "CREATE") {
 		return nil

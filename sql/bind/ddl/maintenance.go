@@ -1,8 +1,6 @@
 package ddl
 
 import (
-	"slices"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
@@ -110,10 +108,6 @@ func (a *checker) cluster(s *pg.ClusterStmt) (plan.Statement, error) {
 // procedure checks CALL of the one built-in procedure.
 func (a *checker) procedure(n *pg.CallStmt) (plan.Statement, error) {
 	call := n.Funccall
-	path := parse.Names(call.Funcname)
-	if !slices.Equal(path, []string{"retry_rejected"}) && !slices.Equal(path, []string{"pg_catalog", "retry_rejected"}) {
-		return nil, errs.SQL(codes.UndefinedFunction, "procedure %s does not exist", joined(path))
-	}
 	if len(call.Args) != 1 || call.Args[0].GetAConst().GetSval() == nil {
 		return nil, errs.SQL(codes.UndefinedFunction, "procedure retry_rejected takes the name of a table as a string constant")
 	}

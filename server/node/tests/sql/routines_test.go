@@ -25,8 +25,8 @@ func TestNoticesAboutRoutines(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, parent int REFERENCES t)", "SET plpgsql.extra_warnings = 'too_many_rows'",
 		"CREATE TRIGGER z BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()")
 	for statement, words := range map[string]string{
-		"CREATE FUNCTION uuid_generate_v4() RETURNS uuid RETURN gen_random_uuid()": "takes precedence",
-		"CREATE FUNCTION changes(text) RETURNS int RETURN 1":                       "takes precedence",
+		"CREATE FUNCTION uuid_generate_v4() RETURNS uuid RETURN gen_random_uuid()": "",
+		"CREATE FUNCTION changes(text) RETURNS int RETURN 1":                       "",
 		"CREATE FUNCTION lower(int) RETURNS int RETURN 1":                          "",
 		"ALTER TABLE t DISABLE TRIGGER ALL":                                        "stay in force",
 		"ALTER TABLE t ENABLE ALWAYS TRIGGER z":                                    "for SQL only",
