@@ -31,9 +31,10 @@ const (
 type rowCache struct {
 	limit int // bytes of one shard; 0: there is no cache
 	// epoch is odd during a write. A reader loads it before it reads Pebble or takes a snapshot.
-	epoch  atomic.Uint64
-	shards [cacheShards]cacheShard
-	hidden []Edit // the cached keys of the running write, with their new values
+	epoch    atomic.Uint64
+	shards   [cacheShards]cacheShard
+	hidden   []Edit // the cached keys of the running write, with their new values
+	ceilings ceilings
 }
 
 // hiddenEpoch marks an entry whose key is being written. newestEpoch is that of a reader without a snapshot.
@@ -212,6 +213,7 @@ func (c *rowCache) hide(b *pebble.Batch) bool {
 			continue
 		case kind == pebble.InternalKeyKindSet:
 			value = nonNil(value)
+			c.ceilings.raise(key)
 		case kind != pebble.InternalKeyKindDelete:
 			return false
 		}
@@ -225,6 +227,7 @@ func (c *rowCache) hide(b *pebble.Batch) bool {
 }
 
 func (c *rowCache) clear() {
+	c.ceilings.clear()
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.Lock()
@@ -244,6 +247,10 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 	if value, known := s.rows.get(dst, full, accepted); known {
 		return value, value != nil, nil
 	}
+	absent, hasCeiling := s.rows.ceilings.check(full, accepted)
+	if absent {
+		return nil, false, nil
+	}
 	switch value, found, err = get(from, dst, bytes.Clone(full)); { // the clone keeps stack off the heap
 	case err != nil:
 	case found:
@@ -251,7 +258,9 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 			s.readAhead(loaded, id, key)
 		}
 	default:
-		s.rows.add(loaded, full, nil)
+		if s.rows.add(loaded, full, nil); !hasCeiling {
+			s.findCeiling(space, id, key)
+		}
 	}
 	return value, found, err
 }
