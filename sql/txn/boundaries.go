@@ -84,7 +84,7 @@ func (tx *Tx) checkBoundaries() error {
 		if s.mu.applied.Less(s.mu.written[arrivals]) { // the events of a large commit are never pending
 			return errs.SQL(codes.SerializationFailure, "could not serialize access: a large transaction is appending to %q", b.stream.Name).WithHint("Retry the transaction.")
 		}
-		for p := s.mu.pending[Resource{arrivals, b.Tags[0]}].valid(); p != nil && p.ticket.Position.Sequence > b.checked; p = p.older.valid() {
+		for p := s.mu.pending.at(Resource{arrivals, b.Tags[0]}).valid(); p != nil && p.ticket.Position.Sequence > b.checked; p = p.older.valid() {
 			if err := b.check(p.row); err != nil {
 				return err
 			}

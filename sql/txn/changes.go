@@ -30,7 +30,7 @@ func (tx *Tx) Since(n int, fn func([]Change) error) error {
 
 // Last gives the last version of the row of a change that Since gave; nil: it is deleted.
 func (tx *Tx) Last(c *Change) row.Row {
-	if _, again := tx.recent.latest[Resource{c.Relation.ID, string(c.Key)}]; !again && c.Relation.Keyed() && tx.disk != nil && !tx.disk.wrote[c.Relation.ID] {
+	if _, again := tx.recent.latest.get(Resource{c.Relation.ID, string(c.Key)}); !again && c.Relation.Keyed() && tx.disk != nil && !tx.disk.wrote[c.Relation.ID] {
 		return c.New
 	}
 	r, _ := tx.Own(c.Relation.ID, c.Key)

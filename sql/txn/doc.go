@@ -8,7 +8,8 @@
 //
 // A transaction that is too large for memory continues on disk (spill.go): its changes in a file, and an ordered map that finds the last one of
 // each row, its unique values and its locks, which other transactions consult. Its commit (large.go) is a log.Bulk.
-// New rows with rising keys skip the map (load.go), and the applier reads the rows from the file (committed.go).
+// New rows with rising keys skip the map (load.go), their records are encoded while more arrive (ahead.go),
+// and the applier reads the rows from the file (committed.go).
 //
 // Scans read a transaction's own rows in the order of any index (ordered.go), as they were when the statement began (Frozen).
 //

@@ -39,7 +39,7 @@ func (tx *Tx) encodeRange(now time.Time, from, to int) ([]log.PartitionBatch, *i
 	}
 	for i := from; i < to; i++ {
 		c := &tx.changes[i]
-		if c.Relation.Keyed() && len(tx.recent.latest) < len(tx.changes) && tx.recent.latest[Resource{c.Relation.ID, string(c.Key)}] != i {
+		if c.Relation.Keyed() && tx.recent.latest.len() < len(tx.changes) && tx.recent.latest.at(Resource{c.Relation.ID, string(c.Key)}) != i {
 			continue // only a row's last version in the transaction is an event
 		}
 		if err := enc.Row(c.Relation, c.Key, c.Old, c.New); err != nil {

@@ -144,6 +144,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 		}
 		return false, err
 	}
+	tx.encodeAhead()
 	return true, nil
 }
 

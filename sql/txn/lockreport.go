@@ -93,7 +93,7 @@ func (t *lockTable) reportHeld(list []ReportedLock, tx *Tx) []ReportedLock {
 			rows = true
 			continue
 		}
-		for _, h := range t.locks[res].holders {
+		for _, h := range t.locks.at(res).holders {
 			if h.tx == tx {
 				held[res] |= h.modes
 			}
@@ -114,7 +114,7 @@ func (t *lockTable) reportHeld(list []ReportedLock, tx *Tx) []ReportedLock {
 
 func (t *lockTable) reportWait(w *waiter) ReportedLock {
 	l := ReportedLock{PID: w.tx.party.PID, Kind: w.res.kind(), Mode: Share, Since: w.since}
-	for tx := range t.locks[w.res].blockers(w) {
+	for tx := range t.locks.at(w.res).blockers(w) {
 		if !slices.Contains(l.Blockers, tx.party.PID) {
 			if l.Blockers = append(l.Blockers, tx.party.PID); l.Kind == TransactionLock {
 				l.Transaction = tx.ID

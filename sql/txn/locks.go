@@ -20,7 +20,7 @@ func (r Resource) isRow() bool { return r.Key != "" && r.ID < definitionSpace }
 // lockTable holds who has which resource and who waits. As in PostgreSQL, a row lock is granted as soon as no holder conflicts with it,
 // and any other request also queues behind the earlier requests that conflict with it. It is guarded by the sequencer.
 type lockTable struct {
-	locks map[Resource]*lock
+	locks resourceMap[*lock]
 	// spilled are the transactions that have locks on disk.
 	spilled []*Tx
 }
@@ -72,11 +72,11 @@ func (l *lock) grant(h holder, res Resource) {
 }
 
 func (t *lockTable) lockOf(res Resource) *lock {
-	l := t.locks[res]
+	l := t.locks.at(res)
 	if l == nil {
 		l = &lock{}
 		l.holders = l.one[:0]
-		t.locks[res] = l
+		t.locks.set(res, l)
 	}
 	return l
 }
@@ -107,7 +107,7 @@ func (t *lockTable) release(tx *Tx) {
 		t.spilled = slices.DeleteFunc(t.spilled, func(other *Tx) bool { return other == tx })
 	}
 	for _, res := range tx.held {
-		l := t.locks[res]
+		l := t.locks.at(res)
 		l.holders = slices.DeleteFunc(l.holders, func(h holder) bool { return h.tx == tx })
 		t.settle(l, res)
 	}
@@ -116,7 +116,7 @@ func (t *lockTable) release(tx *Tx) {
 
 // drop lets go of some modes of one lock.
 func (t *lockTable) drop(tx *Tx, res Resource, some modes) {
-	l := t.locks[res]
+	l := t.locks.at(res)
 	if l == nil {
 		return
 	}
@@ -138,7 +138,7 @@ func (t *lockTable) drop(tx *Tx, res Resource, some modes) {
 // holders are the transactions that hold res.
 func (t *lockTable) holders(res Resource) []holder {
 	t.surface(res, nil)
-	if l := t.locks[res]; l != nil {
+	if l := t.locks.at(res); l != nil {
 		return l.holders
 	}
 	return nil
@@ -177,7 +177,7 @@ func (tx *Tx) locksInMemory() []heldLock {
 		if !res.isRow() {
 			continue // there are few
 		}
-		for _, h := range s.mu.locks.locks[res].holders {
+		for _, h := range s.mu.locks.locks.at(res).holders {
 			if h.tx == tx {
 				list = append(list, heldLock{res, h.modes})
 			}
@@ -197,17 +197,17 @@ func (tx *Tx) dropFromMemory(list []heldLock) {
 		t.spilled = append(t.spilled, tx)
 	}
 	for _, have := range list {
-		l := t.locks[have.Resource]
+		l := t.locks.at(have.Resource)
 		if l == nil || len(l.queue) > 0 {
 			continue
 		}
 		if l.holders = slices.DeleteFunc(l.holders, func(h holder) bool { return h.tx == tx }); len(l.holders) == 0 {
-			delete(t.locks, have.Resource)
+			t.locks.delete(have.Resource)
 		}
 	}
 	// Another transaction may have surfaced a lock since the list was made: it stays, and must be released.
 	tx.held = slices.DeleteFunc(tx.held, func(res Resource) bool {
-		l := t.locks[res]
+		l := t.locks.at(res)
 		return l == nil || !slices.ContainsFunc(l.holders, func(h holder) bool { return h.tx == tx })
 	})
 }

@@ -32,7 +32,7 @@ g ends: e
 e ends: f`
 
 func TestLocks(t *testing.T) {
-	locks := lockTable{locks: map[Resource]*lock{}}
+	locks := lockTable{}
 	strengths := map[string]plan.LockStrength{"share": plan.ForKeyShare, "change": plan.ForNoKeyUpdate, "remove": plan.ForUpdate}
 	txs, waiting := map[string]*Tx{}, map[string]*waiter{}
 	for _, line := range strings.Split(strings.TrimSpace(lockScript), "\n") {
@@ -74,7 +74,7 @@ func TestLockSurfacedDuringASpillIsReleased(t *testing.T) {
 	list := tx.locksInMemory()
 	locks.lockOf(surfaced).grant(holder{tx, newEntryLock}, surfaced)
 	tx.dropFromMemory(list)
-	if locks.release(tx); len(locks.locks) > 0 {
+	if locks.release(tx); locks.locks.len() > 0 {
 		t.Errorf("locks stay: %v", locks.locks)
 	}
 }

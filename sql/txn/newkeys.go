@@ -89,8 +89,8 @@ func (set *keySet) lock() modes {
 // anyUsed reports whether the transaction has changed or claimed one of the keys, or has its lock on disk.
 func (tx *Tx) anyUsed(sets []keySet) (used bool, err error) {
 	for _, set := range sets {
-		for i := 0; i < len(set.sorted) && len(tx.recent.latest)+len(tx.claims) > 0; i++ {
-			_, changed := tx.recent.latest[Resource{set.id, string(set.sorted[i])}]
+		for i := 0; i < len(set.sorted) && tx.recent.latest.len()+len(tx.claims) > 0; i++ {
+			_, changed := tx.recent.latest.get(Resource{set.id, string(set.sorted[i])})
 			if _, claimed := tx.claims[Resource{set.id, string(set.sorted[i])}]; changed || claimed {
 				return true, nil
 			}
@@ -124,7 +124,7 @@ func (tx *Tx) lockAll(sets []keySet, lock func()) bool {
 			if others {
 				s.mu.locks.surface(Resource{set.id, string(key)}, tx)
 			}
-			if s.mu.locks.locks[Resource{set.id, string(key)}] != nil || s.mu.pending[Resource{set.id, string(key)}] != nil {
+			if s.mu.locks.locks.at(Resource{set.id, string(key)}) != nil || s.mu.pending.at(Resource{set.id, string(key)}) != nil {
 				return false
 			}
 		}

@@ -50,8 +50,8 @@ func (s *Sequencer) setPending(p *pendingRow) {
 }
 
 func (s *Sequencer) addPending(p *pendingRow) {
-	p.older = s.mu.pending[p.res]
-	s.mu.pending[p.res] = p
+	p.older = s.mu.pending.at(p.res)
+	s.mu.pending.set(p.res, p)
 	s.mu.queue = append(s.mu.queue, p)
 }
 
@@ -70,8 +70,8 @@ func (s *Sequencer) Applied(at log.Position) {
 		if at.Less(p.ticket.Position) && !p.refused() {
 			break
 		}
-		if s.mu.pending[p.res] == p {
-			delete(s.mu.pending, p.res)
+		if s.mu.pending.at(p.res) == p {
+			s.mu.pending.delete(p.res)
 		}
 		p.dropped, p.older = true, nil
 		s.mu.queue[0], s.mu.queue = nil, s.mu.queue[1:]
@@ -81,7 +81,7 @@ func (s *Sequencer) Applied(at log.Position) {
 func (s *Sequencer) pending(res Resource) *pendingRow {
 	s.lockListed(res.ID)
 	defer s.mu.Unlock()
-	return s.mu.pending[res].valid()
+	return s.mu.pending.at(res).valid()
 }
 
 // Newest gives the row that the next writer builds on, pending or applied, without locking it.
@@ -232,7 +232,7 @@ func (s *Sequencer) Acknowledged(ctx context.Context, table *catalog.Relation, k
 		return nil, false, s.AwaitAcknowledged(ctx, table)
 	}
 	defer s.mu.Unlock()
-	p := s.mu.pending[Resource{table.ID, string(key)}]
+	p := s.mu.pending.at(Resource{table.ID, string(key)})
 	if p == nil {
 		return nil, false, nil
 	}

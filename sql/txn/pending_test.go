@@ -53,7 +53,7 @@ func TestPendingVersions(t *testing.T) {
 	check("first", "first")
 	s.Applied(first.Position)
 	check("", "")
-	if s.Applied(l.End()); len(s.mu.pending)+len(s.mu.queue) > 0 {
+	if s.Applied(l.End()); s.mu.pending.len()+len(s.mu.queue) > 0 {
 		t.Errorf("still pending: %v", s.mu.pending)
 	}
 }

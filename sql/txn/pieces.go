@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"runtime"
@@ -11,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -30,30 +32,72 @@ type piece struct {
 	err      error
 }
 
-// write appends the last change of each row, in the order of the changes. All of them are on disk.
-func (tx *Tx) write(ctx context.Context, k log.Bulk, now time.Time) error {
-	pieces := make([]piece, min(2*runtime.GOMAXPROCS(0), maxPieces))
-	for i := range pieces {
-		pieces[i].encoder = ingest.NewEncoder(now, tx.partitions(), 0)
-		pieces[i].encoder.Codec, pieces[i].encoder.Rewritten = record.Snappy, tx.rewritten
-		defer pieces[i].encoding.Wait()
+// pipeline turns a transaction's file into rounds of record batches, several pieces at a time and in the order of the changes.
+type pipeline struct {
+	scanner scanner
+	pieces  []piece
+	turn    int // the oldest piece
+	round   int // about how many bytes a round may have
+}
+
+func newPipeline(d *spilled, now time.Time, round int, copies rewritten, partitions func(log.TopicID) int32) *pipeline {
+	l := &pipeline{scanner: scanner{d: d}, pieces: make([]piece, min(2*runtime.GOMAXPROCS(0), maxPieces)), round: round}
+	for i := range l.pieces {
+		l.pieces[i].encoder = ingest.NewEncoder(now, partitions, 0)
+		l.pieces[i].encoder.Codec, l.pieces[i].encoder.Rewritten = record.Snappy, copies
 	}
-	s, size := tx.disk.scan(0), k.Piece()
-	for i, idle := 0, 0; idle < len(pieces); i++ {
-		p := &pieces[i%len(pieces)]
-		if err := p.send(ctx, k); err != nil {
+	return l
+}
+
+// advance starts pieces until at most rest bytes of the file are left, and emits the rounds of the pieces that make way for them.
+func (l *pipeline) advance(relations []*catalog.Relation, rest int64, emit func([]log.PartitionBatch) error) error {
+	s := &l.scanner
+	for s.end = s.d.size; s.end-s.at.offset > rest; l.turn = (l.turn + 1) % len(l.pieces) {
+		p := &l.pieces[l.turn]
+		if err := p.send(emit); err != nil {
 			return err
-		}
-		if s.at.offset == s.end {
-			idle++
-			continue
 		}
 		if err := p.read(s); err != nil {
 			return err
 		}
-		p.encoding.Go(func() { p.err = p.encode(s.d, size) })
+		p.encoding.Go(func() { p.err = p.encode(relations, l.round) })
+	}
+	return nil
+}
+
+// drain emits the rounds of all started pieces.
+func (l *pipeline) drain(emit func([]log.PartitionBatch) error) (err error) {
+	for i := 0; i < len(l.pieces) && err == nil; i++ {
+		err = l.pieces[(l.turn+i)%len(l.pieces)].send(emit)
+	}
+	return err
+}
+
+func (l *pipeline) wait() {
+	for i := range l.pieces {
+		l.pieces[i].encoding.Wait()
+	}
+}
+
+// write appends the last change of each row, in the order of the changes. All of them are on disk.
+func (tx *Tx) write(ctx context.Context, k log.Bulk, now time.Time) (err error) {
+	l := newPipeline(tx.disk, now, k.Piece(), tx.rewritten, tx.partitions())
+	defer l.wait()
+	if l.scanner.at, err = tx.writeAhead(ctx, k, now); err != nil {
+		return err
+	}
+	emit := func(round []log.PartitionBatch) error { return writeRound(ctx, k, round) }
+	if err := l.advance(tx.disk.relations, 0, emit); err != nil {
+		return err
+	}
+	if err := l.drain(emit); err != nil {
+		return err
 	}
 	return k.Flush(ctx)
+}
+
+func writeRound(ctx context.Context, k log.Bulk, round []log.PartitionBatch) error {
+	return cmp.Or(k.Write(ctx, round), context.Cause(ctx))
 }
 
 // read takes the next changes that are the last ones of their rows.
@@ -85,14 +129,14 @@ func (p *piece) read(s *scanner) error {
 }
 
 // encode makes rounds of about size bytes at most.
-func (p *piece) encode(d *spilled, size int) (err error) {
+func (p *piece) encode(relations []*catalog.Relation, size int) (err error) {
 	var r row.Row
 	for i := range p.changes {
 		c := &p.changes[i]
-		if c.relation >= len(d.relations) {
+		if c.relation >= len(relations) {
 			return errSpilled
 		}
-		rel := d.relations[c.relation]
+		rel := relations[c.relation]
 		if c.new == nil {
 			if r, err = rows.DecodeBorrowed(rel, c.old, r); err == nil {
 				_, err = p.encoder.Record(rel, r, nil)
@@ -114,16 +158,16 @@ func (p *piece) encode(d *spilled, size int) (err error) {
 	return nil
 }
 
-// send waits for the piece's batches and writes them.
-func (p *piece) send(ctx context.Context, k log.Bulk) error {
+// send waits for the piece's batches and emits them.
+func (p *piece) send(emit func([]log.PartitionBatch) error) error {
 	if p.encoding.Wait(); p.err != nil {
 		return p.err
 	}
 	for _, round := range p.rounds {
-		if err := k.Write(ctx, round); err != nil {
+		if err := emit(round); err != nil {
 			return err
 		}
 	}
 	p.rounds = nil
-	return context.Cause(ctx)
+	return nil
 }

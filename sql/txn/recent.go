@@ -9,7 +9,7 @@ import (
 // recent indexes the changes in memory. Changes are only added to it while a Frozen reads it: whatever else happens to them gives the
 // transaction a new one.
 type recent struct {
-	latest   map[Resource]int // index of the last change of a row
+	latest   resourceMap[int] // index of the last change of a row
 	previous []int32          // for each change, the one before of the same row; -1: none
 	firsts   []firstChange
 	orders   []*memoryOrder
@@ -23,7 +23,7 @@ type firstChange struct {
 
 // indexChanges indexes the changes in memory from the start.
 func (tx *Tx) indexChanges() {
-	tx.recent = &recent{latest: map[Resource]int{}}
+	tx.recent = &recent{}
 	for i := range tx.changes {
 		tx.recent.add(&tx.changes[i])
 	}
@@ -34,10 +34,10 @@ func (r *recent) add(c *Change) {
 	at, before := len(r.previous), -1
 	if c.Relation.Keyed() {
 		res := Resource{c.Relation.ID, string(c.Key)}
-		if i, ok := r.latest[res]; ok {
+		if i, ok := r.latest.get(res); ok {
 			before = i
 		}
-		r.latest[res] = at
+		r.latest.set(res, at)
 	}
 	if before < 0 && !r.changed(c.Relation.ID, at) {
 		r.firsts = append(r.firsts, firstChange{c.Relation.ID, at})
@@ -52,9 +52,9 @@ func (r *recent) truncate(changes []Change, n int) {
 	}
 	for i := len(changes) - 1; i >= n; i-- {
 		if res := (Resource{changes[i].Relation.ID, string(changes[i].Key)}); r.previous[i] < 0 {
-			delete(r.latest, res)
+			r.latest.delete(res)
 		} else {
-			r.latest[res] = int(r.previous[i])
+			r.latest.set(res, int(r.previous[i]))
 		}
 	}
 	r.previous, r.firsts = r.previous[:n], slices.DeleteFunc(r.firsts, func(f firstChange) bool { return f.at >= n })
@@ -72,7 +72,7 @@ func (r *recent) changed(rel delta.RelationID, n int) bool {
 
 // last is the index of a row's last change among the first n.
 func (r *recent) last(rel delta.RelationID, key []byte, n int) (int, bool) {
-	i, ok := r.latest[Resource{rel, string(key)}]
+	i, ok := r.latest.get(Resource{rel, string(key)})
 	for ok && i >= n {
 		i = int(r.previous[i])
 	}

@@ -103,7 +103,7 @@ func (tx *Tx) Peek(ctx context.Context, rel delta.RelationID, key []byte, timeou
 }
 
 func (tx *Tx) version(ctx context.Context, res Resource) (v Version, err error) {
-	if i, has := tx.recent.latest[res]; has {
+	if i, has := tx.recent.latest.get(res); has {
 		r := tx.changes[i].New
 		return Version{Exists: r != nil, Own: true, row: r}, nil
 	}

@@ -66,7 +66,7 @@ type Sequencer struct {
 	mu     struct {
 		sync.Mutex
 		locks      lockTable
-		pending    map[Resource]*pendingRow            // rows appended and not yet applied
+		pending    resourceMap[*pendingRow]            // rows appended and not yet applied
 		queue      []*pendingRow                       // the same; those of one table are in order of position
 		unlisted   map[delta.RelationID][]producedRows // pending rows that are in neither yet
 		attached   []attachment                        // in order of position
@@ -104,8 +104,7 @@ func New(o Options) *Sequencer {
 		_ = o.FS.RemoveAll(o.Dir) // what stays takes space alone
 	}
 	s := &Sequencer{o: o}
-	s.mu.locks.locks = map[Resource]*lock{}
-	s.mu.pending, s.mu.unlisted = map[Resource]*pendingRow{}, map[delta.RelationID][]producedRows{}
+	s.mu.unlisted = map[delta.RelationID][]producedRows{}
 	s.mu.written = map[delta.RelationID]log.Position{}
 	s.mu.defined = map[delta.RelationID]uint64{}
 	s.mu.reshaped = map[delta.RelationID]uint64{}

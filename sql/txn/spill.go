@@ -40,6 +40,8 @@ type spilled struct {
 	staged    staged
 	taken     takenFile
 	encoded   []byte // the row that was appended last
+	ahead     *ahead // nil: no record is encoded before the commit
+	noAhead   bool   // see dropAhead
 }
 
 // place is where a change or claim stands: how many changes came before, and its offset in the file.
@@ -72,6 +74,7 @@ func newSpilled(fs vfs.FS, dir string, sortBytes int) (*spilled, error) {
 }
 
 func (d *spilled) close() {
+	d.dropAhead()
 	_ = d.file.Close()
 	if d.taken.file != nil {
 		_ = d.taken.file.Close()
@@ -133,6 +136,9 @@ func (d *spilled) putAll(entries map[Resource]entry) error {
 
 // rollback forgets the changes and claims from a place on; locks stay.
 func (d *spilled) rollback(to place) error {
+	if d.ahead != nil && to.offset < d.ahead.scanner.end {
+		d.dropAhead()
+	}
 	s := scanner{d: d, at: to, end: d.size}
 	for {
 		r, err := s.next()
@@ -213,7 +219,7 @@ func (tx *Tx) moveToDisk() error {
 	}
 	d := tx.disk
 	d.starts = append(d.starts, d.end())
-	known := make(map[Resource]entry, len(tx.recent.latest))
+	known := make(map[Resource]entry, tx.recent.latest.len())
 	look := func(r Resource) (entry, error) {
 		e, ok := known[r]
 		if !ok {

@@ -140,7 +140,7 @@ func (tx *Tx) releaseSpilled(since LockMark) (surfaced []heldLock, err error) {
 		}
 		tx.seq.mu.Lock()
 		for _, l := range list {
-			if tx.seq.mu.locks.locks[l.Resource] != nil {
+			if tx.seq.mu.locks.locks.at(l.Resource) != nil {
 				surfaced = append(surfaced, l)
 			}
 		}

@@ -10,7 +10,7 @@ import (
 // to no log. It is called once, right before Commit.
 func (tx *Tx) TakeTemporary() (defined []*catalog.Record, changed []Change) {
 	for i, c := range tx.changes {
-		if c.Relation.Temporary() && tx.recent.latest[Resource{c.Relation.ID, string(c.Key)}] == i {
+		if c.Relation.Temporary() && tx.recent.latest.at(Resource{c.Relation.ID, string(c.Key)}) == i {
 			changed = append(changed, c)
 		}
 	}

@@ -37,6 +37,8 @@ type Tx struct {
 	snapshot  snapshot
 	// began is what the heap had applied when the transaction began.
 	began log.Position
+	// CommitTime, unless it is zero, is the time that Commit will get. Loads then encode their records ahead.
+	CommitTime time.Time
 
 	changes    []Change      // those after what is on disk
 	disk       *spilled      // nil: all are in memory
@@ -166,7 +168,7 @@ func (tx *Tx) Size() int64 { return tx.size }
 // Own gives this transaction's version of a row; changed is false when it has none.
 func (tx *Tx) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool) {
 	res := Resource{rel, string(key)}
-	if i, ok := tx.recent.latest[res]; ok {
+	if i, ok := tx.recent.latest.get(res); ok {
 		return tx.changes[i].New, true
 	}
 	if tx.disk == nil {
@@ -222,10 +224,10 @@ func (tx *Tx) Claimed(index delta.RelationID, entry []byte) ([]byte, bool) {
 func (tx *Tx) Touched(rel delta.RelationID, key []byte, n int) bool {
 	res := Resource{rel, string(key)}
 	if tx.disk == nil {
-		i, ok := tx.recent.latest[res]
+		i, ok := tx.recent.latest.get(res)
 		return ok && i >= n
 	}
-	if i, ok := tx.recent.latest[res]; ok && tx.disk.count+i >= n {
+	if i, ok := tx.recent.latest.get(res); ok && tx.disk.count+i >= n {
 		return true
 	}
 	r, ok := tx.onDisk(res, tx.disk.count)

@@ -21,8 +21,8 @@ func (s *Sequencer) concernsNobody(r *catalog.Relation, changes []ingest.RecordC
 	if r.Constrained() || len(s.o.Catalog.Current().Referring(r.ID))+len(s.mu.history.readers)+len(s.mu.locks.spilled) > 0 {
 		return false
 	}
-	for i := 0; i < len(changes) && len(s.mu.locks.locks) > 0; i++ {
-		if s.mu.locks.locks[Resource{r.ID, string(changes[i].Key)}] != nil {
+	for i := 0; i < len(changes) && s.mu.locks.locks.len() > 0; i++ {
+		if s.mu.locks.locks.at(Resource{r.ID, string(changes[i].Key)}) != nil {
 			return false
 		}
 	}

@@ -74,7 +74,7 @@ func (l *lock) blocked(w *waiter) bool {
 // queue is broken by letting a waiter pass. Any other is a deadlock, which ends the wait of w or of a waiter that yields.
 func (t *lockTable) enqueue(w *waiter) {
 	w.done, w.since = make(chan struct{}), time.Now()
-	l, p := t.locks[w.res], w.tx.party
+	l, p := t.locks.at(w.res), w.tx.party
 	l.queue, p.waits = append(l.queue, w), w
 	for p.waits == w {
 		cycle, passer := t.findCycle(w, true)
@@ -84,7 +84,7 @@ func (t *lockTable) enqueue(w *waiter) {
 		if passer != nil {
 			if cycle, _ = t.findCycle(w, false); cycle == nil {
 				passer.passes = true
-				t.settle(t.locks[passer.res], passer.res)
+				t.settle(t.locks.at(passer.res), passer.res)
 				continue
 			}
 		}
@@ -104,7 +104,7 @@ func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, pass
 	seen := map[*Party]bool{}
 	var follow func(w *waiter) bool
 	follow = func(w *waiter) bool {
-		for tx, queued := range t.locks[w.res].blockers(w) {
+		for tx, queued := range t.locks.at(w.res).blockers(w) {
 			if queued && !queues || seen[tx.party] {
 				continue
 			}
@@ -128,7 +128,7 @@ func (t *lockTable) abandon(w *waiter) bool {
 		return false
 	}
 	w.tx.party.waits = nil
-	l := t.locks[w.res]
+	l := t.locks.at(w.res)
 	l.queue = slices.DeleteFunc(l.queue, func(x *waiter) bool { return x == w })
 	t.settle(l, w.res)
 	return true
@@ -150,7 +150,7 @@ func (t *lockTable) settle(l *lock, res Resource) {
 		close(w.done)
 	}
 	if len(l.holders) == 0 {
-		delete(t.locks, res)
+		t.locks.delete(res)
 	}
 }
 

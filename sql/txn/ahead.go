@@ -1,0 +1,125 @@
+package txn
+
+import (
+	"context"
+	"hash/crc32"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+const (
+	// aheadRound is about how many bytes of records a round has that is encoded ahead.
+	aheadRound = 512 << 10
+	// aheadRelations bounds how often a load may turn from one relation to another.
+	aheadRelations = 64
+)
+
+// ahead encodes the records of a load on other cores while its rows still arrive, and keeps the batches in a file. They enter the log only
+// with the commit, so a slow client holds no consumer back. If anything has changed that they depend on, the commit encodes all rows again.
+type ahead struct {
+	*pipeline
+	file   vfs.File
+	size   int64
+	rounds [][]savedBatch
+	// now, relations and widths, which has the number of partitions by topic, are what the batches were encoded for.
+	now       time.Time
+	relations []*catalog.Relation
+	widths    sync.Map
+}
+
+// savedBatch describes the next batch of the file.
+type savedBatch struct {
+	partition log.Partition
+	size      int
+	sum       uint32
+}
+
+// encodeAhead starts to encode what the transaction's file has gained. An error is left for the commit to meet again.
+func (tx *Tx) encodeAhead() {
+	d := tx.disk
+	if tx.CommitTime.IsZero() || d.noAhead {
+		return
+	}
+	if d.ahead == nil {
+		file, err := d.fs.Create(d.fs.PathJoin(d.dir, "records"), vfs.WriteCategory)
+		if d.noAhead = err != nil; d.noAhead {
+			return
+		}
+		a, partitions := &ahead{file: file, now: tx.CommitTime}, tx.partitions()
+		a.pipeline, d.ahead = newPipeline(d, a.now, aheadRound, nil, func(topic log.TopicID) int32 {
+			n, _ := a.widths.LoadOrStore(topic, partitions(topic))
+			return n.(int32)
+		}), a
+	}
+	a := d.ahead
+	a.relations = append(a.relations, d.relations[len(a.relations):]...)
+	if len(a.relations) > aheadRelations || !a.holds(tx) || a.advance(a.relations, pieceBytes, a.save) != nil {
+		d.dropAhead()
+	}
+}
+
+// holds reports whether each change so far is still one record, of the same definition.
+func (a *ahead) holds(tx *Tx) bool {
+	d := tx.disk
+	return slices.EqualFunc(a.relations, d.relations[:len(a.relations)], func(then, now *catalog.Relation) bool {
+		return then == now && !d.wrote[now.ID] && !d.dropped[now.ID] && !tx.rewritten[now.ID]
+	})
+}
+
+func (a *ahead) save(round []log.PartitionBatch) error {
+	saved := make([]savedBatch, len(round))
+	for i, b := range round {
+		if _, err := a.file.WriteAt(b.Batch, a.size); err != nil {
+			return err
+		}
+		saved[i], a.size = savedBatch{b.Partition, len(b.Batch), crc32.ChecksumIEEE(b.Batch)}, a.size+int64(len(b.Batch))
+	}
+	a.rounds = append(a.rounds, saved)
+	return nil
+}
+
+// writeAhead appends the batches that were encoded ahead, if they are still right, and returns the place of the first other change.
+func (tx *Tx) writeAhead(ctx context.Context, k log.Bulk, now time.Time) (place, error) {
+	defer tx.disk.dropAhead()
+	a := tx.disk.ahead
+	if a == nil || !a.now.Equal(now) || k.Piece() < aheadRound || !a.holds(tx) || a.drain(a.save) != nil {
+		return place{}, nil
+	}
+	for topic, n := range a.widths.Range {
+		if tx.partitions()(topic.(log.TopicID)) != n {
+			return place{}, nil
+		}
+	}
+	offset := int64(0)
+	for _, saved := range a.rounds {
+		round := make([]log.PartitionBatch, len(saved))
+		for i, b := range saved {
+			round[i] = log.PartitionBatch{Partition: b.partition, Batch: make([]byte, b.size)}
+			if n, err := a.file.ReadAt(round[i].Batch, offset); n < b.size {
+				return place{}, errs.New(errs.Unavailable, "a large transaction: %w", err)
+			}
+			if offset += int64(b.size); crc32.ChecksumIEEE(round[i].Batch) != b.sum {
+				return place{}, errSpilled
+			}
+		}
+		if err := writeRound(ctx, k, round); err != nil {
+			return place{}, err
+		}
+	}
+	return a.scanner.at, nil
+}
+
+// dropAhead ends encoding ahead for the rest of the transaction.
+func (d *spilled) dropAhead() {
+	if a := d.ahead; a != nil {
+		a.wait()
+		_, _ = a.file.Close(), d.fs.Remove(d.fs.PathJoin(d.dir, "records")) // else it goes with its folder
+		d.ahead, d.noAhead = nil, true
+	}
+}

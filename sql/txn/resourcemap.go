@@ -1,0 +1,135 @@
+package txn
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// smallMap is the size up to which a hash table stays in the processor's cache.
+const smallMap = 512
+
+// resourceMap is a map by Resource, whose zero value is empty. A large statement mostly meets its keys in rising order, and a hash table
+// would miss the processor's cache for each. So once the table is large, rising keys are appended to a sorted run of their relation.
+type resourceMap[V any] struct {
+	hashed map[Resource]V
+	runs   map[delta.RelationID]*risingRun[V] // they have no key of hashed, not even a deleted one
+	inRuns int
+}
+
+type risingRun[V any] struct {
+	entries []runEntry[V] // not empty
+	live    int
+	next    int // follows the entry that was deleted last
+}
+
+type runEntry[V any] struct {
+	key   string
+	value V
+	live  bool
+}
+
+// find returns the index of a key's entry, or -1. r may be nil.
+func (r *risingRun[V]) find(key string) int {
+	if r == nil || r.isBelow(key) {
+		return -1
+	}
+	if r.next < len(r.entries) && r.entries[r.next].key == key {
+		return r.next
+	}
+	if i := sort.Search(len(r.entries), func(i int) bool { return r.entries[i].key >= key }); r.entries[i].key == key {
+		return i
+	}
+	return -1
+}
+
+func (r *risingRun[V]) isBelow(key string) bool { return r.entries[len(r.entries)-1].key < key }
+
+func (m *resourceMap[V]) len() int { return len(m.hashed) + m.inRuns }
+
+func (m *resourceMap[V]) get(res Resource) (v V, ok bool) {
+	if v, ok = m.hashed[res]; ok || m.inRuns == 0 {
+		return v, ok
+	}
+	r := m.runs[res.ID]
+	if i := r.find(res.Key); i >= 0 {
+		return r.entries[i].value, r.entries[i].live
+	}
+	return v, false
+}
+
+// at is get with the zero value for a missing key.
+func (m *resourceMap[V]) at(res Resource) V {
+	v, _ := m.get(res)
+	return v
+}
+
+func (m *resourceMap[V]) set(res Resource, v V) {
+	if m.hashed == nil {
+		m.hashed = map[Resource]V{}
+	}
+	if m.inRuns == 0 && len(m.hashed) < smallMap || !m.setInRun(res, v) {
+		m.hashed[res] = v
+	}
+}
+
+func (m *resourceMap[V]) setInRun(res Resource, v V) bool {
+	if _, ok := m.hashed[res]; ok {
+		return false
+	}
+	r := m.runs[res.ID]
+	i := r.find(res.Key)
+	if i < 0 {
+		if r != nil && !r.isBelow(res.Key) {
+			return false
+		}
+		if m.runs == nil {
+			m.runs = map[delta.RelationID]*risingRun[V]{}
+		}
+		if r == nil {
+			r = &risingRun[V]{}
+			m.runs[res.ID] = r
+		}
+		if i = len(r.entries); i == cap(r.entries) { // append would grow a long run by a quarter at a time
+			r.entries = slices.Grow(r.entries, i+1)
+		}
+		r.entries = append(r.entries, runEntry[V]{})
+	}
+	if !r.entries[i].live {
+		r.live, m.inRuns = r.live+1, m.inRuns+1
+	}
+	r.entries[i] = runEntry[V]{res.Key, v, true}
+	return true
+}
+
+func (m *resourceMap[V]) delete(res Resource) {
+	r := m.runs[res.ID]
+	i := r.find(res.Key)
+	if i < 0 || !r.entries[i].live {
+		delete(m.hashed, res)
+		return
+	}
+	r.entries[i], r.next = runEntry[V]{key: r.entries[i].key}, i+1
+	if r.live, m.inRuns = r.live-1, m.inRuns-1; r.live == 0 {
+		delete(m.runs, res.ID)
+	} else if r.live < len(r.entries)/8 {
+		r.entries = slices.Clone(slices.DeleteFunc(r.entries, func(e runEntry[V]) bool { return !e.live }))
+	}
+}
+
+// all yields the entries in no particular order. The map must not change meanwhile.
+func (m *resourceMap[V]) all(yield func(Resource, V) bool) {
+	for res, v := range m.hashed {
+		if !yield(res, v) {
+			return
+		}
+	}
+	for id, r := range m.runs {
+		for _, e := range r.entries {
+			if e.live && !yield(Resource{id, e.key}, e.value) {
+				return
+			}
+		}
+	}
+}
