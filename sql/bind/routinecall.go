@@ -307,12 +307,17 @@ func CheckBody(r *catalog.Routine, o Options) error {
 	if path := PathSetting(r); path != nil {
 		o.SearchPath = path
 	}
-	for _, v := range p.Vars {
-		if v.Type == nil {
-			continue
+	for slot, v := range p.Vars {
+		t := routine.Type{Type: row.T(v.Builtin)}
+		if slot < len(r.Params) {
+			t.Type = o.Catalog.ResolveType(r.Params[slot].Type)
+		} else if v.Type != nil {
+			if t, _, err = DeclaredType(v.Type, o); err != nil {
+				return err
+			}
 		}
-		if _, _, err := DeclaredType(v.Type, o); err != nil {
-			return err
+		if t.OID == row.Record && slices.Contains(p.Scalars, slot) {
+			return errs.SQL(codes.Syntax, "%q is not a scalar variable", v.Name)
 		}
 	}
 	if r.Language != "sql" || slices.ContainsFunc(r.Types(), expr.Polymorphic) {

@@ -17,6 +17,8 @@ type Program struct {
 	// SQL lists all expressions and statements by their IDs.
 	SQL      []*SQL
 	Conflict Conflict
+	// Scalars are the slots of the variables that must not be records.
+	Scalars []int
 	// SessionOnly names a statement of the body that only a session can run, or is "".
 	SessionOnly string
 	// Catches says that a block has exception handlers.

@@ -339,6 +339,9 @@ func (p *parser) diagnostics() *Diagnostics {
 	p.expect("diagnostics")
 	for more := true; more; more = p.take(",") {
 		d.Into = append(d.Into, p.target())
+		if t := d.Into[len(d.Into)-1]; t.Path == nil {
+			p.Scalars = append(p.Scalars, t.Slot)
+		}
 		p.expectAssignment()
 		if !p.sees("pg_context") && (d.Stacked && !p.sees(StackedItems...) || !d.Stacked && !p.sees("row_count")) {
 			p.unexpected()

@@ -1,6 +1,8 @@
 package routine
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -216,7 +218,7 @@ func (l *looping) overQuery(q *plpgsql.Query) error {
 	if err != nil {
 		return err
 	}
-	_, err = l.run(c, args, true, func(r row.Row) error { return l.round(l.assignRow(l.Into, r, c.record)) })
+	_, err = l.run(c, slices.Clone(args), true, func(r row.Row) error { return l.round(l.assignRow(l.Into, r, c.record)) })
 	if err == nil && !l.ran {
 		err = l.assignRow(l.Into, nil, c.record)
 	}

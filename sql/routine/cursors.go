@@ -97,6 +97,9 @@ func (f *frame) fetch(s Session, x *plpgsql.Fetch) (err error) {
 func (l *looping) overCursor(x *plpgsql.Open) error {
 	name := l.ctx.Params[x.Cursor]
 	err := l.performInSession(x)
+	if err == nil {
+		l.host.(Session).Pin(l.ctx.Params[x.Cursor].Str())
+	}
 	for next := (&plpgsql.Fetch{Cursor: x.Cursor, How: plan.Fetch{Count: 1}, Into: l.Into}); err == nil; err = l.round(err) {
 		if err = l.performInSession(next); err == nil && l.rowCount == 0 {
 			err = ErrEnough

@@ -119,7 +119,7 @@ func newFrame(fn *Function, firing *Firing) *frame {
 	return f
 }
 
-// release keeps the memory of a finished call for another call. Statements and cursors have their own copies of the variables.
+// release keeps the memory of a finished call for another call. Cursors have their own copies of the variables.
 func (f *frame) release() {
 	values, vars := f.ctx.Params, f.vars
 	clear(values)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
@@ -45,6 +46,8 @@ type Session interface {
 	Host
 	// Open runs a DECLARE under a name, or under a new name if that is "".
 	Open(name string, declare Statement, args []row.Value) (string, error)
+	// Pin makes a cursor outlast COMMIT until the routine ends, for the loop that reads it.
+	Pin(name string)
 	// Control returns a FETCH or CLOSE for Run.
 	Control(st plan.Statement) Statement
 	EndTransaction(commit, chain bool) error
@@ -125,6 +128,9 @@ type Stack struct {
 
 // Depth is the number of running calls.
 func (s *Stack) Depth() int { return len(s.frames) }
+
+// StatementTime is that of the outermost running call.
+func (s *Stack) StatementTime() time.Time { return s.frames[0].ctx.StatementTime }
 
 // Spend counts steps. Once it has failed it always does, so no handler can go on.
 func (s *Stack) Spend(steps int64) error {

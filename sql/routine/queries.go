@@ -106,9 +106,13 @@ func (f *frame) share(c *compiled) {
 	}
 }
 
-// arguments returns the parameters of a statement, which keep their values while it runs.
+// arguments returns the parameters of a statement. They are the variables themselves if the statement has ended before the next assignment.
 func (f *frame) arguments(c *compiled) []row.Value {
 	f.share(c)
+	switch c.Plan().(type) {
+	case *plan.Select, plan.Modification:
+		return f.withTables(slices.Clip(f.ctx.Params))
+	}
 	return f.withTables(slices.Clone(f.ctx.Params))
 }
 

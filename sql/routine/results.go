@@ -38,6 +38,9 @@ func (f *frame) returnStatement(x *plpgsql.Return) (how outcome, err error) {
 	if err != nil {
 		return how, err
 	}
+	if fields, known := f.fn.Result.Fields(); x.Next && known && v.IsNull() {
+		v, t = row.NewRecord(make([]row.Value, len(fields))), f.fn.Result.Type
+	}
 	return how, f.yield(v, t)
 }
 

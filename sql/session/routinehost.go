@@ -33,6 +33,9 @@ type host struct {
 	changes int
 	// restore undoes what Enter has done to the session.
 	restore []func()
+	// pinned are the cursors of loops, and writingLoops counts the running loops over RETURNING.
+	pinned       []*cursor
+	writingLoops int
 }
 
 var _ routine.Session = (*host)(nil)
@@ -84,6 +87,9 @@ func (h *host) Enter(called *catalog.Routine) (routine.Host, *catalog.Routine, e
 func (s *Session) actAs(definer uint32) { s.routines.definer, s.identity.now = definer, nil }
 
 func (h *host) Leave() {
+	if h.pinned != nil { // an error has left their loops
+		h.s.closeCursors(func(c *cursor) bool { return slices.Contains(h.pinned, c) })
+	}
 	for _, restore := range slices.Backward(h.restore) {
 		restore()
 	}
@@ -149,6 +155,10 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 	counting := func(r row.Row) error {
 		n++
 		return each(r)
+	}
+	if _, writes := st.Plan().(plan.Modification); interleaved && writes {
+		h.writingLoops++
+		defer func() { h.writingLoops-- }()
 	}
 	if interleaved && h.mayCommit {
 		err = h.spooled(ctx, r, counting)
@@ -267,10 +277,20 @@ func (h *host) Open(name string, declare routine.Statement, args []row.Value) (s
 	return name, err
 }
 
+func (h *host) Pin(name string) {
+	if c := h.s.cursors[name]; h.mayCommit {
+		h.pinned = append(slices.DeleteFunc(h.pinned, func(old *cursor) bool { return h.s.cursors[old.st.Name] != old }), c)
+		c.st.Hold = true
+	}
+}
+
 func (h *host) EndTransaction(commit, chain bool) (err error) {
 	s := h.s
 	if !h.mayCommit {
 		return errs.SQL("2D000", "invalid transaction termination").WithHint("Only a procedure or DO can end its transaction, and not inside a transaction block or a block with EXCEPTION.")
+	}
+	if h.writingLoops > 0 {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "cannot perform transaction commands inside a cursor loop that is not read-only")
 	}
 	s.running.Lock()
 	ctx, cancel, seen := s.running.ctx, s.running.cancel, s.running.seen

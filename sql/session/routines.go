@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/sql/routine"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -50,6 +52,14 @@ const maxScopes = 16
 
 func (s *Session) inRoutine() bool { return s.routines.stack.Depth() > 0 }
 
+// statementTime is statement_timestamp(). The statements of routines have that of the client's statement.
+func (s *Session) statementTime() time.Time {
+	if s.inRoutine() {
+		return s.routines.stack.StatementTime()
+	}
+	return s.db.o.Clock.Now()
+}
+
 func (s *Session) routineScope() *routineScope {
 	r, id := &s.routines, s.identify()
 	key := scopeKey{id.planner(), id.pathText, s.ready().literals, id.strict}
@@ -67,8 +77,9 @@ func (s *Session) routineScope() *routineScope {
 
 // runWithRoutines runs a statement that may call functions and fire triggers, or is part of a routine.
 func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
-	f, ownsMoment := s.newFrame(), false
+	f := s.newFrame()
 	f.firing = &firing{s: s}
+	var own *route.Moment
 	if h := s.routines.caller; h != nil {
 		f.nested, f.moment = h.nested, h.moment
 	}
@@ -76,7 +87,7 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 		if f.moment, err = s.reader.FixMoment(ctx); err != nil {
 			return nil, err
 		}
-		ownsMoment = true
+		own = f.moment
 	}
 	moment, outer := f.moment, len(s.routines.writing)
 	if _, selects := p.plan.(*plan.Select); selects && p.plan.ReadOnly() && !p.modifiesInWith {
@@ -84,18 +95,20 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 	} else if _, modifies := p.plan.(plan.Modification); modifies {
 		s.begin() // so that defaults and triggers have one now()
 	}
-	finish := func(error) {
-		if f.firing.reset(); ownsMoment {
-			moment.Close()
-		}
-	}
 	r, err = f.run(ctx, p, args)
 	if s.routines.writing = s.routines.writing[:outer]; err != nil || r.rows == nil && r.copy == nil {
-		finish(err)
+		f.endRoutines(own)
 	} else {
-		r.finish = finish
+		r.finish = func(error) { f.endRoutines(own) }
 	}
 	return r, err
+}
+
+// endRoutines releases the statement's triggers, and the moment that it has fixed, which may be nil.
+func (s *frame) endRoutines(own *route.Moment) {
+	if s.firing.reset(); own != nil {
+		own.Close()
+	}
 }
 
 // callProcedure is CALL and DO.

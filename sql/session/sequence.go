@@ -47,12 +47,13 @@ func (s *Session) sequenceFunction(function string, args []row.Value) (v row.Val
 	return v, true, err
 }
 
+var sequenceRights = map[string]catalog.Right{"nextval": catalog.Usage | catalog.Update, "setval": catalog.Update,
+	"currval": catalog.Usage | catalog.Select, "pg_sequence_last_value": catalog.Usage | catalog.Select}
+
 // mayCount checks the rights on a sequence: USAGE or UPDATE for its next value, UPDATE to set it, USAGE or SELECT to look at it.
 func (s *Session) mayCount(rel *catalog.Relation, function string) error {
-	rights := map[string]catalog.Right{"nextval": catalog.Usage | catalog.Update, "setval": catalog.Update, "currval": catalog.Usage | catalog.Select,
-		"pg_sequence_last_value": catalog.Usage | catalog.Select}[function]
 	who := s.who()
-	if who.Super || who.Held(&rel.Access, catalog.ClassSequence, rights) != 0 {
+	if who.Super || who.Held(&rel.Access, catalog.ClassSequence, sequenceRights[function]) != 0 {
 		return nil
 	}
 	if t, column, ok := s.snapshot().OwnerOf(rel.ID); ok && function == "nextval" && t.Columns[column].Identity != "" {

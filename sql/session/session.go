@@ -415,6 +415,6 @@ func (s *Session) expressionIn(args []row.Value, env *environment) *expr.Ctx {
 	}
 	c := expr.At(now, s.Location()).WithStyle(s.settings.Style())
 	c.Params, c.Env = args, env
-	c.StatementTime, c.Clock = s.db.o.Clock.Now(), s.db.o.Clock.Now
+	c.StatementTime, c.Clock = s.statementTime(), s.db.o.Clock.Now
 	return c
 }

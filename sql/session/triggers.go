@@ -245,7 +245,7 @@ func (f *firing) Announce(rel *catalog.Relation, event catalog.Event, assigned [
 			return err
 		}
 		on = &triggerTarget{relationTriggers: all}
-		f.targets, f.ectx, f.replica = append(f.targets, on), f.s.expression(nil), f.s.settings.Value("session_replication_role") == "replica"
+		f.targets, f.ectx, f.replica = append(f.targets, on), f.s.expression(nil), f.s.isReplica()
 	}
 	if on.find(event) != nil {
 		return nil

@@ -28,9 +28,12 @@ func (s *Session) written() *write.Transaction {
 	tx := s.begin()
 	if s.writes == nil {
 		if s.writeSettings.Catalog == nil {
-			s.writeSettings = write.Settings{Catalog: s.snapshot, LockTimeout: s.lockTimeout, Lock: s.use, Expr: func() *expr.Ctx { return s.expression(nil) }}
+			s.writeSettings = write.Settings{Catalog: s.snapshot, LockTimeout: s.lockTimeout, Lock: s.use, Replica: s.isReplica,
+				Expr: func() *expr.Ctx { return s.expression(nil) }}
 		}
-		s.writes = s.db.writes.Transaction(tx, s.writeSettings)
+		if s.writes = s.db.writes.Transaction(tx, s.writeSettings); s.ready().Route != "row" {
+			tx.CommitTime = s.txStart
+		}
 	}
 	return s.writes
 }
@@ -77,6 +80,8 @@ func (s *Session) setConstraints(ctx context.Context, st *plan.SetConstraints) e
 	}
 	return s.fireDeferred(ctx, false)
 }
+
+func (s *Session) isReplica() bool { return s.settings.Value("session_replication_role") == "replica" }
 
 func (s *Session) lockTimeout() time.Duration { return s.ready().lockTimeout }
 

@@ -114,7 +114,7 @@ func (s *Statement) act(ctx context.Context) error {
 					delete(keys, key)
 				}
 			}
-			if len(keys) == 0 {
+			if len(keys) == 0 || s.skipAction(ref) {
 				return nil
 			}
 			child, err := s.Table(ref.child)
@@ -142,6 +142,17 @@ func (s *Statement) act(ctx context.Context) error {
 			})
 		})
 	})
+}
+
+// skipAction reports whether the action of a foreign key is disabled, as triggers are. The key is then checked at the transaction's end.
+func (s *Statement) skipAction(ref reference) bool {
+	if s.origin != SQL || !ref.parent.ActionsDisabled && (s.o.Replica == nil || !s.o.Replica()) {
+		return false
+	}
+	if s.putOff = true; !slices.Contains(s.skipped, ref.fk.ID) {
+		s.skipped = append(s.skipped, ref.fk.ID)
+	}
+	return true
 }
 
 // follow changes the row at key because of the change of the one that it refers to.

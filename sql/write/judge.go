@@ -113,6 +113,12 @@ func (t *Transaction) End(ctx context.Context) error {
 	if !t.putOff {
 		return nil
 	}
+	if st := t.StatementSince(0); len(t.skipped) > 0 {
+		st.inert = true
+		if err := st.judge(ctx, func(_, _ bool, id delta.RelationID) bool { return slices.Contains(t.skipped, id) }); err != nil {
+			return err
+		}
+	}
 	// Also those that are immediate by now: a rollback to a savepoint may have restored rows from when they were deferred.
 	return t.StatementSince(0).judge(ctx, func(deferrable, _ bool, _ delta.RelationID) bool { return deferrable })
 }

@@ -63,6 +63,8 @@ type Settings struct {
 	Lock func(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error
 	// Expr is where defaults are computed that foreign keys ask for; nil: at the time now, in UTC.
 	Expr func() *expr.Ctx
+	// Replica, which may be nil, reports whether session_replication_role is replica.
+	Replica func() bool
 }
 
 // Transaction is what several statements write together.
@@ -73,6 +75,8 @@ type Transaction struct {
 	Timing
 	// putOff says that a constraint waits for the transaction's end.
 	putOff bool
+	// skipped are the foreign keys whose actions were due while they were disabled.
+	skipped []delta.RelationID
 	// ended are the changes of the statements that have ended, in ascending order: see withoutEnded.
 	ended []span
 }

@@ -207,6 +207,8 @@ type Relation struct {
 	Comment     string            `json:"comment,omitempty"`
 	// Triggers are in the order of their names, in which they fire.
 	Triggers []TriggerDef `json:"triggers,omitempty"`
+	// ActionsDisabled is set by DISABLE TRIGGER ALL: SQL's changes of this table do not run the actions of foreign keys.
+	ActionsDisabled bool `json:"actions_disabled,omitempty"`
 	// Comments are those on its indexes and constraints, by "index NAME" and "constraint NAME".
 	Comments map[string]string `json:"comments,omitempty"`
 	// Topic is the relation's topic (zero for views and system relations).

@@ -238,7 +238,11 @@ func (x *alteration) enableTriggers(c *pg.AlterTableCmd) (changed bool, _ error)
 		}
 	}
 	if c.Subtype == pg.AlterTableType_AT_DisableTrigAll && len(x.rel.ForeignKeys)+len(x.a.o.Catalog.Referring(x.rel.ID)) > 0 {
-		x.out.Notices = append(x.out.Notices, fmt.Sprintf("the foreign keys from and to table %q stay in force, with their actions", x.rel.Name))
+		x.out.Notices = append(x.out.Notices, fmt.Sprintf("the foreign keys from and to table %q stay in force", x.rel.Name))
+	}
+	if c.Subtype == pg.AlterTableType_AT_DisableTrigAll || c.Subtype == pg.AlterTableType_AT_EnableTrigAll {
+		disabled := c.Subtype == pg.AlterTableType_AT_DisableTrigAll && len(x.a.o.Catalog.Referring(x.rel.ID)) > 0
+		x.rel.ActionsDisabled, changed = disabled, changed || disabled != x.rel.ActionsDisabled
 	}
 	if mode := triggerModes[c.Subtype]; mode == "A" || mode == "R" {
 		x.out.Notices = append(x.out.Notices, fmt.Sprintf("trigger %q fires for SQL only, not for the rows of a subscription", c.Name))
