@@ -13,9 +13,13 @@ func TestResourceMapEqualsAMap(t *testing.T) {
 	for seed := range uint64(10) {
 		var m resourceMap[int]
 		r, model, mostInRuns := rand.New(rand.NewPCG(seed, 1)), map[Resource]int{}, 0
-		for range 40 {
+		for round := range 40 {
 			id, key, step, deletes := delta.RelationID(r.IntN(2)), r.IntN(2000), []int{1, 1, 2, 1999, 777}[r.IntN(5)], r.IntN(2) == 0
-			for i := range r.IntN(2500) {
+			count := r.IntN(2500)
+			if round == 0 {
+				key, step, count, deletes = 0, 1, 1000, false
+			}
+			for i := range count {
 				res := Resource{id, fmt.Sprintf("%04d", (key+i*step)%2000)}
 				if got, ok := m.get(res); got != model[res] || ok != (got != 0) {
 					t.Fatalf("seed %d: %v is %d, %v; want %d", seed, res, got, ok, model[res])
