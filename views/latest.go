@@ -43,6 +43,9 @@ type Held[V Snapshot] struct {
 	refs   int // guarded by latest.mu
 }
 
+// Hold returns the first hold on a version that is not published. Its last holder closes it.
+func Hold[V Snapshot](v V) *Held[V] { return &Held[V]{Value: v, latest: new(Latest[V]), refs: 1} }
+
 // Publish makes v the newest version; Latest owns it from now on. Versions are published in the order of their
 // Positions.
 func (l *Latest[V]) Publish(v V) error { return l.publish(v, true) }

@@ -27,6 +27,11 @@ func watermarksOf(view delta.RelationID) delta.RelationID { return view | waterm
 // IsWatermarks reports whether an input of a circuit has the watermarks of a view, and no rows.
 func IsWatermarks(input delta.RelationID) bool { return input&watermarksBit != 0 }
 
+// Consults reports whether a circuit with some inputs needs more of a view than its changes: its watermarks, or its expired buckets.
+func Consults(inputs []delta.RelationID, view delta.RelationID) bool {
+	return slices.Contains(inputs, watermarksOf(view)) || slices.Contains(inputs, ExpiredOf(view))
+}
+
 // lateOf names the rows that arrive behind the watermark of a relation.
 func lateOf(stream delta.RelationID) delta.RelationID { return stream | lateBit }
 

@@ -30,7 +30,7 @@ type Frame struct {
 	statement Statement
 	// Finite gives the query the bounds of a materialized view.
 	Finite bool
-	// outer is the version of the statement whose function runs this query, or nil.
+	// outer is the version of the statement whose function runs this query, that of acquireIndependent, or nil.
 	outer Version
 	// around is what the statement reads whose WITH this is, or nil. All parts of one statement read the same (PostgreSQL 7.8.4).
 	around *source
@@ -75,6 +75,13 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 	}
 	if err := s.awaitDefinitions(ctx, r.relations); err != nil {
 		return nil, err
+	}
+	if s.isIndependent(r) {
+		release, err := s.acquireIndependent(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
 	}
 	r, err := s.mergedAtRead(ctx, r)
 	if err == nil {

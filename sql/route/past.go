@@ -102,12 +102,7 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 	if err != nil {
 		return nil, s.tooEarly(at, err)
 	}
-	latest := &views.Latest[*version.Version]{}
-	if err := latest.Publish(v); err != nil {
-		return nil, err
-	}
-	held, err := latest.Acquire(ctx, log.Position{})
-	return held, errors.Join(err, latest.Close()) // the last holder closes it
+	return views.Hold(v), nil
 }
 
 // endOfTick returns the last Position up to another at which the rows of views are known: in a replicated database, a shared cut.

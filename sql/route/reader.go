@@ -47,7 +47,8 @@ type Session interface {
 type Modes struct {
 	AsOf          string // miracledb.as_of; "" for the present
 	Route         string // miracledb.route
-	Latest        bool   // miracledb.read = latest
+	Latest        bool   // miracledb.read = latest or independent
+	Independent   bool   // miracledb.read = independent
 	Location      *time.Location
 	TempFileLimit limit.Bytes // 0: none
 }

@@ -43,7 +43,7 @@ type source struct {
 	noted []delta.RelationID
 }
 
-// past reports whether the statement reads an earlier moment.
+// past reports whether the statement reads an earlier moment or a preview, neither of which has indexes.
 func (s *source) past() bool { return s.held != nil && s.held.Value.Of != nil }
 
 // fix makes the source read what is there now, however late its rows are fetched. A read by key goes without that, for speed.

@@ -64,6 +64,8 @@ type Circuits interface {
 	Explain(id delta.RelationID) (text string, ok bool)
 	// Mirror has a view kept as columns, from the newest version on.
 	Mirror(ctx context.Context, id delta.RelationID) error
+	// AcquireFor returns a version at or after a Position that has some tables and views, without waiting for other views.
+	AcquireFor(ctx context.Context, at log.Position, relations []*catalog.Relation) (Version, error)
 }
 
 // Version is a held version of all stores.

@@ -19,6 +19,9 @@ func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator
 	if s.held == nil {
 		return nil, errs.New(errs.Internal, "stream %q is read without a version", q.Relation.Name)
 	}
+	if p := s.held.Value.Preview; p != nil {
+		return &withAdded{newColumnIterator(ctx, s.held.Retain(), q.Relation, q.Columns), p.Added[q.Relation.ID], q.Relation.RowSchema()}, nil
+	}
 	if s.past() {
 		return s.pastStream(ctx, q.Relation, newColumnIterator(ctx, s.held.Retain(), q.Relation, nil))
 	}

@@ -16,7 +16,7 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 		return nil
 	}
 	defines := p.ChangesCatalog() && p.Input() == nil
-	if !defines && s.settings.Value("miracledb.read") == "latest" {
+	if !defines && s.ready().Latest {
 		return s.db.o.Sequencer.CatchUp(ctx)
 	}
 	var topics []log.TopicID

@@ -262,7 +262,7 @@ type past struct {
 func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if m, ok := p.mu.relations[rel]; ok {
+	if m, ok := p.mu.relations[rel]; ok || p.of.pos.Less(p.at) { // see Under
 		return m, nil
 	}
 	if err := p.of.checkRemembered(metaRowsFrom, rel, p.at); err != nil {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/apache/arrow/go/v17/arrow"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -34,8 +36,19 @@ type Version struct {
 	Watermarks map[delta.RelationID][]int64
 	// Replicated says that other members compute the same relations: the past of views is then read at shared cuts only.
 	Replicated bool
-	// Of is set of a version of the past: the one that it was made from, whose snapshots it lives on.
+	// Of is set of a version of the past or a preview: the one that it was made from, whose snapshots it lives on.
 	Of *views.Held[*Version]
+	// Preview is set if the version is newer than Of.
+	Preview *Preview
+}
+
+// Preview completes a version that one statement has computed because slow views delay the next published version. Such a version has only
+// the tables and the statement's views, without indexes and mirrors.
+type Preview struct {
+	// Added has the rows of append-only views that follow those in the column store.
+	Added map[delta.RelationID][]arrow.Record
+	// Tables is the snapshot on which Version.Tables lives.
+	Tables *heap.Snapshot
 }
 
 // Position returns the log position of the version.
@@ -43,6 +56,9 @@ func (v *Version) Position() log.Position { return v.At }
 
 // Close lets go of the snapshots.
 func (v *Version) Close() error {
+	if v.Preview != nil {
+		return errors.Join(v.Preview.Tables.Close(), v.Of.Release())
+	}
 	if v.Of != nil {
 		return v.Of.Release()
 	}

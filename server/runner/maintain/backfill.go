@@ -129,7 +129,7 @@ func (r *Views) release(fill *backfill) {
 	go func() {
 		defer close(done)
 		// Errors are ignored: the next start removes any staged rows that remain.
-		_ = r.do(context.Background(), func(running context.Context) error {
+		_ = r.doAnyTime(context.Background(), func(running context.Context) error {
 			if r.o.Replicated && slices.Contains(r.maintainer.backfills, fill) {
 				// If this order is lost, the first cut of the next leader ends the announced backfill.
 				_, _ = r.o.submit(running, r.o.term.Load(), tick.Orders{Abandon: fill.rel.ID})

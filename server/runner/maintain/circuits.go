@@ -23,18 +23,23 @@ func (mt *maintainer) stepCircuits(ctx context.Context, t *tick.Tick, to log.Pos
 	appends := countAppends(t)
 	for i, level := range mt.levels {
 		for _, v := range level {
-			v.selected, v.appends = v.selected[:0], appends
+			v.stepping = stepping{selected: v.selected[:0], appends: appends}
 		}
 		for _, r := range mt.routes[i] {
 			r.divide(t.Deltas[r.relation])
 		}
 		for rest := level; len(rest) > 0; mt.fitState() {
 			var stepped []*view
-			stepped, rest = mt.stepLevel(ctx, rest, t, to, b != nil)
+			mt.admitGuests(ctx, func() { stepped, rest = mt.stepLevel(ctx, rest, t, to, b != nil) })
 			for _, v := range stepped {
 				if err := mt.takeResult(ctx, v, t, b); err != nil {
 					return err
 				}
+			}
+		}
+		for i := 0; i < len(level) && to == t.To; i++ {
+			if err := mt.takeEarly(ctx, level[i], t, b); err != nil {
+				return err
 			}
 		}
 		for _, v := range level {
@@ -75,12 +80,21 @@ func (mt *maintainer) stepLevel(ctx context.Context, level []*view, t *tick.Tick
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	defer func() { _ = g.Wait() }() // each view keeps its own error
 	shared, m := false, mt.momentOf(t, to)
-	for i, v := range level {
-		if !v.isDue(t.To) {
-			continue
+	step := func(v *view) {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		if to != t.To {
+			v.divided = t.To
 		}
+		if !v.hasTaken(t.To) { // a guest may have been quicker
+			v.step(ctx, t.Deltas, to, m, write)
+		}
+	}
+	for i, v := range level {
+		v.mu.Lock()
 		work := v.countSelectedRows(t.Deltas)
-		if work == 0 && (to != t.To || v.skip(&m, to)) || v.isRecomputed() {
+		idle := !v.isDue(t.To) || work == 0 && (to != t.To || v.skip(&m, to)) || v.isRecomputed()
+		if v.mu.Unlock(); idle {
 			continue
 		}
 		if len(stepped) > 0 && mt.o.Memory.Busy() {
@@ -88,7 +102,7 @@ func (mt *maintainer) stepLevel(ctx context.Context, level []*view, t *tick.Tick
 		}
 		stepped = append(stepped, v)
 		if work < parallelRows || len(level) == 1 {
-			v.step(ctx, t.Deltas, to, m, write)
+			step(v)
 			continue
 		}
 		if !shared {
@@ -96,7 +110,7 @@ func (mt *maintainer) stepLevel(ctx context.Context, level []*view, t *tick.Tick
 			shared = true
 		}
 		g.Go(func() error {
-			v.step(ctx, t.Deltas, to, m, write)
+			step(v)
 			return nil
 		})
 	}
@@ -128,7 +142,7 @@ func (mt *maintainer) takeResult(ctx context.Context, v *view, t *tick.Tick, b *
 		return mt.fail(ctx, v, v.failed)
 	}
 	if !v.isRecomputed() {
-		mt.merging.note(mt.o.Memory, v.account.Peak(), t.Records)
+		mt.merging.note(mt.o.Memory, v.peak, t.Records)
 	}
 	defer mt.trimBuffers(v)
 	v.settle()
@@ -142,7 +156,7 @@ func (mt *maintainer) takeResult(ctx context.Context, v *view, t *tick.Tick, b *
 	if expired := v.program.Expired(); expired.Len() > 0 {
 		t.Deltas[expired.Relation] = expired
 	}
-	return mt.emit(ctx, v, d, encodingBytes(d) <= mt.o.encodedAtOnce(), t, b)
+	return mt.emit(ctx, v, d, v.inEdits, t, b)
 }
 
 // emit writes a change of a view to the heap, and adds it to t.Deltas for the views that read it. If encoded is set,
@@ -170,8 +184,12 @@ func (mt *maintainer) emit(ctx context.Context, v *view, d delta.Delta, encoded 
 	if v.rel.AppendOnly {
 		return mt.appendRows(ctx, v, d, b)
 	}
-	write := func(piece delta.Delta) error {
-		err := v.write(b)
+	write := func(piece delta.Delta) (err error) {
+		if piece.Len() < parallelRows {
+			err = v.write(b)
+		} else {
+			mt.workOn(ctx, v, func() { err = v.write(b) })
+		}
 		if err == nil {
 			mt.mirrors.apply(v, piece, b)
 		}
@@ -194,6 +212,7 @@ func (mt *maintainer) finish(ctx context.Context, v *view, t *tick.Tick, b *heap
 	switch {
 	case v.broken != nil, awaitsParts(v, t):
 	case !v.synced:
+		v.divided = t.To
 		mt.describe()
 		// Make room first, because a fill can evict only its own state.
 		for v.origin == stateLost && mt.o.Memory != nil && mt.needsRoom() && mt.evictLargest() {
@@ -205,7 +224,10 @@ func (mt *maintainer) finish(ctx context.Context, v *view, t *tick.Tick, b *heap
 			defer mt.arrangeTiers()
 			return mt.fillStream(ctx, v, t, b)
 		}
-		if err = mt.read(t, b, func(r *reading) { v.failed = errs.Guard(func() error { return mt.recompute(ctx, v, t, r) }) }); err == nil {
+		err = mt.read(t, b, func(r *reading) {
+			mt.workOn(ctx, v, func() { v.failed = errs.Guard(func() error { return mt.recompute(ctx, v, t, r) }) })
+		})
+		if err == nil {
 			mt.noteComputed(v, t)
 			err = mt.fail(ctx, v, v.failed)
 			if v.broken == nil {
@@ -215,7 +237,7 @@ func (mt *maintainer) finish(ctx context.Context, v *view, t *tick.Tick, b *heap
 	case v.isDue(t.To) && v.isRecomputed():
 		err = mt.read(t, b, func(r *reading) {
 			v.reading = r
-			v.step(ctx, t.Deltas, t.To, mt.momentOf(t, t.To), true)
+			mt.workOn(ctx, v, func() { v.step(ctx, t.Deltas, t.To, mt.momentOf(t, t.To), true) })
 			v.reading = nil
 		})
 		if err == nil {
@@ -231,7 +253,7 @@ func (mt *maintainer) emitPending(ctx context.Context, v *view, t *tick.Tick, b 
 		return nil
 	}
 	pending := v.pending
-	v.pending = nil
+	v.pending, v.divided = nil, t.To
 	defer pending.close()
 	return pending.emitPieces(func(piece delta.Delta, last bool) error { return mt.emitPiece(ctx, v, piece, last, t, b) })
 }

@@ -15,6 +15,9 @@
 // Ticks that wait are merged (queue.go). Views that select rows by one column get only their own (routing.go), and a
 // circuit divides large changes and large state (dividing.go).
 //
+// While a slow view delays a tick, a statement may step other views through the waiting ticks (gate.go, early.go), and read
+// the results over the newest version (preview.go).
+//
 // A view whose input rows have expired keeps the stored rows that it can no longer compute (history.go). A tier is a
 // view that aggregates into time buckets; a coarser tier reads a finer tier and outlives its buckets (tiers.go).
 //

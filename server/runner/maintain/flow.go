@@ -156,7 +156,7 @@ func (r *Views) loadStatus() []described {
 	if s.stale.Load() {
 		ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
 		defer cancel()
-		if r.do(ctx, func(context.Context) error { r.maintainer.describe(); return nil }) != nil {
+		if r.doAnyTime(ctx, func(context.Context) error { r.maintainer.describe(); return nil }) != nil {
 			s.stale.Store(false) // the next reader does not wait for the same tick again
 		}
 	}

@@ -71,6 +71,7 @@ func (mt *maintainer) stopView(v *view, err error) {
 	}
 	mt.stopped = append(mt.stopped, v.rel.ID)
 	mt.retryLater(v, err)
+	mt.stopEarlyReaders(v)
 	mt.status.stale.Store(true)
 	if mt.o.Broken != nil && err != errSuperseded {
 		mt.o.Broken(v.rel, err)

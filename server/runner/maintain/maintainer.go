@@ -23,6 +23,12 @@ import (
 type maintainer struct {
 	o   *options
 	pos log.Position
+	// current is the tick in progress if it admits early steps, or else nil. furthest is the Position of the circuit that was furthest ahead
+	// after the last tick.
+	current  *tick.Tick
+	furthest log.Position
+	// overfull is set while a view that must stop for lack of memory has early steps, which its readers may have taken. No more are admitted.
+	overfull bool
 	// saved is the Position of the newest checkpoint.
 	saved log.Position
 	// saving is the checkpoint that is being written, or nil. Before rested, no number of records causes the next.

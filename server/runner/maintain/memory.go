@@ -63,6 +63,7 @@ func (v *view) release() {
 }
 
 func (v *view) releaseMemory() {
+	v.dropEarly(len(v.early))
 	v.pending.close()
 	v.pending = nil
 	v.faults.close()
@@ -90,6 +91,7 @@ func (mt *maintainer) trimBuffers(v *view) {
 // stops the views that chooseVictim selects.
 func (mt *maintainer) fitState() {
 	mt.stopFailed()
+	mt.overfull = false
 	pool := mt.o.Memory
 	for pool != nil && pool.Used() > pool.Size/2 && mt.needsRoom() && mt.evictLargest() {
 	}
@@ -105,7 +107,7 @@ func (mt *maintainer) fitState() {
 			continue
 		}
 		v := mt.chooseVictim(all)
-		if v == nil {
+		if mt.overfull = v != nil && len(v.early) > 0; v == nil || mt.overfull {
 			return
 		}
 		mt.stopView(v, pool.Exhausted("the view's state", v.account.State()))

@@ -51,7 +51,7 @@ func (r *Views) Mirror(ctx context.Context, id delta.RelationID) error {
 	var m *mirror
 	for err = held.Release(); err == nil && !done; {
 		waiting, cancel := context.WithTimeoutCause(ctx, leastTurnWait+time.Duration(r.o.Views.Stats(id).Rows)*turnWaitPerRow, errBusy)
-		err = r.do(waiting, func(context.Context) error {
+		err = r.doAnyTime(waiting, func(context.Context) error {
 			mt := r.maintainer
 			if v := mt.find(id); m == nil && v != nil {
 				m = mt.mirrors.begin(v.rel)

@@ -74,6 +74,7 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) err
 		r.shed.Add(1)
 	}
 	r.queued.Add(tickBytes(t))
+	r.o.gate.noteQueued(t)
 	r.ticks <- t
 	return nil
 }
@@ -173,6 +174,7 @@ func (r *Views) absorbQueued(ctx context.Context, t *tick.Tick) error {
 		size += more
 	}
 	r.queued.Add(-size)
+	r.o.gate.forgetThrough(t.To)
 	r.noteTaken()
 	return err
 }

@@ -63,7 +63,7 @@ func (v *view) relieve(ctx context.Context) (again bool) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, reliefPatience)
 	defer cancel()
-	err := r.views.do(ctx, func(context.Context) error {
+	err := r.views.doAnyTime(ctx, func(context.Context) error {
 		again = r.views.maintainer.evictLargest()
 		return nil
 	})

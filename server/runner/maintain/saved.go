@@ -51,6 +51,8 @@ type circuitFile struct {
 	state   bytes.Buffer
 	packs   *pieceWriter
 	evicted bool
+	// failed is the error of serialize.
+	failed error
 	// sum is the file's checksum, once it is finished.
 	sum      uint64
 	finished bool

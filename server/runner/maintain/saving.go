@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -31,6 +32,9 @@ type saving struct {
 	// images has the packs that the first phase has begun. cancel ends that phase.
 	images map[*ivm.Program]*pieceWriter
 	cancel context.CancelFunc
+	// cutAt is set when circuits were ahead after that phase. The cut then waits for that Position, and a view that passes it early is
+	// serialized as it does.
+	cutAt log.Position
 	// manifest is nil before the cut. files and copied are the circuits and the ends of the append-only views at the cut.
 	manifest *manifest
 	files    []*circuitFile
@@ -52,14 +56,17 @@ func (s *saving) start(phase func() error) {
 
 // phaseEnded returns a channel that is closed when continueCheckpoint has work. It is nil without a checkpoint.
 func (s *saving) phaseEnded() <-chan struct{} {
-	if s == nil {
+	if s == nil || s.awaitsCut() {
 		return nil
 	}
 	return s.done
 }
 
+// awaitsCut reports whether the checkpoint waits for the view maintainer to reach cutAt. s may be nil.
+func (s *saving) awaitsCut() bool { return s != nil && s.manifest == nil && !s.cutAt.IsZero() }
+
 // checkpoint saves the state of every circuit at the view maintainer's Position. When it returns, every store is
-// durable at or after that Position, so the next replay needs nothing older.
+// durable at or after that Position, so the next replay needs nothing older. No circuit may be ahead.
 func (mt *maintainer) checkpoint() error {
 	if err := mt.completeCheckpoint(); err != nil {
 		return err
@@ -126,6 +133,10 @@ func (s *saving) pathOf(v *view) string { return s.o.FS.PathJoin(s.dir, circuitN
 func (mt *maintainer) continueCheckpoint() error {
 	s := mt.saving
 	if <-s.done; s.manifest == nil {
+		if s.err == nil && s.cutAt.IsZero() && !mt.isLevel() {
+			s.cutAt = mt.furthest
+			return nil
+		}
 		if mt.records = 0; s.err == nil {
 			s.err = mt.cutCheckpoint(s)
 		}
@@ -145,10 +156,14 @@ func (mt *maintainer) cutCheckpoint(s *saving) error {
 		if !v.synced || v.broken != nil {
 			continue
 		}
-		v.program.SetSizes(mt.o.circuitSizes()) // the last member may have been upgraded
-		f := &circuitFile{view: v, program: v.program, path: s.pathOf(v), packs: s.images[v.program]}
+		var f *circuitFile
+		if len(v.early) > 0 {
+			f, v.early[0].saved = v.early[0].saved, nil
+		} else {
+			f = s.serialize(v)
+		}
 		delete(s.images, v.program)
-		err := f.serialize()
+		err := f.failed
 		if buffered += int64(f.state.Len()); err == nil && f.packs == nil && buffered > mt.o.queueBytes() {
 			err = f.finish(mt.o.FS) // many small states together would take too much memory
 		}
@@ -169,6 +184,14 @@ func (mt *maintainer) cutCheckpoint(s *saving) error {
 	s.images, s.copied = nil, mt.streams.copiedRows()
 	mt.mirrors.mark(mt.pos)
 	return nil
+}
+
+// serialize returns the file of a view whose circuit is at the cut.
+func (s *saving) serialize(v *view) *circuitFile {
+	v.program.SetSizes(s.o.circuitSizes()) // the last member may have been upgraded
+	f := &circuitFile{view: v, program: v.program, path: s.pathOf(v), packs: s.images[v.program]}
+	f.failed = f.serialize()
+	return f
 }
 
 // commit is the third phase.

@@ -58,14 +58,21 @@ func (mt *maintainer) decodeEdits(t *tick.Tick) error {
 		if !ok || len(t.Changed) == 0 && !mt.isRead(id) {
 			continue
 		}
-		c := mt.decoderOf(rel).changes
-		for i := range edits {
-			if err := c.AddEdit(&edits[i]); err != nil {
-				return err
-			}
+		if err := addEdits(t, mt.decoderOf(rel).changes, edits); err != nil {
+			return err
 		}
-		t.Deltas[id] = c.Delta(t.From, t.To)
 	}
+	return nil
+}
+
+// addEdits decodes the edits of a table with c, and adds them to t.Deltas.
+func addEdits(t *tick.Tick, c *tick.Changes, edits []heap.Edit) error {
+	for i := range edits {
+		if err := c.AddEdit(&edits[i]); err != nil {
+			return err
+		}
+	}
+	t.Deltas[c.Rel.ID] = c.Delta(t.From, t.To)
 	return nil
 }
 

@@ -42,6 +42,11 @@ func (mt *maintainer) momentOf(t *tick.Tick, to log.Position) ivm.Moment {
 	if to != t.To {
 		m = ivm.Moment{Now: m.Now, Partial: true, Replicated: m.Replicated}
 	}
+	return mt.completeMoment(m)
+}
+
+// completeMoment adds to the moment of a tick what the applier does not know.
+func (mt *maintainer) completeMoment(m ivm.Moment) ivm.Moment {
 	m.Reprieve, m.Catalog, m.Running = mt.o.Log.History().Reprieve(), mt.catalog, mt.runningProgram
 	return m
 }

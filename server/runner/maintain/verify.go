@@ -60,7 +60,11 @@ func (mt *maintainer) inputWatermarks() map[delta.RelationID][]int64 {
 		if !v.synced || v.broken != nil {
 			continue
 		}
-		if watermarks := v.program.InputWatermarks(); watermarks != nil {
+		watermarks := v.program.InputWatermarks()
+		if len(v.early) > 0 {
+			watermarks = v.early[0].watermarks
+		}
+		if watermarks != nil {
 			all[v.rel.ID] = watermarks
 		}
 	}

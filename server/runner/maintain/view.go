@@ -3,6 +3,7 @@ package maintain
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -18,6 +19,8 @@ import (
 
 // view is the runtime state of one materialized view. Only one goroutine uses it at a time.
 type view struct {
+	// mu is held by whoever uses the view while the gate is open.
+	mu      sync.Mutex
 	o       *options
 	rel     *catalog.Relation
 	schema  *row.Schema
@@ -82,20 +85,33 @@ type view struct {
 	// saved lists the pieces of the view's last checkpoint, which the next checkpoint may reuse.
 	saved pieces
 
-	// selected narrows the inputs of the next step: see route.
-	selected []selectedRows
-	// appends is countAppends of the tick of the next step. The bound on the size of a change holds for each append.
-	appends int
+	// early has the view's early steps, one for each tick from the current tick on. overlay caches their changes.
+	early   []*earlyStep
+	overlay *heap.Overlay
+	// divided is the end of the last tick in which the view's change was not one delta.
+	divided log.Position
 
-	// out and failed are the result of the last step. edits is out encoded for the heap; its keys and rows point into
-	// encoded.
-	out             delta.Delta
-	failed          error
+	stepping
+	// edits is a change encoded for the heap; its keys and rows point into encoded.
 	edits, unsorted []heap.Edit
 	encoded         [][]byte
 	order           []heap.SortKey
 	// origins has, for each edit that adds rows, the index of its row in the delta.
 	origins []int
+}
+
+// stepping has the arguments of a view's next step, and the result of its last.
+type stepping struct {
+	// selected narrows the inputs: see route.
+	selected []selectedRows
+	// appends is countAppends of the tick. The bound on the size of a change holds for each append.
+	appends int
+
+	out    delta.Delta
+	failed error
+	// inEdits says that view.edits holds out. peak is the most working memory that the step has used.
+	inEdits bool
+	peak    limit.Bytes
 }
 
 // open compiles a definition into v. The circuit is empty. A query that does not compile leaves the view broken.
@@ -130,7 +146,7 @@ func (v *view) computes(rel *catalog.Relation) bool {
 
 // isDue reports whether the view is running and its circuit has yet to apply the tick that ends at the Position to.
 func (v *view) isDue(to log.Position) bool {
-	return v.synced && v.broken == nil && v.program.Circuit.Position().Less(to)
+	return v.synced && v.broken == nil && !v.hasTaken(to) && v.program.Circuit.Position().Less(to)
 }
 
 // isRecomputed reports whether the view has no incremental form, so that each step runs its whole query.
@@ -163,6 +179,7 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 // that exceeds encodedAtOnce. It modifies only this view, so several views can be stepped in parallel.
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment, encode bool) {
 	v.account.ResetPeak()
+	v.inEdits = false
 	v.failed = v.runGuarded(ctx, func(ctx context.Context) (err error) {
 		m.Ahead = v.ahead
 		// Steps up to the view's definition are not shared, because a member without a backfill does not take them.
@@ -174,10 +191,12 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 		if size := encodingBytes(v.out); size <= v.o.encodedAtOnce() {
 			if err = processors.MeterOf(ctx).Take(int(size)); err == nil {
 				v.encode(v.out)
+				v.inEdits = true
 			}
 		}
 		return err
 	})
+	v.peak = v.account.Peak()
 }
 
 // write applies v.edits to the view's rows and indexes in the heap. It relies on each row that the circuit retracts

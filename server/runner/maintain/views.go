@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +26,9 @@ type options struct {
 	relief   *relief
 	term     atomic.Pointer[term] // nil unless this node leads a replicated database
 	repaired bool                 // a start without views happened after the newest checkpoint
+	gate     gate
+	// earlyBytes is the memory of all early steps.
+	earlyBytes atomic.Int64
 }
 
 // Views runs the view maintainer in the goroutine that calls Follow. Other goroutines reach the view maintainer through
@@ -46,6 +50,7 @@ type Views struct {
 	queued   atomic.Int64    // the bytes of the ticks in both channels
 	shed     atomic.Int64    // how many of them have shed rows
 	rereader apply.Rereader
+	copying  sync.Mutex // guards rereader and the queued ticks while the gate is open
 	// overdrawn counts the ticks that were queued beyond the limit of bytes: see growFor.
 	overdrawn int
 	// stopping is the time of BeginStop, or nil. leftBehind is set once Send has discarded a tick.
@@ -55,16 +60,19 @@ type Views struct {
 	opened    time.Time
 	recovered chan struct{}
 	declared  bool // a checkpoint is due for tick.Declared
-	// tasks run in the view maintainer's goroutine between ticks, until stopped is closed.
-	tasks   chan func(context.Context)
-	stopped chan struct{}
+	// tasks run in the view maintainer's goroutine between ticks, until stopped is closed. levelTasks wait until no circuit is ahead, and
+	// levelWaiters counts their senders.
+	tasks, levelTasks chan func(context.Context)
+	levelWaiters      atomic.Int32
+	stopped           chan struct{}
 }
 
 // Open reads the Positions of the stores and of the newest checkpoint. The caller must then advance the catalog to the
 // Position that Start returns, and call Restore.
 func Open(with tick.Options) (r *Views, err error) {
 	r = &Views{o: options{Options: with, watch: newWatchdog(with.Log)}, end: with.Log.End(), ticks: make(chan *tick.Tick, maxTicks),
-		taken: make(chan struct{}, 1), unmerged: make(chan *tick.Tick, 1), tasks: make(chan func(context.Context)), stopped: make(chan struct{})}
+		taken: make(chan struct{}, 1), unmerged: make(chan *tick.Tick, 1), stopped: make(chan struct{}),
+		tasks: make(chan func(context.Context)), levelTasks: make(chan func(context.Context))}
 	o := &r.o
 	o.relief = newRelief(r)
 	r.rereader, r.opened, r.recovered = apply.NewRereader(&o.Options), time.Now(), make(chan struct{})
@@ -191,14 +199,14 @@ func (r *Views) Stop() {
 	}
 }
 
-// Close writes a last checkpoint after Stop, unless a tick was interrupted or recovery did not finish.
+// Close writes a last checkpoint after Stop, unless a tick was interrupted, a circuit is ahead, or recovery did not finish.
 func (r *Views) Close() error {
 	defer func() {
 		for _, v := range r.maintainer.views {
 			v.closeStore()
 		}
 	}()
-	if r.maintainer.torn || r.maintainer.pos.Less(r.end) {
+	if r.maintainer.torn || !r.maintainer.isLevel() || r.maintainer.pos.Less(r.end) {
 		return nil
 	}
 	return r.maintainer.checkpoint()
@@ -220,7 +228,10 @@ func (r *Views) Follow(ctx context.Context) error {
 	defer cut.Stop()
 	began, replaying := r.o.Clock.Now(), r.maintainer.pos.Less(r.end)
 	for {
-		due := false
+		due, levelTasks := false, r.levelTasks
+		if !r.maintainer.isLevel() {
+			levelTasks = nil
+		}
 		select {
 		case t, ok := <-r.nextTicks():
 			if !ok {
@@ -228,6 +239,11 @@ func (r *Views) Follow(ctx context.Context) error {
 			}
 			if err := r.step(ctx, t); err != nil {
 				return err
+			}
+			if s := r.maintainer.saving; s.awaitsCut() && s.cutAt == r.maintainer.pos {
+				if err := r.unlessScarce(r.maintainer.continueCheckpoint()); err != nil {
+					return err
+				}
 			}
 			due = r.maintainer.isCheckpointDue()
 			if replaying && !r.maintainer.pos.Less(r.end) {
@@ -239,6 +255,8 @@ func (r *Views) Follow(ctx context.Context) error {
 				return err
 			}
 		case task := <-r.tasks:
+			task(ctx)
+		case task := <-levelTasks:
 			task(ctx)
 		case <-beats.C:
 			r.maintainer.beat(ctx)
@@ -281,6 +299,10 @@ func (r *Views) step(ctx context.Context, t *tick.Tick) error {
 		return err
 	}
 	defer done()
+	if r.levelWaiters.Load() == 0 && !r.declared && !r.maintainer.overfull {
+		r.maintainer.current = t
+	}
+	defer r.maintainer.endEarly()
 	if err := r.maintainer.step(ctx, t); err != nil {
 		return err
 	}
@@ -310,12 +332,23 @@ func (r *Views) step(ctx context.Context, t *tick.Tick) error {
 	return r.maintainer.keepForCheck()
 }
 
-// do runs a task in the view maintainer's goroutine, between two ticks. The task receives the context of Follow; ctx
-// only bounds the wait for the task to start.
+// do runs a task in the view maintainer's goroutine, between two ticks, when all circuits are at its Position. The task
+// receives the context of Follow; ctx only bounds the wait for the task to start.
 func (r *Views) do(ctx context.Context, task func(running context.Context) error) error {
+	r.levelWaiters.Add(1)
+	defer r.levelWaiters.Add(-1)
+	return r.submit(ctx, r.levelTasks, task)
+}
+
+// doAnyTime is do for a task that allows circuits to be ahead.
+func (r *Views) doAnyTime(ctx context.Context, task func(running context.Context) error) error {
+	return r.submit(ctx, r.tasks, task)
+}
+
+func (r *Views) submit(ctx context.Context, to chan<- func(context.Context), task func(running context.Context) error) error {
 	done := make(chan error, 1)
 	select {
-	case r.tasks <- func(running context.Context) { done <- task(running) }:
+	case to <- func(running context.Context) { done <- task(running) }:
 		return <-done
 	case <-r.stopped:
 		return errs.New(errs.Unavailable, "the views have stopped")

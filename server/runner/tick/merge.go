@@ -177,3 +177,20 @@ func (t *Tick) RestoreEdits() error {
 	t.UnreadEdits = nil
 	return nil
 }
+
+// Excerpt returns a tick with the changes of some relations alone. It borrows from t, and is not released.
+func (t *Tick) Excerpt(ids []delta.RelationID) *Tick {
+	return &Tick{From: t.From, To: t.To, Catalog: t.Catalog, Tables: t.Tables, LogBytes: t.LogBytes,
+		Deltas: only(t.Deltas, ids), Edits: only(t.Edits, ids), Streams: only(t.Streams, ids), Unread: only(t.Unread, ids), Appends: only(t.Appends, ids),
+		UnreadEdits: slices.DeleteFunc(slices.Clone(t.UnreadEdits), func(id delta.RelationID) bool { return !slices.Contains(ids, id) })}
+}
+
+func only[V any](all map[delta.RelationID]V, ids []delta.RelationID) map[delta.RelationID]V {
+	some := map[delta.RelationID]V{}
+	for _, id := range ids {
+		if v, ok := all[id]; ok {
+			some[id] = v
+		}
+	}
+	return some
+}

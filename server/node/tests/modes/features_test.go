@@ -46,6 +46,13 @@ var features = []feature{
 			"UPDATE @_d SET g = 1")
 		x.expect("1|7|4", "SELECT * FROM @_v")
 	}},
+	{name: "independent reads", run: func(x *trial) {
+		x.write(createTable, "CREATE MATERIALIZED VIEW @_count AS SELECT count(*) FROM @",
+			"CREATE MATERIALIZED VIEW @_slow AS SELECT count(*) FROM @ a JOIN @ b ON a.id + b.id < 4", "INSERT INTO @ SELECT generate_series(1, 2000)",
+			"DELETE FROM @ WHERE id = 2")
+		x.expect("1999", "SET LOCAL miracledb.read = independent; TABLE @_count")
+		x.expect("1999|1", "SELECT * FROM @_count, @_slow")
+	}},
 	{name: "sequences", run: func(x *trial) {
 		x.write("CREATE TABLE @ (id serial PRIMARY KEY)", "INSERT INTO @ DEFAULT VALUES", "INSERT INTO @ DEFAULT VALUES")
 		x.expect("1\n2", "SELECT id FROM @ ORDER BY id")
