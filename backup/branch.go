@@ -52,7 +52,7 @@ func (w *installer) link(ctx context.Context, image *Image) error {
 		}
 		// Whatever else there is may grow or be rewritten in place, and two servers must not write to one file.
 		sealed, _ := path.Match(LogFolder+"/partitions/*/*.log", name)
-		immutable := sealed && e.Path != lastSegment[filepath.Dir(e.Path)] || slices.Contains([]string{".sst", ".parquet", ".keys", ".appends", ".deleted", ".pack"}, path.Ext(name))
+		immutable := sealed && e.Path != lastSegment[filepath.Dir(e.Path)] || slices.Contains([]string{".sst", ".undo", ".parquet", ".keys", ".appends", ".deleted", ".pack"}, path.Ext(name))
 		if immutable && info.Size() == e.Size && os.Link(e.Path, filepath.Join(w.folder, name)) == nil {
 			continue
 		}

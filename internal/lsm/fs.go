@@ -20,6 +20,9 @@ func (p pebbleFS) Unwrap() vfs.FS { return p.FS }
 // Create lets flushes and compactions fail on a full disk, because Pebble then removes their partial output, and pauses before their next
 // attempt. The database's other files wait for space, since a failure to write one is fatal. A checkpoint in another directory just fails.
 func (p pebbleFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if before := p.db.options.BeforeFlush; before != nil && category == "pebble-memtable-flush" {
+		before()
+	}
 	switch {
 	case category == "pebble-memtable-flush" || category == "pebble-compaction":
 		p.db.mu.Lock()

@@ -35,6 +35,8 @@ type Options struct {
 	Fatal func(error)
 	// Warn, if set, is called for the first failure in the background after a flush that has succeeded. It must not block.
 	Warn func(error)
+	// BeforeFlush, if set, is called before a flush writes a file. It makes durable what the committed batches refer to.
+	BeforeFlush func()
 	// Impatient makes every write fail on a full disk, for a program that must end.
 	Impatient bool
 }
@@ -122,11 +124,14 @@ func (db *DB) noteFailure(err error) {
 }
 
 func (db *DB) foundDamage(info pebble.DataCorruptionInfo) {
+	db.NoteDamage(errs.New(errs.Corrupt, "%s: %v", info.Path, info.Details))
+}
+
+// NoteDamage records damage for Damage. An owner calls it for the files that it keeps beside Pebble's.
+func (db *DB) NoteDamage(err error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	if db.mu.damage == nil {
-		db.mu.damage = errs.New(errs.Corrupt, "%s: %v", info.Path, info.Details)
-	}
+	db.mu.damage = cmp.Or(db.mu.damage, err)
 }
 
 // sleep reports false if the DB closes first.

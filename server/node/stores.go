@@ -64,7 +64,7 @@ func (n *Node) openHeapsAndColumns() (err error) {
 		return n.unopened("tables", err)
 	}
 	n.onClose(n.Tables.Close)
-	if n.Views, err = heap.Open(n.budget.viewRows(heap.Options{Dir: n.dir.dir("views"), WriteHeavy: true, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, Fatal: n.fatal})); err != nil {
+	if n.Views, err = heap.Open(n.budget.viewRows(heap.Options{Dir: n.dir.dir("views"), WriteHeavy: true, UndoInFiles: true, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, Fatal: n.fatal})); err != nil {
 		return n.unopened("views", err)
 	}
 	n.onClose(n.Views.Close)

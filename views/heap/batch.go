@@ -2,6 +2,7 @@ package heap
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -28,6 +29,11 @@ type Batch struct {
 	undo    int
 	scratch []byte
 	err     error // first failure: the batch can only be discarded
+
+	// framed are the blocks of undo records that wait in frames for an undo file. They have framedBytes before compression.
+	framed      []framedBlock
+	frames      []byte
+	framedBytes int
 
 	// What has outgrown memory: see spill.
 	spilled *Scratch // nil: nothing has
@@ -59,7 +65,7 @@ func (s *Store) Begin(pos delta.Position) (*Batch, error) {
 	}
 	return &Batch{
 		store: s, b: s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(int(s.opts.Batch / 2))), pos: pos, runs: map[delta.RelationID]rowRun{},
-		overlay: map[string]*written{}, stats: map[delta.RelationID]*counts{}, undone: map[delta.RelationID]struct{}{},
+		overlay: map[string]*written{}, stats: map[delta.RelationID]*counts{}, undone: map[delta.RelationID]struct{}{}, frames: s.undoFrames,
 	}, nil
 }
 
@@ -198,7 +204,10 @@ func (b *Batch) Commit() error {
 	if err := b.seal(); err != nil {
 		return err
 	}
+	s.files.committing.Lock()
+	defer s.files.committing.Unlock()
 	floor, err := b.prune()
+	err = cmp.Or(err, b.fileFramed(floor))
 	s.settled.Store(nil)
 	switch {
 	case err != nil:
@@ -311,7 +320,7 @@ func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *written, value
 
 // wrote ends a write.
 func (b *Batch) wrote(err error) error {
-	if err == nil && b.b.Len() >= int(b.store.opts.Batch) {
+	if err == nil && b.b.Len()+b.framedBytes >= int(b.store.opts.Batch) {
 		return b.spill()
 	}
 	return b.fail(err)

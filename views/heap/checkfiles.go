@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// CheckFiles verifies the manifest of a closed store or of a copy that Link has made, and the checksums of the tables for which wanted
+// CheckFiles verifies the manifest of a closed store or of a copy that Link has made, and the checksums of the files for which wanted
 // returns true. It ignores the unfinished tables that a crash leaves behind, and changes no file. Errors: Corrupt.
 func CheckFiles(ctx context.Context, dir string, wanted func(path string) bool) (err error) {
 	s := &Store{opts: Options{Dir: dir}}
@@ -35,6 +35,16 @@ func CheckFiles(ctx context.Context, dir string, wanted func(path string) bool) 
 			if path := filepath.Join(dir, t.BackingSSTNum.String()+".sst"); err == nil && wanted(path) && !checked[path] {
 				checked[path], err = true, CheckTable(ctx, path)
 			}
+		}
+	}
+	if s.db = db; err != nil {
+		return err
+	}
+	extents, err := s.listUndoFiles()
+	for id, extent := range extents {
+		for offset := int64(0); offset < extent.Size && err == nil && wanted(s.undoPath(id)); {
+			block, damage := s.readFrame(s.opts.FS, id, offset)
+			offset, err = offset+int64(frameHeader+len(block)), errors.Join(damage, ctx.Err())
 		}
 	}
 	return err

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -22,10 +24,15 @@ func (s *Store) UndoFiles(floor delta.Position) ([]string, error) {
 	for name := range spans {
 		names = append(names, name)
 	}
+	for id, extent := range s.sealUndo() {
+		if !floor.Less(extent.Last) {
+			names = append(names, id.name())
+		}
+	}
 	return names, err
 }
 
-// undoSpans maps those files to the undo records of their relation up to floor.
+// undoSpans maps the tables among those files to the undo records of their relation up to floor.
 func undoSpans(db *pebble.DB, floor delta.Position) (map[string]pebble.KeyRange, error) {
 	levels, err := db.SSTables()
 	spans := map[string]pebble.KeyRange{}
@@ -54,7 +61,7 @@ func DropUndo(dir string, floor delta.Position, missing map[string]int64) (err e
 			return err
 		}
 	}
-	s := &Store{opts: Options{Dir: dir}}
+	s := &Store{opts: Options{Dir: dir}, undoRelations: map[delta.RelationID]struct{}{}}
 	s.opts.defaults()
 	o := s.pebbleOptions()
 	o.DisableAutomaticCompactions, o.DisableTableStats, o.ErrorIfNotExists = true, true, true
@@ -78,7 +85,12 @@ func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error
 		return err
 	}
 	excised := map[string]bool{}
+	var files []undoFileID
 	for name := range missing {
+		if id, err := strconv.ParseUint(strings.TrimSuffix(name, undoSuffix), 16, 64); err == nil {
+			files = append(files, undoFileID(id))
+			continue
+		}
 		span, ok := spans[name]
 		if !ok {
 			return errs.New(errs.Corrupt, "heap: %s of %s holds more than undo records up to %v", name, s.opts.Dir, floor)
@@ -90,6 +102,9 @@ func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error
 			}
 		}
 	}
+	if err := s.forgetUndoFiles(floor, files); err != nil {
+		return wrap("drop undo records", err)
+	}
 	stored, found, err := s.get(nil, metaFloor)
 	if key := floor.AppendBinary(nil); err == nil && (!found || bytes.Compare(stored, key) < 0) {
 		err = wrap("drop undo records", s.db.Set(metaFloor, key, pebble.NoSync))
@@ -98,4 +113,20 @@ func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error
 		return err
 	}
 	return s.Flush()
+}
+
+// forgetUndoFiles deletes the keys of undo files that end at or before floor, and every undo record that may refer to them.
+func (s *Store) forgetUndoFiles(floor delta.Position, files []undoFileID) error {
+	if len(files) == 0 {
+		return nil
+	}
+	err := s.loadUndoRelations()
+	delete(s.undoRelations, marks)
+	for rel := range s.undoRelations {
+		err = errors.Join(err, s.db.DeleteRange(appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, after(floor), nil), pebble.NoSync))
+	}
+	for _, id := range files {
+		err = errors.Join(err, s.db.Delete(id.key(), pebble.NoSync))
+	}
+	return err
 }

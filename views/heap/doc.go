@@ -1,6 +1,6 @@
 // Package heap is the row store: rows of tables and of materialized views by key, and secondary indexes, in Pebble.
 //
-// Everything lives in one Pebble instance whose own WAL is off: the log is the WAL. One goroutine writes, a batch at a
+// The rows live in one Pebble instance whose own WAL is off: the log is the WAL. One goroutine writes, a batch at a
 // Position:
 //
 //	b, _ := store.Begin(pos)
@@ -13,7 +13,7 @@
 //
 // Besides the rows, a batch writes one undo record per changed key: what was there before. They answer two questions
 // about the kept past (above UndoFloor): what changed between two Positions (Changes), and what was there at an earlier
-// one (Snapshot.AsOf). SetUndoFloor says what nobody needs any more.
+// one (Snapshot.AsOf). SetUndoFloor says what nobody needs any more. Large blocks of undo records may be kept in files beside Pebble (undofile.go).
 //
 // A relation without a key is a multiset: the whole encoded row is the key and the value holds how often it is there
 // (Batch.AddWeight, SplitWeight).

@@ -28,7 +28,7 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 		return err
 	}
 	var undoKey []byte
-	return scanUndo(it, func(pos delta.Position, key, old []byte) error {
+	return s.scanUndo(it, func(pos delta.Position, key, old []byte) error {
 		undoKey = appendUndoKey(undoKey[:0], rel, pos, key)
 		d := Difference{Key: bytes.Clone(key), Old: bytes.Clone(old)}
 		record, changedAgain, err := next.get(undoKey)
@@ -85,7 +85,7 @@ func (n *successors) link(it *pebble.Iterator) error {
 		return err
 	}
 	for ; it.Valid(); it.Prev() {
-		if err := eachUndo(it.Key(), it.Value(), visit); err != nil {
+		if err := n.store.visitUndo(it, visit); err != nil {
 			return err
 		}
 	}

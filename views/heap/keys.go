@@ -12,7 +12,7 @@ const (
 	spaceRow   = 'd' // d relation key           -> row
 	spaceIndex = 'i' // i index entry            -> primary key
 	spaceMeta  = 'm' // m name                   -> what the store knows of itself
-	spaceUndo  = 'u' // u relation position key  -> 0 (was absent) or 1 row, or 2 block; relation 0: see Mark
+	spaceUndo  = 'u' // u relation position key  -> 0 (was absent) or 1 row, 2 block, or 3 reference; relation 0: see Mark
 )
 
 const (

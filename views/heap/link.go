@@ -1,9 +1,25 @@
 package heap
 
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
 // Link makes a store in a new directory out of links to the files that have been flushed.
 func (s *Store) Link(dir string) error {
 	if err := s.Damage(); err != nil {
 		return err
 	}
-	return wrap("link into "+dir, s.db.Checkpoint(dir))
+	obsolete := &s.files.obsolete // the flushed files may not have the deletion of their keys yet
+	obsolete.Lock()
+	defer obsolete.Unlock()
+	err := s.db.Checkpoint(dir)
+	ids := slices.AppendSeq(slices.Collect(maps.Keys(s.sealUndo())), maps.Keys(obsolete.since))
+	for i := 0; i < len(ids) && err == nil; i++ {
+		err = vfs.LinkInto(s.opts.FS, dir, s.undoPath(ids[i]))
+	}
+	return wrap("link into "+dir, cmp.Or(err, vfs.SyncDir(s.opts.FS, dir)))
 }

@@ -16,7 +16,11 @@ import (
 // Purge implements views.Store. Undo records are not deleted data: see Forget.
 func (s *Store) Purge(ctx context.Context) error {
 	s.rows.clear() // it remembers deleted keys as absent
-	return wrap("purge", s.db.Purge(ctx))
+	files, err := s.emptyUndoFiles(ctx)
+	if err == nil {
+		err = s.retireUndo(files, func() error { return s.db.Purge(ctx) })
+	}
+	return wrap("purge", err)
 }
 
 // Each of these keys, followed by a relation's id, has the Position before which the relation's changes, or also its rows, are forgotten.
@@ -31,7 +35,9 @@ func relationKey(meta []byte, rel delta.RelationID) []byte {
 // reader may hold such a row and would never learn of its deletion. No replay may begin before the Position.
 func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func(at delta.Position, key []byte) bool) error {
 	lo, hi := appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, after(through), nil)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	snap := s.db.NewSnapshot() // it keeps the undo files
+	defer func() { _ = snap.Close() }()
+	it, err := snap.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {
 		return wrap("forget", err)
 	}
@@ -44,7 +50,7 @@ func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func
 	}
 	for ok := erased != nil && it.First(); ok && err == nil; ok = it.Next() {
 		var at delta.Position
-		if at, err = eraseUndo(b, rel, it.Key(), it.Value(), erased); !at.IsZero() {
+		if at, err = s.eraseUndo(b, rel, it, erased); !at.IsZero() {
 			last = at
 		}
 		if err == nil && b.Len() >= int(s.opts.Batch) { // the rewritten blocks may be many

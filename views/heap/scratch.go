@@ -82,6 +82,9 @@ func (b *Batch) spill() error {
 		b.spilled.fs = b.store.db.WaitingFS() // for the sorter: the append is durable, so the batch must not fail
 		b.entries = b.spilled.NewSorter("entries", int(b.store.opts.Batch))
 	}
+	if err := b.inlineFramed(); err != nil {
+		return b.fail(err)
+	}
 	var value []byte
 	r := b.b.Reader()
 	for {
@@ -184,5 +187,5 @@ func (b *Batch) Fullness() float64 {
 		return 1
 	}
 	o := &b.store.opts
-	return max(float64(b.b.Len())/float64(o.Batch), float64(b.b.Len()+entryBytes*int(b.b.Count()))/float64(o.MemTable/2))
+	return max(float64(b.b.Len()+b.framedBytes)/float64(o.Batch), float64(b.b.Len()+entryBytes*int(b.b.Count()))/float64(o.MemTable/2))
 }

@@ -42,6 +42,8 @@ type Options struct {
 	VerifyOld bool
 	// SingleUndo reports whether the store must stay readable for releases that know no blocks of undo records; nil: never.
 	SingleUndo func() bool
+	// UndoInFiles keeps the large blocks of undo records that Batch.Rewrite makes outside Pebble: see undofile.go.
+	UndoInFiles bool
 	// UndoBatch is how many undo records are written between two removals of those below the floor; 0: 100,000.
 	UndoBatch int
 
@@ -81,6 +83,7 @@ type Store struct {
 	cache *blockCache
 	rows  rowCache
 	gaps  gaps
+	files undoFiles
 
 	writing atomic.Bool // a batch is open
 	// settled is the Position that Pebble has. It is nil during a commit, and before the first.
@@ -102,6 +105,7 @@ type Store struct {
 	// What the applier alone touches.
 	undoRelations map[delta.RelationID]struct{} // have undo records above floor
 	undoBuffer    []byte                        // see writeUndo
+	undoFrames    []byte                        // see putUndo
 	undoWritten   int                           // since the last removal
 	undoLeft      delta.Position                // up to which that may have left records; zero: it has not
 }
@@ -117,7 +121,7 @@ func Open(opts Options) (*Store, error) {
 	o := s.pebbleOptions()
 	s.cache = newBlockCache(&opts)
 	o.Cache = s.cache.Cache
-	db, err := lsm.Open(opts.Dir, lsm.Options{Pebble: o, Fatal: opts.Fatal})
+	db, err := lsm.Open(opts.Dir, lsm.Options{Pebble: o, Fatal: opts.Fatal, BeforeFlush: func() { s.sealUndo() }})
 	if err != nil {
 		s.cache.Unref()
 		return nil, wrap("open "+opts.Dir, err)
@@ -126,7 +130,10 @@ func Open(opts Options) (*Store, error) {
 		return nil, errors.Join(wrap("open "+opts.Dir, err), db.Close())
 	}
 	s.db = db
-	if err := s.load(); err != nil {
+	if err = s.load(); err == nil {
+		err = s.loadUndoFiles()
+	}
+	if err != nil {
 		db.Close()
 		s.cache.Unref()
 		return nil, err
@@ -265,7 +272,7 @@ func (s *Store) DurablePosition() delta.Position {
 }
 
 // Flush makes every committed batch durable. It gives up on a disk that keeps refusing: what was not flushed comes from the log again.
-func (s *Store) Flush() error { return wrap("flush", s.db.Flush()) }
+func (s *Store) Flush() error { return wrap("flush", s.retireUndo(s.findExpiredUndo(), s.db.Flush)) }
 
 // Close flushes and closes. Snapshots, iterators and batches must be closed before.
 func (s *Store) Close() error {
@@ -301,7 +308,7 @@ func (s *Store) Checkpoint(dir string) error {
 	if err := s.Flush(); err != nil {
 		return err
 	}
-	return wrap("checkpoint", s.db.Checkpoint(dir))
+	return s.Link(dir)
 }
 
 // wrap gives Pebble's errors a kind and the operation.

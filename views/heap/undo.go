@@ -151,7 +151,7 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 	for it.Last(); it.Valid(); it.Prev() {
 		var pos delta.Position
 		records := int64(0)
-		err := eachUndo(it.Key(), it.Value(), func(at delta.Position, _, _ []byte) error {
+		err := s.state.store.visitUndo(it, func(at delta.Position, _, _ []byte) error {
 			pos, records = at, records+1
 			return nil
 		})
@@ -196,7 +196,7 @@ func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(D
 	now.First()
 	var full []byte
 	var copies slab
-	err = scanUndo(undone, func(_ delta.Position, key, old []byte) error {
+	err = s.state.store.scanUndo(undone, func(_ delta.Position, key, old []byte) error {
 		full = appendKey(full[:0], spaceRow, rel, key)
 		c := Difference{Key: copies.clone(key), Old: copies.clone(old)}
 		var changed bool
@@ -287,7 +287,7 @@ func (s *Snapshot) CheckUndo(ctx context.Context, rel delta.RelationID) (err err
 		return wrap("read undo", err)
 	}
 	for it.First(); it.Valid() && err == nil; it.Next() {
-		err = eachUndo(it.Key(), it.Value(), func(delta.Position, []byte, []byte) error { return nil })
+		err = s.state.store.visitUndo(it, func(delta.Position, []byte, []byte) error { return nil })
 		err = cmp.Or(err, context.Cause(ctx))
 	}
 	return cmp.Or(wrap("read undo", it.Close()), err)
@@ -322,7 +322,7 @@ func (s *Snapshot) undo(rel delta.RelationID, from, to delta.Position) (map[stri
 	defer it.Close()
 	m := map[string][]byte{}
 	var full []byte
-	return m, scanUndo(it, func(_ delta.Position, key, old []byte) error {
+	return m, s.state.store.scanUndo(it, func(_ delta.Position, key, old []byte) error {
 		full = appendKey(full[:0], spaceRow, rel, key)
 		if _, seen := m[string(full)]; !seen { // the earliest record holds what was there at from
 			m[string(full)] = bytes.Clone(old)

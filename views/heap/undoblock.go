@@ -70,7 +70,7 @@ func appendUndoValue(b, old []byte) []byte {
 
 // writeUndo writes the undo records of edits, which are in the order of their keys.
 func (b *Batch) writeUndo(rel delta.RelationID, edits []Edit) error {
-	w := b.newUndoWriter(rel, b.store.undoBuffer, func(key, value []byte) error { return b.wrote(b.b.Set(key, value, nil)) })
+	w := b.newUndoWriter(rel, b.store.undoBuffer, b.putUndo)
 	for i := range edits {
 		if err := w.add(edits[i].Key, edits[i].Old); err != nil {
 			return err
@@ -141,12 +141,12 @@ func eachUndo(k, v []byte, visit undoVisitor) error {
 }
 
 // scanUndo visits all records within the bounds of an iterator, ordered by Position and then by key.
-func scanUndo(it *pebble.Iterator, visit undoVisitor) error {
+func (s *Store) scanUndo(it *pebble.Iterator, visit undoVisitor) error {
 	var open undoMerge
 	for it.First(); it.Valid(); it.Next() {
-		v, err := it.ValueAndErr()
+		v, err := s.undoValue(it)
 		if err != nil {
-			return wrap("read undo", err)
+			return err
 		}
 		if isUndoBlock(it.Key(), v) {
 			v = bytes.Clone(v) // the block stays open while the iterator moves on
@@ -199,9 +199,9 @@ func (m *undoMerge) visitBefore(next *undoCursor, visit undoVisitor) error {
 
 // eraseUndo adds to b the replacement of an entry by its records that erased does not select. It returns the entry's Position if any
 // record is selected, and otherwise zero.
-func eraseUndo(b *pebble.Batch, rel delta.RelationID, k, v []byte, erased func(delta.Position, []byte) bool) (at delta.Position, err error) {
+func (s *Store) eraseUndo(b *pebble.Batch, rel delta.RelationID, it *pebble.Iterator, erased func(delta.Position, []byte) bool) (at delta.Position, err error) {
 	var kept []Edit
-	err = eachUndo(k, v, func(pos delta.Position, key, old []byte) error {
+	err = s.visitUndo(it, func(pos delta.Position, key, old []byte) error {
 		if erased(pos, key) {
 			at = pos
 		} else {
@@ -213,7 +213,7 @@ func eraseUndo(b *pebble.Batch, rel delta.RelationID, k, v []byte, erased func(d
 		return at, err
 	}
 	w := undoWriter{rel: rel, pos: at, put: func(key, value []byte) error { return b.Set(key, value, nil) }}
-	err = b.Delete(k, nil)
+	err = b.Delete(it.Key(), nil)
 	for _, e := range kept {
 		err = cmp.Or(err, w.add(e.Key, e.Old))
 	}

@@ -1,0 +1,150 @@
+package heap
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"os"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+// An undo file ends in three steps: its references are deleted or replaced, then its key is deleted, and once that is durable and no older
+// snapshot is open, the file is removed.
+
+// listUndoFiles returns the undo files that have a key. Errors: Corrupt if one is missing or too short.
+func (s *Store) listUndoFiles() (map[undoFileID]undoExtent, error) {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaUndoFile, UpperBound: []byte{spaceMeta, metaUndoFile[1] + 1}})
+	if err != nil {
+		return nil, wrap("open", err)
+	}
+	defer it.Close()
+	extents := map[undoFileID]undoExtent{}
+	for it.First(); it.Valid(); it.Next() {
+		var extent undoExtent
+		if _, err := binary.Decode(it.Value(), binary.BigEndian, &extent); err != nil || len(it.Key()) != len(metaUndoFile)+8 {
+			return nil, errs.New(errs.Corrupt, "heap: record %x of an undo file is damaged", it.Key())
+		}
+		id := undoFileID(binary.BigEndian.Uint64(it.Key()[len(metaUndoFile):]))
+		if info, err := s.opts.FS.Stat(s.undoPath(id)); err != nil {
+			return nil, s.damagedUndo(id, 0)
+		} else if info.Size() < extent.Size {
+			return nil, s.damagedUndo(id, info.Size())
+		}
+		extents[id] = extent
+	}
+	return extents, wrap("open", it.Error())
+}
+
+// loadUndoFiles finds the undo files, and removes the garbage that a crash has left.
+func (s *Store) loadUndoFiles() error {
+	extents, err := s.listUndoFiles()
+	if err != nil {
+		return err
+	}
+	s.files.mu.extents, s.files.obsolete.since = extents, map[undoFileID]pebble.SeqNum{}
+	used := map[string]bool{}
+	for id := range extents {
+		used[s.undoPath(id)] = true
+	}
+	paths, err := vfs.Matching(s.opts.FS, s.opts.Dir, "*"+undoSuffix)
+	for _, path := range paths {
+		if !used[path] {
+			err = cmp.Or(err, s.opts.FS.Remove(path))
+		}
+	}
+	return wrap("open", err)
+}
+
+// retireUndo deletes the keys of sealed files that have no references, and calls flush. It then removes the files that nobody can read.
+func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) error {
+	f, b := &s.files, s.db.NewBatch()
+	defer func() { _ = b.Close() }()
+	var err error
+	for id := range files {
+		err = cmp.Or(err, b.Delete(id.key(), nil))
+	}
+	if err == nil && len(files) > 0 {
+		err = s.apply(b)
+	}
+	if err != nil {
+		return err
+	}
+	f.obsolete.Lock()
+	f.mu.Lock()
+	for id := range files {
+		if _, first := f.mu.extents[id]; first { // another flush may have removed the file meanwhile
+			delete(f.mu.extents, id)
+			f.obsolete.since[id] = b.SeqNum()
+		}
+	}
+	f.mu.Unlock()
+	flushed := maps.Clone(f.obsolete.since)
+	f.obsolete.Unlock()
+	if err := flush(); err != nil || len(flushed) == 0 {
+		return err
+	}
+	f.obsolete.Lock()
+	defer f.obsolete.Unlock()
+	open := s.db.Metrics().Snapshots
+	for id, since := range flushed {
+		if open.Count > 0 && open.EarliestSeqNum < since {
+			continue
+		}
+		if err := vfs.Remove(s.opts.FS, s.undoPath(id)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		delete(f.obsolete.since, id)
+	}
+	return nil
+}
+
+// findExpiredUndo returns the files whose references prune has deleted.
+func (s *Store) findExpiredUndo() map[undoFileID]undoExtent {
+	files := s.sealUndo()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	maps.DeleteFunc(files, func(_ undoFileID, e undoExtent) bool { return s.mu.floor.Less(e.Last) })
+	return files
+}
+
+// emptyUndoFiles moves the blocks of all undo files into Pebble, and returns those files. What remains in them has been deleted.
+func (s *Store) emptyUndoFiles(ctx context.Context) (files map[undoFileID]undoExtent, err error) {
+	files = s.sealUndo()
+	for from := []byte{spaceUndo}; len(files) > 0 && from != nil && err == nil; {
+		from, err = s.inlineUndo(files, from)
+		err = cmp.Or(err, ctx.Err())
+	}
+	return files, err
+}
+
+// inlineUndo does a part of that work, from one key up to the key next; nil: the end. No commit runs meanwhile, so no deleted block comes back.
+func (s *Store) inlineUndo(files map[undoFileID]undoExtent, from []byte) (next []byte, err error) {
+	const entriesAtOnce, bytesAtOnce = 4096, 1 << 20
+	s.files.committing.Lock()
+	defer s.files.committing.Unlock()
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{spaceUndo + 1}})
+	if err != nil {
+		return nil, err
+	}
+	b := s.db.NewBatch()
+	defer func() { err = errors.Join(err, it.Close(), b.Close()) }()
+	for n, ok := 0, it.First(); ok; n, ok = n+1, it.Next() {
+		if n == entriesAtOnce || b.Len() > bytesAtOnce {
+			return bytes.Clone(it.Key()), s.apply(b)
+		}
+		if ref, ok := referenceIn(it.Value()); ok && files[ref.File].Size > 0 {
+			block, err := s.undoValue(it)
+			if err = cmp.Or(err, b.Set(it.Key(), block, nil)); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return nil, s.apply(b)
+}

@@ -1,0 +1,242 @@
+package heap
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/klauspost/compress/s2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/views"
+)
+
+// Large blocks of undo records are appended to undo files, and Pebble stores only a reference to each, so that no memtable, flush or
+// compaction handles their bytes. Every flush first seals the open undo file. A durable reference therefore leads to a durable file that no
+// longer changes. undoexpiry.go removes the files.
+const (
+	undoReferenceTag = 3
+	undoSuffix       = ".undo"
+	// leastFiledBytes is the size from which a block goes to an undo file.
+	leastFiledBytes = 4 << 10
+	// frameHeader is the size of the checksum and the length that precede a compressed block.
+	frameHeader = 8
+)
+
+// metaUndoFile, followed by the id of an undo file, has its undoExtent. A file without this key is garbage.
+var metaUndoFile = []byte{spaceMeta, 'b'}
+
+type undoFileID uint64
+
+func (id undoFileID) name() string { return fmt.Sprintf("%016x%s", uint64(id), undoSuffix) }
+
+func (id undoFileID) key() []byte {
+	return binary.BigEndian.AppendUint64(metaUndoFile[:2:2], uint64(id))
+}
+
+// undoExtent says how many bytes of an undo file are in use, and which batch has added the last. It is stored as encoding/binary writes it.
+type undoExtent struct {
+	Size int64
+	Last delta.Position
+}
+
+// undoReference is the value of a block that is in an undo file. It is stored as encoding/binary writes it.
+type undoReference struct {
+	Tag    byte
+	File   undoFileID
+	Offset int64
+}
+
+// undoFiles are the undo files of a store.
+type undoFiles struct {
+	// committing keeps commits out while references are replaced. sealing is held until a sealed file is durable.
+	committing, sealing sync.Mutex
+	// obsolete has, for each file whose key is deleted, the sequence number of the deletion. No file is removed while its mutex is held.
+	obsolete struct {
+		sync.Mutex
+		since map[undoFileID]pebble.SeqNum
+	}
+	mu struct {
+		sync.Mutex
+		extents map[undoFileID]undoExtent
+		// open takes the next blocks unless it is nil. refused is set when it has failed to.
+		open    vfs.File
+		id      undoFileID
+		refused bool
+	}
+}
+
+func (s *Store) undoPath(id undoFileID) string { return s.opts.FS.PathJoin(s.opts.Dir, id.name()) }
+
+// framedBlock is a block of a batch, whose frame begins at an offset of Batch.frames.
+type framedBlock struct {
+	key    []byte
+	offset int
+}
+
+// putUndo stores an entry of an undoWriter. A large block waits in b.frames for the commit.
+func (b *Batch) putUndo(key, value []byte) error {
+	if !b.store.opts.UndoInFiles || b.spilled != nil || len(value) < leastFiledBytes || !isUndoBlock(key, value) {
+		return b.wrote(b.b.Set(key, value, nil))
+	}
+	start := len(b.frames)
+	b.framed, b.framedBytes = append(b.framed, framedBlock{append([]byte{}, key...), start}), b.framedBytes+len(value)
+	b.frames = append(b.frames, make([]byte, frameHeader+s2.MaxEncodedLen(len(value)))...)
+	size := len(s2.Encode(b.frames[start+frameHeader:], value))
+	b.frames = b.frames[:start+frameHeader+size]
+	binary.BigEndian.PutUint32(b.frames[start+4:], uint32(size))
+	binary.BigEndian.PutUint32(b.frames[start:], crc32.ChecksumIEEE(b.frames[start+4:]))
+	return b.wrote(nil)
+}
+
+// inlineFramed moves the waiting blocks into the batch of Pebble.
+func (b *Batch) inlineFramed() (err error) {
+	var block []byte
+	for i := 0; i < len(b.framed) && err == nil; i++ {
+		frame := b.frames[b.framed[i].offset:]
+		if block, err = s2.Decode(block, frame[frameHeader:][:binary.BigEndian.Uint32(frame[4:])]); err == nil {
+			err = b.b.Set(b.framed[i].key, block, nil)
+		}
+	}
+	b.framed, b.frames, b.framedBytes = nil, nil, 0
+	return err
+}
+
+// fileFramed appends the waiting blocks to the open undo file, and adds their references to the batch. Pebble takes the blocks instead if
+// the file cannot be written, or if they are not above the floor, at which files are removed.
+func (b *Batch) fileFramed(floor delta.Position) error {
+	if len(b.framed) == 0 {
+		return nil
+	}
+	if first, _ := delta.DecodePosition(b.framed[0].key[prefixSize:]); !floor.Less(first) {
+		return b.inlineFramed()
+	}
+	id, extent, ok := b.store.appendFrames(b.frames, b.pos)
+	if !ok {
+		return b.inlineFramed()
+	}
+	set := func(key []byte, data any) error {
+		value, err := binary.Append(nil, binary.BigEndian, data)
+		return cmp.Or(err, b.b.Set(key, value, nil))
+	}
+	err := set(id.key(), extent)
+	for _, f := range b.framed {
+		err = cmp.Or(err, set(f.key, undoReference{undoReferenceTag, id, extent.Size - int64(len(b.frames)-f.offset)}))
+	}
+	if cap(b.frames) <= int(b.store.opts.Batch/8) {
+		b.store.undoFrames = b.frames[:0]
+	}
+	return err
+}
+
+func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ undoExtent, ok bool) {
+	f := &s.files.mu
+	f.Lock()
+	defer f.Unlock()
+	if f.open == nil {
+		id := undoFileID(rand.Uint64()) // after a crash or a restore, no name comes back with other contents
+		file, err := s.opts.FS.Create(s.undoPath(id), vfs.WriteCategory)
+		if err != nil {
+			return 0, undoExtent{}, false
+		}
+		f.open, f.id, f.refused, f.extents[id] = file, id, false, undoExtent{}
+	}
+	if !f.refused {
+		_, err := f.open.Write(frames)
+		if f.refused = err != nil; err == nil {
+			f.extents[f.id] = undoExtent{f.extents[f.id].Size + int64(len(frames)), at}
+		}
+	}
+	return f.id, f.extents[f.id], !f.refused
+}
+
+// sealUndo makes the open undo file durable and final. It returns the files in use, all of which are sealed.
+func (s *Store) sealUndo() map[undoFileID]undoExtent {
+	f := &s.files
+	f.sealing.Lock()
+	defer f.sealing.Unlock()
+	f.mu.Lock()
+	file, id, sealed := f.mu.open, f.mu.id, maps.Clone(f.mu.extents)
+	f.mu.open = nil
+	f.mu.Unlock()
+	if file != nil {
+		if err := errors.Join(vfs.WriteOut(file, 0, sealed[id].Size), file.Sync(), file.Close(), vfs.SyncDir(s.db.WaitingFS(), s.opts.Dir)); err != nil {
+			s.opts.Fatal(wrap("sync "+s.undoPath(id), err))
+		}
+	}
+	return sealed
+}
+
+// referenceIn returns the reference in the value of an undo key; ok is false if the value has the records themselves.
+func referenceIn(value []byte) (ref undoReference, ok bool) {
+	if len(value) == 0 || value[0] != undoReferenceTag {
+		return ref, false
+	}
+	_, err := binary.Decode(value, binary.BigEndian, &ref)
+	return ref, err == nil
+}
+
+// undoValue returns the record or block at an iterator. A snapshot that is no newer than the iterator must keep its undo file.
+func (s *Store) undoValue(it *pebble.Iterator) ([]byte, error) {
+	value, err := it.ValueAndErr()
+	ref, ok := referenceIn(value)
+	if !ok {
+		return value, wrap("read undo", err)
+	}
+	compressed, err := s.readFrame(s.db.WaitingFS(), ref.File, ref.Offset)
+	if err == nil {
+		value, err = s2.Decode(nil, compressed)
+	} else if errs.Is(err, errs.Corrupt) {
+		s.db.NoteDamage(err)
+	}
+	return value, wrap("read undo", err)
+}
+
+// visitUndo visits the records of the entry at an iterator.
+func (s *Store) visitUndo(it *pebble.Iterator, visit undoVisitor) error {
+	value, err := s.undoValue(it)
+	if err != nil {
+		return err
+	}
+	return eachUndo(it.Key(), value, visit)
+}
+
+// readFrame returns the compressed block at an offset of an undo file. Errors: Corrupt.
+func (s *Store) readFrame(fs vfs.FS, id undoFileID, offset int64) ([]byte, error) {
+	f, err := fs.Open(s.undoPath(id))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, s.damagedUndo(id, offset)
+	} else if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	frame := make([]byte, frameHeader)
+	_, err = f.ReadAt(frame, offset)
+	size := int64(binary.BigEndian.Uint32(frame[4:]))
+	if err == nil && size <= info.Size()-offset {
+		frame = make([]byte, frameHeader+size)
+		_, err = f.ReadAt(frame, offset)
+	}
+	if errors.Is(err, io.EOF) || err == nil && (len(frame) == frameHeader || crc32.ChecksumIEEE(frame[4:]) != binary.BigEndian.Uint32(frame)) {
+		return nil, s.damagedUndo(id, offset)
+	}
+	return frame[frameHeader:], err
+}
+
+func (s *Store) damagedUndo(id undoFileID, offset int64) error {
+	return errs.New(errs.Corrupt, "heap: %s is damaged or missing at byte %d", s.undoPath(id), offset).WithHint("%s", views.Remedy(s.opts.Dir))
+}
