@@ -54,7 +54,15 @@ func (b *Builder) begin() {
 func (b *Builder) AppendRow(r Row) {
 	b.begin()
 	for i := range b.columns {
-		b.columns[i].add(b.rows, &r[i])
+		switch c, v := &b.columns[i], &r[i]; { // the commonest cases of add, without its calls
+		case v.kind == KindNull:
+			c.add(b.rows, v)
+		case c.layout == ints64 && c.wide.tryPush(v.n), c.layout == ints32 && c.narrow.tryPush(int32(v.n)):
+		case c.layout == texts && v.kind == KindText:
+			c.addText(v.s)
+		default:
+			c.add(b.rows, v)
+		}
 	}
 	b.rows++
 }

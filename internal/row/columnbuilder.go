@@ -100,7 +100,9 @@ func (c *columnBuilder) addText(s string) {
 		t.grow(len(s))
 	}
 	t.values = append(t.values, s...)
-	c.narrow.push(int32(len(t.values)))
+	if end := int32(len(t.values)); !c.narrow.tryPush(end) {
+		c.narrow.push(end)
+	}
 }
 
 // copy appends entry i of an array of the column's type.

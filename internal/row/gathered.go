@@ -27,6 +27,17 @@ func (g *gathered[T]) push(x T) {
 	g.values = append(g.values, x)
 }
 
+// tryPush is push if there is room. It is small enough to be inlined.
+func (g *gathered[T]) tryPush(x T) bool {
+	n := len(g.values)
+	if n == cap(g.values) {
+		return false
+	}
+	g.values = g.values[:n+1]
+	g.values[n] = x
+	return true
+}
+
 // grow makes room for n more values, and for as many as the last list had.
 func (g *gathered[T]) grow(n int) {
 	size := int(unsafe.Sizeof(T(0)))

@@ -9,9 +9,10 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/zeebo/xxh3"
 )
 
 // Options change how a Decoder fills a row. The zero Options is the default.
@@ -61,6 +62,7 @@ type field struct {
 	column
 	name    string
 	quoted  string // the name in quotes as JSON writes it
+	label   label
 	notNull bool
 	missing bool // has a default
 	next    int  // the column that followed it in the last record
@@ -81,6 +83,7 @@ func NewDecoder(s *row.Schema, o Options) *Decoder {
 	for i, c := range s.Columns {
 		d.fields[i] = field{column: compile(c.Type), name: c.Name, notNull: c.NotNull, next: i + 1,
 			quoted: string(row.AppendJSONString(nil, c.Name))}
+		d.fields[i].label = labelOf(d.fields[i].quoted)
 		if i < len(o.Defaults) && i < len(o.HasDefault) && o.HasDefault[i] {
 			d.SetDefault(i, o.Defaults[i])
 		}

@@ -3,6 +3,7 @@ package jsonrow
 import (
 	"bytes"
 	"encoding/binary"
+	"math/bits"
 
 	"github.com/miracledb/miracledb/internal/row"
 )
@@ -23,6 +24,33 @@ func isPlain(record []byte) bool {
 	return found&highs == 0 && bytes.IndexByte(record, '\\') < 0
 }
 
+// label is a field's quoted name and colon as two words, with a mask of the bytes that count. That of a longer name matches nothing.
+type label struct{ words, masks [2]uint64 }
+
+func labelOf(quoted string) (l label) {
+	if len(quoted) >= 16 {
+		return label{words: [2]uint64{1}}
+	}
+	for i, b := range []byte(quoted + ":") {
+		l.words[i/8] |= uint64(b) << (i % 8 * 8)
+		l.masks[i/8] |= 0xff << (i % 8 * 8)
+	}
+	return l
+}
+
+// begins reports whether b has at least 16 bytes, and begins with the label.
+func (l *label) begins(b []byte) bool {
+	return len(b) >= 16 && binary.LittleEndian.Uint64(b)&l.masks[0] == l.words[0] && binary.LittleEndian.Uint64(b[8:])&l.masks[1] == l.words[1]
+}
+
+// nearQuote returns the index of the first quote among the first 8 bytes of ASCII text. It returns 8 if there is none, or if b is shorter.
+func nearQuote(b []byte) int {
+	if len(b) < 8 {
+		return 8
+	}
+	return bits.TrailingZeros64((binary.LittleEndian.Uint64(b)^ones*'"'-ones)&highs) / 8
+}
+
 // expectedFields is a short way through a record for which isPlain holds. It reads fields while they come in the order of the last record
 // and have a text, a small integer or an ISO time. It stops before any other field, or with ended after the object. It returns the new
 // values of object's variables.
@@ -35,7 +63,10 @@ func (d *Decoder) expectedFields(expect *int, given int) (_ *int, _ int, ended b
 			at++
 		}
 		i := at + len(f.quoted) + 1
-		if i+1 >= len(b) || b[i-1] != ':' || view(b[at:i-1]) != f.quoted || d.seen[col] == d.record {
+		if i+1 >= len(b) || d.seen[col] == d.record {
+			break
+		}
+		if !f.label.begins(b[at:]) && (b[i-1] != ':' || view(b[at:i-1]) != f.quoted) {
 			break
 		}
 		if b[i] == ' ' {
@@ -50,7 +81,10 @@ func (d *Decoder) expectedFields(expect *int, given int) (_ *int, _ int, ended b
 				i = d.i
 			}
 		case f.plainText || f.isoTime:
-			n := bytes.IndexByte(b[i+1:], '"')
+			n := nearQuote(b[i+1:])
+			if n == 8 {
+				n = bytes.IndexByte(b[i+1:], '"')
+			}
 			if ok = n >= 0; ok && f.plainText {
 				v.SetText(view(b[i+1:][:n]))
 			} else if ok {
