@@ -12,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log/record"
 )
 
 // A large batch is written and synced at its future place ahead of Append, so that the journal needs only a reference to it. A file that
@@ -57,7 +58,7 @@ func (s *Store) DiscardAhead() error {
 	return truncate(s.opts.FS, f.name(), s.size)
 }
 
-// ReadAhead fills p from a place that WriteAhead has returned. Errors: Corrupt unless the bytes have the Checksum sum.
+// ReadAhead fills p from a place that WriteAhead has returned. Errors: Corrupt unless they are valid batches with the Checksum sum.
 func ReadAhead(opts Options, at Place, p []byte, sum uint32) error {
 	name := Paths(opts, SegmentState{Base: at.Base})[0]
 	f, err := opts.FS.Open(name)
@@ -68,6 +69,9 @@ func ReadAhead(opts Options, at Place, p []byte, sum uint32) error {
 		defer f.Close()
 		_, err = io.ReadFull(io.NewSectionReader(f, int64(at.Position), int64(len(p))), p)
 	}
+	for rest := p; len(rest) > 0 && err == nil; {
+		_, rest, err = record.Parse(rest)
+	}
 	if err == nil && Checksum(p) != sum {
 		err = errors.New("the journal has another checksum of them")
 	}
@@ -77,8 +81,13 @@ func ReadAhead(opts Options, at Place, p []byte, sum uint32) error {
 	return nil
 }
 
-// Checksum returns the CRC of batches, including their offsets.
-func Checksum(p []byte) uint32 { return crc32.Checksum(p, castagnoli) }
+// Checksum returns the CRC of the headers of valid batches. A header has the batch's offset, and the CRC of its records.
+func Checksum(p []byte) (sum uint32) {
+	for b := range record.Batches(p) {
+		sum = crc32.Update(sum, castagnoli, b.Bytes[:min(record.HeaderSize, len(b.Bytes))])
+	}
+	return sum
+}
 
 // SweepBeforeReplay is Sweep, but leaves the files that were begun after the snapshot, because the journal may refer to them.
 func (s *Store) SweepBeforeReplay() error {
