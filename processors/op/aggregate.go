@@ -298,10 +298,8 @@ func (a *Aggregate) callWeights(c *Call, rec arrow.Record, from, n int, weights 
 	}
 	if c.Filter >= 0 {
 		f := rec.Column(c.Filter).(*array.Boolean)
-		for i := range n {
-			if f.IsNull(from+i) || !f.Value(from+i) {
-				a.weights[i] = 0
-			}
+		if keepWhereSet(a.weights, f.Data(), 1, from); f.NullN() > 0 {
+			keepWhereSet(a.weights, f.Data(), 0, from)
 		}
 	}
 	if arg != nil {
@@ -312,6 +310,19 @@ func (a *Aggregate) callWeights(c *Call, rec arrow.Record, from, n int, weights 
 		}
 	}
 	return a.weights
+}
+
+// keepWhereSet zeroes the weights of the rows whose bit in a buffer of an array is not set. It has no branch, because filters are hard to predict.
+func keepWhereSet(weights []int64, of arrow.ArrayData, buffer, from int) {
+	bits, first := bytesOf(of, buffer), uint(of.Offset()+from)
+	if len(bits) == 0 { // an array of nulls may lack its buffers
+		clear(weights)
+		return
+	}
+	for i := range weights {
+		at := first + uint(i)
+		weights[i] *= int64(bits[at/8] >> (at % 8) & 1)
+	}
 }
 
 // Size implements processors.Stateful.

@@ -34,12 +34,16 @@ const groupPrefix = 4
 // first gives the weights with which values come into sight (1) and go out of it (-1). A row whose weight is 0 (a null, or
 // filtered) has none.
 func (d *distinctSet) first(table *state.Table, groups []uint32, col arrow.Array, from int, weights []int64) []int64 {
-	d.counted = d.counted[:0]
-	for i := range groups {
-		if weights == nil || weights[i] != 0 {
-			d.counted = append(d.counted, int32(from+i))
+	counted, n := extend(d.counted[:0], len(groups)), 0
+	for i := range counted {
+		w := int64(1)
+		if weights != nil {
+			w = weights[i]
 		}
+		counted[n] = int32(from + i)
+		n += int(uint64(w|-w) >> 63) // 1 unless w is 0, without a branch
 	}
+	d.counted = counted[:n]
 	values := Take(col, d.counted)
 	defer values.Release()
 	d.codec.Encode([]arrow.Array{values}, 0, len(d.counted), &d.rows)

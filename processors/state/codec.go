@@ -247,9 +247,13 @@ func (c *Codec) encodeVarying(cols []arrow.Array, from, n int, dst *Rows) {
 		own := cursors[:copy(cursors[:], dst.Offsets[first:n])]
 		for _, v := range c.varying {
 			ends, bytes, nulls := valueOffsets(cols[v])[from+first:], bufferBytes(cols[v], 2), cols[v].NullN() > 0
+			if !nulls {
+				encodeTexts(data[c.fixedSize:], own, ends, bytes)
+				continue
+			}
 			for i, at := range own {
 				var b []byte
-				if !nulls || !cols[v].IsNull(from+first+i) {
+				if !cols[v].IsNull(from + first + i) {
 					b = bytes[ends[i]:ends[i+1]]
 				}
 				to := data[int(at)+c.fixedSize:]
@@ -257,6 +261,21 @@ func (c *Codec) encodeVarying(cols []arrow.Array, from, n int, dst *Rows) {
 				own[i] += uint32(length + copy(to[length:], b))
 			}
 		}
+	}
+}
+
+// encodeTexts writes each value with its length at its cursor in data, and advances the cursor.
+func encodeTexts(data []byte, cursors []uint32, ends []int32, bytes []byte) {
+	ends = ends[:len(cursors)+1]
+	for i, at := range cursors {
+		b, to := bytes[ends[i]:ends[i+1]], data[at:]
+		if n := len(b); n >= 2 && n <= 4 { // a code: two overlapping moves cost less than a call
+			to[0], *(*[2]byte)(to[1:]), *(*[2]byte)(to[n-1:]) = byte(n), [2]byte(b), [2]byte(b[n-2:])
+			cursors[i] += uint32(1 + n)
+			continue
+		}
+		length := binary.PutUvarint(to, uint64(len(b)))
+		cursors[i] += uint32(length + copy(to[length:], b))
 	}
 }
 

@@ -131,6 +131,9 @@ type dictionary struct {
 	shift uint
 	// factor is odd and random, so that no choice of values makes their slots collide.
 	factor uint64
+	// wanted is the buffer of keysOf. fetched makes the compiler keep the reads that fetch slots.
+	wanted  []uint64
+	fetched int32
 }
 
 type dictionarySlot struct {
@@ -163,35 +166,60 @@ func (d *dictionary) home(key uint64) int {
 	return int((key ^ key>>32) * d.factor >> (d.shift & 63))
 }
 
+// hashedKey marks the key of a value that does not fit into it, unless the values are numbers of 8 bytes.
+const hashedKey = 1 << 63
+
+// keysOf returns the dictionarySlot.key of each value. They are valid until the next call.
+func (d *dictionary) keysOf(values *valueList) []uint64 {
+	if values.width == 8 {
+		return arrow.GetData[uint64](values.data)
+	}
+	d.wanted = slices.Grow(d.wanted[:0], values.len())[:values.len()]
+	if values.width == 4 {
+		for i, n := range arrow.GetData[uint32](values.data) {
+			d.wanted[i] = uint64(n)
+		}
+		return d.wanted
+	}
+	for i := range d.wanted {
+		value, key := values.at(i), uint64(1)
+		if len(value) >= 8 {
+			value, key = nil, xxh3.Hash(value)|hashedKey
+		}
+		for _, b := range value {
+			key = key<<8 | uint64(b)
+		}
+		d.wanted[i] = key
+	}
+	return d.wanted
+}
+
+// cachedSlots is the number of slots that stay in the processor's nearest caches.
+const cachedSlots = 1 << 12
+
 // appendNumbers appends the number of each value to dst.
 func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
-	for i := range values.len() {
-		value, key, hashed := values.at(i), uint64(0), false
-		switch {
-		case values.width == 8:
-			key = binary.LittleEndian.Uint64(value)
-		case values.width == 4:
-			key = uint64(binary.LittleEndian.Uint32(value))
-		case len(value) < 8:
-			key = 1
-			for _, b := range value {
-				key = key<<8 | uint64(b)
-			}
-		default:
-			key, hashed = xxh3.Hash(value)|1<<63, true
+	keys, fetched := d.keysOf(&values), int32(0)
+	if len(d.slots) > cachedSlots { // no branch depends on these reads, so their cache misses overlap
+		for _, key := range keys {
+			fetched += d.slots[d.home(key)].number
 		}
-		at := d.home(key)
+	}
+	d.fetched = fetched
+	for i, key := range keys {
+		at, hashed := d.home(key), values.width != 8 && key >= hashedKey
 		s := &d.slots[at]
-		for s.number != 0 && (s.key != key || hashed && !bytes.Equal(d.values.at(int(s.number-1)), value)) {
+		for s.number != 0 && (s.key != key || hashed && !bytes.Equal(d.values.at(int(s.number-1)), values.at(i))) {
 			at = (at + 1) & (len(d.slots) - 1)
 			s = &d.slots[at]
 		}
-		if s.number == 0 {
-			d.values.add(value)
-			d.keys = append(d.keys, key)
-			*s = dictionarySlot{key, int32(len(d.keys))}
+		if s.number != 0 {
+			dst = append(dst, s.number-1)
+			continue
 		}
-		if dst = append(dst, s.number-1); 2*len(d.keys) > len(d.slots) {
+		d.values.add(values.at(i))
+		dst, d.keys = append(dst, int32(len(d.keys))), append(d.keys, key)
+		if *s = (dictionarySlot{key, int32(len(d.keys))}); 2*len(d.keys) > len(d.slots) {
 			d.resize(64 - d.shift + 2)
 		}
 	}

@@ -196,6 +196,9 @@ func livingRows(sources []source) (n int64) {
 	return n
 }
 
+// largeFileBytes is the size from which a segment of a stream is not small, however few rows it has.
+const largeFileBytes = 2 << 20
+
 // foldable chooses the segments that are written again together with fresh new rows: those with a quarter of their rows
 // dead, one that is outdated, and small ones where that lowers the number of files. width is the size of a fresh row. A small
 // segment of wide rows waits until the new one has as many, or each flush would write it again. While a table is busy
@@ -211,7 +214,7 @@ func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed
 			g.outdated() && len(fold) == 0 && total+live <= maxSegmentRows:
 			fold[g] = true
 			total += live
-		case live < s.opts.SmallRows:
+		case live < s.opts.SmallRows && (r.keyed || g.data.Bytes < largeFileBytes):
 			small = append(small, g)
 		}
 	}
