@@ -67,10 +67,22 @@ func (o *options) removeOthers(keep string) error {
 	}
 	for _, n := range names {
 		if n != keep && n != tick.ScratchName {
-			err = errors.Join(err, o.FS.RemoveAll(o.FS.PathJoin(o.Dir, n)))
+			err = errors.Join(err, removeCheckpoint(o.FS, o.FS.PathJoin(o.Dir, n)))
 		}
 	}
 	return err
+}
+
+// removeCheckpoint removes a folder. Its packs go a piece at a time, because the log's syncs wait while the file system frees a large file.
+func removeCheckpoint(fs vfs.FS, dir string) error {
+	folders, _ := vfs.Matching(fs, dir, "*"+packsSuffix) // RemoveAll meets each error again
+	for _, folder := range folders {
+		packs, _ := vfs.Matching(fs, folder, "*")
+		for _, pack := range packs {
+			_ = vfs.Remove(fs, pack)
+		}
+	}
+	return fs.RemoveAll(dir)
 }
 
 // findNewestManifest returns the manifest and the folder of the newest complete checkpoint, or nil if there is none.

@@ -127,9 +127,15 @@ func (w *pieceWriter) writeToPack(b []byte) (err error) {
 	return err
 }
 
-// Store implements processors.Splicer. It must precede the first Write.
+// Store implements processors.Splicer. It must precede the first Write. It syncs as it goes, because each sync of the log also waits for
+// all that is in the disk's write cache.
 func (w *pieceWriter) Store(b []byte) (processors.Saved, error) {
-	_, err := w.Write(b)
+	var err error
+	for synced := w.size; len(b) > 0 && err == nil; b = b[min(len(b), leastPiece):] {
+		if _, err = w.Write(b[:min(len(b), leastPiece)]); err == nil && w.size-synced >= vfs.WriteOutPiece {
+			synced, err = w.size, w.pack.SyncData()
+		}
+	}
 	err = cmp.Or(err, w.cut())
 	stored := w.list
 	w.list = nil
@@ -164,17 +170,19 @@ func (p *pieces) countLiveBytes() map[string]int64 {
 }
 
 // findReusable returns the pieces in the packs that are worth linking into the next checkpoint. A pack is worth it if
-// at least half of its bytes are in use.
+// at least half of its bytes are in use, or half of the bytes of all packs: an image that loses one piece must be stored again.
 func (p *pieces) findReusable(fs vfs.FS) map[[2]uint64]piece {
 	known, live := map[[2]uint64]piece{}, p.countLiveBytes()
-	most := int64(0)
-	for _, bytes := range live {
-		most = max(most, bytes)
+	var most, used, total int64
+	sizes := map[string]int64{}
+	for name, bytes := range live {
+		if info, err := fs.Stat(fs.PathJoin(p.dir, name)); err == nil {
+			sizes[name], most, used, total = info.Size(), max(most, bytes), used+bytes, total+info.Size()
+		}
 	}
 	kept := map[string]bool{}
-	for name, bytes := range live {
-		info, err := fs.Stat(fs.PathJoin(p.dir, name))
-		kept[name] = err == nil && 2*bytes >= info.Size() && (len(live) < maxPacks || bytes == most)
+	for name, size := range sizes {
+		kept[name] = (2*live[name] >= size || 2*used >= total) && (len(live) < maxPacks || live[name] == most)
 	}
 	for _, one := range p.list {
 		if kept[one.Pack] {

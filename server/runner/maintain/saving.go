@@ -198,9 +198,8 @@ func (s *saving) serialize(v *view) *circuitFile {
 func (s *saving) commit() error {
 	fs, m := s.o.FS, s.manifest
 	s.o.flushMirrors() // first, because the next change of a mirror removes its mark
-	heaps := make(chan error)
-	go func() { heaps <- errors.Join(s.o.Tables.Flush(), s.o.Views.Flush()) }()
-	if err := errors.Join(s.o.Columnar.Flush(), <-heaps); err != nil {
+	// In turn, because together the flushes would take every core of a small machine from the writes.
+	if err := errors.Join(s.o.Tables.Flush(), s.o.Views.Flush(), s.o.Columnar.Flush()); err != nil {
 		return err
 	}
 	for _, f := range s.files {
