@@ -197,7 +197,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
 	c.time.watermarks.view, c.time.watermarks.shared = o.View, o.SharedTime
 	c.graph.Variant, c.released = o.variant(), o.released
-	if node = pushFunctions(node); o.Final {
+	if node = inOnePass(pushFunctions(node)); o.Final {
 		c.time.closer = c.time.watermarks
 	} else {
 		c.time.tier = tierOf(node)

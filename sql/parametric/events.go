@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// SelectsEvents reports whether a plan only filters and projects the events of a keyed stream.
+// SelectsEvents reports whether a plan has an event of a keyed stream behind each of its rows.
 func SelectsEvents(n plan.Node) bool {
 	_, order := withEventOrder(n)
 	return order != nil
@@ -34,6 +34,24 @@ func withEventOrder(n plan.Node) (_ plan.Node, order []expr.Expr) {
 			wider := project(in, slices.Concat(n.Exprs, order)...)
 			copy(wider.Cols, n.Cols)
 			return wider, plan.Identity(wider)[len(n.Exprs):]
+		}
+	case *plan.ProjectSet:
+		if wider, order := withEventOrder(&plan.Project{Output: n.Output, Input: n.Input, Exprs: n.Exprs}); order != nil {
+			p := wider.(*plan.Project)
+			return &plan.ProjectSet{Output: p.Output, Input: p.Input, Exprs: p.Exprs}, order
+		}
+	case *plan.Join: // a wider left side would move the columns of the right side
+		if left, order := withEventOrder(n.Left); len(left.Columns()) == len(n.Left.Columns()) {
+			return n, order
+		}
+	case *plan.SetOperation:
+		left, first := withEventOrder(n.Left)
+		right, second := withEventOrder(n.Right)
+		if n.Kind == plan.Union && n.All && first != nil && second != nil {
+			union := *n
+			union.Left, union.Right = project(left, append(plan.Identity(n.Left), first...)...), project(right, append(plan.Identity(n.Right), second...)...)
+			union.Cols = slices.Concat(n.Cols, union.Left.Columns()[len(n.Cols):])
+			return &union, plan.Identity(&union)[len(n.Cols):]
 		}
 	}
 	return n, nil

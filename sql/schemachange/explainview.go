@@ -2,6 +2,7 @@ package schemachange
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -39,6 +40,9 @@ func (s *Changer) WarnOfUnboundedState(ctx context.Context, c *plan.CreateRelati
 	p, err := s.compileNewView(ctx, c)
 	if err != nil {
 		return // the view exists, and miracledb_views shows why it has stopped
+	}
+	if v := c.Relation; p.AppendOnly && p.Interleaved && !v.Final && slices.ContainsFunc(s.snapshot().WithSources(v), func(r *catalog.Relation) bool { return r.Events != nil }) {
+		s.warn(codes.Warning, "materialized view %q may emit the events of a key in another order than that of their revisions", v.Name)
 	}
 	for _, warning := range p.Unbounded {
 		if warning == p.NotFinal {

@@ -75,3 +75,16 @@ func TestEventsOfAKeyShareAPartition(t *testing.T) {
 	post(t, s, `{"topic": "by_tenant", "key": "x", "value": {"k": 1}}, {"topic": "by_tenant", "key": "y", "value": {"k": 1}}`, 200, `"revision":22`)
 	nodetest.Eventually(t, c, "SELECT count(*), count(DISTINCT _partition) FROM by_tenant", "22|1")
 }
+
+func TestUpcastsKeepTheOrder(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, "INSERT INTO e (k, n) SELECT 'a', generate_series(1, 20)",
+		`CREATE VIEW upcast AS SELECT n FROM e WHERE n % 3 = 0 UNION ALL SELECT unnest(ARRAY[n]) FROM e WHERE n % 3 = 1
+		 UNION ALL SELECT u FROM e, unnest(ARRAY[n]) u WHERE n % 3 = 2`,
+		"CREATE MATERIALIZED VIEW stored AS TABLE upcast")
+	plain, stored := fixture.SubscribeEvents(t, s.HTTP, "relation=upcast&from=0/0"), fixture.SubscribeEvents(t, s.HTTP, "relation=stored&from=0/0")
+	nodetest.Exec(t, c, "INSERT INTO e (k, n) SELECT 'a', generate_series(21, 40)")
+	wantEvents(t, stored, 1, 40)
+	wantEvents(t, plain, 1, 40)
+}

@@ -1,0 +1,60 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// inOnePass makes a UNION ALL over one keyed stream, such as an upcast with a branch for each version, keep the order of the events.
+// A union operator emits one branch after the other, so each event is joined laterally with all branches instead.
+// That join passes on no event time, so a stream with an event time keeps its union.
+func inOnePass(n plan.Node) plan.Node {
+	switch n.(type) {
+	case *plan.Project, *plan.Filter:
+		return n.WithInputs([]plan.Node{inOnePass(n.Inputs()[0])})
+	case *plan.SetOperation:
+		scan := soleStream(n)
+		if scan == nil || scan.Relation.Events == nil || scan.Relation.EventTime() >= 0 {
+			return n
+		}
+		event := make([]expr.Expr, len(scan.Cols))
+		for i, c := range scan.Cols {
+			event[i] = &expr.Column{Depth: 1, Index: i, Typ: c.Type}
+		}
+		branches := plan.Rewrite(n, func(n plan.Node) plan.Node {
+			if _, ok := n.(*plan.Scan); ok {
+				return &plan.Values{Output: scan.Output, Rows: [][]expr.Expr{event}}
+			}
+			return n
+		})
+		join := &plan.Join{Output: plan.Output{Cols: slices.Concat(scan.Cols, n.Columns())}, Left: scan, Right: branches, Lateral: true}
+		return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: join, Exprs: plan.Identity(join)[len(event):]}
+	}
+	return n
+}
+
+// soleStream returns a scan of the relation from whose single rows a plan computes all its rows; nil: there is no such relation.
+func soleStream(n plan.Node) *plan.Scan {
+	if plan.HasSubquery(n) {
+		return nil
+	}
+	switch n := n.(type) {
+	case *plan.Scan:
+		if !n.Late && !n.Lookup {
+			return n
+		}
+	case *plan.Project, *plan.ProjectSet, *plan.Filter:
+		return soleStream(n.Inputs()[0])
+	case *plan.Join:
+		if _, ok := n.Right.(*plan.Function); ok && n.Lateral && !plan.HasSubquery(n.Right) {
+			return soleStream(n.Left)
+		}
+	case *plan.SetOperation:
+		if l, r := soleStream(n.Left), soleStream(n.Right); n.Kind == plan.Union && n.All && l != nil && r != nil && l.Relation.ID == r.Relation.ID {
+			return l
+		}
+	}
+	return nil
+}
