@@ -45,7 +45,7 @@ func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 		i--
 	}
 	then, key := f.layouts[i].Relation, f.rel.ErasableKey()
-	if f.err != nil || slices.Max(key) >= len(then.Columns) {
+	if f.err != nil || then.KeyEra != f.rel.KeyEra || slices.Max(key) >= len(then.Columns) {
 		return log.KeyDigest{}
 	}
 	if f.readers[i] == nil {

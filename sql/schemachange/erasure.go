@@ -9,7 +9,9 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -99,6 +101,19 @@ func (s *Changer) inheritErasures(rel *catalog.Relation, topic string) {
 	if slices.ContainsFunc(s.db.o.Catalog.SkippedErasures(), func(e *catalog.Erasure) bool { return e.Topic == rel.Topic }) {
 		s.warn(codes.Warning, "a restore has brought erased keys back into topic %q: erase them again", topic)
 	}
+}
+
+// keepsIdentity reports whether the new value of a key column is a cast of the old value that no setting affects. The text of an old key then
+// names the same row under the new type, or none.
+func keepsIdentity(e expr.Expr, column int) bool {
+	plain := []row.OID{row.Int2, row.Int4, row.Int8, row.Numeric, row.Text, row.VarChar, row.UUID}
+	switch e := e.(type) {
+	case *expr.Column:
+		return e.Index == column
+	case *expr.Cast:
+		return slices.Contains(plain, e.To.OID) && slices.Contains(plain, e.Arg.Type().OID) && keepsIdentity(e.Arg, column)
+	}
+	return false
 }
 
 // keepInputs leaves the append-only views alone that a kept view reads. Replacing their rows would empty its circuit, which would then miss

@@ -189,6 +189,11 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	if _, committed := s.db.o.Catalog.Current().ByID(old.ID); committed {
 		next.Replaces = old.ID
 	}
+	if s.db.upgraded() && slices.ContainsFunc(st.Compute, func(c plan.SetColumn) bool {
+		return slices.Contains(next.Key, c.Column) && !keepsIdentity(c.Expr, c.Column)
+	}) {
+		next.KeyEra++
+	}
 	rekeyed := !slices.Equal(old.Key, next.Key)
 	if rekeyed {
 		next.Rekeyed = s.stableOffsets(old)

@@ -71,9 +71,14 @@ func (s *Session) newErasure(rel *catalog.Relation, key row.Row) *catalog.Erasur
 	e, columns := &catalog.Erasure{Erased: log.Erased{Topic: rel.Topic, Digest: rows.Digest(rel, key), Time: time.Now().UnixNano()}}, rel.ErasableKey()
 	layouts := s.db.o.Catalog.Layouts(rel)
 	for _, then := range layouts {
-		if !slices.Equal(then.ErasableKey(), columns) {
+		sameKey := slices.Equal(then.ErasableKey(), columns) && then.KeyEra == rel.KeyEra
+		if !sameKey || slices.ContainsFunc(columns, func(i int) bool { return !keepsText(then.Columns[i].Type, rel.Columns[i].Type) }) {
 			e.Unreached = []catalog.Copy{{Kind: "earlier primary key", Name: rel.TopicName}}
-		} else if d := rows.DigestAs(then.Relation, rel, columns, key); d != e.Digest && d != (log.KeyDigest{}) && !slices.Contains(e.Former, d) {
+		}
+		if !sameKey {
+			continue
+		}
+		if d := rows.DigestAs(then.Relation, rel, columns, key); d != e.Digest && d != (log.KeyDigest{}) && !slices.Contains(e.Former, d) {
 			e.Former = append(e.Former, d)
 		}
 	}
@@ -81,6 +86,11 @@ func (s *Session) newErasure(rel *catalog.Relation, key row.Row) *catalog.Erasur
 		e.Unreached = append(e.Unreached, catalog.Copy{Kind: "topic before its table", Name: rel.TopicName})
 	}
 	return e
+}
+
+// keepsText reports whether a cast leaves the text of each value as it is, so that the old key can be told from the new key.
+func keepsText(from, to row.Type) bool {
+	return from.Same(to) || to.OID == row.Text || to.OID == row.VarChar || row.KindOf(from.OID) == row.KindInt && row.KindOf(to.OID) == row.KindInt
 }
 
 // lockToErase keeps all other writers of a relation out until the transaction ends, and waits until the heap has their rows.

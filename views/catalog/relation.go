@@ -190,7 +190,7 @@ type Relation struct {
 	Key     []int            `json:"key,omitempty"`
 	KeyName string           `json:"key_name,omitempty"` // the primary key constraint, t_pkey
 	KeyID   delta.RelationID `json:"key_id,omitempty"`   // its index's OID
-	// KeyEra counts the declarations over the topic that had another key than the declaration before. Erasures of different eras never match.
+	// KeyEra counts the declarations and rewrites after which a key may name another row. Erasures of different eras never match.
 	KeyEra uint32 `json:"key_era,omitempty"`
 	// KeyInclude is Index.Include of the primary key.
 	KeyInclude []int   `json:"key_include,omitempty"`

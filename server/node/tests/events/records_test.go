@@ -123,3 +123,17 @@ func TestRestoreBeforeTheDeclaration(t *testing.T) {
 	restored.Stop(t)
 	nodetest.Expect(t, nodetest.StartOn(t, restored.Data).Connect(t), "SELECT id FROM p WHERE owner = 1", "7")
 }
+
+func TestErasureAfterKeysGotOtherValues(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE shifted (k int PRIMARY KEY, name text)", "INSERT INTO shifted VALUES (1, 'Bob'), (2, 'Ann')",
+		"CREATE TABLE padded (k text PRIMARY KEY)", "INSERT INTO padded VALUES ('007')", "CREATE TABLE widened (k int PRIMARY KEY)", "INSERT INTO widened VALUES (1)")
+	repo, before := fixture.NewRepo(t), time.Now()
+	nodetest.Exec(t, c, "ALTER TABLE shifted ALTER k TYPE int8 USING k - 1", "ALTER TABLE padded ALTER k TYPE int USING k::int", "ALTER TABLE widened ALTER k TYPE int8")
+	fixture.BackUp(t, s, repo)
+	nodetest.Exec(t, c, "SELECT erase_key('shifted', 1), erase_key('padded', 7), erase_key('widened', 1)")
+	nodetest.Expect(t, c, "SELECT erasures(r)->0->'unreached'->0->>'kind' FROM unnest('{shifted,padded,widened}'::regclass[]) r", "earlier primary key\nearlier primary key\nbackup")
+	fixture.BackUp(t, s, repo)
+	nodetest.Expect(t, nodetest.StartOn(t, fixture.MustRestore(t, repo, before)).Connect(t), "SELECT name, (SELECT count(*) FROM widened) FROM shifted WHERE k = 1", "Bob|0")
+}
