@@ -72,7 +72,7 @@ func ReadAhead(opts Options, at Place, p []byte, sum uint32) error {
 	for rest := p; len(rest) > 0 && err == nil; {
 		_, rest, err = record.Parse(rest)
 	}
-	if err == nil && Checksum(p) != sum {
+	if err == nil && Checksum(p) != sum && crc32.Checksum(p, castagnoli) != sum { // a journal may also have the CRC of all the bytes
 		err = errors.New("the journal has another checksum of them")
 	}
 	if err != nil {
