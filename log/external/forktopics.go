@@ -32,8 +32,8 @@ func (f *forker) continueTopic(ctx context.Context, t log.Topic) error {
 	if slices.Contains(f.from.Copied, t.Name) {
 		return f.copyTopic(ctx, t, b, created)
 	}
-	var ends map[int32]int64
-	if err := f.cluster.retry(ctx, func() (err error) { _, ends, err = f.cluster.offsets(ctx, b.Name); return err }); err != nil {
+	var starts, ends map[int32]int64
+	if err := f.cluster.retry(ctx, func() (err error) { starts, ends, err = f.cluster.offsets(ctx, b.Name); return err }); err != nil {
 		return err
 	}
 	note, skipped := commit{bindings: []binding{b}}, int64(0)
@@ -45,6 +45,9 @@ func (f *forker) continueTopic(ctx context.Context, t log.Topic) error {
 		restored := f.restoredEnd(p)
 		if !created && restored-end > mostFillers {
 			return errOtherTopic("partition %d ends at offset %d, and had reached %d", index, end, restored)
+		}
+		if !created && end < restored { // the topic was created again, so none of its records is in the backup
+			skipped += end - starts[index]
 		}
 		for skipped += max(end-restored-1, 0); end < restored && err == nil; { // a marker follows our own last record
 			end, err = f.fill(ctx, place{b.Name, index}, min(restored-end, mostFillers), created)

@@ -65,7 +65,8 @@ func (k *kafkaShard) resume(ctx context.Context) error {
 	}
 	if k.dir.meta.Source.Log == "" || k.dir.meta.Shard != k.config.Shard {
 		return errs.New(errs.Invalid, "--brokers-resume needs a restored snapshot of shard %v, and %s has none", k.config.Shard, k.dir.path).
-			WithHint("Name the directory that `miracledb restore` has made, for a time from the shard's first backup on. Start further replicas without the flag.")
+			WithHint("Name the directory that `miracledb restore` has made, for a time from the shard's first backup on. " +
+				"For a time before an earlier resume, name a backup of that time with --backup. Start further replicas without the flag.")
 	}
 	defer k.answerWhileOpening(ctx, errs.New(errs.Unavailable, "the node is resuming from a backup").WithHint("It answers queries once all shards have started."))()
 	replay := newNode(k.config, k.slog)
