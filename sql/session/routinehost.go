@@ -33,9 +33,8 @@ type host struct {
 	changes int
 	// restore undoes what Enter has done to the session.
 	restore []func()
-	// pinned are the cursors of loops, and writingLoops counts the running loops over RETURNING.
-	pinned       []*cursor
-	writingLoops int
+	// pinned are the cursors of loops.
+	pinned []*cursor
 }
 
 var _ routine.Session = (*host)(nil)
@@ -156,9 +155,9 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 		n++
 		return each(r)
 	}
-	if _, writes := st.Plan().(plan.Modification); interleaved && writes {
-		h.writingLoops++
-		defer func() { h.writingLoops-- }()
+	if _, writes := st.Plan().(plan.Modification); interleaved && (writes || st.(*prepared).modifiesInWith) {
+		h.s.routines.writingLoops++
+		defer func() { h.s.routines.writingLoops-- }()
 	}
 	if interleaved && h.mayCommit {
 		err = h.spooled(ctx, r, counting)
@@ -289,7 +288,7 @@ func (h *host) EndTransaction(commit, chain bool) (err error) {
 	if !h.mayCommit {
 		return errs.SQL("2D000", "invalid transaction termination").WithHint("Only a procedure or DO can end its transaction, and not inside a transaction block or a block with EXCEPTION.")
 	}
-	if h.writingLoops > 0 {
+	if s.routines.writingLoops > 0 {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "cannot perform transaction commands inside a cursor loop that is not read-only")
 	}
 	s.running.Lock()

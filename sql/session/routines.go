@@ -27,6 +27,8 @@ type routines struct {
 	caller *host
 	// definer is the owner of the innermost running SECURITY DEFINER function, or 0.
 	definer uint32
+	// writingLoops counts the running loops over statements that change rows.
+	writingLoops int
 	// writing are the relations that running statements change, and writes counts the statements of routines that have changed rows.
 	writing              []*catalog.Relation
 	writes               int
