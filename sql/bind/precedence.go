@@ -2,11 +2,11 @@ package bind
 
 import (
 	"slices"
+	"strings"
 
 	pg "github.com/pganalyze/pg_query_go/v6"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -37,25 +37,32 @@ func (a *analyzer) fitsRoutine(s *scope, fc *pg.FuncCall, in place) bool {
 	return o != nil
 }
 
-// QualifyBuiltins returns a stored query or expression with pg_catalog before each call that a routine could take over along a search path.
+// QualifyBuiltins returns a stored query, expression or standard body with pg_catalog before each call that a routine could take over along a search path.
 func QualifyBuiltins(stored string, in *catalog.Snapshot, path []string) string {
 	if !in.HasRoutines() {
 		return stored
 	}
-	const prefix = "SELECT ("
-	t := &textEdits{src: prefix + stored + "\n)"}
+	prefix, suffix := "SELECT (", "\n)"
+	if strings.HasPrefix(stored, "RETURN ") || strings.HasPrefix(stored, "BEGIN ATOMIC") {
+		prefix, suffix = "CREATE FUNCTION f() ", ""
+	}
+	t := &textEdits{src: prefix + stored + suffix}
 	list, err := parse.Parse(t.src)
-	if err != nil || parse.HasRecognize(list[0].Tree) { // FIRST and LAST are syntax there
+	if err != nil {
 		return stored
 	}
+	recognizes := parse.HasRecognize(list[0].Tree)
 	parse.Walk(list[0].Tree.ProtoReflect(), func(m protoreflect.Message) {
 		fc, ok := m.Interface().(*pg.FuncCall)
 		if !ok || len(fc.Funcname) != 1 {
 			return
 		}
+		if recognizes && (isLogicalNavigation(fc) || isPlainCall(fc, "prev", "next", "classifier", "match_number")) {
+			return // syntax of MATCH_RECOGNIZE
+		}
 		name := builtinName(fc)
 		for _, schema := range path {
-			if len(in.Overloads(schema, name)) > 0 && (BeforeCatalog(schema, path) || !slices.ContainsFunc(expr.Overloads(name), (*expr.Func).InPostgres)) {
+			if len(in.Overloads(schema, name)) > 0 { // also an overload with closer types takes a call
 				t.replace(fc.Location, fc.Location, "pg_catalog.")
 			}
 		}

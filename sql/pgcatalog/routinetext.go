@@ -232,5 +232,5 @@ func (d *describer) routineDefinition(r *catalog.Routine) row.Value {
 }
 
 func (d *describer) standardBody(r *catalog.Routine) string {
-	return d.snapshot.WithRoutineNames(bind.PrintedBody(r, d.snapshot), d.routineName)
+	return d.snapshot.WithRoutineNames(bind.QualifyBuiltins(bind.PrintedBody(r, d.snapshot), d.snapshot, d.path()), d.routineName)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
@@ -81,7 +82,7 @@ func (s defining) Try(ctx context.Context, query string) error {
 
 // EachOf implements schemachange.Queries.
 func (s defining) EachOf(ctx context.Context, query string, fn func(row.Row) error) error {
-	list, err := parse.Parse(query)
+	list, err := parse.Parse(bind.QualifyBuiltins(query, s.snapshot(), s.identify().path))
 	if err != nil {
 		return err
 	}

@@ -47,3 +47,31 @@ c := NULL; OPEN c FOR SELECT repeat('x', 10000) || n FROM generate_series(1, 100
 		t.Fatal(err)
 	}
 }
+
+// A definition that is printed and run again, as by psql's \ef and \ev, keeps its built-in functions.
+func TestPrintedDefinitionsKeepBuiltins(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t AS SELECT 1 AS id, 'é' AS word",
+		"CREATE FUNCTION returned() RETURNS text RETURN unaccent('é')",
+		"CREATE FUNCTION selected() RETURNS text BEGIN ATOMIC SELECT 1; SELECT unaccent('é'); END",
+		"CREATE VIEW formatted AS SELECT format('%s', id) FROM t",
+		`CREATE VIEW matched AS SELECT unaccent(w) FROM t MATCH_RECOGNIZE (ORDER BY id MEASURES first(a.word) AS w PATTERN (a)
+			DEFINE a AS unaccent(word) = 'e') WHERE unaccent(w) = 'e'`,
+		"CREATE FUNCTION unaccent(text) RETURNS text IMMUTABLE RETURN 'own'",
+		"CREATE FUNCTION first(text) RETURNS text IMMUTABLE RETURN 'own'",
+		"CREATE FUNCTION format(text, int) RETURNS text RETURN 'own'")
+	for _, name := range []string{"returned", "selected"} {
+		nodetest.Exec(t, c, nodetest.Text(t, c, "SELECT pg_get_functiondef('"+name+"'::regproc)"))
+	}
+	for _, name := range []string{"formatted", "matched"} {
+		nodetest.Exec(t, c, "CREATE OR REPLACE VIEW "+name+" AS "+nodetest.Text(t, c, "SELECT pg_get_viewdef('"+name+"')"))
+	}
+	nodetest.Expect(t, c, "SELECT returned(), selected(), (TABLE formatted), (TABLE matched)", "e|e|1|e")
+}
+
+func TestCheckOfViewIndexCallsNoOverload(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t AS SELECT generate_series(1, 2) AS id", "CREATE MATERIALIZED VIEW v AS TABLE t",
+		"CREATE AGGREGATE count(int) (SFUNC = int4pl, STYPE = int)", "CREATE UNIQUE INDEX ON v (id)")
+	nodetest.Refused(t, c, "CREATE UNIQUE INDEX ON v ((id * 0))", "23505")
+}
