@@ -131,16 +131,16 @@ func (d *definer) statements(ctx context.Context) string {
 	var all []string
 	if d.rel.Query != "" {
 		kind = strings.ToUpper(string(d.rel.Kind))
-		query := strings.Join(d.list(ctx, `SELECT pg_get_viewdef($rel)`), "")
-		names := d.list(ctx, `SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = $rel AND attnum > 0 AND NOT attisdropped ORDER BY attnum`)
+		query := strings.Join(d.list(ctx, `SELECT pg_catalog.pg_get_viewdef($rel)`), "")
+		names := d.list(ctx, `SELECT pg_catalog.quote_ident(attname) FROM pg_attribute WHERE attrelid = $rel AND attnum > 0 AND NOT attisdropped ORDER BY attnum`)
 		all = append(all, fmt.Sprintf("CREATE %s %s (%s)%s AS\n%s", kind, name, strings.Join(names, ", "), with, strings.Trim(query, " ;")))
 	} else {
-		parts := append(d.columns(ctx), d.list(ctx, `SELECT 'CONSTRAINT ' || quote_ident(conname) || ' ' || pg_get_constraintdef(oid, true) FROM pg_constraint
+		parts := append(d.columns(ctx), d.list(ctx, `SELECT 'CONSTRAINT ' || pg_catalog.quote_ident(conname) || ' ' || pg_catalog.pg_get_constraintdef(oid, true) FROM pg_constraint
 			WHERE conrelid = $rel AND contype IN ('p', 'u', 'c', 'f') ORDER BY position(contype::text IN 'pucf'), conname`)...)
 		unlogged := map[bool]string{true: "UNLOGGED "}[d.rel.Unlogged]
 		all = append(all, fmt.Sprintf("CREATE %sTABLE %s (\n  %s\n)%s", unlogged, name, strings.Join(parts, ",\n  "), with))
 	}
-	all = append(all, d.list(ctx, `SELECT pg_get_indexdef(indexrelid, 0, true) FROM pg_index WHERE indrelid = $rel AND NOT indisprimary
+	all = append(all, d.list(ctx, `SELECT pg_catalog.pg_get_indexdef(indexrelid, 0, true) FROM pg_index WHERE indrelid = $rel AND NOT indisprimary
 		AND indexrelid NOT IN (SELECT conindid FROM pg_constraint WHERE conrelid = $rel AND contype = 'u') ORDER BY 1`)...)
 	if d.rel.Security.Enabled {
 		all = append(all, "ALTER TABLE "+name+" ENABLE ROW LEVEL SECURITY")
@@ -148,10 +148,10 @@ func (d *definer) statements(ctx context.Context) string {
 	if d.rel.Forced {
 		all = append(all, "ALTER TABLE "+name+" FORCE ROW LEVEL SECURITY")
 	}
-	all = append(all, d.list(ctx, `SELECT concat('CREATE POLICY ', quote_ident(polname), ' ON ', $rel::regclass, CASE WHEN NOT polpermissive THEN ' AS RESTRICTIVE' END,
+	all = append(all, d.list(ctx, `SELECT pg_catalog.concat('CREATE POLICY ', pg_catalog.quote_ident(polname), ' ON ', $rel::regclass, CASE WHEN NOT polpermissive THEN ' AS RESTRICTIVE' END,
 			CASE polcmd WHEN 'r' THEN ' FOR SELECT' WHEN 'a' THEN ' FOR INSERT' WHEN 'w' THEN ' FOR UPDATE' WHEN 'd' THEN ' FOR DELETE' END,
-			' TO ' || (SELECT string_agg(quote_ident(rolname), ', ' ORDER BY rolname) FROM pg_roles WHERE oid = ANY (polroles)),
-			' USING (' || pg_get_expr(polqual, polrelid, true) || ')', ' WITH CHECK (' || pg_get_expr(polwithcheck, polrelid, true) || ')')
+			' TO ' || (SELECT pg_catalog.string_agg(pg_catalog.quote_ident(rolname), ', ' ORDER BY rolname) FROM pg_roles WHERE oid = ANY (polroles)),
+			' USING (' || pg_catalog.pg_get_expr(polqual, polrelid, true) || ')', ' WITH CHECK (' || pg_catalog.pg_get_expr(polwithcheck, polrelid, true) || ')')
 		FROM pg_policy WHERE polrelid = $rel ORDER BY polname`)...)
 	if d.rel.Comment != "" {
 		all = append(all, fmt.Sprintf("COMMENT ON %s %s IS %s", kind, name, sql.Literal(d.rel.Comment)))
@@ -166,7 +166,8 @@ func (d *definer) statements(ctx context.Context) string {
 
 // columns returns the definition of each column.
 func (d *definer) columns(ctx context.Context) (out []string) {
-	for _, r := range d.rows(ctx, `SELECT attname::text, quote_ident(attname), format_type(atttypid, atttypmod), pg_get_expr(adbin, adrelid, true), CASE WHEN attnotnull THEN ' NOT NULL' END
+	for _, r := range d.rows(ctx, `SELECT attname::text, pg_catalog.quote_ident(attname), pg_catalog.format_type(atttypid, atttypmod), pg_catalog.pg_get_expr(adbin, adrelid, true),
+			CASE WHEN attnotnull THEN ' NOT NULL' END
 		FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum WHERE attrelid = $rel AND attnum > 0 AND NOT attisdropped ORDER BY attnum`) {
 		at := slices.IndexFunc(d.rel.Columns, func(c catalog.Column) bool { return c.Name == r[0] })
 		if at < 0 {
@@ -188,7 +189,7 @@ func (d *definer) columns(ctx context.Context) (out []string) {
 		if typ += optionList("OPTIONS", " ", c.Options); c.Collation != "" {
 			name := sql.Quote(c.Collation)
 			if id := catalog.CollationID(c.Collation); id != 0 {
-				name = strings.Join(d.list(ctx, fmt.Sprintf("SELECT concat(collnamespace::regnamespace, '.', quote_ident(collname)) FROM pg_collation WHERE oid = %d", id)), "")
+				name = strings.Join(d.list(ctx, fmt.Sprintf("SELECT pg_catalog.concat(collnamespace::regnamespace, '.', pg_catalog.quote_ident(collname)) FROM pg_collation WHERE oid = %d", id)), "")
 			}
 			typ += " COLLATE " + name
 		}

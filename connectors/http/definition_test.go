@@ -13,6 +13,7 @@ func TestDefinition(t *testing.T) {
 	s := nodetest.Start(t)
 	db := s.Connect(t)
 	nodetest.Exec(t, db, `CREATE TABLE parent (id int PRIMARY KEY); CREATE TYPE mood AS ENUM ('glad'); CREATE ROLE ann; CREATE SEQUENCE shared`)
+	nodetest.Exec(t, db, "CREATE FUNCTION quote_ident(name) RETURNS text STABLE RETURN 'overload'") // which no query of the catalogs may call
 	definition := func() string {
 		status, body := do(t, s, "GET", "/v1/schema/definition?name=The+T", "")
 		var out struct{ SQL string }

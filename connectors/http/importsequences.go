@@ -64,7 +64,7 @@ func (c *counter) advance(ctx context.Context, s sql.Session) (string, error) {
 		return "", nil
 	}
 	id, name := c.sequence.ID, c.sequence.Name
-	may, err := firstRow(ctx, s, fmt.Sprintf("SELECT has_sequence_privilege(%d::oid, 'SELECT') AND has_sequence_privilege(%d::oid, 'UPDATE')", id, id))
+	may, err := firstRow(ctx, s, fmt.Sprintf("SELECT pg_catalog.has_sequence_privilege(%d::oid, 'SELECT') AND pg_catalog.has_sequence_privilege(%d::oid, 'UPDATE')", id, id))
 	if err != nil || !may[0].Bool() {
 		return fmt.Sprintf("sequence %s is not advanced to %d: that needs SELECT and UPDATE on it", name, c.furthest), err
 	}
@@ -72,6 +72,6 @@ func (c *counter) advance(ctx context.Context, s sql.Session) (string, error) {
 	if err != nil || c.beyond(state[0].Int(), c.furthest) || state[0].Int() == c.furthest && state[1].Bool() {
 		return "", err
 	}
-	_, err = firstRow(ctx, s, fmt.Sprintf("SELECT setval('%d'::regclass, '%d')", id, c.furthest))
+	_, err = firstRow(ctx, s, fmt.Sprintf("SELECT pg_catalog.setval('%d'::regclass, '%d')", id, c.furthest))
 	return fmt.Sprintf("sequence %s continues after %d", name, c.furthest), err
 }

@@ -49,6 +49,7 @@ func checkQuestions(t *testing.T, c *pgx.Conn, list []asked) {
 
 func TestTextToSQLSelect(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE FUNCTION quote_ident(name) RETURNS text STABLE RETURN 'overload'") // which no query of the catalogs may call
 	nodetest.Exec(t, c, shop...)
 	checkQuestions(t, c, []asked{
 		{"how many clients are there?", `{"number_of_customers": 3}`},

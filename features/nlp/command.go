@@ -46,7 +46,7 @@ does not explain has no answer: COMMENT ON TABLE and COMMENT ON COLUMN teach it 
 
 func ask(cmd *cobra.Command, conn *pgconn.PgConn, question string, onlySQL bool) error {
 	ctx := cmd.Context()
-	r := conn.ExecParams(ctx, "SELECT sql, params, confidence, array_to_string(unexplained, ', ') FROM pg_catalog.nl_to_sql($1)", [][]byte{[]byte(question)}, nil, nil, nil).Read()
+	r := conn.ExecParams(ctx, "SELECT sql, params, confidence, pg_catalog.array_to_string(unexplained, ', ') FROM pg_catalog.nl_to_sql($1)", [][]byte{[]byte(question)}, nil, nil, nil).Read()
 	if r.Err != nil {
 		return refused(r.Err)
 	}

@@ -40,7 +40,7 @@ meanwhile. It fails when it finds damage. With --repair the damaged parts are bu
 			}
 			defer func() { _ = conn.Close(context.WithoutCancel(cmd.Context())) }() // the answers are here
 			if len(relations) == 0 {
-				if err := queryJSON(cmd.Context(), conn, &relations, `SELECT coalesce(json_agg(oid::regclass::text ORDER BY relkind DESC, oid), '[]') FROM pg_class
+				if err := queryJSON(cmd.Context(), conn, &relations, `SELECT coalesce(pg_catalog.json_agg(oid::regclass::text ORDER BY relkind DESC, oid), '[]') FROM pg_class
 					WHERE relkind IN ('r', 'm') AND relpersistence <> 't' AND oid >= 16384`); err != nil {
 					return err
 				}

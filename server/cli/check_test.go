@@ -20,6 +20,8 @@ func TestRestoreOfOneTable(t *testing.T) {
 			note text, m mood[], f float8, at timestamptz, b bytea, n numeric(5, 2)); ALTER TABLE "s'"."T" DROP gone`,
 		`INSERT INTO "s'"."T" (note, m, f, at, b, n) VALUES (E'a",\n\\.\n', '{ok}', 0.1 + 0.2::float8, now(), '\x00', 1.5), ('', NULL, 'NaN', 'infinity', '', NULL), (NULL, NULL, NULL, NULL, NULL, NULL)`)
 	nodetest.Exec(t, c, "CREATE TABLE large AS SELECT generate_series(1, 6000) AS n") // a server would read it with its analytical engine
+	// The restore must not call this overload.
+	nodetest.Exec(t, c, "CREATE FUNCTION quote_ident(name) RETURNS text STABLE RETURN 'overload'")
 	want := nodetest.Text(t, c, `SELECT to_json(t) FROM "s'"."T" t ORDER BY id`)
 	must(t, "backup", "create", "--server", "http://"+s.HTTP, "--repo", repo)
 	nodetest.Exec(t, c, `DROP TABLE "s'"."T"`)
@@ -74,6 +76,7 @@ func TestCheckAndRepair(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT sum(n) FROM t", "25")
 	nodetest.Exec(t, c, "RESET miracledb.route")
 	nodetest.Expect(t, c, "TABLE over", "25")
+	nodetest.Exec(t, c, "CREATE AGGREGATE json_agg(text) (SFUNC = textcat, STYPE = text)") // which the command must not call
 	must(t, "check", "--pg", s.PG)
 
 	position := strings.Fields(strings.Split(must(t, "undo", "--table", "t", "--pg", s.PG), "\n")[2])[0]

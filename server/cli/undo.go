@@ -46,7 +46,7 @@ With --table alone it lists the table's newest transactions.`,
 					return undo(cmd, conn, dry, "SELECT pg_catalog.undo_table($1::regclass, $2)", names[0], timestamp)
 				}
 				list, _ := json.Marshal(names) // texts always have an encoding
-				return undo(cmd, conn, dry, "SELECT pg_catalog.undo_tables(ARRAY(SELECT jsonb_array_elements_text($1::jsonb)::regclass), $2)", string(list), timestamp)
+				return undo(cmd, conn, dry, "SELECT pg_catalog.undo_tables(ARRAY(SELECT pg_catalog.jsonb_array_elements_text($1::jsonb)::regclass), $2)", string(list), timestamp)
 			}
 			return listTransactions(cmd, conn, names[0])
 		},

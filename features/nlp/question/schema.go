@@ -56,14 +56,14 @@ type Reference struct {
 // Schema is what questions can be about.
 type Schema struct{ Tables []*Table }
 
-const columnsQuery = `SELECT c.oid::text, CASE WHEN pg_table_is_visible(c.oid) THEN '' ELSE quote_ident(n.nspname) || '.' END || quote_ident(c.relname), c.relname,
- c.relkind::text, coalesce(obj_description(c.oid, 'pg_class'), ''), a.attnum::text, quote_ident(a.attname), a.attname,
- format_type(a.atttypid, NULL), coalesce(col_description(c.oid, a.attnum), ''), y.typcategory::text
+const columnsQuery = `SELECT c.oid::text, CASE WHEN pg_catalog.pg_table_is_visible(c.oid) THEN '' ELSE pg_catalog.quote_ident(n.nspname) || '.' END || pg_catalog.quote_ident(c.relname), c.relname,
+ c.relkind::text, coalesce(pg_catalog.obj_description(c.oid, 'pg_class'), ''), a.attnum::text, pg_catalog.quote_ident(a.attname), a.attname,
+ pg_catalog.format_type(a.atttypid, NULL), coalesce(pg_catalog.col_description(c.oid, a.attnum), ''), y.typcategory::text
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid LEFT JOIN pg_type y ON y.oid = a.atttypid
 WHERE c.relkind IN ('r', 'p', 'm', 'v', 'f') AND a.attnum > 0 AND NOT a.attisdropped AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_toast')
- AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') ORDER BY c.oid, a.attnum`
+ AND pg_catalog.has_schema_privilege(n.oid, 'USAGE') AND pg_catalog.has_table_privilege(c.oid, 'SELECT') ORDER BY c.oid, a.attnum`
 
-const keysQuery = `SELECT conrelid::text, contype::text, confrelid::text, array_to_string(conkey, ' '), array_to_string(confkey, ' ')
+const keysQuery = `SELECT conrelid::text, contype::text, confrelid::text, pg_catalog.array_to_string(conkey, ' '), pg_catalog.array_to_string(confkey, ' ')
 FROM pg_constraint WHERE contype IN ('p', 'f') ORDER BY oid`
 
 // Load reads the schema from the system catalogs.

@@ -37,18 +37,18 @@ export interface Publication {
   tables: string[] | null
 }
 
-const subscriptions = `SELECT subscription AS name, min(state) AS state, max(lag_seconds) AS lag_seconds, max(retained_bytes) AS retained_bytes,
-  min(error) AS error, min(hint) AS hint, array_agg(DISTINCT alarm) FILTER (WHERE alarm IS NOT NULL AND table_differs IS NOT TRUE) AS alarms,
-  json_agg(json_build_object('schema', table_schema, 'name', table_name, 'state', table_state, 'copied', rows_copied, 'left', rows_left,
+const subscriptions = `SELECT subscription AS name, pg_catalog.min(state) AS state, pg_catalog.max(lag_seconds) AS lag_seconds, pg_catalog.max(retained_bytes) AS retained_bytes,
+  pg_catalog.min(error) AS error, pg_catalog.min(hint) AS hint, pg_catalog.array_agg(DISTINCT alarm) FILTER (WHERE alarm IS NOT NULL AND table_differs IS NOT TRUE) AS alarms,
+  pg_catalog.json_agg(pg_catalog.json_build_object('schema', table_schema, 'name', table_name, 'state', table_state, 'copied', rows_copied, 'left', rows_left,
     'differs', table_differs, 'alarm', alarm) ORDER BY table_schema, table_name) FILTER (WHERE table_name IS NOT NULL) AS tables
 FROM pg_catalog.miracledb_subscriptions GROUP BY subscription ORDER BY subscription`
 
 const publications = `SELECT name, state, format, topic, webhook, lag_seconds, changes, pending, waiting_dead_letters, error,
-  (SELECT json_agg(tablename ORDER BY tablename) FROM pg_catalog.pg_publication_tables WHERE pubname = p.name) AS tables
+  (SELECT pg_catalog.json_agg(tablename ORDER BY tablename) FROM pg_catalog.pg_publication_tables WHERE pubname = p.name) AS tables
 FROM pg_catalog.miracledb_publications p ORDER BY name`
 
 async function objects<T>(sql: string): Promise<T[]> {
-  const { rows } = await table(`SELECT row_to_json(r)::text FROM (${sql}) r`)
+  const { rows } = await table(`SELECT pg_catalog.row_to_json(r)::text FROM (${sql}) r`)
   return rows.map((r) => JSON.parse(String(r[0])) as T)
 }
 
