@@ -290,6 +290,8 @@ type itemColumn struct {
 	expr expr.Expr
 	// system columns (_rowid) and columns merged away by USING are found by their qualified name, not by *.
 	unlisted bool
+	// yields is catalog.Relation.Yields.
+	yields bool
 	// dropped columns keep their place in the row, and no name finds them.
 	dropped bool
 	// merged columns stand in for this one in unqualified lookup.

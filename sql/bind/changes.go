@@ -80,7 +80,7 @@ func (a *analyzer) changes(rf *pg.RangeFunction, l *queryLevel, around *scope) (
 	}
 	it := &item{alias: plan.ChangesFunc.Name, columns: namedColumns(f.Cols)}
 	for i := listed; i < len(it.columns); i++ {
-		it.columns[i].unlisted = true
+		it.columns[i].unlisted, it.columns[i].yields = true, r.Events == nil
 	}
 	if rf.Alias != nil {
 		it.alias = rf.Alias.Aliasname

@@ -7,11 +7,9 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/views/catalog"
 )
-
-// optionalColumns are the hidden columns of catalog.SystemColumnsOption.
-var optionalColumns = []string{catalog.SystemPartition, catalog.SystemOffset, catalog.SystemTimestamp, catalog.SystemPosition}
 
 // missingColumn is the error for a column that does not exist, with PostgreSQL's guess at what was meant.
 func (a *analyzer) missingColumn(s *scope, relation, name string, loc int32) error {
@@ -25,8 +23,8 @@ func (a *analyzer) missingColumn(s *scope, relation, name string, loc int32) err
 			if it.isJoin {
 				continue
 			}
-			if r := it.relation; r != nil && r.Kind == catalog.Stream && r.ColumnIndex(name) < 0 && slices.Contains(optionalColumns, name) {
-				return e.WithHint("A stream without a key stores this column if it is created WITH (system_columns).")
+			if r := it.relation; r != nil && slices.ContainsFunc(r.MissingPlaceColumns(), func(c catalog.Column) bool { return c.Name == name }) {
+				return e.WithHint("After ALTER TABLE %s SET (system_columns), the stream stores this column for new events.", parse.QuoteName(r.Name))
 			}
 			penalty := 0
 			if relation != "" {

@@ -158,15 +158,9 @@ func (a *analyzer) merge(j *pg.JoinExpr, kind plan.JoinKind, left, right *source
 }
 
 func usingColumn(columns []itemColumn, name, side string) (int, error) {
-	found := -1
-	for i, c := range columns {
-		if c.Name != name || c.dropped {
-			continue
-		}
-		if found >= 0 {
-			return 0, errs.SQL(codes.AmbiguousColumn, "common column name %q appears more than once in %s table", name, side)
-		}
-		found = i
+	found, ambiguous := findColumn(columns, name)
+	if ambiguous {
+		return 0, errs.SQL(codes.AmbiguousColumn, "common column name %q appears more than once in %s table", name, side)
 	}
 	if found < 0 {
 		return 0, errs.SQL(codes.UndefinedColumn, "column %q specified in USING clause does not exist in %s table", name, side)

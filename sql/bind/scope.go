@@ -72,6 +72,7 @@ func relationItem(r *catalog.Relation, alias string) *item {
 	it.columns = namedColumns(relationColumns(r))
 	for i := range it.columns {
 		it.columns[i].unlisted, it.columns[i].dropped, it.columns[i].own = r.Columns[i].Hidden, r.Columns[i].Dropped, true
+		it.columns[i].yields = r.Yields(i)
 	}
 	it.label()
 	return it
@@ -126,15 +127,34 @@ func (it *item) shifted(by int) *item {
 
 // find looks for a column by name.
 func (it *item) find(name string) (found *itemColumn, ambiguous bool) {
-	for i := range it.columns {
-		if c := &it.columns[i]; c.Name == name && !c.dropped {
-			if found != nil {
-				return found, true
-			}
-			found = c
+	if i, ambiguous := findColumn(it.columns, name); i >= 0 {
+		return &it.columns[i], ambiguous
+	}
+	return nil, false
+}
+
+// findColumn returns the index of the first column that a name can mean, or -1.
+func findColumn(columns []itemColumn, name string) (found int, ambiguous bool) {
+	found = -1
+	for i := range columns {
+		switch c := &columns[i]; {
+		case c.Name != name || c.dropped:
+		case found < 0 || columns[found].yields && !c.yields:
+			found, ambiguous = i, false
+		case columns[found].yields == c.yields:
+			ambiguous = true
 		}
 	}
-	return found, false
+	return found, ambiguous
+}
+
+// offers reports whether an unqualified name finds a column in the scope's own query level that does, or does not, yield.
+func (s *scope) offers(name string, yields bool) bool {
+	has := func(it *item) bool {
+		c, _ := it.find(name)
+		return !it.hidden && c != nil && c.yields == yields
+	}
+	return !s.namesOnly && s.left != leftClosed && slices.ContainsFunc(s.items, has) || !s.lastOfLevel() && s.outer.offers(name, yields)
 }
 
 // reference is the item column as an expression from depth levels further in. It notes where it stands.
@@ -181,6 +201,7 @@ func (a *analyzer) column(s *scope, names []string, loc int32) (expr.Expr, error
 func (a *analyzer) unqualified(s *scope, name string, loc int32) (expr.Expr, error) {
 	depth := 0
 	var found expr.Expr
+	declared := false // the column that was found does not yield
 	for at := s; at != nil; at = at.outer {
 		if at.namesOnly {
 			continue
@@ -190,7 +211,7 @@ func (a *analyzer) unqualified(s *scope, name string, loc int32) (expr.Expr, err
 				continue
 			}
 			c, ambiguous := it.find(name)
-			if c == nil || at.left == leftClosed {
+			if c == nil || at.left == leftClosed || c.yields && (declared || at.offers(name, false)) {
 				continue
 			}
 			if ambiguous || found != nil {
@@ -199,7 +220,7 @@ func (a *analyzer) unqualified(s *scope, name string, loc int32) (expr.Expr, err
 			if at.left == leftOuter {
 				return nil, a.outerSide(it, loc)
 			}
-			found = a.reference(c, depth, loc)
+			found, declared = a.reference(c, depth, loc), !c.yields
 		}
 		if found != nil && at.lastOfLevel() {
 			return found, nil

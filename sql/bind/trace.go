@@ -184,7 +184,7 @@ func starNames(s *scope, items []*item, it *item) (names []string, ok bool) {
 		name := starName(s, it, c)
 		elsewhere := func(other *item) bool {
 			found, ambiguous := other.find(c.Name)
-			return ambiguous || found != nil && found != c
+			return found != nil && !found.yields && (ambiguous || found != c)
 		}
 		if slices.Contains(names, name) || name == parse.QuoteName(c.Name) && slices.ContainsFunc(items, elsewhere) {
 			return nil, false

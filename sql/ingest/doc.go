@@ -2,8 +2,8 @@
 //
 // A Codec belongs to one version of one relation. It decodes what Kafka clients produced (JSON values driven by the schema, keys in every
 // spelling) into typed rows, and says which records are faults and why: a fault is data too, it is stored in t__rejected. An Encoder
-// writes what SQL changed as records, with the canonical key, and keeps the typed form beside them so that nobody decodes them again. A
-// replay has only the records: Committed reads them back exactly, without any rule.
+// writes what SQL changed as records, with the canonical key, and keeps the typed form beside them so that nobody decodes a table's again. A
+// replay has only the records, and a stream's rows need their places: Committed reads them back exactly, without any rule.
 //
 // Avro and Protobuf values, and keys of any relation, name the schema that they were written with by an id (registered.go). A schema
 // counts when it was registered before the append that the record takes effect with; else the record is a fault: waiting

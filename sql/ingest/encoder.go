@@ -51,7 +51,6 @@ type shape struct {
 	// carried and carriedKey are the columns that valuesHeader has of a row and of a tombstone.
 	carried, carriedKey []int
 	metadata            *Metadata
-	system              *systemColumns
 }
 
 // shapes caches shapes by relation id: to make one costs more than to encode a small transaction.
@@ -61,10 +60,9 @@ func shapeOf(rel *catalog.Relation) *shape {
 	slot := &shapes[uint32(rel.ID)%uint32(len(shapes))]
 	s := slot.Load()
 	if s == nil || s.rel != rel {
-		system := systemColumnsOf(rel)
-		schema := system.hide(rel.RowSchema())
+		schema := systemColumnsOf(rel).hide(rel.RowSchema())
 		shardKey := hashedColumn(rel)
-		s = &shape{rel, schema, jsonrow.NewEncoder(schema), shardKey, rel.ShardPartitions(), writtenFormat(rel), rel.Options[mapping.Partitioner], carriedColumns(schema), carriedKey(schema), MetadataOf(rel), system}
+		s = &shape{rel, schema, jsonrow.NewEncoder(schema), shardKey, rel.ShardPartitions(), writtenFormat(rel), rel.Options[mapping.Partitioner], carriedColumns(schema), carriedKey(schema), MetadataOf(rel)}
 		if s.keyFormat != "" { // Committed reads only canonical keys
 			s.carriedKey = schema.Key
 		}
@@ -165,7 +163,6 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 		e.shape, e.width = shapeOf(rel), e.partitions(rel.Topic)
 	}
 	s := e.shape
-	e.decoded.Incomplete = e.decoded.Incomplete || s.system != nil
 	if rel.Events != nil && r == nil {
 		return e.eraseEvent(old)
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/mapping"
@@ -118,19 +117,6 @@ func (m *Metadata) AppendKey(dst []byte, r row.Row) ([]byte, error) {
 		dst = []byte{}
 	}
 	return appendKey(dst, m.keySchema, m.keyFormat, r)
-}
-
-// placed reports whether a column has what only the log knows of a record.
-func (m *Metadata) placed() bool {
-	return m.First(mapping.Offset) != nil || m.First(mapping.Partition) != nil
-}
-
-// NeedRecords reports whether the rows that a transaction wrote to some relations are known only by decoding its records.
-func NeedRecords(snap *catalog.Snapshot, relations []delta.RelationID) bool {
-	return slices.ContainsFunc(relations, func(id delta.RelationID) bool {
-		rel, _ := snap.ByID(id)
-		return id == Rejections.ID || MetadataOf(rel).placed() || systemColumnsOf(rel) != nil
-	})
 }
 
 // fillPlace completes a row that SQL has written.
@@ -303,7 +289,6 @@ const maxAhead = time.Hour
 // those that the record has without such columns. A column that only defaults to a part may hold a value that does not fit that part.
 func (e *Encoder) addWithMetadata(r row.Row, p log.Partition, key, value []byte, headers []record.Header) (index int32, err error) {
 	s, timestamp := e.shape, e.now
-	e.decoded.Incomplete = e.decoded.Incomplete || s.metadata.placed()
 	if s.metadata.HasKey() {
 		if key, err = s.metadata.AppendKey(e.key[:0], r); err != nil {
 			return 0, err

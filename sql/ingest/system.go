@@ -4,6 +4,10 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log/record"
@@ -76,8 +80,36 @@ func (s *systemColumns) fill(into row.Row, r *record.Record, at Place) (reason s
 	return ""
 }
 
-// IsPlain reports whether the rows of a table or stream are complete before they have a place in the log, and no constraint but the primary key
-// relates them to other rows.
+// WithPlaces returns the blocks of a COPY into a stream with their hidden columns filled. batches has one record for each row, in the same order.
+func WithPlaces(rel *catalog.Relation, blocks []arrow.Record, batches []byte, at Place) ([]arrow.Record, error) {
+	all := systemColumns{-1, 0, 1, 2, 3} // in the order of catalog.PlaceColumns
+	places, one := row.NewBuilder(nil, (&catalog.Relation{Columns: catalog.PlaceColumns}).RowSchema()), make(row.Row, len(catalog.PlaceColumns))
+	defer places.Release()
+	blocks = slices.DeleteFunc(slices.Clone(blocks), func(b arrow.Record) bool { return b.NumRows() == 0 })
+	next := 0
+	err := eachRecord(new(record.Iterator), batches, func(_ int32, r record.Record) error {
+		all.fill(one, &r, at)
+		if places.AppendRow(one); next == len(blocks) || int64(places.Len()) < blocks[next].NumRows() {
+			return nil
+		}
+		columns := slices.Clone(blocks[next].Columns())
+		for n, filled := range places.NewRecord().Columns() {
+			if i := rel.SystemColumn(catalog.PlaceColumns[n].Name); i >= 0 {
+				columns[i] = filled
+			}
+		}
+		blocks[next] = array.NewRecord(blocks[next].Schema(), columns, blocks[next].NumRows())
+		next++
+		return nil
+	})
+	if err == nil && (next < len(blocks) || places.Len() > 0) {
+		err = errs.New(errs.Internal, "the records of a COPY into %q differ in number from its rows", rel.Name)
+	}
+	return blocks, err
+}
+
+// IsPlain reports whether the declared columns of a table or stream are complete before a row has a place in the log, and no constraint but the
+// primary key relates the row to other rows.
 func IsPlain(rel *catalog.Relation) bool {
-	return rel.Events == nil && len(rel.Columns) > 0 && !rel.Constrained() && !rel.Temporary() && MetadataOf(rel) == nil && systemColumnsOf(rel) == nil
+	return rel.Events == nil && len(rel.Columns) > 0 && !rel.Constrained() && !rel.Temporary() && MetadataOf(rel) == nil
 }

@@ -270,6 +270,9 @@ func (d *definer) checkMetadata(r *catalog.Record) error {
 		return nil
 	}
 	before, _ := d.s.snapshot().ByID(r.ID)
+	if rel.Options[catalog.SystemColumnsOption] == "true" && (before == nil || before.SystemColumns() == nil) {
+		return notUpgraded(catalog.SystemColumnsOption)
+	}
 	if ingest.MetadataOf(before) != nil {
 		return nil // all members had this release when it was defined
 	}

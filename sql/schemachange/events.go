@@ -12,14 +12,6 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// streamColumns are the hidden columns of a new stream, unless it declares a column of the same name.
-var streamColumns = []catalog.Column{
-	{Name: catalog.SystemPartition, Type: row.T(row.Int4), Hidden: true},
-	{Name: catalog.SystemOffset, Type: row.T(row.Int8), Hidden: true},
-	{Name: catalog.SystemTimestamp, Type: row.T(row.TimestampTZ), Hidden: true},
-	{Name: catalog.SystemPosition, Type: row.T(row.Int8), Hidden: true},
-}
-
 // completeStream gives a new stream its hidden columns, and a keyed stream its indexes.
 func (d *definer) completeStream(rel *catalog.Relation) error {
 	keyed := rel.Options[catalog.KeyOption] != ""
@@ -33,20 +25,13 @@ func (d *definer) completeStream(rel *catalog.Relation) error {
 			WithDetail("Producers write to the Kafka cluster directly, so the server cannot number or refuse their events.")
 	case keyed && !d.s.db.upgraded():
 		return notUpgraded("a keyed stream")
-	case !keyed && rel.Options[catalog.SystemColumnsOption] != "true":
+	case !keyed && (rel.Options[catalog.SystemColumnsOption] == "false" || !d.s.db.upgraded()):
 		if rel.Options[catalog.ShardKeyOption] == catalog.SystemPartition && rel.ColumnIndex(catalog.SystemPartition) < 0 {
-			rel.Columns = append(slices.Clip(rel.Columns), streamColumns[0])
+			rel.Columns = append(slices.Clip(rel.Columns), catalog.PlaceColumns[0])
 		}
 		return nil
-	case !d.s.db.upgraded():
-		return notUpgraded(catalog.SystemColumnsOption)
 	}
-	rel.Columns = slices.Clone(rel.Columns)
-	for _, c := range streamColumns {
-		if rel.ColumnIndex(c.Name) < 0 {
-			rel.Columns = append(rel.Columns, c)
-		}
-	}
+	rel.Columns = slices.Concat(rel.Columns, rel.MissingPlaceColumns())
 	if !keyed {
 		return nil
 	}

@@ -150,7 +150,7 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 	err = errs.Guard(func() error {
 		q, arguments, err := s.extractArguments(ctx, p, params)
 		if err == nil && (len(arguments) > 0 || plan.HasSecured(query)) {
-			binding = fmt.Sprintf("%q %x", plan.Format(q.Plan, nil), row.EncodeRow(nil, arguments))
+			binding = fmt.Sprintf("%s %x", describePlan(q.Plan), row.EncodeRow(nil, arguments))
 			query = &plan.Project{Output: plan.Output{Cols: query.Columns()}, Input: q.With(arguments).Plan, Exprs: plan.Identity(query)}
 		}
 		return err

@@ -154,6 +154,11 @@ func (p *StandingPlan) inspect(s *Session, prep *prepared) error {
 	return err
 }
 
+// describePlan returns a text that two plans share only if they compute the same rows.
+func describePlan(n plan.Node) string {
+	return fmt.Sprintf("%q %q", ivm.Describe(n), plan.Format(n, nil))
+}
+
 // identify fills in who the subscriber is, and what it may share with others.
 func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	q.Login, q.role = s.identity.login, s.who().Role.OID
@@ -161,7 +166,7 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	kilobytes, _ := strconv.Atoi(s.settings.Value("miracledb.live_query_memory"))
 	q.MaxMemory, q.Timeout = limit.Bytes(kilobytes)*limit.KiB, s.settings.Milliseconds("statement_timeout")
 	redefined := s.db.o.Catalog.Redefined(p.Relations, nil, p.Plan.OutputTypes())
-	shape := fmt.Appendf(nil, "%q %q %q %v", q.request.Text, ivm.Describe(p.Plan), plan.Format(p.Plan, nil), redefined)
+	shape := fmt.Appendf(nil, "%q %s %v", q.request.Text, describePlan(p.Plan), redefined)
 	for _, name := range []string{"TimeZone", "DateStyle", "IntervalStyle"} {
 		shape = strconv.AppendQuote(shape, s.settings.Value(name))
 	}

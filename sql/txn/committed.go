@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"io"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -49,20 +48,4 @@ func (c *Committed) Sorted(table delta.RelationID, fn func(key, encoded []byte) 
 		}
 		return fn(r.key, r.new)
 	})
-}
-
-// Appended calls fn with the rows appended to a stream, in their order.
-func (c *Committed) Appended(stream delta.RelationID, fn func(encoded []byte) error) error {
-	for s := c.disk.scan(0); ; {
-		r, err := s.nextStored()
-		if err == io.EOF {
-			return nil
-		}
-		if err == nil && r.id == stream {
-			err = fn(r.new)
-		}
-		if err != nil {
-			return err
-		}
-	}
 }

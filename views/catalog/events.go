@@ -1,9 +1,11 @@
 package catalog
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
 )
 
 // The options of a keyed stream. Each names a column, as does KeyOption.
@@ -12,7 +14,7 @@ const (
 	TagsOption    = "tags"
 )
 
-// SystemColumnsOption gives a stream without a key the hidden columns. They are stored, and make a narrow stream about a third dearer.
+// SystemColumnsOption says whether a stream without a key stores the PlaceColumns. It is on for new streams by default.
 const SystemColumnsOption = "system_columns"
 
 // The hidden columns of a stream. Only a keyed stream has SystemRevision.
@@ -23,6 +25,25 @@ const (
 	SystemTimestamp = "_timestamp"
 	SystemPosition  = "_position"
 )
+
+// PlaceColumns are the hidden columns that say where an event is in the log.
+var PlaceColumns = []Column{
+	{Name: SystemPartition, Type: row.T(row.Int4), Hidden: true},
+	{Name: SystemOffset, Type: row.T(row.Int8), Hidden: true},
+	{Name: SystemTimestamp, Type: row.T(row.TimestampTZ), Hidden: true},
+	{Name: SystemPosition, Type: row.T(row.Int8), Hidden: true},
+}
+
+// MissingPlaceColumns returns the PlaceColumns whose names no column of a stream has.
+func (r *Relation) MissingPlaceColumns() []Column {
+	return slices.DeleteFunc(slices.Clone(PlaceColumns), func(c Column) bool { return r.Kind != Stream || r.ColumnIndex(c.Name) >= 0 })
+}
+
+// Yields reports whether a column gives way to a column or alias of the same name. Streams without a key had no hidden columns in earlier
+// releases, so programs may use those names for their own purposes.
+func (r *Relation) Yields(column int) bool {
+	return r.Kind == Stream && r.Events == nil && r.Columns[column].Hidden
+}
 
 // Events describes a keyed stream. Views and subscribers read it like any stream, from the column store. The heap of tables has a second
 // copy of its events, by key and revision: see Relation.AsTable.

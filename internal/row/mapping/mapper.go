@@ -158,7 +158,7 @@ func (w *Writer) Decode(payload []byte) (Record, error) {
 	}
 	m := w.m
 	// A lone json column takes a value whose schema is no record whole, whichever branch of a union it is.
-	if w.top.kind != kindRecord && len(m.columns) == 1 && m.columns[0].json {
+	if w.top.kind != kindRecord && len(m.columns)-len(m.unnamed) == 1 && m.columns[0].json && !m.metadata[0] {
 		return m.single(d)
 	}
 	return m.record(d)

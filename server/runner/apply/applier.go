@@ -17,7 +17,6 @@ import (
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/ivm"
-	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
@@ -308,27 +307,27 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	if bulk {
 		t.Bulk = *e
 	}
-	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil && !ingest.NeedRecords(a.o.Catalog.Current(), tx.Relations()) {
-		return a.load(tx)
-	}
 	attached, _ := e.Attachment.(*ingest.Decoded)
 	if attached != nil && attached.Incomplete {
 		attached = nil
 	}
-	if attached != nil && attached.Placed {
-		a.attachedColumns(attached)
-		return a.attachedRows(attached.Changes) // what its batches say
+	if done, err := a.attachedColumns(e, attached); done || err != nil {
+		return err
+	}
+	tablesDone, err := a.attachedTables(e, attached)
+	if err != nil {
+		return err
 	}
 	snap := a.o.Catalog.Current()
 	related := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
-		return ok && topic != log.CatalogTopicID && (rel.Kind == catalog.Table && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream && !bulk || rel.Events != nil)
+		return ok && topic != log.CatalogTopicID && (rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream && !bulk || rel.Events != nil)
 	}
 	if a.inHeap(snap, e) {
 		return nil
 	}
 	// The records of a Kafka transaction take effect with the append that commits it.
-	err := record.Effects(ctx, a.o.Log, e, related, func(b log.PartitionBatch) error {
+	err = record.Effects(ctx, a.o.Log, e, related, func(b log.PartitionBatch) error {
 		rel, _ := snap.ByTopic(b.Partition.Topic)
 		switch rel.Kind {
 		case catalog.Table:
@@ -341,7 +340,7 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 		}
 		return nil
 	})
-	if err != nil {
+	if err != nil || tablesDone {
 		return err
 	}
 	return a.settle()
@@ -427,10 +426,6 @@ func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err erro
 	}
 	for i := range cs {
 		c := &cs[i]
-		if !c.Relation.Keyed() {
-			a.changes(c.Relation).Add(c.Row, 1)
-			continue
-		}
 		if a.batch == nil {
 			a.touch(c.Relation)
 			continue

@@ -1,16 +1,28 @@
 package apply
 
 import (
-	"github.com/miracledb/miracledb/internal/row"
+	"slices"
+
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
-	"github.com/miracledb/miracledb/views/rows"
 )
 
-// load applies a large transaction of SQL from its own file. A replay decodes its records instead.
+// attachedTables applies the changes of tables from the typed rows that SQL has attached to an append, if it has. The rows of streams are always
+// read from the records, because only the log knows their places. attached may be nil.
+func (a *Applier) attachedTables(e *log.Entry, attached *ingest.Decoded) (done bool, err error) {
+	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil && !slices.Contains(tx.Relations(), ingest.Rejections.ID) {
+		return true, a.load(tx)
+	}
+	if attached != nil && attached.Placed {
+		return true, a.attachedRows(attached.Changes)
+	}
+	return false, nil
+}
+
+// load applies the tables of a large transaction of SQL from its own file. A replay decodes its records instead.
 func (a *Applier) load(tx *txn.Committed) (err error) {
 	if err := a.writeRuns(); err != nil {
 		return err
@@ -18,9 +30,7 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 	snap := a.o.Catalog.Current()
 	for _, id := range tx.Relations() {
 		switch rel, ok := snap.ByID(id); {
-		case !ok, a.large && !rel.Keyed(): // the view maintainer reads a stream's many rows from the log
-		case !rel.Keyed():
-			err = a.loadStream(tx, rel)
+		case !ok, !rel.Keyed():
 		case a.large && a.touched[id] == nil: // else the batch has rows already, from the past of the table's topic
 			err = a.loadSorted(tx, rel)
 		default:
@@ -33,17 +43,6 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 		}
 	}
 	return nil
-}
-
-func (a *Applier) loadStream(tx *txn.Committed, rel *catalog.Relation) error {
-	var r row.Row
-	c := a.changes(rel)
-	return tx.Appended(rel.ID, func(encoded []byte) (err error) {
-		if r, err = rows.DecodeBorrowed(rel, encoded, r); err == nil {
-			c.Add(r, 1)
-		}
-		return err
-	})
 }
 
 // loadSorted writes a table's rows straight into sorted files. They are decoded only for its indexes.
@@ -68,6 +67,10 @@ func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
 		for n < len(cs) && cs[n].Relation == cs[0].Relation {
 			n++
 		}
+		if rel := cs[0].Relation; !rel.Keyed() || rel.Events != nil {
+			cs = cs[n:]
+			continue
+		}
 		// A comment or a privilege may have changed since the rows were written. A tick has one definition of each relation.
 		if now, ok := a.o.Catalog.Current().ByID(cs[0].Relation.ID); ok && cs[0].Relation.Version < now.Version {
 			for i := range cs[:n] {
@@ -82,19 +85,18 @@ func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
 	return nil
 }
 
-// attachedColumns applies the rows of a stream that COPY has attached as columns.
-func (a *Applier) attachedColumns(d *ingest.Decoded) {
-	for _, rec := range d.Columns {
-		switch now, ok := a.o.Catalog.Current().ByID(d.Stream.ID); {
-		case !ok:
-		case now == d.Stream:
-			rec.Retain() // the sequencer may still read it
-			a.changes(now).AddPiece(rec)
-		default: // a comment, a privilege or an enum has changed meanwhile, and the tick's rows must have one schema
-			c := a.changes(now)
-			for i := range int(rec.NumRows()) {
-				c.Rows.AppendFrom(rec, i)
-			}
-		}
+// attachedColumns applies the rows of a stream that COPY has attached as columns. It leaves them to be decoded if they are spread over
+// partitions, or if a comment, a privilege or an enum has changed meanwhile. d may be nil.
+func (a *Applier) attachedColumns(e *log.Entry, d *ingest.Decoded) (done bool, err error) {
+	if d == nil || len(d.Columns) == 0 || len(e.Batches) != 1 {
+		return false, nil
 	}
+	if now, _ := a.o.Catalog.Current().ByID(d.Stream.ID); now != d.Stream {
+		return false, nil
+	}
+	blocks, err := ingest.WithPlaces(d.Stream, d.Columns, e.Batches[0].Batch, a.place(e.Batches[0]))
+	for i := 0; i < len(blocks) && err == nil; i++ {
+		a.changes(d.Stream).AddPiece(blocks[i])
+	}
+	return true, err
 }

@@ -402,7 +402,7 @@ func (x *alteration) dropConstraint(c *pg.AlterTableCmd) (bool, error) {
 }
 
 // fixedOptions are those that say what the topic holds: they stay as the table was created.
-var fixedOptions = []string{"append_only", "topic", "partitions", "event_time", timeZoneOption, catalog.ShardKeyOption, catalog.KeyOption, catalog.EventIDOption, catalog.TagsOption, catalog.SystemColumnsOption}
+var fixedOptions = []string{"append_only", "topic", "partitions", "event_time", timeZoneOption, catalog.ShardKeyOption, catalog.KeyOption, catalog.EventIDOption, catalog.TagsOption}
 
 func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	list := c.Def.GetList().GetItems()
@@ -417,6 +417,9 @@ func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 		}
 	}
 	if reset {
+		if _, ok := unset[catalog.SystemColumnsOption]; ok {
+			return errs.SQL(codes.FeatureNotSupported, "parameter %q cannot be reset", catalog.SystemColumnsOption).WithHint("Set it to true or false.")
+		}
 		return putInForce(x.rel, unset)
 	}
 	set, err := x.a.optionsOf(list, x.rel.Kind)
@@ -429,7 +432,7 @@ func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	for k, v := range set {
 		x.rel.Options[k] = v
 	}
-	if err := putInForce(x.rel, set); err != nil {
+	if err := cmp.Or(putInForce(x.rel, set), x.setSystemColumns(set[catalog.SystemColumnsOption])); err != nil {
 		return err
 	}
 	return eventTime(x.rel)

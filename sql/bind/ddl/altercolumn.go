@@ -20,11 +20,14 @@ import (
 // is computed for each.
 func (x *alteration) addColumn(c *pg.AlterTableCmd) (bool, error) {
 	def := c.Def.GetColumnDef()
+	if err := x.freeSystemName(def.Colname); err != nil {
+		return false, err
+	}
 	if i := x.rel.ColumnIndex(def.Colname); i >= 0 && c.MissingOk {
 		x.skip("column %q of relation %q already exists, skipping", def.Colname, x.rel.Name)
 		return false, nil
 	}
-	if len(x.rel.Columns) >= maxColumns {
+	if len(x.rel.Columns)-len(x.rel.SystemColumns()) >= maxColumns {
 		return false, errs.SQL(codes.TooManyColumns, "tables can have at most %d columns", maxColumns)
 	}
 	if err := x.column(def); err != nil {
@@ -83,6 +86,10 @@ func (x *alteration) dropColumn(c *pg.AlterTableCmd) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	return x.dropColumnAt(i, c)
+}
+
+func (x *alteration) dropColumnAt(i int, c *pg.AlterTableCmd) (bool, error) {
 	what := "column " + parse.QuoteName(c.Name) + " of " + x.a.Describe(x.out.Old)
 	if key, sharded := x.rel.ShardKey(); sharded && key == i {
 		return false, errs.SQL(codes.UndefinedColumn, "cannot drop %s because it is the shard key", what)

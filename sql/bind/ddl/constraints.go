@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -78,7 +79,7 @@ func (d *definition) check(c *pg.Constraint) error {
 	if err != nil {
 		return d.placed(err)
 	}
-	if name := systemColumnIn(c.RawExpr); name != "" {
+	if name := cmp.Or(systemColumnIn(c.RawExpr), hiddenColumnIn(e, d.rel)); name != "" {
 		return errs.SQL(codes.InvalidColumnReference, "system column %q reference in check constraint is invalid", name)
 	}
 	if f := momentary(e); f != "" {

@@ -93,7 +93,7 @@ func checkRecords(rel *catalog.Relation) error {
 			col.Options, source = nil, mapping.Source{} // only its name has asked for that
 		}
 		switch {
-		case col.Dropped:
+		case col.Hidden:
 		case source.Part == "":
 			if col.Generated == "" {
 				fields++
@@ -130,7 +130,8 @@ func checkLines(rel *catalog.Relation, fields int) error {
 
 // droppedOptions returns the options that a column keeps when it is dropped. In CSV it keeps its field, so it must be known whether it had one.
 func droppedOptions(rel *catalog.Relation, col *catalog.Column) map[string]string {
-	if rel.Options["format"] != "csv" || col.Generated == "" && mapping.SourceOf(col.Options).Part == "" {
+	system := rel.Kind == catalog.Stream && col.Hidden
+	if !system && (rel.Options["format"] != "csv" || col.Generated == "" && mapping.SourceOf(col.Options).Part == "") {
 		return nil
 	}
 	return map[string]string{mapping.Metadata: "none"}

@@ -79,17 +79,16 @@ func (a *checker) renameColumn(n *pg.RenameStmt) (plan.Statement, error) {
 	if r == nil || err != nil {
 		return &plan.Utility{Word: tag}, err
 	}
-	d := &definition{a: a, rel: r}
 	i := r.ColumnIndex(n.Subname)
 	if i < 0 || r.Columns[i].Hidden {
 		return nil, errs.SQL(codes.UndefinedColumn, "column %q does not exist", n.Subname)
 	}
-	if err := d.freeColumn(n.Newname); err != nil {
+	x := &alteration{definition: definition{a: a, rel: copyOf(r), old: r}, out: &plan.Alter{Old: r}}
+	if err := cmp.Or(x.freeSystemName(n.Newname), x.freeColumn(n.Newname)); err != nil {
 		return nil, err
 	}
-	next := copyOf(r)
-	renameIn(next, i, n.Newname)
-	return a.renamed(r, next, tag)
+	renameIn(x.rel, i, n.Newname)
+	return a.renamed(r, x.rel, tag)
 }
 
 // renameIn gives a column another name. Records may go on using the old one.

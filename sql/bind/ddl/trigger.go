@@ -200,6 +200,8 @@ func numberTriggerColumn(t *catalog.TriggerDef, r *catalog.Relation, ref *pg.Col
 		return errs.SQL(codes.AmbiguousColumn, "column reference %q is ambiguous", side)
 	case side != "old" && side != "new", place < 0 && names[1] != "", len(names) > 3:
 		return errs.SQL(codes.UndefinedColumn, "column %s does not exist", strings.Join(names[:len(names)-1], "."))
+	case r.SystemColumn(names[1]) >= 0 && (names[1] != catalog.SystemRevision || t.Timing == catalog.Before):
+		return errs.SQL(codes.InvalidObjectDefinition, "a trigger's WHEN condition cannot reference system column %q, which has no value yet", names[1])
 	case !t.PerRow:
 		return errs.SQL(codes.InvalidObjectDefinition, "statement trigger's WHEN condition cannot reference column values")
 	case side == "old" && t.Events&catalog.OnInsert != 0:

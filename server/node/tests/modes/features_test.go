@@ -107,7 +107,7 @@ var features = []feature{
 		x.expect("t", "SELECT coalesce(pg_last_wal_replay_lsn(), pg_current_wal_lsn()) > lsn FROM @")
 	}},
 	{name: "hidden columns of streams", run: func(x *trial) {
-		x.write(strings.Replace(createStream, "append_only", "append_only, system_columns", 1), fillStream)
+		x.write(createStream, fillStream)
 		x.expect("80|80|1", "SELECT count(DISTINCT _offset * 4 + _partition), count(_timestamp), count(DISTINCT _position) FROM @")
 	}},
 	{name: "keyed streams", refusals: map[string]string{kafkaFollower: "not supported with --brokers", shards: "not supported with --brokers"}, run: func(x *trial) {
