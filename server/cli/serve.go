@@ -56,6 +56,7 @@ func serve(ctx context.Context, cmd *cobra.Command, c node.Config) error {
 		l.Warn("ignoring an unknown environment variable; miracledb serve --help lists the options", "name", name)
 	}
 	c.LimitHeap()
+	c.WarmEngine = true
 	c.Version = version()
 	return node.Serve(ctx, c, l, func(n *node.Node) error {
 		following, stop := context.WithCancel(ctx)

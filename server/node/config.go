@@ -139,6 +139,8 @@ type Config struct {
 	TextModels TextModels
 	// EngineCommand starts the analytical engine's process; nil: this binary.
 	EngineCommand []string
+	// WarmEngine starts that process with the node, and not for the first query that needs it.
+	WarmEngine bool
 
 	// replacement is set by Serve.
 	replacement *replacement

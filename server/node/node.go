@@ -240,7 +240,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	n.Versions = &views.Latest[*version.Version]{}
 	n.onClose(n.Versions.Close)
 	n.Engine, err = duck.Open(duck.Options{Command: n.config.EngineCommand, MemoryLimit: n.config.EngineMemory, Report: n.engineFailed,
-		TempDir: n.dir.dir("engine"), Directories: []string{n.dir.dir("columnar")}})
+		Lazy: !n.config.WarmEngine, TempDir: n.dir.dir("engine"), Directories: []string{n.dir.dir("columnar")}})
 	if err != nil {
 		return err
 	}

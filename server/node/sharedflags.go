@@ -20,7 +20,7 @@ import (
 // machine. Every other field is compared, so a new flag is compared until it is listed here.
 var localFields = strings.Fields(`Data Kafka KafkaTLS PG PGLeader HTTP HTTPHosts Advertise AdvertisePort TLS.Cert TLS.Key TLS.Clock
 	BootstrapUser BootstrapPassword ClusterAddress ClusterTLS ClusterKeep Shard Join Follow Version Brokers Cluster
-	Log Memory EngineMemory EngineCommand MaxTransaction Spill Pace MaxAge LogMinDuration`)
+	Log Memory EngineMemory EngineCommand WarmEngine MaxTransaction Spill Pace MaxAge LogMinDuration`)
 
 // flagOfField names the flags whose names do not follow from their fields'.
 var flagOfField = map[string]string{

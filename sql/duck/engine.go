@@ -23,6 +23,9 @@ type Engine struct {
 	completed atomic.Int64
 	admission admission
 	serial    atomic.Uint64 // makes keys for blobs of one query
+	// wanted is closed by the first query.
+	wanted chan struct{}
+	want   sync.Once
 
 	mu struct {
 		sync.Mutex
@@ -40,7 +43,7 @@ func Open(o Options) (*Engine, error) {
 		return nil, err
 	}
 	o = o.withDefaults()
-	e := &Engine{options: o, queries: make(chan struct{}, o.MaxQueries)}
+	e := &Engine{options: o, queries: make(chan struct{}, o.MaxQueries), wanted: make(chan struct{})}
 	e.admission.seats = make(chan struct{}, max(2, o.MemoryLimit/queryOverhead))
 	e.mu.changed = make(chan struct{})
 	return e, nil
@@ -49,6 +52,12 @@ func Open(o Options) (*Engine, error) {
 // Run starts the child, and another whenever one dies, until ctx ends. It returns nil then, when the child is gone.
 func (e *Engine) Run(ctx context.Context) error {
 	defer e.set(nil, true)
+	if e.options.Lazy {
+		select {
+		case <-e.wanted:
+		case <-ctx.Done():
+		}
+	}
 	backoff := clock.Backoff{First: 10 * time.Millisecond, Longest: 10 * time.Second}
 	for ctx.Err() == nil {
 		p, err := startProcess(ctx, e.options)
@@ -138,6 +147,7 @@ func (e *Engine) PID() int {
 
 // current waits for a child that is not known to be dead: Run hears of that no sooner than who asks here.
 func (e *Engine) current(ctx context.Context) (*process, error) {
+	e.want.Do(func() { close(e.wanted) })
 	for {
 		e.mu.Lock()
 		p, changed, closed, failure := e.mu.process, e.mu.changed, e.mu.closed, e.mu.failure

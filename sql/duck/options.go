@@ -33,6 +33,8 @@ type Options struct {
 	// MaxQueries bounds the queries that are computing their first rows; others wait. While as many results are unread, new queries are
 	// refused with *Unsupported. 0: 64.
 	MaxQueries int
+	// Lazy leaves the start of the child to the first query.
+	Lazy bool
 	// Grace is how long a cancelled query may take to stop before the child is killed. 0: 2 s.
 	Grace time.Duration
 	// StartTimeout is how long a child may take to start before it is killed. 0: 20 s.
