@@ -40,7 +40,7 @@ lint-web: ## ESLint and the type checker, over the TypeScript and Svelte files t
 # Many tests wait for servers or timers, so twice as many packages run as there are cores, and at most eight. vet is part of lint.
 # Compiler and linker spend much of their time collecting garbage at the default GOGC.
 PACKAGES_AT_ONCE ?= $(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n < 4 ? 2 * n : 8)))
-GOTEST = $(GO) test -vet=off -toolexec 'env GOGC=400' -p $(PACKAGES_AT_ONCE)
+GOTEST = internal/testenv/scratch.sh $(GO) test -vet=off -toolexec 'env GOGC=400' -p $(PACKAGES_AT_ONCE)
 
 # These packages test through a whole server or an outside program, and take minutes. Of them, only the SQL scripts are in the quick loop.
 SLOW := /log/kafka/ecosystem|/sql/(duck|historytest|ingest|isolationtest|logictest|physical|pgwire|pgwire/programs|session)

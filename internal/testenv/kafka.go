@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -44,6 +45,7 @@ func KafkaCluster(t testing.TB, n int, settings ...string) []*KafkaServer {
 type KafkaServer struct {
 	Address         string
 	java, classpath string
+	options         []string // of the JVM
 	dir             string
 	cmd             *exec.Cmd
 	done            chan struct{} // closed when the process has ended
@@ -80,9 +82,17 @@ func StartKafka(java, classpath string, settings ...string) (*KafkaServer, error
 }
 
 func startCluster(java, classpath string, n int, settings []string) ([]*KafkaServer, error) {
+	options, err := javaOptions(java, classpath)
+	if err != nil {
+		return nil, err
+	}
+	return startBrokers(java, classpath, options, n, settings)
+}
+
+func startBrokers(java, classpath string, options []string, n int, settings []string) ([]*KafkaServer, error) {
 	servers := make([]*KafkaServer, n)
 	for i := range servers {
-		servers[i] = &KafkaServer{java: java, classpath: classpath}
+		servers[i] = &KafkaServer{java: java, classpath: classpath, options: options}
 	}
 	err := format(servers, settings)
 	for _, step := range []func(*KafkaServer) error{(*KafkaServer).Launch, (*KafkaServer).Await} {
@@ -138,7 +148,7 @@ func (s *KafkaServer) copyFormatted(id int, logDir string) error {
 		if err := os.WriteFile(filepath.Join(dir, "server.properties"), []byte(properties), 0o644); err != nil {
 			return err
 		}
-		return run(ctx, dir, s.java, "-Xmx256m", quickStart, "-cp", s.classpath, "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", "server.properties")
+		return run(ctx, dir, s.java, s.args("kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", "server.properties")...)
 	})
 	if err != nil {
 		return err
@@ -146,17 +156,15 @@ func (s *KafkaServer) copyFormatted(id int, logDir string) error {
 	return os.CopyFS(logDir, os.DirFS(filepath.Join(formatted, "log")))
 }
 
-const (
-	kafkaStartTime = 4 * time.Minute
-	// quickStart turns the optimizing compiler off, which costs a short-lived JVM more than it saves.
-	quickStart = "-XX:TieredStopAtLevel=1"
-)
+const kafkaStartTime = 4 * time.Minute
+
+func (s *KafkaServer) args(more ...string) []string { return slices.Concat(s.options, more) }
 
 func (s *KafkaServer) properties() string { return filepath.Join(s.dir, "server.properties") }
 
 // Launch starts the process of a broker that is not running.
 func (s *KafkaServer) Launch() error {
-	cmd, done := exec.Command(s.java, "-Xmx512m", "-Xms256m", "-XX:+UseSerialGC", quickStart, "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote", "-cp", s.classpath, "kafka.Kafka", s.properties()), make(chan struct{})
+	cmd, done := exec.Command(s.java, s.args("-Xmx512m", "-Xms256m", "kafka.Kafka", s.properties())...), make(chan struct{})
 	cmd.Dir = s.dir
 	cmd.Stdout, cmd.Stderr = &s.out, &s.out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

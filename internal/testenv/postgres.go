@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"os/exec"
 	"os/user"
@@ -152,12 +153,31 @@ func postgresUser() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, err
 }
 
+// init gives the server a data directory. initdb takes a second, so its result is kept for each version and user.
 func (s *PostgresServer) init(bin string, credential *syscall.Credential) error {
+	program, err := os.Stat(filepath.Join(bin, "postgres"))
+	if err != nil {
+		return err
+	}
 	if credential != nil {
 		if err := os.Chown(s.Dir, int(credential.Uid), int(credential.Gid)); err != nil {
 			return err
 		}
 	}
+	name := fmt.Sprintf("postgres-data-%08x", crc32.ChecksumIEEE(fmt.Append(nil, bin, program.ModTime().Unix(), credential, os.Getenv("TZ"))))
+	kept, err := component(name, func(ctx context.Context, dir string) error {
+		if err := s.runInitdb(bin, credential); err != nil {
+			return err
+		}
+		return run(ctx, s.Dir, "mv", "data", dir)
+	})
+	if err != nil {
+		return err
+	}
+	return run(context.Background(), kept, "cp", "-a", "data", s.Dir)
+}
+
+func (s *PostgresServer) runInitdb(bin string, credential *syscall.Credential) error {
 	cmd := exec.Command(filepath.Join(bin, "initdb"), "-A", "trust", "-U", "postgres", "-N", "--locale=C.UTF-8", "-E", "UTF8",
 		"-D", filepath.Join(s.Dir, "data"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: credential}

@@ -66,8 +66,7 @@ func clientPrograms(t *testing.T) []clientProgram {
 	for name, version := range map[string]string{"java4": testenv.KafkaVersion, "java3": testenv.KafkaOldVersion} {
 		jars, classes := testenv.KafkaJarsOf(t, version), t.TempDir()
 		run(t, nil, testenv.Javac(t), "-nowarn", "-cp", jars, "-d", classes, "testdata/Clients.java")
-		programs = append(programs, clientProgram{name, true, true, []string{testenv.Java(t), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-			"-cp", jars + ":" + classes, "Clients", name}, ""})
+		programs = append(programs, clientProgram{name, true, true, append([]string{testenv.Java(t)}, testenv.JavaArgs(t, jars+":"+classes, "Clients", name)...), ""})
 	}
 	return programs
 }

@@ -217,7 +217,7 @@ func pythonClient(t *testing.T, library string) client {
 func java(t *testing.T, input []string, class string, args ...string) []string {
 	t.Helper()
 	jars := testenv.KafkaJars(t)
-	args = append([]string{"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", jars, class}, args...)
+	args = append(testenv.JavaArgs(t, jars, class), args...)
 	for try := 1; ; try++ {
 		out, err := tryRun(input, testenv.Java(t), args...)
 		if err == nil {

@@ -122,8 +122,7 @@ func javaSharer(t *testing.T) func(address, topic, group string, more ...string)
 	run(t, nil, testenv.Javac(t), "-nowarn", "-cp", jars, "-d", classes, "testdata/ShareClient.java")
 	return func(address, topic, group string, more ...string) (got []shareDelivery) {
 		t.Helper()
-		out := run(t, nil, testenv.Java(t), append([]string{"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", jars + ":" + classes,
-			"ShareClient", address, topic, group}, more...)...)
+		out := run(t, nil, testenv.Java(t), append(testenv.JavaArgs(t, jars+":"+classes, "ShareClient", address, topic, group), more...)...)
 		if err := json.Unmarshal([]byte(out[len(out)-1]), &got); err != nil {
 			t.Fatalf("%v in %q", err, out)
 		}

@@ -36,6 +36,6 @@ func TestPython(t *testing.T) {
 func TestPgjdbc(t *testing.T) {
 	java, classpath := testenv.Java(t), testenv.Pgjdbc(t)
 	runClient(t, "testdata/pgjdbc.txt", func(s *nodetest.Server) *exec.Cmd {
-		return exec.Command(java, "-cp", classpath, "testdata/Metadata.java", "jdbc:postgresql://"+s.PG+"/miracledb")
+		return exec.Command(java, testenv.JavaArgs(t, classpath, "testdata/Metadata.java", "jdbc:postgresql://"+s.PG+"/miracledb")...)
 	})
 }

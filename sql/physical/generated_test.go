@@ -1,6 +1,7 @@
 package physical_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -32,7 +33,7 @@ import (
 
 func TestMain(m *testing.M) { nodetest.Main(m) }
 
-var seeds = flag.Uint64("seeds", 2, "the number of seeds of TestPlansAgree")
+var seeds = flag.Uint64("seeds", 0, "the number of seeds of TestPlansAgree; default 1, or 4 for conformance")
 
 // domains are the columns of the generated tables, with values. Those of one family are compared with each other.
 var domains = []struct{ name, typ, family, values string }{
@@ -206,7 +207,7 @@ func TestPlansAgree(t *testing.T) {
 	both("SET timezone = 'Europe/Berlin'")
 	// Its indexes lose rows when they compare local times with an instant near a change of the offset.
 	nodetest.Exec(t, postgres, "SET enable_indexscan = off", "SET enable_bitmapscan = off", "SET jit = off")
-	for seed := range *seeds {
+	for seed := range cmp.Or(*seeds, testenv.Repeats(1, 1, 4)) {
 		g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 		both("DROP TABLE IF EXISTS a, b")
 		both(g.schema()...)

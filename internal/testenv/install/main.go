@@ -24,6 +24,7 @@ func main() {
 		path, err = testenv.InstallKafka(version)
 		report("Apache Kafka's tools "+version, path, err)
 	}
+	report("an archive of Kafka's classes", testenv.KafkaVersion, testenv.InstallKafkaClasses())
 	report("Go Kafka clients", testenv.GoKafka, testenv.InstallGoModules(testenv.GoKafka))
 	path, err = testenv.InstallNode(testenv.KafkaJS...)
 	report("kafkajs", path, err)

@@ -60,8 +60,7 @@ func (p *program) output() string {
 func start(t *testing.T, classpath, class string, args ...string) *program {
 	t.Helper()
 	p := &program{done: make(chan struct{})}
-	p.cmd = exec.Command(testenv.Java(t), append([]string{"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.io.tmpdir=" + t.TempDir(),
-		"-cp", classpath, class}, args...)...)
+	p.cmd = exec.Command(testenv.Java(t), append(testenv.JavaArgs(t, classpath, "-Djava.io.tmpdir="+t.TempDir(), class), args...)...)
 	p.cmd.Stdout, p.cmd.Stderr = p, p
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := p.cmd.Start(); err != nil {

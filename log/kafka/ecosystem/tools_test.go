@@ -21,8 +21,8 @@ func TestKafkaTools(t *testing.T) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
-		out, _ := exec.CommandContext(ctx, testenv.Java(t), append([]string{"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", jars,
-			"org.apache.kafka.tools." + class}, args...)...).CombinedOutput() // some that say why they fail exit with 0
+		out, _ := exec.CommandContext(ctx, testenv.Java(t), append(testenv.JavaArgs(t, jars,
+			"org.apache.kafka.tools."+class), args...)...).CombinedOutput() // some that say why they fail exit with 0
 		if ctx.Err() != nil {
 			t.Errorf("%s %s does not end within %v", class, strings.Join(args, " "), patience)
 		}

@@ -24,6 +24,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/node"
@@ -45,6 +46,7 @@ func Main(m *testing.M) {
 		}
 		return
 	}
+	node.Config{Memory: 16 * limit.GiB}.LimitHeap() // with Go's default, the collector takes a sixth of the tests' time
 	code := m.Run()
 	kafkatest.StopAll()
 	os.Exit(code)

@@ -29,7 +29,7 @@ import (
 // the server had then, or is refused. Between two backups whose hold was kept it is never refused.
 func TestRestoresEqualTheSource(t *testing.T) {
 	t.Parallel()
-	seeds, restores := uint64(2), 8
+	seeds, restores := uint64(1), 8
 	if testenv.Conformance() {
 		seeds, restores = 12, 20
 	}

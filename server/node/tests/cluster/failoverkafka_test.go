@@ -99,7 +99,7 @@ func throughFailover(t *testing.T, f *failover, topic string, command ...string)
 }
 
 var _ = onFailover("Java client", func(t *testing.T, f *failover) {
-	throughFailover(t, f, "java", testenv.Java(t), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", testenv.KafkaJars(t), "testdata/Failover.java")
+	throughFailover(t, f, "java", append([]string{testenv.Java(t)}, testenv.JavaArgs(t, testenv.KafkaJars(t), "testdata/Failover.java")...)...)
 })
 
 var _ = onFailover("librdkafka", func(t *testing.T, f *failover) {

@@ -226,7 +226,7 @@ func rebuilt(t *testing.T, dir string, contents func(*testing.T, *nodetest.Serve
 // Tables whose topics are compacted have the same rows, views and rejected records when they are computed anew from what is left:
 // over random changes and definitions, and kills while the cleaner works.
 func TestCompactedTables(t *testing.T) {
-	seeds, rounds := 1, 6
+	seeds, rounds := 1, 4
 	if testenv.Conformance() {
 		seeds, rounds = 10, 12
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
@@ -33,7 +34,7 @@ func numbers(n int) *strings.Reader {
 // A server that is killed during a COPY, its commit or what follows of it has all rows or none: in the table, in views and in the column
 // store, and the log alone gives the same. What was acknowledged is there.
 func TestKillDuringLargeCopy(t *testing.T) {
-	for _, kill := range []time.Duration{50 * time.Millisecond, 400 * time.Millisecond, 900 * time.Millisecond, 1500 * time.Millisecond, -1, -2} {
+	for _, kill := range []time.Duration{400 * time.Millisecond, -1, -2, 50 * time.Millisecond, 900 * time.Millisecond, 1500 * time.Millisecond}[:testenv.Repeats(3, 3, 6)] {
 		t.Run(fmt.Sprint(kill), func(t *testing.T) {
 			t.Parallel()
 			dir := filepath.Join(t.TempDir(), "data")
