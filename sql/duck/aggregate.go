@@ -11,11 +11,7 @@ import (
 )
 
 func (t *translator) aggregate(n *plan.Aggregate, need []bool, outer *scope) *rel {
-	in := make([]bool, len(n.Input.Columns()))
-	for _, e := range nodeExprs(n) {
-		uses(e, 0, in)
-	}
-	r := t.node(n.Input, in, outer)
+	r := t.node(n.Input, inputNeed(n, n.Input, nil), outer)
 	if r.shaped() {
 		r = t.closed(r)
 	}

@@ -10,14 +10,14 @@ func (t *translator) join(n *plan.Join, need []bool, outer *scope) *rel {
 	nl := len(n.Left.Columns())
 	both := make([]bool, nl+len(n.Right.Columns()))
 	copy(both, need) // Semi and Anti have the left columns only
-	uses(n.Cond, 0, both)
+	uses(n.Cond, both)
 	needLeft, needRight := both[:nl], both[nl:]
 	for i := range n.LeftKeys {
-		uses(n.LeftKeys[i], 0, needLeft)
-		uses(n.RightKeys[i], 0, needRight)
+		uses(n.LeftKeys[i], needLeft)
+		uses(n.RightKeys[i], needRight)
 	}
 	if n.Lateral {
-		nodeUses(n.Right, 1, needLeft)
+		plan.WalkAll(n.Right, markColumns(1, needLeft))
 	}
 	l := t.open(t.node(n.Left, needLeft, outer))
 	around := outer

@@ -138,7 +138,7 @@ func (t *translator) project(n *plan.Project, need []bool, outer *scope) *rel {
 	in := make([]bool, len(n.Input.Columns()))
 	for i, e := range n.Exprs {
 		if need[i] {
-			uses(e, 0, in)
+			uses(e, in)
 		}
 	}
 	r := t.node(n.Input, in, outer)

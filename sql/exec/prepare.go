@@ -159,116 +159,39 @@ func (c *compiler) predicate(e expr.Expr) (expr.Predicate, error) {
 	return c.profile.countRemoved(e, holds), err
 }
 
-func (c *compiler) subqueries(e expr.Expr) error {
-	return walk(e, func(e expr.Expr) error {
-		s, ok := e.(*expr.Subquery)
-		if !ok {
-			return nil
+func (c *compiler) subqueries(e expr.Expr) (err error) {
+	expr.Walk(e, func(e expr.Expr) bool {
+		if s, ok := e.(*expr.Subquery); ok && err == nil {
+			err = c.compileSubquery(s)
 		}
-		node, ok := s.Plan.(plan.Node)
-		if !ok {
-			return errs.SQL(codes.FeatureNotSupported, "a subquery of kind %T cannot be run", s.Plan)
-		}
-		if _, ok := c.subplans[s.Plan]; ok {
-			return nil
-		}
-		op, err := c.compile(node)
-		if err != nil {
-			return err
-		}
-		c.subplans[s.Plan] = &subplan{op: op, once: !s.Correlated && !recursing(node), hashable: hashableIn(s)}
-		return nil
+		return err == nil
 	})
+	return err
 }
 
-// walk visits e and what is below it, without going into the plans of subqueries.
-func walk(e expr.Expr, visit func(expr.Expr) error) error {
-	if e == nil {
+func (c *compiler) compileSubquery(s *expr.Subquery) error {
+	node, ok := s.Plan.(plan.Node)
+	if !ok {
+		return errs.SQL(codes.FeatureNotSupported, "a subquery of kind %T cannot be run", s.Plan)
+	}
+	if _, ok := c.subplans[s.Plan]; ok {
 		return nil
 	}
-	if err := visit(e); err != nil {
-		return err
+	op, err := c.compile(node)
+	if err == nil {
+		c.subplans[s.Plan] = &subplan{op: op, once: !s.Correlated && !recursing(node), hashable: hashableIn(s)}
 	}
-	for _, child := range expr.Children(e) {
-		if err := walk(child, visit); err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }
 
 // recursing reports whether a plan reads a recursive binding: its working table changes from round to round.
-func recursing(n plan.Node) bool {
-	found := false
-	visitPlan(n, func(n plan.Node, _ []expr.Expr) {
-		if s, ok := n.(*plan.CTEScan); ok && s.Binding.Recursive != nil {
-			found = true
-		}
+func recursing(n plan.Node) (found bool) {
+	plan.Walk(n, func(n plan.Node) bool {
+		s, ok := n.(*plan.CTEScan)
+		found = found || ok && s.Binding.Recursive != nil
+		return !found
 	})
 	return found
-}
-
-// visitPlan visits a plan's nodes with their expressions.
-func visitPlan(n plan.Node, visit func(plan.Node, []expr.Expr)) {
-	visit(n, nodeExprs(n))
-	for _, in := range n.Inputs() {
-		visitPlan(in, visit)
-	}
-	if w, ok := n.(*plan.With); ok {
-		for _, b := range w.Bindings {
-			for _, q := range []plan.Node{b.Query, b.Recursive} {
-				if q != nil {
-					visitPlan(q, visit)
-				}
-			}
-		}
-	}
-}
-
-func nodeExprs(n plan.Node) []expr.Expr {
-	var out []expr.Expr
-	switch n := n.(type) {
-	case *plan.Values:
-		for _, r := range n.Rows {
-			out = append(out, r...)
-		}
-	case *plan.Function:
-		out = n.Calls
-	case *plan.ProjectSet:
-		out = n.Exprs
-	case *plan.Filter:
-		out = []expr.Expr{n.Cond}
-	case *plan.Project:
-		out = n.Exprs
-	case *plan.Join:
-		out = append(append(append(out, n.LeftKeys...), n.RightKeys...), n.Cond)
-	case *plan.Aggregate:
-		out = append(out, n.Groups...)
-		for _, call := range n.Calls {
-			out = append(append(append(out, call.Args...), call.Direct...), call.Filter)
-			out = append(out, sortExprs(call.OrderBy)...)
-		}
-	case *plan.Window:
-		for _, call := range n.Calls {
-			out = append(append(append(out, call.Args...), call.PartitionBy...), call.Filter, call.Frame.Start.Offset, call.Frame.End.Offset)
-			out = append(out, sortExprs(call.OrderBy)...)
-		}
-	case *plan.Sort:
-		out = sortExprs(n.Keys)
-	case *plan.Limit:
-		out = append(sortExprs(n.Keys), n.Count, n.Offset)
-	case *plan.Distinct:
-		out = n.On
-	}
-	return out
-}
-
-func sortExprs(keys []plan.SortKey) []expr.Expr {
-	out := make([]expr.Expr, len(keys))
-	for i, k := range keys {
-		out[i] = k.Expr
-	}
-	return out
 }
 
 // runSubplan is expr.Ctx.Run.

@@ -2,7 +2,6 @@ package exec
 
 import (
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -98,31 +97,7 @@ func (c *recursionCursor) close() {}
 
 // readOnce reports whether the body of a WITH reads a binding in one place, to which nothing goes back.
 func readOnce(n *plan.With, b *plan.Binding) bool {
-	scans := 0
-	count := func(in plan.Node) {
-		visitPlan(in, func(at plan.Node, list []expr.Expr) {
-			if s, ok := at.(*plan.CTEScan); ok && s.Binding == b {
-				scans++
-			}
-			for _, e := range list {
-				walk(e, func(e expr.Expr) error {
-					if _, ok := e.(*expr.Subquery); ok {
-						scans += 2 // it may read the binding, more than once
-					}
-					return nil
-				})
-			}
-		})
-	}
-	count(n.Body)
-	for _, other := range n.Bindings {
-		if other != b && other.Query != nil {
-			count(other.Query)
-		}
-		if other != b && other.Recursive != nil {
-			count(other.Recursive)
-		}
-	}
+	scans := plan.CountReads(n, b) - plan.CountReads(b.Recursive, b)
 	at := n.Body
 	for {
 		if s, ok := at.(*plan.CTEScan); ok {
