@@ -47,7 +47,7 @@ Apache Kafka (--brokers), if that is installed, and into another as Avro. The ex
 	cmd.Flags().BoolVar(&o.LoadOnly, "load-only", false, "measure only the load into the views, as --against does")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "with --load-only or --against, runs of which the median is reported (default 1)")
 	addCostFlags(cmd, &o.ServerOptions)
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
+	addProfilerFlag(cmd, &o.Pprof)
 	addJSONFlag(cmd)
 	return cmd
 }
@@ -62,18 +62,13 @@ performance tools, its end-to-end latency tool, a producer of prebuilt batches, 
 transactions, and a producer during compaction. Ratios are MiracleDB to Kafka: higher is better for rates, and lower for p99, CPU and memory.
 Kafka acknowledges before the records are on disk, and MiracleDB afterwards. With flush.messages=1, both wait for the disk.`,
 		Example: "  miracledb bench log\n  miracledb bench log --records 500000 --runs 1 --json\n  miracledb bench log --parts lean,transactions",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Log)
-		},
 	}
 	cmd.Flags().Int64Var(&o.Records, "records", 0, "records of 100 bytes in a run (default 5000000)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each side (default 3)")
 	cmd.Flags().StringSliceVar(&o.Parts, "parts", nil, "measure only these: "+strings.Join(bench.LogParts(), ", "))
 	cmd.Flags().StringVar(&o.Jars, "kafka-jars", "", "class path of Apache Kafka, DIR/* (default: where this project's tests install it)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
-	addJSONFlag(cmd)
-	return cmd
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.Log)
 }
 
 func newBenchPgbench() *cobra.Command {
@@ -85,19 +80,14 @@ func newBenchPgbench() *cobra.Command {
 pgbench -n -M prepared with each script and number of clients against both in turn.
 The ratio is ours to PostgreSQL's rate.`,
 		Example: "  miracledb bench pgbench\n  miracledb bench pgbench --scripts select-only,tpcb-like --clients 1,8,32,100 --duration 2s --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Pgbench)
-		},
 	}
 	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "accounts; there is a branch for every 100000 (default 1000000)")
 	cmd.Flags().StringSliceVar(&o.Scripts, "scripts", nil, "any of select-only, simple-update and tpcb-like (default select-only)")
 	cmd.Flags().IntSliceVar(&o.Clients, "clients", nil, "numbers of clients (default 8)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each side (default 3)")
 	cmd.Flags().DurationVar(&o.Duration, "duration", 0, "length of a run (default 10s)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
-	addJSONFlag(cmd)
-	return cmd
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.Pgbench)
 }
 
 func newBenchRecovery() *cobra.Command {
@@ -108,14 +98,21 @@ func newBenchRecovery() *cobra.Command {
 		Long: `recovery fills the log of a server, kills it with SIGKILL while it writes and starts it again; then the same with a
 topic of many partitions. Seconds are from the start of the process until it is ready. There is no peer.`,
 		Example: "  miracledb bench recovery\n  miracledb bench recovery --bytes 1000000000 --partitions 1000 --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Recovery)
-		},
 	}
 	cmd.Flags().Int64Var(&o.Bytes, "bytes", 0, "size of the log (default 10000000000)")
 	cmd.Flags().Int32Var(&o.Partitions, "partitions", 0, "partitions of the topic (default 10000)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.Recovery)
+}
+
+func addProfilerFlag(cmd *cobra.Command, address *string) {
+	cmd.Flags().StringVar(address, "pprof", "", "address of the server's profiler, HOST:PORT")
+}
+
+// asBench completes a command that calls runBench.
+func asBench[O interface{ Validate() error }](cmd *cobra.Command, o *O, told *bench.Progress, run func(context.Context, O) (*bench.Result, error)) *cobra.Command {
+	cmd.Args = noArgs
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return runBench(cmd, o, told, run) }
 	addJSONFlag(cmd)
 	return cmd
 }

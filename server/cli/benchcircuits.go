@@ -16,10 +16,6 @@ in memory and hash every change of the result; a ratio is our events per second 
 JSON through the Kafka port, fsync, and the view stored and readable. An answer that differs from DuckDB's makes the
 exit status 1.`,
 		Example: "  miracledb bench nexmark\n  miracledb bench nexmark --events 200000 --queries q4,q5 --parts engine,server --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Nexmark)
-		},
 	}
 	cmd.Flags().IntVar(&o.Events, "events", 0, "events for each query (default 1000000; with --parts server, 5000000)")
 	addCostFlags(cmd, &o.ServerOptions)
@@ -27,9 +23,8 @@ exit status 1.`,
 	cmd.Flags().StringSliceVar(&o.Queries, "queries", nil, "run only these, such as q4,q101")
 	cmd.Flags().StringSliceVar(&o.Parts, "parts", nil, "measure only these: engine, flink (with the engine), server; or pipeline: the server beside Flink over Apache Kafka, by CPU time")
 	cmd.Flags().StringVar(&o.FlinkJars, "flink-jars", "", "class path of Apache Flink, DIR/* (default: where this project's tests install it)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
-	addJSONFlag(cmd)
-	return cmd
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.Nexmark)
 }
 
 func newBenchTPCHViews() *cobra.Command {
@@ -41,17 +36,12 @@ func newBenchTPCHViews() *cobra.Command {
 the part server times all 22 views from the COMMIT until they can be read. A ratio is DuckDB's time for the query on its
 own tables to ours. A view that differs from DuckDB's answer, or is not incremental, makes the exit status 1.`,
 		Example: "  miracledb bench tpch-views\n  miracledb bench tpch-views --sf 1 --parts engine --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.TPCHViews)
-		},
 	}
 	cmd.Flags().Float64Var(&o.Scale, "sf", 0, "scale factor (default 0.1: 600,000 line items)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "timed changes (default 3)")
 	cmd.Flags().StringSliceVar(&o.Parts, "parts", nil, "measure only these: engine, server")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
-	addJSONFlag(cmd)
-	return cmd
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.TPCHViews)
 }
 
 func newBenchState() *cobra.Command {
@@ -62,13 +52,8 @@ func newBenchState() *cobra.Command {
 		Long: `state fills the circuits of an aggregate and of a join with keys, and times ticks of 50,000 events with random keys.
 It measures the engine without log and stores. A ratio is the cost of an event to that at the first size. There is no peer.`,
 		Example: "  miracledb bench state\n  miracledb bench state --keys 100000,1000000 --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.State)
-		},
 	}
 	cmd.Flags().IntSliceVar(&o.Keys, "keys", nil, "sizes of the state, rising (default 1000000,5000000,20000000)")
 	cmd.Flags().IntVar(&o.Ticks, "ticks", 0, "timed ticks at each size (default 41)")
-	addJSONFlag(cmd)
-	return cmd
+	return asBench(cmd, &o, &o.Progress, bench.State)
 }

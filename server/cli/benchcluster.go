@@ -15,10 +15,6 @@ func newBenchCluster() *cobra.Command {
 point reads. It measures a follower's lag, a new member's copy, and the time without writes when the leader is killed, frozen or hands over.
 Then three brokers of Apache Kafka get the same records and kills. A ratio is the cluster's figure to the peer's.`,
 		Example: "  miracledb bench cluster\n  miracledb bench cluster --soak 10m --json\n  miracledb bench cluster --records 200000 --runs 1 --duration 1s --without-kafka",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Cluster)
-		},
 	}
 	cmd.Flags().Int64Var(&o.Records, "records", 0, "records of 100 bytes in a run (default 2000000)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each side, and failures of each kind (default 3)")
@@ -26,6 +22,5 @@ Then three brokers of Apache Kafka get the same records and kills. A ratio is th
 	cmd.Flags().DurationVar(&o.Soak, "soak", 0, "length of an additional mixed load in which elections are counted, such as 10m (default: none)")
 	cmd.Flags().BoolVar(&o.WithoutKafka, "without-kafka", false, "leave out Apache Kafka")
 	cmd.Flags().StringVar(&o.Jars, "kafka-jars", "", "class path of Apache Kafka, DIR/* (default: where this project's tests install it)")
-	addJSONFlag(cmd)
-	return cmd
+	return asBench(cmd, &o, &o.Progress, bench.Cluster)
 }

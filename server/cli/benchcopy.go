@@ -14,15 +14,10 @@ func newBenchCopy() *cobra.Command {
 		Long: `copy loads lineitem from CSV by one COPY into a server and into a PostgreSQL 15 cluster of its own, in turn, and
 compares their rows. The ratio is ours to PostgreSQL's rate.`,
 		Example: "  miracledb bench copy\n  miracledb bench copy --sf 0.1 --runs 1 --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Copy)
-		},
 	}
 	cmd.Flags().Float64Var(&o.Scale, "sf", 0, "scale factor: 1 is 6 million rows (default 1)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each side (default 3)")
 	cmd.Flags().BoolVar(&o.Shuffled, "shuffled", false, "send the rows in a random order instead of the key's")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
-	addJSONFlag(cmd)
-	return cmd
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.Copy)
 }

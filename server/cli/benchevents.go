@@ -15,15 +15,10 @@ func newBenchEvents() *cobra.Command {
 cluster of its own. Its clients then read the history of random keys, and append events with an expected revision.
 The ratio is ours to PostgreSQL's rate.`,
 		Example: "  miracledb bench events\n  miracledb bench events --events 100000 --duration 2s --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Events)
-		},
 	}
 	cmd.Flags().IntVar(&o.Events, "events", 0, "number of stored events (default 10000000)")
 	cmd.Flags().IntVar(&o.Clients, "clients", 0, "number of clients (default 32)")
 	cmd.Flags().DurationVar(&o.Duration, "duration", 0, "length of a run (default 10s)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
-	addJSONFlag(cmd)
-	return cmd
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.Events)
 }

@@ -15,16 +15,11 @@ func newBenchProduce() *cobra.Command {
 A run ends when a scan of the table has seen its records. The CPU time is that of all runs, until the server is idle.
 With --against, another binary does the same work afterwards, and the ratio is ours to its CPU time.`,
 		Example: "  miracledb bench produce\n  miracledb bench produce --rows 100000 --records 50000 --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Produce)
-		},
 	}
 	cmd.Flags().IntSliceVar(&o.Rows, "rows", nil, "sizes of the table (default 1000000,10000000)")
 	cmd.Flags().IntVar(&o.Records, "records", 0, "records of one run (default 500000)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of updates, and of inserts (default 3)")
 	addCostFlags(cmd, &o.ServerOptions)
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
-	addJSONFlag(cmd)
-	return cmd
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.Produce)
 }

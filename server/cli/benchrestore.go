@@ -14,12 +14,7 @@ func newBenchRestore() *cobra.Command {
 		Long: `restore loads the same rows into a server and into PostgreSQL 15, backs up both into directories, changes 1 % of the rows and backs up
 again. It compares the times, the sizes of the repositories, and the time from the start of a restore until the copy answers. A ratio under 1 is better.`,
 		Example: "  miracledb bench restore\n  miracledb bench restore --rows 10000000 --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Restore)
-		},
 	}
 	cmd.Flags().Int64Var(&o.Rows, "rows", 0, "rows of the table (default 1000000)")
-	addJSONFlag(cmd)
-	return cmd
+	return asBench(cmd, &o, &o.Progress, bench.Restore)
 }

@@ -15,13 +15,8 @@ func newBenchShards() *cobra.Command {
 It measures each node's CPU time, fetched bytes and disk space, and the latency of small queries.
 Then it runs the views of "bench flights" with a subscriber of one view, and then of all views. A ratio is to the figure of one shard.`,
 		Example: "  miracledb bench shards\n  miracledb bench shards --records 200000 --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Shards)
-		},
 	}
 	cmd.Flags().Int64Var(&o.Records, "records", 0, "records of about 100 bytes (default 2000000)")
 	cmd.Flags().StringVar(&o.Jars, "kafka-jars", "", "class path of Apache Kafka, DIR/* (default: where this project's tests install it)")
-	addJSONFlag(cmd)
-	return cmd
+	return asBench(cmd, &o, &o.Progress, bench.Shards)
 }

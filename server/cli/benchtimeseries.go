@@ -15,10 +15,6 @@ func newBenchTimeseries() *cobra.Command {
 its line protocol, and runs the 15 query types of the Time Series Benchmark Suite against both in turn. Every answer of both is
 compared with one computed from the generated data. Events are metrics. A ratio is ours to QuestDB's time: under 1 is faster.`,
 		Example: "  miracledb bench timeseries\n  miracledb bench timeseries --hosts 10 --hours 13 --queries 3 --no-peer --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Timeseries)
-		},
 	}
 	cmd.Flags().IntVar(&o.Hosts, "hosts", 0, "hosts, at least 8 (default 100)")
 	cmd.Flags().IntVar(&o.Hours, "hours", 0, "hours of data, at least 13 (default 72)")
@@ -26,7 +22,6 @@ compared with one computed from the generated data. Events are metrics. A ratio 
 	cmd.Flags().BoolVar(&o.Stream, "stream", false, "load an append-only stream instead of a table with a key")
 	cmd.Flags().BoolVar(&o.NoPeer, "no-peer", false, "run without QuestDB")
 	cmd.Flags().StringVar(&o.Jar, "questdb-jar", "", "QuestDB's jar (default: where this project's tests install it)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
-	addJSONFlag(cmd)
-	return cmd
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.Timeseries)
 }

@@ -15,14 +15,9 @@ func newBenchTPCH() *cobra.Command {
 with DuckDB on Parquet files and DuckDB on its own tables. A ratio is our time to DuckDB's. An answer that differs from
 DuckDB's makes the exit status 1. The generated rows stay in the user's cache directory: 1.4 GB at scale factor 1.`,
 		Example: "  miracledb bench tpch\n  miracledb bench tpch --sf 0.1 --runs 5 --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.TPCH)
-		},
 	}
 	cmd.Flags().Float64Var(&o.Scale, "sf", 0, "scale factor (default 1: six million line items)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each query with a filled cache (default 3)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
-	addJSONFlag(cmd)
-	return cmd
+	addProfilerFlag(cmd, &o.Pprof)
+	return asBench(cmd, &o, &o.Progress, bench.TPCH)
 }

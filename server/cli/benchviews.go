@@ -21,18 +21,13 @@ bytes are counted until the server is idle. The exit status is 1 if the views do
 The case checkpoints loads the groups, and then measures the time from a write to a subscriber for 40 s. Its p99 is that of the
 worst two seconds.`,
 		Example: "  miracledb bench views\n  miracledb bench views --cases groups --against ./miracledb-old --runs 3 --json",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd, &o, &o.Progress, bench.Views)
-		},
 	}
 	cmd.Flags().IntVar(&o.Events, "events", 0, "events in each case (default 5000000)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of each case, of which the median is reported (default 1)")
 	cmd.Flags().StringSliceVar(&o.Cases, "cases", nil, "of groups, filters and checkpoints (default groups,filters)")
-	cmd.Flags().StringVar(&o.Pprof, "pprof", "", "address of the server's profiler, HOST:PORT")
+	addProfilerFlag(cmd, &o.Pprof)
 	addCostFlags(cmd, &o.ServerOptions)
-	addJSONFlag(cmd)
-	return cmd
+	return asBench(cmd, &o, &o.Progress, bench.Views)
 }
 
 func addCostFlags(cmd *cobra.Command, o *bench.ServerOptions) {
