@@ -5,7 +5,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -53,33 +52,17 @@ func (r *reader) released(ctx context.Context, from, to log.Position, fn func(lo
 
 // definitions reads the versions of the relation up to a Position from the catalog's topic.
 func (r *reader) definitions(ctx context.Context, to log.Position) (list []*catalog.Relation, err error) {
-	p := log.Partition{Topic: log.CatalogTopicID}
-	bounds, err := r.o.Log.Bounds(p)
-	if err != nil {
-		return nil, err
-	}
-	var it record.Iterator
-	batches := record.NewReader(r.o.Log, p, bounds.Start, bounds.End)
+	batches := catalog.ReadTopic(r.o.Log, 0)
 	for batches.Next(ctx) {
 		at, err := batches.Position()
 		if err != nil || to.Less(at) {
 			return list, err
 		}
-		if err := it.Reset(batches.Batch()); err != nil {
-			return nil, err
-		}
-		for it.Next() {
-			d, err := catalog.DecodeRecord(it.Record().Value)
-			if err != nil {
-				return nil, err
-			}
+		for _, d := range batches.Records {
 			if d.ID == r.rel.ID && d.Relation != nil && !d.Dropped {
 				d.Relation.Since, d.Relation.Topic = at, r.rel.Topic
 				list = append(list, d.Relation)
 			}
-		}
-		if err := it.Err(); err != nil {
-			return nil, err
 		}
 	}
 	return list, batches.Err()

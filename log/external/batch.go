@@ -255,19 +255,7 @@ func wholeBatches(data []byte) (out []record.Batch, err error) {
 	return out, nil
 }
 
-// eachRecord visits the records of whole batches.
+// eachRecord visits the data records of whole batches.
 func eachRecord(batches []byte, visit func(record.Record)) error {
-	var it record.Iterator
-	for b, err := range record.Batches(batches) {
-		if err != nil {
-			return err
-		}
-		for err = it.Reset(b); err == nil && it.Next(); {
-			visit(it.Record())
-		}
-		if it.Err() != nil {
-			return it.Err()
-		}
-	}
-	return nil
+	return new(record.Iterator).Each(batches, func(_ int32, r record.Record) error { visit(r); return nil })
 }

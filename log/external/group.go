@@ -148,19 +148,9 @@ func (l *Log) checkSizes(ctx context.Context, topic string, p []byte) error {
 	if len(p) <= l.batchLimit(topic) {
 		return nil
 	}
-	var it record.Iterator
 	largest := 0
-	for b, err := range record.Batches(p) {
-		if err == nil {
-			err = it.Reset(b)
-		}
-		for err == nil && it.Next() {
-			r := it.Record()
-			largest = max(largest, recordSize(&r)+record.HeaderSize)
-		}
-		if err != nil {
-			return err
-		}
+	if err := eachRecord(p, func(r record.Record) { largest = max(largest, recordSize(&r)+record.HeaderSize) }); err != nil {
+		return err
 	}
 	if largest > l.batchLimit(topic) {
 		if all, _ := l.describe(ctx, topic); all[topic].largest == 0 { // it may have been raised

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
@@ -18,6 +19,25 @@ func Batches(p []byte) iter.Seq2[Batch, error] {
 			p = rest
 		}
 	}
+}
+
+// Each calls visit with the records of whole batches, apart from markers, and with the index of each among those records. It does not compare CRCs.
+func (it *Iterator) Each(batches []byte, visit func(index int32, r Record) error) error {
+	index := int32(0)
+	for b, err := range Batches(batches) {
+		if err == nil && b.Control() {
+			continue
+		} else if err == nil {
+			err = it.Reset(b)
+		}
+		for ; err == nil && it.Next(); index++ {
+			err = visit(index, it.record)
+		}
+		if err := cmp.Or(err, it.err); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // firstRead and maxRead are how much a Reader reads at once, in bytes: most ranges are small, and a replay reads one for each

@@ -55,30 +55,20 @@ func (s *Store) validate(ctx context.Context, t *log.Topic, batches []byte) erro
 		parts = append(parts, part{"value", t.Setting(log.ConfigValueSubject), func(r record.Record) []byte { return r.Value }})
 	}
 	var refused log.RecordErrors
-	var it record.Iterator
-	index := 0
-	for b, err := range record.Batches(batches) {
-		if err != nil {
-			return err
-		}
-		if err := it.Reset(b); err != nil {
-			return err
-		}
-		for ; it.Next(); index++ {
-			for _, p := range parts {
-				reason, err := s.reason(ctx, t, p, p.of(it.Record()))
-				if err != nil {
-					return err
-				}
-				if reason != "" && len(refused) < maxRefused {
-					refused = append(refused, log.RecordError{Index: index, Message: "the " + p.name + " " + reason})
-					break
-				}
+	if err := new(record.Iterator).Each(batches, func(index int32, r record.Record) error {
+		for _, p := range parts {
+			reason, err := s.reason(ctx, t, p, p.of(r))
+			if err != nil {
+				return err
+			}
+			if reason != "" && len(refused) < maxRefused {
+				refused = append(refused, log.RecordError{Index: int(index), Message: "the " + p.name + " " + reason})
+				break
 			}
 		}
-		if err := it.Err(); err != nil {
-			return err
-		}
+		return nil
+	}); err != nil {
+		return err
 	}
 	if len(refused) > 0 {
 		return errs.New(errs.Constraint, "topic %s requires records with a schema: %w", t.Name, refused)

@@ -11,7 +11,6 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -81,21 +80,10 @@ func dropOmittedUndo(folder string, o *backup.Omitted) (err error) {
 
 // checkOmitted refuses a restored log that declares a relation over a topic whose records were left out: its replay would read them.
 func checkOmitted(ctx context.Context, l log.Log, o *backup.Omitted) error {
-	reader, err := record.ReadCommitted(l, log.Partition{Topic: log.CatalogTopicID})
-	if err != nil {
-		return err
-	}
+	reader := catalog.ReadTopic(l, 0)
 	known := map[delta.RelationID]bool{}
-	var it record.Iterator
 	for reader.Next(ctx) {
-		if err := it.Reset(reader.Batch()); err != nil {
-			return err
-		}
-		for it.Next() {
-			r, err := catalog.DecodeRecord(it.Record().Value)
-			if err != nil {
-				return err
-			}
+		for _, r := range reader.Records {
 			if r.Relation == nil || known[r.ID] {
 				continue
 			}
@@ -108,9 +96,6 @@ func checkOmitted(ctx context.Context, l log.Log, o *backup.Omitted) error {
 				return errs.New(errs.NotFound, "cannot leave out the history: %q was declared over it at append %v, after the snapshot", r.Relation.Name, at).
 					WithHint("Restore without --without-history.")
 			}
-		}
-		if err := it.Err(); err != nil {
-			return err
 		}
 	}
 	return reader.Err()

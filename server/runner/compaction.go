@@ -83,34 +83,18 @@ func (c *Compaction) Rows(ctx context.Context, t log.Topic) (rows log.Rows, ok b
 
 // advanceLocked reads what the catalog's topic has got since.
 func (c *Compaction) advanceLocked(ctx context.Context) error {
-	p := log.Partition{Topic: log.CatalogTopicID}
-	bounds, err := c.log.Bounds(p)
-	if err != nil {
-		return err
-	}
-	var it record.Iterator
-	r := record.NewReader(c.log, p, max(c.mu.read, bounds.Start), bounds.End)
+	r := catalog.ReadTopic(c.log, c.mu.read)
 	for r.Next(ctx) {
 		at, err := r.Position()
 		if err != nil {
 			return err
 		}
-		b := r.Batch()
-		if err := it.Reset(b); err != nil {
-			return err
-		}
-		for it.Next() {
-			one, err := catalog.DecodeRecord(it.Record().Value)
-			if err != nil {
-				return err
-			}
+		for _, one := range r.Records {
 			if err := c.applyLocked(one, at); err != nil {
 				return err
 			}
 		}
-		if err := it.Err(); err != nil {
-			return err
-		}
+		b := r.Batch()
 		c.mu.read = b.LastOffset() + 1
 	}
 	return r.Err()

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -14,26 +13,18 @@ type counterRows struct{}
 
 // Names implements log.Rows.
 func (counterRows) Names(_ log.Partition, batch []byte, _ log.Position, _ bool) (names [][]byte, _ error) {
-	b, _, err := record.Parse(batch)
+	records, err := catalog.DecodeBatches(nil, batch)
 	if err != nil {
 		return nil, err
 	}
-	var it record.Iterator
-	if err := it.Reset(b); err != nil {
-		return nil, err
-	}
-	for it.Next() {
-		r, err := catalog.DecodeRecord(it.Record().Value)
-		if err != nil {
-			return nil, err
-		}
+	for _, r := range records {
 		var name []byte
 		if r.Count != nil {
 			name = binary.BigEndian.AppendUint64(nil, r.Count.Counter)
 		}
 		names = append(names, name)
 	}
-	return names, it.Err()
+	return names, nil
 }
 
 func (counterRows) Alike(_, _ log.Position) bool { return true }

@@ -183,25 +183,11 @@ type link struct {
 }
 
 func (c *lineage) read(ctx context.Context) error {
-	reader, err := record.ReadCommitted(c.log, log.Partition{Topic: log.CatalogTopicID})
-	if err != nil {
-		return err
-	}
-	var it record.Iterator
+	reader := catalog.ReadTopic(c.log, 0)
 	for reader.Next(ctx) {
-		if err := it.Reset(reader.Batch()); err != nil {
-			return err
-		}
 		changed := false
-		for it.Next() {
-			r, err := catalog.DecodeRecord(it.Record().Value)
-			if err != nil {
-				return err
-			}
+		for _, r := range reader.Records {
 			changed = c.define(r) || changed
-		}
-		if err := it.Err(); err != nil {
-			return err
 		}
 		if changed {
 			at, err := reader.Position()

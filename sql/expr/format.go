@@ -167,7 +167,7 @@ func formatArgument(ctx *Ctx, t row.Type, v row.Value, verb byte) (string, error
 	s, err := wireText(ctx, t, v)
 	switch verb {
 	case 'I':
-		s = quoteIdent(s)
+		s = QuoteIdent(s)
 	case 'L':
 		s = quoteLiteral(s)
 	}

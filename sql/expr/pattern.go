@@ -232,8 +232,8 @@ func patternDefs() []def {
 // runes counts characters.
 func runes(s string) int64 { return int64(utf8.RuneCountInString(s)) }
 
-// quoteIdent quotes a name when it needs it.
-func quoteIdent(s string) string {
+// QuoteIdent quotes a name when it needs it.
+func QuoteIdent(s string) string {
 	plain := s != ""
 	for i := range len(s) {
 		c := s[i]

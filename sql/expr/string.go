@@ -432,7 +432,7 @@ var strs = []def{
 	{"concat_ws(text,variadic any) text", nullable | stable, binder(concatWS)},
 	{"format(text) text", nullable | stable, binder(formatText)},
 	{"format(text,variadic any) text", nullable | stable, binder(formatText)},
-	{"quote_ident(text) text", 0, texts(quoteIdent)},
+	{"quote_ident(text) text", 0, texts(QuoteIdent)},
 	{"quote_literal(text) text", 0, texts(quoteLiteral)},
 	{"quote_literal(anyelement) text", stable, quoteAny(false)},
 	{"quote_nullable(text) text", nullable, quoteAny(true)},

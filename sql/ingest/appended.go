@@ -94,7 +94,7 @@ func (a *appended) records(e *log.Entry, b log.PartitionBatch) error {
 		}
 		return nil
 	}
-	return eachRecord(&a.it, b.Batch, func(_ int32, rec record.Record) error {
+	return a.it.Each(b.Batch, func(_ int32, rec record.Record) error {
 		r, err := RawRow(b.Partition.Index, rec)
 		if err != nil {
 			return err

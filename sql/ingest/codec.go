@@ -331,7 +331,7 @@ func (c *Codec) begin(at Place) {
 
 func (c *Codec) each(batches []byte, at Place, fn func(index int32, r record.Record) error) error {
 	c.begin(at)
-	return eachRecord(&c.it, batches, func(index int32, r record.Record) error {
+	return c.it.Each(batches, func(index int32, r record.Record) error {
 		err, broken := fn(index, r), c.broken()
 		if err != nil {
 			return err

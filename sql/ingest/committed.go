@@ -66,7 +66,7 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 // Decode implements Reader.
 func (c *Committed) Decode(batches []byte, at Place) (*Decoded, error) {
 	d := &Decoded{}
-	return d, eachRecord(&c.it, batches, func(index int32, r record.Record) error {
+	return d, c.it.Each(batches, func(index int32, r record.Record) error {
 		ch, reason := c.change(r, at)
 		if ch.Index = index; reason != "" {
 			d.Faults = append(d.Faults, NewFault(index, r, reason))
@@ -102,7 +102,7 @@ func (c *Committed) change(r record.Record, at Place) (_ RecordChange, reason st
 
 // DecodeColumns implements Reader.
 func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults []Fault, err error) {
-	err = eachRecord(&c.it, batches, func(index int32, r record.Record) error {
+	err = c.it.Each(batches, func(index int32, r record.Record) error {
 		borrowed, reason := c.row(r, at)
 		if reason == "" {
 			reason = c.placement.fault(borrowed, at.Partition)
@@ -208,31 +208,6 @@ func (c *Committed) tombstone(key []byte) (row.Row, error) {
 	return into, nil
 }
 
-// eachRecord calls fn with the data records of whole batches, and their indexes among them.
-func eachRecord(it *record.Iterator, batches []byte, fn func(index int32, r record.Record) error) error {
-	index := int32(0)
-	for b, err := range record.Batches(batches) {
-		if err != nil {
-			return err
-		}
-		if b.Control() {
-			continue
-		}
-		if err := it.Reset(b); err != nil {
-			return err
-		}
-		for ; it.Next(); index++ {
-			if err := fn(index, it.Record()); err != nil {
-				return err
-			}
-		}
-		if err := it.Err(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // Rejecting is the Reader of a relation whose rules cannot be compiled: each record is a fault with this reason.
 type Rejecting string
 
@@ -244,7 +219,7 @@ func (reason Rejecting) Decode(batches []byte, at Place) (*Decoded, error) {
 
 // DecodeColumns implements Reader.
 func (reason Rejecting) DecodeColumns(_ *row.Builder, batches []byte, _ Place) (faults []Fault, err error) {
-	err = eachRecord(new(record.Iterator), batches, func(index int32, r record.Record) error {
+	err = new(record.Iterator).Each(batches, func(index int32, r record.Record) error {
 		faults = append(faults, NewFault(index, r, string(reason)))
 		return nil
 	})

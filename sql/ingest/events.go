@@ -53,7 +53,7 @@ type Receipts map[log.Partition][]Receipt
 // Events returns the events of produced batches that have decoded into d without a fault. Errors: *log.RecordError.
 func (c *Codec) Events(batches []byte, d *Decoded) ([]Event, error) {
 	events := make([]Event, len(d.Changes))
-	return events, eachRecord(&c.it, batches, func(index int32, r record.Record) error {
+	return events, c.it.Each(batches, func(index int32, r record.Record) error {
 		e := &events[index]
 		e.Row = d.Changes[index].Row
 		for _, h := range r.Headers {

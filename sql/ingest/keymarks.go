@@ -48,7 +48,7 @@ func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
 	c.mapped.begin(Place{})
 	own, into := writtenFormat(c.Relation), make(row.Row, len(c.schema.Columns))
 	var misplaced [3]bool
-	_ = eachRecord(&c.it, b.Batch, func(_ int32, r record.Record) error { // whoever applies the batch reports its damage
+	_ = c.it.Each(b.Batch, func(_ int32, r record.Record) error { // whoever applies the batch reports its damage
 		if r.Value == nil {
 			marks.Set(nullValues)
 		}

@@ -46,7 +46,7 @@ func FindLost(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int
 			e := &entries[i]
 			at, f.truncated = e.Position, e.Position.Sequence <= truncated
 			err = record.Effects(ctx, l, e, func(t log.TopicID) bool { return t == c.Relation.Topic }, func(b log.PartitionBatch) error {
-				return eachRecord(&f.it, b.Batch, func(_ int32, r record.Record) error { return f.meet(r, b.Partition.Index, e.Txn != 0) })
+				return f.it.Each(b.Batch, func(_ int32, r record.Record) error { return f.meet(r, b.Partition.Index, e.Txn != 0) })
 			})
 		}
 		if err := cmp.Or(err, ctx.Err()); err != nil {

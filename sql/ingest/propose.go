@@ -15,7 +15,6 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/log/schemas"
-	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -164,17 +163,6 @@ func (p *proposer) latest(ctx context.Context, registry *schemas.Store, subject 
 	return w, t
 }
 
-var quoteIdent = expr.Lookup("quote_ident", row.Text)
-
-// quote returns a name in quotes where SQL needs them.
-func quote(name string) string {
-	v, err := quoteIdent.Eval(expr.InZone(nil), []row.Value{row.NewText(name)})
-	if err != nil {
-		return sql.Quote(name)
-	}
-	return v.Str()
-}
-
 // maxName is the length of PostgreSQL's names.
 const maxName = 63
 
@@ -210,7 +198,7 @@ func (p *proposer) columnNames(fields []*mapping.Surveyed) map[string]string {
 		if why := unfit(name); why != "" {
 			p.note("The field %.200q has no column, and is ignored: %s.", f.Name, why)
 		} else {
-			names[f.Name] = quote(name)
+			names[f.Name] = expr.QuoteIdent(name)
 		}
 	}
 	if p.survey.Overflowed {
@@ -269,5 +257,5 @@ func (p *proposer) statement(topic log.Topic) string {
 		options = append(options, mapping.Envelope+" = '"+p.survey.Envelope+"'")
 	}
 	table := strings.ToLower(strings.NewReplacer(".", "_", "-", "_").Replace(topic.Name))
-	return fmt.Sprintf("CREATE TABLE %s (\n%s\n) WITH (%s);", quote(table[:min(len(table), maxName-len("__rejected"))]), strings.Join(lines, ",\n"), strings.Join(options, ", "))
+	return fmt.Sprintf("CREATE TABLE %s (\n%s\n) WITH (%s);", expr.QuoteIdent(table[:min(len(table), maxName-len("__rejected"))]), strings.Join(lines, ",\n"), strings.Join(options, ", "))
 }

@@ -30,7 +30,7 @@ func SchemaIDs(batches []log.PartitionBatch) (values, keys []int32) {
 	var s schemaIDs
 	var it record.Iterator
 	for _, b := range batches {
-		_ = eachRecord(&it, b.Batch, func(_ int32, r record.Record) error { // whoever applies the batch reports its damage
+		_ = it.Each(b.Batch, func(_ int32, r record.Record) error { // whoever applies the batch reports its damage
 			s.add(r)
 			return nil
 		})

@@ -87,7 +87,7 @@ func WithPlaces(rel *catalog.Relation, blocks []arrow.Record, batches []byte, at
 	defer places.Release()
 	blocks = slices.DeleteFunc(slices.Clone(blocks), func(b arrow.Record) bool { return b.NumRows() == 0 })
 	next := 0
-	err := eachRecord(new(record.Iterator), batches, func(_ int32, r record.Record) error {
+	err := new(record.Iterator).Each(batches, func(_ int32, r record.Record) error {
 		all.fill(one, &r, at)
 		if places.AppendRow(one); next == len(blocks) || int64(places.Len()) < blocks[next].NumRows() {
 			return nil

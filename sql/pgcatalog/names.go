@@ -13,19 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-var (
-	quoteIdent = expr.Lookup("quote_ident", row.Text)
-	parseIdent = expr.Lookup("parse_ident", row.Text)
-)
+var parseIdent = expr.Lookup("parse_ident", row.Text)
 
 // quote is an identifier as it can be typed.
-func quote(name string) string {
-	v, err := quoteIdent.Eval(expr.InZone(nil), []row.Value{text(name)})
-	if err != nil {
-		return name
-	}
-	return v.Str()
-}
+func quote(name string) string { return expr.QuoteIdent(name) }
 
 // names splits a qualified name. Error: 42602.
 func names(s string) ([]string, error) {

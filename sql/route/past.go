@@ -15,7 +15,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views"
@@ -207,20 +206,9 @@ func (s *Reader) firstSince(ctx context.Context, rel *catalog.Relation, at log.P
 	if err != nil {
 		return 0, err
 	}
-	reader, err := record.ReadCommittedFrom(l, p, from)
-	if err != nil {
-		return 0, err
-	}
-	var it record.Iterator
+	reader := catalog.ReadTopic(l, from)
 	for reader.Next(ctx) {
-		if err := it.Reset(reader.Batch()); err != nil {
-			return 0, err
-		}
-		for it.Next() {
-			r, err := catalog.DecodeRecord(it.Record().Value)
-			if err != nil {
-				return 0, err
-			}
+		for _, r := range reader.Records {
 			if r.ID == rel.ID && r.Relation != nil {
 				return r.Relation.Version, nil
 			}

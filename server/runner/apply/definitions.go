@@ -5,7 +5,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -17,13 +16,9 @@ func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
 		if b.Partition.Topic != log.CatalogTopicID {
 			continue
 		}
-		for h, err := range record.Batches(b.Batch) {
-			if err == nil {
-				records, err = appendDefinitions(records, &a.it, h)
-			}
-			if err != nil {
-				return err
-			}
+		var err error
+		if records, err = catalog.DecodeBatches(records, b.Batch); err != nil {
+			return err
 		}
 	}
 	if len(records) == 0 {
@@ -45,21 +40,6 @@ func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
 		}
 	}
 	return a.noteErasures(t, records)
-}
-
-// appendDefinitions appends the records of one batch of the catalog's topic.
-func appendDefinitions(records []*catalog.Record, it *record.Iterator, h record.Batch) ([]*catalog.Record, error) {
-	if err := it.Reset(h); err != nil {
-		return nil, err
-	}
-	for it.Next() {
-		r, err := catalog.DecodeRecord(it.Record().Value)
-		if err != nil {
-			return nil, err
-		}
-		records = append(records, r)
-	}
-	return records, it.Err()
 }
 
 // redefine brings the heap of tables in line with a changed definition: a dropped table's rows and entries go, a new
@@ -109,13 +89,7 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 
 // ReadCatalog applies the catalog's records up to start; later ones are applied as the applier meets them.
 func ReadCatalog(o *tick.Options, start log.Position) error {
-	p := log.Partition{Topic: log.CatalogTopicID}
-	b, err := o.Log.Bounds(p)
-	if err != nil {
-		return err
-	}
-	var it record.Iterator
-	reader := record.NewReader(o.Log, p, b.Start, b.End)
+	reader := catalog.ReadTopic(o.Log, 0)
 	for reader.Next(context.Background()) {
 		at, err := reader.Position()
 		if err != nil {
@@ -124,11 +98,7 @@ func ReadCatalog(o *tick.Options, start log.Position) error {
 		if start.Less(at) {
 			return nil
 		}
-		records, err := appendDefinitions(nil, &it, reader.Batch())
-		if err != nil {
-			return err
-		}
-		changes, err := o.Catalog.ApplyAll(at, records...)
+		changes, err := o.Catalog.ApplyAll(at, reader.Records...)
 		if err != nil {
 			return err
 		}

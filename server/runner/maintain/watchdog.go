@@ -8,7 +8,6 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -122,29 +121,15 @@ func (w *watchdog) isSupersededLocked(rel *catalog.Relation) bool {
 
 // readCatalog reads the records that were added to the catalog's topic since the last call.
 func (w *watchdog) readCatalog() error {
-	p := log.Partition{Topic: log.CatalogTopicID}
-	bounds, err := w.log.Bounds(p)
-	if err != nil || bounds.End <= w.mu.read {
-		return err
-	}
-	var it record.Iterator
-	reader := record.NewReader(w.log, p, max(bounds.Start, w.mu.read), bounds.End)
+	reader := catalog.ReadTopic(w.log, w.mu.read)
 	for reader.Next(context.Background()) {
-		if err := it.Reset(reader.Batch()); err != nil {
-			return err
-		}
-		for it.Next() {
-			r, err := catalog.DecodeRecord(it.Record().Value)
-			if err != nil {
-				return err
-			}
+		for _, r := range reader.Records {
 			if r.Dropped && r.Type == nil || r.Relation != nil && r.Relation.Kind == catalog.MaterializedView {
 				w.mu.newest[r.ID] = r
 			}
 		}
-	}
-	if reader.Err() == nil {
-		w.mu.read = bounds.End
+		last := reader.Batch()
+		w.mu.read = last.LastOffset() + 1
 	}
 	return reader.Err()
 }

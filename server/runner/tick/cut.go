@@ -43,22 +43,14 @@ func (o *Orders) Batch(now time.Time) ([]byte, error) {
 
 // ReadOrders reads a batch of catalog.TimeTopic.
 func ReadOrders(batches []byte) (o Orders, err error) {
-	var it record.Iterator
-	for b, err := range record.Batches(batches) {
-		if err == nil {
-			err = it.Reset(b)
-		}
-		for err == nil && it.Next() {
-			o.Start = string(it.Record().Key) == "start"
-			for _, h := range it.Record().Headers {
-				if string(h.Key) == cutHeader && json.Unmarshal(h.Value, &o) != nil {
-					err = errs.New(errs.Corrupt, "the orders of a shared cut are invalid")
-				}
+	err = new(record.Iterator).Each(batches, func(_ int32, r record.Record) error {
+		o.Start = string(r.Key) == "start"
+		for _, h := range r.Headers {
+			if string(h.Key) == cutHeader && json.Unmarshal(h.Value, &o) != nil {
+				return errs.New(errs.Corrupt, "the orders of a shared cut are invalid")
 			}
 		}
-		if err != nil {
-			return o, err
-		}
-	}
-	return o, it.Err()
+		return nil
+	})
+	return o, err
 }
