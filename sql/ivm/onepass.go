@@ -9,15 +9,24 @@ import (
 
 // inOnePass makes a UNION ALL over one keyed stream, such as an upcast with a branch for each version, keep the order of the events.
 // A union operator emits one branch after the other, so each event is joined laterally with all branches instead.
-// That join passes on no event time, so a stream with an event time keeps its union.
+// An event time passes that join only as a column of the stream, so a union whose branches compute times from it stays as it is.
 func inOnePass(n plan.Node) plan.Node {
 	switch n.(type) {
 	case *plan.Project, *plan.Filter:
 		return n.WithInputs([]plan.Node{inOnePass(n.Inputs()[0])})
 	case *plan.SetOperation:
 		scan := soleStream(n)
-		if scan == nil || scan.Relation.Events == nil || scan.Relation.EventTime() >= 0 {
+		if scan == nil || scan.Relation.Events == nil {
 			return n
+		}
+		result := make([]expr.Expr, len(n.Columns()))
+		for i, c := range n.Columns() {
+			result[i] = &expr.Column{Index: len(scan.Cols) + i, Typ: c.Type}
+			if copied := copiedColumn(n, i); copied >= 0 {
+				result[i] = plan.ColumnAt(scan, copied)
+			} else if columnTimeline(n, i) != nil {
+				return n
+			}
 		}
 		event := make([]expr.Expr, len(scan.Cols))
 		for i, c := range scan.Cols {
@@ -30,7 +39,7 @@ func inOnePass(n plan.Node) plan.Node {
 			return n
 		})
 		join := &plan.Join{Output: plan.Output{Cols: slices.Concat(scan.Cols, n.Columns())}, Left: scan, Right: branches, Lateral: true}
-		return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: join, Exprs: plan.Identity(join)[len(event):]}
+		return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: join, Exprs: result}
 	}
 	return n
 }
@@ -57,4 +66,25 @@ func soleStream(n plan.Node) *plan.Scan {
 		}
 	}
 	return nil
+}
+
+// copiedColumn returns the column of the soleStream that all rows of a plan have unchanged in column i, or -1.
+func copiedColumn(n plan.Node, i int) int {
+	switch n := n.(type) {
+	case *plan.Scan:
+		return i
+	case *plan.Project, *plan.ProjectSet:
+		if c, ok := plan.Exprs(n)[i].(*expr.Column); ok {
+			return copiedColumn(n.Inputs()[0], c.Index)
+		}
+	case *plan.Filter, *plan.Join:
+		if in := n.Inputs()[0]; i < len(in.Columns()) {
+			return copiedColumn(in, i)
+		}
+	case *plan.SetOperation:
+		if left := copiedColumn(n.Left, i); left == copiedColumn(n.Right, i) {
+			return left
+		}
+	}
+	return -1
 }
