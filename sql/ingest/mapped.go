@@ -128,7 +128,20 @@ func (m *mapped) value(r *record.Record, anyJSON bool) (out mapping.Record, err 
 	}
 	out, err = w.Decode(payload)
 	m.provisional = m.provisional || out.Unmatched
+	if e := m.Relation.Events; e != nil && err == nil && m.format == schema.Protobuf {
+		clearUnsent(&out.Row[e.Key], r.Key != nil)
+		if e.ID >= 0 { // else all events without an id would be duplicates of each other
+			clearUnsent(&out.Row[e.ID], true)
+		}
+	}
 	return out, err
+}
+
+// clearUnsent makes an empty key or event id NULL, and with zeroToo a zero, because Protobuf reads an absent field as such a value.
+func clearUnsent(v *row.Value, zeroToo bool) {
+	if k := v.Kind(); (k == row.KindText || k == row.KindBytes) && v.Str() == "" || k == row.KindInt && v.Int() == 0 && zeroToo {
+		*v = row.Null
+	}
 }
 
 // direct is decode for a stream without rules and a record without headers. The row is borrowed.
