@@ -1,9 +1,16 @@
 package feed
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // A reader's place in a keyed stream must outlast the erasure of other keys' events, so it must not count the rows before it.
@@ -52,4 +59,62 @@ func (f *Feed) readableSince(rel *catalog.Relation, since log.Position) log.Posi
 		return f.o.Catalog.Vacated(rel)
 	}
 	return since
+}
+
+// eventsOfKey visits the events that one key has got after a Position and up to another, from the heap's copy of the stream. The cost
+// depends only on the number of those events.
+func (r *reader) eventsOfKey(ctx context.Context, v *version.Version, key row.Value, after, through log.Position, fn visitor) error {
+	epochs, err := r.findEpochs(ctx, v, after, through)
+	if err != nil {
+		return err
+	}
+	table, e := r.rel.AsTable(), r.rel.Events
+	first := int64(0) // no wanted event has a lower revision
+	scan := func(backward bool, visit func(event row.Row, sequence uint64) error) (err error) {
+		bound := func(revision int64) []byte { return rows.KeyOf(nil, table, row.Row{key, row.NewInt(revision)}) }
+		it := v.Tables.Scan(table.ID, bound(first), bound(math.MaxInt64), backward)
+		for err == nil && it.Next() {
+			var event row.Row
+			if event, err = rows.Decode(table, it.Value()); err == nil {
+				err = cmp.Or(visit(event, uint64(event[e.Position].Int())), context.Cause(ctx))
+			}
+		}
+		if err == errFound {
+			err = nil
+		}
+		return errors.Join(err, it.Err(), it.Close())
+	}
+	if !after.IsZero() {
+		if err := scan(true, func(event row.Row, sequence uint64) error {
+			if sequence > after.Sequence {
+				return nil
+			}
+			first = event[e.Revision].Int() + 1
+			return errFound
+		}); err != nil {
+			return err
+		}
+	}
+	return scan(false, func(event row.Row, sequence uint64) error {
+		if sequence > through.Sequence {
+			return errFound
+		}
+		for len(epochs) > 1 && epochs[1].Sequence <= sequence {
+			epochs = epochs[1:]
+		}
+		return fn(origin{at: log.Position{Epoch: epochs[0].Epoch, Sequence: sequence}}, nil, event)
+	})
+}
+
+// findEpochs returns a Position in the epoch of after, and the stream's first append in each later epoch. An event has only the sequence of
+// its Position.
+func (r *reader) findEpochs(ctx context.Context, v *version.Version, after, through log.Position) ([]log.Position, error) {
+	epochs := []log.Position{{Epoch: max(after.Epoch, 1)}}
+	for last := epochs[0]; last.Epoch < through.Epoch; epochs = append(epochs, last) {
+		err := r.appended(ctx, v, log.Position{Epoch: last.Epoch + 1}, through, func(o origin, _, _ row.Row) error { last = o.at; return errFound })
+		if err != errFound {
+			return epochs, err
+		}
+	}
+	return epochs, nil
 }

@@ -29,6 +29,8 @@ type Query interface {
 	Row(row.Row) (_ row.Row, ok bool, err error)
 	// Key returns the result's columns that show the relation's key; nil when some part of the key is not shown.
 	Key() []int
+	// EventKey returns the only key of a keyed stream whose events can be in the result; NULL: there may be several.
+	EventKey() row.Value
 	// Named returns the relations whose definitions the query depends on, and the search path along which their names were found.
 	Named() (relations []*catalog.Relation, path []string)
 	// Meaning is equal for two plans of one text that compute the same result for the same role.

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // result turns the changes of a relation into those of a query's result, as JSON. It is for one goroutine at a time.
@@ -36,7 +37,7 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 	if owner != "" {
 		r.mark = MarkSeparator + strconv.FormatUint(xxh3.HashString(owner), 36)
 	}
-	if len(d.query.Key()) == 0 && r.store() != nil && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) { // a _rowid says nothing about its row
+	if len(d.query.Key()) == 0 && (r.store() != nil || r.rel.Events != nil) && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) { // a _rowid says nothing about its row
 		r.secret, err = Secret(ctx, o.Log)
 		r.secret = binary.BigEndian.AppendUint64(slices.Clip(r.secret), uint64(r.rel.ID)) // else guesses could be tried in another table
 	}
@@ -102,6 +103,9 @@ func (r *result) render(o origin, of row.Row) (key, object []byte, err error) {
 	if err != nil || !ok {
 		return nil, nil, err
 	}
+	if e := r.rel.Events; e != nil { // a purge changes an event's number within its append, and an erased key's revisions are used again
+		o = origin{key: rows.Key(nil, r.rel.AsTable(), of), n: of[e.Position].Int()}
+	}
 	return r.key(o, out), r.Object(out), nil
 }
 
@@ -118,7 +122,7 @@ func (r *result) key(o origin, out row.Row) []byte {
 			b = append(append(b, o.at.String()...), ':')
 		}
 		return append(strconv.AppendInt(b, o.n, 10), '"')
-	} else if r.store() == nil {
+	} else if r.store() == nil && r.rel.Events == nil {
 		b = append(b, o.at.String()...)
 	} else {
 		sum := sha256.Sum256(slices.Concat(r.secret, o.key))

@@ -118,9 +118,14 @@ func (s *Subscription) reading(ctx context.Context, at log.Position, fn func(*ve
 func (s *Subscription) finish(ctx context.Context, v *version.Version) (err error) {
 	r := s.result
 	w := &writer{span: s.at, relation: r.rel.Name, mark: r.mark, most: chunkBytes, full: func(b *Batch) error { return s.write(ctx, b) }}
-	if s.at.snapshot {
+	switch key := r.query.EventKey(); {
+	case s.at.snapshot && !key.IsNull():
+		err = r.eventsOfKey(ctx, v, key, log.Position{}, s.at.from, r.rendered(w.row))
+	case s.at.snapshot:
 		err = r.rowsAt(ctx, v, s.at.from, r.rendered(w.row))
-	} else {
+	case !key.IsNull():
+		err = r.eventsOfKey(ctx, v, key, s.at.from, s.at.to, w.byAppend(r.rel, r.rendered(w.row)))
+	default:
 		err = r.difference(ctx, v, s.at.from, s.at.to, w.byAppend(r.rel, r.rendered(w.row)))
 	}
 	if err != nil {

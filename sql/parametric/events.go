@@ -3,8 +3,10 @@ package parametric
 import (
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // SelectsEvents reports whether a plan has an event of a keyed stream behind each of its rows.
@@ -55,4 +57,27 @@ func withEventOrder(n plan.Node) (_ plan.Node, order []expr.Expr) {
 		}
 	}
 	return n, nil
+}
+
+// EventKey returns the only key of a keyed stream that a condition on its rows can accept; NULL: it may accept several.
+func EventKey(stream *catalog.Relation, cond expr.Expr) row.Value {
+	for _, term := range expr.Conjuncts(cond) {
+		call := expr.CallOf(term, "=")
+		for side := 0; call != nil && side < len(call.Args); side++ {
+			operand, other := call.Args[side], call.Args[1-side]
+			if cast, ok := operand.(*expr.Cast); ok && cast.Type().Mod == 0 && shareKeys(cast.Type(), cast.Arg.Type()) {
+				operand = cast.Arg
+			}
+			if c, ok := operand.(*expr.Column); ok && c.Index == stream.Events.Key && shareKeys(c.Typ, other.Type()) {
+				return expr.FoldedValue(other)
+			}
+		}
+	}
+	return row.Null
+}
+
+// shareKeys reports whether equal values of two types have the same key in an index.
+func shareKeys(a, b row.Type) bool {
+	both := func(oids ...row.OID) bool { return slices.Contains(oids, a.OID) && slices.Contains(oids, b.OID) }
+	return a.OID == b.OID || both(row.Int2, row.Int4, row.Int8) || both(row.Text, row.VarChar)
 }

@@ -31,8 +31,10 @@ type Live struct {
 	named []*catalog.Relation
 	path  []string
 	key   []int
-	owner string
-	grant liveGrant
+	// eventKey is NULL unless the query selects the events of one key.
+	eventKey row.Value
+	owner    string
+	grant    liveGrant
 }
 
 // liveStep is a condition or a projection.
@@ -54,6 +56,9 @@ func (l *Live) Named() (relations []*catalog.Relation, path []string) { return l
 
 // Key returns the result's columns that show the relation's key; nil when some part of the key is not shown.
 func (l *Live) Key() []int { return l.key }
+
+// EventKey returns the only key of a keyed stream whose events can be in the result; NULL: there may be several.
+func (l *Live) EventKey() row.Value { return l.eventKey }
 
 // Row gives what the query makes of a row; ok is false when the row is not in its result.
 func (l *Live) Row(r row.Row) (_ row.Row, ok bool, err error) {
@@ -189,13 +194,16 @@ func (l *Live) dependsOnRole(query plan.Node) bool {
 
 // compile adds the steps from the query's end to its relation. withPolicies says that the Meaning covers policies.
 func (l *Live) compile(n plan.Node, withPolicies bool) error {
+	var conds []expr.Expr // those on the rows of n
 	for {
 		switch at := n.(type) {
 		case *plan.Scan:
 			if at.Lock != plan.NoLock || at.Relation.Kind == catalog.System {
 				return ErrNeedsState
 			}
-			l.relation = at.Relation
+			if l.relation = at.Relation; l.relation.Events != nil && conds != nil {
+				l.eventKey = parametric.EventKey(l.relation, expr.Conjunction(conds))
+			}
 			return nil
 		case *plan.Secured:
 			if n = at.Input; !withPolicies {
@@ -211,7 +219,7 @@ func (l *Live) compile(n plan.Node, withPolicies bool) error {
 			if err != nil {
 				return err
 			}
-			l.steps, n = append(l.steps, liveStep{cond: cond}), at.Input
+			l.steps, n, conds = append(l.steps, liveStep{cond: cond}), at.Input, append(conds, expr.Conjuncts(at.Cond)...)
 		case *plan.Project:
 			if err := lasting(at.Exprs...); err != nil {
 				return err
@@ -220,7 +228,7 @@ func (l *Live) compile(n plan.Node, withPolicies bool) error {
 			if err != nil {
 				return err
 			}
-			l.steps, n = append(l.steps, liveStep{exprs: exprs, copies: copiedColumns(at.Exprs)}), at.Input
+			l.steps, n, conds = append(l.steps, liveStep{exprs: exprs, copies: copiedColumns(at.Exprs)}), at.Input, nil
 		default:
 			return ErrNeedsState
 		}

@@ -4,10 +4,15 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"net/url"
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -87,4 +92,68 @@ func TestUpcastsKeepTheOrder(t *testing.T) {
 	nodetest.Exec(t, c, "INSERT INTO e (k, n) SELECT 'a', generate_series(21, 40)")
 	wantEvents(t, stored, 1, 40)
 	wantEvents(t, plain, 1, 40)
+}
+
+func TestUpcastsKeepTheOrderAndTheEventTime(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE timed (k int, n int, ts timestamptz) WITH (append_only, key = 'k', event_time = 'ts', watermark = '1 second')",
+		"CREATE MATERIALIZED VIEW upcast AS SELECT n, ts FROM timed WHERE n % 2 = 0 UNION ALL SELECT n + 0, ts FROM timed WHERE n % 2 = 1",
+		"CREATE MATERIALIZED VIEW hours WITH (emit = 'on_window_close') AS SELECT time_bucket('1 hour', ts), count(*) FROM upcast GROUP BY 1",
+		"INSERT INTO timed SELECT 1, n, timestamptz '2026-01-01Z' + n * interval '1 minute' FROM generate_series(1, 70) n")
+	wantEvents(t, fixture.SubscribeEvents(t, s.HTTP, "query=SELECT+n+FROM+upcast&from=0/0"), 1, 70)
+	nodetest.Eventually(t, c, "SELECT count FROM hours", "59")
+}
+
+// A subscriber of one key reads the heap, and any other subscriber the column store.
+func TestCatchingUpByIndexEqualsAScan(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	r, n, positions := rand.New(rand.NewPCG(1, 2)), 0, map[string]int{"0/0": 0}
+	for round := range 3 {
+		if round > 0 { // another epoch
+			repo := fixture.NewRepo(t)
+			fixture.BackUp(t, s, repo)
+			dir := t.TempDir()
+			_, err := node.Restore(t.Context(), backup.RestoreOptions{Store: repo, Data: dir, Target: backup.Target{Latest: true}})
+			fixture.MustSucceed(t, err)
+			s = nodetest.StartOn(t, dir)
+			c = s.Connect(t)
+		}
+		for range 3 {
+			positions[s.Log.End().String()] = n
+			more := 1 + r.IntN(3)
+			nodetest.Exec(t, c, "INSERT INTO e (k, n) VALUES ('ab', 0)",
+				fmt.Sprintf("INSERT INTO e (k, n) SELECT k, n FROM generate_series(%d, %d) n, unnest('{b,a}'::text[]) k ORDER BY n", n+1, n+more))
+			n += more
+		}
+	}
+	subscribe := func(condition, from string) *bufio.Reader {
+		return fixture.SubscribeEvents(t, s.HTTP, url.Values{"query": {"SELECT n FROM e WHERE " + condition}, "from": {from}}.Encode())
+	}
+	const indexed, scanned = "k = 'a' AND n > 0", "k || '' = 'a'"
+	for from, seen := range positions {
+		for _, order := range [][2]string{{indexed, scanned}, {scanned, indexed}} { // a token has a checksum of the frames before it
+			stop := seen + 1 + r.IntN(n-seen)
+			wantEvents(t, subscribe(order[1], wantEvents(t, subscribe(order[0], from), seen+1, stop)), stop+1, n)
+		}
+	}
+	wantEvents(t, subscribe("100 / n > 0 AND k = 'a'", "0/0"), 1, n) // a scan would divide by the zero of another key
+}
+
+func TestProtobufEventsWithoutKeyOrID(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	fixture.MustAsk(t, s.HTTP, "POST", "/registry/subjects/p-value/versions",
+		`{"schemaType": "PROTOBUF", "schema": "syntax = \"proto3\"; message E { string k = 1; string id = 2; int32 n = 3; }"}`)
+	nodetest.Exec(t, c, "CREATE TABLE p (k text, id text, n int) WITH (append_only, key = 'k', event_id = 'id', format = 'protobuf')")
+	onlyN := func(key []byte, n byte) *kgo.Record {
+		return &kgo.Record{Topic: "p", Key: key, Value: []byte{0, 0, 0, 0, 1, 0, 3 << 3, n}}
+	}
+	producer := fixture.NewProducer(t, s.Kafka)
+	fixture.Send(t, producer, onlyN([]byte("a"), 1), onlyN([]byte("a"), 2))
+	if producer.ProduceSync(t.Context(), onlyN(nil, 3)).FirstErr() == nil {
+		t.Error("an event without a key was accepted")
+	}
+	nodetest.Eventually(t, c, "SELECT k, _revision, n FROM p ORDER BY n", "a|1|1\na|2|2")
 }
