@@ -1,10 +1,11 @@
-package ingest
+package ingest_test
 
 import (
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
+	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -24,7 +25,7 @@ func TestOneKeyPerRow(t *testing.T) {
 				}
 				keys[string(jsonrow.AppendCanonicalKey(nil, rel.RowSchema(), row.Row{v}))] = true
 			}
-			if HasOneKeyPerRow(rel) != (len(keys) == 1) {
+			if ingest.HasOneKeyPerRow(rel) != (len(keys) == 1) {
 				t.Errorf("%v has the keys %v", typ, keys)
 			}
 		}

@@ -1,4 +1,4 @@
-package txn_test
+package txntest_test
 
 import (
 	"path/filepath"
@@ -13,7 +13,7 @@ import (
 func TestMain(m *testing.M) { nodetest.Main(m) }
 
 func TestScripts(t *testing.T) {
-	files, _ := filepath.Glob("testdata/*.txt")
+	files, _ := filepath.Glob("../testdata/*.txt")
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) { txntest.Play(t, nodetest.Start(t).DSN(), file) })
 	}
@@ -22,5 +22,5 @@ func TestScripts(t *testing.T) {
 // TestLargeTransactions runs scripts whose transactions go to disk after a few dozen rows.
 func TestLargeTransactions(t *testing.T) {
 	n := nodetest.StartWith(t, node.Config{Data: t.TempDir(), Spill: node.Spill{Transaction: 16 * limit.KiB}})
-	txntest.Play(t, n.DSN(), "testdata/large/spilled.txt")
+	txntest.Play(t, n.DSN(), "../testdata/large/spilled.txt")
 }
