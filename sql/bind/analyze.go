@@ -49,6 +49,8 @@ type Options struct {
 	Variables *routine.Variables
 	// Calls, unless nil, receives the routines that the statement calls.
 	Calls *Calls
+	// Warn, unless nil, receives warnings.
+	Warn func(state codes.Code, format string, args ...any)
 	// Definitions checks the statements that are neither queries, DML nor about the session: ddl.Analyze. Without it they are refused.
 	Definitions func(*Binder, *pg.Node) (plan.Statement, error)
 }

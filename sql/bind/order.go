@@ -82,8 +82,16 @@ func (q *selection) named(n *pg.Node, clause string, in place) (int, error) {
 		return -1, nil
 	}
 	name := ref.Fields[0].GetString_().Sval
-	if in == inGroupBy && q.s.offers(name, false) { // a column of FROM goes before an output name
-		return -1, nil
+	if in == inGroupBy {
+		// A column of FROM goes before an output name.
+		for _, it := range q.s.items {
+			if it.hidden {
+				continue
+			}
+			if c, _ := it.find(name); c != nil && !c.yields {
+				return -1, nil
+			}
+		}
 	}
 	found := -1
 	for i, t := range q.targets {

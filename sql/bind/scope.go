@@ -148,13 +148,19 @@ func findColumn(columns []itemColumn, name string) (found int, ambiguous bool) {
 	return found, ambiguous
 }
 
-// offers reports whether an unqualified name finds a column in the scope's own query level that does, or does not, yield.
-func (s *scope) offers(name string, yields bool) bool {
-	has := func(it *item) bool {
-		c, _ := it.find(name)
-		return !it.hidden && c != nil && c.yields == yields
+// nearest returns the innermost column that an unqualified name can mean, and prefers a declared column within one query level.
+func (s *scope) nearest(name string) (found *itemColumn) {
+	for at := s; at != nil; at = at.outer {
+		for _, it := range at.items {
+			if c, _ := it.find(name); c != nil && !it.hidden && !at.namesOnly && at.left != leftClosed && (found == nil || found.yields) {
+				found = c
+			}
+		}
+		if found != nil && at.lastOfLevel() {
+			break
+		}
 	}
-	return !s.namesOnly && s.left != leftClosed && slices.ContainsFunc(s.items, has) || !s.lastOfLevel() && s.outer.offers(name, yields)
+	return found
 }
 
 // reference is the item column as an expression from depth levels further in. It notes where it stands.
@@ -197,11 +203,36 @@ func (a *analyzer) column(s *scope, names []string, loc int32) (expr.Expr, error
 	return nil, errs.SQL(codes.Syntax, "improper qualified name (too many dotted names): %s", strings.Join(names, ".")).At(a.pos(loc))
 }
 
-// unqualified looks for a column of that name, from the innermost level outwards, then for a relation: its whole row.
+// unqualified looks for a column of that name, then for a relation, which means its whole row, and last for a system column.
 func (a *analyzer) unqualified(s *scope, name string, loc int32) (expr.Expr, error) {
+	if e, err := a.innermost(s, name, loc, false); e != nil || err != nil {
+		if strings.HasPrefix(name, "_") && err == nil && a.o.Warn != nil && a.view == nil && s.nearest(name).yields {
+			a.o.Warn(codes.Warning, "%q refers to the outer query's column: qualify it to read the stream's system column", name)
+		}
+		return e, err
+	}
+	it, depth, err := a.lookupItem(s, "", name, loc)
+	if err != nil {
+		return nil, err
+	}
+	if it != nil {
+		return a.wholeRow(it, depth, loc), nil
+	}
+	if e, err := a.innermost(s, name, loc, true); e != nil || err != nil {
+		return e, err
+	}
+	if s != nil && len(s.items) == 1 {
+		if e := a.systemColumn(s.items[0], name, 0, loc); e != nil {
+			return e, nil
+		}
+	}
+	return nil, a.missingColumn(s, "", name, loc)
+}
+
+// innermost looks for a column that does, or does not, yield, from the innermost level outwards; nil: there is none.
+func (a *analyzer) innermost(s *scope, name string, loc int32, yields bool) (expr.Expr, error) {
 	depth := 0
 	var found expr.Expr
-	declared := false // the column that was found does not yield
 	for at := s; at != nil; at = at.outer {
 		if at.namesOnly {
 			continue
@@ -211,7 +242,7 @@ func (a *analyzer) unqualified(s *scope, name string, loc int32) (expr.Expr, err
 				continue
 			}
 			c, ambiguous := it.find(name)
-			if c == nil || at.left == leftClosed || c.yields && (declared || at.offers(name, false)) {
+			if c == nil || at.left == leftClosed || c.yields != yields {
 				continue
 			}
 			if ambiguous || found != nil {
@@ -220,26 +251,14 @@ func (a *analyzer) unqualified(s *scope, name string, loc int32) (expr.Expr, err
 			if at.left == leftOuter {
 				return nil, a.outerSide(it, loc)
 			}
-			found, declared = a.reference(c, depth, loc), !c.yields
+			found = a.reference(c, depth, loc)
 		}
 		if found != nil && at.lastOfLevel() {
 			return found, nil
 		}
 		depth++
 	}
-	it, depth, err := a.lookupItem(s, "", name, loc)
-	if err != nil {
-		return nil, err
-	}
-	if it != nil {
-		return a.wholeRow(it, depth, loc), nil
-	}
-	if s != nil && len(s.items) == 1 {
-		if e := a.systemColumn(s.items[0], name, 0, loc); e != nil {
-			return e, nil
-		}
-	}
-	return nil, a.missingColumn(s, "", name, loc)
+	return nil, nil
 }
 
 // outerSide is the error for a lateral reference to the left side of a RIGHT or FULL join.

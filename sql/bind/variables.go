@@ -44,7 +44,7 @@ func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32) (expr.E
 	switch column, err := a.column(s, names, loc); {
 	case state(err) == codes.UndefinedColumn, state(err) == codes.UndefinedTable:
 		return value, missing
-	case err == nil && len(names) == 1 && s.findsYielding(names[0]): // the author may not know that the stream has this column
+	case err == nil && len(names) == 1 && s.nearest(names[0]) != nil && s.nearest(names[0]).yields: // the author may not know that the stream has this column
 		return nil, errs.SQL(codes.AmbiguousColumn, "column reference %q is ambiguous", names[0]).
 			WithDetail("It could refer to either a variable or a system column of a stream.").WithHint("Qualify the name, or rename the variable.")
 	case err != nil, missing != nil, a.variables.Conflict == plpgsql.UseColumn:
@@ -52,11 +52,6 @@ func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32) (expr.E
 	}
 	return nil, errs.SQL(codes.AmbiguousColumn, "column reference %q is ambiguous", strings.Join(names, ".")).
 		WithDetail("It could refer to either a PL/pgSQL variable or a table column.")
-}
-
-// findsYielding reports whether an unqualified name means a column that yields.
-func (s *scope) findsYielding(name string) bool {
-	return s != nil && !s.offers(name, false) && (s.offers(name, true) || s.outer.findsYielding(name))
 }
 
 // collatedVariable gives a variable the collation of the call's arguments (PostgreSQL 43.3.6).

@@ -120,6 +120,6 @@ func (l *queryLevel) usesWholeRow(it *item) bool {
 		if ref.Fields[last].GetAStar() != nil {
 			return last > 0 && ref.Fields[last-1].GetString_().GetSval() == it.alias
 		}
-		return last == 0 && column == nil && ref.Fields[0].GetString_().GetSval() == it.alias
+		return last == 0 && (column == nil || column.yields) && ref.Fields[0].GetString_().GetSval() == it.alias
 	})
 }

@@ -132,7 +132,7 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 	}
 	ctx, done := s.watchLong(ctx, key.text)
 	defer done()
-	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.strict, Definitions: ddl.Analyze,
+	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.strict, Definitions: ddl.Analyze, Warn: s.warn,
 		Literals: &bind.Literals{Session: s.expression(nil)}, Refreshed: s.refreshed, RetypesViews: s.replicates, Context: ctx}
 	if s.changer.Catalog() != nil {
 		o.Before = s.db.o.Catalog.Current()
