@@ -35,6 +35,8 @@ const (
 	eventsPerKey = 10
 	// eventsPerLoad is the size of a transaction that loads events.
 	eventsPerLoad = 20_000
+	// eventRuns is how often each side is measured, in turn.
+	eventRuns = 3
 )
 
 // eventTables are the same event store in MiracleDB and in PostgreSQL.
@@ -75,14 +77,11 @@ func Events(ctx context.Context, o EventsOptions) (*Result, error) {
 		}
 		r.check("the events are equal", agree(ctx, sides, "SELECT _revision, count(*), sum(k) FROM events GROUP BY 1", 1))
 		for c, operation := range []eventOperation{read, add} {
-			name, figures := []string{"read one key", "conditional append"}[c], [2]Figures{}
-			for i, s := range sides {
-				o.Progress(name+" in "+s.name, 0, 0)
-				if figures[i], err = o.measure(ctx, s, operation); err != nil {
-					return fmt.Errorf("%s: %w", s.name, err)
-				}
+			one, err := o.compare(ctx, []string{"read one key", "conditional append"}[c], sides, operation)
+			if err != nil {
+				return err
 			}
-			r.Cases = append(r.Cases, Case{Name: name, Figures: figures[0], Peer: &figures[1], Ratio: round(figures[0].QPS / figures[1].QPS)})
+			r.Cases = append(r.Cases, one)
 		}
 		r.summarizeSides(sides)
 		return nil
@@ -107,7 +106,27 @@ func (o EventsOptions) load(ctx context.Context, s *side, create string, keys in
 // eventOperation is a client's n-th request.
 type eventOperation func(ctx context.Context, conn *pgx.Conn, client, n int) error
 
-func (o EventsOptions) measure(ctx context.Context, s *side, operation eventOperation) (_ Figures, err error) {
+// compare returns the median run of each side.
+func (o EventsOptions) compare(ctx context.Context, name string, sides [2]*side, operation eventOperation) (_ Case, err error) {
+	var runs [2][eventRuns]Figures
+	requests := [2][]int{make([]int, o.Clients), make([]int, o.Clients)}
+	for run := range eventRuns {
+		for i, s := range sides {
+			o.Progress(name+" in "+s.name, int64(run), eventRuns)
+			if runs[i][run], err = o.measure(ctx, s, requests[i], operation); err != nil {
+				return Case{}, fmt.Errorf("%s: %w", s.name, err)
+			}
+		}
+	}
+	for i := range runs {
+		slices.SortFunc(runs[i][:], func(a, b Figures) int { return cmp.Compare(a.QPS, b.QPS) })
+	}
+	ours, peer := runs[0][eventRuns/2], runs[1][eventRuns/2]
+	return Case{Name: name, Figures: ours, Peer: &peer, Ratio: round(ours.QPS / peer.QPS)}, nil
+}
+
+// measure is one run. requests counts those of each client in all runs.
+func (o EventsOptions) measure(ctx context.Context, s *side, requests []int, operation eventOperation) (_ Figures, err error) {
 	conns, took := make([]*pgx.Conn, o.Clients), make([][]time.Duration, o.Clients)
 	for i := range conns {
 		if conns[i], err = pgx.ConnectConfig(ctx, s.conn.Config()); err != nil {
@@ -119,9 +138,9 @@ func (o EventsOptions) measure(ctx context.Context, s *side, operation eventOper
 	cpu, began := s.cpu(), time.Now()
 	for i, conn := range conns {
 		clients.Go(func() (err error) {
-			for n := 0; err == nil && (n == 0 || time.Since(began) < o.Duration); n++ {
+			for ; err == nil && (took[i] == nil || time.Since(began) < o.Duration); requests[i]++ {
 				sent := time.Now()
-				err = operation(ctx, conn, i, n)
+				err = operation(ctx, conn, i, requests[i])
 				took[i] = append(took[i], time.Since(sent))
 			}
 			return err
