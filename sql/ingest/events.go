@@ -124,9 +124,9 @@ func (m *Metadata) isKeyOf(e *catalog.Events) bool {
 }
 
 // placingKey returns the bytes whose hash chooses the partition of a row with a record key. The events of a key must share a partition
-// even if their records have other keys, because the batches of one append take effect one after the other.
+// even if their records have other keys or spell the key differently, because the batches of one append take effect one after the other.
 func (m *Metadata) placingKey(rel *catalog.Relation, r row.Row, recordKey []byte) []byte {
-	if rel.Events == nil || !m.HasKey() || m.isKeyOf(rel.Events) {
+	if rel.Events == nil || !m.HasKey() || m.isKeyOf(rel.Events) && HasOneKeyPerRow(rel.AsTable()) {
 		return recordKey
 	}
 	return rows.HeadEntry(rel, r)

@@ -109,6 +109,11 @@ func pgAttribute(c *scan) {
 		for i, col := range visibleColumns(r) {
 			c.addAttribute(r, int16(i+1), col)
 		}
+		for n, i := range r.SystemColumns() {
+			if len(r.Columns[i].ACL) > 0 { // pg_dump needs the grant, and other tools must not take the column for a declared column
+				c.addAttribute(r, int16(-1-len(catalog.SystemColumnNames)-n), &r.Columns[i])
+			}
+		}
 		for _, x := range indexesOf(r) {
 			for i, k := range x.columns {
 				col := catalog.Column{Name: "expr", Type: r.TypeOf(k)}

@@ -348,6 +348,9 @@ func columnPrivilege(d *describer, args []row.Value) (row.Value, error) {
 			column = c
 		}
 	}
+	if args[1].Kind() == row.KindText && r.SystemColumn(args[1].Str()) >= 0 {
+		column = &r.Columns[r.SystemColumn(args[1].Str())]
+	}
 	if column == nil {
 		if args[1].Kind() == row.KindText {
 			return row.Null, errs.SQL(codes.UndefinedColumn, "column \"%s\" of relation \"%s\" does not exist", args[1].Str(), r.Name)

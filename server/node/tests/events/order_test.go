@@ -79,6 +79,8 @@ func TestEventsOfAKeyShareAPartition(t *testing.T) {
 		"INSERT INTO by_tenant SELECT 1, i FROM generate_series(1, 20) i")
 	post(t, s, `{"topic": "by_tenant", "key": "x", "value": {"k": 1}}, {"topic": "by_tenant", "key": "y", "value": {"k": 1}}`, 200, `"revision":22`)
 	nodetest.Eventually(t, c, "SELECT count(*), count(DISTINCT _partition) FROM by_tenant", "22|1")
+	nodetest.Exec(t, c, "CREATE TABLE spelled (k jsonb) WITH (append_only, key = 'k', partitions = 7)", "INSERT INTO spelled VALUES ('1'), ('1.0'), ('1.00')")
+	nodetest.Expect(t, c, "SELECT max(_revision), count(DISTINCT _partition) FROM spelled", "3|1")
 }
 
 func TestUpcastsKeepTheOrder(t *testing.T) {

@@ -52,7 +52,8 @@ func TestSystemColumnsYieldToOtherNames(t *testing.T) {
 		"SELECT sum(_offset) FROM s AS s (_offset)":                         "2",
 		"SELECT n + 1 AS _timestamp, count(*) FROM s GROUP BY _timestamp":   "2|2",
 		"SELECT count(*) FROM s GROUP BY _position":                         "2",
-		"SELECT (SELECT count(*) FROM s WHERE _offset < t._offset) FROM t":  "2",
+		"SELECT (SELECT count(*) FROM s WHERE s._offset < _offset) FROM t":  "2",
+		"SELECT DISTINCT _position::text FROM s, t _position":               "(1,70)",
 	} {
 		nodetest.Expect(t, c, query, want)
 	}
@@ -88,4 +89,12 @@ func TestSystemColumnsAreAddedAndDropped(t *testing.T) {
 	nodetest.Refused(t, c, "SELECT _offset FROM s", "42703")
 	fixture.ProduceValues(t, s.Kafka, "s", "4,5")
 	nodetest.Eventually(t, c, "SELECT sum(m), (SELECT sum(n) FROM v) FROM s", "8|7")
+}
+
+// pg_dump and psql find the grants of columns in pg_attribute.
+func TestGrantsOfSystemColumnsAreListed(t *testing.T) {
+	_, c := start(t)
+	nodetest.Exec(t, c, "CREATE ROLE u", "GRANT SELECT (n, _revision) ON e TO u")
+	nodetest.Expect(t, c, "SELECT attname, attnum < 0 FROM pg_attribute WHERE attrelid = 'e'::regclass AND attacl IS NOT NULL ORDER BY attnum", "_revision|t\nn|f")
+	nodetest.Expect(t, c, "SELECT has_column_privilege('u', 'e', '_revision', 'select'), has_column_privilege('u', 'e', '_offset', 'select')", "t|f")
 }

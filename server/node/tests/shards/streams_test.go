@@ -45,7 +45,8 @@ func viewsExpire(t *testing.T, w *twins) {
 // A publication may go on in the middle of a commit with another number of shards.
 func orderOfFilters(t *testing.T, w *twins) {
 	w.exec(t, "CREATE MATERIALIZED VIEW first_clicks AS SELECT id, at FROM clicks WHERE id <= 30")
-	w.same(t, "SELECT id FROM changes('first_clicks', snapshot => true, follow => false)")
+	sorted := nodetest.Text(t, w.conn, "SELECT generate_series(1, 30)") // a single node has the rows of a commit partition by partition
+	nodetest.Eventually(t, w.conn, "SELECT id FROM changes('first_clicks', snapshot => true, follow => false)", sorted)
 }
 
 func keptRowsStayInTheirShards(t *testing.T, w *twins) {
