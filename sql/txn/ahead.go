@@ -2,12 +2,10 @@ package txn
 
 import (
 	"context"
-	"hash/crc32"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -24,8 +22,7 @@ const (
 // with the commit, so a slow client holds no consumer back. If anything has changed that they depend on, the commit encodes all rows again.
 type ahead struct {
 	*pipeline
-	file   vfs.File
-	size   int64
+	chunkFile
 	rounds [][]savedBatch
 	// now, relations and widths, which has the number of partitions by topic, are what the batches were encoded for.
 	now       time.Time
@@ -33,11 +30,10 @@ type ahead struct {
 	widths    sync.Map
 }
 
-// savedBatch describes the next batch of the file.
+// savedBatch describes a batch in the file.
 type savedBatch struct {
 	partition log.Partition
-	size      int
-	sum       uint32
+	chunk
 }
 
 // encodeAhead starts to encode what the transaction's file has gained. An error is left for the commit to meet again.
@@ -51,7 +47,7 @@ func (tx *Tx) encodeAhead() {
 		if d.noAhead = err != nil; d.noAhead {
 			return
 		}
-		a, partitions := &ahead{file: file, now: tx.CommitTime}, tx.partitions()
+		a, partitions := &ahead{chunkFile: chunkFile{file: file}, now: tx.CommitTime}, tx.partitions()
 		a.pipeline, d.ahead = newPipeline(d, a.now, aheadRound, nil, func(topic log.TopicID) int32 {
 			n, _ := a.widths.LoadOrStore(topic, partitions(topic))
 			return n.(int32)
@@ -75,10 +71,11 @@ func (a *ahead) holds(tx *Tx) bool {
 func (a *ahead) save(round []log.PartitionBatch) error {
 	saved := make([]savedBatch, len(round))
 	for i, b := range round {
-		if _, err := a.file.WriteAt(b.Batch, a.size); err != nil {
+		c, err := a.add(b.Batch)
+		if err != nil {
 			return err
 		}
-		saved[i], a.size = savedBatch{b.Partition, len(b.Batch), crc32.ChecksumIEEE(b.Batch)}, a.size+int64(len(b.Batch))
+		saved[i] = savedBatch{b.Partition, c}
 	}
 	a.rounds = append(a.rounds, saved)
 	return nil
@@ -96,17 +93,14 @@ func (tx *Tx) writeAhead(ctx context.Context, k log.Bulk, now time.Time) (place,
 			return place{}, nil
 		}
 	}
-	offset := int64(0)
 	for _, saved := range a.rounds {
 		round := make([]log.PartitionBatch, len(saved))
 		for i, b := range saved {
-			round[i] = log.PartitionBatch{Partition: b.partition, Batch: make([]byte, b.size)}
-			if n, err := a.file.ReadAt(round[i].Batch, offset); n < b.size {
-				return place{}, errs.New(errs.Unavailable, "a large transaction: %w", err)
+			batch, err := a.read(b.chunk)
+			if err != nil {
+				return place{}, err
 			}
-			if offset += int64(b.size); crc32.ChecksumIEEE(round[i].Batch) != b.sum {
-				return place{}, errSpilled
-			}
+			round[i] = log.PartitionBatch{Partition: b.partition, Batch: batch}
 		}
 		if err := writeRound(ctx, k, round); err != nil {
 			return place{}, err

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"sync"
@@ -26,6 +27,8 @@ type columnLoad struct {
 	rel    *catalog.Relation
 	blocks []*columnBlock
 	size   int64 // as Tx.Size would count the rows
+	// outgrown says that the rest of the table's rows go to disk.
+	outgrown bool
 }
 
 // columnBlock is some rows of a columnLoad. Its other fields are set when encoding is done.
@@ -51,7 +54,8 @@ func (tx *Tx) LoadColumns(rel *catalog.Relation, rs []row.Row, now time.Time) (o
 	for _, r := range rs {
 		size += r.Bytes()
 	}
-	if load.rel != rel || size > int64(tx.seq.o.Spill)/2 || rel.Keyed() && tx.repaysLoad(size) || tx.memory.SetWork(limit.Bytes(size)) {
+	load.outgrown = load.rel.Keyed() && tx.repaysLoad(size)
+	if load.rel != rel || size > int64(tx.seq.o.Spill)/2 || load.outgrown || tx.memory.SetWork(limit.Bytes(size)) {
 		return false
 	}
 	var keys [][]byte
@@ -140,8 +144,46 @@ func (tx *Tx) Unpack() error {
 	if load == nil {
 		return nil
 	}
-	tx.columns = nil
+	if tx.columns = nil; load.outgrown {
+		return tx.fail(tx.spillLoad(load))
+	}
 	return tx.fail(load.each(tx.Write))
+}
+
+// spillLoad leaves a table's rows and their locks on disk as Load would have, without an entry in the ordered map for each.
+func (tx *Tx) spillLoad(l *columnLoad) error {
+	defer tx.memory.Close()
+	if err := tx.openDisk(); err != nil {
+		return err
+	}
+	if err := tx.spillTaken(); err != nil {
+		return err
+	}
+	var locks []heldLock
+	var rs []row.Row
+	d, id := tx.disk, l.rel.ID
+	for _, b := range l.blocks {
+		b.encoding.Wait()
+		keys, err := make([][]byte, len(b.changes)), b.err
+		rs = slices.Grow(rs[:0], len(keys))[:len(keys)]
+		for i := 0; i < len(keys) && err == nil; i++ {
+			keys[i] = b.changes[i].Key
+			rs[i], err = rows.DecodeBorrowed(l.rel, b.changes[i].Encoded, rs[i])
+			locks = append(locks, heldLock{Resource{id, string(keys[i])}, newRowLock})
+		}
+		if err != nil {
+			return err
+		}
+		d.starts = append(d.starts, d.end())
+		d.loaded.add(id, d.appendLoad(l.rel, []keySet{{id: id, keys: keys, rising: rise(keys)}}, rs))
+		d.staged.addTo(d.loaded.sorter)
+		d.highest[id] = max(d.highest[id], string(slices.MaxFunc(keys, bytes.Compare)))
+		if err := d.flush(); err != nil {
+			return err
+		}
+	}
+	tx.dropFromMemory(locks)
+	return tx.moveToDisk() // the locks of other rows
 }
 
 // finish returns the batches of all rows, and their stored form.

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 )
 
-// pieceChanges is how many changes one goroutine encodes at a time.
+// pieceChanges is how many changes one goroutine encodes at a time. The column store takes a block of as many rows without copying it.
 const pieceChanges = 2048
 
 // encode turns the changes into record batches, one per partition, and their typed form beside them.

@@ -144,6 +144,9 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 		}
 		return false, err
 	}
+	if len(blocks) > 0 && !tx.CommitTime.IsZero() {
+		d.beginColumns(rel)
+	}
 	tx.encodeAhead()
 	return true, nil
 }

@@ -17,18 +17,22 @@ import (
 )
 
 const (
-	// pieceBytes is about how much of a transaction's file one piece covers.
-	pieceBytes = 256 << 10
+	// pieceBytes is about how much of a transaction's file one piece covers at most. A piece also ends at pieceChanges.
+	pieceBytes = 512 << 10
+	// pieceRead is how much a piece reads at once.
+	pieceRead = 32 << 10
 	// maxPieces bounds how many pieces one commit encodes at a time.
 	maxPieces = 8
 )
 
-// piece is a part of a large transaction that a goroutine of its own turns into record batches.
+// piece is a part of a large transaction that a goroutine of its own turns into record batches, and into a block of its ColumnFile.
 type piece struct {
 	encoder  *ingest.Encoder
 	changes  []stored
 	encoding sync.WaitGroup
 	rounds   [][]log.PartitionBatch
+	block    blockBuilder
+	buffer   []byte // of the file; changes refer to it
 	err      error
 }
 
@@ -54,11 +58,14 @@ func (l *pipeline) advance(relations []*catalog.Relation, rest int64, emit func(
 	s := &l.scanner
 	for s.end = s.d.size; s.end-s.at.offset > rest; l.turn = (l.turn + 1) % len(l.pieces) {
 		p := &l.pieces[l.turn]
-		if err := p.send(emit); err != nil {
+		if err := p.send(s.d, emit); err != nil {
 			return err
 		}
 		if err := p.read(s); err != nil {
 			return err
+		}
+		if p.block.rel = nil; s.d.columns != nil {
+			p.block.rel = s.d.columns.rel
 		}
 		p.encoding.Go(func() { p.err = p.encode(relations, l.round) })
 	}
@@ -68,7 +75,7 @@ func (l *pipeline) advance(relations []*catalog.Relation, rest int64, emit func(
 // drain emits the rounds of all started pieces.
 func (l *pipeline) drain(emit func([]log.PartitionBatch) error) (err error) {
 	for i := 0; i < len(l.pieces) && err == nil; i++ {
-		err = l.pieces[(l.turn+i)%len(l.pieces)].send(emit)
+		err = l.pieces[(l.turn+i)%len(l.pieces)].send(l.scanner.d, emit)
 	}
 	return err
 }
@@ -85,6 +92,9 @@ func (tx *Tx) write(ctx context.Context, k log.Bulk, now time.Time) (err error) 
 	defer l.wait()
 	if l.scanner.at, err = tx.writeAhead(ctx, k, now); err != nil {
 		return err
+	}
+	if f := tx.disk.columns; f != nil && f.rows > 0 && l.scanner.at == (place{}) { // its blocks were encoded ahead, and are as outdated as the records
+		tx.disk.dropColumns()
 	}
 	emit := func(round []log.PartitionBatch) error { return writeRound(ctx, k, round) }
 	if err := l.advance(tx.disk.relations, 0, emit); err != nil {
@@ -103,7 +113,11 @@ func writeRound(ctx context.Context, k log.Bulk, round []log.PartitionBatch) err
 // read takes the next changes that are the last ones of their rows.
 func (p *piece) read(s *scanner) error {
 	p.changes = p.changes[:0]
-	for end := s.at.offset + pieceBytes; s.at.offset < end; {
+	if p.buffer == nil {
+		p.buffer = make([]byte, pieceBytes+2*pieceRead)
+	}
+	s.buf, s.done, s.ahead, s.room = nil, 0, pieceRead, p.buffer
+	for end := s.at.offset + pieceBytes; s.at.offset < end && len(p.changes) < pieceChanges; {
 		r, err := s.nextStored()
 		if err == io.EOF {
 			break
@@ -142,7 +156,9 @@ func (p *piece) encode(relations []*catalog.Relation, size int) (err error) {
 				_, err = p.encoder.Record(rel, r, nil)
 			}
 		} else if r, err = rows.DecodeBorrowed(rel, c.new, r); err == nil {
-			_, err = p.encoder.Record(rel, nil, r)
+			if _, err = p.encoder.Record(rel, nil, r); rel == p.block.rel {
+				p.block.add(c.key, r)
+			}
 		}
 		if err != nil {
 			return err
@@ -155,11 +171,12 @@ func (p *piece) encode(relations []*catalog.Relation, size int) (err error) {
 			p.rounds = append(p.rounds, rounds...)
 		}
 	}
+	p.block.finish()
 	return nil
 }
 
-// send waits for the piece's batches and emits them.
-func (p *piece) send(emit func([]log.PartitionBatch) error) error {
+// send waits for the piece, emits its batches and saves its block.
+func (p *piece) send(d *spilled, emit func([]log.PartitionBatch) error) error {
 	if p.encoding.Wait(); p.err != nil {
 		return p.err
 	}
@@ -169,5 +186,6 @@ func (p *piece) send(emit func([]log.PartitionBatch) error) error {
 		}
 	}
 	p.rounds = nil
+	d.saveColumns(&p.block)
 	return nil
 }

@@ -20,28 +20,30 @@ import (
 // order; beside it an ordered map has for each resource the place of its last one, and how it is locked. Places lead back to the one before
 // of the same resource, which is how a statement reads what was there when it began, and how a savepoint is come back to.
 type spilled struct {
-	fs        vfs.FS
-	dir       string
-	space     *heap.Scratch
-	file      vfs.File
-	size      int64
-	out       []byte // the end of the file, as long as a spill goes on
-	count     int    // changes in the file
-	starts    []place
-	relations []*catalog.Relation
-	original  []*catalog.Relation // what relations were when changes were written
-	dropped   map[delta.RelationID]bool
-	wrote     map[delta.RelationID]bool       // relations with changes in the file: whether a row changed twice
-	highest   map[delta.RelationID]string     // the highest key that has an entry or was loaded
-	changed   map[delta.RelationID]bool       // the ids of relations
-	orders    map[delta.RelationID]*diskOrder // by order.id
-	prefixes  uint32                          // how many orders there have been
-	loaded    loaded
-	staged    staged
-	taken     takenFile
-	encoded   []byte // the row that was appended last
-	ahead     *ahead // nil: no record is encoded before the commit
-	noAhead   bool   // see dropAhead
+	fs         vfs.FS
+	dir        string
+	space      *heap.Scratch
+	file       vfs.File
+	size       int64
+	out        []byte // the end of the file, as long as a spill goes on
+	count      int    // changes in the file
+	starts     []place
+	relations  []*catalog.Relation
+	original   []*catalog.Relation // what relations were when changes were written
+	dropped    map[delta.RelationID]bool
+	wrote      map[delta.RelationID]bool       // relations with changes in the file: whether a row changed twice
+	highest    map[delta.RelationID]string     // the highest key that has an entry or was loaded
+	changed    map[delta.RelationID]bool       // the ids of relations
+	orders     map[delta.RelationID]*diskOrder // by order.id
+	prefixes   uint32                          // how many orders there have been
+	loaded     loaded
+	staged     staged
+	taken      takenFile
+	encoded    []byte      // the row that was appended last
+	ahead      *ahead      // nil: no record is encoded before the commit
+	noAhead    bool        // see dropAhead
+	columns    *ColumnFile // nil: there is none, or no longer
+	hadColumns bool
 }
 
 // place is where a change or claim stands: how many changes came before, and its offset in the file.
@@ -75,6 +77,7 @@ func newSpilled(fs vfs.FS, dir string, sortBytes int) (*spilled, error) {
 
 func (d *spilled) close() {
 	d.dropAhead()
+	d.dropColumns()
 	_ = d.file.Close()
 	if d.taken.file != nil {
 		_ = d.taken.file.Close()
@@ -202,14 +205,17 @@ func (tx *Tx) spills() bool {
 
 // spill brings changes, claims and locks to disk.
 func (tx *Tx) spill() error {
-	if tx.disk == nil {
-		d, err := newSpilled(tx.seq.o.FS, tx.seq.o.FS.PathJoin(tx.seq.o.Dir, strconv.FormatUint(tx.ID, 10)), int(tx.seq.o.Spill/2))
-		if err != nil {
-			return err
-		}
-		tx.disk = d
+	if err := tx.openDisk(); err != nil {
+		return err
 	}
 	return tx.fail(tx.moveToDisk())
+}
+
+func (tx *Tx) openDisk() (err error) {
+	if tx.disk == nil {
+		tx.disk, err = newSpilled(tx.seq.o.FS, tx.seq.o.FS.PathJoin(tx.seq.o.Dir, strconv.FormatUint(tx.ID, 10)), int(tx.seq.o.Spill/2))
+	}
+	return err
 }
 
 // moveToDisk is spill once there is a file. After an error the file, the ordered map and the savepoints may disagree.

@@ -206,6 +206,7 @@ type scanner struct {
 	ahead int64  // how much is read at once; 0: scanBytes
 	buf   []byte // of the file from at on
 	done  int64  // bytes of it that were used
+	room  []byte // is used up before buffers are allocated
 }
 
 // scanBytes is how much a scanner reads at once.
@@ -251,10 +252,15 @@ func (s *scanner) nextStored() (stored, error) {
 			}
 			return r, err
 		}
-		buf := make([]byte, min(max(want, cmp.Or(s.ahead, scanBytes)), s.end-s.at.offset)) // records keep the memory that they were read from
-		if int64(len(buf)) < want {
+		size := min(max(want, cmp.Or(s.ahead, scanBytes)), s.end-s.at.offset)
+		if size < want {
 			return stored{}, errSpilled
 		}
+		if int64(len(s.room)) < size {
+			s.room = make([]byte, size)
+		}
+		buf := s.room[:size] // records keep the memory that they were read from
+		s.room = s.room[size:]
 		if _, err := s.d.file.ReadAt(buf, s.at.offset); err != nil {
 			return stored{}, errs.New(errs.Unavailable, "a large transaction: %w", err)
 		}

@@ -49,15 +49,22 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 func (a *Applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
 	a.touched[rel.ID] = rel
 	indexes := indexesOf(rel)
-	return a.batch.Load(rel.ID, func(l *heap.Loader) error {
+	var last heap.Edit
+	changes, onlyInserts := 0, true
+	err := a.batch.Load(rel.ID, func(l *heap.Loader) error {
 		return tx.Sorted(rel.ID, func(key, encoded []byte) error {
 			old, err := l.Put(key, encoded)
+			last, changes, onlyInserts = heap.Edit{Key: key, Row: encoded}, changes+1, onlyInserts && old == nil && encoded != nil
 			if err != nil || len(indexes) == 0 {
 				return err
 			}
 			return a.indexEdit(rel, indexes, &heap.Edit{Key: key, Row: encoded, Old: old}, l.SetIndex)
 		})
 	})
+	if err == nil && onlyInserts && changes > 0 && a.loaded.Columns == nil {
+		a.loaded.Relation, a.loaded.Columns, a.loaded.Last = rel.ID, tx.TakeColumns(rel, changes), last
+	}
+	return err
 }
 
 // attachedRows applies the changes that SQL attached to its append, table by table as they come.

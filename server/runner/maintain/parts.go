@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
 )
 
@@ -48,13 +49,19 @@ func (mt *maintainer) applyTableParts(ctx context.Context, t *tick.Tick, b *heap
 		if now, ok := t.Catalog.ByID(rel.ID); !ok || now != rel && now.Version != rel.Version {
 			continue // dropped by the same append
 		}
-		err := eachPart(tables, rel.ID, t.To, func(edits []heap.Edit, last bool) error {
+		apply := func(edits []heap.Edit, last bool) error {
 			if last && !whole {
 				t.Edits[rel.ID] = edits
 				return nil
 			}
 			return mt.applyPartOf(ctx, t, &tick.Tick{Edits: map[delta.RelationID][]heap.Edit{rel.ID: edits}, Deltas: map[delta.RelationID]delta.Delta{}}, b)
-		})
+		}
+		applied, complete, err := mt.applyLoaded(ctx, t, rel, b)
+		if complete {
+			err = apply([]heap.Edit{t.Loaded.Last}, true)
+		} else if err == nil {
+			err = eachPart(tables, rel.ID, t.To, applied, apply)
+		}
 		if err != nil {
 			return err
 		}
@@ -63,11 +70,14 @@ func (mt *maintainer) applyTableParts(ctx context.Context, t *tick.Tick, b *heap
 }
 
 // eachPart calls fn with the changes that one append has made to a table, in parts that are never empty. Another goroutine
-// reads the next part meanwhile. fn may keep only the last part.
-func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn func(edits []heap.Edit, last bool) error) error {
+// reads the next part meanwhile. fn may keep only the last part. The first skip changes are left out.
+func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, skip int, fn func(edits []heap.Edit, last bool) error) error {
 	var edits, spare []heap.Edit
 	parts, stop, rows, size := make(chan []heap.Edit), make(chan struct{}), 0, 0
 	add := func(ch heap.Difference) error {
+		if skip--; skip >= 0 {
+			return nil
+		}
 		if rows >= partRows || size > partBytes {
 			select {
 			case parts <- edits: // fn has then finished with spare
@@ -105,14 +115,14 @@ func (mt *maintainer) applyPart(ctx context.Context, t *tick.Tick, c *tick.Chang
 	return mt.applyPartOf(ctx, t, &tick.Tick{Deltas: map[delta.RelationID]delta.Delta{c.Rel.ID: c.Delta(t.From, t.To)}}, b)
 }
 
-// applyPartOf applies some changes of the tick t to the column store and the circuits, and releases them.
-func (mt *maintainer) applyPartOf(ctx context.Context, t, part *tick.Tick, b *heap.Batch) error {
+// applyPartOf applies some changes of the tick t to the column store and the circuits, and releases them. loaded are for the column store alone.
+func (mt *maintainer) applyPartOf(ctx context.Context, t, part *tick.Tick, b *heap.Batch, loaded ...columnar.RelationChange) error {
 	defer part.Release()
 	part.From, part.To, part.Catalog = t.From, t.To, t.Catalog
 	if err := cmp.Or(context.Cause(ctx), mt.decodeEdits(part)); err != nil {
 		return err
 	}
-	columns := mt.collectColumnChanges(part)
+	columns := append(mt.collectColumnChanges(part), loaded...)
 	if err := mt.o.retryColumnWrite(ctx, func() error { return mt.o.Columnar.ApplyPart(t.To, columns...) }); err != nil {
 		return err
 	}
