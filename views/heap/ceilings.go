@@ -2,73 +2,138 @@ package heap
 
 import (
 	"bytes"
+	"context"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
 
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// ceilingMisses is after how many reads of absent keys the store looks for another ceiling.
-const ceilingMisses = 31
+const (
+	// ceilingMisses is after how many reads of absent keys the store looks for another ceiling.
+	ceilingMisses = 31
+	// maxCeilings bounds the ceilings of a store, and ceilingKeyBytes the keys of a new ceiling.
+	maxCeilings, ceilingKeyBytes = 2048, 512
+)
 
-// ceilings know, for some tables and indexes, a key above which nothing is stored. An insert with a rising key, such as that of a
-// sequence, then learns without Pebble that its key is free. They are a part of the row cache, and follow its epochs.
+// ceilings know some keys that are followed by a range in which nothing is stored. An insert with a rising key, such as that of a sequence or
+// the next number of one tenant, then learns without Pebble that its key is free. They are a part of the row cache, and follow its epochs.
 type ceilings struct {
 	misses atomic.Uint64
 	mu     struct {
 		sync.RWMutex
-		byPrefix map[[prefixSize]byte]*ceiling
+		byPrefix map[[prefixSize]byte][]*ceiling // disjoint and in key order
+		count    int
 	}
 }
 
-// ceiling is a full key that no key of its prefix has exceeded since an epoch.
+// ceiling says that nothing has been stored above key and below end since an epoch. Both are full keys.
 type ceiling struct {
-	key   []byte
-	since uint64
+	key, end []byte
+	since    uint64
 }
 
-// check reports whether a full key is absent for a reader of an epoch, and whether its prefix has a ceiling.
+// find returns the ceilings of a full key's prefix, the index of the first that ends above the key, and whether the key is above that ceiling.
+// The caller holds mu.
+func (c *ceilings) find(full []byte) (list []*ceiling, i int, above bool) {
+	list = c.mu.byPrefix[[prefixSize]byte(full)]
+	i = sort.Search(len(list), func(i int) bool { return bytes.Compare(full, list[i].end) < 0 })
+	return list, i, i < len(list) && bytes.Compare(full, list[i].key) > 0
+}
+
+// check reports whether a full key is absent for a reader of an epoch, and whether it has a ceiling.
 func (c *ceilings) check(full []byte, epoch uint64) (absent, known bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	top := c.mu.byPrefix[[prefixSize]byte(full)]
-	return top != nil && top.since <= epoch && bytes.Compare(full, top.key) > 0, top != nil
+	list, i, above := c.find(full)
+	return above && list[i].since <= epoch, above
 }
 
 // raise comes before the write of a full key.
 func (c *ceilings) raise(full []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if top := c.mu.byPrefix[[prefixSize]byte(full)]; top != nil && bytes.Compare(full, top.key) > 0 {
-		top.key = append(top.key[:0], full...)
+	if list, i, above := c.find(full); above {
+		list[i].key = append(list[i].key[:0], full...)
 	}
 }
 
 func (c *ceilings) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.byPrefix = nil
+	c.mu.byPrefix, c.mu.count = nil, 0
 }
 
-// findCeiling makes an absent key the ceiling of its table or index, if no key follows it. It tries only for some of its calls.
-func (s *Store) findCeiling(space byte, id delta.RelationID, key []byte) {
-	c, epoch := &s.rows.ceilings, s.rows.epoch.Load()
-	if s.rows.limit == 0 || epoch%2 == 1 || c.misses.Add(1)%ceilingMisses != 0 {
+// add keeps as much of a ceiling as overlaps no other. The caller holds mu.
+func (c *ceilings) add(top *ceiling) {
+	if c.mu.count == maxCeilings {
+		c.evict()
+	}
+	list, i, _ := c.find(top.key)
+	if i < len(list) && bytes.Compare(list[i].key, top.end) < 0 {
+		top.end = bytes.Clone(list[i].key)
+	}
+	if bytes.Compare(top.key, top.end) >= 0 {
 		return
 	}
-	p, err := s.newProbe(space, id)
+	if c.mu.byPrefix == nil {
+		c.mu.byPrefix = map[[prefixSize]byte][]*ceiling{}
+	}
+	c.mu.byPrefix[[prefixSize]byte(top.key)], c.mu.count = slices.Insert(list, i, top), c.mu.count+1
+}
+
+// evict forgets about half of the ceilings. Random keys make useless ones, and useful ones are soon found again. The caller holds mu.
+func (c *ceilings) evict() {
+	for prefix, list := range c.mu.byPrefix {
+		kept := slices.Clone(slices.DeleteFunc(list, func(*ceiling) bool { return rand.IntN(2) == 0 }))
+		if c.mu.byPrefix[prefix], c.mu.count = kept, c.mu.count-len(list)+len(kept); len(kept) == 0 {
+			delete(c.mu.byPrefix, prefix)
+		}
+	}
+}
+
+// findCeiling makes an absent key a ceiling. It tries only for some of its calls.
+func (s *Store) findCeiling(space byte, id delta.RelationID, key []byte) {
+	c, epoch := &s.rows.ceilings, s.rows.epoch.Load()
+	if s.rows.limit == 0 || epoch%2 == 1 || len(key) > ceilingKeyBytes || c.misses.Add(1)%ceilingMisses != 0 {
+		return
+	}
+	lo, hi := bounds(space, id, key, nil)
+	if hi = s.nextKeyOrTombstone(lo, hi); bytes.Compare(lo, hi) >= 0 {
+		return
+	}
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {
 		return
 	}
-	if p.find(key); p.close() != nil || !p.ended {
+	if found := it.First(); it.Close() != nil || found {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.byPrefix == nil {
-		c.mu.byPrefix = map[[prefixSize]byte]*ceiling{}
+	if s.rows.epoch.Load() == epoch { // else a write may have passed raise already
+		c.add(&ceiling{lo, hi, epoch})
 	}
-	if full := appendKey(nil, space, id, key); s.rows.epoch.Load() == epoch { // else a write may have passed raise already
-		c.mu.byPrefix[[prefixSize]byte(full)] = &ceiling{full, epoch}
+}
+
+// nextKeyOrTombstone guesses how far a range is empty. An iterator would step over any number of tombstones to find that out. The result must
+// be verified, because ScanInternal does not report a failed read.
+func (s *Store) nextKeyOrTombstone(lo, hi []byte) []byte {
+	stop := func(key []byte) error {
+		hi = bytes.Clone(key[:min(len(key), ceilingKeyBytes)])
+		return io.EOF
 	}
+	_ = s.db.ScanInternal(context.Background(), block.CategoryUnknown, lo, hi,
+		func(key *pebble.InternalKey, _ pebble.LazyValue, _ pebble.IteratorLevel) error {
+			return stop(key.UserKey)
+		},
+		func(start, _ []byte, _ pebble.SeqNum) error { return stop(start) }, nil, nil, nil)
+	return hi
 }
