@@ -253,9 +253,10 @@ func compress(dst []byte, c Codec, p []byte) ([]byte, error) {
 	case Snappy:
 		dst = append(dst, xerialMagic...)
 		dst = append(dst, 0, 0, 0, 1, 0, 0, 0, 1)
+		scratch := make([]byte, s2.MaxEncodedLen(min(len(p), xerialBlock)))
 		for len(p) > 0 {
 			n := min(len(p), xerialBlock)
-			block := s2.EncodeSnappy(nil, p[:n])
+			block := s2.EncodeSnappy(scratch, p[:n])
 			dst = binary.BigEndian.AppendUint32(dst, uint32(len(block)))
 			dst = append(dst, block...)
 			p = p[n:]
