@@ -324,16 +324,18 @@ func (p *pass) query() (text string, args [][]byte) {
 // read sends the query's rows to p.chunks, which the worker drains.
 func (p *pass) read(ctx context.Context, from *source, query string, args [][]byte) {
 	var c chunk
+	var fields []field // of the chunk's tuples
 	result := from.PgConn().ExecParams(ctx, query, args, nil, nil, nil)
 	for result.NextRow() {
 		values := result.Values()
-		c.tuples = append(c.tuples, fieldsOf(make([]field, 0, len(values)), values))
+		fields = fieldsOf(fields, values)
+		c.tuples = append(c.tuples, slices.Clip(fields[len(fields)-len(values):]))
 		for _, v := range values {
 			c.size += len(v) + fieldOverhead
 		}
 		if len(c.tuples) == chunkRows || c.size >= chunkBytes {
 			p.chunks <- c
-			c = chunk{tuples: make([][]field, 0, len(c.tuples))}
+			c, fields = chunk{tuples: make([][]field, 0, len(c.tuples))}, make([]field, 0, len(fields))
 		}
 	}
 	if _, c.err = result.Close(); c.err == nil {

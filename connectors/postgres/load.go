@@ -12,9 +12,8 @@ import (
 // A load writes many chunks as one large transaction, whose rows go straight into sorted files. That is several times cheaper for each row,
 // and the stream waits meanwhile.
 const (
-	// minLoad is the fewest rows that repay a load; maxLoad and loadTime end one.
+	// minLoad is the fewest rows that repay a load; loadTime ends one.
 	minLoad  = 8 * chunkRows
-	maxLoad  = 64 * chunkRows
 	loadTime = time.Second
 	// loadPause is how many chunks are written row by row after a load was refused.
 	loadPause = 16
@@ -28,7 +27,7 @@ func (w *worker) writeChunks(ctx context.Context, p *pass, c chunk) (chunk, erro
 	}
 	p.pause--
 	loading := p.loadable()
-	for first, over := p.t.Copied, time.After(loadTime); c.err == nil; {
+	for over := time.After(loadTime); c.err == nil; {
 		if loading {
 			if loading, err = to.load(p, c); !loading {
 				p.pause = loadPause
@@ -40,7 +39,7 @@ func (w *worker) writeChunks(ctx context.Context, p *pass, c chunk) (chunk, erro
 		if err == nil {
 			err = to.copied(ctx, p, c)
 		}
-		if err != nil || !loading || c.last || p.t.Copied-first >= maxLoad {
+		if err != nil || !loading || c.last {
 			break
 		}
 		select {
