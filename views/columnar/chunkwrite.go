@@ -24,9 +24,10 @@ const valuesAtOnce = 1024
 
 // columnWriter makes the chunks of one column.
 type columnWriter struct {
-	field  arrow.Field
-	leaf   parquet.LeafColumn
-	sketch sketch
+	field        arrow.Field
+	leaf         parquet.LeafColumn
+	sketch       sketch
+	distribution distribution
 	// waiting are the column's values in the row group that is begun.
 	waiting []arrow.Array
 	// pages and meta are the last chunk. meta lacks its offsets in the file.
@@ -87,6 +88,8 @@ func (e *chunkEncoder) begin(c *columnWriter) {
 	case e.hasDictionary():
 		e.dictionary.reset(width)
 		encodings = append(encodings, format.Plain)
+	case c.distribution == clustered:
+		e.encoding = &parquet.DeltaBinaryPacked
 	case width == 0:
 		e.encoding = &parquet.DeltaLengthByteArray
 	default:
@@ -198,11 +201,24 @@ func (e *chunkEncoder) endPage() (err error) {
 	e.meta.NumValues += int64(len(e.definitions))
 	e.meta.Statistics.NullCount += nulls
 	header := format.DataPageHeaderV2{NumValues: int32(len(e.definitions)), NumNulls: int32(nulls), NumRows: int32(e.rows), Encoding: e.encoding.Encoding(),
-		RepetitionLevelsByteLength: int32(len(repetitions)), DefinitionLevelsByteLength: int32(len(definitions)), IsCompressed: thrift.New(true),
+		RepetitionLevelsByteLength: int32(len(repetitions)), DefinitionLevelsByteLength: int32(len(definitions)), IsCompressed: thrift.New(e.worthCompressing()),
 		Statistics: format.Statistics{NullCount: nulls}}
 	e.rows, e.values, e.repetitions, e.definitions, e.numbers = 0, 0, e.repetitions[:0], e.definitions[:0], e.numbers[:0]
 	e.plain.reset(e.plain.width)
 	return e.addPage(len(e.pages), &format.PageHeader{Type: format.DataPageV2, DataPageHeaderV2: thrift.New(header)}, slices.Concat(repetitions, definitions))
+}
+
+// sampleBytes is how much of a page of bit-packed numbers is compressed on trial.
+const sampleBytes = 8 << 10
+
+// worthCompressing reports whether to compress the data page in e.encoded. Zstandard is slowest on bit-packed numbers without a pattern, where
+// it finds many short matches that save little.
+func (e *chunkEncoder) worthCompressing() bool {
+	if len(e.encoded) < 4*sampleBytes || !e.hasDictionary() && e.distribution != clustered {
+		return true
+	}
+	e.compressed, _ = compression.Encode(e.compressed, e.encoded[len(e.encoded)/2:][:sampleBytes]) // addPage meets an error again
+	return len(e.compressed) < sampleBytes*2/3
 }
 
 // endDictionary puts the dictionary before the other pages, if the column has a dictionary.
@@ -249,18 +265,22 @@ func (e *chunkEncoder) widen(v parquet.Value) {
 	}
 }
 
-// addPage completes a header, and inserts it among the pages with the levels and the compressed e.encoded.
+// addPage completes a header, and inserts it among the pages with the levels and e.encoded.
 func (e *chunkEncoder) addPage(at int, h *format.PageHeader, levels []byte) (err error) {
-	if e.compressed, err = compression.Encode(e.compressed, e.encoded); err != nil {
-		return err
+	body := e.encoded
+	if h.Type == format.DictionaryPage || h.DataPageHeaderV2.V.IsCompressed.V {
+		if e.compressed, err = compression.Encode(e.compressed, e.encoded); err != nil {
+			return err
+		}
+		body = e.compressed
 	}
-	h.UncompressedPageSize, h.CompressedPageSize = int32(len(levels)+len(e.encoded)), int32(len(levels)+len(e.compressed))
-	h.CRC = int32(crc32.Update(crc32.ChecksumIEEE(levels), crc32.IEEETable, e.compressed))
+	h.UncompressedPageSize, h.CompressedPageSize = int32(len(levels)+len(e.encoded)), int32(len(levels)+len(body))
+	h.CRC = int32(crc32.Update(crc32.ChecksumIEEE(levels), crc32.IEEETable, body))
 	header, err := thrift.Marshal(new(thrift.CompactProtocol), h)
 	page := pageBuffers.Get().(*bytes.Buffer)
 	page.Reset()
 	page.Write(append(header, levels...))
-	page.Write(e.compressed)
+	page.Write(body)
 	e.pages = slices.Insert(e.pages, at, page)
 	e.meta.TotalUncompressedSize += int64(len(header)) + int64(h.UncompressedPageSize)
 	e.meta.TotalCompressedSize += int64(len(header)) + int64(h.CompressedPageSize)

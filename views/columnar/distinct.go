@@ -56,8 +56,25 @@ func (s *sketch) addStrings(offsets []int32, data []byte) {
 }
 
 func (s *sketch) addFixed(data []byte, width int) {
-	for ; len(data) > 0; data = data[width:] {
-		s.addHash(xxh3.Hash(data[:width]))
+	switch width {
+	case 4:
+		addRuns[uint32](s, data, width)
+	case 8:
+		addRuns[uint64](s, data, width)
+	default:
+		for ; len(data) > 0; data = data[width:] {
+			s.addHash(xxh3.Hash(data[:width]))
+		}
+	}
+}
+
+// addRuns hashes each run of equal numbers once.
+func addRuns[T uint32 | uint64](s *sketch, data []byte, width int) {
+	values := arrow.GetData[T](data)
+	for i, v := range values {
+		if i == 0 || v != values[i-1] {
+			s.addHash(xxh3.Hash(data[i*width:][:width]))
+		}
 	}
 }
 

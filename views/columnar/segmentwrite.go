@@ -20,7 +20,7 @@ const (
 	rowGroupRows = 122_880
 	// pageBytes bounds a column's page before compression.
 	pageBytes = 1 << 20
-	// trialRows are the first rows of a file, which decide whether a column gets a dictionary.
+	// trialRows are the first rows of a file, which decide the encoding of each column.
 	trialRows = 16_384
 	// parquetMagic begins and ends a file.
 	parquetMagic = "PAR1"
@@ -62,24 +62,13 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 	return w.begin()
 }
 
-// diverse reports whether nearly all values of a column differ in the trial. A dictionary of them costs time and saves no space.
-func (w *segmentWriter) diverse(column int) bool {
-	var seen sketch
-	values := 0
-	for _, rec := range w.trial {
-		a := array.NewSlice(rec.Column(column), 0, min(rec.NumRows(), trialRows))
-		if a.NullN() < a.Len() {
-			seen.add(a)
-		}
-		values += a.Len() - a.NullN()
-		a.Release()
-	}
-	return values >= trialRows/2 && seen.count() >= int64(values)*4/5
-}
-
 // begin starts the file, and writes the trial's records.
 func (w *segmentWriter) begin() error {
-	ps, err := parquetSchema(w.schema, w.diverse)
+	found := make([]distribution, w.schema.NumFields())
+	for i := range found {
+		found[i] = distributionOf(w.trial, i)
+	}
+	ps, err := parquetSchema(w.schema, func(column int) bool { return found[column] != repeating })
 	if err != nil {
 		return err
 	}
@@ -91,7 +80,7 @@ func (w *segmentWriter) begin() error {
 	for i, path := range ps.Columns() {
 		leaf, _ := ps.Lookup(path...)
 		leaf.Path = path // Lookup gives only its end
-		w.columns = append(w.columns, columnWriter{field: w.schema.Field(i), leaf: leaf})
+		w.columns = append(w.columns, columnWriter{field: w.schema.Field(i), leaf: leaf, distribution: found[i]})
 	}
 	for _, rec := range w.trial {
 		if err := w.encode(rec); err != nil {
