@@ -92,8 +92,10 @@ func (mt *maintainer) stepLevel(ctx context.Context, level []*view, t *tick.Tick
 	}
 	for i, v := range level {
 		v.mu.Lock()
+		mt.o.relief.begin(v)
 		work := v.countSelectedRows(t.Deltas)
 		idle := !v.isDue(t.To) || work == 0 && (to != t.To || v.skip(&m, to)) || v.isRecomputed()
+		mt.o.relief.end(v)
 		if v.mu.Unlock(); idle {
 			continue
 		}

@@ -104,5 +104,9 @@ func (mt *maintainer) admitGuests(ctx context.Context, work func()) {
 func (mt *maintainer) workOn(ctx context.Context, v *view, work func()) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	mt.admitGuests(ctx, work)
+	mt.o.relief.begin(v) // a guest that lacks memory evicts any view that is not in use
+	mt.admitGuests(ctx, func() {
+		defer mt.o.relief.end(v)
+		work()
+	})
 }

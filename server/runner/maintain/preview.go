@@ -1,6 +1,7 @@
 package maintain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -39,7 +40,7 @@ func (r *Views) AcquireFor(ctx context.Context, at log.Position, relations []*ca
 			continue
 		}
 		p := &preview{r: r, mt: r.maintainer, base: base.Value, relations: relations}
-		if err = p.compute(ctx, at); err == nil {
+		if err = p.compute(ctx, at, base); err == nil {
 			held, err = p.hold(base)
 		}
 		if failure := base.Release(); err != errMustWait {
@@ -66,14 +67,14 @@ type preview struct {
 }
 
 // compute makes the attempt in another goroutine, because a step must not end with the statement.
-func (p *preview) compute(ctx context.Context, at log.Position) error {
+func (p *preview) compute(ctx context.Context, at log.Position, base *views.Held[*version.Version]) error {
 	if p.guest = p.r.o.gate.enter(); p.guest == nil {
 		return errMustWait
 	}
-	done := make(chan error, 1)
+	done, kept := make(chan error, 1), base.Retain()
 	go func() {
 		defer p.guest.leave()
-		done <- errs.Guard(func() error { return p.reach(at) })
+		done <- cmp.Or(errs.Guard(func() error { return p.reach(at) }), kept.Release())
 	}()
 	select {
 	case err := <-done:

@@ -17,9 +17,9 @@ type relief struct {
 		sync.Mutex
 		// ended is signaled when a step ends.
 		ended sync.Cond
-		// running holds the view maintainer's views that are in a step, and waiting counts how many of those steps wait
+		// running counts the open calls of begin for each view that is in use, and waiting counts how many of those views wait
 		// for ended.
-		running map[*view]bool
+		running map[*view]int
 		waiting int
 		// failed holds the errors of evictions until stopFailed runs, because only the view maintainer's goroutine may
 		// stop a view.
@@ -30,24 +30,26 @@ type relief struct {
 func newRelief(views *Views) *relief {
 	r := &relief{views: views}
 	r.mu.ended.L = &r.mu.Mutex
-	r.mu.running = map[*view]bool{}
+	r.mu.running = map[*view]int{}
 	r.mu.failed = map[*view]error{}
 	return r
 }
 
 // begin waits for any eviction in progress, and then protects the view's state from eviction by other steps until end
-// is called.
+// is called. Calls may nest.
 func (r *relief) begin(v *view) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.running[v] = true
+	r.mu.running[v]++
 }
 
 func (r *relief) end(v *view) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.mu.running, v)
-	r.mu.ended.Broadcast()
+	if r.mu.running[v]--; r.mu.running[v] == 0 {
+		delete(r.mu.running, v)
+		r.mu.ended.Broadcast()
+	}
 }
 
 // relieve tries to free memory for a step of the view that has run out of it. It reports whether the step should ask
@@ -88,7 +90,7 @@ func (r *relief) relieveWithinTick() bool {
 	defer r.mu.Unlock()
 	// Finer tiers are not evicted here, because a coarser tier reads their state during its own step.
 	v := r.views.maintainer.findLargestEvictable(func(v *view) bool {
-		return !r.mu.running[v] && r.mu.failed[v] == nil && !v.rel.Expires() && !v.rel.Growing()
+		return r.mu.running[v] == 0 && r.mu.failed[v] == nil && !v.rel.Expires() && !v.rel.Growing()
 	})
 	switch {
 	case v != nil:

@@ -178,6 +178,10 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 // step runs the circuit on the deltas, and sets v.out and v.failed. If encode is set, it also encodes the output unless
 // that exceeds encodedAtOnce. It modifies only this view, so several views can be stepped in parallel.
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment, encode bool) {
+	if !v.beside { // an eviction changes the account too
+		v.o.relief.begin(v)
+		defer v.o.relief.end(v)
+	}
 	v.account.ResetPeak()
 	v.inEdits = false
 	v.failed = v.runGuarded(ctx, func(ctx context.Context) (err error) {
