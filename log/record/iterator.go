@@ -33,6 +33,9 @@ type Iterator struct {
 	headers []Header
 	// skipHeaders is set by ResetWithoutHeaders.
 	skipHeaders bool
+	// fetched is how much of body prefetch has read. touched makes the compiler keep those reads.
+	fetched int
+	touched byte
 }
 
 // Reset begins batch b, unfolding it when it is compressed: at most limit.Decompressed bytes. Records given before are
@@ -51,7 +54,7 @@ func (it *Iterator) Reset(b Batch) error {
 		}
 		body = it.buffer
 	}
-	it.body, it.rest, it.left = body, body, b.Count
+	it.body, it.rest, it.left, it.fetched = body, body, b.Count, 0
 	return nil
 }
 
@@ -73,6 +76,9 @@ func (it *Iterator) Next() bool {
 		}
 		return false
 	}
+	if at := len(it.body) - len(it.rest); at >= it.fetched {
+		it.prefetch(at)
+	}
 	size, n := binary.Varint(it.rest)
 	if n <= 0 || size < 0 || size > int64(len(it.rest)-n) {
 		it.err = corrupt("record with %d more to come is truncated", it.left)
@@ -86,6 +92,20 @@ func (it *Iterator) Next() bool {
 		return false
 	}
 	return true
+}
+
+// prefetch brings the records from an index of the body into the processor's cache. The place of a record depends on the length of its
+// predecessor, so their cache misses would come one after the other, whereas these overlap.
+func (it *Iterator) prefetch(at int) {
+	const ahead, cacheLine, largeRecord = 8 << 10, 64, 1 << 10
+	if it.fetched = len(it.body); len(it.body) > largeRecord*int(it.batch.Count) {
+		return // the caller may not need the values
+	}
+	p, touched := it.body[:min(at+ahead, len(it.body))], byte(0)
+	for ; at < len(p); at += cacheLine {
+		touched |= p[at]
+	}
+	it.fetched, it.touched = len(p), touched
 }
 
 // Record is the record that Next read; valid until the next Reset, its Headers until the next Next.

@@ -22,6 +22,9 @@ func (it *Iterator) Skim() (s Summary, ok bool) {
 	}
 	oldest, newest := int64(math.MaxInt64), int64(math.MinInt64)
 	for i := range int64(it.batch.Count) {
+		if at >= it.fetched {
+			it.prefetch(at)
+		}
 		var size, timestamp, delta, key, value, headers int64
 		size, at = varintAt(p, at)
 		end := int64(at) + size

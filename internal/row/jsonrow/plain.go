@@ -51,6 +51,17 @@ func nearQuote(b []byte) int {
 	return bits.TrailingZeros64((binary.LittleEndian.Uint64(b)^ones*'"'-ones)&highs) / 8
 }
 
+// leadingDigits returns the value and the number of the digits with which the first 8 bytes of ASCII text begin. It has no branch, because
+// the lengths of numbers cannot be predicted.
+func leadingDigits(b []byte) (value int64, n int) {
+	w := binary.LittleEndian.Uint64(b) ^ ones*'0'
+	n = bits.TrailingZeros64((w+ones*(0x80-10))&highs) / 8
+	w <<= uint(64 - 8*n)
+	w = (w*10 + w>>8) & 0x00ff00ff00ff00ff
+	w = (w*100 + w>>16) & 0x0000ffff0000ffff
+	return int64(uint32(w*10_000 + w>>32)), n
+}
+
 // expectedFields is a short way through a record for which isPlain holds. It reads fields while they come in the order of the last record
 // and have a text, a small integer or an ISO time. It stops before any other field, or with ended after the object. It returns the new
 // values of object's variables.
@@ -75,11 +86,21 @@ func (d *Decoder) expectedFields(expect *int, given int) (_ *int, _ int, ended b
 		number, ok := int64(0), false
 		switch v := &d.values[col]; {
 		case b[i] != '"':
-			if d.i = i; f.kind == row.KindInt {
+			if f.kind != row.KindInt {
+				break
+			}
+			n := 0
+			if i+8 < len(b) {
+				number, n = leadingDigits(b[i:])
+			}
+			if ok = n > 0 && b[i+n] == ',' && (b[i] != '0' || n == 1) && f.min <= number && number <= f.max; ok {
+				i += n
+			} else {
+				d.i = i
 				number, ok = d.smallInt(&f.column)
-				v.SetNumber(row.KindInt, number)
 				i = d.i
 			}
+			v.SetNumber(row.KindInt, number)
 		case f.plainText || f.isoTime:
 			n := nearQuote(b[i+1:])
 			if n == 8 {
