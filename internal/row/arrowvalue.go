@@ -124,6 +124,11 @@ func PeekArrow(arr arrow.Array, i int, t Type) Value {
 func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 func fromString(t Type, s string) Value {
+	if t.OID == Numeric {
+		if v, ok := numericFast(s); ok {
+			return v
+		}
+	}
 	if kind := KindOf(t.OID); kind == KindText || kind == KindNull || t.shape == opaque || t.Open() { // all but the first have no input function
 		return Value{kind: KindText, s: s}
 	}

@@ -77,10 +77,33 @@ func (b *Builder) AppendFrom(rec arrow.Record, i int) {
 }
 
 // NewRecord gives the rows so far as a record, which the caller releases, and starts a new one.
-func (b *Builder) NewRecord() arrow.Record {
+func (b *Builder) NewRecord() arrow.Record { return b.finish(nil) }
+
+// Loan is a record in buffers that builders can use again. A Loan that is never returned is an ordinary record, in up to twice the memory.
+type Loan struct {
+	arrow.Record
+	buffers []gathered[byte]
+}
+
+// Lend is NewRecord for rows that will soon be copied. It spares them an allocation and a copy.
+func (b *Builder) Lend() *Loan {
+	loan := &Loan{}
+	loan.Record = b.finish(loan)
+	return loan
+}
+
+// Return gives the buffers back. Nothing may refer to the record's columns afterwards.
+func (l *Loan) Return() {
+	for i := range l.buffers {
+		l.buffers[i].release()
+	}
+	*l = Loan{}
+}
+
+func (b *Builder) finish(loan *Loan) arrow.Record {
 	arrays := make([]arrow.Array, len(b.columns))
 	for i := range b.columns {
-		arrays[i] = b.columns[i].finish(b.rows)
+		arrays[i] = b.columns[i].finish(b.rows, loan)
 	}
 	rec := array.NewRecord(b.arrow, arrays, int64(b.rows))
 	for _, a := range arrays {

@@ -118,8 +118,8 @@ func (c *columnBuilder) copy(row int, from arrow.Array, i int) {
 	}
 }
 
-// finish returns the array of the rows so far, and starts a new one.
-func (c *columnBuilder) finish(rows int) arrow.Array {
+// finish returns the array of the rows so far, and starts a new one. loan may be nil.
+func (c *columnBuilder) finish(rows int, loan *Loan) arrow.Array {
 	if c.layout == byArrow {
 		defer c.arrow.Reserve(min(rows, 4096))
 		return c.arrow.NewArray()
@@ -139,11 +139,11 @@ func (c *columnBuilder) finish(rows int) arrow.Array {
 	}
 	switch c.layout {
 	case ints64, floats64:
-		buffers = append(buffers, c.wide.take())
+		buffers = append(buffers, c.wide.take(loan))
 	case ints32:
-		buffers = append(buffers, c.narrow.take())
+		buffers = append(buffers, c.narrow.take(loan))
 	default:
-		buffers = append(buffers, c.narrow.take(), c.text.take())
+		buffers = append(buffers, c.narrow.take(loan), c.text.take(loan))
 	}
 	data := array.NewData(c.dataType, rows, buffers, nil, len(c.nulls.values), 0)
 	defer data.Release()

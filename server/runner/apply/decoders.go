@@ -91,7 +91,7 @@ func (b *decodedBatch) decode(o *tick.Options, own map[delta.RelationID]*streamD
 	}
 	delete(own, b.rel.ID) // after a failure its builder has a part of the batch
 	if b.faults, err = d.codec.DecodeColumns(d.rows, b.batch, b.place); err == nil {
-		b.rows, b.retried, own[b.rel.ID] = d.rows.NewRecord(), d.codec.Retried(), d
+		b.rows, b.retried, own[b.rel.ID] = d.rows.Lend(), d.codec.Retried(), d
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -69,13 +70,19 @@ func (t *Tick) JoinStreams() error {
 			return err
 		}
 		t.Deltas[id] = delta.Delta{Relation: id, From: t.From, To: t.To, Rows: rec}
+		for _, piece := range pieces {
+			if loan, ok := piece.(*row.Loan); ok && !t.excerpt {
+				loan.Return()
+			}
+		}
 	}
 	t.Streams = nil
 	return nil
 }
 
+// concatenate returns a record that shares no buffer with a row.Loan.
 func concatenate(pieces []arrow.Record) (arrow.Record, error) {
-	if len(pieces) == 1 {
+	if _, lent := pieces[0].(*row.Loan); !lent && len(pieces) == 1 {
 		return pieces[0], nil
 	}
 	rows, columns := int64(0), make([]arrow.Array, pieces[0].NumCols())
@@ -180,7 +187,7 @@ func (t *Tick) RestoreEdits() error {
 
 // Excerpt returns a tick with the changes of some relations alone. It borrows from t, and is not released.
 func (t *Tick) Excerpt(ids []delta.RelationID) *Tick {
-	return &Tick{From: t.From, To: t.To, Catalog: t.Catalog, Tables: t.Tables, LogBytes: t.LogBytes,
+	return &Tick{From: t.From, To: t.To, Catalog: t.Catalog, Tables: t.Tables, LogBytes: t.LogBytes, excerpt: true,
 		Deltas: only(t.Deltas, ids), Edits: only(t.Edits, ids), Streams: only(t.Streams, ids), Unread: only(t.Unread, ids), Appends: only(t.Appends, ids),
 		UnreadEdits: slices.DeleteFunc(slices.Clone(t.UnreadEdits), func(id delta.RelationID) bool { return !slices.Contains(ids, id) })}
 }

@@ -19,7 +19,7 @@ type Tick struct {
 	Deltas map[delta.RelationID]delta.Delta
 	// Edits has the changes of tables and rejected relations, in their order, with the rows as the heap stores them.
 	Edits map[delta.RelationID][]heap.Edit
-	// Streams has the rows of streams, in pieces, until JoinStreams moves them to Deltas.
+	// Streams has the rows of streams, in pieces, until JoinStreams moves them to Deltas. A piece may be a row.Loan, which ends then.
 	Streams map[delta.RelationID][]arrow.Record
 	// Unread counts the rows that Shed has taken from Streams. LogBytes is the size of the tick's appends.
 	Unread   map[delta.RelationID]int
@@ -50,6 +50,8 @@ type Tick struct {
 	Moment   ivm.Moment
 	// Orders are those of the shared cut at which the tick ends.
 	Orders Orders
+	// excerpt is set by Excerpt.
+	excerpt bool
 }
 
 // Definition is one change of the catalog.
