@@ -201,6 +201,7 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 	b := array.NewBinaryBuilder(memory.DefaultAllocator, arrow.BinaryTypes.Binary)
 	defer b.Release()
 	b.Reserve(int(rec.NumRows()))
+	b.ReserveData(m.estimateBytes(rec))
 	var key []byte
 	for i := range int(rec.NumRows()) {
 		if m.normal {
@@ -228,6 +229,18 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 		b.Append(key)
 	}
 	return b.NewArray()
+}
+
+// estimateBytes returns about the size of a record's keys, which spares their builder a copy at each doubling.
+func (m *keyMaker) estimateBytes(rec arrow.Record) (n int) {
+	const numberBytes = 10
+	for _, s := range m.sources {
+		n += numberBytes * int(rec.NumRows())
+		if texts, ok := rec.Column(s).(*array.String); ok && texts.NullN() < texts.Len() {
+			n += len(texts.ValueBytes())
+		}
+	}
+	return n
 }
 
 // exact reports whether equal values of t have equal Arrow bytes, floats aside, which key codecs make equal.

@@ -187,6 +187,13 @@ func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 			if err != nil {
 				return nil, err
 			}
+			if v.null == nil && out.null == nil { // without a branch on the values
+				for i, undecided := range open {
+					decides := bit(undecided)&bit(v.bools[i&v.mask] == decisive) != 0
+					open[i], out.bools[i] = undecided != decides, out.bools[i] != decides
+				}
+				continue
+			}
 			for i := range open {
 				switch {
 				case !open[i]:
@@ -230,7 +237,7 @@ func (p *Program) compileCondition(e expr.Expr) (_ node, err error) {
 				return nil, err
 			}
 			for i, open := range out.bools {
-				out.bools[i] = open && !v.isNull(i) && v.bools[i&v.mask]
+				out.bools[i] = bit(open)&bit(!v.isNull(i))&bit(v.bools[i&v.mask]) != 0
 			}
 		}
 		return out, nil

@@ -1,7 +1,6 @@
 package vector
 
 import (
-	"cmp"
 	"math"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -27,6 +26,9 @@ func (p *Program) compileFast(e expr.Expr) (node, error) {
 		}
 		if loop, ok := arithmeticLoop(e, l, r); ok {
 			return p.binary(e, loop)
+		}
+		if micros, ok := shiftOf(e); ok {
+			return p.compileShift(e, micros)
 		}
 		return p.compileTruncation(e)
 	case *expr.Cast:
@@ -104,7 +106,10 @@ func compareLoop(f form, accept [3]bool) binaryLoop {
 	switch f {
 	case ints:
 		l.run = func(out, a, b *vec, _ func(int) bool, n int) int {
-			compareOrdered(out.bools[:n], a.ints, b.ints, a.mask, b.mask, accept)
+			for i := range out.bools[:n] { // without a branch on the values
+				x, y := a.ints[i&a.mask], b.ints[i&b.mask]
+				out.bools[i] = accept[bit(x >= y)+bit(x > y)]
+			}
 			return -1
 		}
 	case texts:
@@ -115,7 +120,7 @@ func compareLoop(f form, accept [3]bool) binaryLoop {
 				}
 				return -1
 			}
-			compareOrdered(out.bools[:n], a.texts, b.texts, a.mask, b.mask, accept)
+			compareTexts(out.bools[:n], a.texts, b.texts, a.mask, b.mask, accept)
 			return -1
 		}
 	case floats:
@@ -144,7 +149,15 @@ func compareLoop(f form, accept [3]bool) binaryLoop {
 	return l
 }
 
-func compareOrdered[T cmp.Ordered](out []bool, a, b []T, am, bm int, accept [3]bool) {
+// bit is compiled without a branch.
+func bit(b bool) (n uint8) {
+	if b {
+		n = 1
+	}
+	return n
+}
+
+func compareTexts(out []bool, a, b []string, am, bm int, accept [3]bool) {
 	for i := range out {
 		x, y := a[i&am], b[i&bm]
 		switch {
@@ -316,6 +329,38 @@ func (p *Program) compileCast(e *expr.Cast) (node, error) {
 		})
 	}
 	return nil, nil
+}
+
+// No sum of a time within ±safeTime and a shift within ±safeShift leaves the range of timestamps.
+const safeTime, safeShift = 2e17, 1e15
+
+// shiftOf returns the microseconds that a call adds to a timestamp, if they are constant. The bounds of windows are such calls.
+func shiftOf(e *expr.Call) (micros int64, ok bool) {
+	c, ok := e.Args[1].(*expr.Const)
+	sign, typ := map[string]int64{"+": 1, "-": -1}[e.Func.Name], e.Args[0].Type().OID
+	if !ok || sign == 0 || c.Typ.OID != row.Interval || c.Value.IsNull() || typ != row.Timestamp && typ != row.TimestampTZ {
+		return 0, false
+	}
+	months, days, micros := c.Value.Interval()
+	return sign * micros, months == 0 && days == 0 && -safeShift < micros && micros < safeShift
+}
+
+func (p *Program) compileShift(e *expr.Call, micros int64) (node, error) {
+	call, err := p.bind(e)
+	if err != nil {
+		return nil, err
+	}
+	return func(b *batch, active []bool) (*vec, error) {
+		args, out, err := call.arguments(b, active)
+		for i := 0; i < b.n && err == nil; i++ {
+			if t := args[0].ints[i&args[0].mask]; -safeTime < t && t < safeTime {
+				out.ints[i] = t + micros
+			} else if (active == nil || active[i]) && !out.isNull(i) {
+				err = call.row(b, args, out, i)
+			}
+		}
+		return out, err
+	}, nil
 }
 
 // compileTruncation has loops for time_bucket, and for date_trunc of timestamps without zone, by a fixed time.

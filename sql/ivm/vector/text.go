@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// compileText has loops for the length of a text, and for replace with constants that do not lengthen it; nil for other calls.
+// compileText has loops for the length of a text, for split_part at one byte, and for replace with constants that do not lengthen it; nil for other calls.
 func (p *Program) compileText(e *expr.Call) (node, error) {
 	if e.Func.Args[0] != row.Text || formOf(e.Args[0].Type()) != texts {
 		return nil, nil
@@ -24,6 +24,19 @@ func (p *Program) compileText(e *expr.Call) (node, error) {
 			}
 			return -1
 		})
+	case "split_part":
+		separator, _ := constantText(e.Args[1])
+		if field, ok := e.Args[2].(*expr.Const); ok && len(separator) == 1 && !field.Value.IsNull() && field.Value.Int() > 0 {
+			p.fast = false
+			return p.unary(e, e.Args[0], texts, func(out, a *vec, skip func(int) bool, n int) int {
+				for i := range n {
+					if !skip(i) {
+						out.texts[i] = nthField(a.texts[i&a.mask], separator[0], field.Value.Int())
+					}
+				}
+				return -1
+			})
+		}
 	case "replace":
 		from, ok1 := constantText(e.Args[1])
 		to, ok2 := constantText(e.Args[2])
@@ -32,6 +45,22 @@ func (p *Program) compileText(e *expr.Call) (node, error) {
 		}
 	}
 	return nil, nil
+}
+
+// nthField returns a field of a text, counted from 1, or "" if there are fewer.
+func nthField(s string, separator byte, n int64) string {
+	for ; ; n-- {
+		switch end := strings.IndexByte(s, separator); {
+		case end < 0 && n > 1:
+			return ""
+		case end < 0:
+			return s
+		case n == 1:
+			return s[:end]
+		default:
+			s = s[end+1:]
+		}
+	}
 }
 
 func constantText(e expr.Expr) (string, bool) {

@@ -300,11 +300,7 @@ func (v *vec) buffers(t row.Type) []*memory.Buffer {
 	case v.form == bools:
 		bits := make([]byte, (len(v.bools)+7)/8)
 		for i, set := range v.bools {
-			var bit byte
-			if set {
-				bit = 1
-			}
-			bits[i>>3] |= bit << (i & 7)
+			bits[i>>3] |= bit(set) << (i & 7)
 		}
 		return []*memory.Buffer{nil, memory.NewBufferBytes(bits)}
 	case v.form == numerics && row.ArrowType(t).ID() == arrow.STRING:
