@@ -28,6 +28,8 @@ type columnWriter struct {
 	leaf         parquet.LeafColumn
 	sketch       sketch
 	distribution distribution
+	// compressible is set once a sample has shrunk enough. The rest of the file's pages need no sample.
+	compressible bool
 	// waiting are the column's values in the row group that is begun.
 	waiting []arrow.Array
 	// pages and meta are the last chunk. meta lacks its offsets in the file.
@@ -208,17 +210,20 @@ func (e *chunkEncoder) endPage() (err error) {
 	return e.addPage(len(e.pages), &format.PageHeader{Type: format.DataPageV2, DataPageHeaderV2: thrift.New(header)}, slices.Concat(repetitions, definitions))
 }
 
-// sampleBytes is how much of a page of bit-packed numbers is compressed on trial.
-const sampleBytes = 8 << 10
-
-// worthCompressing reports whether to compress the data page in e.encoded. Zstandard is slowest on bit-packed numbers without a pattern, where
-// it finds many short matches that save little.
+// worthCompressing reports whether to compress the data page in e.encoded, by compressing a sample of it.
 func (e *chunkEncoder) worthCompressing() bool {
-	if len(e.encoded) < 4*sampleBytes || !e.hasDictionary() && e.distribution != clustered {
+	const packedSample, plainSample, shortValue = 8 << 10, 64 << 10, 512
+	sample, most := plainSample, plainSample*15/16
+	if e.hasDictionary() || e.distribution == clustered {
+		// Zstandard is slowest on bit-packed numbers without a pattern, where it finds many short matches that save little.
+		sample, most = packedSample, packedSample*2/3
+	}
+	if len(e.encoded) < 4*sample || len(e.encoded) > shortValue*e.values || e.compressible { // long values may repeat beyond a sample
 		return true
 	}
-	e.compressed, _ = compression.Encode(e.compressed, e.encoded[len(e.encoded)/2:][:sampleBytes]) // addPage meets an error again
-	return len(e.compressed) < sampleBytes*2/3
+	e.compressed, _ = compression.Encode(e.compressed, e.encoded[len(e.encoded)/2:][:sample]) // addPage meets an error again
+	e.compressible = len(e.compressed) < most
+	return e.compressible
 }
 
 // endDictionary puts the dictionary before the other pages, if the column has a dictionary.

@@ -39,11 +39,13 @@ func (c *source) place(row uint32) uint32 {
 
 // job is the flush of one relation: what the cut took, and what was made of it.
 type job struct {
-	r       *relation
-	schema  *arrow.Schema
-	sources []source
-	kept    []*placed // segments that stay
-	vectors []vector  // of kept, at the cut
+	r      *relation
+	schema *arrow.Schema
+	// unhurried is set when no tick waits for the memory of the tail.
+	unhurried bool
+	sources   []source
+	kept      []*placed // segments that stay
+	vectors   []vector  // of kept, at the cut
 	// arrivals are those of kept at the cut, then those of the new segment.
 	arrivals []arrivals
 
@@ -87,7 +89,10 @@ func (s *Store) flush(all bool) error {
 }
 
 // Flush makes everything applied so far durable.
-func (s *Store) Flush() error { return s.flush(true) }
+func (s *Store) Flush() error {
+	s.due.Reset(s.opts.FlushEvery)
+	return s.flush(true)
+}
 
 // cut freezes the tails of the relations to flush and begins the manifest of this moment. m is nil when there is nothing
 // to do; old is what the manifest will not name.
@@ -142,7 +147,7 @@ func (s *Store) cutRelation(r *relation, all bool) (*job, error) {
 		return nil, err
 	}
 	r.backlog = backlog{} // its buffers may hold erased rows
-	j := &job{r: r, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.apply.position, Unfinished: r.unfinished.rows, Mark: r.mark,
+	j := &job{r: r, unhurried: all, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.apply.position, Unfinished: r.unfinished.rows, Mark: r.mark,
 		History: r.savedHistory(), Derived: r.copyDerived()}}
 	if r.tail != nil {
 		if err := r.tail.seal(); err != nil {
@@ -296,6 +301,9 @@ func (s *Store) writeSegment(j *job) error {
 // writeRows writes the living rows of all sources and gives their keys.
 func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error) {
 	w := newSegmentWriter(f, j.segment.schema)
+	if j.unhurried { // a commit would wait up to 10 ms for a core at each of its steps
+		w.cores--
+	}
 	if w.groupBytes = int64(s.opts.RelationTail); j.r.keyed {
 		entries = make([]keyEntry, 0, j.segment.rows)
 	}

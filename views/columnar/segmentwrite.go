@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"io"
+	"runtime"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -33,6 +34,8 @@ var compression = &zstd.Codec{Level: zstd.SpeedFastest}
 type segmentWriter struct {
 	to     io.Writer
 	schema *arrow.Schema
+	// cores bounds how many columns are encoded at once.
+	cores int
 	// trial has the first records. footer is nil until they are enough to choose the encodings.
 	trial      []arrow.Record
 	trialBytes int64
@@ -46,7 +49,7 @@ type segmentWriter struct {
 }
 
 func newSegmentWriter(to io.Writer, schema *arrow.Schema) *segmentWriter {
-	return &segmentWriter{to: to, schema: schema}
+	return &segmentWriter{to: to, schema: schema, cores: runtime.GOMAXPROCS(0)}
 }
 
 // write adds the rows of rec.
@@ -120,7 +123,7 @@ func (w *segmentWriter) endGroup() error {
 	}
 	group := format.RowGroup{NumRows: int64(w.inGroup), FileOffset: w.size, Ordinal: int16(len(w.footer.RowGroups))}
 	w.inGroup, w.bytesInGroup = 0, 0
-	if err := workers.Each(len(w.columns), func(i int) error { return w.columns[i].encodeWaiting() }); err != nil {
+	if err := workers.EachOn(min(w.cores, len(w.columns)), len(w.columns), func(_, i int) error { return w.columns[i].encodeWaiting() }); err != nil {
 		return err
 	}
 	for i := range w.columns {

@@ -40,7 +40,8 @@ type Options struct {
 	AllTails limit.Bytes
 	// Locators bounds the memory of the tables that find the segment of a changed row; 0: 128 MiB.
 	Locators limit.Bytes
-	// FlushEvery is the longest time that rows stay in a tail; 0: 30 s. It bounds replay after a crash.
+	// FlushEvery is the longest time that rows stay in a tail; 0: a minute. It bounds replay after a crash. It counts from the last
+	// Flush, so that no flush of Run competes with the checkpoints of an owner that flushes more often.
 	FlushEvery time.Duration
 	// VerifyAtOpen bounds the bytes of segments whose checksums Open checks; 0: 1 GiB. Run checks the rest.
 	VerifyAtOpen limit.Bytes
@@ -69,7 +70,7 @@ func (o *Options) defaults() {
 		o.Locators = 128 * limit.MiB
 	}
 	if o.FlushEvery == 0 {
-		o.FlushEvery = 30 * time.Second
+		o.FlushEvery = time.Minute
 	}
 	if o.VerifyAtOpen == 0 {
 		o.VerifyAtOpen = limit.GiB
@@ -88,6 +89,7 @@ type Store struct {
 	dir  string // of segments
 
 	kick chan struct{} // asks Run for a flush
+	due  *time.Ticker  // see Options.FlushEvery
 
 	published published
 
@@ -136,7 +138,7 @@ func fileError(op, path string, err error) error {
 // is not what was made durable.
 func Open(opts Options) (*Store, error) {
 	opts.defaults()
-	s := &Store{opts: opts, fs: opts.FS, dir: opts.FS.PathJoin(opts.Dir, "segments"), kick: make(chan struct{}, 1)}
+	s := &Store{opts: opts, fs: opts.FS, dir: opts.FS.PathJoin(opts.Dir, "segments"), due: time.NewTicker(opts.FlushEvery), kick: make(chan struct{}, 1)}
 	s.apply.relations = map[delta.RelationID]*relation{}
 	s.apply.changed, s.apply.due, s.apply.unfinished = relationSet{}, relationSet{}, relationSet{}
 	for _, dir := range []string{opts.Dir, s.dir, opts.TailDir} {
@@ -368,8 +370,6 @@ func (s *Store) Err() error {
 // Run flushes in the background until ctx ends; its last act is none: Close flushes. It returns an error that makes the
 // store useless: damage, or a manifest whose fate is not known.
 func (s *Store) Run(ctx context.Context) error {
-	tick := time.NewTicker(s.opts.FlushEvery)
-	defer tick.Stop()
 	for verified := false; ; {
 		if !verified {
 			err := s.Verify(ctx)
@@ -382,7 +382,7 @@ func (s *Store) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-s.due.C:
 			all = true
 		case <-s.kick:
 		}

@@ -61,6 +61,11 @@ func (t *tail) append(rec arrow.Record) error {
 	t.memory += recordBytes(rec)
 	t.nan = AppendNaNColumns(t.nan, rec)
 	n := rec.NumRows()
+	if n >= 2*sealRows { // filling the open batch would copy rows that rec keeps in memory anyway
+		if err := t.seal(); err != nil {
+			return err
+		}
+	}
 	for from := int64(0); from < n; {
 		take := min(sealRows-t.openRows, n-from)
 		part := rec
