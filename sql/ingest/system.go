@@ -58,16 +58,16 @@ func (s *systemColumns) fill(into row.Row, r *record.Record, at Place) (reason s
 	if s == nil {
 		return ""
 	}
-	set := func(column int, v row.Value) {
+	set := func(column int, kind row.Kind, n int64) {
 		if column >= 0 {
-			into[column] = v
+			into[column].SetNumber(kind, n)
 		}
 	}
-	set(s.partition, row.NewInt(int64(at.Partition)))
-	set(s.offset, row.NewInt(r.Offset))
-	set(s.position, row.NewInt(int64(at.Position.Sequence)))
-	if set(s.timestamp, row.Null); 0 <= r.Timestamp && r.Timestamp <= maxTimestamp {
-		set(s.timestamp, row.NewTimestamp(r.Timestamp*1000))
+	set(s.partition, row.KindInt, int64(at.Partition))
+	set(s.offset, row.KindInt, r.Offset)
+	set(s.position, row.KindInt, int64(at.Position.Sequence))
+	if set(s.timestamp, row.KindTimestamp, r.Timestamp*1000); r.Timestamp < 0 || r.Timestamp > maxTimestamp {
+		set(s.timestamp, row.KindNull, 0)
 	}
 	if s.revision < 0 || at.Position.IsZero() {
 		return ""
