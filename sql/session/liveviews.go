@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"errors"
+	"reflect"
 	"slices"
 	"time"
 
@@ -96,6 +97,18 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 		}
 	}
 	return started, nil
+}
+
+// onlyGrantsOrComments reports whether an uncommitted record changes the privileges or the comment of a relation, and nothing else. Its
+// commit need not wait for the views.
+func (s *Session) onlyGrantsOrComments(r *catalog.Record) bool {
+	old, ok := s.db.o.Catalog.Current().ByID(r.ID)
+	if !ok || r.Relation == nil || r.Relation.Comment == old.Comment && reflect.DeepEqual(r.Relation.Access, old.Access) {
+		return false
+	}
+	rest := *r.Relation
+	rest.Version, rest.Since, rest.Comment, rest.Access = old.Version, old.Since, old.Comment, old.Access
+	return reflect.DeepEqual(&rest, old)
 }
 
 // LiveViews implements pgcatalog.LiveViews.

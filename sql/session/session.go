@@ -302,6 +302,7 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	own := s.takeTemporary()
 	defined := tx.Records()
+	awaited := slices.DeleteFunc(slices.Clone(defined), s.onlyGrantsOrComments)
 	filled, err := s.backfill(ctx, defined)
 	defer filled.release()
 	if err != nil {
@@ -338,7 +339,7 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	s.reader.Saw(pos)
 	defer s.awaitStages(ctx, defined, pos)
-	return s.awaitDefined(ctx, defined, pos)
+	return s.awaitDefined(ctx, awaited, pos)
 }
 
 // completeChanges does what the statements of a transaction have left to its commit.

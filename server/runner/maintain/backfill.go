@@ -91,6 +91,9 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 	if v.broken != nil || v.isRecomputed() { // a recomputed view runs its query within the tick anyway
 		return release, v.broken
 	}
+	if committed, ok := r.o.Catalog.Current().ByID(rel.ID); ok && v.computes(committed) { // a REVOKE must not wait for a slow view
+		return release, nil
+	}
 	v.beside, v.ahead = true, true
 	err = r.Try(ctx, old, func(ctx context.Context) error {
 		held, err := r.o.Versions.Acquire(ctx, r.o.Log.End())
