@@ -33,7 +33,7 @@ const snapshotTooOld codes.Code = "72000"
 // maxSince bounds the rows appended to a stream since the moment that is read: their hashes are held in memory.
 const maxSince = 4_000_000
 
-// longestTick is how much older than asked the state of a view may be, over a Kafka cluster.
+// longestTick is how much older than asked the state of a view may be.
 const longestTick = time.Second
 
 // Moment reads a time in the session's zone, or a Position. name is the setting or function that was given it.
@@ -115,11 +115,15 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 		return at, errs.SQL(snapshotTooOld, "this server was restored from a backup or reset, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
 			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or restore to the moment itself.")
 	}
-	if _, shared := s.o.Log.(log.SharedLog); shared && at != asked { // followers and new directories catch up in long ticks
+	if _, shared := s.o.Log.(log.SharedLog); at != asked && (shared || !v.Replicated) { // replays and followers catch up in long ticks
 		first, _ := s.TimeOf(at)
-		if last, _ := s.TimeOf(before(asked)); last.Sub(first) > longestTick {
+		last, _ := s.TimeOf(asked) // the asked state has lasted until the next append
+		if v.Replicated {
+			last, _ = s.TimeOf(before(asked))
+		}
+		if last.Sub(first) > longestTick {
 			return at, errs.SQL(snapshotTooOld, "this server was catching up, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
-				WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or ask the server that was writing then.")
+				WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or run the view's query on its tables.")
 		}
 	}
 	for _, rel := range r.relations {
