@@ -42,7 +42,7 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	}
 	// What a removal had to leave goes once the floor has passed it. Otherwise the records of a burst would stay until the next one.
 	enough, passed := s.undoWritten >= s.opts.UndoBatch, !s.undoLeft.IsZero() && !wanted.Less(s.undoLeft)
-	if b.spilled != nil || !floor.Less(wanted) || !enough && !passed {
+	if b.spilled != nil || !floor.Less(wanted) || !enough && !passed && !s.freesUndoFile(floor, wanted) {
 		return floor, nil
 	}
 	for rel := range s.undoRelations {
@@ -59,8 +59,10 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	}
 	// Relations that are written to come back; the others have nothing left but what is above the floor, which a later
 	// round takes: keep them until then.
-	if s.undoLeft = (delta.Position{}); enough {
+	if enough {
 		s.undoWritten, s.undoLeft = 0, b.pos
+	} else if passed {
+		s.undoLeft = delta.Position{}
 	}
 	return wanted, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
@@ -103,6 +104,18 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 		delete(f.obsolete.since, id)
 	}
 	return nil
+}
+
+// freesUndoFile reports whether raising the floor lets an undo file go. The number of records says little about the size of these files.
+func (s *Store) freesUndoFile(floor, raised delta.Position) bool {
+	s.files.mu.Lock()
+	defer s.files.mu.Unlock()
+	for _, e := range s.files.mu.extents {
+		if floor.Less(e.Last) && !raised.Less(e.Last) {
+			return true
+		}
+	}
+	return false
 }
 
 // findExpiredUndo returns the files whose references prune has deleted.
