@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"io"
+	"runtime"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -20,7 +21,7 @@ const (
 	rowGroupRows = 122_880
 	// pageBytes bounds a column's page before compression.
 	pageBytes = 1 << 20
-	// trialRows are the first rows of a file, which decide whether a column gets a dictionary.
+	// trialRows are the first rows of a file, which decide the encoding of each column.
 	trialRows = 16_384
 	// parquetMagic begins and ends a file.
 	parquetMagic = "PAR1"
@@ -33,6 +34,8 @@ var compression = &zstd.Codec{Level: zstd.SpeedFastest}
 type segmentWriter struct {
 	to     io.Writer
 	schema *arrow.Schema
+	// cores bounds how many columns are encoded at once.
+	cores int
 	// trial has the first records. footer is nil until they are enough to choose the encodings.
 	trial      []arrow.Record
 	trialBytes int64
@@ -46,7 +49,7 @@ type segmentWriter struct {
 }
 
 func newSegmentWriter(to io.Writer, schema *arrow.Schema) *segmentWriter {
-	return &segmentWriter{to: to, schema: schema}
+	return &segmentWriter{to: to, schema: schema, cores: runtime.GOMAXPROCS(0)}
 }
 
 // write adds the rows of rec.
@@ -62,24 +65,13 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 	return w.begin()
 }
 
-// diverse reports whether nearly all values of a column differ in the trial. A dictionary of them costs time and saves no space.
-func (w *segmentWriter) diverse(column int) bool {
-	var seen sketch
-	values := 0
-	for _, rec := range w.trial {
-		a := array.NewSlice(rec.Column(column), 0, min(rec.NumRows(), trialRows))
-		if a.NullN() < a.Len() {
-			seen.add(a)
-		}
-		values += a.Len() - a.NullN()
-		a.Release()
-	}
-	return values >= trialRows/2 && seen.count() >= int64(values)*4/5
-}
-
 // begin starts the file, and writes the trial's records.
 func (w *segmentWriter) begin() error {
-	ps, err := parquetSchema(w.schema, w.diverse)
+	found := make([]distribution, w.schema.NumFields())
+	for i := range found {
+		found[i] = distributionOf(w.trial, i)
+	}
+	ps, err := parquetSchema(w.schema, func(column int) bool { return found[column] != repeating })
 	if err != nil {
 		return err
 	}
@@ -91,7 +83,7 @@ func (w *segmentWriter) begin() error {
 	for i, path := range ps.Columns() {
 		leaf, _ := ps.Lookup(path...)
 		leaf.Path = path // Lookup gives only its end
-		w.columns = append(w.columns, columnWriter{field: w.schema.Field(i), leaf: leaf})
+		w.columns = append(w.columns, columnWriter{field: w.schema.Field(i), leaf: leaf, distribution: found[i]})
 	}
 	for _, rec := range w.trial {
 		if err := w.encode(rec); err != nil {
@@ -131,7 +123,7 @@ func (w *segmentWriter) endGroup() error {
 	}
 	group := format.RowGroup{NumRows: int64(w.inGroup), FileOffset: w.size, Ordinal: int16(len(w.footer.RowGroups))}
 	w.inGroup, w.bytesInGroup = 0, 0
-	if err := workers.Each(len(w.columns), func(i int) error { return w.columns[i].encodeWaiting() }); err != nil {
+	if err := workers.EachOn(min(w.cores, len(w.columns)), len(w.columns), func(_, i int) error { return w.columns[i].encodeWaiting() }); err != nil {
 		return err
 	}
 	for i := range w.columns {
