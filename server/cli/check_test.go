@@ -96,3 +96,18 @@ func TestDamagedRowsNameTheRemedy(t *testing.T) {
 		t.Errorf("no remedy in %v", err)
 	}
 }
+
+func TestRestoreOfOneTableErasesAgain(t *testing.T) {
+	s, repo := nodetest.Start(t), t.TempDir()
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (k int PRIMARY KEY); CREATE TABLE e (k int) WITH (append_only, key = 'k'); CREATE MATERIALIZED VIEW v AS TABLE e",
+		"INSERT INTO t VALUES (1), (2); INSERT INTO e TABLE t", "SELECT create_restore_point('before')")
+	backUp := []string{"backup", "create", "--server", "http://" + s.HTTP, "--repo", repo}
+	must(t, backUp...)
+	nodetest.Exec(t, c, "SELECT erase_key('t', 1), erase_key('e', 1)")
+	must(t, backUp...)
+	for _, name := range []string{"t", "e", "v"} {
+		must(t, "restore", "--repo", repo, "--to-point", "before", "--pg", s.PG, "--data", t.TempDir(), "--table", name, "--into", "old_"+name)
+		nodetest.Expect(t, c, "TABLE old_"+name, "2")
+	}
+}

@@ -100,13 +100,20 @@ func sandboxDigests(ctx context.Context, data string, now time.Time) (digests []
 	return digests, err
 }
 
-// Query calls fn with a session of the first role in a restored directory, which inSandbox opens.
+// Query calls fn with a session of the first role in a restored directory, which inSandbox opens. Keys that were erased after
+// the restore's target are erased again first.
 func Query(ctx context.Context, data string, now time.Time, database string, fn func(context.Context, sql.Session) error) error {
 	return inSandbox(ctx, data, now, func(ctx context.Context, n *Node) error {
 		if _, err := n.visible(ctx, n.Log.End()); err != nil {
 			return err
 		}
 		close(n.recovered) // which admits sessions
+		if err := n.Database().ReconcileErasures(ctx); err != nil {
+			return err
+		}
+		if _, err := n.visible(ctx, n.Log.End()); err != nil {
+			return err
+		}
 		s, err := n.Database().Open(ctx, sql.Options{Database: database})
 		if err != nil {
 			return err
