@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/parametric"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -92,7 +93,7 @@ func (s *Subscription) resumable(ctx context.Context) error {
 		oldest = s.at.end()
 	}
 	_, mark := cutMark(s.request.From)
-	fromPosition := mark == "" && r.rel.Events != nil // the client asks for the events after it, and claims to hold no rows
+	fromPosition := mark == "" && parametric.CarriesEvents(s.feed.o.Catalog.Current(), r.rel) // the client asks for later events, and holds no rows
 	if mark != r.mark && !oldest.IsZero() && !fromPosition {
 		return errs.New(errs.NotFound, "the token is of another role, query or number of shards")
 	}

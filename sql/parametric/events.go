@@ -9,13 +9,24 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// SelectsEvents reports whether a plan has an event of a keyed stream behind each of its rows.
-func SelectsEvents(n plan.Node) bool {
+// CarriesEvents reports whether a relation is a keyed stream, or an append-only view of one.
+func CarriesEvents(snap *catalog.Snapshot, rel *catalog.Relation) bool {
+	return rel.OnlyAdds() && slices.ContainsFunc(snap.WithSources(rel), func(r *catalog.Relation) bool { return r.Events != nil })
+}
+
+// SelectsEvents reports whether a plan has an event of a keyed stream behind each of its rows, or filters a view of such events.
+func SelectsEvents(snap *catalog.Snapshot, n plan.Node) bool {
+	switch n := n.(type) {
+	case *plan.Project, *plan.Filter, *plan.Secured:
+		return SelectsEvents(snap, n.Inputs()[0])
+	case *plan.Scan:
+		return CarriesEvents(snap, n.Relation)
+	}
 	_, order := withEventOrder(n)
 	return order != nil
 }
 
-// withEventOrder returns such a plan with further columns, and the expressions over it that order the events of each key. For any other
+// withEventOrder returns a plan over a keyed stream with further columns, and the expressions over it that order the events of each key. For any other
 // plan, order is nil.
 func withEventOrder(n plan.Node) (_ plan.Node, order []expr.Expr) {
 	switch n := n.(type) {

@@ -140,7 +140,7 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) (query plan.Node, binding string, err error) {
 	query = p.plan.Input()
 	var params []row.Value
-	switch events := parametric.SelectsEvents(query); {
+	switch events := parametric.SelectsEvents(p.catalog, query); {
 	case len(p.calls.Routines) > 0, r.Params == nil && len(p.params) > 0, r.Params != nil && !events:
 		return nil, "", ErrNeedsState
 	case !events:

@@ -94,6 +94,7 @@ func TestUpcastsKeepTheOrder(t *testing.T) {
 	nodetest.Exec(t, c, "INSERT INTO e (k, n) SELECT 'a', generate_series(21, 40)")
 	wantEvents(t, stored, 1, 40)
 	wantEvents(t, plain, 1, 40)
+	wantEvents(t, fixture.SubscribeEvents(t, s.HTTP, url.Values{"query": {"SELECT n FROM stored WHERE n > $1"}, "params": {"[3]"}, "from": {"0/0"}}.Encode()), 4, 40)
 }
 
 func TestUpcastsKeepTheOrderAndTheEventTime(t *testing.T) {
