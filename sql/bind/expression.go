@@ -185,7 +185,7 @@ func (a *analyzer) columnRef(s *scope, c *pg.ColumnRef, in place) (expr.Expr, er
 		}
 		return a.wholeRow(it, depth, c.Location), nil
 	}
-	e, err := a.columnOrVariable(s, parse.Names(fields), c.Location)
+	e, err := a.columnOrVariable(s, parse.Names(fields), c.Location, in)
 	if err != nil {
 		return nil, a.at(c.Location, err)
 	}

@@ -276,7 +276,7 @@ func (r *recognizer) outputColumns() (out []itemColumn, _ error) {
 	}
 	names := map[string]int{}
 	for _, c := range out {
-		if !c.dropped {
+		if !c.dropped && !c.yields {
 			names[c.Name]++
 		}
 	}

@@ -29,7 +29,7 @@ func takesVariables(n *pg.Node) bool {
 }
 
 // columnOrVariable resolves a name that may be a variable of a routine (PostgreSQL 43.11.1).
-func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32) (expr.Expr, error) {
+func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32, in place) (expr.Expr, error) {
 	if a.variables == nil {
 		return a.column(s, names, loc)
 	}
@@ -45,6 +45,9 @@ func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32) (expr.E
 	case state(err) == codes.UndefinedColumn, state(err) == codes.UndefinedTable:
 		return value, missing
 	case err == nil && len(names) == 1 && s.nearest(names[0]) != nil && s.nearest(names[0]).yields: // the author may not know that the stream has this column
+		if in == inLimit || in == inOffset { // these cannot read a column
+			return value, nil
+		}
 		return nil, errs.SQL(codes.AmbiguousColumn, "column reference %q is ambiguous", names[0]).
 			WithDetail("It could refer to either a variable or a system column of a stream.").WithHint("Qualify the name, or rename the variable.")
 	case err != nil, missing != nil, a.variables.Conflict == plpgsql.UseColumn:

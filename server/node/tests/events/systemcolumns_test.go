@@ -57,6 +57,8 @@ func TestSystemColumnsYieldToOtherNames(t *testing.T) {
 	} {
 		nodetest.Expect(t, c, query, want)
 	}
+	nodetest.Expect(t, c, "CREATE FUNCTION page(_offset int) RETURNS SETOF int LANGUAGE sql AS 'SELECT n FROM s OFFSET _offset'; SELECT page(1)", "1")
+	nodetest.Expect(t, c, "SELECT sum(_offset) FROM s MATCH_RECOGNIZE (ORDER BY n MEASURES 7 AS _offset ALL ROWS PER MATCH PATTERN (a) DEFINE a AS true)", "14")
 	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW v AS SELECT max(_position) FROM s", "CREATE VIEW w AS SELECT _partition FROM s, t")
 	for statement, state := range map[string]string{
 		"SELECT _offset FROM s, s s2":                "42702",
