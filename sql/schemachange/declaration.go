@@ -231,10 +231,18 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 	return !ok || stored.Rows == 0, held.Release()
 }
 
+// chooseMapping returns the Mapping for a new definition of a table or stream.
+func (d *Database) chooseMapping(rel *catalog.Relation) catalog.Semantics {
+	if slices.ContainsFunc(rel.ForeignKeys, func(k catalog.ForeignKey) bool { return k.Table == rel.ID && k.Index != 0 }) && d.upgraded() {
+		return catalog.ReferenceSemantics
+	}
+	return catalog.CurrentMapping
+}
+
 // RaiseMappings gives the relations of an earlier release a definition with the current mapping. Their earlier records keep their meaning.
 func (s *Changer) RaiseMappings(ctx context.Context) error {
 	old := slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool {
-		return !hasRecords(r) || r.Mapping >= catalog.CurrentMapping && r.CanonicalKeys == 0
+		return !hasRecords(r) || r.Mapping >= s.db.chooseMapping(r) && r.CanonicalKeys == 0
 	})
 	if slices.ContainsFunc(old, func(r *catalog.Relation) bool { return r.Mapping < catalog.CurrentMapping }) { // first, so that a crash cannot leave it out
 		if err := s.recomputeCorrected(ctx); err != nil {

@@ -106,7 +106,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		}
 		r.Owner = d.s.who().Role.Name
 		if d.place(r); r.Relation != nil && hasRecords(r.Relation) {
-			r.Relation.Mapping = catalog.CurrentMapping
+			r.Relation.Mapping = d.s.db.chooseMapping(r.Relation)
 		}
 		if err := d.completeStages(r); err != nil {
 			return err

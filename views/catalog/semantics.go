@@ -17,9 +17,12 @@ const (
 	LocaleSemantics
 	// StreamSemantics passes order and event time through views and publications, and never retracts a row of a final view.
 	StreamSemantics
+	// ReferenceSemantics corrects the check of a produced record's foreign key to a unique index of its own table. Only tables with such a
+	// foreign key have this version.
+	ReferenceSemantics
 )
 
-// CurrentMapping is the Mapping of every new definition: the newest version that concerns tables and streams.
+// CurrentMapping is the least Mapping of a new definition: the newest version that concerns all tables and streams.
 const CurrentMapping = LocaleSemantics
 
 // FirstMissing returns the oldest version that a stored definition of a table or stream lacks, or 0 if the definition is current.

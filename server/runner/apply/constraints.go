@@ -184,11 +184,8 @@ func (a *Applier) conflict(c *ingest.RecordChange, coming func(to rows.Reference
 	for fk, to := range rows.References(a.o.Catalog.Current(), rel, c.Row) {
 		there := to.Parent != nil
 		if there {
-			if to.Parent.ID == rel.ID && string(to.Key) == string(c.Key) {
-				continue
-			}
 			var err error
-			if there, err = a.there(to); err != nil {
+			if there, err = a.isThere(to, c); err != nil {
 				return nil, err
 			}
 			there = there || coming != nil && coming(to)
@@ -208,14 +205,23 @@ func placeOf(fk *catalog.ForeignKey, to rows.Reference) string {
 	return place(fk.Table, to.Key)
 }
 
-// there looks for what a row refers to.
-func (a *Applier) there(to rows.Reference) (found bool, err error) {
-	if to.Index != 0 {
-		_, found, err = a.batch.GetIndex(to.Index, to.Key)
-	} else {
-		_, found, err = a.batch.Get(to.Parent.ID, to.Key)
+// isThere reports whether the row that a change refers to exists once that change is applied.
+func (a *Applier) isThere(to rows.Reference, c *ingest.RecordChange) (bool, error) {
+	own := to.Parent.ID == c.Relation.ID
+	if to.Index == 0 && own && string(to.Key) == string(c.Key) {
+		return true, nil
+	} else if to.Index == 0 {
+		_, found, err := a.batch.Get(to.Parent.ID, to.Key)
+		return found, err
 	}
-	return found, err
+	holder, found, err := a.batch.GetIndex(to.Index, to.Key)
+	switch {
+	case !own:
+		return found, err
+	case c.Relation.Mapping < catalog.ReferenceSemantics:
+		return isThereAsReleased(to, c, found), err
+	}
+	return hasEntry(to, c.Row) || found && string(holder) != string(c.Key), err
 }
 
 // others tells whether rows refer to a key of old, which c replaces or deletes; that row itself is left out. The index has them as they

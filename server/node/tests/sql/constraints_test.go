@@ -366,3 +366,15 @@ func constrained(t *testing.T, c *pgx.Conn) string {
 	}
 	return all
 }
+
+func TestProducedReferenceToAUniqueColumnOfItsTable(t *testing.T) {
+	t.Parallel()
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE y (id int PRIMARY KEY, u int UNIQUE, r int REFERENCES y (u))", "INSERT INTO y VALUES (1, 10, NULL), (2, 20, 20)")
+	for _, value := range []string{`{"id": 4, "u": 6, "r": 4}`, `{"id": 1, "u": 11, "r": 10}`, `{"id": 2, "u": 21, "r": 21}`, `{"id": 3, "u": 30, "r": 10}`} {
+		fixture.ProduceValues(t, s.Kafka, "y", value)
+	}
+	nodetest.Eventually(t, c, "TABLE y ORDER BY id", "1|10|\n2|21|21\n3|30|10")
+	nodetest.Expect(t, c, "SELECT count(*) FROM y__rejected", "2")
+}
