@@ -100,7 +100,7 @@ func (a *Archiver) clockJumped() bool {
 
 // Prune removes what has left the window of each timeline.
 func (a *Archiver) Prune(ctx context.Context) error {
-	o := a.unlocked()
+	o, now := a.unlocked(), clock.NewManual(a.now()) // a later reading could follow a jump that clockJumped has not seen
 	if o.Store == nil || a.clockJumped() {
 		return nil
 	}
@@ -110,7 +110,7 @@ func (a *Archiver) Prune(ctx context.Context) error {
 		}
 	}
 	a.writing.Lock()
-	gone, err := Prune(ctx, PruneOptions{Store: o.Store, Reach: a.o.Keep, Clock: o.Clock})
+	gone, err := Prune(ctx, PruneOptions{Store: o.Store, Reach: a.o.Keep, Clock: now})
 	a.writing.Unlock()
 	if ctx.Err() == nil && !errors.Is(err, errLocked) { // a backup by hand has the repository, and the next prune follows soon
 		a.status.change(func() { a.status.PruneErr = err })
