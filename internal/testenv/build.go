@@ -7,9 +7,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
 )
+
+// built has the programs that this process has built. Even the check that a program is up to date takes seconds.
+var built sync.Map
 
 // Build builds a main package ("./cmd/x") of the module in root and gives the program. Tests of several packages that build
 // the same one wait for each other, so that it is linked once.
@@ -38,6 +42,9 @@ func Build(t testing.TB, root, pkg string) string {
 		t.Fatal(err)
 	}
 	bin := filepath.Join(dir, filepath.Base(pkg))
+	if _, ok := built.Load(bin); ok {
+		return bin
+	}
 	linked, next := bin+".linked", bin+".next"
 	cmd := exec.Command("go", "build", "-o", linked, pkg) // leaves a file that is up to date alone
 	cmd.Dir = root
@@ -49,5 +56,6 @@ func Build(t testing.TB, root, pkg string) string {
 	if err := errors.Join(os.Link(linked, next), os.Rename(next, bin)); err != nil {
 		t.Fatal(err)
 	}
+	built.Store(bin, true)
 	return bin
 }
