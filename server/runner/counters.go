@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -13,7 +14,11 @@ type counterRows struct{}
 
 // Names implements log.Rows.
 func (counterRows) Names(_ log.Partition, batch []byte, _ log.Position, _ bool) (names [][]byte, _ error) {
-	records, err := catalog.DecodeBatches(nil, batch)
+	b, _, err := record.Parse(batch) // DecodeBatches compares no CRC
+	if err != nil {
+		return nil, err
+	}
+	records, err := catalog.DecodeBatches(nil, b.Bytes)
 	if err != nil {
 		return nil, err
 	}
