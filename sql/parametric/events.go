@@ -70,9 +70,9 @@ func withEventOrder(n plan.Node) (_ plan.Node, order []expr.Expr) {
 	return n, nil
 }
 
-// EventKey returns the only key of a keyed stream that a condition on its rows can accept; NULL: it may accept several.
-func EventKey(stream *catalog.Relation, cond expr.Expr) row.Value {
-	for _, term := range expr.Conjuncts(cond) {
+// EventKey returns the only key of a keyed stream that some conjuncts over its rows can accept; NULL: they may accept several.
+func EventKey(stream *catalog.Relation, terms []expr.Expr) row.Value {
+	for _, term := range terms {
 		call := expr.CallOf(term, "=")
 		for side := 0; call != nil && side < len(call.Args); side++ {
 			operand, other := call.Args[side], call.Args[1-side]

@@ -201,8 +201,8 @@ func (l *Live) compile(n plan.Node, withPolicies bool) error {
 			if at.Lock != plan.NoLock || at.Relation.Kind == catalog.System {
 				return ErrNeedsState
 			}
-			if l.relation = at.Relation; l.relation.Events != nil && conds != nil {
-				l.eventKey = parametric.EventKey(l.relation, expr.Conjunction(conds))
+			if l.relation = at.Relation; l.relation.Events != nil {
+				l.eventKey = parametric.EventKey(l.relation, conds)
 			}
 			return nil
 		case *plan.Secured:

@@ -42,7 +42,7 @@ type spilled struct {
 	encoded    []byte      // the row that was appended last
 	ahead      *ahead      // nil: no record is encoded before the commit
 	noAhead    bool        // see dropAhead
-	columns    *ColumnFile // nil: there is none, or no longer
+	columns    *ColumnFile // nil: the view maintainer reads the rows from the heap
 	hadColumns bool
 }
 
