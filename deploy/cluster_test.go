@@ -160,7 +160,8 @@ func (m *machine) start(t *testing.T, i int, c container) (kill func()) {
 	inValues := slices.Clone(names)
 	for j, other := range m.containers {
 		inValues = append(inValues, other.host, m.address(j))
-		script += fmt.Sprintf("args=(\"${args[@]//%s/%s}\")\n", other.host, m.address(j))
+		// The name of a temporary directory may contain a host name by chance.
+		script += fmt.Sprintf("for i in ${!args[@]}; do [[ ${args[i]} = */* ]] || args[i]=${args[i]//%s/%s}; done\n", other.host, m.address(j))
 	}
 	if err := os.WriteFile(wrapper, []byte(script+"exec "+m.bin+` "${args[@]}"`), 0o700); err != nil {
 		t.Fatal(err)
