@@ -22,8 +22,8 @@ const (
 // cell returns the exponent of the largest cell that is no larger than a duration in microseconds.
 func cell(most int64) int { return max(finestCell, bits.Len64(uint64(max(most, 1)))-1) }
 
-// alignedExpiry is the instant up to which rows expire at now, when those up to until may.
-func alignedExpiry(until, now int64) int64 {
+// AlignedExpiry is the instant up to which rows expire at now, when those up to until may.
+func AlignedExpiry(until, now int64) int64 {
 	size := cell((now - until) / expiryCells)
 	return until>>size<<size - 1
 }
@@ -50,7 +50,7 @@ func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due b
 			until = min(until, a.First-1)
 		}
 	})
-	return until, r.expiring(alignedExpiry(until, now), unheld)
+	return until, r.expiring(AlignedExpiry(until, now), unheld)
 }
 
 // addAligned is add for an aligned store.

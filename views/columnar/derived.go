@@ -197,7 +197,7 @@ func (s *Store) ExpiredBefore(id delta.RelationID, until, now int64) int64 {
 		return 0
 	}
 	if s.apply.aligned {
-		until = alignedExpiry(until, now)
+		until = AlignedExpiry(until, now)
 	} else {
 		held = s.held(id)
 	}

@@ -97,12 +97,34 @@ func (mt *maintainer) expireViews(ctx context.Context, b *heap.Batch) error {
 	}
 	for _, c := range due {
 		if rel, ok := mt.catalog.ByID(c.Relation); ok && rel.Retention > 0 {
-			if err := mt.removeBefore(ctx, rel, mt.o.Columnar.ExpiredBefore(rel.ID, c.Expire, c.Time), b); err != nil {
+			before, err := mt.findExpiredBefore(c, b)
+			if err != nil {
+				return err
+			}
+			if err := mt.removeBefore(ctx, rel, before, b); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// findExpiredBefore returns the ordinal below which an expiration removes the rows of an append-only view. Which rows have reached the column
+// store depends on a member's ticks, so in a replicated database the rows that only the journal has expire too.
+func (mt *maintainer) findExpiredBefore(c columnar.RelationChange, b *heap.Batch) (int64, error) {
+	before, st := mt.o.Columnar.ExpiredBefore(c.Relation, c.Expire, c.Time), mt.streams.byID[c.Relation]
+	if !mt.o.Replicated || st == nil || max(before, st.First) < st.copied {
+		return before, nil
+	}
+	firstKept := st.Next
+	err := scanJournal(b, c.Relation, max(before, st.First), func(e entryHeader, _ []byte) error {
+		if e.Time <= columnar.AlignedExpiry(c.Expire, c.Time) {
+			return nil
+		}
+		firstKept = e.First
+		return errEnough
+	})
+	return max(before, firstKept), err
 }
 
 // arrivalTime returns the time, in Unix microseconds, from which the rows that views append in the current tick age. The members of a

@@ -202,6 +202,26 @@ func membersAgree(t *testing.T, seed uint64) {
 	nodetest.Expect(t, h.conn, "SELECT (SELECT count(*) FROM e) < (SELECT sum(n) FROM ever), (SELECT count(*) FROM labeled) > 20", "t|t")
 }
 
+// A row of an append-only view may expire at the first cut after its arrival. A member that takes both in one tick must expire the row too.
+func TestARowExpiresInTheTickOfItsArrival(t *testing.T) {
+	t.Parallel()
+	clock := &jumpingClock{}
+	leader := fixture.StartWithRoles(t, node.Config{Log: broker.Options{Clock: clock}, Pace: time.Microsecond})
+	conn := leader.Connect(t)
+	nodetest.Exec(t, conn, "CREATE TABLE s (k int) WITH (append_only)", "CREATE MATERIALIZED VIEW v WITH (retention = '1 minute') AS SELECT k FROM s",
+		"CREATE MATERIALIZED VIEW indexed WITH (retention = '1 minute') AS SELECT k FROM s", "CREATE INDEX ON indexed (k)")
+	member := startShadow(t, leader, func() int { return 1000 })
+	for range 3 {
+		nodetest.Exec(t, conn, "INSERT INTO s VALUES (1)", "TABLE v", "INSERT INTO s VALUES (2)", "TABLE v") // the second row waits for its cut
+		clock.ahead.Add(int64(time.Hour))
+		nodetest.Eventually(t, conn, "SELECT (SELECT count(*) FROM v), (SELECT count(*) FROM indexed)", "0|0")
+		at, err := leader.Runner.Check(t.Context())
+		fixture.MustSucceed(t, err)
+		member.reach(t, at)
+		sameDigests(t, leader.Runner, member.runner, at)
+	}
+}
+
 func sameDigests(t *testing.T, leader, member *runner.Runner, at log.Position) {
 	t.Helper()
 	want, err := leader.DigestsAt(t.Context(), at)
