@@ -38,19 +38,21 @@ lint-web: ## ESLint and the type checker, over the TypeScript and Svelte files t
 	@$(GO) test -count=1 -run '^TestWeb' ./internal/tidy
 
 # Many tests wait for servers or timers, so twice as many packages run as there are cores, and at most eight. vet is part of lint.
-# Compiler and linker spend much of their time collecting garbage at the default GOGC.
+# Compiler, linker and tests spend much of their time collecting garbage at the default GOGC.
 PACKAGES_AT_ONCE ?= $(shell n=$$(getconf _NPROCESSORS_ONLN); echo $$((n < 4 ? 2 * n : 8)))
-GOTEST = internal/testenv/scratch.sh $(GO) test -vet=off -toolexec 'env GOGC=400' -p $(PACKAGES_AT_ONCE)
+GOTEST = env GOGC=400 internal/testenv/scratch.sh $(GO) test -vet=off -p $(PACKAGES_AT_ONCE)
 
 # These packages test through a whole server or an outside program, and take minutes. Of them, only the SQL scripts are in the quick loop.
 SLOW := /log/kafka/ecosystem|/sql/(duck|historytest|ingest|isolationtest|logictest|physical|pgwire|pgwire/programs|session)
 check: ## the quick loop: house rules, the tests of the core packages, and the SQL scripts as queries and as live views
-	@GOGC=400 $(GOTEST) -short $$($(GO) list ./internal/... ./log/... ./processors/... ./views/... ./sql/... ./backup/... ./server/runner/*/ | grep -vE '($(SLOW))$$')
+	@$(GOTEST) -short $$($(GO) list ./internal/... ./log/... ./processors/... ./views/... ./sql/... ./backup/... ./server/runner/*/ | grep -vE '($(SLOW))$$')
 	@$(GOTEST) -short -parallel 4 -run '^TestScripts$$//^(row|view)$$' ./sql/logictest
 
+# Packages start in this order. The quick packages come last, so that no core is idle while a slow package ends.
+SLOW_FIRST := ./log/kafka ./server/... ./connectors/... ./internal/tidy ./deploy ./log/... ./sql/session ./sql/logictest ./sql/...
 test: ## everything a clean machine can run; ends by listing what it skipped
-	@$(GO) run ./internal/testenv/summary -allowed .ci/skips.txt $(GOTEST) -json -timeout 40m ./...
-	@$(OVER_KAFKA) -run '^(TestScripts|TestRecomputedViewsOverKill|TestEventStream|TestLiveReplayedRestored)$$/^(references|seed_0)$$/^row$$' ./sql/logictest ./connectors/websocket ./server/node/tests/recovery
+	@$(GO) run ./internal/testenv/summary -allowed .ci/skips.txt $(GOTEST) -json -timeout 40m $(SLOW_FIRST) ./...
+	@$(OVER_KAFKA) -p 3 -run '^(TestScripts|TestRecomputedViewsOverKill|TestEventStream|TestLiveReplayedRestored)$$/^(references|seed_0)$$/^row$$' ./sql/logictest ./connectors/websocket ./server/node/tests/recovery
 
 conformance: ## the long suite: kills, cuts, thousands of generated queries, every client
 	@MIRACLEDB_CONFORMANCE=1 $(GO) test -timeout 120m ./...

@@ -98,7 +98,7 @@ func TestRandomChanges(t *testing.T) {
 		return
 	}
 	t.Parallel()
-	for seed := range uint64(12) {
+	for seed := range testenv.Repeats(4, 4, 12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			onEachVersion(t, func(p *pair) { randomChanges(p, 2*seed+uint64(len(p.Name())%2)) })
 		})

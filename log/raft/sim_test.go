@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	crand "crypto/rand"
 	"encoding/binary"
 	"flag"
@@ -233,14 +234,7 @@ func (w *world) converged() bool {
 }
 
 func TestSimulation(t *testing.T) {
-	n := uint64(500)
-	if *histories > 0 {
-		n = *histories
-	} else if testenv.Conformance() {
-		n = 30_000
-	} else if testing.Short() {
-		n = 100
-	}
+	n := cmp.Or(*histories, testenv.Repeats(100, 200, 30_000))
 	counts := map[string]int{}
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
 		w, failure := history(seed, noCanary, false)

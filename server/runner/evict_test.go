@@ -37,7 +37,7 @@ func TestJoinBeyondMemory(t *testing.T) {
 	rows, views := 2*perBudget, []string{"grown", "filled"}
 	if testenv.Conformance() {
 		rows, views = 10*perBudget, views[:1]
-		t.Setenv(nodetest.SteadyEnv, "1") // a hundred flushes a second would take most of the time
+		t.Setenv(nodetest.SteadyEnv, "1") // the random flushes would take most of the time
 	}
 	owners := rows / 30 // the last ones have no user at first
 	t.Setenv(nodetest.DefaultLogEnv, "1")

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -131,7 +132,7 @@ func TestMirrorsOutlastRestarts(t *testing.T) {
 	sameInColumns(t, s.Connect(t), views...)
 	wantMirrors(t, s, 3)
 	s.Stop(t)
-	for seed := range uint64(4) {
+	for seed := range testenv.Repeats(2, 2, 4) {
 		p := nodetest.StartProcess(t, s.Data)
 		stop := write(p.Connect(t), seed)
 		time.Sleep(30 * time.Millisecond)

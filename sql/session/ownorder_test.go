@@ -75,7 +75,7 @@ func TestOrderedReadsOfOwnWrites(t *testing.T) {
 		"CREATE TABLE t (id int PRIMARY KEY, k int, u int UNIQUE, p int REFERENCES p ON UPDATE CASCADE)",
 		"CREATE INDEX ON t (k, id)", "CREATE INDEX ON t ((-id)) WHERE p = 2", "INSERT INTO t SELECT g, g % 11, g, g % 7 FROM generate_series(1, 300, 2) g")
 	next := 300
-	for seed := range uint64(8) {
+	for seed := range testenv.Repeats(3, 3, 8) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		history = nil
 		run("BEGIN", "SAVEPOINT s")

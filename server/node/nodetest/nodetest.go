@@ -33,9 +33,11 @@ import (
 
 // Main runs a package's tests; in the engine's child process it is the engine.
 func Main(m *testing.M) {
+	_ = os.Unsetenv("GOGC") // the Makefile sets it, and servers are tested with their own policy
 	if duck.ChildMain() {
 		return
 	}
+	node.Config{Memory: 16 * limit.GiB}.LimitHeap() // with Go's default, the collector takes a sixth of the tests' time
 	if dir := os.Getenv(processEnv); dir != "" {
 		os.Exit(serve(dir))
 	}
@@ -46,7 +48,6 @@ func Main(m *testing.M) {
 		}
 		return
 	}
-	node.Config{Memory: 16 * limit.GiB}.LimitHeap() // with Go's default, the collector takes a sixth of the tests' time
 	code := m.Run()
 	kafkatest.StopAll()
 	os.Exit(code)

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
 )
@@ -92,9 +93,13 @@ const SteadyEnv = "MIRACLEDB_NODETEST_STEADY"
 
 // flush flushes the stores one by one at random, so that a kill finds each at another Position.
 func flush(n *node.Node) {
+	longestPause := 80 * time.Millisecond
+	if testenv.Conformance() {
+		longestPause = 20 * time.Millisecond
+	}
 	<-n.Ready()
 	for {
-		time.Sleep(time.Duration(rand.IntN(20)) * time.Millisecond)
+		time.Sleep(rand.N(longestPause))
 		var err error
 		switch rand.IntN(3) {
 		case 0:

@@ -19,13 +19,9 @@ import (
 // rows, with the stores that it had or with the log alone, and views equal their queries.
 func TestReplayOfRandomDefinitions(t *testing.T) {
 	t.Parallel()
-	seeds := 2
-	if testenv.Conformance() {
-		seeds = 60
-	}
-	for seed := range seeds {
+	for seed := range testenv.Repeats(1, 1, 60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			r := rand.New(rand.NewPCG(uint64(seed), 2))
+			r := rand.New(rand.NewPCG(seed, 2))
 			dir := filepath.Join(t.TempDir(), "data")
 			s := nodetest.StartOn(t, dir)
 			c := s.Connect(t)
