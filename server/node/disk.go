@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -31,6 +33,8 @@ const (
 	resumeWithin = 500 * time.Millisecond
 	// fatalGrace is how long a fatal fault leaves the server to stop in order.
 	fatalGrace = 5 * time.Second
+	// stallPatience is how long a statement waits for a store that has no space.
+	stallPatience = 5 * time.Second
 	// stopPatience is how long a stop waits for a store that has no space.
 	stopPatience = 20 * time.Second
 )
@@ -67,6 +71,29 @@ func (d *disk) Release() {
 func (d *disk) isExhausted() bool {
 	u, err := vfs.Default.GetDiskUsage(d.n.dir.path)
 	return d.Room() < 0 || err == nil && limit.Bytes(u.AvailBytes) < 2*ballastSize
+}
+
+// isStalled reports whether a store is failing to write for lack of space.
+func (d *disk) isStalled() bool {
+	return errors.Join(d.n.Tables.Err(), d.n.Views.Err(), d.n.Columnar.Err()) != nil && d.isExhausted()
+}
+
+// AwaitStores: see session.Disk.
+func (d *disk) AwaitStores(ctx context.Context, wait func(context.Context) error) error {
+	bounded, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timer := time.AfterFunc(stallPatience, func() {
+		for bounded.Err() == nil && !d.isStalled() {
+			clock.Sleep(bounded, watchEvery)
+		}
+		cancel()
+	})
+	defer timer.Stop()
+	err := wait(bounded)
+	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
+		return errs.SQL(codes.DiskFull, "tables and views cannot be brought up to date while the disk is full").WithHint("Free some space; no restart is needed.")
+	}
+	return err
 }
 
 // boundStop ends the process if its stop, which begins when serving ends, waits for a store that has no space. The log has every commit, so

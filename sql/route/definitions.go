@@ -40,7 +40,7 @@ func (d *Stores) awaitDefinitions(ctx context.Context, relations []*catalog.Rela
 			continue
 		}
 		at := rel.RowsSince
-		if err := d.o.WaitApplied(ctx, at); err != nil {
+		if err := d.awaitTables(ctx, at); err != nil {
 			return err
 		}
 		d.applied.Store(&at)

@@ -235,7 +235,7 @@ func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 	}
 	if !r.views && !r.columns && !r.queries {
 		if s.session.Modes().Latest {
-			return nil, s.o.WaitApplied(ctx, s.o.Log.End())
+			return nil, s.awaitTables(ctx, s.o.Log.End())
 		}
 		return nil, nil
 	}

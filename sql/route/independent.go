@@ -26,7 +26,11 @@ func (s *Frame) isIndependent(r *Route) bool {
 
 // acquireIndependent makes the frame read a version that has the query's relations, until release is called.
 func (s *Frame) acquireIndependent(ctx context.Context, r *Route) (release func(), err error) {
-	held, err := s.o.Circuits.AcquireFor(ctx, s.wanted(true), r.relations)
+	var held Version
+	err = s.o.AwaitStores(ctx, func(ctx context.Context) (err error) {
+		held, err = s.o.Circuits.AcquireFor(ctx, s.wanted(true), r.relations)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ func (s *Reader) FixMoment(ctx context.Context) (m *Moment, err error) {
 		return nil, err
 	}
 	if s.session.Modes().Latest {
-		if err := s.o.WaitApplied(ctx, s.o.Log.End()); err != nil {
+		if err := s.awaitTables(ctx, s.o.Log.End()); err != nil {
 			return nil, err
 		}
 	}

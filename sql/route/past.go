@@ -75,7 +75,7 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 	if err != nil {
 		return nil, err
 	}
-	base, err := s.o.Versions.Acquire(ctx, at)
+	base, err := s.awaitVersion(ctx, at)
 	if err != nil {
 		return nil, err
 	}

@@ -118,9 +118,23 @@ func (s *Reader) wanted(withViews bool) log.Position {
 	return at
 }
 
+// awaitVersion waits for a version at or after a Position.
+func (d *Stores) awaitVersion(ctx context.Context, at log.Position) (h Version, err error) {
+	err = d.o.AwaitStores(ctx, func(ctx context.Context) (err error) {
+		h, err = d.o.Versions.Acquire(ctx, at)
+		return err
+	})
+	return h, err
+}
+
+// awaitTables waits until the tables' heap has applied a Position.
+func (d *Stores) awaitTables(ctx context.Context, at log.Position) error {
+	return d.o.AwaitStores(ctx, func(ctx context.Context) error { return d.o.WaitApplied(ctx, at) })
+}
+
 // acquire waits for a version at or after the Position that is wanted.
 func (s *Reader) acquire(ctx context.Context, withViews bool) (Version, error) {
-	h, err := s.o.Versions.Acquire(ctx, s.wanted(withViews))
+	h, err := s.awaitVersion(ctx, s.wanted(withViews))
 	if err == nil && s.seen.Less(h.Value.At) {
 		s.seen = h.Value.At
 	}
@@ -158,7 +172,7 @@ func (s *Reader) warnOfStopped(v *version.Version, relations []*catalog.Relation
 
 // AwaitViews waits until views have seen what this session has.
 func (s *Reader) AwaitViews(ctx context.Context) error {
-	h, err := s.o.Versions.Acquire(ctx, s.seen)
+	h, err := s.awaitVersion(ctx, s.seen)
 	if err != nil {
 		return err
 	}

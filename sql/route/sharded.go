@@ -91,7 +91,7 @@ type shardedStreams struct {
 // snapshot takes the version of a transaction. Where streams are sharded that is a shared cut, which all nodes keep until it ends.
 func (s *Reader) snapshot(ctx context.Context) (Version, error) {
 	if !s.anySharded() {
-		return s.o.Versions.Acquire(ctx, s.o.Log.End())
+		return s.awaitVersion(ctx, s.o.Log.End())
 	}
 	h, err := s.acquireCut(ctx, false)
 	if err == nil {

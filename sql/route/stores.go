@@ -40,6 +40,8 @@ type Options struct {
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// WaitApplied waits until the tables' heap has applied p.
 	WaitApplied func(ctx context.Context, p log.Position) error
+	// AwaitStores calls wait, and ends the wait with an error if the stores have no disk space.
+	AwaitStores func(ctx context.Context, wait func(context.Context) error) error
 	// Indexed reports whether a heap has all entries of an index.
 	Indexed func(in heap.Reader, rel *catalog.Relation, index delta.RelationID) bool
 	// ViewQuery binds the query of a materialized view.

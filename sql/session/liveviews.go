@@ -83,9 +83,11 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 			first = snap.PartsOf(rel)
 		}
 		for i := 0; i < len(first) && err == nil; i++ {
-			var release func()
-			release, err = s.db.o.Circuits.Backfill(watched, first[i], snap, old.ID)
-			started = append(started, release)
+			err = s.db.awaitStores(watched, func(ctx context.Context) error {
+				release, err := s.db.o.Circuits.Backfill(ctx, first[i], snap, old.ID)
+				started = append(started, release)
+				return err
+			})
 		}
 		// The backfill does not see the transaction's own rows, which may mend what the query fails on.
 		if watched.Err() == nil && slices.ContainsFunc(rel.DependsOn, s.tx.Changed) {

@@ -232,6 +232,16 @@ type Disk interface {
 	Room() limit.Bytes
 	// Release comes before a commit that frees space. It finds the little space that this takes, also when nothing is free.
 	Release()
+	// AwaitStores calls wait, which waits for the stores to write. If they have no space, it cancels wait after a few seconds and returns 53100.
+	AwaitStores(ctx context.Context, wait func(context.Context) error) error
+}
+
+// awaitStores is Disk.AwaitStores for a database that may have no Disk.
+func (d *Database) awaitStores(ctx context.Context, wait func(context.Context) error) error {
+	if d.o.Disk == nil {
+		return wait(ctx)
+	}
+	return d.o.Disk.AwaitStores(ctx, wait)
 }
 
 // truncateCost is about how many times its own size a table takes to delete row by row: undo records, tombstones, the transaction's file.

@@ -260,10 +260,11 @@ func TestFullDiskDuringIndexFillAndSpill(t *testing.T) {
 	disk := mountSmallDisk(t)
 	config := disk.config()
 	config.Spill = node.Spill{Transaction: 64 * limit.KiB, Batch: 64 * limit.KiB}
+	config.Memory = node.LeastMemory // the index must not fit into the memtables
 	s := nodetest.StartWith(t, config)
 	c, other := s.Connect(t), s.Connect(t)
 	const load = "INSERT INTO big SELECT i, repeat(md5(i::text), 3) FROM generate_series(1, 100000) i"
-	nodetest.Exec(t, c, "CREATE TABLE big (id int PRIMARY KEY, v text)", load, "CHECKPOINT", "BEGIN")
+	nodetest.Exec(t, c, "CREATE TABLE big (id int PRIMARY KEY, v text)", "CREATE TABLE events (n int) WITH (append_only)", load, "CHECKPOINT", "BEGIN")
 	awaitBallast(t, s)
 	empty := disk.fill(t, 0)
 	fixture.WantOutcomes(t, c, "UPDATE big SET v = v || '!'", "53100", "ROLLBACK", "")
@@ -286,7 +287,28 @@ func TestFullDiskDuringIndexFillAndSpill(t *testing.T) {
 	if err := <-outcome; err == nil || !strings.Contains(err.Error(), "while the disk is full") {
 		t.Errorf("the canceled CREATE INDEX: %v", err)
 	}
+	fixture.WantOutcomes(t, other, "SET statement_timeout = '1min'", "", "TABLE events", "53100", "SELECT v FROM big WHERE id = 1", "y")
 	empty()
 	until(t, "writes go on", func() bool { return fixture.Outcome(t, other, "DELETE FROM big WHERE id = 1") == "" })
 	nodetest.Expect(t, other, "SELECT count(*), (SELECT count(*) FROM pg_indexes WHERE tablename = 'big') FROM big", "99999|2")
+}
+
+// A backfill that finds no space fails, and leaves the other views readable.
+func TestFullDiskDuringBackfill(t *testing.T) {
+	t.Parallel()
+	disk := mountSmallDisk(t)
+	config := disk.config()
+	config.Memory = node.LeastMemory
+	s := nodetest.StartWith(t, config)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t SELECT generate_series(1, 30000)",
+		"CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM t", "CHECKPOINT", "SET statement_timeout = '1min'")
+	awaitBallast(t, s)
+	const create = "CREATE MATERIALIZED VIEW wide AS SELECT id, repeat(md5(id::text), 40) FROM t"
+	empty := disk.fill(t, 0)
+	defer empty()
+	fixture.WantOutcomes(t, c, create, "53100", "TABLE counted", "30000")
+	empty()
+	until(t, "writes go on", func() bool { return fixture.Outcome(t, c, "DELETE FROM t WHERE id > 100") == "" })
+	fixture.WantOutcomes(t, c, create, "", "SELECT count(*) FROM wide", "100", "TABLE counted", "100")
 }
