@@ -58,6 +58,8 @@ type Options struct {
 	Expired func(lack Lack, cause *errs.Error) error
 	// Warn is called when the cluster's settings weaken the durability of acknowledged writes or of topics. It must not block.
 	Warn func(text string)
+	// Fatal is called when the index in Dir cannot go on, and must not return; nil: only the index fails.
+	Fatal func(error)
 	// Clock supplies the commit times. The default is the system clock.
 	Clock clock.Clock
 	// TailBytes bounds the entries kept in memory for readers at the end. Default 64 MiB.

@@ -48,14 +48,14 @@ const (
 )
 
 // openIndex opens the index in dir, or an empty one in memory.
-func openIndex(dir string, warn func(string)) (*index, error) {
+func openIndex(dir string, warn func(string), fatal func(error)) (*index, error) {
 	fs := vfs.Default
 	if dir == "" {
 		fs = vfs.NewMem()
 	}
 	db, err := lsm.Open(dir, lsm.Options{
 		Pebble: &pebble.Options{FS: fs, MaxOpenFiles: 50, CacheSize: int64(indexCache), MemTableSize: uint64(indexMemTable)},
-		Fatal:  func(err error) { panic(err) },
+		Fatal:  fatal,
 		Warn:   func(err error) { warn(fmt.Sprintf("the index of %s cannot be written: %v", CommitsTopic, err)) },
 	})
 	if err != nil {

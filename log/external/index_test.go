@@ -8,7 +8,7 @@ import (
 
 // A range of other producers' records may have ours between them: each record is found where it was ordered.
 func TestPositionsAmongForeign(t *testing.T) {
-	x, err := openIndex("", nil)
+	x, err := openIndex("", nil, nil)
 	must(t, err)
 	defer x.db.Close()
 	sum := newSummary(log.TopicID{})

@@ -76,7 +76,7 @@ func (l *Log) resumeIndex(ctx context.Context, commits, catalog binding) error {
 // openIndex opens the index, and empties one that is damaged or of another __commits.
 func (l *Log) openIndex(commits log.TopicID) (err error) {
 	var sum *summary
-	if l.index, err = openIndex(l.opts.Dir, l.opts.Warn); err == nil {
+	if l.index, err = openIndex(l.opts.Dir, l.opts.Warn, l.opts.Fatal); err == nil {
 		sum, err = l.index.load()
 	}
 	if err == nil && sum != nil && sum.Commits == commits {
@@ -93,7 +93,7 @@ func (l *Log) openIndex(commits log.TopicID) (err error) {
 		_ = l.index.db.Close()
 	}
 	if l.index, err = nil, os.RemoveAll(l.opts.Dir); err == nil {
-		l.index, err = openIndex(l.opts.Dir, l.opts.Warn)
+		l.index, err = openIndex(l.opts.Dir, l.opts.Warn, l.opts.Fatal)
 	}
 	return err
 }

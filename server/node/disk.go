@@ -17,7 +17,6 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/broker"
-	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/views"
 )
 
@@ -47,9 +46,8 @@ type disk struct {
 	ballast  sync.Mutex
 }
 
-// openDisk comes before the stores open. It refuses a start for which they have no space.
-func (n *Node) openDisk() error {
-	n.disk = &disk{n: n, circuits: maintain.CheckpointDamage(vfs.Default, n.dir.dir("circuits"))}
+// findStartSpace comes before the log or a store opens. It refuses a start for which they have no space.
+func (n *Node) findStartSpace() error {
 	n.disk.removeBallast()
 	if u, err := vfs.Default.GetDiskUsage(n.dir.path); err == nil && limit.Bytes(u.AvailBytes) < startSpace {
 		return fmt.Errorf("startup needs %v, and %v are free: %w", startSpace, limit.Bytes(u.AvailBytes), syscall.ENOSPC)
@@ -75,7 +73,7 @@ func (d *disk) isExhausted() bool {
 
 // isStalled reports whether a store is failing to write for lack of space.
 func (d *disk) isStalled() bool {
-	return errors.Join(d.n.Tables.Err(), d.n.Views.Err(), d.n.Columnar.Err()) != nil && d.isExhausted()
+	return d.isExhausted() && errors.Join(d.n.Tables.Err(), d.n.Views.Err(), d.n.Columnar.Err()) != nil
 }
 
 // AwaitStores: see session.Disk.
@@ -166,10 +164,15 @@ func (d damage) remedy(path string) string {
 	return "Run `miracledb check --repair`; a restart then clears this alarm. If it cannot repair the damage: " + views.Remedy(path)
 }
 
-// watch logs damage, once for each store and partition, and keeps the ballast in place.
+// watch logs a full disk, and damage once for each store and partition. It also keeps the ballast in place.
 func (d *disk) watch(ctx context.Context) error {
-	logged := map[string]bool{}
+	logged, wasFull := map[string]bool{}, false
 	for {
+		full := d.Room() < 0 || d.isStalled()
+		if full && !wasFull {
+			d.n.slog.Error("the disk is full: writes fail or wait until there is space", "data", d.n.dir.path)
+		}
+		wasFull = full
 		for _, one := range d.damages() {
 			if !logged[one.folder] {
 				logged[one.folder] = true

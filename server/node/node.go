@@ -25,6 +25,7 @@ import (
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/server/runner"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/duck"
@@ -128,6 +129,9 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	if err := n.listen(); err != nil {
 		return nil, err
 	}
+	if err := n.findStartSpace(); err != nil {
+		return nil, err
+	}
 	if err := n.mode.enter(ctx); err != nil {
 		return nil, err
 	}
@@ -143,7 +147,7 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 func newNode(c Config, l *slog.Logger) *Node {
 	n := &Node{config: c, slog: l, recovered: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 8), audited: make(chan access.Event, auditPending), metrics: newMetrics(), started: time.Now()}
 	n.divideMemory()
-	n.purger = &purger{Node: n}
+	n.disk, n.purger = &disk{n: n}, &purger{Node: n}
 	n.modeParts = newModeParts(n)
 	n.mode = chooseMode(n)
 	return n
@@ -215,9 +219,10 @@ func (n *Node) openTLS() (err error) {
 }
 
 func (n *Node) openStores(ctx context.Context) (err error) {
-	if err := n.openDisk(); err != nil {
+	if err := n.findStartSpace(); err != nil { // a clone or a restore may have taken the space
 		return err
 	}
+	n.disk.circuits = maintain.CheckpointDamage(vfs.Default, n.dir.dir("circuits"))
 	if err := os.RemoveAll(n.dir.dir(linksFolder)); err != nil {
 		return err
 	}

@@ -126,7 +126,7 @@ type connector func(context.Context, external.Options) (Log, *external.Log, erro
 // logOptions returns the options of the log that follow from the flags.
 func (k *overKafka) logOptions() (external.Options, error) {
 	options, err := k.config.Cluster.options()
-	options.Brokers, options.Warn = k.config.Brokers, func(text string) { k.slog.Warn(text) }
+	options.Brokers, options.Fatal, options.Warn = k.config.Brokers, k.fatal, func(text string) { k.slog.Warn(text) }
 	options.Dir, options.Shard = k.dir.dir(indexFolder), k.config.Shard
 	options.CopiesSchemas, options.Clock = k.config.Registry.URL != "", k.config.Log.Clock
 	return options, err

@@ -144,7 +144,7 @@ func (s *shared) countSpilled(n int64) error {
 		if usage, err := vfs.Default.GetDiskUsage(s.spill.Dir); err == nil && usage.AvailBytes < uint64(total) {
 			return errs.SQL(codes.DiskFull, "temporary files take half of the disk's free space").
 				WithDetail("This query has %s of %s.", limit.Bytes(s.spilled), limit.Bytes(total)).
-				WithHint("Check that every recursive query ends and that every join has its condition.")
+				WithHint("Free some space, or check that every recursive query ends and that every join has its condition.")
 		}
 	}
 	return s.check()

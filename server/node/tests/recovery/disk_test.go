@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -311,4 +312,19 @@ func TestFullDiskDuringBackfill(t *testing.T) {
 	empty()
 	until(t, "writes go on", func() bool { return fixture.Outcome(t, c, "DELETE FROM t WHERE id > 100") == "" })
 	fixture.WantOutcomes(t, c, create, "", "SELECT count(*) FROM wide", "100", "TABLE counted", "100")
+}
+
+// The index of a Kafka cluster's commits opens before the stores do, and must not be the first to meet a full disk.
+func TestStartOverKafkaOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	disk := mountSmallDisk(t)
+	disk.fill(t, 512*limit.KiB)
+	silentBroker, err := net.Listen("tcp", "127.0.0.1:0")
+	fixture.MustSucceed(t, err)
+	defer silentBroker.Close()
+	config := disk.config()
+	config.Brokers, config.PG.HostPort, config.HTTP.HostPort = []string{silentBroker.Addr().String()}, "127.0.0.1:0", "127.0.0.1:0"
+	if err := fixture.OpenAndClose(config); err == nil || !strings.Contains(err.Error(), "the disk is full") {
+		t.Errorf("the start: %v", err)
+	}
 }
