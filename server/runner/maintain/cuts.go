@@ -71,8 +71,8 @@ func (o *options) submit(ctx context.Context, in *term, orders tick.Orders) (*lo
 	return in.log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}, Reserve: orders.Backfill == nil})
 }
 
-// stepped notes a tick that took so long.
-func (c *cutting) stepped(t *tick.Tick, took time.Duration) {
+// noteTick records a finished tick and its duration.
+func (c *cutting) noteTick(t *tick.Tick, took time.Duration) {
 	if c.expired == nil {
 		c.expired = map[delta.RelationID]int64{}
 	}

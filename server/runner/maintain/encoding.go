@@ -87,7 +87,7 @@ type rowReader struct {
 	row     row.Row
 }
 
-// columnReader has one of integers, times and texts for the commonest columns, unless they may have nulls.
+// columnReader reads a column of integers, times or texts without nulls from the field of that name, and any other column from other.
 type columnReader struct {
 	integers []int64
 	times    []arrow.Timestamp

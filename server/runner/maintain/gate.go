@@ -16,8 +16,8 @@ type gate struct {
 		// running is the context of Follow while the gate is open or has guests.
 		running context.Context
 		open    bool
-		// punctual counts the guests that entered while the gate was open. Others may enter for as long as the view maintainer waits for
-		// those anyway, so that one slow guest keeps no other out.
+		// punctual counts the guests that entered while the gate was open. Further guests may enter for as long as the view maintainer waits for
+		// the punctual guests anyway, so that a slow guest does not block the rest.
 		punctual int
 		// queued are the ticks after the current tick.
 		queued []*tick.Tick

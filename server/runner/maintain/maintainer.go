@@ -112,7 +112,7 @@ func (mt *maintainer) step(ctx context.Context, t *tick.Tick) (err error) {
 	mt.time.ended = mt.o.Clock.Now()
 	mt.records += t.Records
 	mt.merging.noteCost(t.Records, mt.time.ended.Sub(mt.time.began), fullness)
-	mt.cuts.stepped(t, mt.time.ended.Sub(mt.time.began))
+	mt.cuts.noteTick(t, mt.time.ended.Sub(mt.time.began))
 	if t.Moment.Shared {
 		mt.time.afterCut = 0
 	}

@@ -36,8 +36,8 @@ type merging struct {
 	most int64
 }
 
-// absorbable returns the number of records up to which queued ticks may be merged.
-func (m *merging) absorbable() int64 { return min(m.limit(), m.affordable) }
+// findMergeLimit returns the number of records up to which queued ticks may be merged.
+func (m *merging) findMergeLimit() int64 { return min(m.limit(), m.affordable) }
 
 // noteCost notes the duration of a tick, and how full its batch of the heap was.
 func (m *merging) noteCost(records int64, took time.Duration, fullness float64) {

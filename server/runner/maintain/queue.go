@@ -166,7 +166,7 @@ func (r *Views) absorbQueued(ctx context.Context, t *tick.Tick) error {
 		next := <-r.ticks
 		err = r.restore(ctx, next)
 		more := tickBytes(next)
-		if err != nil || !t.CanAbsorb(next) || size+more > r.o.queueBytes()/2 || t.Records+next.Records > r.maintainer.merging.absorbable() {
+		if err != nil || !t.CanAbsorb(next) || size+more > r.o.queueBytes()/2 || t.Records+next.Records > r.maintainer.merging.findMergeLimit() {
 			r.unmerged <- next
 			break
 		}

@@ -56,9 +56,9 @@ func (mt *maintainer) beat(ctx context.Context) {
 	now := mt.o.Clock.Now()
 	switch {
 	case mt.o.term.Load() != nil:
-		mt.cuts.wanted = mt.cuts.wanted || time.Since(mt.cuts.applied) >= idleCutEvery || mt.idle(now) && (mt.restless(now) || len(mt.expirable(now)) > 0)
+		mt.cuts.wanted = mt.cuts.wanted || time.Since(mt.cuts.applied) >= idleCutEvery || mt.idle(now) && (mt.needsEmptyTick(now) || len(mt.expirable(now)) > 0)
 	case mt.o.MayFollow() || mt.o.WithoutViews || !mt.idle(now):
-	case mt.restless(now) || len(mt.expirations(now)) > 0:
+	case mt.needsEmptyTick(now) || len(mt.expirations(now)) > 0:
 		mt.time.expired = time.Time{}
 		_ = mt.o.MarkTime(ctx) // a log that refuses appends has reported why, and the next beat tries again
 	}
@@ -69,8 +69,8 @@ func (mt *maintainer) idle(now time.Time) bool {
 	return now.Sub(mt.time.moment.Now) >= beatEvery && mt.pos == mt.o.Log.End()
 }
 
-// restless reports whether a tick without rows would change a view. One that has stopped between ticks is published as stopped with the next.
-func (mt *maintainer) restless(now time.Time) bool {
+// needsEmptyTick reports whether a tick without rows would change a view. A view that has stopped between ticks needs a tick to be published as stopped.
+func (mt *maintainer) needsEmptyTick(now time.Time) bool {
 	rested := now.Sub(mt.time.ended) >= restlessPause*mt.time.ended.Sub(mt.time.began)
 	return len(mt.stopped) > 0 || slices.ContainsFunc(mt.views, func(v *view) bool {
 		return mt.retryDue(v, now) || v.broken == nil && (!v.synced && !v.rel.Staged() || v.program.Restless && rested || v.program.Due(now, mt.runningProgram))
