@@ -106,9 +106,7 @@ type job struct {
 func Open(o Options) (*Publisher, error) {
 	p := &Publisher{o: o}
 	p.ledger.log, p.ledger.mu.entries = o.Log, map[delta.RelationID]progress{}
-	if o.Shards != nil {
-		o.Shards.Serve(p.uploads())
-	}
+	o.Shards.Serve(p.uploads())
 	return p, p.ledger.load(context.Background())
 }
 

@@ -24,11 +24,13 @@ var logKinds = []string{"log.SharedLog", "log.Replicated", "*broker.Broker", "*e
 // asksForTheMode lists the packages and files outside log and the mode's own files that may ask, each with its reason.
 var asksForTheMode = map[string]string{
 	"backup":                           "offsets in a Kafka cluster do not rise with Positions, so a backup renumbers them and needs every append",
+	"connectors/feed/reader.go":        "only a member of a sharded cluster can resume the exchange of a paused view",
 	"connectors/http/topics.go":        "only a Kafka cluster has topics that the database has not declared",
 	"features/zk/merkle/removal.go":    "the leader writes through its term's handle, and a feature cannot import the node",
 	"server/node/nodetest":             "tests inspect a member's roles",
 	"server/node/snapshot.go":          "it links the log's files for stopped servers too, which have no mode",
 	"server/node/tests":                "tests fake a member's roles",
+	"server/runner/exchange":           "it implements the exchange between shards",
 	"server/runner/maintain/member.go": "over Kafka, a new directory's tables can be far ahead of its views",
 	"server/runner/rebuild.go":         "a shard holds only some partitions",
 	"sql/route/past.go":                "over Kafka, a node that catches up has no state of its views between long ticks",
@@ -67,7 +69,8 @@ func TestOnlyModesAskForTheMode(t *testing.T) {
 	}
 }
 
-// questionsAboutTheMode returns the place and text of each assertion of a log's kind in a file, and with config also of each use of modeQuestions.
+// questionsAboutTheMode returns the place and text of each assertion of a log's kind and each test for shards in a file.
+// With config, it also returns each use of modeQuestions.
 func questionsAboutTheMode(t *testing.T, path string, config bool) (questions []string) {
 	fset := token.NewFileSet()
 	file, err := parser.ParseFile(fset, path, nil, parser.SkipObjectResolution)
@@ -83,6 +86,10 @@ func questionsAboutTheMode(t *testing.T, path string, config bool) (questions []
 			}
 		case *ast.CaseClause:
 			asking = e.List
+		case *ast.BinaryExpr:
+			if strings.HasSuffix(types.ExprString(e.X), ".Shards") && types.ExprString(e.Y) == "nil" {
+				questions = append(questions, fset.Position(e.Pos()).String()+": "+types.ExprString(e))
+			}
 		case *ast.SelectorExpr:
 			if config && slices.Contains(modeQuestions, e.Sel.Name) && strings.HasSuffix(types.ExprString(e.X), ".config") {
 				questions = append(questions, fset.Position(e.Pos()).String()+": "+types.ExprString(e))

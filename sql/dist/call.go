@@ -18,8 +18,11 @@ type Service struct {
 	Answer func(ctx context.Context, v *version.Version, request []byte) ([]byte, error)
 }
 
-// Serve answers other nodes' calls of a service.
+// Serve answers other nodes' calls of a service. A nil Cluster has no other nodes.
 func (c *Cluster) Serve(s Service) {
+	if c == nil {
+		return
+	}
 	c.o.Peers.Handle(s.Method, func(ctx context.Context, body []byte) (_ []byte, err error) {
 		v, request, err := (&worker{c: c}).acquireExactly(ctx, body)
 		if err != nil {

@@ -1,6 +1,7 @@
 package dist
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/varint"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -138,36 +140,22 @@ func (e *encoder) value(v reflect.Value) {
 
 // decoder panics on damaged bytes; decodeTask recovers.
 type decoder struct {
-	b []byte
+	varint.Decoder
 	// catalogs are searched in order for a definition.
 	catalogs []*catalog.Snapshot
 	err      error
 }
 
 func decodeTask(b []byte, catalogs ...*catalog.Snapshot) (t *Task, err error) {
-	d, t := decoder{b: b, catalogs: catalogs}, &Task{}
+	d, t := decoder{Decoder: varint.NewDecoder(b), catalogs: catalogs}, &Task{}
 	err = errs.Guard(func() error {
 		d.value(reflect.ValueOf(t).Elem())
-		return d.err
+		return cmp.Or(d.Err(), d.err)
 	})
 	return t, err
 }
 
-func (d *decoder) number() int64 {
-	n, size := binary.Varint(d.b)
-	if size <= 0 {
-		panic("the ticket is cut short")
-	}
-	d.b = d.b[size:]
-	return n
-}
-
-func (d *decoder) bytes() []byte {
-	n := d.number()
-	b := d.b[:n:len(d.b)]
-	d.b = d.b[n:]
-	return b
-}
+func (d *decoder) bytes() []byte { return d.Take(int(d.Int())) }
 
 func (d *decoder) leaf(into any) bool {
 	var err error
@@ -178,15 +166,15 @@ func (d *decoder) leaf(into any) bool {
 			*into = r[0]
 		}
 	case *row.Type:
-		if *into = (row.Type{OID: row.OID(d.number()), Mod: int32(d.number())}); into.HoldsRecords() {
+		if *into = (row.Type{OID: row.OID(d.Int()), Mod: int32(d.Int())}); into.HoldsRecords() {
 			err = json.Unmarshal(d.bytes(), into)
 		}
 		*into = d.catalogs[0].Enums().Bind(*into)
 	case **catalog.Relation:
-		*into, err = d.relation(delta.RelationID(d.number()), uint64(d.number()))
+		*into, err = d.relation(delta.RelationID(d.Int()), uint64(d.Int()))
 	case **expr.Func:
 		if name := string(d.bytes()); name != "" {
-			*into = expr.Overloads(name)[d.number()]
+			*into = expr.Overloads(name)[d.Int()]
 		}
 	case *map[int]*plan.Partial:
 	default:
@@ -210,16 +198,16 @@ func (d *decoder) relation(id delta.RelationID, version uint64) (*catalog.Relati
 func (d *decoder) value(v reflect.Value) {
 	switch kind := v.Kind(); {
 	case v.CanInt():
-		v.SetInt(d.number())
+		v.SetInt(d.Int())
 	case v.CanUint():
-		v.SetUint(uint64(d.number()))
+		v.SetUint(uint64(d.Int()))
 	case kind == reflect.Bool:
-		v.SetBool(d.number() != 0)
+		v.SetBool(d.Int() != 0)
 	case kind == reflect.String:
 		v.SetString(string(d.bytes()))
 	case kind == reflect.Slice:
-		n := int(d.number()) - 1
-		if n > len(d.b) {
+		n := int(d.Int()) - 1
+		if n > len(d.Rest()) {
 			panic("a list of the ticket is longer than the ticket")
 		}
 		if n >= 0 {
@@ -229,7 +217,7 @@ func (d *decoder) value(v reflect.Value) {
 			d.value(v.Index(i))
 		}
 	case kind == reflect.Interface:
-		if i := d.number(); i > 0 {
+		if i := d.Int(); i > 0 {
 			variant := reflect.New(variants[i-1])
 			d.value(variant.Elem())
 			v.Set(variant)
