@@ -61,6 +61,30 @@ func findsByKey(n plan.Node) bool {
 	return found
 }
 
+// ScansForEachRow reports whether an optimized plan has a correlated subquery or a lateral join that reads a relation, and not by key.
+func ScansForEachRow(n plan.Node) (found bool) {
+	note := func(inner plan.Node) {
+		plan.Walk(inner, func(n plan.Node) bool {
+			switch n.(type) {
+			case *plan.Scan, *plan.CTEScan:
+				found = true
+			}
+			return classifyAccess(n) == byScan
+		})
+	}
+	plan.EachNode(n, func(n plan.Node) {
+		if j, ok := n.(*plan.Join); ok && j.Lateral {
+			note(j.Right)
+		}
+	})
+	plan.WalkAll(n, func(e expr.Expr, _ int) {
+		if s, ok := e.(*expr.Subquery); ok && s.Correlated {
+			note(s.Plan.(plan.Node))
+		}
+	})
+	return found
+}
+
 // joiner joins a subquery to a left side, and gives its value over the joined row.
 type joiner func(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool)
 

@@ -152,8 +152,9 @@ func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
 	return cmp.Or(checkMaterializedReaders(d.s.snapshot(), rel), d.checkDistributed(rel))
 }
 
-// triedRows bounds the rows over which a new view's query is tried before the view is made.
-const triedRows = 100_000
+// triedRows bounds the rows over which a new view's query is tried before the view is made. triedRowsIfQuadratic is the bound for a
+// query that takes quadratic time where its backfill does not.
+const triedRows, triedRowsIfQuadratic = 100_000, 500
 
 // tryView runs a new materialized view's query once, so that CREATE fails where its rows cannot be computed (1/0), as in
 // PostgreSQL. Over more than triedRows rows it does not: the backfill finds the error at the commit.
@@ -164,9 +165,25 @@ func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
 			rows += s.db.o.Estimate(of)
 		}
 	}
-	if rows > triedRows || rel.SkipsFaults() || rel.Temporal {
+	if rows > triedRows || rel.SkipsFaults() || rel.Temporal || rows > triedRowsIfQuadratic && s.prefersBackfill(rel) {
 		return nil
 	}
 	old := cmp.Or(rel.Replaces, rel.ID)
 	return s.db.o.Circuits.Try(ctx, old, func(ctx context.Context) error { return s.session.Try(ctx, rel.Query) })
+}
+
+// prefersBackfill reports whether a view's query scans a relation for each row, and a backfill will find the same errors without doing so.
+// A backfill sees only committed definitions and rows.
+func (s *Changer) prefersBackfill(rel *catalog.Relation) bool {
+	snap, committed, tx := s.snapshot(), s.db.o.Catalog.Current().In(s.session.Database()), s.session.Tx()
+	for _, id := range rel.DependsOn {
+		if snap.Version(id) != committed.Version(id) || tx != nil && tx.Changed(id) {
+			return false
+		}
+	}
+	if q, err := ViewQuery(rel, snap); err != nil || !optimize.ScansForEachRow(optimize.Optimize(q)) {
+		return false
+	}
+	p, err := CompileView(rel, snap, neverRun)
+	return err == nil && p.Class != ivm.Recompute
 }
