@@ -123,7 +123,7 @@ func (t *TopK) Step(_ context.Context, _ delta.Position, batches []processors.Ba
 		t.load(g)
 		t.now = leaders{list: t.now.list[:0], skip: t.spec.Offset}
 		if t.spec.AppendOnly {
-			t.merge(in.changes(slot))
+			t.merge(t.candidates(slot))
 		} else {
 			in.apply(g, in.changes(slot))
 			in.rows.Ascend(in.roots[g], func(n uint32, count int64) bool { return t.now.add(&t.spec, in.entry(n), count) })
@@ -136,6 +136,24 @@ func (t *TopK) Step(_ context.Context, _ delta.Position, batches []processors.Ba
 	t.lost, t.won = nil, nil
 	t.settle(!t.spec.AppendOnly)
 	return out, nil
+}
+
+// candidates returns, in order, the inserted entries of a touched group that may be among its first. One winner needs no sort.
+func (t *TopK) candidates(slot int) []change {
+	in := t.inputs[0]
+	if t.spec.Ranking != RowNumber || t.spec.Limit != 1 {
+		return in.changes(slot)
+	}
+	list, least := in.staged[in.starts[slot]:in.starts[slot+1]], 0
+	for i, c := range list {
+		if c.weight <= 0 { // the entry may cancel another
+			return in.changes(slot)
+		}
+		if bytes.Compare(c.entry, list[least].entry) < 0 {
+			least = i
+		}
+	}
+	return list[least : least+1]
 }
 
 // load reads what was put out for a group into old.

@@ -35,6 +35,10 @@ func (p *Program) compile(e expr.Expr) (node, error) {
 		return p.compileCase(e)
 	case *expr.Coalesce:
 		return p.compileCoalesce(e)
+	case *expr.NullIf:
+		if c, ok := e.Right.(*expr.Const); ok && !c.Value.IsNull() && e.Eq.Routine == nil && formOf(c.Typ) == ints && comparable(e.Left.Type(), c.Typ) {
+			return p.compileNullIf(e.Left, c.Value.Int())
+		}
 	case *expr.Call, *expr.Cast, *expr.AnyAll:
 		n, err := p.compileFast(e)
 		if n != nil || err != nil {
@@ -344,6 +348,26 @@ func (v *vec) fill(b *batch, n node, where []bool, t row.Type) error {
 	return nil
 }
 
+// compileNullIf is NULLIF of an integer and a constant, the usual guard of a division.
+func (p *Program) compileNullIf(e expr.Expr, excluded int64) (node, error) {
+	p.fast = false // as in the hash of released plans
+	arg, err := p.compile(e)
+	if err != nil {
+		return nil, err
+	}
+	return func(b *batch, active []bool) (*vec, error) {
+		v, err := arg(b, active)
+		if err != nil || !slices.Contains(v.ints, excluded) {
+			return v, err
+		}
+		out := &vec{form: ints, mask: v.mask, ints: v.ints, null: make([]bool, len(v.ints))}
+		for i, x := range v.ints {
+			out.null[i] = x == excluded || v.isNull(i)
+		}
+		return out, nil
+	}, nil
+}
+
 func (p *Program) compileCoalesce(e *expr.Coalesce) (node, error) {
 	nodes := make([]node, len(e.Args))
 	for i, a := range e.Args {
@@ -354,18 +378,20 @@ func (p *Program) compileCoalesce(e *expr.Coalesce) (node, error) {
 		nodes[i] = n
 	}
 	return func(b *batch, active []bool) (*vec, error) {
+		v, err := nodes[0](b, active)
+		if err != nil || v.null == nil && e.Args[0].Type() == e.Typ {
+			return v, err
+		}
 		out := newVec(formOf(e.Typ), b.n)
 		open := make([]bool, b.n)
 		for i := range open {
 			open[i] = active == nil || active[i]
 		}
-		for _, n := range nodes {
-			if !slices.Contains(open, true) {
-				break
-			}
-			v, err := n(b, open)
-			if err != nil {
-				return nil, err
+		for k := 0; k < len(nodes) && slices.Contains(open, true); k++ {
+			if k > 0 {
+				if v, err = nodes[k](b, open); err != nil {
+					return nil, err
+				}
 			}
 			for i := range open {
 				if open[i] && !v.isNull(i) {
