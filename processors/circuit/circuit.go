@@ -45,6 +45,8 @@ type node struct {
 	firstRow int
 	// needsWhole says that an operator after the node must get a tick in one step, and reachesState that an operator after it has state.
 	needsWhole, reachesState bool
+	// forks says that the node, or an operator after it, has several readers.
+	forks bool
 	// stepping is set during the operator's Step, when its state cannot be evicted.
 	stepping bool
 	// hasRight is set once a piece has brought the operator the right input of the running step: see takesRightFirst.
@@ -95,6 +97,8 @@ type Circuit struct {
 	disk     Disk
 	filling  bool
 	sizes    Sizes
+	// rightInputs is the number of nodes at the start of order that compute the inputs which operators take first.
+	rightInputs int
 }
 
 // New opens the circuit of a view: what stands on the output wire, whose columns are schema.

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// planPieces chooses the order in which the nodes are stepped, and sets needsWhole and reachesState of each node.
+// planPieces chooses the order in which the nodes are stepped, and sets needsWhole, reachesState and forks of each node.
 func (c *Circuit) planPieces() {
 	places := c.orderNodes()
 	follows := make([]int, len(c.nodes)) // the last place that must have been stepped before the node may push a piece
@@ -19,6 +19,7 @@ func (c *Circuit) planPieces() {
 			in := &c.nodes[w]
 			in.needsWhole = in.needsWhole || n.needsWhole || !acceptsPieces(n.operator, k)
 			in.reachesState = in.reachesState || n.reachesState || stateful
+			in.forks = in.forks || n.forks || in.readers > 1
 			if follows[w] = max(follows[w], follows[i]); k == 0 && takesRightFirst(n.operator) {
 				follows[w] = max(follows[w], places[n.inputs[1]])
 			}
@@ -45,6 +46,7 @@ func (c *Circuit) orderNodes() []int {
 			add(n.inputs[1])
 		}
 	}
+	c.rightInputs = len(c.order)
 	for i := range c.nodes {
 		add(Wire(i))
 	}

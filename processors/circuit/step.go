@@ -24,6 +24,8 @@ type stepper struct {
 	overflow processors.Overflow
 	// wires are those of the tick itself, as opposed to those of a piece.
 	wires []processors.Batch
+	// pushed are the inputs that pushRetracting has read.
+	pushed []int
 	// outputs is the result so far, and held its footprint. compacted is the footprint that was left when it was last consolidated.
 	outputs         []processors.Batch
 	held, compacted int
@@ -67,12 +69,17 @@ func (s *stepper) run(ctx context.Context, wires []processors.Batch, whole bool,
 	defer release(wires)
 	sizes := make([]int, len(s.nodes)) // of the wires
 	left := make([]int, len(s.nodes))  // readers that have not read the wire yet
-	for _, i := range s.order {
+	for place, i := range s.order {
+		if whole && place == s.rightInputs {
+			if err := s.pushRetracting(ctx, laps); err != nil {
+				return err
+			}
+		}
 		n := &s.nodes[i]
 		left[i] = n.readers
 		changed := slices.ContainsFunc(n.inputs, func(w Wire) bool { return wires[w].Len() > 0 })
 		switch {
-		case !whole && !changed:
+		case !whole && !changed, slices.Contains(s.pushed, i):
 			continue
 		case n.operator == nil:
 			wires[i], err = s.readInput(ctx, i, laps)
@@ -112,18 +119,36 @@ func (s *stepper) takesPieces(n *node) bool {
 	return s.sizes.Piece > 0 && !n.needsWhole && s.step.Sink != nil
 }
 
+// changeOf returns the tick's change of an input's relation, with all columns. It is empty for an operator.
+func (s *stepper) changeOf(n *node) processors.Batch {
+	if n.operator != nil {
+		return processors.Batch{}
+	}
+	d := s.inputs[n.relation]
+	return processors.Batch{Rows: d.Rows, Weights: d.Weights}
+}
+
+// pieceRows returns how many rows of an input's change are passed on at once.
+func (s *stepper) pieceRows(n *node) int {
+	all := s.changeOf(n)
+	if all.Len() == 0 || !s.takesPieces(n) || !n.reachesState || all.Footprint() <= int(s.sizes.Piece) {
+		return all.Len()
+	}
+	b := op.Columns(all, n.columns)
+	defer b.Release()
+	return 1 + all.Len()/(1+b.Footprint()/int(s.sizes.Piece))
+}
+
 // readInput returns the rows of an input. Of a large input it pushes all pieces but the last.
 func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.Batch, error) {
 	n := &s.nodes[i]
-	all := processors.Batch{Rows: s.inputs[n.relation].Rows, Weights: s.inputs[n.relation].Weights}
-	b, err := n.input(all)
-	if err != nil || !s.takesPieces(n) || !n.reachesState || b.Footprint() <= int(s.sizes.Piece) {
-		return b, err
+	all, size := s.changeOf(n), s.pieceRows(n)
+	if size >= all.Len() {
+		return n.input(all)
 	}
-	size := 1 + all.Len()/(1+b.Footprint()/int(s.sizes.Piece))
-	b.Release()
 	for from := 0; ; from += size {
-		if b, err = n.input(all.Slice(from, min(from+size, all.Len()))); err != nil || from+size >= all.Len() {
+		b, err := n.input(all.Slice(from, min(from+size, all.Len())))
+		if err != nil || from+size >= all.Len() {
 			return b, err
 		}
 		err = s.push(ctx, i, b, laps)

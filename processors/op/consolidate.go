@@ -27,7 +27,7 @@ func NewConsolidator(schema *arrow.Schema) (*Consolidator, error) {
 // Consolidate returns b without rows that cancel, retractions first. A batch without retractions is given as it is.
 func (c *Consolidator) Consolidate(b processors.Batch) processors.Batch {
 	n := b.Len()
-	if !retracts(b) || n == 0 {
+	if !Retracts(b) || n == 0 {
 		return b.Retain()
 	}
 	c.codec.Encode(b.Rows.Columns(), 0, n, &c.rows)
@@ -60,6 +60,7 @@ func (c *Consolidator) Consolidate(b processors.Batch) processors.Batch {
 	return processors.Batch{Rows: TakeRecord(b.Rows, rows), Weights: out}
 }
 
-func retracts(b processors.Batch) bool {
+// Retracts reports whether a batch has a negative weight.
+func Retracts(b processors.Batch) bool {
 	return slices.ContainsFunc(b.Weights, func(w int64) bool { return w < 0 })
 }

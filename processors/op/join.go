@@ -158,12 +158,12 @@ func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	}()
 	left, right := in[0], in[1]
 	// A row that came and went belongs to neither state. In an output that overflows, its retraction could also precede its insertion.
-	if right.Len() > 0 && retracts(left) || j.overflow.Take != nil {
+	if right.Len() > 0 && Retracts(left) || j.overflow.Take != nil {
 		left, right = j.left.sums.Consolidate(left), j.right.sums.Consolidate(right)
 		defer left.Release()
 		defer right.Release()
 	}
-	if right.Len() > 0 && retracts(left) {
+	if right.Len() > 0 && Retracts(left) {
 		retracted := 0
 		for retracted < left.Len() && left.Weights[retracted] < 0 {
 			retracted++

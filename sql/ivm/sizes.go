@@ -3,6 +3,7 @@ package ivm
 import (
 	"context"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
@@ -10,10 +11,26 @@ import (
 
 // SetSizes says when the view's circuit divides its work. No operator is partitioned where the order of rows matters.
 func (p *Program) SetSizes(s circuit.Sizes) {
-	if t := p.time; p.AppendOnly || t.watermarks != nil || t.sequenced || len(t.lookingUp) > 0 {
+	if p.DependsOnOrder() {
 		s.Partition = 0
 	}
 	p.graph.SetSizes(s)
+}
+
+// DependsOnOrder reports whether the order of the rows within a tick matters to the view.
+func (p *Program) DependsOnOrder() bool {
+	t := p.time
+	return p.AppendOnly || t.watermarks != nil || t.sequenced || len(t.lookingUp) > 0
+}
+
+// ChangesMeet reports whether the changes of some of the view's inputs reach both sides of a join.
+func (p *Program) ChangesMeet(changes func(delta.RelationID) bool) bool {
+	return p.time.arrivals == nil && p.graph.ChangesMeet(changes)
+}
+
+// ReadsColumn reports whether the view's circuit needs a column of an input.
+func (p *Program) ReadsColumn(relation delta.RelationID, column int) bool {
+	return p.graph.ReadsColumn(relation, column)
 }
 
 // Partitioned returns the operators whose state can be saved while the view runs.

@@ -22,6 +22,9 @@ const parallelRows = 512
 func (mt *maintainer) stepCircuits(ctx context.Context, t *tick.Tick, to log.Position, b *heap.Batch) error {
 	appends := countAppends(t)
 	for i, level := range mt.levels {
+		if err := mt.stepDeferred(ctx, i, t, b); err != nil {
+			return err
+		}
 		for _, v := range level {
 			v.stepping = stepping{selected: v.selected[:0], appends: appends}
 		}
@@ -86,7 +89,9 @@ func (mt *maintainer) stepLevel(ctx context.Context, level []*view, t *tick.Tick
 		if to != t.To {
 			v.divided = t.To
 		}
-		if !v.hasTaken(t.To) { // a guest may have been quicker
+		if v.deferred {
+			v.step(ctx, nil, to, m, write)
+		} else if !v.hasTaken(t.To) { // a guest may have been quicker
 			v.step(ctx, t.Deltas, to, m, write)
 		}
 	}
@@ -94,6 +99,9 @@ func (mt *maintainer) stepLevel(ctx context.Context, level []*view, t *tick.Tick
 		v.mu.Lock()
 		mt.o.relief.begin(v)
 		work := v.countSelectedRows(t.Deltas)
+		if v.deferred {
+			work, v.selected = 0, nil
+		}
 		idle := !v.isDue(t.To) || work == 0 && (to != t.To || v.skip(&m, to)) || v.isRecomputed()
 		mt.o.relief.end(v)
 		if v.mu.Unlock(); idle {
@@ -265,9 +273,14 @@ func (mt *maintainer) emitPiece(ctx context.Context, v *view, piece delta.Delta,
 	if last {
 		return mt.emit(ctx, v, piece, false, t, b)
 	}
+	return mt.stepReaders(ctx, t, b, func(part *tick.Tick) error { return mt.emit(ctx, v, piece, false, part, b) })
+}
+
+// stepReaders lets emit add a view's change to a new part of the tick t, and steps the view's readers with that part.
+func (mt *maintainer) stepReaders(ctx context.Context, t *tick.Tick, b *heap.Batch, emit func(part *tick.Tick) error) error {
 	part := &tick.Tick{From: t.From, To: t.To, Catalog: t.Catalog, Deltas: map[delta.RelationID]delta.Delta{}}
 	defer part.Release()
-	if err := mt.emit(ctx, v, piece, false, part, b); err != nil {
+	if err := emit(part); err != nil {
 		return err
 	}
 	return mt.stepCircuits(ctx, part, t.From, b)

@@ -53,6 +53,7 @@ type maintainer struct {
 	// be stepped in parallel.
 	levels    [][]*view
 	routes    [][]*route // by level
+	deferrals deferrals
 	backfills []*backfill
 	retries   map[delta.RelationID]retry
 	// stopped lists the views whose checkpoint files invalidate has yet to remove.
@@ -148,6 +149,8 @@ func (mt *maintainer) apply(ctx context.Context, t *tick.Tick, b *heap.Batch) er
 			return err
 		}
 	}
+	mt.deferrals.whole = t
+	defer mt.deferrals.close()
 	if err := mt.applyParts(ctx, t, b); err != nil {
 		return err
 	}

@@ -90,6 +90,8 @@ type view struct {
 	overlay *heap.Overlay
 	// divided is the end of the last tick in which the view's change was not one delta.
 	divided log.Position
+	// deferred says that the view gets the rows of the current tick from a deferral.
+	deferred bool
 
 	stepping
 	// edits is a change encoded for the heap; its keys and rows point into encoded.

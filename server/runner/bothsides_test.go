@@ -1,0 +1,93 @@
+package runner_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"testing"
+
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// The joins are small before and after each transaction, but all new rows of one side match all old rows of the other.
+func TestChangeOfBothSidesOfAJoinStopsNoView(t *testing.T) {
+	for name, c := range map[string]struct {
+		rows  int
+		views int
+		spill node.Spill
+	}{
+		"pieces of a step": {2000, 5, node.Spill{Circuit: circuit.Sizes{Piece: 50_000}}},
+		"parts of views":   {2000, 5, node.Spill{Tick: 500, Circuit: circuit.Sizes{Piece: 20_000}}},
+		"parts of tables":  {17_000, 1, node.Spill{Tick: 10_000}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			conn := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, Spill: c.spill}))
+			nodetest.Exec(t, conn, "CREATE TABLE t (id int PRIMARY KEY, k int); CREATE TABLE u (id int PRIMARY KEY, k int)",
+				fmt.Sprintf("INSERT INTO t SELECT generate_series(1, %d), 1; INSERT INTO u SELECT id, 2 FROM t", c.rows),
+				"CREATE MATERIALIZED VIEW vt AS TABLE t", "CREATE MATERIALIZED VIEW vu AS SELECT id, max(k) AS k FROM u GROUP BY 1")
+			joins := []string{"t a JOIN u b USING (k)", "t a FULL JOIN u b USING (k)", "t a JOIN t b ON a.k = b.k + 1", "vt a JOIN vu b USING (k)", "u a JOIN vt b USING (k)"}
+			for i, join := range joins[:c.views] {
+				nodetest.Exec(t, conn, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS SELECT a.id, b.id AS other, repeat('x', 2000 + (a.id + b.id) %% 2) FROM %s", i, join))
+			}
+			for _, by := range []int{1, -1} {
+				nodetest.Exec(t, conn, fmt.Sprintf("UPDATE t SET k = k + %d; UPDATE u SET k = k + %[1]d", by))
+				for i, want := range []int{0, 2 * c.rows, 0, 0, 0}[:c.views] {
+					answers(t, conn, fmt.Sprint("SELECT count(*) FROM v", i), fmt.Sprint(want))
+				}
+			}
+		})
+	}
+}
+
+func TestReorderedChangesGiveTheRowsOfTheQuery(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{Spill: node.Spill{Tick: 7, Circuit: circuit.Sizes{Piece: 150}}}))
+	table(t, c, 30)
+	nodetest.Exec(t, c, "CREATE TABLE u (k int, n numeric, tags text[], unread jsonb NOT NULL DEFAULT '1')", "CREATE TABLE e (k int) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW vt AS TABLE t", "CREATE MATERIALIZED VIEW vu AS TABLE u")
+	queries := []string{"SELECT id, n, tags FROM vt FULL JOIN vu USING (k)", "SELECT k, min(v), max(n), count(*) FROM vt LEFT JOIN u USING (k) GROUP BY k",
+		"SELECT id FROM t WHERE NOT EXISTS (SELECT FROM vu WHERE k = t.k AND n > 2)", "SELECT id, count(*) FROM vt JOIN e USING (k) GROUP BY 1",
+		"SELECT count(*) FROM vt, vu", "SELECT a.id, b.v FROM vt a JOIN vt b ON a.k = b.id", "SELECT id, n, count FROM v0 JOIN v3 USING (id)",
+		"SELECT id, (SELECT v FROM vt WHERE id + 1 = t.k) FROM t", "SELECT id, n FROM vt JOIN u USING (k) WHERE u.k = 3",
+		"SELECT id, 6 / (SELECT count(*) FROM vu) AS part FROM vt WHERE 1000 / (v + 1) >= 0", "WITH w AS (TABLE t) SELECT a.id, b.v FROM w a LEFT JOIN w b ON a.k = b.id"}
+	nodetest.Exec(t, c, "INSERT INTO u VALUES (1, 1)")
+	for i, q := range queries {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS %s", i, q))
+	}
+	nodetest.Exec(t, c, "UPDATE t SET v = -1; UPDATE u SET n = 2")
+	fails(t, c, "TABLE v9", "division by zero")
+	random := rand.New(rand.NewPCG(4, 6))
+	for range 4 {
+		nodetest.Exec(t, c, fmt.Sprintf(`UPDATE t SET k = nullif((id + %d) %% 9, 0), v = v + 1 + id %% 2; DELETE FROM t WHERE id = %[1]d;
+			UPDATE u SET k = (k + %d) %% 9; DELETE FROM u WHERE k = %[2]d; INSERT INTO e SELECT generate_series(1, 9) / 2;
+			INSERT INTO u SELECT i / 2, i / 4 * 1.50, ARRAY[NULL, 'a'] FROM generate_series(1, 12) i`, random.IntN(30), random.IntN(9)))
+		for i, q := range queries {
+			equals(t, c, fmt.Sprint("v", i), q)
+		}
+	}
+}
+
+// Allocated bytes stand for the work, because reading a row allocates.
+func TestCreatingAViewWithACorrelatedSubqueryTakesLinearWork(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{}))
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, k int, x text)", "INSERT INTO t SELECT i, i, md5(i::text) FROM generate_series(1, 2000) i", "SET miracledb.route = row")
+	work := func(query string) uint64 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW v AS "+query)
+		runtime.ReadMemStats(&after)
+		answers(t, c, "SELECT count(x) FROM v", "2000")
+		nodetest.Exec(t, c, "DROP MATERIALIZED VIEW v")
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	join := work("SELECT u.id, t.x FROM t u LEFT JOIN t USING (k)")
+	for _, query := range []string{"SELECT id, (SELECT x FROM t WHERE k = u.k) FROM t u", "SELECT id, ARRAY(SELECT x FROM t WHERE k = u.k ORDER BY x) AS x FROM t u",
+		"SELECT id, l.x FROM t u, LATERAL (SELECT x FROM t WHERE k = u.k ORDER BY x LIMIT 2) l"} {
+		if got := work(query); got > 10*join {
+			t.Errorf("%s allocates %d bytes, and a join %d", query, got, join)
+		}
+	}
+	fails(t, c, "UPDATE t SET k = 1; CREATE MATERIALIZED VIEW v AS SELECT id, (SELECT x FROM t WHERE k = u.k) FROM t u", "21000")
+	fails(t, c, "CREATE MATERIALIZED VIEW v AS SELECT id, (SELECT x FROM t WHERE k / 2 = u.k) FROM t u", "21000")
+}
