@@ -73,15 +73,22 @@ func acceptsPieces(o processors.Operator, input int) bool {
 	return false
 }
 
+// multiplies reports whether the node's operator can make many rows of one.
+func (n *node) multiplies() bool {
+	switch n.kind().(type) {
+	case *op.Join, *op.ExpiringJoin, *op.Lookup, *op.Expand:
+		return true
+	}
+	return false
+}
+
 // HoldsFanOut reports whether a step keeps all rows that a join or a table function makes, because they wait for a watermark. With
 // output, the same holds for rows that reach the circuit's output.
 func (c *Circuit) HoldsFanOut(output bool) bool {
 	multiplied := make([]bool, len(c.nodes))
 	for i := range c.nodes {
-		multiplied[i] = slices.ContainsFunc(c.nodes[i].inputs, func(w Wire) bool { return multiplied[w] })
+		multiplied[i] = c.nodes[i].multiplies() || slices.ContainsFunc(c.nodes[i].inputs, func(w Wire) bool { return multiplied[w] })
 		switch c.nodes[i].kind().(type) {
-		case *op.Join, *op.ExpiringJoin, *op.Lookup, *op.Expand:
-			multiplied[i] = true
 		case *op.Aggregate, *op.Buckets, *op.Closing:
 			multiplied[i] = false
 		case *op.Sequence, *op.Sessions:

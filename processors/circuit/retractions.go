@@ -52,14 +52,24 @@ func (c *Circuit) ReadsColumn(relation delta.RelationID, column int) bool {
 	})
 }
 
+// manyChanges is the number of changed rows from which an input counts as large if a join may make pieces of it.
+const manyChanges = 1024
+
 // findRetracting returns the unread inputs whose retractions must come first. It returns none if no input is large, because a join that
 // gets a whole tick orders the changes itself.
 func (s *stepper) findRetracting() (inputs []int) {
-	unread := s.order[s.rightInputs:]
-	if !slices.ContainsFunc(unread, func(i int) bool { return s.pieceRows(&s.nodes[i]) < s.changeOf(&s.nodes[i]).Len() }) {
+	unread, divided, many := s.order[s.rightInputs:], false, false
+	for _, i := range unread {
+		rows := s.changeOf(&s.nodes[i]).Len()
+		divided, many = divided || rows > s.pieceRows(&s.nodes[i]), many || rows >= manyChanges
+	}
+	if !divided && !many {
 		return nil
 	}
 	meets := s.findMeeting(func(id delta.RelationID) bool { return s.inputs[id].Len() > 0 })
+	if !divided && !slices.ContainsFunc(unread, func(i int) bool { return meets[i] && s.nodes[i].multiplies() }) {
+		return nil
+	}
 	for _, i := range unread {
 		if n := &s.nodes[i]; meets[i] && s.takesPieces(n) && op.Retracts(s.changeOf(n)) {
 			inputs = append(inputs, i)

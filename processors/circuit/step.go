@@ -218,14 +218,11 @@ func (s *stepper) stepEvictedJoin(ctx context.Context, i int, in []processors.Ba
 // stepOnce calls an operator's Step, and also returns the footprint of the output that has been pushed already.
 func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch, whole bool) (out processors.Batch, pushed int, err error) {
 	n, own := &s.nodes[i], ctx
-	switch n.kind().(type) {
-	case *op.Join, *op.ExpiringJoin, *op.Lookup, *op.Expand:
-		if s.takesPieces(n) {
-			own = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(s.sizes.Piece), Take: func(b processors.Batch) error {
-				pushed += b.Footprint()
-				return s.push(ctx, i, b, &laps{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch
-			}})
-		}
+	if n.multiplies() && s.takesPieces(n) {
+		own = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(s.sizes.Piece), Take: func(b processors.Batch) error {
+			pushed += b.Footprint()
+			return s.push(ctx, i, b, &laps{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch
+		}})
 	}
 	taken := s.meter.Taken() - s.held
 	n.stepping = true

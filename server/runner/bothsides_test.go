@@ -41,6 +41,15 @@ func TestChangeOfBothSidesOfAJoinStopsNoView(t *testing.T) {
 	}
 }
 
+// Each change fits into a piece, but the rows that the first join makes of it do not.
+func TestChangeOfBothSidesOfALaterJoinStopsNoView(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, k int); CREATE TABLE u (id int PRIMARY KEY, k int); CREATE TABLE w (id int PRIMARY KEY, note text)",
+		"INSERT INTO t SELECT generate_series(1, 2000), 1; INSERT INTO u SELECT id, 2 FROM t; INSERT INTO w SELECT id, repeat('x', 2000) FROM t",
+		"CREATE MATERIALIZED VIEW v AS SELECT t.id, u.id AS other, note FROM t JOIN w USING (id) JOIN u USING (k)", "UPDATE t SET k = 2; UPDATE u SET k = 3")
+	answers(t, c, "SELECT count(*) FROM v", "0")
+}
+
 func TestReorderedChangesGiveTheRowsOfTheQuery(t *testing.T) {
 	c := latest(t, nodetest.StartWith(t, node.Config{Spill: node.Spill{Tick: 7, Circuit: circuit.Sizes{Piece: 150}}}))
 	table(t, c, 30)
