@@ -47,6 +47,9 @@ type node struct {
 	needsWhole, reachesState bool
 	// forks says that the node, or an operator after it, has several readers.
 	forks bool
+	// reachesJoin says that an operator after the node joins. retractsIntoJoin says that the node's retractions can insert rows into such a join,
+	// as through an outer join or an aggregate. If all retractions came first, that join would multiply rows that exist neither before nor after the tick.
+	reachesJoin, retractsIntoJoin bool
 	// stepping is set during the operator's Step, when its state cannot be evicted.
 	stepping bool
 	// hasRight is set once a piece has brought the operator the right input of the running step: see takesRightFirst.

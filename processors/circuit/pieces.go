@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// planPieces chooses the order in which the nodes are stepped, and sets needsWhole, reachesState and forks of each node.
+// planPieces chooses the order in which the nodes are stepped, and sets the fields that describe what comes after each node.
 func (c *Circuit) planPieces() {
 	places := c.orderNodes()
 	follows := make([]int, len(c.nodes)) // the last place that must have been stepped before the node may push a piece
@@ -15,11 +15,14 @@ func (c *Circuit) planPieces() {
 		n := &c.nodes[i]
 		n.needsWhole = n.needsWhole || places[i] <= follows[i]
 		_, stateful := n.operator.(processors.Stateful)
+		monotone, _ := n.kind().(processors.Monotone)
 		for k, w := range n.inputs {
 			in := &c.nodes[w]
 			in.needsWhole = in.needsWhole || n.needsWhole || !acceptsPieces(n.operator, k)
 			in.reachesState = in.reachesState || n.reachesState || stateful
 			in.forks = in.forks || n.forks || in.readers > 1
+			in.reachesJoin = in.reachesJoin || n.reachesJoin || n.joins()
+			in.retractsIntoJoin = in.retractsIntoJoin || n.retractsIntoJoin || n.reachesJoin && stateful && (monotone == nil || !monotone.Monotone(k))
 			if follows[w] = max(follows[w], follows[i]); k == 0 && takesRightFirst(n.operator) {
 				follows[w] = max(follows[w], places[n.inputs[1]])
 			}

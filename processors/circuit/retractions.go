@@ -15,7 +15,19 @@ import (
 // When both sides of a join change in pieces, the new rows of one side must not meet the old rows of the other. Such pairs cancel out, but
 // there may be far more of them than the join has before or after the tick. So retractions pass through the circuit before insertions.
 
-// findMeeting returns, for each node, whether its change reaches a join of which another side changes too.
+// joins reports whether the node's operator pairs the rows of several inputs.
+func (n *node) joins() bool {
+	_, union := n.operator.(op.Union)
+	return len(n.inputs) > 1 && !union
+}
+
+// Joins reports whether the circuit has a join of any kind.
+func (c *Circuit) Joins() bool {
+	return slices.ContainsFunc(c.nodes, func(n node) bool { return n.joins() })
+}
+
+// findMeeting returns, for each node, whether its change reaches a join of which another side changes too. It finds no node if the
+// changes must keep their order.
 func (c *Circuit) findMeeting(changes func(delta.RelationID) bool) []bool {
 	changed, joins, meets := make([]bool, len(c.nodes)), make([]bool, len(c.nodes)), make([]bool, len(c.nodes))
 	for i := range c.nodes {
@@ -26,6 +38,9 @@ func (c *Circuit) findMeeting(changes func(delta.RelationID) bool) []bool {
 			}
 		}
 		changed[i] = sides > 0 || n.operator == nil && changes(n.relation)
+		if changed[i] && n.retractsIntoJoin {
+			return meets
+		}
 		switch n.kind().(type) {
 		case *op.Join, *op.Regroup:
 			joins[i] = sides > 1
@@ -39,7 +54,7 @@ func (c *Circuit) findMeeting(changes func(delta.RelationID) bool) []bool {
 	return meets
 }
 
-// ChangesMeet reports whether the changes of some relations reach both sides of a join.
+// ChangesMeet reports whether the changes of some relations reach both sides of a join, and their retractions may come first.
 func (c *Circuit) ChangesMeet(changes func(delta.RelationID) bool) bool {
 	return slices.Contains(c.findMeeting(changes), true)
 }

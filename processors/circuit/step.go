@@ -146,9 +146,15 @@ func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.
 	if size >= all.Len() {
 		return n.input(all)
 	}
-	for from := 0; ; from += size {
-		b, err := n.input(all.Slice(from, min(from+size, all.Len())))
-		if err != nil || from+size >= all.Len() {
+	start := 0
+	if inserted := slices.IndexFunc(all.Weights, func(w int64) bool { return w > 0 }); n.retractsIntoJoin && inserted > 1 {
+		start = inserted // the change of a view begins with all its retractions, which now come last
+	}
+	for done := 0; ; {
+		from := (start + done) % all.Len()
+		count := min(size, all.Len()-from, all.Len()-done)
+		b, err := n.input(all.Slice(from, from+count))
+		if done += count; err != nil || done == all.Len() {
 			return b, err
 		}
 		err = s.push(ctx, i, b, laps)

@@ -71,6 +71,10 @@ type Join struct {
 	// overflow takes out early. held is the footprint of out, and counted is what the meter has of it.
 	overflow      processors.Overflow
 	held, counted int
+	// unpaired collects the changes of right rows without a partner while holdsUnpaired is set. Most of them cancel out by the end of the
+	// step, so they must not overflow.
+	unpaired      []processors.Batch
+	holdsUnpaired bool
 	// pending pairs: entry of the arranged side and row of the changing one.
 	entries []uint32
 	takes   []int32
@@ -154,9 +158,11 @@ func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	j.overflow, j.held, j.counted = processors.OverflowOf(ctx), 0, 0
 	defer func() {
 		releaseAll(j.out)
-		j.out, j.overflow = nil, processors.Overflow{}
+		releaseAll(j.unpaired)
+		j.out, j.unpaired, j.overflow = nil, nil, processors.Overflow{}
 	}()
 	left, right := in[0], in[1]
+	j.holdsUnpaired = left.Len() > 0 && right.Len() > 0
 	// A row that came and went belongs to neither state. In an output that overflows, its retraction could also precede its insertion.
 	if right.Len() > 0 && Retracts(left) || j.overflow.Take != nil {
 		left, right = j.left.sums.Consolidate(left), j.right.sums.Consolidate(right)
@@ -186,8 +192,9 @@ func (j *Join) finish(left processors.Batch, from int, right processors.Batch) (
 	}
 	j.left.rows.Sweep()
 	j.right.rows.Sweep()
+	j.out, j.unpaired = append(j.out, j.unpaired...), nil
 	out, err := concat(j.out)
-	if err != nil || !j.right.preserved || left.Len() == 0 || right.Len() == 0 {
+	if err != nil || !j.right.preserved || !j.holdsUnpaired {
 		return out, err
 	}
 	defer out.Release()
@@ -442,7 +449,12 @@ func (j *Join) alone(s *side, cols []arrow.Array, weights []int64, n int) error 
 			cols = append(nulls, cols...)
 		}
 	}
-	return j.put(newRecord(j.outSchema, cols, n), append([]int64(nil), weights...))
+	b := processors.Batch{Rows: newRecord(j.outSchema, cols, n), Weights: append([]int64(nil), weights...)}
+	if s == &j.right && j.holdsUnpaired {
+		j.unpaired = append(j.unpaired, b)
+		return gather(j.meter, b)
+	}
+	return j.put(b.Rows, b.Weights)
 }
 
 func allNull(t arrow.DataType, n int) arrow.Array {

@@ -50,6 +50,28 @@ func TestChangeOfBothSidesOfALaterJoinStopsNoView(t *testing.T) {
 	answers(t, c, "SELECT count(*) FROM v", "0")
 }
 
+// An update that keeps the keys must not leave the rows of an outer join without their partners in between: a later join would multiply them.
+func TestUpdateOfBothSidesOfAnOuterJoinStopsNoView(t *testing.T) {
+	for name, spill := range map[string]node.Spill{"one step": {}, "pieces": {Circuit: circuit.Sizes{Piece: 50_000}}, "parts": {Tick: 500, Circuit: circuit.Sizes{Piece: 20_000}}} {
+		t.Run(name, func(t *testing.T) {
+			c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, Spill: spill}))
+			for k, name := range []string{"w", "t", "u"} {
+				nodetest.Exec(t, c, fmt.Sprintf("CREATE TABLE %s (id int PRIMARY KEY, k int, x text); INSERT INTO %[1]s SELECT i, %d, md5(i::text) FROM generate_series(1, 2000) i", name, k))
+			}
+			nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW vt AS TABLE t", "CREATE MATERIALIZED VIEW tu AS SELECT id, vt.k, vt.x || u.x AS x FROM vt JOIN u USING (id)")
+			joins := []string{"w a LEFT JOIN t b USING (id) JOIN u c ON c.k = coalesce(b.k, 2)", "u b RIGHT JOIN t a USING (id) JOIN w c ON c.k = coalesce(b.k, 0)",
+				"w a LEFT JOIN tu b USING (id) JOIN w c ON c.k = coalesce(b.k, 0)"}
+			for i, join := range joins {
+				nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS SELECT repeat(a.x || c.x, 10), b.x FROM %s", i, join))
+			}
+			nodetest.Exec(t, c, "UPDATE t SET x = reverse(x); UPDATE u SET x = reverse(x)")
+			for i := range joins {
+				answers(t, c, fmt.Sprint("SELECT count(*) FROM v", i), "0")
+			}
+		})
+	}
+}
+
 func TestReorderedChangesGiveTheRowsOfTheQuery(t *testing.T) {
 	c := latest(t, nodetest.StartWith(t, node.Config{Spill: node.Spill{Tick: 7, Circuit: circuit.Sizes{Piece: 150}}}))
 	table(t, c, 30)

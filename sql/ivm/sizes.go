@@ -28,6 +28,9 @@ func (p *Program) ChangesMeet(changes func(delta.RelationID) bool) bool {
 	return p.time.arrivals == nil && p.graph.ChangesMeet(changes)
 }
 
+// Joins reports whether the view's circuit has a join of any kind.
+func (p *Program) Joins() bool { return p.graph.Joins() }
+
 // ReadsColumn reports whether the view's circuit needs a column of an input.
 func (p *Program) ReadsColumn(relation delta.RelationID, column int) bool {
 	return p.graph.ReadsColumn(relation, column)

@@ -89,7 +89,7 @@ func (mt *maintainer) deferViews(level int, part *tick.Tick) {
 		if changing == nil {
 			changing = mt.findChanging(part)
 		}
-		if v.needsRetractionsFirst(part.Catalog, changing) {
+		if v.needsRetractionsFirst(part.Catalog, changing) && !mt.hasJoiningReader(v) {
 			v.deferred, v.divided = true, part.To
 			g.views, inputs = append(g.views, v), append(inputs, v.inputs...)
 		}
@@ -149,6 +149,20 @@ func (v *view) needsRetractionsFirst(snap *catalog.Snapshot, changing map[delta.
 	}
 	return retracts && !v.hasOrderedReader && !v.isRecomputed() && !v.program.DependsOnOrder() &&
 		v.program.ChangesMeet(func(id delta.RelationID) bool { return changing[id] })
+}
+
+// hasJoiningReader reports whether a view with a join reads v, directly or not. That join would get the rows that v has between its
+// retractions and its insertions.
+func (mt *maintainer) hasJoiningReader(v *view) bool {
+	reached := map[delta.RelationID]bool{v.rel.ID: true}
+	for _, reader := range mt.views { // the views are in dependency order
+		if reader.broken == nil && !reader.isRecomputed() && slices.ContainsFunc(reader.inputs, func(id delta.RelationID) bool { return reached[id] }) {
+			if reached[reader.rel.ID] = true; reader.program.Joins() {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // stepPiece steps deferred views with a piece of an input, and passes their changes on as parts of the tick. It releases the piece.
