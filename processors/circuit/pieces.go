@@ -85,6 +85,15 @@ func (n *node) multiplies() bool {
 	return false
 }
 
+// reduces reports whether the node's operator makes few rows of many, which every piece of its input may replace.
+func (n *node) reduces() bool {
+	switch n.kind().(type) {
+	case *op.Aggregate, *op.Buckets, *op.TopK, *op.Multiplicity, *op.Regroup:
+		return true
+	}
+	return false
+}
+
 // HoldsFanOut reports whether a step keeps all rows that a join or a table function makes, because they wait for a watermark. With
 // output, the same holds for rows that reach the circuit's output.
 func (c *Circuit) HoldsFanOut(output bool) bool {

@@ -24,6 +24,8 @@ type stepper struct {
 	overflow processors.Overflow
 	// wires are those of the tick itself, as opposed to those of a piece.
 	wires []processors.Batch
+	// withheld are the outputs that withhold has not passed on yet, by node.
+	withheld map[int]processors.Batch
 	// pushed are the inputs that pushRetracting has read.
 	pushed []int
 	// outputs is the result so far, and held its footprint. compacted is the footprint that was left when it was last consolidated.
@@ -184,7 +186,35 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 		}
 	}
 	out, _, err := s.stepOnce(ctx, i, in, whole)
-	return out, err
+	if err != nil || !n.reachesJoin || !n.reduces() || whole && s.withheld[i].Len() == 0 {
+		return out, err
+	}
+	return s.withhold(ctx, i, out, whole)
+}
+
+// withhold sums the outputs of a node over the pieces of a step, and returns the sum at the step's end or once it fills a piece. A join
+// would otherwise replace all partners of a total for each piece. withhold releases out.
+func (s *stepper) withhold(ctx context.Context, i int, out processors.Batch, whole bool) (processors.Batch, error) {
+	parts := []processors.Batch{s.withheld[i], out}
+	delete(s.withheld, i)
+	all, err := op.Union{}.Step(ctx, s.to, parts)
+	if release(parts); err != nil || all.Len() == 0 {
+		return all, err
+	}
+	defer all.Release()
+	sums, err := op.NewConsolidator(all.Rows.Schema())
+	if err != nil {
+		return processors.Batch{}, err
+	}
+	sum := sums.Consolidate(all)
+	if whole || sum.Len() == 0 || sum.Footprint() >= int(s.sizes.Piece) {
+		return sum, nil
+	}
+	if s.withheld == nil {
+		s.withheld = map[int]processors.Batch{}
+	}
+	s.withheld[i] = sum
+	return processors.Batch{}, nil
 }
 
 // stepEvictedJoin takes the change of one side of a join in slices and pushes their output, so that the partners that one slice has read

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -96,6 +97,24 @@ func TestReorderedChangesGiveTheRowsOfTheQuery(t *testing.T) {
 		for i, q := range queries {
 			equals(t, c, fmt.Sprint("v", i), q)
 		}
+	}
+}
+
+// The count changes with each piece of the step, but the join must see only its last value.
+func TestAnAggregateReachesAJoinOncePerStep(t *testing.T) {
+	work := func(piece limit.Bytes) uint64 {
+		c := latest(t, nodetest.StartWith(t, node.Config{Spill: node.Spill{Circuit: circuit.Sizes{Piece: piece}}}))
+		nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u AS SELECT generate_series(1, 2000) AS id", "SET miracledb.route = row",
+			"CREATE MATERIALIZED VIEW v AS SELECT id, (SELECT count(*) FROM t WHERE v > 0) AS n, (SELECT max(v) FROM t) AS last FROM u")
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		nodetest.Exec(t, c, "INSERT INTO t SELECT i, i FROM generate_series(1, 10000) i", "UPDATE t SET v = v + 1")
+		answers(t, c, "SELECT n, last, count(*) FROM v GROUP BY 1, 2", "10000|10001|2000")
+		runtime.ReadMemStats(&after)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	if whole, pieces := work(64*limit.MiB), work(limit.KiB); pieces > 4*whole {
+		t.Errorf("the changes allocate %d bytes in pieces, and %d at once", pieces, whole)
 	}
 }
 
