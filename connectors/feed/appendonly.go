@@ -90,7 +90,7 @@ func (r *reader) inSharedOrder(v *version.Version, read func(visitor) error, fn 
 		}
 	}
 	sorted := r.o.Tally()
-	defer func() { _ = sorted.Close() }() // the next start removes any files that remain
+	defer sorted.Close()
 	var entry []byte
 	ordinal := int64(math.MaxInt64) // the members agree on the ordinals of all rows together, so they are given out again in the new order
 	err := read(func(o origin, _, one row.Row) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/auth"
@@ -61,7 +62,7 @@ type Options struct {
 	// Caller gives the search path of a user; nil: it is public.
 	Caller func(user string) (sql.Caller, error)
 	// Tally returns an empty tally, with which a replicated database sorts rows: see inSharedOrder.
-	Tally func() *heap.Tally
+	Tally func() *spill.Tally
 	// Shards is nil outside a sharded cluster. Split is that of the node's shard.
 	Shards *dist.Cluster
 	Split  log.Split

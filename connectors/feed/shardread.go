@@ -168,7 +168,7 @@ func (r *reader) byPartition(read func(visitor) error, fn visitor) error {
 	var at log.Position
 	var entry []byte
 	sorted, counts := r.o.Tally(), map[int32]int64{}
-	defer func() { _ = sorted.Close() }() // the next start removes any files that remain
+	defer sorted.Close()
 	flush := func() error {
 		return sorted.Each(func(entry []byte, _ int64) error {
 			one, _, err := row.DecodeRow(entry[8:], nil, nil)
@@ -182,7 +182,8 @@ func (r *reader) byPartition(read func(visitor) error, fn visitor) error {
 	placed := !numberedByShard(r.rel)
 	err := read(func(o origin, _, one row.Row) error {
 		if o.at != at && len(counts) > 0 {
-			err := errors.Join(flush(), sorted.Close())
+			err := flush()
+			sorted.Close()
 			if sorted, counts = r.o.Tally(), map[int32]int64{}; err != nil {
 				return err
 			}

@@ -5,9 +5,9 @@ import (
 	"context"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -32,4 +32,4 @@ func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.
 }
 
 // Tally returns an empty tally, with which a reader sorts more rows than fit into memory.
-func (f *Feed) Tally() *heap.Tally { return f.o.Tally() }
+func (f *Feed) Tally() *spill.Tally { return f.o.Tally() }

@@ -90,7 +90,7 @@ func (c *commit) addPartitioned(read func(add func(row.Row) error) error) error 
 		return errs.New(errs.Conflict, "the partition spec of Iceberg table %s has changed meanwhile", c.target.Member.Table)
 	}
 	sorted, at := c.feed.Tally(), c.timeColumn()
-	defer func() { _ = sorted.Close() }() // the next start removes any files that remain
+	defer sorted.Close()
 	var entry []byte
 	var count uint64
 	err := read(func(r row.Row) error {

@@ -16,7 +16,7 @@ var directCall = regexp.MustCompile(`\b(os\.(Open|OpenFile|OpenRoot|Create|Creat
 
 // mainPath lists the trees that run in the simulation.
 var mainPath = []string{"backup", "connectors/bus", "connectors/feed", "connectors/http", "connectors/live", "connectors/publish", "connectors/websocket",
-	"internal/lsm", "internal/peers", "log", "processors", "server/node", "server/runner", "sql", "views"}
+	"internal/lsm", "internal/peers", "internal/spill", "log", "processors", "server/node", "server/runner", "sql", "views"}
 
 // usesRealMachine lists the packages and files of those trees that may call the operating system, each with its reason.
 var usesRealMachine = map[string]string{

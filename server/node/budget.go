@@ -36,6 +36,9 @@ func (b budget) share(n, most limit.Bytes) limit.Bytes { return min(b.total/n, m
 // engine is the analytical engine's memory, with its cache of columns.
 func (b budget) engine() limit.Bytes { return b.total / 4 }
 
+// temporary is shared by the buffers of all data that is on its way to temporary files.
+func (b budget) temporary() limit.Bytes { return b.total / 12 }
+
 // tables are the sizes of the heap of tables.
 func (b budget) tables(o heap.Options) heap.Options {
 	o = b.viewRows(o)

@@ -12,14 +12,13 @@ import (
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 )
 
 // openChanges opens the change feed and what stands on it. It comes before the runner, which asks the publisher what history it needs.
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live,
 		Shards: n.shards, Frozen: n.traits.frozen, Split: n.dir.meta.Split,
-		Tally:  func() *heap.Tally { return n.Runner.Tally() },
+		Tally:  n.spill.NewTally,
 		Caller: func(user string) (sql.Caller, error) { return n.term().database.Caller(user) }})
 	n.openLogins()
 	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}

@@ -103,7 +103,7 @@ func openDataDir(fs vfs.FS, path string) (*dataDir, error) {
 	if err := d.takeLock(); err != nil {
 		return nil, err
 	}
-	vfs.MakePrivate(path, append([]string{"LOCK", metaName, lastBackupName, backup.LogFolder, featuresFolder, "engine", "spill", "subscriptions", "temporary", "transactions"},
+	vfs.MakePrivate(path, append([]string{"LOCK", metaName, lastBackupName, backup.LogFolder, featuresFolder, "engine", "spill", "subscriptions", "temporary"},
 		storeFolders...)...)
 	d.paused = d.has(pausedSignal)
 	if err = d.checkRestored(); err == nil {

@@ -23,7 +23,7 @@ type exchangeFault struct {
 // database keeps the stages of its views wherever it is restored.
 func (n *Node) runExchange(ctx context.Context, t *term) error {
 	return exchange.Run(ctx, exchange.Options{Log: t.log, Sequencer: t.sequencer, Catalog: n.Catalog, Tables: n.Tables, Versions: n.Versions,
-		Shards: n.shards, Feed: n.Bus.Feed, Tally: n.Runner.Tally, Clock: orSystem(n.config.Log.Clock),
+		Shards: n.shards, Feed: n.Bus.Feed, Tally: n.spill.NewTally, Clock: orSystem(n.config.Log.Clock),
 		Failed: func(err error) {
 			n.streams.Lock()
 			defer n.streams.Unlock()

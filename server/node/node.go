@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
@@ -76,6 +77,7 @@ type Node struct {
 
 	present     atomic.Pointer[term]
 	temporaries *temporary.Store
+	spill       *spill.Space
 
 	gate         *access.Gate
 	audited      chan access.Event
@@ -217,7 +219,20 @@ func (n *Node) openTLS() (err error) {
 	return err
 }
 
+// openSpill empties the directory of temporary data, and the one in which earlier releases kept large transactions.
+func (n *Node) openSpill() (err error) {
+	if err := n.dir.fs.RemoveAll(n.dir.dir("transactions")); err != nil {
+		return err
+	}
+	buffer := n.budget.viewRows(heap.Options{Batch: n.config.Spill.Batch}).Batch
+	n.spill, err = spill.Open(spill.Options{FS: n.dir.fs, Dir: n.dir.dir("spill"), Memory: n.budget.temporary(), Buffer: buffer, Room: n.disk.Room})
+	return err
+}
+
 func (n *Node) openStores(ctx context.Context) (err error) {
+	if err := n.openSpill(); err != nil {
+		return err
+	}
 	if err := n.findStartSpace(); err != nil { // a clone or a restore may have taken the space
 		return err
 	}
@@ -280,7 +295,7 @@ func (n *Node) openSQL() (err error) {
 	if err := n.openChanges(); err != nil {
 		return err
 	}
-	if n.temporaries, err = temporary.Open(n.dir.fs, n.dir.dir("temporary"), n.fatal); err != nil {
+	if n.temporaries, err = temporary.Open(n.dir.fs, n.dir.dir("temporary"), n.spill, n.fatal); err != nil {
 		return err
 	}
 	n.onClose(n.temporaries.Close)
@@ -294,7 +309,7 @@ func (n *Node) openSQL() (err error) {
 		EvictAlways: n.config.Spill.State, Frozen: n.traits.frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.fs, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
-		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, WithoutViews: n.config.WithoutViews,
+		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
 		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.meta.Shard, Split: n.dir.meta.Split,
 		OlderMembers: n.hasOlderMembers, CheckpointRecords: n.config.Spill.Checkpoint, Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {

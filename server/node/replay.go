@@ -22,9 +22,9 @@ func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[d
 	var opened Node // for its closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
 	o := runner.Options{Replicated: n.Runner.Replicated(), FS: n.dir.fs, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: newCatalog(), LargeTick: n.config.Spill.Tick,
-		Versions: &views.Latest[*version.Version]{}, Codec: n.codec, Compile: n.compile, Memory: n.config.budget().views, MarkTime: func(context.Context) error { return nil }}
+		Versions: &views.Latest[*version.Version]{}, Spill: n.spill, Codec: n.codec, Compile: n.compile, Memory: n.config.budget().views, MarkTime: func(context.Context) error { return nil }}
 	for name, store := range map[string]**heap.Store{"tables": &o.Tables, "views": &o.Views} {
-		if *store, err = heap.Open(heap.Options{FS: n.dir.fs, Dir: filepath.Join(dir, name), Fatal: n.fatal}); err != nil {
+		if *store, err = heap.Open(heap.Options{FS: n.dir.fs, Dir: filepath.Join(dir, name), Spill: n.spill, Fatal: n.fatal}); err != nil {
 			return nil, err
 		}
 		opened.onClose((*store).Close)
@@ -80,6 +80,6 @@ func (l logPrefix) ReadFrom(ctx context.Context, after log.Position, maxBytes in
 // MemberOptions returns what a second runner over the node's log, and its feed, need besides their stores. Tests run a
 // member of a cluster in the same process with them.
 func (n *Node) MemberOptions() (runner.Options, feed.Options) {
-	return runner.Options{Replicated: true, Catalog: newCatalog(), Codec: n.codec, Compile: n.compile, LargeTick: n.config.Spill.Tick, Clock: n.config.Log.Clock},
+	return runner.Options{Replicated: true, Catalog: newCatalog(), Codec: n.codec, Compile: n.compile, LargeTick: n.config.Spill.Tick, Clock: n.config.Log.Clock, Spill: n.spill},
 		feed.Options{Codec: n.codec, Query: n.live}
 }

@@ -120,12 +120,12 @@ func (n *Node) openTerm() *term {
 	if n.traits.externalLog {
 		hurry = nil // the cluster's clients write to tables past the sequencer
 	}
-	t.sequencer = txn.New(txn.Options{Log: t.log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, FS: n.dir.fs, Dir: n.dir.dir("transactions"), Spill: n.config.Spill.Transaction,
+	t.sequencer = txn.New(txn.Options{Log: t.log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, Space: n.spill, Spill: n.config.Spill.Transaction,
 		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
 	o := session.Options{Log: t.log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
 		Publisher: n.publisher, Purges: n.purger, Storage: n.storage, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads, Shard: n.config.Shard, Shards: n.shards, Frozen: n.traits.frozen || n.sandbox,
-		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillFS: n.dir.fs, SpillDir: n.dir.dir("spill"),
+		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, Spill: n.spill,
 		Features: n.dir.dir("features"), Audit: n.auditStatement, Slow: n.logSlow, Settings: n.config.TextModels.addTo(n.config.LLM.settings()), MaxSessions: maxSessions(), Meter: n.metrics.sql}
 	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {
 		o.Settings["ssl"] = "on"

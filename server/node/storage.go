@@ -19,7 +19,7 @@ var otherFiles = []struct {
 	{"commit index", []string{backup.LogFolder + "/commits"}},
 	{"key indexes", []string{backup.LogFolder + "/keys"}},
 	{"view checkpoints", []string{"circuits"}},
-	{"temporary files", []string{"engine", "spill", "subscriptions", "temporary", "transactions"}},
+	{"temporary files", []string{"engine", "spill", "subscriptions", "temporary"}},
 	{"features", []string{featuresFolder}},
 }
 

@@ -5,12 +5,13 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
 // groupOverflow is what a grouping writes to disk once memory is full. The groups that it has stay in memory and stop growing.
 type groupOverflow struct {
-	file spillFile
+	file *spill.File
 	// rows are those of new groups, each after the values of the group expressions. Each part is aggregated later by itself.
 	rows *partitions
 	both row.Row
@@ -28,8 +29,8 @@ type deferredArgs struct {
 
 // startOverflow also moves the arguments that wait for their order to disk.
 func (op *aggregateOp) startOverflow(x *execution, g *grouping) error {
-	o := &groupOverflow{file: spillFile{s: x.shared}, deferred: make([]*deferredArgs, len(op.calls))}
-	o.rows, g.overflow = newPartitions(&o.file, g.level), o
+	o := &groupOverflow{file: x.newFile(), deferred: make([]*deferredArgs, len(op.calls))}
+	o.rows, g.overflow = newPartitions(o.file, g.level), o
 	for i, call := range op.calls {
 		if !call.distinct && call.order == nil && !call.collects() {
 			continue
@@ -66,9 +67,7 @@ func (o *groupOverflow) sort() (err error) {
 		if d == nil {
 			continue
 		}
-		if err := d.sorter.sort(); err != nil {
-			return err
-		}
+		d.sorter.sort()
 		if d.head, d.more, err = d.sorter.next(); err != nil {
 			return err
 		}
@@ -139,7 +138,7 @@ type spillingCollector struct {
 }
 
 func (c *spillingCollector) Add(ctx *expr.Ctx, args []row.Value) error {
-	if c.bytes += row.Row(args).Bytes(); c.bytes > c.x.budget/leastShare && c.x.spill.Dir != "" {
+	if c.bytes += row.Row(args).Bytes(); c.bytes > c.x.budget/leastShare && c.x.canSpill() {
 		if err := c.spill(); err != nil {
 			return err
 		}
@@ -166,9 +165,8 @@ func (c *spillingCollector) Result(ctx *expr.Ctx) (row.Value, error) {
 	}
 	err := c.spill()
 	if err == nil && c.sorter != nil {
-		if err = c.sorter.sort(); err == nil {
-			err = eachRow(c.x, opened{c.sorter.cursor()}, c.items.add)
-		}
+		c.sorter.sort()
+		err = eachRow(c.x, opened{c.sorter.cursor()}, c.items.add)
 	}
 	if err != nil {
 		return row.Null, err
@@ -198,7 +196,7 @@ func (c *spillingCollector) close() {
 // withOverflow yields the groups in memory, and then those of each part on disk.
 func (op *aggregateOp) withOverflow(x *execution, g *grouping, inMemory cursor) cursor {
 	parts := g.overflow.rows.runs[:]
-	return &sequenceCursor{current: inMemory, release: g.overflow.file.close, following: func() (cursor, error) {
+	return &sequenceCursor{current: inMemory, release: func() { x.discard(g.overflow.file) }, following: func() (cursor, error) {
 		for len(parts) > 0 && parts[0].empty() {
 			parts = parts[1:]
 		}

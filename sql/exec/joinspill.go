@@ -12,7 +12,7 @@ const joinLevels = 2
 // partitioned is a grace hash join: it divides both sides by their keys' hash, and joins each pair of parts. mem counts the
 // rows that right has read ahead.
 func (op *joinOp) partitioned(x *execution, left, right cursor, mem *reservation) (cursor, error) {
-	file, hasher := &spillFile{s: x.shared}, newTable(op.keyTypes)
+	file, hasher := x.newFile(), newTable(op.keyTypes)
 	divide := func(in cursor, keys []expr.Evaluator) (*partitions, error) {
 		parts := newPartitions(file, op.level)
 		return parts, eachRow(x, opened{in}, func(r row.Row) error {
@@ -34,7 +34,7 @@ func (op *joinOp) partitioned(x *execution, left, right cursor, mem *reservation
 		return nil, err
 	}
 	at := 0
-	return &sequenceCursor{release: file.close, following: func() (cursor, error) {
+	return &sequenceCursor{release: func() { x.discard(file) }, following: func() (cursor, error) {
 		if at == len(lefts.runs) {
 			return nil, nil
 		}

@@ -29,7 +29,7 @@ func hashableIn(s *expr.Subquery) bool {
 func (s *shared) in(p expr.Subplan, values row.Row) (_ row.Value, known bool, _ error) {
 	sub := s.plans[p]
 	all := s.results[sub]
-	if all == nil || !sub.hashable || s.spill.Dir == "" {
+	if all == nil || !sub.hashable || !s.canSpill() {
 		return row.Null, false, nil
 	}
 	m := &all.members

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
 // rowSet is a spool of distinct rows that answers each lookup at once, which sorting and partitioning cannot. Its hash table
@@ -46,7 +47,7 @@ func (s *rowSet) add(r row.Row) error {
 	if s.mem.grow(tableEntryBytes); s.rows.disk != nil {
 		s.mem.grow(r.Bytes())
 	}
-	if s.mem.full() && s.mem.s.spill.Dir != "" {
+	if s.mem.full() && s.mem.s.canSpill() {
 		return s.spill()
 	}
 	return nil
@@ -63,7 +64,7 @@ func (s *rowSet) has(r row.Row) (bool, error) {
 // probe looks for r in the index. When r is not found, free is the place for it.
 func (s *rowSet) probe(r row.Row) (found bool, free int64, err error) {
 	hash := s.table.hash(r)
-	free, err = s.index.scan(s.index.home(hash), probeBytes, func(e slot) (bool, error) {
+	free, err = s.index.scan(s.index.home(hash), func(e slot) (bool, error) {
 		if e.number == 0 || e.hash != hash {
 			return e.number != 0, nil
 		}
@@ -81,7 +82,7 @@ func (s *rowSet) spill() error {
 	}
 	s.table = newTable(s.table.types)
 	s.mem.release()
-	s.index = &hashFile{file: &spillFile{s: s.mem.s}, bits: bits.Len(uint(len(slots))) + 2}
+	s.index = newHashFile(s.mem.s, bits.Len(uint(len(slots)))+2)
 	if err := s.index.append(slots); err != nil {
 		return err
 	}
@@ -92,14 +93,14 @@ func (s *rowSet) close() {
 	s.rows.close()
 	s.mem.release()
 	if s.index != nil {
-		s.index.file.close()
+		s.mem.s.discard(s.index.file)
 	}
 }
 
 const (
 	slotBytes = 16
-	// probeBytes is how much a lookup reads at once. It nearly always reaches an empty slot.
-	probeBytes = 16 * slotBytes
+	// bucketBytes is the size of a block of slots. A lookup nearly always reaches an empty slot in the first block that it reads.
+	bucketBytes = 32 * slotBytes
 )
 
 // slot has a row's hash and its number, counted from 1; 0: the slot is empty.
@@ -116,21 +117,34 @@ func (e slot) appendTo(b []byte) []byte {
 // probing runs on past the file's end instead of wrapping. Clusters of slots are thus in the order of their hashes, and the
 // table doubles in one sequential pass.
 type hashFile struct {
-	file   *spillFile
-	bits   int
+	s    *shared
+	file *spill.File
+	bits int
+	// size is that of the slots in the file. The offsets of slots leave out the headers of its blocks.
+	size int64
+	// buffer has the block that was read last, or the one that is being built.
 	buffer []byte
+}
+
+func newHashFile(s *shared, bits int) *hashFile {
+	return &hashFile{s: s, file: s.newFile(), bits: bits}
+}
+
+// bucket returns the block that has the slot at an offset.
+func bucket(at int64) spill.Block {
+	return spill.Block{Offset: at / bucketBytes * (spill.HeaderBytes + bucketBytes), Size: bucketBytes}
 }
 
 // home is the offset of the first slot that a hash may take.
 func (h *hashFile) home(hash uint64) int64 { return int64(hash>>(64-h.bits)) * slotBytes }
 
-// scan visits the slots from an offset on, reading step bytes at once. It gives the offset at which visit stopped, or the file's end.
-func (h *hashFile) scan(at, step int64, visit func(slot) (more bool, err error)) (_ int64, err error) {
-	for at < h.file.size {
-		if h.buffer, err = h.file.read(block{at, min(step, h.file.size-at)}, h.buffer); err != nil {
+// scan visits the slots from an offset on. It gives the offset at which visit stopped, or the file's end.
+func (h *hashFile) scan(at int64, visit func(slot) (more bool, err error)) (_ int64, err error) {
+	for at < h.size {
+		if h.buffer, err = h.file.Read(bucket(at), h.buffer); err != nil {
 			return 0, err
 		}
-		for b := h.buffer; len(b) > 0; b, at = b[slotBytes:], at+slotBytes {
+		for b := h.buffer[at%bucketBytes:]; len(b) > 0; b, at = b[slotBytes:], at+slotBytes {
 			if more, err := visit(slot{binary.LittleEndian.Uint64(b), int(binary.LittleEndian.Uint64(b[8:]))}); err != nil || !more {
 				return at, err
 			}
@@ -139,9 +153,16 @@ func (h *hashFile) scan(at, step int64, visit func(slot) (more bool, err error))
 	return at, nil
 }
 
-// put fills the empty slot at an offset with the newest row.
-func (h *hashFile) put(at int64, e slot) error {
-	if err := h.file.writeAt(e.appendTo(h.buffer[:0]), at); err != nil || e.number <= 1<<(h.bits-1) {
+// put stores the newest row in the empty slot at which the last scan stopped.
+func (h *hashFile) put(at int64, e slot) (err error) {
+	if at == h.size {
+		h.buffer = e.appendTo(h.buffer[:0])
+		err = h.finish()
+	} else {
+		e.appendTo(h.buffer[:at%bucketBytes])
+		err = h.file.Replace(bucket(at), h.buffer)
+	}
+	if err != nil || e.number <= 1<<(h.bits-1) {
 		return err
 	}
 	return h.double()
@@ -149,10 +170,10 @@ func (h *hashFile) put(at int64, e slot) error {
 
 func (h *hashFile) double() error {
 	old := *h
-	defer old.file.close()
-	*h = hashFile{file: &spillFile{s: old.file.s}, bits: old.bits + 1}
+	*h = *newHashFile(h.s, h.bits+1)
+	defer h.s.discard(old.file)
 	var cluster []slot
-	_, err := old.scan(0, blockBytes, func(e slot) (_ bool, err error) {
+	_, err := old.scan(0, func(e slot) (_ bool, err error) {
 		if e.number != 0 {
 			cluster = append(cluster, e)
 		} else {
@@ -184,23 +205,27 @@ func (h *hashFile) append(slots []slot) error {
 // padTo appends empty slots up to an offset, and writes the blocks that are full.
 func (h *hashFile) padTo(offset int64) error {
 	for {
-		if len(h.buffer) >= blockBytes {
-			if _, err := h.file.write(h.buffer); err != nil {
+		if len(h.buffer) == bucketBytes {
+			h.file.Add(h.buffer)
+			h.size, h.buffer = h.size+bucketBytes, h.buffer[:0]
+		}
+		if h.file.Size()-h.file.Flushed() >= blockBytes {
+			if err := h.file.Flush(); err != nil {
 				return err
 			}
-			h.buffer = h.buffer[:0]
 		}
-		if h.file.size+int64(len(h.buffer)) >= offset {
+		if h.size+int64(len(h.buffer)) >= offset {
 			return nil
 		}
 		h.buffer = slot{}.appendTo(h.buffer)
 	}
 }
 
+// finish pads the table to its full size in whole blocks, and writes it.
 func (h *hashFile) finish() error {
-	if err := h.padTo(slotBytes << h.bits); err != nil {
+	end := max(slotBytes<<h.bits, h.size+int64(len(h.buffer)))
+	if err := h.padTo((end + bucketBytes - 1) / bucketBytes * bucketBytes); err != nil {
 		return err
 	}
-	_, err := h.file.write(h.buffer)
-	return err
+	return h.file.Flush()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
@@ -154,15 +155,16 @@ type shared struct {
 	modify Modify
 	given  Given
 	budget int64
-	// used is the memory that cannot spill, spillable the rest; spilled is the size of files.
-	used, spillable, spilled int64
-	account                  limit.Account // of used and spillable
-	spill                    Spill
-	files                    map[*spillFile]struct{}
-	delegated                []Rows
-	fetched                  map[*Delegated]*spool
-	ctes                     map[*plan.Binding]*cteRows
-	results                  map[*subplan]*subplanRows
+	// used is the memory that cannot spill, spillable the rest.
+	used, spillable int64
+	account         limit.Account // of used and spillable
+	spill           Spill
+	space           *spill.Space // nil until the statement spills
+	temporaries     map[temporary]struct{}
+	delegated       []Rows
+	fetched         map[*Delegated]*spool
+	ctes            map[*plan.Binding]*cteRows
+	results         map[*subplan]*subplanRows
 	// leaves are the rows of the leaves of a query that is being made again for one row: see plan.LockRows.
 	leaves map[*plan.Leaf]row.Row
 	seeks  map[*seekOp]*seekIndex

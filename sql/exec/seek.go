@@ -68,7 +68,7 @@ func (op *seekOp) open(x *execution) (cursor, error) {
 	if index.opened++; index.opened == op.patience+1 {
 		mem := &reservation{s: x.shared}
 		if err := op.build(x, index, mem); err != nil {
-			if x.spill.Dir != "" && errs.KindOf(err) == errs.Limit {
+			if x.canSpill() && errs.KindOf(err) == errs.Limit {
 				return nil, err
 			}
 			// The query as written needs little memory, and may never meet the row on which building fails.

@@ -1,8 +1,6 @@
 package exec
 
 import (
-	"cmp"
-
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -107,12 +105,13 @@ func (c *distinctCursor) spill() error {
 	c.seen = nil
 	c.mem.release()
 	if err == nil {
-		err = byKey.sort()
+		byKey.sort()
 	}
 	for previous := row.Row(nil); err == nil; {
 		k, ok, failed := byKey.next()
 		if !ok {
-			return cmp.Or(failed, byPlace.sort())
+			byPlace.sort()
+			return failed
 		}
 		if previous == nil || byKey.keys.compare(previous, k.keys) != 0 {
 			err = byPlace.add(k.row[:1], k.row[1:])
@@ -162,7 +161,8 @@ func (op *setOp) open(x *execution) (cursor, error) {
 			return nil, err
 		}
 	}
-	return &rowCursor{read: op.combine(s), release: s.close}, s.sort()
+	s.sort()
+	return &rowCursor{read: op.combine(s), release: s.close}, nil
 }
 
 // combine reads both sides in one order, in which right rows come before equal left rows. INTERSECT keeps the left rows

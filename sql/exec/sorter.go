@@ -1,27 +1,32 @@
 package exec
 
 import (
+	"io"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
-// mergeWidth is how many runs are merged at once: each takes a block of memory.
-const mergeWidth = 128
+// mostSortBuffer bounds the memory of a sort that has spilled. Larger runs would save little.
+const mostSortBuffer = 64 * limit.MiB
 
-// sorter is a stable external merge sort. Rows are added, then sort is called, then next gives them in order.
+// sorter is a stable sort. Rows are added, then sort is called, then next gives them in order. It keeps the rows as they are while they fit
+// into the statement's memory, and then passes all of them to an external sort.
 type sorter struct {
 	keys *sortKeys
 	mem  reservation
 	list []keyed
-	file spillFile
-	// runs are sorted; a row in them is its keys and then its values.
-	runs   []*run
-	merged rowReader
+	// external has the sort key of each row, and as its value the keys followed by the row.
+	external   *spill.Sorter
+	merged     spill.Cursor
+	key, value []byte
+	both       row.Row
 }
 
 func newSorter(x *execution, keys *sortKeys) *sorter {
-	return &sorter{keys: keys, mem: reservation{s: x.shared}, file: spillFile{s: x.shared}}
+	return &sorter{keys: keys, mem: reservation{s: x.shared}}
 }
 
 // ascending is an order of keys whose values the caller computes.
@@ -49,11 +54,15 @@ func sorted(x *execution, input operator, keys *sortKeys) (*sorter, error) {
 		s.close()
 		return nil, err
 	}
-	return s, s.sort()
+	s.sort()
+	return s, nil
 }
 
 // add keeps both slices.
 func (s *sorter) add(keys, values row.Row) error {
+	if s.external != nil {
+		return s.addExternal(keys, values)
+	}
 	s.list = append(s.list, keyed{keys, values, len(s.list)})
 	if s.mem.grow(keys.Bytes() + values.Bytes() + 24); s.mem.full() {
 		return s.spill()
@@ -61,100 +70,56 @@ func (s *sorter) add(keys, values row.Row) error {
 	return nil
 }
 
-// spill writes the rows in memory as one run.
+// spill moves the rows to the external sort.
 func (s *sorter) spill() error {
-	sortKeyed(s.keys, s.list)
-	defer s.mem.release()
-	list := s.list
+	s.external = s.mem.s.ownSpace().NewSorter(spill.SorterOptions{Memory: min(limit.Bytes(s.mem.spillable), mostSortBuffer)})
+	s.mem.s.temporaries[s.external] = struct{}{}
+	for i, k := range s.list {
+		if err := s.addExternal(k.keys, k.row); err != nil {
+			return err
+		}
+		s.list[i] = keyed{}
+	}
 	s.list = nil
-	var both row.Row
-	return s.writeRun(func() (row.Row, bool, error) {
-		if len(list) == 0 {
-			return nil, false, nil
-		}
-		both, list = append(append(both[:0], list[0].keys...), list[0].row...), list[1:]
-		return both, true, nil
-	})
+	s.mem.release()
+	return s.external.Spill()
 }
 
-func (s *sorter) writeRun(read rowReader) error {
-	out := &run{file: &s.file}
-	s.runs = append(s.runs, out)
-	for {
-		r, ok, err := read()
-		if err != nil {
-			return err
-		}
-		if !ok {
-			err = out.flush()
-			out.last = nil
-			return err
-		}
-		if err := out.add(r); err != nil {
-			return err
-		}
-	}
+func (s *sorter) addExternal(keys, values row.Row) error {
+	s.both = append(append(s.both[:0], keys...), values...)
+	s.key, s.value = s.keys.appendKey(s.key[:0], keys), row.EncodeRow(s.value[:0], s.both)
+	return s.external.Add(s.key, s.value)
 }
 
-func (s *sorter) sort() error {
-	if s.runs == nil {
+func (s *sorter) sort() {
+	if s.external == nil {
 		sortKeyed(s.keys, s.list)
-		return nil
+		return
 	}
-	if err := s.spill(); err != nil {
-		return err
-	}
-	for len(s.runs) > mergeWidth {
-		runs := s.runs
-		s.runs = nil
-		for some := range slices.Chunk(runs, mergeWidth) {
-			if err := s.writeRun(s.merge(some)); err != nil {
-				return err
-			}
-		}
-	}
-	s.merged = s.merge(s.runs)
-	return nil
+	s.merged = s.external.Sorted(nil)
 }
 
-// merge reads runs through a tree of two-way merges. Of equal rows, that of the earlier run comes first.
-func (s *sorter) merge(runs []*run) rowReader {
-	if len(runs) == 1 {
-		return runs[0].reader()
+// nextExternal is next for a sort that has spilled.
+func (s *sorter) nextExternal() (k keyed, ok bool, err error) {
+	_, value, err := s.merged()
+	if err == io.EOF {
+		return k, false, nil
 	}
-	sides := [2]rowReader{s.merge(runs[:len(runs)/2]), s.merge(runs[len(runs)/2:])}
-	var heads [2]row.Row
-	var has [2]bool
-	return func() (_ row.Row, _ bool, err error) {
-		for i, read := range sides {
-			if has[i] || read == nil {
-				continue
-			}
-			if heads[i], has[i], err = read(); err != nil {
-				return nil, false, err
-			}
-			if !has[i] {
-				sides[i] = nil
-			}
-		}
-		least := 0
-		if !has[0] || has[1] && s.keys.compare(heads[1], heads[0]) < 0 {
-			least = 1
-		}
-		ok := has[least]
-		has[least] = false
-		return heads[least], ok, nil
+	if err != nil {
+		return k, false, err
 	}
+	both, _, err := row.DecodeRow(value, nil, nil)
+	if err != nil {
+		return k, false, err
+	}
+	n := len(s.keys.types)
+	return keyed{keys: both[:n:n], row: both[n:]}, true, nil
 }
 
 // next gives the next row with its keys; ok is false at the end and after an error.
 func (s *sorter) next() (k keyed, ok bool, err error) {
 	if s.merged != nil {
-		both, ok, err := s.merged()
-		if n := len(s.keys.types); ok {
-			k = keyed{keys: both[:n:n], row: both[n:]}
-		}
-		return k, ok, err
+		return s.nextExternal()
 	}
 	if len(s.list) == 0 {
 		return k, false, nil
@@ -174,5 +139,8 @@ func (s *sorter) cursor() cursor {
 func (s *sorter) close() {
 	s.list = nil
 	s.mem.release()
-	s.file.close()
+	if s.external != nil {
+		s.mem.s.discard(s.external)
+		s.external, s.merged = nil, nil
+	}
 }

@@ -1,18 +1,12 @@
 package exec
 
 import (
-	"crypto/rand"
 	"encoding/binary"
-	"errors"
-	"slices"
 	"sync/atomic"
-	"syscall"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -23,20 +17,28 @@ const (
 	partitionBits = 5
 	// leastShare is the part of the budget that an operator may take even when others have taken all of it.
 	leastShare = 16
-	// diskCheckBytes is how much a statement writes between two looks at the volume's free space.
-	diskCheckBytes = 16 << 20
 )
 
 // Spill says where operators write the rows that exceed the memory budget.
 type Spill struct {
-	// FS has Dir; nil: the operating system's.
+	// FS is a SpaceFS. Without one nothing spills, and a statement over its budget ends with 53200.
 	FS vfs.FS
-	// Dir is made when it is needed. "": nothing spills, and a statement over its budget ends with 53200.
-	Dir string
 	// Limit bounds the files of one statement; 0: only the volume's free space does.
 	Limit limit.Bytes
-	// Total counts the bytes that all statements have in Dir. It must be set when Dir is.
+	// Dir and Total are ignored: the space has its own directory and count.
+	Dir   string
 	Total *atomic.Int64
+}
+
+// SpaceFS carries a space through the options of sql/route, which have a file system in its place.
+type SpaceFS struct {
+	vfs.FS
+	Space *spill.Space
+}
+
+func (s Spill) space() *spill.Space {
+	carrier, _ := s.FS.(SpaceFS)
+	return carrier.Space
 }
 
 // grow counts memory that its holder can give back by spilling.
@@ -53,76 +55,36 @@ func (r *reservation) full() bool {
 	return all > r.s.budget && r.spillable > r.s.budget/leastShare || pressed && r.spillable > blockBytes<<partitionBits
 }
 
-// spillFile holds the runs of one operator. The file is created at the first write and has no name, so a crash leaves
-// nothing behind.
-type spillFile struct {
-	s    *shared
-	file vfs.File
-	size int64
+// temporary is a file or a sorter of the statement's space.
+type temporary interface{ Close() }
+
+// canSpill reports whether the statement may write temporary files.
+func (s *shared) canSpill() bool { return s.spill.space() != nil }
+
+// ownSpace returns the space under the statement's limit and context.
+func (s *shared) ownSpace() *spill.Space {
+	if s.space != nil {
+		return s.space
+	}
+	s.temporaries = map[temporary]struct{}{}
+	if s.canSpill() {
+		s.space = s.spill.space().With(spill.Terms{Limit: s.spill.Limit, Check: s.check})
+	} else {
+		s.space = spill.Refusing(s.outOfMemory)
+	}
+	return s.space
 }
 
-// block is a part of a spillFile that holds whole rows, each after its length.
-type block struct{ offset, size int64 }
-
-// write appends a block.
-func (f *spillFile) write(data []byte) (block, error) {
-	b := block{f.size, int64(len(data))}
-	return b, f.writeAt(data, b.offset)
+// newFile returns a file that is removed by discard, or else at the statement's end.
+func (s *shared) newFile() *spill.File {
+	f := s.ownSpace().NewFile("rows")
+	s.temporaries[f] = struct{}{}
+	return f
 }
 
-func (f *spillFile) writeAt(data []byte, offset int64) error {
-	if f.file == nil {
-		if err := f.create(); err != nil {
-			return err
-		}
-	}
-	if more := offset + int64(len(data)) - f.size; more > 0 {
-		f.size += more
-		if err := f.s.countSpilled(more); err != nil {
-			return err
-		}
-	}
-	_, err := f.file.WriteAt(data, offset)
-	return spillError(err)
-}
-
-// read gives a block, in buffer if that is large enough.
-func (f *spillFile) read(b block, buffer []byte) ([]byte, error) {
-	if err := f.s.check(); err != nil {
-		return nil, err
-	}
-	buffer = slices.Grow(buffer[:0], int(b.size))[:b.size]
-	_, err := f.file.ReadAt(buffer, b.offset)
-	return buffer, spillError(err)
-}
-
-func (f *spillFile) create() (err error) {
-	fs, dir := vfs.OrDefault(f.s.spill.FS), f.s.spill.Dir
-	if dir == "" {
-		return f.s.outOfMemory()
-	}
-	if err := fs.MkdirAll(dir, 0o700); err != nil {
-		return spillError(err)
-	}
-	path := fs.PathJoin(dir, "rows-"+rand.Text())
-	if f.file, err = fs.Create(path, vfs.WriteCategory); err != nil {
-		return spillError(err)
-	}
-	if f.s.files == nil {
-		f.s.files = map[*spillFile]struct{}{}
-	}
-	f.s.files[f] = struct{}{}
-	return spillError(fs.Remove(path))
-}
-
-func (f *spillFile) close() {
-	if f.file != nil {
-		_ = f.file.Close() // nobody reads it again
-		delete(f.s.files, f)
-		f.s.spilled -= f.size
-		f.s.spill.Total.Add(-f.size)
-		f.file, f.size = nil, 0
-	}
+func (s *shared) discard(t temporary) {
+	t.Close()
+	delete(s.temporaries, t)
 }
 
 // closeAll closes the files and delegated queries that are still open when the statement ends. Operators rely on it after an error.
@@ -130,43 +92,16 @@ func (s *shared) closeAll() {
 	for _, rows := range s.delegated {
 		delegatedCursor{rows}.close()
 	}
-	for f := range s.files {
-		f.close()
+	for t := range s.temporaries {
+		s.discard(t)
 	}
 	s.account.Close()
 }
 
-// countSpilled counts bytes on disk. All statements together never take more than they leave free, because the log is on the same volume.
-func (s *shared) countSpilled(n int64) error {
-	s.spilled += n
-	total := s.spill.Total.Add(n)
-	if s.spill.Limit > 0 && s.spilled > int64(s.spill.Limit) {
-		return errs.SQL(codes.ConfigurationLimitExceeded, "temporary file size exceeds temp_file_limit (%dkB)", int64(s.spill.Limit/limit.KiB))
-	}
-	if s.spilled == n || s.spilled%diskCheckBytes < n {
-		if usage, err := vfs.OrDefault(s.spill.FS).GetDiskUsage(s.spill.Dir); err == nil && usage.AvailBytes < uint64(total) {
-			return errs.SQL(codes.DiskFull, "temporary files take half of the disk's free space").
-				WithDetail("This query has %s of %s.", limit.Bytes(s.spilled), limit.Bytes(total)).
-				WithHint("Free some space, or check that every recursive query ends and that every join has its condition.")
-		}
-	}
-	return s.check()
-}
-
-func spillError(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, syscall.ENOSPC):
-		return errs.SQL(codes.DiskFull, "could not write to a temporary file: %v", err)
-	}
-	return errs.SQL(codes.Io, "could not use a temporary file: %v", err)
-}
-
-// run is a sequence of rows in a spillFile. It is written first; then it is an operator that any number of cursors read.
+// run is a sequence of rows in a file, which other runs may share. It is written first; then it is an operator that any number of cursors read.
 type run struct {
-	file   *spillFile
-	blocks []block
+	file   *spill.File
+	blocks []spill.Block
 	last   []byte // rows that do not fill a block yet
 }
 
@@ -192,7 +127,7 @@ func (r *run) add(values row.Row) error {
 }
 
 func (r *run) flush() error {
-	b, err := r.file.write(r.last)
+	b, err := r.file.Append(r.last)
 	r.blocks, r.last = append(r.blocks, b), r.last[:0]
 	return err
 }
@@ -209,7 +144,7 @@ func (r *run) reader() rowReader {
 	blocks, last := r.blocks, r.last
 	return func() (values row.Row, _ bool, err error) {
 		for len(rest) == 0 && len(blocks) > 0 {
-			if buffer, err = r.file.read(blocks[0], buffer); err != nil {
+			if buffer, err = r.file.Read(blocks[0], buffer); err != nil {
 				return nil, false, err
 			}
 			rest, blocks = buffer, blocks[1:]
@@ -278,7 +213,7 @@ type partitions struct {
 	level int // how often the rows were partitioned before
 }
 
-func newPartitions(file *spillFile, level int) *partitions {
+func newPartitions(file *spill.File, level int) *partitions {
 	p := &partitions{level: level}
 	for i := range p.runs {
 		p.runs[i].file = file

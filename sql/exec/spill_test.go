@@ -1,18 +1,22 @@
 package exec
 
 import (
-	"errors"
+	"bytes"
+	"math"
 	"math/rand/v2"
-	"sync/atomic"
 	"testing"
 
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
 // A rowSet on disk agrees with a map, stays within its memory, and gives back all that it took.
 func TestRowSetOnDisk(t *testing.T) {
-	s := &shared{ctx: t.Context(), budget: 8 << 10, spill: Spill{Dir: t.TempDir(), Total: new(atomic.Int64)}}
+	space, err := spill.Open(spill.Options{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &shared{ctx: t.Context(), budget: 8 << 10, spill: Spill{FS: SpaceFS{Space: space}}}
 	set, model := newRowSet(s, []row.Type{row.T(row.Int8)}), map[int64]bool{}
 	random := rand.New(rand.NewPCG(1, 0))
 	for range 40_000 {
@@ -29,22 +33,32 @@ func TestRowSetOnDisk(t *testing.T) {
 	if pages := len(set.rows.disk.pages); s.spillable > 2*s.budget || pages > leastPages {
 		t.Errorf("%d bytes and %d pages are in memory", s.spillable, pages)
 	}
-	if set.close(); s.spillable != 0 || len(s.files) != 0 || s.spill.Total.Load() != 0 {
-		t.Errorf("%d bytes of memory and %d bytes in %d files are left", s.spillable, s.spill.Total.Load(), len(s.files))
+	if set.close(); s.spillable != 0 || len(s.temporaries) != 0 || space.Bytes() != 0 {
+		t.Errorf("%d bytes of memory and %d bytes in %d files are left", s.spillable, space.Bytes(), len(s.temporaries))
 	}
 }
 
-// The files of other statements count against the disk's free space.
-func TestSpillLeavesDiskFree(t *testing.T) {
-	var others atomic.Int64
-	others.Store(1 << 60)
-	s := NewSpool(1, Spill{Dir: t.TempDir(), Total: &others})
-	defer s.Close()
-	var err error
-	for range 3 * pageRows {
-		err = s.Add(row.Row{row.Null})
-	}
-	if e, ok := errors.AsType[*errs.Error](err); !ok || e.State != "53100" {
-		t.Errorf("got %v, want 53100", err)
+// A sort that has spilled has the order of one in memory, for each direction and place of NULL.
+func TestSortKeysHaveTheOrderOfValues(t *testing.T) {
+	number, list := row.NewInt, func(values ...row.Value) row.Value { return row.NewList(values) }
+	arrays := []row.Value{row.Null, list(), list(number(1)), list(number(1), number(2)), list(number(1), row.Null), list(number(2)),
+		list(list(number(1), number(2))), list(list(number(1)), list(number(2))), list(list(list(number(1)))), list(number(1), number(2), number(0))}
+	for typ, values := range map[row.Type][]row.Value{
+		row.T(row.Int8).Array(): arrays,
+		row.T(row.Text):         {row.Null, row.NewText(""), row.NewText("a"), row.NewText("a "), row.NewText("ab"), row.NewText("\xff")},
+		row.T(row.Float8):       {row.Null, row.NewFloat(math.NaN()), row.NewFloat(math.Inf(-1)), row.NewFloat(0), row.NewFloat(math.Copysign(0, -1))},
+	} {
+		for flags := range 4 {
+			keys := ascending(typ, row.T(row.Int8))
+			keys.desc[0], keys.nullsFirst[0] = flags&1 != 0, flags&2 != 0
+			for i, a := range values {
+				for j, b := range values {
+					x, y := row.Row{a, number(int64(i % 2))}, row.Row{b, number(int64(j % 3))}
+					if got, want := bytes.Compare(keys.appendKey(nil, x), keys.appendKey(nil, y)), keys.compare(x, y); got != want {
+						t.Errorf("flags %d: the keys of %v and %v compare as %d, want %d", flags, x, y, got, want)
+					}
+				}
+			}
+		}
 	}
 }

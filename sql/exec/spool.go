@@ -34,6 +34,7 @@ type spooled struct {
 	ends  []int     // for each block, the index after its last row
 	tail  []row.Row // the rows that fill no block yet
 	pages map[int]*page
+	cache int64 // how many bytes of pages are kept
 	queue []int // the cached blocks, oldest first
 	bytes int64 // of the cached pages
 	near  *page // the page of the last read
@@ -65,11 +66,11 @@ func (s *spool) add(r row.Row) error {
 	s.count++
 	switch {
 	case s.disk != nil:
-	case s.mem.s.spill.Dir == "":
+	case !s.mem.s.canSpill():
 		s.rows = append(s.rows, r)
 		return s.mem.hold(r.Bytes())
 	case s.mem.full() || s.mem.spillable > spoolMemory:
-		s.disk = &spooled{run: run{file: &spillFile{s: s.mem.s}}, pages: map[int]*page{}}
+		s.disk = &spooled{run: run{file: s.mem.s.newFile()}, pages: map[int]*page{}, cache: s.mem.s.budget / leastShare}
 	default:
 		s.rows = append(s.rows, r)
 		s.mem.grow(r.Bytes())
@@ -114,13 +115,13 @@ func (d *spooled) page(n int) (*page, error) {
 		return p, nil
 	}
 	p := &page{}
-	for len(d.queue) >= leastPages && d.bytes > d.file.s.budget/leastShare {
+	for len(d.queue) >= leastPages && d.bytes > d.cache {
 		p = d.pages[d.queue[0]] // its buffers are used again
 		delete(d.pages, d.queue[0])
 		d.queue, d.bytes = d.queue[1:], d.bytes-p.bytes
 	}
 	var err error
-	if p.data, err = d.file.read(d.blocks[n], p.data); err != nil {
+	if p.data, err = d.file.Read(d.blocks[n], p.data); err != nil {
 		return nil, err
 	}
 	p.offsets = p.offsets[:0]
@@ -180,7 +181,7 @@ func (s *spool) readOnce() cursor {
 // reset empties the spool for other rows.
 func (s *spool) reset() {
 	if s.disk != nil {
-		s.disk.file.close()
+		s.mem.s.discard(s.disk.file)
 	}
 	clear(s.rows)
 	s.count, s.rows, s.disk = 0, s.rows[:0], nil
@@ -199,8 +200,8 @@ type Spool struct {
 }
 
 // NewSpool makes a Spool that writes the rows beyond memory to disk.
-func NewSpool(memory limit.Bytes, spill Spill) *Spool {
-	return &Spool{rows: newSpool(&shared{ctx: context.Background(), budget: int64(memory), spill: spill})}
+func NewSpool(memory limit.Bytes, disk Spill) *Spool {
+	return &Spool{rows: newSpool(&shared{ctx: context.Background(), budget: int64(memory), spill: disk})}
 }
 
 // Add keeps r. Errors: 53100 and 53400 beyond the bounds on disk.

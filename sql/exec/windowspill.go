@@ -65,9 +65,7 @@ func (w *windowPass) begin(in cursor) error {
 	if err != nil {
 		return err
 	}
-	if err := w.sorter.sort(); err != nil {
-		return err
-	}
+	w.sorter.sort()
 	w.head, w.more, err = w.sorter.next()
 	return err
 }

@@ -15,12 +15,13 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
+	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
@@ -67,10 +68,9 @@ type Options struct {
 	// MaxTransaction bounds the rows that a transaction changes, in bytes of keys and values; 0: an eighth of the
 	// machine's memory.
 	MaxTransaction limit.Bytes
-	// QueryMemory is what the row executor holds for one statement before it spills to SpillDir: see exec.Options.
+	// QueryMemory is what the row executor holds for one statement before it uses Spill: see exec.Options.
 	QueryMemory limit.Bytes
-	SpillFS     vfs.FS
-	SpillDir    string
+	Spill       *spill.Space
 	// Memory is what all statements share; nil: there is no such limit.
 	Memory *limit.Pool
 	// Settings are values of fixed settings, in lower case, that the server was started with.
@@ -145,7 +145,7 @@ func New(o Options) *Database {
 	d := &Database{o: o, plans: newPlanCache(), writes: writes, started: o.Clock.Now()}
 	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
 		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
-		QueryMemory: o.QueryMemory, SpillFS: o.SpillFS, SpillDir: o.SpillDir, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,
+		QueryMemory: o.QueryMemory, SpillFS: exec.SpaceFS{Space: o.Spill}, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,
 		MergedQuery: schemachange.MergedQuery, Frozen: o.Frozen, AwaitStores: d.awaitStores})
 	d.statistics.reset(pgcatalog.StatementKey{}, d.started)
 	d.mu.sessions = map[int32]*Session{}

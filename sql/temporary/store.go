@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -26,6 +27,7 @@ const batchRows = 20_000
 type Store struct {
 	fs    vfs.FS
 	dir   string
+	space *spill.Space
 	fatal func(error)
 	next  atomic.Uint32
 	open  atomic.Pointer[heap.Store] // nil until the first table is made
@@ -39,11 +41,11 @@ type Store struct {
 }
 
 // Open removes what an earlier run left in dir. fatal is heap.Options.Fatal.
-func Open(fs vfs.FS, dir string, fatal func(error)) (*Store, error) {
+func Open(fs vfs.FS, dir string, space *spill.Space, fatal func(error)) (*Store, error) {
 	if err := fs.RemoveAll(dir); err != nil {
 		return nil, errs.New(errs.Unavailable, "temporary tables: %w", err)
 	}
-	s := &Store{fs: fs, dir: dir, fatal: fatal}
+	s := &Store{fs: fs, dir: dir, space: space, fatal: fatal}
 	s.next.Store(uint32(catalog.FirstTemporaryID))
 	s.mu.changed, s.mu.indexes = map[delta.RelationID]delta.Position{}, map[delta.RelationID]bool{}
 	s.mu.position.Epoch = 1
@@ -80,7 +82,7 @@ func (s *Store) Prepare() error {
 	if s.mu.closed {
 		return errs.New(errs.Unavailable, "the server is stopping")
 	}
-	h, err := heap.Open(heap.Options{FS: s.fs, Dir: s.dir, Cache: memory, MemTable: memory, Fatal: s.fatal})
+	h, err := heap.Open(heap.Options{FS: s.fs, Dir: s.dir, Cache: memory, MemTable: memory, Spill: s.space, Fatal: s.fatal})
 	if err == nil {
 		s.open.Store(h)
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -22,7 +22,7 @@ const (
 // with the commit, so a slow client holds no consumer back. If anything has changed that they depend on, the commit encodes all rows again.
 type ahead struct {
 	*pipeline
-	chunkFile
+	file   *spill.File
 	rounds [][]savedBatch
 	// now, relations and widths, which has the number of partitions by topic, are what the batches were encoded for.
 	now       time.Time
@@ -33,7 +33,7 @@ type ahead struct {
 // savedBatch describes a batch in the file.
 type savedBatch struct {
 	partition log.Partition
-	chunk
+	block     spill.Block
 }
 
 // encodeAhead starts to encode what the transaction's file has gained. An error is left for the commit to meet again.
@@ -43,11 +43,7 @@ func (tx *Tx) encodeAhead() {
 		return
 	}
 	if d.ahead == nil {
-		file, err := d.fs.Create(d.fs.PathJoin(d.dir, "records"), vfs.WriteCategory)
-		if d.noAhead = err != nil; d.noAhead {
-			return
-		}
-		a, partitions := &ahead{chunkFile: chunkFile{file: file}, now: tx.CommitTime}, tx.partitions()
+		a, partitions := &ahead{file: d.space.NewFile("records"), now: tx.CommitTime}, tx.partitions()
 		a.pipeline, d.ahead = newPipeline(d, a.now, aheadRound, nil, func(topic log.TopicID) int32 {
 			n, _ := a.widths.LoadOrStore(topic, partitions(topic))
 			return n.(int32)
@@ -71,7 +67,7 @@ func (a *ahead) holds(tx *Tx) bool {
 func (a *ahead) save(round []log.PartitionBatch) error {
 	saved := make([]savedBatch, len(round))
 	for i, b := range round {
-		c, err := a.add(b.Batch)
+		c, err := a.file.Append(b.Batch)
 		if err != nil {
 			return err
 		}
@@ -96,7 +92,7 @@ func (tx *Tx) writeAhead(ctx context.Context, k log.Bulk, now time.Time) (place,
 	for _, saved := range a.rounds {
 		round := make([]log.PartitionBatch, len(saved))
 		for i, b := range saved {
-			batch, err := a.read(b.chunk)
+			batch, err := a.file.Read(b.block, nil)
 			if err != nil {
 				return place{}, err
 			}
@@ -106,14 +102,14 @@ func (tx *Tx) writeAhead(ctx context.Context, k log.Bulk, now time.Time) (place,
 			return place{}, err
 		}
 	}
-	return a.scanner.at, nil
+	return a.scanner.place(), nil
 }
 
 // dropAhead ends encoding ahead for the rest of the transaction.
 func (d *spilled) dropAhead() {
 	if a := d.ahead; a != nil {
 		a.wait()
-		_, _ = a.file.Close(), d.fs.Remove(d.fs.PathJoin(d.dir, "records")) // else it goes with its folder
+		a.file.Close()
 		d.ahead, d.noAhead = nil, true
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/memory"
 
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -18,7 +18,7 @@ import (
 // build the blocks, so the view maintainer need not read the rows back from the heap and decode them. The column store and the circuits get a
 // large tick in key order on every member and in every replay, so the file is given up unless the keys rise.
 type ColumnFile struct {
-	chunkFile
+	file   *spill.File
 	rel    *catalog.Relation
 	blocks []savedBlock
 	rows   int
@@ -27,7 +27,7 @@ type ColumnFile struct {
 
 type savedBlock struct {
 	rows          int
-	keys, columns chunk
+	keys, columns spill.Block
 }
 
 // beginColumns opens the ColumnFile for the first table that is loaded in key order.
@@ -36,16 +36,14 @@ func (d *spilled) beginColumns(rel *catalog.Relation) {
 		return
 	}
 	d.hadColumns = true
-	if file, err := d.fs.Create(d.fs.PathJoin(d.dir, "columns"), vfs.WriteCategory); err == nil {
-		d.columns = &ColumnFile{chunkFile: chunkFile{file: file}, rel: rel}
-	}
+	d.columns = &ColumnFile{file: d.space.NewFile("columns"), rel: rel}
 }
 
 // dropColumns gives the ColumnFile up, which only costs time.
 func (d *spilled) dropColumns() {
 	if d.columns != nil {
 		d.columns.Close()
-		d.columns, _ = nil, d.fs.Remove(d.fs.PathJoin(d.dir, "columns")) // else it goes with its folder
+		d.columns = nil
 	}
 }
 
@@ -55,8 +53,8 @@ func (d *spilled) saveColumns(b *blockBuilder) {
 	if b.keys = b.keys[:0]; f == nil || len(keys) == 0 {
 		return
 	}
-	savedKeys, keysErr := f.add(b.encodedKeys)
-	savedColumns, err := f.add(b.encodedColumns)
+	savedKeys, keysErr := f.file.Append(b.encodedKeys)
+	savedColumns, err := f.file.Append(b.encodedColumns)
 	if cmp.Or(keysErr, err) != nil || bytes.Compare(f.last, keys[0]) >= 0 || !rise(keys) {
 		d.dropColumns()
 		return
@@ -66,7 +64,7 @@ func (d *spilled) saveColumns(b *blockBuilder) {
 }
 
 // TakeColumns returns the columns of a table into which the transaction has only inserted, so many rows; nil: it lacks some of them.
-// The file stays readable after the transaction has removed its folder. The caller closes it.
+// The file outlives the transaction, and the caller closes it.
 func (c *Committed) TakeColumns(rel *catalog.Relation, inserted int) *ColumnFile {
 	f := c.disk.columns
 	if f == nil || f.rel.ID != rel.ID || f.rel.Version != rel.Version || f.rows != inserted {
@@ -83,25 +81,25 @@ func (f *ColumnFile) Blocks() int { return len(f.blocks) }
 func (f *ColumnFile) Read(block int, schema *arrow.Schema) (rec arrow.Record, keys [][]byte, size int, err error) {
 	b := f.blocks[block]
 	var r blockReader
-	if r, err = f.read(b.keys); err != nil {
+	if r, err = f.file.Read(b.keys, nil); err != nil {
 		return nil, nil, 0, err
 	}
 	keys = make([][]byte, b.rows)
 	for i := range keys {
 		keys[i] = r.take(r.number())
 	}
-	if r, err = f.read(b.columns); err != nil {
+	if r, err = f.file.Read(b.columns, nil); err != nil {
 		return nil, nil, 0, err
 	}
 	columns := make([]arrow.Array, schema.NumFields())
 	for i := range columns {
 		columns[i] = array.MakeFromData(r.array(schema.Field(i).Type))
 	}
-	return array.NewRecord(schema, columns, int64(b.rows)), keys, b.keys.size + b.columns.size, nil
+	return array.NewRecord(schema, columns, int64(b.rows)), keys, b.keys.Size + b.columns.Size, nil
 }
 
 // Close frees the file's space.
-func (f *ColumnFile) Close() { _ = f.file.Close() }
+func (f *ColumnFile) Close() { f.file.Close() }
 
 // blockBuilder makes the blocks of a ColumnFile, one at a time. A block has the buffers of its arrays as they are, so reading it copies nothing;
 // Arrow's IPC reader would copy each buffer.

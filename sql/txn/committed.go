@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
 // Committed is the attachment of a large transaction's append: its rows as its own file has them, so that the applier need not decode the
@@ -27,11 +27,11 @@ func (c *Committed) Relations() (ids []delta.RelationID) {
 func (c *Committed) Sorted(table delta.RelationID, fn func(key, encoded []byte) error) error {
 	const fromMap, fromBlocks = 0, 1
 	d, prefix := c.disk, appendKey(nil, table, "")
-	blocks := blockScanner{scanner{d: d}, d.loaded.of(table)}
-	entries, done := d.space.Cursor(prefix)
+	blocks := blockScanner{d.scanner(place{}, 0), d.loaded.of(table)}
+	entries, done := d.entries.Cursor(prefix)
 	defer done()
-	cursors := append([]heap.Cursor{fromMap: entries, fromBlocks: blocks.nextRow}, d.loaded.sorter.Cursors(prefix)...)
-	return heap.Merge(cursors, func(source int, key, value []byte) error {
+	cursors := []spill.Cursor{fromMap: entries, fromBlocks: blocks.nextRow, d.loaded.sorter.Sorted(prefix)}
+	return spill.Merge(cursors, func(source int, key, value []byte) error {
 		if source == fromBlocks {
 			return fn(key, value)
 		}

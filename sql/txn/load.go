@@ -10,8 +10,8 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 )
 
 const (
@@ -26,7 +26,7 @@ type block struct {
 	first, last string
 	at          place
 	end         int64
-	keys        heap.KeyFilter
+	keys        spill.KeyFilter
 }
 
 // loaded indexes the rows and claims that Load wrote. Each counts as locked, and as the last one of its key unless the ordered map has an
@@ -36,7 +36,7 @@ type block struct {
 // sorter. Its values are entries; that of a row has the encoded row in place of a key. A rollback leaves the sorter alone, since it gives the
 // ordered map an entry for each key.
 type loaded struct {
-	sorter *heap.Sorter
+	sorter *spill.Sorter
 	mu     struct {
 		sync.Mutex
 		blocks map[delta.RelationID][]block
@@ -84,7 +84,7 @@ func (d *spilled) findLoaded(full []byte) (e entry, found bool, err error) {
 	if i == len(blocks) || string(key) < blocks[i].first || !blocks[i].keys.MayHave(key) {
 		return entry{last: nowhere}, false, nil
 	}
-	s := scanner{d: d, at: blocks[i].at, end: blocks[i].end}
+	s := d.scanner(blocks[i].at, blocks[i].end)
 	for {
 		r, err := s.nextStored()
 		if err != nil || bytes.Compare(r.key, key) > 0 {
@@ -118,7 +118,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 		}
 	}
 	d := tx.disk
-	if err := d.loaded.sorter.Spill(); err != nil {
+	if err := d.loaded.sorter.MakeRoom(); err != nil {
 		return false, err
 	}
 	start := d.end()
@@ -128,7 +128,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 		d.staged.addTo(d.loaded.sorter)
 	}
 	if err := d.flush(); err != nil || rel.Keyed() && !tx.lockAll(sets, publish) {
-		d.count, d.size, d.out = start.ordinal, start.offset, nil
+		d.truncate(start)
 		return false, err
 	}
 	if err := tx.noteLoaded(sets); err != nil {
@@ -187,9 +187,9 @@ func (d *spilled) appendBlocks(rel *catalog.Relation, keys [][]byte, rs []row.Ro
 		b, first := block{first: string(keys[i]), at: d.end()}, i
 		for ; i < len(rs) && b.end-b.at.offset < blockBytes; i++ {
 			d.change(&Change{Relation: rel, Key: keys[i], New: rs[i]}, entry{last: nowhere})
-			b.end = d.size + int64(len(d.out))
+			b.end = d.file.Size()
 		}
-		b.last, b.keys = string(keys[i-1]), heap.NewKeyFilter(i-first)
+		b.last, b.keys = string(keys[i-1]), spill.NewKeyFilter(i-first)
 		for _, key := range keys[first:i] {
 			b.keys.Add(key)
 		}
@@ -210,10 +210,10 @@ func (s *staged) add(id delta.RelationID, key []byte, e entry) {
 	s.ends = append(s.ends, [2]int{len(withKey), len(s.data)})
 }
 
-func (s *staged) addTo(sorter *heap.Sorter) {
+func (s *staged) addTo(sorter *spill.Sorter) {
 	from := 0
 	for _, end := range s.ends {
-		sorter.Add(s.data[from:end[0]], s.data[end[0]:end[1]])
+		sorter.Stage(s.data[from:end[0]], s.data[end[0]:end[1]])
 		from = end[1]
 	}
 }
@@ -224,15 +224,15 @@ type blockScanner struct {
 	blocks []block
 }
 
-// nextRow is a heap.Cursor.
+// nextRow is a spill.Cursor.
 func (s *blockScanner) nextRow() (key, encoded []byte, err error) {
-	if s.at.offset == s.end {
+	if s.At == s.End {
 		if len(s.blocks) == 0 {
 			return nil, nil, io.EOF
 		}
-		s.scanner = scanner{d: s.d, at: s.blocks[0].at, end: s.blocks[0].at.offset}
-		for ; len(s.blocks) > 0 && s.blocks[0].at.offset == s.end; s.blocks = s.blocks[1:] {
-			s.end = s.blocks[0].end
+		s.scanner = s.d.scanner(s.blocks[0].at, s.blocks[0].at.offset)
+		for ; len(s.blocks) > 0 && s.blocks[0].at.offset == s.End; s.blocks = s.blocks[1:] {
+			s.End = s.blocks[0].end
 		}
 	}
 	r, err := s.nextStored()

@@ -128,11 +128,11 @@ func (d *spilled) sorted(by order) (*diskOrder, error) {
 		d.orders[by.id()] = o
 	}
 	var full []byte
-	for s := (scanner{d: d, at: o.end, end: d.size}); ; {
+	for s := d.scanner(o.end, d.file.Flushed()); ; {
 		r, err := s.nextStored()
 		if err == io.EOF {
-			if err = d.space.Commit(); err == nil {
-				o.end = s.at
+			if err = d.entries.Commit(); err == nil {
+				o.end = s.place()
 			}
 			return o, err
 		}
@@ -152,7 +152,7 @@ func (d *spilled) sorted(by order) (*diskOrder, error) {
 		}
 		for _, entry := range entries {
 			full = append(append(full[:0], o.prefix...), entry...)
-			if err := d.space.Put(full, r.key); err != nil {
+			if err := d.entries.Put(full, r.key); err != nil {
 				return nil, err
 			}
 		}
@@ -195,7 +195,7 @@ func (t Table) Entries(x *catalog.Index, lower, upper []byte, reverse bool, n in
 		upper = row.After(nil)
 	}
 	most := len(found) + n
-	err = d.space.Range(slices.Concat(o.prefix, lower), slices.Concat(o.prefix, upper), reverse, func(entry, key []byte) bool {
+	err = d.entries.Range(slices.Concat(o.prefix, lower), slices.Concat(o.prefix, upper), reverse, func(entry, key []byte) bool {
 		found = append(found, rows.Pair{Entry: bytes.Clone(entry[len(o.prefix):]), Key: bytes.Clone(key)})
 		return len(found) < most
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -73,7 +74,9 @@ func TestScansOfOwnRowsAreLazy(t *testing.T) {
 	}
 	must(b.Commit())
 	for _, spilled := range []bool{false, true} {
-		tx := New(Options{FS: vfs.NewMem(), Dir: "spill"}).Begin(ReadCommitted)
+		space, err := spill.Open(spill.Options{FS: vfs.NewMem(), Dir: "spill"})
+		must(err)
+		tx := New(Options{Space: space}).Begin(ReadCommitted)
 		for id := int64(1); id < size; id += 2 {
 			if must(tx.Write(change(id))); spilled && id%2000 == 1001 {
 				must(tx.spill())

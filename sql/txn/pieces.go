@@ -45,7 +45,7 @@ type pipeline struct {
 }
 
 func newPipeline(d *spilled, now time.Time, round int, copies rewritten, partitions func(log.TopicID) int32) *pipeline {
-	l := &pipeline{scanner: scanner{d: d}, pieces: make([]piece, min(2*runtime.GOMAXPROCS(0), maxPieces)), round: round}
+	l := &pipeline{scanner: d.scanner(place{}, 0), pieces: make([]piece, min(2*runtime.GOMAXPROCS(0), maxPieces)), round: round}
 	for i := range l.pieces {
 		l.pieces[i].encoder = ingest.NewEncoder(now, partitions, 0)
 		l.pieces[i].encoder.Codec, l.pieces[i].encoder.Rewritten = record.Snappy, copies
@@ -56,7 +56,7 @@ func newPipeline(d *spilled, now time.Time, round int, copies rewritten, partiti
 // advance starts pieces until at most rest bytes of the file are left, and emits the rounds of the pieces that make way for them.
 func (l *pipeline) advance(relations []*catalog.Relation, rest int64, emit func([]log.PartitionBatch) error) error {
 	s := &l.scanner
-	for s.end = s.d.size; s.end-s.at.offset > rest; l.turn = (l.turn + 1) % len(l.pieces) {
+	for s.End = s.d.file.Flushed(); s.End-s.At > rest; l.turn = (l.turn + 1) % len(l.pieces) {
 		p := &l.pieces[l.turn]
 		if err := p.send(s.d, emit); err != nil {
 			return err
@@ -90,10 +90,12 @@ func (l *pipeline) wait() {
 func (tx *Tx) write(ctx context.Context, k log.Bulk, now time.Time) (err error) {
 	l := newPipeline(tx.disk, now, k.Piece(), tx.rewritten, tx.partitions())
 	defer l.wait()
-	if l.scanner.at, err = tx.writeAhead(ctx, k, now); err != nil {
+	rest, err := tx.writeAhead(ctx, k, now)
+	if err != nil {
 		return err
 	}
-	if f := tx.disk.columns; f != nil && f.rows > 0 && l.scanner.at == (place{}) { // its blocks were encoded ahead, and are as outdated as the records
+	l.scanner = tx.disk.scanner(rest, rest.offset)
+	if f := tx.disk.columns; f != nil && f.rows > 0 && rest == (place{}) { // its blocks were encoded ahead, and are as outdated as the records
 		tx.disk.dropColumns()
 	}
 	emit := func(round []log.PartitionBatch) error { return writeRound(ctx, k, round) }
@@ -116,8 +118,9 @@ func (p *piece) read(s *scanner) error {
 	if p.buffer == nil {
 		p.buffer = make([]byte, pieceBytes+2*pieceRead)
 	}
-	s.buf, s.done, s.ahead, s.room = nil, 0, pieceRead, p.buffer
-	for end := s.at.offset + pieceBytes; s.at.offset < end && len(p.changes) < pieceChanges; {
+	*s = s.d.scanner(s.place(), s.End) // What it has read ahead is in the buffer of another piece.
+	s.Ahead, s.Memory = pieceRead, p.buffer
+	for end := s.At + pieceBytes; s.At < end && len(p.changes) < pieceChanges; {
 		r, err := s.nextStored()
 		if err == io.EOF {
 			break

@@ -164,7 +164,7 @@ func (tx *Tx) rollbackDisk(to place) error {
 	}
 	tx.seq.mu.Lock()
 	defer tx.seq.mu.Unlock()
-	tx.disk.loaded.truncate(tx.disk.size) // the ordered map has their locks now
+	tx.disk.loaded.truncate(tx.disk.file.Flushed()) // the ordered map has their locks now
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -41,8 +41,8 @@ type Options struct {
 	Hurry func()
 	// Codec gives a record codec of one version of a table, for the caller alone.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
-	// Dir is where transactions put what is too large for memory; "": all of it stays there. Over a log.BulkLog only. New empties it.
-	Dir string
+	// Space takes what is too large for memory; nil: all of it stays there. Over a log.BulkLog only.
+	Space *spill.Space
 	// Spill is about how much of its changes a transaction holds in memory then, by Size; 0: 64 MiB.
 	Spill limit.Bytes
 	// Memory is what transactions share with queries. They spill early when it is short. nil: there is no such limit.
@@ -53,7 +53,6 @@ type Options struct {
 	OrderStream func(context.Context, *catalog.Relation) error
 	// Patience is how long a produced batch waits for a transaction that holds it back without working; 0: five seconds.
 	Patience time.Duration
-	FS       vfs.FS // nil: the operating system's
 }
 
 // Sequencer orders the commits of one node.
@@ -96,12 +95,6 @@ func New(o Options) *Sequencer {
 	}
 	if o.Patience == 0 {
 		o.Patience = 5 * time.Second
-	}
-	if o.FS == nil {
-		o.FS = vfs.Default
-	}
-	if o.Dir != "" {
-		_ = o.FS.RemoveAll(o.Dir) // what stays takes space alone
 	}
 	s := &Sequencer{o: o}
 	s.mu.unlisted = map[delta.RelationID][]producedRows{}

@@ -6,27 +6,23 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 )
 
 // spilled are the older changes, claims and locks of a transaction that is too large for memory. A file has the changes and claims in their
 // order; beside it an ordered map has for each resource the place of its last one, and how it is locked. Places lead back to the one before
 // of the same resource, which is how a statement reads what was there when it began, and how a savepoint is come back to.
 type spilled struct {
-	fs         vfs.FS
-	dir        string
-	space      *heap.Scratch
-	file       vfs.File
-	size       int64
-	out        []byte // the end of the file, as long as a spill goes on
-	count      int    // changes in the file
+	space      *spill.Space
+	entries    *spill.Map
+	file       *spill.File // has a block for each record
+	record     []byte      // the one that was appended last
+	count      int         // changes in the file
 	starts     []place
 	relations  []*catalog.Relation
 	original   []*catalog.Relation // what relations were when changes were written
@@ -61,29 +57,23 @@ type entry struct {
 
 var nowhere = place{offset: -1}
 
-func newSpilled(fs vfs.FS, dir string, sortBytes int) (*spilled, error) {
-	space, err := heap.NewScratch(fs, dir)
+func newSpilled(space *spill.Space, sortMemory limit.Bytes) (*spilled, error) {
+	entries, err := space.NewMap()
 	if err != nil {
 		return nil, err
 	}
-	f, err := fs.Create(fs.PathJoin(dir, "changes"), vfs.WriteCategory)
-	if err != nil {
-		_ = space.Close()
-		return nil, errs.New(errs.Unavailable, "space for a large transaction: %w", err)
-	}
-	return &spilled{fs: fs, dir: dir, space: space, file: f, wrote: map[delta.RelationID]bool{}, highest: map[delta.RelationID]string{},
-		changed: map[delta.RelationID]bool{}, orders: map[delta.RelationID]*diskOrder{}, loaded: loaded{sorter: space.NewSorter("loaded", sortBytes)}}, nil
+	return &spilled{space: space, entries: entries, file: space.NewFile("changes"), taken: takenFile{file: space.NewFile("locks")},
+		wrote: map[delta.RelationID]bool{}, highest: map[delta.RelationID]string{}, changed: map[delta.RelationID]bool{}, orders: map[delta.RelationID]*diskOrder{},
+		loaded: loaded{sorter: space.NewSorter(spill.SorterOptions{Memory: sortMemory, Searchable: true})}}, nil
 }
 
 func (d *spilled) close() {
 	d.dropAhead()
 	d.dropColumns()
-	_ = d.file.Close()
-	if d.taken.file != nil {
-		_ = d.taken.file.Close()
-	}
+	d.file.Close()
+	d.taken.file.Close()
 	d.loaded.sorter.Close()
-	_ = d.space.Close() // what stays is removed at the next start
+	_ = d.entries.Close() // what stays is removed at the next start
 }
 
 // appendKey appends the key that a resource has in the ordered map and in the sorter.
@@ -97,7 +87,7 @@ func (d *spilled) get(r Resource) (e entry, found bool, err error) {
 
 // find is get by a key from appendKey.
 func (d *spilled) find(full []byte) (e entry, found bool, err error) {
-	v, found, err := d.space.Get(full)
+	v, found, err := d.entries.Get(full)
 	switch {
 	case err != nil:
 		return entry{last: nowhere}, false, err
@@ -123,7 +113,7 @@ func decodeEntry(v []byte) entry {
 func (d *spilled) put(r Resource, e entry) error {
 	var stack [128]byte
 	d.highest[r.ID] = max(d.highest[r.ID], r.Key)
-	return d.space.Put(appendKey(stack[:0], r.ID, r.Key), e.append(make([]byte, 0, 32)))
+	return d.entries.Put(appendKey(stack[:0], r.ID, r.Key), e.append(make([]byte, 0, 32)))
 }
 
 // putAll puts entries in key order, in which the ordered map takes them fastest.
@@ -139,10 +129,10 @@ func (d *spilled) putAll(entries map[Resource]entry) error {
 
 // rollback forgets the changes and claims from a place on; locks stay.
 func (d *spilled) rollback(to place) error {
-	if d.ahead != nil && to.offset < d.ahead.scanner.end {
+	if d.ahead != nil && to.offset < d.ahead.scanner.End {
 		d.dropAhead()
 	}
-	s := scanner{d: d, at: to, end: d.size}
+	s := d.scanner(to, d.file.Flushed())
 	for {
 		r, err := s.next()
 		if err == io.EOF {
@@ -163,16 +153,16 @@ func (d *spilled) rollback(to place) error {
 			return err
 		}
 	}
-	d.count, d.size = to.ordinal, to.offset
+	d.truncate(to)
 	for _, o := range d.orders {
 		if o.end.offset > to.offset {
 			o.end = to
 		}
 	}
-	for len(d.starts) > 0 && d.starts[len(d.starts)-1].offset > d.size {
+	for len(d.starts) > 0 && d.starts[len(d.starts)-1].offset > to.offset {
 		d.starts = d.starts[:len(d.starts)-1]
 	}
-	return d.space.Commit()
+	return d.entries.Commit()
 }
 
 // define has changes read by the definitions that are left of a transaction's records.
@@ -194,7 +184,7 @@ func (d *spilled) define(records []*catalog.Record) {
 // large reports whether the log takes transactions of any size.
 func (s *Sequencer) large() (log.BulkLog, bool) {
 	l, ok := s.o.Log.(log.BulkLog)
-	return l, ok && s.o.Dir != ""
+	return l, ok && s.o.Space != nil
 }
 
 // spills reports whether the transaction's changes may go to disk.
@@ -213,7 +203,7 @@ func (tx *Tx) spill() error {
 
 func (tx *Tx) openDisk() (err error) {
 	if tx.disk == nil {
-		tx.disk, err = newSpilled(tx.seq.o.FS, tx.seq.o.FS.PathJoin(tx.seq.o.Dir, strconv.FormatUint(tx.ID, 10)), int(tx.seq.o.Spill/2))
+		tx.disk, err = newSpilled(tx.seq.o.Space, tx.seq.o.Spill/2)
 	}
 	return err
 }

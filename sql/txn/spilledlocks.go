@@ -4,28 +4,28 @@ import (
 	"encoding/binary"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
 // takenFile continues the list of takenLocks on disk, for the row locks that a large transaction has moved there. Each record has the
 // modes that its lock gained, so releasing the records after a mark leaves the locks as they were at that mark.
 type takenFile struct {
-	file vfs.File // nil until the first record
+	file *spill.File
 	// chunks are the parts of the file that were written at once. Marks never fall from one record to the next.
 	chunks []takenChunk
 }
 
 type takenChunk struct {
-	offset, end int64
-	last        LockMark // of its last record
+	block spill.Block
+	size  int      // of the records that are left in it
+	last  LockMark // of its last record
 }
 
 // takenHeader is the size of a record without its key: the mark, the relation, the modes and the key's length.
 const takenHeader = 8 + 4 + 2 + 4
 
 // appendTaken adds locks to the file.
-func (d *spilled) appendTaken(list []takenLock) (err error) {
+func (d *spilled) appendTaken(list []takenLock) error {
 	f := &d.taken
 	if len(list) == 0 {
 		return nil
@@ -37,20 +37,11 @@ func (d *spilled) appendTaken(list []takenLock) (err error) {
 		b = binary.BigEndian.AppendUint16(b, uint16(l.modes))
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(l.Key))), l.Key...)
 	}
-	var offset int64
-	if n := len(f.chunks); n > 0 {
-		offset = f.chunks[n-1].end
-	}
-	if f.file == nil {
-		f.file, err = d.fs.Create(d.fs.PathJoin(d.dir, "locks"), vfs.WriteCategory)
-	}
-	if err == nil {
-		_, err = f.file.WriteAt(b, offset)
-	}
+	block, err := f.file.Append(b)
 	if err != nil {
-		return errs.New(errs.Unavailable, "space for a large transaction: %w", err)
+		return err
 	}
-	f.chunks = append(f.chunks, takenChunk{offset, offset + int64(len(b)), list[len(list)-1].after})
+	f.chunks = append(f.chunks, takenChunk{block, len(b), list[len(list)-1].after})
 	return nil
 }
 
@@ -60,24 +51,22 @@ func (f *takenFile) takeSince(since LockMark) (list []heldLock, err error) {
 		return nil, nil
 	}
 	chunk := &f.chunks[len(f.chunks)-1]
-	b := make([]byte, chunk.end-chunk.offset)
-	if n, err := f.file.ReadAt(b, chunk.offset); n < len(b) {
-		return nil, errs.New(errs.Unavailable, "read the locks of a large transaction: %w", err)
+	b, err := f.file.Read(chunk.block, nil)
+	if err != nil {
+		return nil, err
 	}
-	for chunk.end = chunk.offset; len(b) > 0; {
-		if len(b) < takenHeader || len(b)-takenHeader < int(binary.BigEndian.Uint32(b[14:])) {
-			return nil, errSpilled
-		}
+	for b, chunk.size = b[:chunk.size], 0; len(b) > 0; {
 		size := takenHeader + int(binary.BigEndian.Uint32(b[14:]))
 		if mark := LockMark(binary.BigEndian.Uint64(b)); mark < since {
-			chunk.end, chunk.last = chunk.end+int64(size), mark
+			chunk.size, chunk.last = chunk.size+size, mark
 		} else {
 			res := Resource{delta.RelationID(binary.BigEndian.Uint32(b[8:])), string(b[takenHeader:size])}
 			list = append(list, heldLock{res, modes(binary.BigEndian.Uint16(b[12:]))})
 		}
 		b = b[size:]
 	}
-	if chunk.end == chunk.offset {
+	if chunk.size == 0 {
+		f.file.Truncate(chunk.block.Offset)
 		f.chunks = f.chunks[:len(f.chunks)-1]
 	}
 	return list, nil
@@ -135,7 +124,7 @@ func (tx *Tx) releaseSpilled(since LockMark) (surfaced []heldLock, err error) {
 		if err := d.putAll(entries); err != nil {
 			return surfaced, err
 		}
-		if err := d.space.Commit(); err != nil {
+		if err := d.entries.Commit(); err != nil {
 			return surfaced, err
 		}
 		tx.seq.mu.Lock()

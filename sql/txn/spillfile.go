@@ -1,13 +1,12 @@
 package txn
 
 import (
-	"cmp"
 	"encoding/binary"
-	"io"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -37,30 +36,35 @@ type noted struct {
 }
 
 // end is the place of the next record.
-func (d *spilled) end() place { return place{d.count, d.size + int64(len(d.out))} }
+func (d *spilled) end() place { return place{d.count, d.file.Size()} }
+
+// truncate forgets the records from a place on.
+func (d *spilled) truncate(to place) {
+	d.count = to.ordinal
+	d.file.Truncate(to.offset)
+}
 
 // append writes a record of at most three rows and gives its place.
 func (d *spilled) append(flags byte, relation int, before entry, id delta.RelationID, key []byte, parts ...row.Row) place {
 	at := d.end()
-	start := len(d.out)
-	d.out = append(d.out, 0, 0, 0, 0, flags)
-	d.out = binary.AppendUvarint(d.out, uint64(relation))
-	d.out = binary.AppendUvarint(d.out, uint64(before.last.ordinal))
-	d.out = binary.AppendUvarint(d.out, uint64(before.last.offset+1))
+	d.record = append(d.record[:0], flags)
+	d.record = binary.AppendUvarint(d.record, uint64(relation))
+	d.record = binary.AppendUvarint(d.record, uint64(before.last.ordinal))
+	d.record = binary.AppendUvarint(d.record, uint64(before.last.offset+1))
 	field := func(b []byte) {
-		d.out = binary.AppendUvarint(d.out, uint64(len(b)))
-		d.out = append(d.out, b...)
+		d.record = binary.AppendUvarint(d.record, uint64(len(b)))
+		d.record = append(d.record, b...)
 	}
 	field(before.key)
 	field(key)
-	d.out = binary.BigEndian.AppendUint32(d.out, uint32(id))
+	d.record = binary.BigEndian.AppendUint32(d.record, uint32(id))
 	for _, r := range parts {
 		if r != nil {
 			d.encoded = row.EncodeRow(d.encoded[:0], r)
 			field(d.encoded)
 		}
 	}
-	binary.BigEndian.PutUint32(d.out[start:], uint32(len(d.out)-start-4))
+	d.file.Add(d.record)
 	return at
 }
 
@@ -86,14 +90,10 @@ func (d *spilled) change(c *Change, before entry) place {
 
 // flush brings to disk what was appended.
 func (d *spilled) flush() error {
-	if _, err := d.file.WriteAt(d.out, d.size); err != nil {
-		return errs.New(errs.Unavailable, "space for a large transaction: %w", err)
+	if err := d.file.Flush(); err != nil {
+		return err
 	}
-	d.size += int64(len(d.out))
-	if d.out = d.out[:0]; cap(d.out) > 4<<20 {
-		d.out = nil
-	}
-	return d.space.Commit()
+	return d.entries.Commit()
 }
 
 var errSpilled = errs.New(errs.Corrupt, "the temporary file of a large transaction is damaged")
@@ -173,7 +173,8 @@ const recordBytes = 320
 
 // storedAt reads one record.
 func (d *spilled) storedAt(p place) (stored, error) {
-	s := scanner{d: d, at: p, end: d.size, ahead: recordBytes}
+	s := d.scanner(p, d.file.Flushed())
+	s.Ahead = recordBytes
 	return s.nextStored()
 }
 
@@ -200,27 +201,28 @@ func (d *spilled) last(res Resource, n int) (r noted, ok bool, err error) {
 
 // scanner reads the records of the file in their order.
 type scanner struct {
-	d     *spilled
-	at    place
-	end   int64
-	ahead int64  // how much is read at once; 0: scanBytes
-	buf   []byte // of the file from at on
-	done  int64  // bytes of it that were used
-	room  []byte // is used up before buffers are allocated
+	spill.Reader
+	d       *spilled
+	ordinal int
 }
 
-// scanBytes is how much a scanner reads at once.
-const scanBytes = 1 << 20
+// scanner reads the records from a place up to an offset.
+func (d *spilled) scanner(from place, end int64) scanner {
+	return scanner{Reader: spill.Reader{File: d.file, At: from.offset, End: end}, d: d, ordinal: from.ordinal}
+}
+
+// place is that of the next record.
+func (s *scanner) place() place { return place{s.ordinal, s.At} }
 
 // scan begins at the change with an ordinal, or a little before.
 func (d *spilled) scan(from int) *scanner {
-	s := &scanner{d: d, end: d.size}
+	var start place
 	for _, at := range d.starts {
 		if at.ordinal <= from {
-			s.at = at
+			start = at
 		}
 	}
-	return s
+	return new(d.scanner(start, d.file.Flushed()))
 }
 
 // next gives io.EOF at the end.
@@ -234,36 +236,14 @@ func (s *scanner) next() (noted, error) {
 
 // nextStored is next with the rows left encoded.
 func (s *scanner) nextStored() (stored, error) {
-	if s.at.offset >= s.end {
-		return stored{}, io.EOF
+	at := s.place()
+	record, err := s.Next()
+	if err != nil {
+		return stored{}, err
 	}
-	for {
-		rest := s.buf[s.done:]
-		want := int64(4)
-		if len(rest) >= 4 {
-			want += int64(binary.BigEndian.Uint32(rest))
-		}
-		if len(rest) >= 4 && int64(len(rest)) >= want {
-			r, err := parse(rest[4:want:want], s.at)
-			s.done += want
-			s.at.offset += want
-			if r.flags&isClaim == 0 {
-				s.at.ordinal++
-			}
-			return r, err
-		}
-		size := min(max(want, cmp.Or(s.ahead, scanBytes)), s.end-s.at.offset)
-		if size < want {
-			return stored{}, errSpilled
-		}
-		if int64(len(s.room)) < size {
-			s.room = make([]byte, size)
-		}
-		buf := s.room[:size] // records keep the memory that they were read from
-		s.room = s.room[size:]
-		if _, err := s.d.file.ReadAt(buf, s.at.offset); err != nil {
-			return stored{}, errs.New(errs.Unavailable, "a large transaction: %w", err)
-		}
-		s.buf, s.done = buf, 0
+	r, err := parse(record, at)
+	if r.flags&isClaim == 0 {
+		s.ordinal++
 	}
+	return r, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
 // Batch is the writes of one or several appends, committed together. Its reads see its own writes. It belongs to one
@@ -36,10 +37,10 @@ type Batch struct {
 	framedBytes int
 
 	// What has outgrown memory: see spill.
-	spilled *Scratch // nil: nothing has
-	ranges  []span   // that are removed
-	loaded  []string // the files that Load wrote
-	entries *Sorter  // of Loader.SetIndex
+	spilled *spill.Map    // nil: nothing has
+	ranges  []span        // that are removed
+	loaded  []string      // the files that Load wrote
+	entries *spill.Sorter // of Loader.SetIndex
 }
 
 // written is the newest state of one key in a batch, as far as it is in memory.

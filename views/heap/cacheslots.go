@@ -1,5 +1,7 @@
 package heap
 
+import "hash/maphash"
+
 // cacheSlots finds the entries of a shard by their hashes. It is a hash table with linear probing, of which at most half is used. A search
 // costs one miss of the processor's cache, where a Go map costs three or four, and consecutive hashes share that miss.
 type cacheSlots struct {
@@ -61,6 +63,8 @@ func (s *cacheSlots) remove(hash uint32) {
 func cacheHash(key []byte) (shard, hash uint32) {
 	const spread = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 	last := key[len(key)-1]
-	h := hashKey(key[:len(key)-1]) + uint64(last/8)*spread
+	h := maphash.Bytes(hashSeed, key[:len(key)-1]) + uint64(last/8)*spread
 	return uint32(h>>32) % cacheShards, uint32(h) + uint32(last%8)
 }
+
+var hashSeed = maphash.MakeSeed()

@@ -31,43 +31,11 @@ func largeEntry(i int) []byte {
 	return append(fmt.Appendf(nil, "%06d", i), bytes.Repeat([]byte("x"), 8000)...)
 }
 
-// A Tally on a full disk hands the error to its owner, and has the right sums if the owner repeats the write.
-func TestTallyOnAFullDisk(t *testing.T) {
-	t.Parallel()
-	var free atomic.Bool
-	s := open(t, heap.Options{FS: fullBelow("tally", free.Load), Batch: 4 * limit.MiB})
-	defer s.Close()
-	tally := s.NewTally("tally", func(write func() error) error {
-		if err := write(); !vfs.Scarce(err) {
-			return err
-		}
-		free.Store(true)
-		return write()
-	})
-	defer tally.Close()
-	const entries = 5000
-	for i := range entries {
-		if err := tally.Add(largeEntry(i), 3); err != nil {
-			t.Fatal(err)
-		}
-	}
-	right := 0
-	err := tally.Each(func(_ []byte, sum int64) error {
-		if sum == 3 {
-			right++
-		}
-		return nil
-	})
-	if err != nil || right != entries || !free.Load() {
-		t.Errorf("%d of %d sums are right; the full disk was reported: %v; %v", right, entries, free.Load(), err)
-	}
-}
-
 // A batch is a durable append, so it waits for space however long the disk is full.
 func TestSpilledBatchOutlastsAFullDisk(t *testing.T) {
 	t.Parallel()
 	var refusals atomic.Int32
-	s := open(t, heap.Options{FS: fullBelow("scratch", func() bool { return refusals.Add(1) > 15 }), Batch: 4 * limit.MiB})
+	s := open(t, heap.Options{FS: fullBelow("map-", func() bool { return refusals.Add(1) > 15 }), Batch: 4 * limit.MiB})
 	defer s.Close()
 	b, err := s.Begin(at(1))
 	const rows = 5000

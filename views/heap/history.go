@@ -3,12 +3,12 @@ package heap
 import (
 	"bytes"
 	"cmp"
-	"crypto/rand"
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
 // History calls fn for every change of rel after from, up to the Position of snap, ordered by Position and then by key. Unlike Changes it
@@ -47,9 +47,6 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 	})
 }
 
-// historyDir holds the maps that have outgrown memory.
-func (s *Store) historyDir() string { return s.opts.FS.PathJoin(s.opts.Dir, "history") }
-
 // successors maps an undo record to the next one of the same row. An undo record holds only the row before a change, so its successor holds the row
 // after that change.
 type successors struct{ spillingMap }
@@ -59,7 +56,7 @@ type spillingMap struct {
 	store  *Store
 	memory map[string][]byte
 	size   int
-	disk   *Scratch // nil until memory is full
+	disk   *spill.Map // nil until memory is full
 }
 
 // link reads the undo records backwards. The record seen last of each row is kept under the row's own key.
@@ -109,8 +106,8 @@ func (n *spillingMap) put(key, value []byte) (err error) {
 }
 
 func (n *spillingMap) spill() (err error) {
-	if opts := &n.store.opts; n.disk == nil {
-		if n.disk, err = NewScratch(opts.FS, opts.FS.PathJoin(n.store.historyDir(), rand.Text())); err != nil {
+	if n.disk == nil {
+		if n.disk, err = n.store.opts.Spill.NewMap(); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
 // Iterator walks over keys in order:
@@ -61,12 +62,12 @@ func newIterator(in state, space byte, id delta.RelationID, lower, upper []byte,
 }
 
 // layer puts what a spilled batch has written over base.
-func (it *Iterator) layer(s *Scratch, space byte, id delta.RelationID, lower, upper []byte) {
+func (it *Iterator) layer(s *spill.Map, space byte, id delta.RelationID, lower, upper []byte) {
 	if it.err != nil {
 		return
 	}
 	lo, hi := bounds(space, id, lower, upper)
-	if it.disk, it.err = s.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi}); it.err != nil {
+	if it.disk, it.err = s.NewIter(lo, hi); it.err != nil {
 		it.err = wrap("scan", it.err)
 		return
 	}

@@ -72,8 +72,7 @@ func (l *Loader) Put(key, row []byte) (old []byte, err error) {
 func (l *Loader) SetIndex(index delta.RelationID, entry, key []byte) error {
 	b := l.batch
 	l.buf = append(append(l.buf[:0], opSet), key...)
-	b.entries.Add(b.fullKey(spaceIndex, index, entry), l.buf)
-	return b.store.db.WaitForSpace(b.entries.Spill)
+	return b.entries.Add(b.fullKey(spaceIndex, index, entry), l.buf)
 }
 
 // read gives the stored row of a full key; nil: there is none.

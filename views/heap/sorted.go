@@ -18,7 +18,7 @@ const (
 	writeBytes = 1 << 20
 )
 
-// sortedFiles writes rising keys into files beside a batch's scratch space. A file has keys of one relation or index in one keyspace, so
+// sortedFiles writes rising keys into files in the store's scratch directory. A file has keys of one relation or index in one keyspace, so
 // that it overlaps no file of a Loader.
 type sortedFiles struct {
 	store  *Store
@@ -30,7 +30,7 @@ type sortedFiles struct {
 }
 
 func (b *Batch) sortedFiles(name string) *sortedFiles {
-	return &sortedFiles{store: b.store, name: b.spilled.fs.PathJoin(b.spilled.dir, name)}
+	return &sortedFiles{store: b.store, name: b.store.opts.FS.PathJoin(b.store.scratchDir(), name)}
 }
 
 // put sets a key, or deletes it.

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/lsm"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/views"
 )
@@ -36,6 +37,8 @@ type Options struct {
 	Block limit.Bytes
 	// Batch is how much a batch gathers in memory before it goes on on disk; 0: 32 MiB.
 	Batch limit.Bytes
+	// Spill takes what outgrows a batch; nil: a space of the store's own, in Dir.
+	Spill *spill.Space
 	// WriteHeavy says that writes far outnumber reads by key. The store then compacts less often, and a read may visit more files.
 	WriteHeavy bool
 	// VerifyOld makes Batch.Write read the old rows that it is told, and fail if they differ. It is for tests.
@@ -126,7 +129,7 @@ func Open(opts Options) (*Store, error) {
 		s.cache.Unref()
 		return nil, wrap("open "+opts.Dir, err)
 	}
-	if err := errors.Join(opts.FS.RemoveAll(s.scratchDir()), opts.FS.RemoveAll(s.historyDir())); err != nil { // of what the last run did not finish
+	if err := s.clearScratch(); err != nil {
 		return nil, errors.Join(wrap("open "+opts.Dir, err), db.Close())
 	}
 	s.db = db
@@ -141,7 +144,20 @@ func Open(opts Options) (*Store, error) {
 	return s, nil
 }
 
-// scratchDir is where a batch goes on that has outgrown memory.
+// clearScratch removes what the last run did not finish, and opens the store's own space if it needs one.
+func (s *Store) clearScratch() (err error) {
+	fs := s.opts.FS
+	if err := fs.RemoveAll(s.scratchDir()); err != nil {
+		return err
+	}
+	own, err := spill.Open(spill.Options{FS: fs, Dir: fs.PathJoin(s.opts.Dir, "history")}) // Earlier releases left files under that name.
+	if s.opts.Spill == nil {
+		s.opts.Spill = own
+	}
+	return err
+}
+
+// scratchDir has the sorted files in which a large batch enters the store.
 func (s *Store) scratchDir() string { return s.opts.FS.PathJoin(s.opts.Dir, "scratch") }
 
 func (s *Store) pebbleOptions() *pebble.Options {

@@ -82,12 +82,12 @@ func (b *Batch) writeUndo(rel delta.RelationID, edits []Edit) error {
 	return w.flush()
 }
 
-// spillUndoBlock moves a block to the scratch space as single records, where replace can look each one up.
+// spillUndoBlock moves a block to the batch's map as single records, where replace can look each one up.
 func (b *Batch) spillUndoBlock(k, block []byte) error {
 	full, value := bytes.Clone(k), []byte{opSet}
 	return eachUndo(k, block, func(_ delta.Position, key, old []byte) error {
 		full, value = append(full[:undoSize], key...), appendUndoValue(value[:1], old)
-		return b.store.db.WaitForSpace(func() error { return b.spilled.Put(full, value) })
+		return b.spilled.Put(full, value)
 	})
 }
 
@@ -218,4 +218,18 @@ func (s *Store) eraseUndo(b *pebble.Batch, rel delta.RelationID, it *pebble.Iter
 		err = cmp.Or(err, w.add(e.Key, e.Old))
 	}
 	return at, cmp.Or(err, w.flush())
+}
+
+// cutPair reads a key and a value after their two lengths. key is nil when they are damaged.
+func cutPair(b []byte) (key, value, rest []byte) {
+	k, n := binary.Uvarint(b)
+	if n <= 0 {
+		return nil, nil, nil
+	}
+	v, m := binary.Uvarint(b[n:])
+	if left := uint64(len(b) - n - m); m <= 0 || k > left || v > left-k {
+		return nil, nil, nil
+	}
+	b = b[n+m:]
+	return b[:k:k], b[k : k+v : k+v], b[k+v:]
 }

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -42,7 +42,7 @@ func (a *Applier) fill(rel *catalog.Relation, x *catalog.Index) error {
 type newUnique struct {
 	rel     *catalog.Relation
 	index   *catalog.Index
-	vacated *heap.Tally // the keys of the rows that give up their values; nil: none does
+	vacated *spill.Tally // the keys of the rows that give up their values; nil: none does
 }
 
 // noteVacated notes that a row gives up its value in a unique index.
@@ -70,7 +70,7 @@ func (a *Applier) endFills(err error) error {
 		if err == nil {
 			err = a.restoreEntries(u)
 		}
-		err = cmp.Or(err, u.vacated.Close())
+		u.vacated.Close()
 	}
 	a.newUnique = nil
 	return err

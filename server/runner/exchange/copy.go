@@ -213,7 +213,7 @@ func (c *copier) readPart(ctx context.Context, part *catalog.Relation, from log.
 
 func (c *copier) comparePart(ctx context.Context, part *catalog.Relation) error {
 	id, keys := int64(part.ID), c.Tally()
-	defer func() { _ = keys.Close() }() // the next start removes any files that remain
+	defer keys.Close()
 	err := c.readPart(ctx, part, log.Position{}, func(key, after []byte) error { return cmp.Or(keys.Add(key, 1), c.put(id, key, after)) })
 	if err == nil {
 		err = c.scan(c.keyOf(id, nil), c.keyOf(id+1, nil), func(r row.Row) error { return keys.Add([]byte(r[1].Str()), -1) })

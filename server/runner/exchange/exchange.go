@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/dist"
@@ -47,7 +48,7 @@ type Options struct {
 	// Shards is nil on a node that is no member of a sharded cluster.
 	Shards *dist.Cluster
 	Feed   *feed.Feed
-	Tally  func() *heap.Tally
+	Tally  func() *spill.Tally
 	Clock  clock.Clock
 	// Failed is told why a round has failed, or nil after one that has not.
 	Failed func(error)

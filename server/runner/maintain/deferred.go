@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
@@ -34,14 +35,14 @@ type deferral struct {
 type deferredInput struct {
 	rel     *catalog.Relation
 	columns []int
-	tally   *heap.Tally
+	tally   *spill.Tally
 }
 
 // close ends the tick. Any files that it fails to remove are removed at the next start.
 func (d *deferrals) close() {
 	for _, g := range d.groups {
 		for _, in := range g.inputs {
-			_ = in.tally.Close()
+			in.tally.Close()
 		}
 		for _, v := range g.views {
 			v.deferred = false

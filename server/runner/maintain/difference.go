@@ -9,9 +9,9 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -22,7 +22,7 @@ type difference struct {
 	o      *options
 	rel    *catalog.Relation
 	schema *row.Schema
-	tally  *heap.Tally
+	tally  *spill.Tally
 	entry  []byte
 	// ordered keeps rows that are only added in their order: their key is their number, which added counts.
 	ordered bool
@@ -158,6 +158,6 @@ func (d *difference) isEmpty() (bool, error) {
 // close frees the difference, which may be nil. Any files that it fails to remove are removed at the next start.
 func (d *difference) close() {
 	if d != nil {
-		_ = d.tally.Close()
+		d.tally.Close()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -20,7 +21,7 @@ import (
 type newFaults struct {
 	// changes has one entry for each changed fault: its key, the length of its details, and the details. It is nil
 	// until the first change.
-	changes *heap.Tally
+	changes *spill.Tally
 	// all is set when the circuit was computed from its inputs. changes then lists all faults of the circuit, and
 	// replaces the stored faults.
 	all bool
@@ -31,7 +32,7 @@ type newFaults struct {
 // close frees the changes. Any files that it fails to remove are removed at the next start.
 func (n *newFaults) close() {
 	if n.changes != nil {
-		_ = n.changes.Close()
+		n.changes.Close()
 	}
 	*n = newFaults{}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -20,12 +21,12 @@ import (
 type sequence struct {
 	v *view
 	// chunks has the rows, each chunk after the number of the row that follows it.
-	chunks *heap.Tally
+	chunks *spill.Tally
 	open   []byte
 	rows   uint64
 	// hashes is nil unless the result is compared with stored rows. It has the hash of each computed row followed by the row's number,
 	// and the bare hash of each stored row, which sorts before them.
-	hashes *heap.Tally
+	hashes *spill.Tally
 	// stored has the numbers of the rows that the view has already.
 	stored roaring64.Bitmap
 }
@@ -36,8 +37,9 @@ func (v *view) newSequence() *sequence {
 
 // close frees the sequence. Any files that it fails to remove are removed at the next start.
 func (s *sequence) close() {
-	if _ = s.chunks.Close(); s.hashes != nil {
-		_ = s.hashes.Close()
+	s.chunks.Close()
+	if s.hashes != nil {
+		s.hashes.Close()
 	}
 }
 

@@ -38,8 +38,8 @@ func (r *Views) Verify(ctx context.Context, at *version.Version, rel *catalog.Re
 	if err := v.compare(ctx, readingOf(at)); err != nil {
 		return 0, 0, err
 	}
-	unequal := r.o.StatementTally()
-	defer func() { _ = unequal.Close() }() // the next start removes any files that remain
+	unequal := r.o.Spill.NewTally()
+	defer unequal.Close()
 	err = v.pending.forEach(func(_ []byte, one row.Row, weight int64) error {
 		return unequal.Add(row.EncodeRow(nil, normalize(one, v.schema, floatDigits)), weight)
 	})

@@ -16,7 +16,6 @@ import (
 	"github.com/miracledb/miracledb/server/runner/apply"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 )
 
 // options holds the runner's options, and the objects that all parts of the view maintainer share.
@@ -374,6 +373,3 @@ var canceled = func() context.Context {
 	cancel()
 	return ctx
 }()
-
-// Tally returns an empty tally for work outside the view maintainer, which fails on a full disk.
-func (r *Views) Tally() *heap.Tally { return r.o.StatementTally() }

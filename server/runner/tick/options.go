@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/circuit"
@@ -33,6 +34,7 @@ type Options struct {
 	Mirrors  *columnar.Store // columns of the views that the analytical engine reads
 	Versions *views.Latest[*version.Version]
 	Clock    clock.Clock
+	Spill    *spill.Space // of tallies
 
 	// Codec gives a record codec of one version of a table or stream, for the caller alone.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
@@ -137,17 +139,12 @@ func (o *Options) ReportDelay(err error) {
 // retryAfter is how long what failed for want of descriptors or space waits.
 const retryAfter = time.Second
 
-// ScratchName is the folder beside the checkpoints for differences that outgrow memory. A start empties it.
+// ScratchName is the folder beside the checkpoints for evicted state and unfinished checkpoints. A start empties it.
 const ScratchName = "scratch"
 
 // Tally returns a tally for work that must not fail on a full disk. The tally waits for space until the runner stops.
-func (o *Options) Tally() *heap.Tally {
-	return o.Views.NewTally(o.ScratchDir(), func(write func() error) error { return o.Patient(o.Stopping, vfs.Scarce, write) })
-}
-
-// StatementTally returns a tally for a statement's own work, which fails on a full disk.
-func (o *Options) StatementTally() *heap.Tally {
-	return o.Views.NewTally(o.ScratchDir(), func(write func() error) error { return write() })
+func (o *Options) Tally() *spill.Tally {
+	return o.Spill.With(spill.Terms{Retry: func(write func() error) error { return o.Patient(o.Stopping, vfs.Scarce, write) }}).NewTally()
 }
 
 // ScratchDir returns a new name in the scratch folder.

@@ -91,7 +91,7 @@ func (s *shadow) start(t *testing.T) {
 	r, err := runner.Open(o)
 	fixture.MustSucceed(t, err)
 	fo.Log, fo.Catalog, fo.Tables, fo.Views, fo.Versions = s.log, o.Catalog, o.Tables, o.Views, o.Versions
-	fo.Tally = r.Tally
+	fo.Tally = o.Spill.NewTally
 	s.o, s.runner, s.bus = o, r, &bus.Bus{Feed: feed.New(fo), Log: s.log, Versions: o.Versions}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

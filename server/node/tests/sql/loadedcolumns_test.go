@@ -136,7 +136,7 @@ func TestLoadedColumnsAreDamaged(t *testing.T) {
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, s text)", "CREATE MATERIALIZED VIEW total AS SELECT count(*), sum(id) FROM t",
 		"BEGIN", "INSERT INTO t SELECT g, repeat('x', 1000) FROM generate_series(1, 16000) g")
-	paths, _ := filepath.Glob(filepath.Join(s.Data, "transactions", "*", "columns"))
+	paths, _ := filepath.Glob(filepath.Join(s.Data, "spill", "columns-*"))
 	if len(paths) != 1 {
 		t.Fatalf("the files of columns are %q", paths)
 	}

@@ -8,59 +8,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/limit"
-	"github.com/miracledb/miracledb/internal/lsm"
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
-// What a Scratch keeps in memory.
-const (
-	scratchMemory = 40 * limit.MiB
-	scratchFilter = 8 << 20
-)
-
-// Scratch is the space on disk for what one transaction or one batch has too much of for memory: a temporary map, and the files of
-// Sorters. Most keys that are looked up in it are absent, so a filter in memory answers first.
-type Scratch struct {
-	*lsm.Map
-	fs   vfs.FS
-	dir  string
-	keys KeyFilter
-}
-
-// NewScratch makes one in dir, which belongs to it. Errors: see lsm.Map.
-func NewScratch(fs vfs.FS, dir string) (*Scratch, error) {
-	m, err := lsm.OpenMap(fs, dir, scratchMemory)
-	if err != nil {
-		return nil, err
-	}
-	return &Scratch{Map: m, fs: fs, dir: dir, keys: NewKeyFilter(scratchFilter)}, nil
-}
-
-// Put sets a key. Get and iterators see it after Commit.
-func (s *Scratch) Put(key, value []byte) error {
-	s.keys.Add(key)
-	return s.Map.Put(key, value)
-}
-
-// Get gives a key's value in memory of its own.
-func (s *Scratch) Get(key []byte) ([]byte, bool, error) {
-	if !s.keys.MayHave(key) {
-		return nil, false, nil
-	}
-	value, err := s.Map.Get(key)
-	return value, value != nil, err
-}
-
-func scratchError(err error) error {
-	if vfs.Scarce(err) {
-		return errs.New(errs.Unavailable, "no disk space for data that is too large for memory: %w", err)
-	}
-	return wrap("scratch space", err)
-}
-
-// What a spilled batch's scratch space holds of a key: that it goes, or its value behind the second byte.
+// What a spilled batch's map holds of a key: that it goes, or its value behind the second byte.
 const (
 	opDelete = 0
 	opSet    = 1
@@ -72,15 +23,9 @@ type span struct{ lo, hi []byte }
 // spill moves what the batch has gathered to disk, so that it may grow on.
 func (b *Batch) spill() error {
 	if b.spilled == nil {
-		err := b.store.db.WaitForSpace(func() (err error) {
-			b.spilled, err = NewScratch(b.store.opts.FS, b.store.scratchDir())
-			return err
-		})
-		if err != nil {
+		if err := b.openScratch(); err != nil {
 			return b.fail(err)
 		}
-		b.spilled.fs = b.store.db.WaitingFS() // for the sorter: the append is durable, so the batch must not fail
-		b.entries = b.spilled.NewSorter("entries", int(b.store.opts.Batch))
 	}
 	if err := b.inlineFramed(); err != nil {
 		return b.fail(err)
@@ -112,20 +57,32 @@ func (b *Batch) spill() error {
 		default:
 			return b.fail(fmt.Errorf("a batch has an operation of kind %v", kind))
 		}
-		if err := b.store.db.WaitForSpace(func() error { return b.spilled.Put(key, value) }); err != nil {
+		if err := b.spilled.Put(key, value); err != nil {
 			return b.fail(err)
 		}
 	}
 	b.b.Reset()
 	clear(b.overlay)
 	clear(b.runs)
-	return b.fail(b.store.db.WaitForSpace(b.spilled.Commit))
+	return b.fail(b.spilled.Commit())
+}
+
+// openScratch prepares the batch to go on on disk. Its append is durable, so each write waits for space instead of failing.
+func (b *Batch) openScratch() (err error) {
+	s := b.store
+	if err := s.db.WaitingFS().MkdirAll(s.scratchDir(), 0o700); err != nil {
+		return err
+	}
+	space := s.opts.Spill.With(spill.Terms{Retry: s.db.WaitForSpace})
+	b.entries = space.NewSorter(spill.SorterOptions{Memory: s.opts.Batch})
+	b.spilled, err = space.NewMap()
+	return err
 }
 
 // closeScratch removes what a spilled batch has on disk.
 func (b *Batch) closeScratch() error {
 	b.entries.Close()
-	return b.spilled.Close()
+	return errors.Join(b.spilled.Close(), b.store.opts.FS.RemoveAll(b.store.scratchDir()))
 }
 
 // fromDisk gives what a spilled batch has written at a full key; known is false when it has not.
@@ -148,7 +105,7 @@ func (b *Batch) ingest() error {
 		err := errors.Join(b.writeSorted(w), w.close())
 		if paths = w.paths; err != nil {
 			for _, path := range paths {
-				_ = b.spilled.fs.Remove(path)
+				_ = b.store.opts.FS.Remove(path)
 			}
 		}
 		return err
@@ -159,13 +116,13 @@ func (b *Batch) ingest() error {
 	return err
 }
 
-// writeSorted writes the loaded index entries, the scratch space and the removed ranges in key order. No key of the batch is within one of those.
+// writeSorted writes the loaded index entries, the map and the removed ranges in key order. No key of the batch is within one of those.
 func (b *Batch) writeSorted(w *sortedFiles) error {
 	slices.SortFunc(b.ranges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
 	ranges := b.ranges
 	written, done := b.spilled.Cursor(nil)
 	defer done()
-	err := Merge(append(b.entries.Cursors(nil), written), func(_ int, key, v []byte) error {
+	err := spill.Merge([]spill.Cursor{b.entries.Sorted(nil), written}, func(_ int, key, v []byte) error {
 		for ; len(ranges) > 0 && slices.Compare(ranges[0].lo, key) < 0; ranges = ranges[1:] {
 			if err := w.remove(ranges[0]); err != nil {
 				return err

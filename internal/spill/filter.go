@@ -1,4 +1,4 @@
-package heap
+package spill
 
 import (
 	"hash/maphash"

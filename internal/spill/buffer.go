@@ -1,0 +1,159 @@
+package spill
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"io"
+	"slices"
+	"sort"
+
+	"github.com/miracledb/miracledb/internal/limit"
+)
+
+// What an entry in memory takes beside its bytes: for its reference, and in the hash table.
+const (
+	refBytes  = 16
+	hashBytes = 32
+)
+
+// buffer holds the newest entries of a Sorter.
+type buffer struct {
+	pairs  []byte
+	refs   []pairRef
+	sorted bool // refs are in the order of their keys
+	// byHash has offsets in pairs. A key whose hash is taken has the next free number. It is nil unless the Sorter is searchable.
+	byHash map[uint64]int
+}
+
+// pairRef is the offset of a pair, and eight bytes of its key.
+type pairRef struct {
+	word uint64
+	at   int
+}
+
+func appendPair(b, key, value []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(len(key)))
+	b = binary.AppendUvarint(b, uint64(len(value)))
+	return append(append(b, key...), value...)
+}
+
+// cutPair reads the first pair of b, which appendPair has written.
+func cutPair(b []byte) (key, value, rest []byte) {
+	k, n := binary.Uvarint(b)
+	v, m := binary.Uvarint(b[n:])
+	b = b[n+m:]
+	return b[:k:k], b[k : k+v : k+v], b[k+v:]
+}
+
+// used is the size of the entries, and held that of the memory in which they are.
+func (b *buffer) used() limit.Bytes {
+	return limit.Bytes(len(b.pairs) + refBytes*len(b.refs) + hashBytes*len(b.byHash))
+}
+
+func (b *buffer) held() limit.Bytes {
+	return limit.Bytes(cap(b.pairs) + refBytes*cap(b.refs) + hashBytes*len(b.byHash))
+}
+
+// add copies an entry. The buffer doubles, but not beyond most, since append alone would copy a large slice five times over.
+func (b *buffer) add(key, value []byte, most int) {
+	at := len(b.pairs)
+	if at+len(key)+len(value)+2*binary.MaxVarintLen32 > cap(b.pairs) {
+		b.pairs = slices.Grow(b.pairs, max(0, min(at, most-at)))
+	}
+	if n := len(b.refs); n == cap(b.refs) {
+		b.refs = slices.Grow(b.refs, n)
+	}
+	b.pairs, b.refs, b.sorted = appendPair(b.pairs, key, value), append(b.refs, pairRef{at: at}), false
+	if b.byHash == nil {
+		return
+	}
+	for h := hashKey(key); ; h++ {
+		if _, taken := b.byHash[h]; !taken {
+			b.byHash[h] = at
+			return
+		}
+	}
+}
+
+func (b *buffer) get(key []byte, hash uint64) (value []byte, found bool) {
+	for h := hash; ; h++ {
+		at, taken := b.byHash[h]
+		if !taken {
+			return nil, false
+		}
+		if k, v, _ := cutPair(b.pairs[at:]); bytes.Equal(k, key) {
+			return v, true
+		}
+	}
+}
+
+func (b *buffer) reset() {
+	b.pairs, b.refs = b.pairs[:0], b.refs[:0]
+	clear(b.byHash)
+}
+
+func (b *buffer) key(r pairRef) []byte {
+	key, _, _ := cutPair(b.pairs[r.at:])
+	return key
+}
+
+// cursor returns the entries whose keys have a prefix, without it.
+func (b *buffer) cursor(prefix []byte) Cursor {
+	if !b.sorted {
+		b.sort(b.refs, 0)
+		b.sorted = true
+	}
+	first := sort.Search(len(b.refs), func(i int) bool { return bytes.Compare(b.key(b.refs[i]), prefix) >= 0 })
+	pairs, refs := b.pairs, b.refs[first:]
+	return func() ([]byte, []byte, error) {
+		if len(refs) == 0 {
+			return nil, nil, io.EOF
+		}
+		key, value, _ := cutPair(pairs[refs[0].at:])
+		if !bytes.HasPrefix(key, prefix) {
+			return nil, nil, io.EOF
+		}
+		refs = refs[1:]
+		return key[len(prefix):], value, nil
+	}
+}
+
+// sort compares whole keys once they are so few, or share so many bytes.
+const (
+	fewPairs    = 8
+	sharedBytes = 64
+)
+
+// sort orders keys that agree in their first depth bytes, eight bytes at a time: comparing whole keys would miss the CPU's cache each time.
+// Equal keys are ordered by their offsets, which makes the sort stable.
+func (b *buffer) sort(refs []pairRef, depth int) {
+	ended := true
+	for i := 0; i < len(refs) && len(refs) > fewPairs && depth < sharedBytes; i++ {
+		var word [8]byte
+		key := b.key(refs[i])
+		copy(word[:], key[min(depth, len(key)):])
+		refs[i].word = binary.BigEndian.Uint64(word[:])
+		ended = ended && len(key) <= depth
+	}
+	if ended {
+		slices.SortFunc(refs, func(x, y pairRef) int { return cmp.Or(bytes.Compare(b.key(x), b.key(y)), x.at-y.at) })
+		return
+	}
+	slices.SortFunc(refs, func(x, y pairRef) int {
+		if x.word != y.word {
+			return cmp.Compare(x.word, y.word)
+		}
+		return x.at - y.at
+	})
+	for len(refs) > 0 {
+		n := 1
+		for n < len(refs) && refs[n].word == refs[0].word {
+			n++
+		}
+		if n > 1 {
+			b.sort(refs[:n], depth+8)
+		}
+		refs = refs[n:]
+	}
+}

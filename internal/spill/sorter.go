@@ -1,0 +1,194 @@
+package spill
+
+import (
+	"bytes"
+	"sync"
+
+	"github.com/miracledb/miracledb/internal/limit"
+)
+
+// mergeWidth is how many runs of one level are merged into one of the next. It bounds the runs that a Get asks, and the open files.
+const mergeWidth = 16
+
+// SorterOptions describe a Sorter.
+type SorterOptions struct {
+	// Memory is the most that the Sorter buffers; 0: Options.Buffer.
+	Memory limit.Bytes
+	// Combine joins the values of equal keys; nil: all are kept, in the order in which they were added.
+	Combine Combiner
+	// Searchable allows Get, and lets Sorted seek to its prefix. Each key must then be added only once.
+	Searchable bool
+}
+
+// Sorter is a stable external merge sort. It touches no file while its entries fit into memory. One goroutine uses it, but Get may be
+// called from any.
+type Sorter struct {
+	space  *Space
+	o      SorterOptions
+	memory limit.Account
+	mu     struct { // The writing goroutine reads these without the mutex.
+		sync.Mutex
+		buffer buffer
+		runs   []*run // oldest first, and so in falling levels
+	}
+}
+
+// NewSorter returns an empty Sorter.
+func (s *Space) NewSorter(o SorterOptions) *Sorter {
+	if o.Memory == 0 {
+		o.Memory = s.volume.Buffer
+	}
+	sorter := &Sorter{space: s, o: o, memory: limit.Account{Pool: s.volume.pool}}
+	sorter.mu.buffer = sorter.newBuffer()
+	return sorter
+}
+
+func (s *Sorter) newBuffer() buffer {
+	if s.o.Searchable {
+		return buffer{byHash: map[uint64]int{}}
+	}
+	return buffer{}
+}
+
+// Add is Stage and MakeRoom. The Sorter has the entry even after an error, so it is MakeRoom that a caller repeats.
+func (s *Sorter) Add(key, value []byte) error {
+	s.Stage(key, value)
+	return s.MakeRoom()
+}
+
+// Stage copies an entry into memory and never touches the disk, for a caller that holds a lock. MakeRoom must follow soon.
+func (s *Sorter) Stage(key, value []byte) {
+	s.mu.Lock()
+	s.mu.buffer.add(key, value, int(s.o.Memory))
+	s.mu.Unlock()
+}
+
+// MakeRoom empties the buffer if it is over its limit or the pool is short. An error leaves the entries as they were.
+func (s *Sorter) MakeRoom() error {
+	used := s.mu.buffer.used()
+	short := s.memory.SetWork(s.mu.buffer.held())
+	if !short && used <= s.o.Memory {
+		return nil
+	}
+	if s.o.Combine != nil && s.combineInMemory(used/2) {
+		return nil
+	}
+	if err := s.Spill(); err != nil {
+		return err
+	}
+	if short {
+		s.replaceBuffer(s.newBuffer())
+	}
+	return nil
+}
+
+// combineInMemory replaces the buffer by its combined entries if they take at most the given size.
+func (s *Sorter) combineInMemory(most limit.Bytes) bool {
+	combined := s.newBuffer()
+	for next := s.merge(nil, nil); combined.used() <= most; {
+		key, value, err := next()
+		if err != nil { // A buffer's only error is io.EOF.
+			s.replaceBuffer(combined)
+			return true
+		}
+		combined.add(key, value, int(most))
+	}
+	return false
+}
+
+func (s *Sorter) replaceBuffer(b buffer) {
+	s.mu.Lock()
+	s.mu.buffer = b
+	s.mu.Unlock()
+	s.memory.SetWork(b.held())
+}
+
+// Spill writes the buffer as a sorted run, however little it holds. An error leaves the entries as they were.
+func (s *Sorter) Spill() error {
+	// The new run takes in each level that it would fill.
+	runs := s.mu.runs
+	kept, level := len(runs), 0
+	for kept >= mergeWidth-1 && runs[kept-(mergeWidth-1)].level == level {
+		kept, level = kept-(mergeWidth-1), level+1
+	}
+	merged := runs[kept:]
+	next := &run{file: s.space.NewFile("run"), level: level}
+	if s.o.Searchable {
+		keys := len(s.mu.buffer.refs)
+		for _, r := range merged {
+			keys += r.keys
+		}
+		next.memory = limit.Bytes(min(2*keys, runFilterBytes))
+		next.filter = NewKeyFilter(int(next.memory))
+	}
+	if err := next.write(s.merge(merged, nil)); err != nil {
+		next.file.Close()
+		return err
+	}
+	s.mu.Lock()
+	s.mu.runs = append(runs[:kept:kept], next)
+	s.mu.buffer.reset()
+	s.mu.Unlock()
+	indexes := s.memory.State() + next.memory
+	for _, r := range merged {
+		r.file.Close()
+		indexes -= r.memory
+	}
+	s.memory.SetState(indexes)
+	return nil
+}
+
+// Spilled reports whether the Sorter has outgrown memory.
+func (s *Sorter) Spilled() bool { return len(s.mu.runs) > 0 }
+
+// Sorted returns the entries whose keys have a prefix in order, and leaves the prefix out. It may be called repeatedly, and more entries
+// may be added once the cursor is no longer used. Until then its bytes are valid too, except for combined values.
+func (s *Sorter) Sorted(prefix []byte) Cursor { return s.merge(s.mu.runs, prefix) }
+
+// merge returns the entries of some runs and of the buffer.
+func (s *Sorter) merge(runs []*run, prefix []byte) Cursor {
+	s.mu.Lock()
+	entries := s.mu.buffer.cursor(prefix)
+	s.mu.Unlock()
+	if len(runs) > 0 {
+		cursors := make([]Cursor, 0, len(runs)+1)
+		for _, r := range runs {
+			cursors = append(cursors, r.cursor(prefix, runTransfer))
+		}
+		entries = newMerger(append(cursors, entries)).next
+	}
+	if s.o.Combine != nil {
+		return s.o.Combine.combine(entries)
+	}
+	return entries
+}
+
+// Get returns a copy of a key's value. The Sorter must be searchable.
+func (s *Sorter) Get(key []byte) (value []byte, found bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	hash := hashKey(key)
+	if value, found := s.mu.buffer.get(key, hash); found {
+		return bytes.Clone(value), true, nil
+	}
+	for _, r := range s.mu.runs {
+		if !r.filter.mayHaveHash(hash) {
+			continue
+		}
+		if value, found, err = r.get(key); found || err != nil {
+			return value, found, err
+		}
+	}
+	return nil, false, nil
+}
+
+// Close removes the files and returns the memory. The Sorter is empty afterwards.
+func (s *Sorter) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.mu.runs {
+		r.file.Close()
+	}
+	s.mu.runs, s.mu.buffer = nil, s.newBuffer()
+	s.memory.Close()
+}

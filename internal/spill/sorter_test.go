@@ -1,0 +1,181 @@
+package spill
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/miracledb/miracledb/internal/limit"
+)
+
+// randomKey gives keys that share long prefixes, are prefixes of each other, and end in zero bytes.
+func randomKey(random *rand.Rand) []byte {
+	key := bytes.Repeat([]byte{byte(random.IntN(3))}, 35*random.IntN(3))
+	for range random.IntN(8) {
+		key = append(key, []byte{0, 1, 255}[random.IntN(3)])
+	}
+	return key
+}
+
+// bufferSizes keep the entries of a test in three levels of runs, in a few runs, and in memory.
+var bufferSizes = []limit.Bytes{1000, 100_000, limit.GiB}
+
+type entry struct{ key, value string }
+
+func collect(t *testing.T, s *Sorter, prefix string) (all []entry) {
+	t.Helper()
+	must(t, s.Sorted([]byte(prefix)).Each(func(key, value []byte) error {
+		all = append(all, entry{prefix + string(key), string(value)})
+		return nil
+	}))
+	return all
+}
+
+// A Sorter equals a stable sort whenever it is read, though a third of its writes find the disk full.
+func TestSorterEqualsStableSort(t *testing.T) {
+	for _, searchable := range []bool{false, true} {
+		for _, size := range bufferSizes {
+			d, random := newDisk(t, Options{}), rand.New(rand.NewPCG(19, uint64(size)))
+			s := d.space.NewSorter(SorterOptions{Memory: size, Searchable: searchable})
+			var model []entry
+			values := map[string]string{}
+			for i := range 8000 {
+				key, value := randomKey(random), fmt.Sprint(i)
+				if searchable {
+					want, known := values[string(key)]
+					if got, found, err := s.Get(key); err != nil || found != known || string(got) != want {
+						t.Fatalf("buffer %v: key %x has %q, %v, %v; want %q, %v", size, key, got, found, err, want, known)
+					}
+					if known {
+						continue
+					}
+					values[string(key)] = value
+				}
+				model = append(model, entry{string(key), value})
+				d.full.Store(random.IntN(3) == 0)
+				if err := s.Add(key, []byte(value)); err != nil {
+					wantState(t, err, "53100")
+				}
+				if random.IntN(1500) == 0 {
+					compareSorted(t, s, model)
+				}
+			}
+			compareSorted(t, s, model)
+			if files := d.files(); len(files) != len(s.mu.runs) || len(files) > 3*mergeWidth || s.Spilled() == (size == limit.GiB) {
+				t.Errorf("buffer %v: %d files for %d runs", size, len(files), len(s.mu.runs))
+			}
+			s.Close()
+		}
+	}
+}
+
+func compareSorted(t *testing.T, s *Sorter, model []entry) {
+	t.Helper()
+	slices.SortStableFunc(model, func(a, b entry) int { return strings.Compare(a.key, b.key) })
+	for _, prefix := range []string{"", "\x00", "\x01\xff", "\x02", "\x03"} {
+		want := slices.DeleteFunc(slices.Clone(model), func(e entry) bool { return !strings.HasPrefix(e.key, prefix) })
+		if got := collect(t, s, prefix); !slices.Equal(got, want) {
+			t.Fatalf("%+v, prefix %x: %d entries differ from the %d wanted", s.o, prefix, len(got), len(want))
+		}
+	}
+}
+
+// A Tally equals a map of sums. Its owner waits for space, so no call fails.
+func TestTallyEqualsMap(t *testing.T) {
+	for _, size := range bufferSizes {
+		d, random := newDisk(t, Options{Buffer: size}), rand.New(rand.NewPCG(23, uint64(size)))
+		tally, model := d.waiting().NewTally(), map[string]int64{}
+		for i := range 20_000 {
+			key, weight := randomKey(random), random.Int64N(5)-2
+			d.full.Store(random.IntN(3) == 0)
+			must(t, tally.Add(key, weight))
+			model[string(key)] += weight
+			if i%4000 != 3999 {
+				continue
+			}
+			maps.DeleteFunc(model, func(_ string, sum int64) bool { return sum == 0 })
+			var keys []string
+			must(t, tally.Each(func(key []byte, sum int64) error {
+				if sum != model[string(key)] {
+					return fmt.Errorf("buffer %v: %x has the sum %d, want %d", size, key, sum, model[string(key)])
+				}
+				keys = append(keys, string(key))
+				return nil
+			}))
+			if !slices.Equal(keys, slices.Sorted(maps.Keys(model))) {
+				t.Fatalf("buffer %v: %d entries differ from the %d wanted", size, len(keys), len(model))
+			}
+		}
+		tally.Close()
+	}
+}
+
+func TestTallyOfFewEntriesStaysInMemory(t *testing.T) {
+	tally := newDisk(t, Options{Buffer: 4 * limit.KiB}).space.NewTally()
+	defer tally.Close()
+	for i := range 10_000 {
+		must(t, tally.Add([]byte{byte(i % 20)}, 1))
+	}
+	if tally.Spilled() {
+		t.Error("the sums of 20 entries went to disk")
+	}
+}
+
+// Sorters whose own limits exceed the pool spill instead of taking that memory.
+func TestSortersShareMemory(t *testing.T) {
+	const pool, entries = 4 * limit.MiB, 3000
+	d := newDisk(t, Options{Memory: pool, Buffer: limit.GiB})
+	sorters := []*Sorter{d.space.NewSorter(SorterOptions{}), d.space.NewSorter(SorterOptions{}), d.space.NewSorter(SorterOptions{})}
+	value := make([]byte, 2000)
+	for i := range entries {
+		var held limit.Bytes
+		for _, s := range sorters {
+			must(t, s.Add(fmt.Append(nil, i), value))
+			held += s.mu.buffer.held()
+		}
+		if held > pool*3/2 {
+			t.Fatalf("the sorters hold %v of a pool of %v", held, pool)
+		}
+	}
+	for _, s := range sorters {
+		if got := len(collect(t, s, "")); got != entries {
+			t.Errorf("%d entries, want %d", got, entries)
+		}
+		s.Close()
+	}
+}
+
+func TestDamagedRunIsReported(t *testing.T) {
+	d := newDisk(t, Options{Buffer: 100_000})
+	tally := d.space.NewTally()
+	defer tally.Close()
+	for i := range 10_000 {
+		must(t, tally.Add(fmt.Append(nil, i), 1))
+	}
+	d.flip(d.files()[0], 20_000)
+	wantState(t, tally.Each(func([]byte, int64) error { return nil }), "58030")
+}
+
+func TestMergeTakesEachKeyFromItsFirstCursor(t *testing.T) {
+	space := newDisk(t, Options{}).space
+	var cursors []Cursor
+	for _, keys := range []string{"bd", "", "abe", "bcde"} {
+		s := space.NewSorter(SorterOptions{})
+		for _, key := range []byte(keys) {
+			must(t, s.Add([]byte{key}, nil))
+		}
+		cursors = append(cursors, s.Sorted(nil))
+	}
+	got := ""
+	must(t, Merge(cursors, func(source int, key, _ []byte) error {
+		got += fmt.Sprint(string(key), source)
+		return nil
+	}))
+	if want := "a2b0c3d0e2"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
