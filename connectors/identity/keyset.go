@@ -3,6 +3,7 @@ package identity
 import (
 	"context"
 	"crypto"
+	"crypto/ed25519"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -57,17 +58,37 @@ func (s *keySet) fault() error {
 // verify returns the claims of a token and the key that has signed it; nil if none has.
 func (s *keySet) verify(token *jose.JSONWebSignature) ([]byte, *signingKey) {
 	header := token.Signatures[0].Header
+	if header.Algorithm == edDSAByCurve {
+		header.Algorithm = string(jose.EdDSA)
+	}
 	for i := range s.keys {
 		key := &s.keys[i]
 		// A key is used with one algorithm only (RFC 8725, 3.1).
 		if header.KeyID != "" && header.KeyID != key.KeyID || key.Algorithm != "" && key.Algorithm != header.Algorithm {
 			continue
 		}
-		if claims, err := token.Verify(key.JSONWebKey); err == nil {
+		var verifier any = key.JSONWebKey
+		if public, ok := key.Key.(ed25519.PublicKey); ok {
+			verifier = ed25519Verifier(public)
+		}
+		if claims, err := token.Verify(verifier); err == nil {
 			return claims, key
 		}
 	}
 	return nil, nil
+}
+
+// edDSAByCurve is the second name that RFC 9864 gives EdDSA with the curve Ed25519.
+const edDSAByCurve = "Ed25519"
+
+// ed25519Verifier is a jose.OpaqueVerifier that accepts both names of the algorithm. go-jose knows only the first.
+type ed25519Verifier ed25519.PublicKey
+
+func (v ed25519Verifier) VerifyPayload(payload, signature []byte, algorithm jose.SignatureAlgorithm) error {
+	if algorithm != jose.EdDSA && algorithm != edDSAByCurve || !ed25519.Verify(ed25519.PublicKey(v), payload, signature) {
+		return jose.ErrCryptoFailure
+	}
+	return nil
 }
 
 func (o JWT) openKeys(ctx context.Context) (io.ReadCloser, error) {
@@ -153,7 +174,7 @@ func parseKey(members map[string]any) (key signingKey, _ error) {
 			members[name] = toBase64URL.Replace(number)
 		}
 	}
-	if members["alg"] == "Ed25519" { // RFC 9864 has given EdDSA with this curve a second name
+	if members["alg"] == edDSAByCurve {
 		members["alg"] = string(jose.EdDSA)
 	}
 	text, err := json.Marshal(members)

@@ -26,7 +26,8 @@ import (
 const clockSkew = time.Minute
 
 // algorithms leaves out HMAC: a key set is public.
-var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
+var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512,
+	jose.EdDSA, edDSAByCurve}
 
 // JWT names the identity provider whose tokens are accepted. The zero value accepts none.
 type JWT struct {

@@ -3,8 +3,10 @@ package identity
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/rsa"
+	"encoding/base64"
 	"encoding/json"
 	"io"
 	"log/slog"
@@ -173,6 +175,30 @@ func TestTypesAndAlgorithms(t *testing.T) {
 		i.want(i.present(i.sign("old", jose.PS256, "JWT", nil)), 401, "PS256")
 		i.want(i.present(i.sign("new", jose.PS256, "JWT", nil)), 200, "customer")
 	})
+}
+
+// RFC 9864 gives EdDSA with this curve a second name, which a key and a token may each use.
+func TestBothNamesOfEd25519(t *testing.T) {
+	encode := base64.RawURLEncoding.EncodeToString
+	public, private, _ := ed25519.GenerateKey(nil)
+	_, stranger, _ := ed25519.GenerateKey(nil)
+	sign := func(key ed25519.PrivateKey, id, algorithm string) string {
+		header, _ := json.Marshal(object{"alg": algorithm, "kid": id})
+		claims, _ := json.Marshal(object{"iss": "login", "aud": "shop", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix()})
+		signed := encode(header) + "." + encode(claims)
+		return signed + "." + encode(ed25519.Sign(key, []byte(signed)))
+	}
+	for _, ofKey := range []string{"", "EdDSA", "Ed25519"} {
+		withIssuer(t, "", func(i *issuer) {
+			i.serve(200, object{"kty": "OKP", "crv": "Ed25519", "x": encode(public), "kid": "ed", "alg": ofKey}, publicKey("old", object{"alg": ""}))
+			for _, ofToken := range []string{"EdDSA", "Ed25519"} {
+				i.want(i.present(sign(private, "ed", ofToken)), 200, "customer")
+				i.want(i.present(sign(stranger, "ed", ofToken)), 401, "no key")
+				i.want(i.present(sign(private, "old", ofToken)), 401, "no key")
+			}
+			i.want(i.present(sign(private, "ed", "RS256")), 401, "no key")
+		})
+	}
 }
 
 func TestKeysAsProvidersWriteThem(t *testing.T) {
