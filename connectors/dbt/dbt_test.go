@@ -116,8 +116,12 @@ func (p *project) expectLiveViews() {
 
 func TestSchemaChangesKeepLiveViews(t *testing.T) {
 	p := startStock(t)
+	p.write("models/notes.sql", "{{ config(materialized='view') }} select * from {{ ref('loaded') }}")
+	p.write("models/ids.sql", "{{ config(materialized='view') }} select id from {{ ref('loaded') }}")
+	p.succeeds("PASS=2", "run", "--select", "notes", "ids")
 	nodetest.Exec(t, p.c, "ALTER TABLE items ALTER note TYPE varchar(40)", "UPDATE items SET note = repeat('x', 40)")
-	p.succeeds("ERROR=0", "build")
+	p.succeeds("ERROR=0", "build", "--exclude", "ids")
+	nodetest.Expect(t, p.c, "SELECT max(length(note)), (SELECT count(*) FROM shop.ids) FROM shop.notes", "40|2")
 	p.expectLiveViews()
 	nodetest.Expect(t, p.c, "SELECT (SELECT max(length(note)) FROM shop.history), (SELECT max(length(note)) FROM shop.loaded)", "40|40")
 
@@ -166,6 +170,44 @@ func TestEmptyRunsKeepLiveViews(t *testing.T) {
 	nodetest.Expect(t, p.c, "SELECT count(name) FROM shop.fresh", "0")
 	p.succeeds("ERROR=0", "run", "--select", "fresh")
 	nodetest.Expect(t, p.c, "SELECT count(name) FROM shop.fresh", "2")
+}
+
+func TestEmptyRunsCheckAChangeOfSeveralModels(t *testing.T) {
+	p := newProject(t, "stock")
+	nodetest.Exec(t, p.c, "CREATE TABLE items (id int, n int, at timestamptz) WITH (append_only, event_time = 'at', watermark = '0 seconds')",
+		"INSERT INTO items VALUES (1, 5, '2026-01-01 00:30Z'), (2, 6, '2026-01-01 01:30Z')")
+	const hours = "select window_start, count(*) from tumble({{ source('raw', 'items') }}, at, '1 hour') group by 1"
+	p.write("models/a_hours.sql", hours)
+	p.write("models/a_closed.sql", "{{ config(options={'emit': 'on_window_close'}) }} "+hours)
+	chain := func(columns string) {
+		p.write("models/a_up.sql", "select "+columns+" from {{ source('raw', 'items') }} -- a comment")
+		p.write("models/a_middle.sql", "select "+columns+" from {{ ref('a_up') }}")
+		p.write("models/a_down.sql", "select "+columns+" from {{ ref('a_middle') }}")
+	}
+	const counts = "SELECT (SELECT count(*) FROM shop.a_hours), (SELECT count(*) FROM shop.a_closed), (SELECT count(*) FROM shop.a_down)"
+	chain("id")
+	p.succeeds("PASS=5", "run", "--empty", "--select", "a_*")
+	nodetest.Expect(t, p.c, counts, "0|0|0")
+	p.succeeds("PASS=5", "run", "--select", "a_*")
+	nodetest.Expect(t, p.c, counts, "2|1|2")
+
+	chain("id, n")
+	p.write("models/a_new.sql", "select n from {{ ref('a_down') }}")
+	p.succeeds("PASS=6", "run", "--empty", "--select", "a_*")
+	nodetest.Expect(t, p.c, counts, "2|1|2")
+	nodetest.Expect(t, p.c, "SELECT * FROM shop.a_down ORDER BY 1", "1\n2")
+	p.succeeds("PASS=6", "run", "--select", "a_*")
+	nodetest.Expect(t, p.c, "SELECT sum(n) FROM shop.a_new", "11")
+}
+
+func TestClonesKeepLiveViews(t *testing.T) {
+	p := newProject(t, "stock")
+	nodetest.Exec(t, p.c, "CREATE TABLE items (id int PRIMARY KEY)")
+	p.write("models/a_live.sql", "{{ config(alias=var('alias', 'a_live')) }} select id from {{ source('raw', 'items') }}")
+	p.succeeds("PASS=1", "run", "--select", "a_live", "--vars", "alias: a_production", "--target-path", "production")
+	p.succeeds("PASS=1", "run", "--select", "a_live")
+	p.fails("clone --full-refresh --state production --select a_live", "dbt would drop the live view")
+	nodetest.Expect(t, p.c, "SELECT matviewname FROM pg_matviews ORDER BY 1", "a_live\na_production")
 }
 
 func TestEmptyRunsKeepIncrementalModels(t *testing.T) {

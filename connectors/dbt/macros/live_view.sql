@@ -15,18 +15,22 @@
   {% endif %}
 
   {% set only_checks = flags.EMPTY and not creates and not miracledb.was_built_empty(target_relation) %}
+  {% set query = miracledb.with_empty_inputs(sql) if flags.EMPTY else sql %}
   {% call statement('main') %}
     {{ config.get('sql_header') or '' }}
     {% if only_checks %}
-      {{ get_empty_subquery_sql(sql) }}
+      {{ get_empty_subquery_sql(query) }}
     {% else %}
       create or replace materialized view {{ target_relation }} {{ miracledb.with_options(config.get('options') or {}) }} as
-      {{ sql }}
+      {{ query }}
     {% endif %}
   {% endcall %}
+  {% if only_checks %}
+    {% do miracledb.checked_queries().update({this.render(): query}) %}
+  {% endif %}
   {# The contract is compared with the uncommitted view, because a query with lookup() cannot run outside one. #}
   {% if config.get('contract').enforced %}
-    {% do miracledb.enforce_contract(sql if only_checks else 'select * from ' ~ target_relation) %}
+    {% do miracledb.enforce_contract(query if only_checks else 'select * from ' ~ target_relation) %}
   {% endif %}
 
   {% if creates %}
@@ -46,6 +50,32 @@
     {{ "with (" if loop.first }}{{ adapter.quote(name) }} = {{ miracledb.literal(value) }}{{ ")" if loop.last else ", " }}
   {%- endfor -%}
 {%- endmacro %}
+
+
+{# Returns the new queries of the views that --empty has left as they are, by relation. All models of a run share the graph. #}
+{% macro checked_queries() %}
+  {{ return(graph.setdefault('miracledb_checked_queries', {})) }}
+{% endmacro %}
+
+
+{#
+  --empty writes each input as `(select * from INPUT where false limit 0) ALIAS`. A function such as tumble takes no alias, and a watermark does
+  not pass a LIMIT. A view that has kept its old query is replaced by its new one, which may have more columns.
+#}
+{% macro with_empty_inputs(query) %}
+  {% set pattern = '(\\w+\\s*\\(\\s*)?\\(select \\* from (\\S+) where false limit 0\\) (_dbt_limit_subq_\\w+)' %}
+  {% set parts = [] %}
+  {% set rest = namespace(start=0) %}
+  {% for found in modules.re.finditer(pattern, query) %}
+    {% set opening, input, alias = found.groups('') %}
+    {% set checked = miracledb.checked_queries().get(input) %}
+    {% set is_argument = modules.re.match('(?i)(tumble|hop|cumulate|session|deduplicate)\\b', opening) %}
+    {% do parts.extend([query[rest.start:found.start()], opening, '(select * from ', '(' ~ checked ~ '\n)' if checked else input, ' ', alias, ' where false)',
+      '' if is_argument else ' ' ~ alias]) %}
+    {% set rest.start = found.end() %}
+  {% endfor %}
+  {{ return(parts | join ~ query[rest.start:]) }}
+{% endmacro %}
 
 
 {# --empty replaces each input by a subquery without rows. A view with such a query has nothing to lose, so --empty may replace it. #}

@@ -20,14 +20,20 @@
     select n.nspname, c.relname from reached r join pg_class c on c.oid = r.oid join pg_namespace n on n.oid = c.relnamespace
     where r.is_reader and c.relkind = 'm' order by 1, 2
   {% endset %}
-  {% set rebuilt = graph.nodes.values() | selectattr('config.materialized', 'eq', 'materialized_view') | list %}
   {% set readers = [] %}
   {% for reader in run_query(query) %}
-    {% if not rebuilt | selectattr('schema', 'eq', reader[0]) | selectattr('alias', 'eq', reader[1]) | list %}
+    {% if miracledb.materialization_of(reader[0], reader[1]) != 'materialized_view' %}
       {% do readers.append(reader[0] ~ '.' ~ reader[1]) %}
     {% endif %}
   {% endfor %}
   {{ return(readers) }}
+{% endmacro %}
+
+
+{# Returns the materialization of the model that builds a relation, or none. #}
+{% macro materialization_of(schema, name) %}
+  {% set nodes = graph.nodes.values() | selectattr('schema', 'eq', schema) | selectattr('alias', 'eq', name) | list if execute else [] %}
+  {{ return(nodes[0].config.materialized if nodes else none) }}
 {% endmacro %}
 
 
@@ -37,6 +43,9 @@
 
 
 {% macro refuse_to_drop(relation) %}
+  {% if relation.is_materialized_view and miracledb.materialization_of(relation.schema, relation.identifier) == 'live_view' %}
+    {% do exceptions.raise_compiler_error("dbt would drop the live view " ~ relation ~ ". Leave its model out of this command, or drop the view yourself.") %}
+  {% endif %}
   {% set readers = miracledb.live_readers(relation) %}
   {% if readers %}
     {% do exceptions.raise_compiler_error(
@@ -72,10 +81,28 @@
   {% if not miracledb.live_readers(relation) %}
     {{ return(dbt.default__alter_column_type(relation, column_name, new_column_type)) }}
   {% endif %}
+  {% do miracledb.drop_rebuilt_readers(relation, column_name) %}
   {% call statement('alter_column_type') %}
     alter table {{ relation }} alter column {{ adapter.quote(column_name) }} type {{ new_column_type }}
   {% endcall %}
 {%- endmacro %}
+
+
+{# Drops the view and materialized_view models that name a column, as dbt's own CASCADE does. dbt builds them again. pg_depend has no columns. #}
+{% macro drop_rebuilt_readers(relation, column_name) %}
+  {% set query %}
+    select distinct n.nspname, c.relname from pg_depend d
+    join pg_rewrite w on w.oid = d.objid join pg_class c on c.oid = w.ev_class join pg_namespace n on n.oid = c.relnamespace
+    where d.classid = 'pg_rewrite'::regclass and d.refobjid = {{ miracledb.literal(relation.include(database=false)) }}::regclass
+      and pg_get_viewdef(c.oid) ~ {{ miracledb.literal('(^|\\W)' ~ modules.re.escape(column_name) ~ '(\\W|$)') }}
+  {% endset %}
+  {% for reader in run_query(query) if miracledb.materialization_of(reader[0], reader[1]) in ('view', 'materialized_view') %}
+    {% set view = adapter.get_relation(relation.database, reader[0], reader[1]) %}
+    {% if view is not none and not miracledb.live_readers(view) %}
+      {% do adapter.drop_relation(view) %}
+    {% endif %}
+  {% endfor %}
+{% endmacro %}
 
 
 {# With --empty the inputs have no rows: a snapshot with hard_deletes would take every row for deleted, and an aggregate would write a false row. #}
