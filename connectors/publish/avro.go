@@ -35,6 +35,7 @@ var avroLanguage = &language{
 	schemaType: schema.Avro,
 	typeOf:     func(oid row.OID) string { return cmp.Or(avroTypes[oid], "string") },
 	widens:     map[string][]string{"int": {"long", "float", "double"}, "long": {"float", "double"}, "float": {"double"}, "uuid": {"string"}},
+	holds:      map[string][]string{"long": {"int"}, "double": {"int", "float"}, "string": {"uuid"}},
 	write:      avroSchema,
 	read:       avroFields,
 }
@@ -43,12 +44,13 @@ var avroLanguage = &language{
 type avroEncoder struct {
 	keys, values   *row.Schema
 	keyID, valueID int32
+	valueFields    []field
 	text           []byte
 }
 
 func newAvro(ctx context.Context, t *target, topic string) (*avroEncoder, error) {
 	keys, values, err := t.registerSchemas(ctx, avroLanguage, topic)
-	return &avroEncoder{keys: t.keySchema, values: t.valueSchema, keyID: keys.id, valueID: values.id}, err
+	return &avroEncoder{keys: t.keySchema, values: t.valueSchema, keyID: keys.id, valueID: values.id, valueFields: values.fields}, err
 }
 
 // avroSchema makes every field optional, so that adding and dropping columns is compatible in both directions.
@@ -114,7 +116,14 @@ func (e *avroEncoder) value(dst []byte, c *feed.Change, _ int64) ([]byte, error)
 	}
 	dst = schema.AppendFrame(dst, e.valueID)
 	for i, v := range c.After {
-		dst = e.field(dst, e.values.Columns[i].Type, v)
+		t := e.values.Columns[i].Type
+		if e.valueFields[i].typ == "double" { // the other wider types have the encodings of the narrower ones
+			if !v.IsNull() && (t.OID == row.Int2 || t.OID == row.Int4) {
+				v = row.NewFloat(float64(v.Int()))
+			}
+			t = row.T(row.Float8)
+		}
+		dst = e.field(dst, t, v)
 	}
 	return dst, nil
 }

@@ -35,6 +35,8 @@ type language struct {
 	typeOf func(row.OID) string
 	// widens lists for a type the other types as which its values can be read without changing their meaning.
 	widens map[string][]string
+	// holds lists for a type the narrower types whose values it holds exactly.
+	holds map[string][]string
 	// write returns the schema of a topic's Key or Value, and read returns the fields of one.
 	write func(topic, name string, fields []field) string
 	read  func(s *schema.Schema, name string) []field
@@ -99,6 +101,23 @@ func (h *history) refusal(f field) (_ pastField, refused bool) {
 	return pastField{}, false
 }
 
+func (h *history) refuses(f field) bool {
+	_, refused := h.refusal(f)
+	return refused
+}
+
+// keepWiderTypes gives each field that may not become narrower the type that it has had, if that type holds all its values.
+func (h *history) keepWiderTypes(fields []field) {
+	for i, f := range fields {
+		if !h.refuses(f) {
+			continue
+		}
+		if last := h.matching(f)[0]; slices.Contains(h.holds[last.typ], f.typ) {
+			fields[i].typ = last.typ
+		}
+	}
+}
+
 // assignment finds the fields of some columns of a relation. A column keeps the name and the number that it has had in the subject, and a
 // new column gets a name and a number that no other column has had.
 type assignment struct {
@@ -138,7 +157,7 @@ func (a *assignment) inherit(n int, past field, name string) {
 	}
 	f := a.fields[n]
 	f.name, f.number = name, past.number
-	if _, refused := a.refusal(f); a.hasNumbers() && !refused && len(a.misread(f)) > 0 {
+	if a.hasNumbers() && !a.refuses(f) && len(a.misread(f)) > 0 {
 		return // a permitted change of type gets a new number, so that no reader mistakes the values
 	}
 	a.fields[n], a.inherited[n] = f, true

@@ -104,7 +104,13 @@ var fieldCases = []struct {
 		"ALTER TABLE @ DROP contact; ALTER TABLE @ ADD contact text; ALTER TABLE @ RENAME contact TO email", "id=1 email=3"}},
 	{"narrowed", "protobuf", "n int", "", []string{
 		"ALTER TABLE @ ALTER n TYPE bigint", "id=1 n=2",
-		"ALTER TABLE @ ALTER n TYPE int, ADD m int", refusedFields}},
+		"ALTER TABLE @ ALTER n TYPE int", "id=1 n=2",
+		"ALTER TABLE @ ADD m int", "id=1 n=2 m=3"}},
+	{"narrowed in Avro", "avro", "n int, u uuid, x real", "", []string{
+		"ALTER TABLE @ ALTER n TYPE bigint, ALTER u TYPE text, ALTER x TYPE float8", "id n u x",
+		"ALTER TABLE @ ALTER n TYPE int, ALTER u TYPE uuid USING NULL, ALTER x TYPE real", "id n u x",
+		"ALTER TABLE @ ADD m int", "id n u x m"}},
+	{"an integer that a float cannot hold", "avro", "x float8", "", []string{"ALTER TABLE @ ALTER x TYPE bigint", refusedFields}},
 	{"colliding names", "avro", "名前 text, 住所 text", "", []string{
 		"ALTER TABLE @ DROP 名前", "id ___",
 		"ALTER TABLE @ ADD 電話 text", "id ___ ____",
@@ -180,6 +186,21 @@ func TestLevelNoneGivesARetypedFieldANewNumber(t *testing.T) {
 	s.send(t, "out", "INSERT INTO t VALUES (2, true)")
 	if got := s.lastFields(t, "out"); got != "id=1 v=3" {
 		t.Error(got)
+	}
+}
+
+// The records of the wider type are still in the topic, so a later schema must be able to read them.
+func TestNarrowedColumnsKeepTheTypesOfTheirFields(t *testing.T) {
+	s := startSubjects(t)
+	nodetest.Exec(t, s.c, `CREATE TABLE t (id int PRIMARY KEY, n bigint, x float8, y float8); CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out', format = avro)`)
+	s.send(t, "out", "INSERT INTO t VALUES (1, -2, 1.5, 3)")
+	wide := s.lastRecord(t, "out").Value
+	nodetest.Exec(t, s.c, "DELETE FROM t", "ALTER TABLE t ALTER n TYPE int, ALTER x TYPE real, ALTER y TYPE int")
+	if !s.send(t, "out", "INSERT INTO t VALUES (1, -2, 1.5, 3)") {
+		t.Fatal("the narrower types are refused")
+	}
+	if narrow := s.lastRecord(t, "out").Value; string(narrow) != string(wide) {
+		t.Errorf("the record was %x, and is %x", wide, narrow)
 	}
 }
 

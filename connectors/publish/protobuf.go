@@ -37,6 +37,7 @@ var protobufLanguage = &language{
 	schemaType: schema.Protobuf,
 	typeOf:     func(oid row.OID) string { return cmp.Or(protobufTypes[oid], "string") },
 	widens:     map[string][]string{"int32": {"int64"}},
+	holds:      map[string][]string{"int64": {"int32"}},
 	write:      protobufSchema,
 	read:       protobufFields,
 }

@@ -77,19 +77,22 @@ func (s subject) register(ctx context.Context, rel *catalog.Relation, columns []
 			fields[i].noted = true
 		}
 	}
-	for _, f := range fields {
-		past, refused := h.refusal(f)
-		if !refused {
-			continue
-		}
+	if slices.ContainsFunc(fields, h.refuses) {
 		// A return to an existing version, as after a rollback, adds no meaning. One of an earlier release has no notes.
 		for _, existing := range [][]field{fields, withoutNotes(fields)} {
 			if r, err := s.find(ctx, existing); !errs.Is(err, errs.NotFound) {
 				return r, err
 			}
 		}
-		return registered{}, errs.New(errs.Conflict, "column %q has the type %s, which is incompatible with the type %s of its field in version %d: "+
-			"set another topic, or the subject's compatibility level NONE", f.column, f.typ, past.typ, past.version)
+	}
+	if s.record == valueRecord { // a key keeps the schema that earlier releases derive
+		h.keepWiderTypes(fields)
+	}
+	for _, f := range fields {
+		if past, refused := h.refusal(f); refused {
+			return registered{}, errs.New(errs.Conflict, "column %q has the type %s, which is incompatible with the type %s of its field in version %d: "+
+				"set another topic, or the subject's compatibility level NONE", f.column, f.typ, past.typ, past.version)
+		}
 	}
 	r, err := s.registerFields(ctx, fields)
 	if errs.Is(err, errs.Denied) { // a read-only subject cannot get the notes
