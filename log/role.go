@@ -36,8 +36,10 @@ type Member struct {
 const (
 	// LevelChecked releases check the timestamps of produced batches, evict transactional ids, obey broker settings, and store groups.
 	LevelChecked = 2
+	// LevelOwnSettings releases report a broker's own settings apart from the defaults, and obey the stream option on_reused_id.
+	LevelOwnSettings = 3
 	// Level is this release's.
-	Level = LevelChecked
+	Level = LevelOwnSettings
 )
 
 // ClusterLevel returns the level that all members read. Without members, as on a single node, it is Level.
@@ -49,11 +51,16 @@ func ClusterLevel(members []Member) int {
 	return level
 }
 
-// HasOlderMembers reports whether a member of a log's cluster runs a release before LevelChecked. It is false for a log without members.
-func HasOlderMembers(l Log) bool {
-	cluster, ok := l.(interface{ Members() []Member })
-	return ok && ClusterLevel(cluster.Members()) < LevelChecked
+// LevelOf returns the ClusterLevel of a log's members.
+func LevelOf(l Log) int {
+	if cluster, ok := l.(interface{ Members() []Member }); ok {
+		return ClusterLevel(cluster.Members())
+	}
+	return Level
 }
+
+// HasOlderMembers reports whether a member of a log's cluster runs a release before LevelChecked. It is false for a log without members.
+func HasOlderMembers(l Log) bool { return LevelOf(l) < LevelChecked }
 
 // Role is a node's part in one term.
 type Role struct {

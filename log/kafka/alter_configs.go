@@ -20,7 +20,11 @@ func (s *Server) alterConfigs(ctx context.Context, r *request, q *kmsg.AlterConf
 		want := &q.Resources[i]
 		res := kmsg.NewAlterConfigsResponseResource()
 		res.ResourceType, res.ResourceName = want.ResourceType, want.ResourceName
+		refused := want.ResourceType == kmsg.ConfigResourceTypeBroker && s.options.level() < log.LevelOwnSettings
 		err := s.alterResource(ctx, r, want.ResourceType, want.ResourceName, q.ValidateOnly, func(config map[string]string) error {
+			if refused {
+				return errReplacesBrokerSettings
+			}
 			clear(config)
 			for _, c := range want.Configs {
 				if c.Value == nil {

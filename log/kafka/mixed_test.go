@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -10,14 +11,22 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// besideOlderMember is a leader whose cluster has one member of level 1.
+// besideOlderMember is a leader whose cluster has one member of a lower level.
 type besideOlderMember struct {
 	log.Replicated
-	log Log
+	log   Log
+	level int
 }
 
-func (besideOlderMember) Members() []log.Member {
-	return []log.Member{{ID: 1, Voter: true, Level: log.Level}, {ID: 2, Voter: true, Level: 1}}
+func dialBesideLevel(t *testing.T, level int) (*peer, Log) {
+	l, catalog := newLog(t)
+	return dial(t, serve(t, l, catalog, func(o *Options) {
+		o.Cluster = &Cluster{Replicated: besideOlderMember{log: l, level: level}, Offline: func() map[uint64]time.Duration { return nil }, Stale: func() error { return nil }}
+	})), l
+}
+
+func (c besideOlderMember) Members() []log.Member {
+	return []log.Member{{ID: 1, Voter: true, Level: log.Level}, {ID: 2, Voter: true, Level: c.level}}
 }
 
 func (c besideOlderMember) Role() (log.Role, <-chan struct{}) {
@@ -26,10 +35,7 @@ func (c besideOlderMember) Role() (log.Role, <-chan struct{}) {
 
 // During a rolling upgrade an older member may lead next, so no topic gets a name or a setting which that member would refuse.
 func TestTopicsSuitTheOldestMember(t *testing.T) {
-	l, catalog := newLog(t)
-	p := dial(t, serve(t, l, catalog, func(o *Options) {
-		o.Cluster = &Cluster{Replicated: besideOlderMember{log: l}, Offline: func() map[uint64]time.Duration { return nil }, Stale: func() error { return nil }}
-	}))
+	p, l := dialBesideLevel(t, 1)
 	create := func(name string, configs ...kmsg.CreateTopicsRequestTopicConfig) *kerr.Error {
 		want := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: 1, Configs: configs}
 		a := p.ask(&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{want}}).(*kmsg.CreateTopicsResponse)
@@ -50,6 +56,27 @@ func TestTopicsSuitTheOldestMember(t *testing.T) {
 		"max.message.bytes=2000000000": kerr.InvalidConfig, "max.message.bytes=2000000": nil, "compression.type=zstd": nil, "compression.zstd.level": nil} {
 		if err := p.alterSettings(topicResource, "t", setting); err != want {
 			t.Errorf("%s: %v, want %v", setting, err, want)
+		}
+	}
+}
+
+// Kafka 3's tool writes back all that it has read, and a member of level 2 reports none of a broker's own settings.
+func TestBrokerSettingsAreNotReplacedBesideAnOlderMember(t *testing.T) {
+	for level, refused := range map[int]bool{log.LevelChecked: true, log.Level: false} {
+		p, _ := dialBesideLevel(t, level)
+		if err := p.alterSettings(kmsg.ConfigResourceTypeBroker, "1", "log.retention.ms=9999999999"); err != nil {
+			t.Fatal(err)
+		}
+		for _, broker := range []string{"2", ""} {
+			all := kmsg.AlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: broker,
+				Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "message.max.bytes", Value: new("2000000")}}}
+			a := p.ask(&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{all}}).(*kmsg.AlterConfigsResponse).Resources[0]
+			if got := a.ErrorMessage != nil && strings.Contains(*a.ErrorMessage, "until all members are upgraded"); got != refused || !refused && a.ErrorCode != 0 {
+				t.Errorf("level %d, broker %q: %v", level, broker, kerr.ErrorForCode(a.ErrorCode))
+			}
+		}
+		if got := p.setting(kmsg.ConfigResourceTypeBroker, "1", "log.retention.ms"); strings.HasPrefix(got, "9999999999") != refused {
+			t.Errorf("level %d: the retention is %s", level, got)
 		}
 	}
 }

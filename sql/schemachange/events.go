@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -69,6 +70,9 @@ func (d *definer) keepsEvents(r *catalog.Record) error {
 	}
 	if rel == nil || rel.Events == nil {
 		return nil
+	}
+	if rel.Options[catalog.ReusedIDOption] != "" && log.LevelOf(d.s.db.o.Log) < log.LevelOwnSettings {
+		return notUpgraded("the parameter " + catalog.ReusedIDOption)
 	}
 	refuse := func(what string) *errs.Error {
 		return errs.SQL(codes.FeatureNotSupported, "keyed stream %q cannot %s", rel.Name, what)
