@@ -14,7 +14,10 @@ import (
 
 // level is the newest kind of records and definitions that this release reads in a Kafka cluster. A release that adds a kind raises it, which
 // keeps older shards from starting. Members of a Raft cluster have log.Level.
-const level = 2
+const level = 3
+
+// levelOfStages is the level of views over shards, of partitioners and of splits.
+const levelOfStages = 2
 
 // peerSet is a node's connection to the other members of its cluster, which Raft members and shards share.
 type peerSet struct {

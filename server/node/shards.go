@@ -234,15 +234,18 @@ func (k *kafkaShard) markSharded(ctx context.Context, needed int) error {
 // raiseLevel keeps older releases from joining once the database has a definition that they would read wrongly.
 func (k *kafkaShard) raiseLevel(ctx context.Context) error {
 	for checked := (*catalog.Snapshot)(nil); clock.Sleep(ctx, retainEvery); {
-		if snap := k.Catalog.Current(); snap == checked {
+		snap := k.Catalog.Current()
+		if snap == checked {
 			continue
-		} else if !slices.ContainsFunc(snap.Relations(), func(r *catalog.Relation) bool {
-			return r.Staged() || r.SharedTime || r.AppendOnly || r.Partitioner != ""
-		}) {
-			checked = snap
-		} else if k.markSharded(ctx, level) == nil {
+		}
+		needed := neededLevel(snap)
+		if needed > 0 && k.markSharded(ctx, needed) != nil {
+			continue
+		}
+		if needed == level {
 			break
 		}
+		checked = snap
 	}
 	<-ctx.Done()
 	return nil
@@ -295,4 +298,17 @@ func (k *kafkaShard) install(ctx context.Context, c *clone) (err error) {
 		clock.Sleep(ctx, admitPause) // the markers of the sender's last append are on their way
 	}
 	return err
+}
+
+// neededLevel returns the level that a member needs to read a catalog; 0 if any will do.
+func neededLevel(snap *catalog.Snapshot) (needed int) {
+	for _, r := range snap.Relations() {
+		if max(r.Mapping, r.Semantics) >= catalog.WatermarkSemantics && r.Kind != catalog.Rejected {
+			return level
+		}
+		if r.Staged() || r.SharedTime || r.AppendOnly || r.Partitioner != "" {
+			needed = levelOfStages
+		}
+	}
+	return needed
 }

@@ -163,7 +163,7 @@ func (k *kafkaShard) recordSplit(ctx context.Context, body []byte) ([]byte, erro
 	err := l.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		others := slices.DeleteFunc(splitsOf(p, r.Count), func(s log.Split) bool { return overlap(s, r.Split) })
 		list, err := json.Marshal(append(others, r.Split))
-		return map[string][]byte{splitsProperty + strconv.Itoa(int(r.Count)): list, shardedProperty: []byte(strconv.Itoa(level))}, err
+		return map[string][]byte{splitsProperty + strconv.Itoa(int(r.Count)): list, shardedProperty: []byte(strconv.Itoa(max(levelOfStages, neededLevel(k.Catalog.Current()))))}, err
 	})
 	if err != nil {
 		return nil, err

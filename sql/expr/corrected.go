@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"math"
 	"slices"
 	"strings"
 
@@ -29,6 +30,16 @@ func Corrected(e Expr) bool {
 		return isString(e.Arg.Type().OID) && strings.IndexByte("DT", category(e.To.OID)) >= 0
 	}
 	return false
+}
+
+// CorrectedLately is Corrected for the corrections of catalog.WatermarkSemantics that give another value, and not an error.
+func CorrectedLately(e Expr) bool {
+	call, ok := e.(*Call)
+	if !ok || call.Func.Name != "right" {
+		return false
+	}
+	n, constant := call.Args[1].(*Const)
+	return !constant || !n.Value.IsNull() && n.Value.Int() == math.MinInt32
 }
 
 func matchesRegexp(f *Func) bool {

@@ -63,6 +63,7 @@ func bindPath[T any](o pathOptions, answer func(*pathRun) (T, error)) func([]row
 				last.Store(path)
 			}
 			r := &pathRun{Path: path.Path, pathOptions: o, ctx: ctx, target: args[0].Str(), variables: "{}", lenient: !path.Strict}
+			r.operator = o.silent
 			if len(args) > 2 {
 				if r.variables = args[2].Str(); jsonbKind(r.variables) != "object" {
 					return none, errs.SQL(codes.InvalidParameterValue, `"vars" argument is not an object`)

@@ -103,6 +103,8 @@ type pathScope struct {
 
 // pathRun is one evaluation of a jsonpath.
 type pathRun struct {
+	// operator says that @? or @@ evaluates the path.
+	operator bool
 	row.Path
 	pathOptions
 	ctx               *Ctx
@@ -195,6 +197,9 @@ func (r *pathRun) evaluate(n *row.PathNode, scope pathScope, emit pathSink) erro
 	case "last":
 		return emit(pathItem{json: strconv.Itoa(scope.last)})
 	case "variable":
+		if r.releasedVariablesAreNull() {
+			return emit(pathItem{json: "null"})
+		}
 		if value, ok := (pathItem{json: r.variables, id: pathIDRange}).member(n.Texts[0]); ok {
 			return emit(value)
 		}

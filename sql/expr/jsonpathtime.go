@@ -136,7 +136,7 @@ func (r *pathRun) compareTimes(a, b *pathTime) (int, error) {
 	if a.zoned() != b.zoned() {
 		local := a.day*microsPerDay + a.micros
 		if !a.dated() {
-			local = r.ctx.today().Int() + a.micros
+			local = r.releasedToday(r.ctx.today().Int()) + a.micros
 		}
 		instant, err := localToZoned(r.ctx, row.NewTimestamp(local))
 		if err != nil {

@@ -278,8 +278,11 @@ func leftText(a, b row.Value) (row.Value, error) {
 	return row.NewText(s[:characters(s, n)]), nil
 }
 
-func rightText(a, b row.Value) (row.Value, error) {
-	s, n := a.Str(), b.Int()
+func rightText(ctx *Ctx, args []row.Value) (row.Value, error) {
+	s, n := args[0].Str(), args[1].Int()
+	if releasedRightIsWhole(ctx, n) {
+		return args[0], nil
+	}
 	if n < 0 {
 		return row.NewText(s[characters(s, -n):]), nil
 	}

@@ -41,7 +41,7 @@ func BenchmarkFlights(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		for version := range catalog.CurrentMapping + 1 {
+		for version := range catalog.LocaleSemantics + 1 {
 			b.Run(fmt.Sprintf("%s/mapping=%d", format, version), func(b *testing.B) {
 				rel := relation(catalog.Stream, nil, []catalog.Column{{Name: "date", Type: row.T(row.Timestamp)}, {Name: "delay", Type: row.T(row.Int4)},
 					{Name: "distance", Type: row.T(row.Int4)}, {Name: "origin", Type: row.T(row.Text)}, {Name: "destination", Type: row.T(row.Text)}})

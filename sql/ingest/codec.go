@@ -172,7 +172,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	switch rel.Mapping {
 	case 0:
 		c.released = newReleased(c, opts, w)
-	case 1, 2, catalog.CurrentMapping, catalog.ReferenceSemantics:
+	case catalog.RecordSemantics, catalog.TextSemantics, catalog.LocaleSemantics, catalog.ReferenceSemantics, catalog.WatermarkSemantics:
 		c.mapped = newMapped(c, opts.Defaults, w)
 	default:
 		return nil, errs.New(errs.Corrupt, "%s was defined by a newer release: its mapping has version %d", rel.Name, rel.Mapping)

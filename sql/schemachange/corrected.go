@@ -19,14 +19,14 @@ import (
 // raised returns the definition of an earlier release's relation under today's rules. Its indexes over corrected functions get new ids, so the heap fills them again.
 func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.Relation, error) {
 	next := clone(rel)
-	next.Mapping, next.Program = catalog.CurrentMapping, nil
+	next.Mapping, next.Program = d.s.db.chooseMapping(rel), nil
 	if err := d.s.snapshot().Prepare(next); err != nil {
 		return nil, err
 	}
 	corrected := func(place int) (found bool) {
 		if place < 0 {
 			expr.Walk(plan.ProgramOf(next).Exprs[-1-place], func(e expr.Expr) bool {
-				found = found || expr.Corrected(e)
+				found = found || rel.Mapping < catalog.LocaleSemantics && expr.Corrected(e) || rel.Mapping < next.Mapping && expr.CorrectedLately(e)
 				return !found
 			})
 		}

@@ -233,18 +233,33 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 
 // chooseMapping returns the Mapping for a new definition of a table or stream.
 func (d *Database) chooseMapping(rel *catalog.Relation) catalog.Semantics {
-	if slices.ContainsFunc(rel.ForeignKeys, func(k catalog.ForeignKey) bool { return k.Table == rel.ID && k.Index != 0 }) && d.upgraded() {
+	if d.current() {
+		return catalog.CurrentMapping
+	}
+	if refersToOwnIndex(rel) && d.upgraded() {
 		return catalog.ReferenceSemantics
 	}
-	return catalog.CurrentMapping
+	return catalog.LocaleSemantics
+}
+
+func refersToOwnIndex(rel *catalog.Relation) bool {
+	return slices.ContainsFunc(rel.ForeignKeys, func(k catalog.ForeignKey) bool { return k.Table == rel.ID && k.Index != 0 })
+}
+
+// lacksRules reports whether a table or stream would behave differently under the Mapping of a new definition.
+func (d *Database) lacksRules(rel *catalog.Relation) bool {
+	computes := len(rel.Checks) > 0 || len(rel.Exprs) > 0 ||
+		slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Generated != "" || c.Default != "" || c.Domain != nil })
+	concerned := rel.Mapping < catalog.LocaleSemantics || refersToOwnIndex(rel) || rel.Options["watermark"] != "" || computes
+	return concerned && rel.Mapping < d.chooseMapping(rel)
 }
 
 // RaiseMappings gives the relations of an earlier release a definition with the current mapping. Their earlier records keep their meaning.
 func (s *Changer) RaiseMappings(ctx context.Context) error {
 	old := slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool {
-		return !hasRecords(r) || r.Mapping >= s.db.chooseMapping(r) && r.CanonicalKeys == 0
+		return !hasRecords(r) || !s.db.lacksRules(r) && r.CanonicalKeys == 0
 	})
-	if slices.ContainsFunc(old, func(r *catalog.Relation) bool { return r.Mapping < catalog.CurrentMapping }) { // first, so that a crash cannot leave it out
+	if slices.ContainsFunc(old, func(r *catalog.Relation) bool { return r.Mapping < catalog.LocaleSemantics }) { // first, so that a crash cannot leave it out
 		if err := s.recomputeCorrected(ctx); err != nil {
 			return fmt.Errorf("upgrading materialized views: %w", err)
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -71,7 +70,7 @@ func (d *definer) keepsEvents(r *catalog.Record) error {
 	if rel == nil || rel.Events == nil {
 		return nil
 	}
-	if rel.Options[catalog.ReusedIDOption] != "" && log.LevelOf(d.s.db.o.Log) < log.LevelOwnSettings {
+	if rel.Options[catalog.ReusedIDOption] != "" && !d.s.db.current() {
 		return notUpgraded("the parameter " + catalog.ReusedIDOption)
 	}
 	refuse := func(what string) *errs.Error {

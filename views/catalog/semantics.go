@@ -20,10 +20,13 @@ const (
 	// ReferenceSemantics corrects the check of a produced record's foreign key to a unique index of its own table. Only tables with such a
 	// foreign key have this version.
 	ReferenceSemantics
+	// WatermarkSemantics lets a stream's partition hold the watermark unless it is really silent, lets a failing event of a final view cost
+	// no other event, and corrects right() and jsonpath. A cluster uses it from log.LevelOwnSettings on.
+	WatermarkSemantics
 )
 
-// CurrentMapping is the least Mapping of a new definition: the newest version that concerns all tables and streams.
-const CurrentMapping = LocaleSemantics
+// CurrentMapping is the Mapping of a new definition, once all members of a cluster read it.
+const CurrentMapping = WatermarkSemantics
 
 // FirstMissing returns the oldest version that a stored definition of a table or stream lacks, or 0 if the definition is current.
 func (r *Relation) FirstMissing() Semantics {
