@@ -1,9 +1,11 @@
 package ivm
 
 import (
+	"slices"
 	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors/op"
@@ -28,16 +30,30 @@ type streamRules struct {
 	partitions, maxFuture, patience int64
 	// idle is the silence of the whole stream after which its time goes on with the log's; 0: never.
 	idle int64
+	// semantics is the stream's catalog.Relation.Mapping if that is at least catalog.WatermarkSemantics, and otherwise 0.
+	semantics int64
+}
+
+// Patience returns how long a silent partition of a stream holds the watermark back.
+func Patience(r *catalog.Relation) time.Duration {
+	return plan.TimeOption(r, "idle_timeout", defaultPatience)
 }
 
 func rulesOf(r *catalog.Relation) streamRules {
-	partitions := int64(max(r.Partitions, 1))
+	rules := streamRules{partitions: int64(max(r.Partitions, 1)), maxFuture: plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
+		patience: Patience(r).Microseconds(), idle: plan.TimeOption(r, "idle_timeout", 0).Microseconds()}
 	if r.Mapping < catalog.RecordSemantics { // a replay must close the windows that an earlier release has
-		partitions = 0
+		rules.partitions = 0
 	}
-	return streamRules{partitions: partitions, maxFuture: plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
-		patience: plan.TimeOption(r, "idle_timeout", defaultPatience).Microseconds(), idle: plan.TimeOption(r, "idle_timeout", 0).Microseconds()}
+	if r.Mapping >= catalog.WatermarkSemantics {
+		rules.semantics = int64(r.Mapping)
+	}
+	return rules
 }
+
+// released reports whether the rules are those before catalog.WatermarkSemantics. They take all time without a punctual row for silence, and
+// ignore everything in holds.go.
+func (r streamRules) released() bool { return r.semantics == 0 }
 
 // progress is an event time, and the log's time when it was reached or last confirmed.
 type progress struct{ newest, heard int64 }
@@ -46,16 +62,15 @@ var noProgress = progress{op.Before, op.Before}
 
 // eventStream tells how far the event time of one stream has come: to the least of its partitions' newest times. A silent partition
 // counts as being where the whole stream was one patience ago. So the first batch of a backlog does not make the other partitions late,
-// however long they have been silent.
+// however long they have been silent. holds.go says what is not silence.
 //
 // The result only rises between appends, so it is the same whether or not a tick ends there.
 type eventStream struct {
 	relation *catalog.Relation // the definition that rules are of; nil after a Restore
 	id       delta.RelationID
+	name     string
 	column   int
 	delay    int64
-	// followsDelay says that a change of the stream's watermark option applies to the running view.
-	followsDelay bool
 	// stage says that the relation is a view, which tells its own watermark. announced is the latest that it has told.
 	stage     bool
 	announced int64
@@ -83,11 +98,17 @@ type eventStream struct {
 	settled int64
 	marks   []progress
 	reached int64
+	// open are the Kafka transactions that hold their partitions.
+	open []openTxn
+	// producing are the partitions that begin at their own stored rows, and partitionColumn tells those rows, or is -1.
+	producing       []int32
+	partitionColumn int
+	lateness        lateness
 
 	// staged is the newest time in each partition of the append that is being read.
 	staged []stagedTime
 	// early are times that were too far ahead for a fill, and may not be when the view's definition commits.
-	early []int64
+	early []stagedTime
 	// earliest has, during a fill by time, the earliest stored time from each block of rows on.
 	earliest []int64
 	// rows is the tick's delta, of which those before seen have been read and those before given are in the graph.
@@ -102,24 +123,26 @@ type stagedTime struct {
 
 func newEventStream(rel *catalog.Relation, column int) *eventStream {
 	delay, _ := plan.Watermark(rel)
-	return &eventStream{relation: rel, id: rel.ID, column: column, delay: delay.Microseconds(), rules: rulesOf(rel), stage: rel.Kind != catalog.Stream,
-		watermark: op.Watermark{Old: op.Before, New: op.Before}, whole: noProgress, settled: op.Before, reached: op.Before, announced: op.Before}
+	return &eventStream{relation: rel, id: rel.ID, name: rel.Name, column: column, delay: delay.Microseconds(), rules: rulesOf(rel), stage: rel.Kind != catalog.Stream,
+		partitionColumn: -1,
+		watermark:       op.Watermark{Old: op.Before, New: op.Before}, whole: noProgress, settled: op.Before, reached: op.Before, announced: op.Before}
 }
 
-// follow takes over the options of a new definition, which hold from now on.
-func (s *eventStream) follow(snap *catalog.Snapshot, now int64) {
+// follow takes over the options of a new definition, which hold from now on. No time passes while the view is filling.
+func (s *eventStream) follow(snap *catalog.Snapshot, now int64, filling bool) {
 	if snap == nil {
 		return
 	}
 	if r, ok := snap.ByID(s.id); ok && r != s.relation {
-		if rules := rulesOf(r); rules != s.rules {
+		rules := rulesOf(r)
+		if rules != s.rules && !filling {
 			s.advance(now)
-			s.rules = rules
 		}
-		if delay, ok := plan.Watermark(r); ok && s.followsDelay {
+		s.rules = rules
+		if delay, ok := plan.Watermark(r); ok {
 			s.delay = delay.Microseconds()
 		}
-		s.relation = r
+		s.relation, s.name = r, r.Name
 	}
 }
 
@@ -131,18 +154,38 @@ func (s *eventStream) settledAt(now int64) (settled int64, marks int) {
 	return settled, marks
 }
 
+func (s *eventStream) isSilent(p progress, now int64) bool { return p.heard+s.rules.patience <= now }
+
+// isIdle reports whether the stream's time goes on with the log's.
+func (s *eventStream) isIdle(now int64) bool {
+	return s.rules.idle > 0 && s.whole.heard+s.rules.idle <= now
+}
+
+// isWhole reports whether the rows of a partition count for the whole stream.
+func (s *eventStream) isWhole(partition int32) bool {
+	return partition == Everywhere || s.rules.partitions == 0 || s.rules.partitions == 1 && partition == 0
+}
+
+// partition returns the progress of a partition, which it adds if necessary.
+func (s *eventStream) partition(index int32) *progress {
+	for len(s.partitions) <= int(index) {
+		s.partitions = append(s.partitions, noProgress)
+	}
+	return &s.partitions[index]
+}
+
 // partitionsAt is how far the partitions have come at a time, if no more rows arrive.
 func (s *eventStream) partitionsAt(now int64) int64 {
 	if s.shared {
 		return s.reached
 	}
 	settled, _ := s.settledAt(now)
-	least := op.Never
+	least := s.heldAt(now)
 	if int64(len(s.partitions)) < max(s.rules.partitions, 1) {
-		least = settled
+		least = min(least, settled)
 	}
 	for _, p := range s.partitions {
-		if p.heard+s.rules.patience <= now {
+		if s.isSilent(p, now) {
 			p.newest = max(p.newest, settled)
 		}
 		least = min(least, p.newest)
@@ -152,8 +195,8 @@ func (s *eventStream) partitionsAt(now int64) int64 {
 
 // reachedAt is reached at a time, if no more rows arrive.
 func (s *eventStream) reachedAt(now int64) int64 {
-	if silence := now - s.whole.heard; s.rules.idle > 0 && !s.shared && s.whole.newest != op.Before && silence >= s.rules.idle {
-		return max(s.reached, s.whole.newest+silence)
+	if s.isIdle(now) && !s.shared && s.whole.newest != op.Before {
+		return max(s.reached, min(s.whole.newest+now-s.whole.heard, s.heldAt(now)))
 	}
 	return max(s.partitionsAt(now), s.borrowedAt(now))
 }
@@ -171,20 +214,24 @@ func (s *eventStream) behind(reached int64) int64 {
 	return earlier(reached, s.delay)
 }
 
-// see reads the rows of a part of an append, and counts those behind a watermark. A row that is late, or too far ahead, is no sign of
-// life from its partition: one wrong clock must not hold the others back.
+// see reads the rows of a part of an append, and counts those behind a watermark. A row that is too far ahead is no sign of life from its
+// partition, which could otherwise hold the watermark for years.
 func (s *eventStream) see(a Append, watermark int64) (late int64) {
 	times, plausible, newest := s.rows.Rows.Column(s.column), a.Time.UnixMicro()+s.rules.maxFuture, op.Before
-	for i := s.seen; i < min(a.End, s.rows.Len()); i++ {
-		if t := op.TimeAt(times, i); t < watermark {
+	end := min(a.End, s.rows.Len())
+	for i := s.seen; i < end; i++ {
+		t := op.TimeAt(times, i)
+		if t < watermark {
 			late++
-		} else if t <= plausible {
+		}
+		if t <= plausible && (t >= watermark || !s.rules.released()) {
 			newest = max(newest, t)
 		}
 	}
 	if newest != op.Before && !s.stage {
 		s.staged = append(s.staged, stagedTime{a.Partition, newest})
 	}
+	s.lateness.count(a, int64(end-s.seen), late)
 	return late
 }
 
@@ -198,15 +245,14 @@ func (s *eventStream) pass(a Append) {
 // commit ends an append. A transaction of SQL speaks for all silent partitions.
 func (s *eventStream) commit(now int64) {
 	for _, t := range s.staged {
-		s.whole = progress{max(s.whole.newest, t.newest), now}
-		if t.partition == Everywhere || s.rules.partitions == 0 || s.rules.partitions == 1 && t.partition == 0 {
-			s.settled = max(s.settled, t.newest)
+		if s.isWhole(t.partition) {
+			s.whole, s.settled = progress{max(s.whole.newest, t.newest), now}, max(s.settled, t.newest)
 			continue
 		}
-		for len(s.partitions) <= int(t.partition) {
-			s.partitions = append(s.partitions, noProgress)
-		}
-		s.partitions[t.partition] = progress{max(s.partitions[t.partition].newest, t.newest), now}
+		s.forgetWrongClock(t, now)
+		s.whole = progress{max(s.whole.newest, t.newest), now}
+		p := s.partition(t.partition)
+		*p = progress{max(p.newest, t.newest), now}
 		step := max(s.rules.patience/marksPerPatience, 1)
 		mark := progress{s.whole.newest, (now/step + 1) * step}
 		if last := len(s.marks) - 1; last >= 0 && s.marks[last].heard >= mark.heard {
@@ -219,33 +265,78 @@ func (s *eventStream) commit(now int64) {
 		s.recent = append(s.recent, s.whole)
 	}
 	s.staged = s.staged[:0]
+	s.endTxns()
 	s.advance(now)
+	s.lateness.noteProgress(s.reached, s.whole.newest, now)
 }
 
 // maxEarlyTimes bounds early.
 const maxEarlyTimes = 1 << 16
 
-// seeOld reads rows that are older than the view. They belong to no partition, and none is late.
-func (s *eventStream) seeOld(times arrow.Array, now int64) {
+// oldColumns returns the columns that seeOld reads, in rising order.
+func (s *eventStream) oldColumns() []int {
+	if s.partitionColumn < 0 {
+		return []int{s.column}
+	}
+	return []int{min(s.column, s.partitionColumn), max(s.column, s.partitionColumn)}
+}
+
+// seeStored is seeOld for a record with the oldColumns. It returns the times.
+func (s *eventStream) seeStored(rec arrow.Record, now int64) arrow.Array {
+	column := func(i int) arrow.Array { return rec.Column(slices.Index(s.oldColumns(), i)) }
+	s.seeOld(column, now)
+	return column(s.column)
+}
+
+// seeOld reads rows that are older than the view, given their columns. None of them is late.
+func (s *eventStream) seeOld(column func(int) arrow.Array, now int64) {
 	if s.stage {
 		return
 	}
-	plausible := now + s.rules.maxFuture
+	times, plausible := column(s.column), now+s.rules.maxFuture
+	var partitions *array.Int32
+	if s.partitionColumn >= 0 {
+		partitions, _ = column(s.partitionColumn).(*array.Int32)
+	}
 	for i := range times.Len() {
-		if t := op.TimeAt(times, i); t <= plausible {
-			s.settled = max(s.settled, t)
-		} else if t <= plausible+time.Hour.Microseconds() && len(s.early) < maxEarlyTimes {
+		t := stagedTime{Everywhere, op.TimeAt(times, i)}
+		if partitions != nil && partitions.IsValid(i) {
+			t.partition = partitions.Value(i)
+		}
+		if t.newest <= plausible {
+			s.takeOld(t)
+		} else if t.newest <= plausible+time.Hour.Microseconds() && len(s.early) < maxEarlyTimes {
 			s.early = append(s.early, t)
 		}
 	}
 }
 
+func (s *eventStream) takeOld(t stagedTime) {
+	s.settled = max(s.settled, t.newest)
+	if _, found := slices.BinarySearch(s.producing, t.partition); found {
+		p := s.partition(t.partition)
+		p.newest = max(p.newest, t.newest)
+	}
+}
+
+// reachedByOld is how far the rows that are older than the view have come.
+func (s *eventStream) reachedByOld() int64 {
+	least := s.settled
+	for _, index := range s.producing {
+		least = min(least, s.partition(index).newest)
+	}
+	return least
+}
+
 // begin follows the last of those rows.
 func (s *eventStream) begin(now int64) {
 	for _, t := range s.early {
-		if t <= now+s.rules.maxFuture {
-			s.settled = max(s.settled, t)
+		if t.newest <= now+s.rules.maxFuture {
+			s.takeOld(t)
 		}
+	}
+	for _, index := range s.producing {
+		s.partition(index).heard = now
 	}
 	s.whole, s.early, s.reached = progress{s.settled, now}, nil, max(s.reached, s.announced)
 	s.recent = append(s.recent[:0], s.whole)

@@ -43,6 +43,12 @@ func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
 		for _, partition := range s.partitions {
 			t.Partitions = append(t.Partitions, [2]int64{partition.newest, partition.heard})
 		}
+		for _, txn := range s.open { // its partition and the stream are not silent, whenever the writer reads this
+			if !s.isWhole(int32(txn.partition)) && now.UnixMicro() < txn.heard+longestHold {
+				t.Whole[1] = max(t.Whole[1], txn.heard+longestHold)
+				t.Partitions[txn.partition] = [2]int64{min(t.Partitions[txn.partition][0], txn.newest), txn.heard + longestHold}
+			}
+		}
 		seen.Times = append(seen.Times, t)
 	}
 	return seen

@@ -16,11 +16,19 @@ func (p *Program) Skip(m *Moment, to delta.Position) bool {
 		return false
 	}
 	now := m.Now.UnixMicro()
-	if t.watermarks != nil && (!t.watermarks.still(now) || t.watermarks.announces(m)) || t.tier != nil && !t.tierStill(m) || len(t.thresholds) > 0 && !t.thresholdsStill(now) {
+	if t.watermarks != nil && t.watermarks.needsStep(m) || t.tier != nil && !t.tierStill(m) || len(t.thresholds) > 0 && !t.thresholdsStill(now) {
 		return false
+	}
+	if t.watermarks != nil {
+		t.watermarks.now = now
 	}
 	p.graph.Skip(to)
 	return true
+}
+
+// needsStep reports whether a tick without rows concerns the watermarks.
+func (c *closer) needsStep(m *Moment) bool {
+	return m.Waited || c.notesTxns(m) || c.announces(m) || !c.still(m.Now.UnixMicro())
 }
 
 // still reports whether all watermarks stay where they are at a time, if no rows arrive.

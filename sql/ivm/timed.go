@@ -33,6 +33,9 @@ type Moment struct {
 	Ahead bool
 	// Replicated says that other members compute the view with other ticks, and Shared that all of them end one here.
 	Replicated, Shared bool
+	// Waited says that the server has taken no records, or has kept a producer waiting, since the append before this one. Such an append is
+	// a tick of its own.
+	Waited bool
 	// Announcements are those of the shared cut at which the tick ends.
 	Announcements []Announcement
 }
@@ -46,10 +49,23 @@ type Append struct {
 	Time      time.Time
 	// More says that the next Append is a part of the same append of the log.
 	More bool
+	// Txn is set, instead of End, if the append begins, continues or ends the Kafka transaction of Producer in the Partition.
+	Txn      TxnEvent
+	Producer int64
 
 	// watermarks has, for a run of a view's rows, the watermark of each event-time column when they arrived.
 	watermarks map[int]int64
 }
+
+// TxnEvent is what an append does to a Kafka transaction.
+type TxnEvent uint8
+
+// The events. The rows of a transaction precede its TxnCommits, in the same append.
+const (
+	TxnWrites TxnEvent = iota + 1
+	TxnCommits
+	TxnAborts
+)
 
 // Everywhere is the Partition of rows that SQL has inserted.
 const Everywhere = -1

@@ -39,7 +39,7 @@ func (s *eventStream) noteStored(times arrow.Array, first int) {
 
 // storedWatermark returns the highest watermark behind which none of the stored rows from an index on falls.
 func (s *eventStream) storedWatermark(next, all int) int64 {
-	watermark := max(s.behind(s.settled), s.announced)
+	watermark := max(s.behind(s.reachedByOld()), s.announced)
 	if next < all {
 		watermark = min(watermark, s.earliest[next/blockRows])
 	}
@@ -63,9 +63,8 @@ func (t *timed) openStored(id delta.RelationID, read circuit.Source) (in *stored
 			continue
 		}
 		in.streams, in.columns, in.rows = append(in.streams, s), slices.Concat(in.columns, s.relation.Key, []int{s.column}), 0
-		err := read(id, []int{s.column}, func(b processors.Batch) error {
-			s.seeOld(b.Rows.Column(0), t.now)
-			s.noteStored(b.Rows.Column(0), in.rows)
+		err := read(id, s.oldColumns(), func(b processors.Batch) error {
+			s.noteStored(s.seeStored(b.Rows, t.now), in.rows)
 			in.rows += b.Len()
 			return nil
 		})

@@ -17,7 +17,9 @@ import (
 // docs/internals/format/circuit.md.
 const (
 	timedMagic   = "MIRACLET"
-	timedVersion = 2
+	timedVersion = 3
+	// withoutHolds is the version of a view whose streams all have released rules. Members of earlier releases read it.
+	withoutHolds = 2
 	// graphMagic begins what follows the section.
 	graphMagic = "MIRACLEC"
 	// maxListed bounds the lists of the section.
@@ -72,7 +74,30 @@ func (t *timed) outline() [3]int64 {
 	return outline
 }
 
-func (t *timed) fields(f fields) error {
+// fields passes what a closer has from version 3 on.
+func (c *closer) fields(f fields) {
+	f.words(&c.now)
+	for _, s := range c.streams {
+		f.words(&s.rules.semantics)
+		if n := f.count(len(s.open), maxListed); f.w == nil {
+			s.open = make([]openTxn, n)
+		}
+		for i := range s.open {
+			t := &s.open[i]
+			f.words(&t.partition, &t.producer, &t.newest, &t.heard)
+		}
+	}
+}
+
+// version returns the least version of the section that holds the view's times.
+func (t *timed) version() byte {
+	if t.watermarks != nil && slices.ContainsFunc(t.watermarks.streams, func(s *eventStream) bool { return !s.rules.released() }) {
+		return timedVersion
+	}
+	return withoutHolds
+}
+
+func (t *timed) fields(f fields, version byte) error {
 	outline := t.outline()
 	if f.words(&outline[0], &outline[1], &outline[2]); outline != t.outline() {
 		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
@@ -91,6 +116,9 @@ func (t *timed) fields(f fields) error {
 			f.progress(&s.partitions)
 			f.progress(&s.marks)
 			s.relation = nil
+		}
+		if version > withoutHolds {
+			c.fields(f)
 		}
 	}
 	has := 0
@@ -140,11 +168,11 @@ func (t *timed) keepsMore(k *keptInput) bool {
 // Checkpoint implements processors.Circuit.
 func (t *timed) Checkpoint(out io.Writer) error {
 	if t.clocked || t.watermarks != nil || t.expiring() || t.history != nil || slices.ContainsFunc(t.kept, t.keepsMore) {
-		if _, err := out.Write(append([]byte(timedMagic), timedVersion)); err != nil {
+		if _, err := out.Write(append([]byte(timedMagic), t.version())); err != nil {
 			return err
 		}
 		w := state.NewWriter(out)
-		if err := t.fields(fields{w: w}); err != nil {
+		if err := t.fields(fields{w: w}, t.version()); err != nil {
 			return err
 		}
 		if err := w.Close(); err != nil {
@@ -162,7 +190,10 @@ func (t *timed) Restore(in io.Reader) error {
 		_, _ = buffered.Discard(len(start))
 	}
 	for _, k := range t.kept {
-		k.findsFloor = version < timedVersion && t.keepsMore(k)
+		k.findsFloor = version < withoutHolds && t.keepsMore(k)
+	}
+	for i := 0; t.watermarks != nil && i < len(t.watermarks.streams); i++ {
+		t.watermarks.streams[i].rules.semantics = 0 // whatever the stream has by now
 	}
 	if version == 0 {
 		return t.Circuit.Restore(buffered)
@@ -171,8 +202,8 @@ func (t *timed) Restore(in io.Reader) error {
 	switch version {
 	case 1:
 		t.restoreFirstVersion(fields{r: r}, buffered)
-	case timedVersion:
-		if err := t.fields(fields{r: r}); err != nil {
+	case withoutHolds, timedVersion:
+		if err := t.fields(fields{r: r}, version); err != nil {
 			return err
 		}
 	default:

@@ -20,6 +20,10 @@ type closer struct {
 	// view and shared are Options.View and Options.SharedTime.
 	view   delta.RelationID
 	shared bool
+	// producing is Options.Producing.
+	producing map[delta.RelationID][]int32
+	// now is the time of the last tick.
+	now int64
 	// streams has an entry for each event-time column of an input that the view follows.
 	streams []*eventStream
 	// awaited are those that windows wait for.
@@ -60,7 +64,11 @@ func (c *closer) add(rel *catalog.Relation, column int) *eventStream {
 	i := slices.IndexFunc(c.streams, func(s *eventStream) bool { return s.id == rel.ID && s.column == column })
 	if i < 0 {
 		i, c.streams = len(c.streams), append(c.streams, newEventStream(rel, column))
-		c.streams[i].shared = c.shared && !c.streams[i].stage
+		s := c.streams[i]
+		s.shared, s.producing = c.shared && !s.stage, c.producing[rel.ID]
+		if len(s.producing) > 0 {
+			s.partitionColumn = rel.SystemColumn(catalog.SystemPartition)
+		}
 	}
 	return c.streams[i]
 }
@@ -69,7 +77,7 @@ func (c *closer) add(rel *catalog.Relation, column int) *eventStream {
 func (c *closer) complete(final bool) {
 	staged := false
 	for _, s := range c.streams {
-		s.joins, s.owner, s.followsDelay = true, c, !final
+		s.joins, s.owner = true, c
 		staged, c.several = staged || s.stage, c.several || s.id != c.streams[0].id
 	}
 	c.dropsLate = final && staged && c.several
@@ -123,8 +131,8 @@ func (c *closer) fill(now time.Time, read circuit.Source) error {
 		if s.stage {
 			continue
 		}
-		err := read(s.id, []int{s.column}, func(b processors.Batch) error {
-			s.seeOld(b.Rows.Column(0), now.UnixMicro())
+		err := read(s.id, s.oldColumns(), func(b processors.Batch) error {
+			s.seeStored(b.Rows, now.UnixMicro())
 			return nil
 		})
 		if err != nil {
@@ -138,7 +146,12 @@ func (c *closer) fill(now time.Time, read circuit.Source) error {
 // append that has late rows, if a watermark has moved.
 func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	c.runs = nil
-	for _, a := range c.begin(&m, inputs) {
+	appends := c.begin(&m, inputs)
+	if m.Waited && !c.filling {
+		c.excuse(m.Now.UnixMicro())
+	}
+	c.now = m.Now.UnixMicro()
+	for _, a := range appends {
 		if c.see(a) > 0 && c.moved() {
 			out, err := c.advance(inputs, step)
 			if err := cmp.Or(err, c.output.add(out)); err != nil {
@@ -183,10 +196,10 @@ func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []App
 	c.link(m.Running)
 	for _, s := range c.streams {
 		s.recent = append(s.recent[:0], s.whole)
-		s.follow(m.Catalog, now)
+		s.follow(m.Catalog, now, c.filling)
 		s.rows, s.seen, s.given = inputs[s.id], 0, 0
 		if c.filling && s.rows.Len() > 0 {
-			s.seeOld(s.rows.Rows.Column(s.column), now)
+			s.seeOld(s.rows.Rows.Column, now)
 			s.seen = s.rows.Len()
 		}
 		appends = append(appends, stageAppends(m, s.id, inputs[watermarksOf(s.id)])...)
@@ -202,6 +215,9 @@ func (c *closer) see(a Append) (late int64) {
 		if s.id != a.Relation {
 			continue
 		}
+		if a.Txn != 0 && !c.filling && !s.rules.released() {
+			s.noteTxn(a)
+		}
 		if watermark, ok := a.watermarks[s.column]; ok {
 			if s.announced = max(s.announced, watermark); !c.filling {
 				s.reached = max(s.reached, s.announced)
@@ -216,9 +232,12 @@ func (c *closer) see(a Append) (late int64) {
 			}
 		}
 		s.reached = max(s.reached, s.borrowedAt(a.Time.UnixMicro()))
-		watermark := c.current()
+		watermark, given := c.current(), c.watermark.New
 		if s.joins {
-			watermark = s.behind(s.reached)
+			watermark, given = s.behind(s.reached), s.watermark.New
+		}
+		if !s.rules.released() { // the graph's watermark is ahead after the stream's delay has been raised
+			watermark = max(watermark, given)
 		}
 		late = max(late, s.see(a, watermark))
 	}
@@ -226,10 +245,10 @@ func (c *closer) see(a Append) (late int64) {
 	return late
 }
 
-// staged reports whether the append that is being read has rows that may move a watermark. In a replicated database only those and
+// staged reports whether the append that is being read has rows, or ends a transaction, that may move a watermark. In a replicated database only those and
 // shared cuts let time pass: windows close at the end of a tick, and every member must end one there.
 func (c *closer) staged() bool {
-	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return len(s.staged) > 0 })
+	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return len(s.staged) > 0 || s.endsTxn() })
 }
 
 func (c *closer) commit(now int64) {

@@ -47,9 +47,7 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		if err := followable(s.snapshot(), rel); err != nil {
 			return nil, false, err
 		}
-		if s.db.upgraded() {
-			rel.Semantics = catalog.StreamSemantics
-		}
+		rel.Semantics, rel.Producing = s.chooseSemantics(rel), s.findProducing(ctx, rel)
 		if err := d.distribute(ctx, rel, c.Query); err != nil {
 			return nil, false, err
 		}
@@ -96,6 +94,19 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		return nil, false, err
 	}
 	return rel, true, d.joinPublications(rel)
+}
+
+// chooseSemantics returns the version of the rules for a new definition of a materialized view. Version 6 concerns only final views. A
+// replacement of one does not change its rules from version 4, because the same query would then count as another one.
+func (s *Changer) chooseSemantics(view *catalog.Relation) catalog.Semantics {
+	if !s.db.upgraded() {
+		return catalog.ReleasedSemantics
+	}
+	old, replaces := s.snapshot().Lookup(view.Schema, view.Name)
+	if !view.Final || !s.db.current() || replaces && old.Final && old.Semantics == catalog.StreamSemantics {
+		return catalog.StreamSemantics
+	}
+	return catalog.WatermarkSemantics
 }
 
 // number gives ids to a relation's constraints and indexes that have none.

@@ -19,9 +19,7 @@ func (s *Changer) compileNewView(ctx context.Context, c *plan.CreateRelation) (*
 	if err != nil {
 		return nil, err
 	}
-	if s.db.upgraded() {
-		o.Semantics = catalog.StreamSemantics
-	}
+	o.Semantics = s.chooseSemantics(c.Relation)
 	p, err := compileCircuit(ctx, c.Query, o)
 	return p.Under(c.Relation.Timing), err
 }

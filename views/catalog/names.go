@@ -76,5 +76,9 @@ func (s *Snapshot) OwnDatabase() *Database {
 // TimeTopic carries time into the log. It has an event for each start of the server, and one whenever the time alone changes a view.
 const TimeTopic = "__time"
 
+// WaitKey is the key of an event in TimeTopic which says that the server has taken no records, or has kept a producer waiting, since the
+// previous append. The event of a start says so too.
+const WaitKey = "wait"
+
 // RestorePointKey begins the key of the event in TimeTopic that is a restore point. Its name follows.
 const RestorePointKey = "restore point "

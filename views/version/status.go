@@ -37,7 +37,12 @@ type Status struct {
 	// Watermark, in Unix microseconds, closes the windows of a view with final rows, and Late rows have come behind it. Both count if Closing.
 	Watermark, Late int64
 	Closing         bool
+	// Lateness warns of many late rows, and of a watermark that is held back.
+	Lateness []Warning
 }
+
+// Warning is a finding about a view, with what to do about it.
+type Warning struct{ Text, Hint string }
 
 // Usage is the time that a materialized view or one of its operators takes.
 type Usage struct {

@@ -44,7 +44,7 @@ func TestLatenessThroughAView(t *testing.T) {
 		c = p.Connect(t)
 	}
 	nodetest.Refused(t, c, "SELECT * FROM late_rows(s)", "0A000")
-	nodetest.Refused(t, c, "ALTER TABLE s SET (watermark = '1 min')", "2BP01")
+	nodetest.Refused(t, c, "ALTER TABLE s SET (watermark = '1 ms')", "2BP01")
 	nodetest.Refused(t, c, "CREATE TABLE plain (v int) WITH (append_only); CREATE MATERIALIZED VIEW none AS SELECT * FROM late_rows(plain)", "55000")
 }
 

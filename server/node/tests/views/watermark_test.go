@@ -77,7 +77,7 @@ func TestWatermarkEdges(t *testing.T) {
 		"CREATE MATERIALIZED VIEW x" + final + " AS SELECT count(*) FROM s":                                 "22023",
 		"CREATE MATERIALIZED VIEW x" + final + " AS SELECT window_end FROM tumble(t, ts, '1 s') GROUP BY 1": "22023",
 		"CREATE TABLE x (ts timestamp) WITH (append_only, event_time = 'ts', watermark = '-1 s')":           "22023",
-		"ALTER TABLE s SET (watermark = '1 min')":                                                           "2BP01",
+		"ALTER TABLE s SET (watermark = '1 sec')":                                                           "2BP01",
 	})
 }
 

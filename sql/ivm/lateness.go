@@ -1,0 +1,129 @@
+package ivm
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// latenessPeriod is how long a watermark may be held back without a warning. Late rows are counted for one to two such periods.
+	latenessPeriod = int64(5 * time.Minute / time.Microsecond)
+	// A partition is warned of when more than one of lateShare of its rows are late, and at least leastLate of them.
+	lateShare, leastLate = 100, 10
+)
+
+// lateness is what the warnings about a stream's watermark are made from. It decides no row, and is in no checkpoint.
+type lateness struct {
+	// tallies are by partition, for the period with the number period and for the one before it.
+	tallies [2]map[int32]tally
+	period  int64
+	// reached has not moved since the time since, although there were newer events.
+	reached, since int64
+}
+
+type tally struct{ rows, late int64 }
+
+func (l *lateness) count(a Append, rows, late int64) {
+	l.turn(a.Time.UnixMicro())
+	t := l.tallies[0][a.Partition]
+	l.tallies[0][a.Partition] = tally{t.rows + rows, t.late + late}
+}
+
+// turn begins the period of a time.
+func (l *lateness) turn(now int64) {
+	period := now / latenessPeriod
+	if period == l.period && l.tallies[0] != nil {
+		return
+	}
+	if period > l.period+1 {
+		l.tallies[0] = nil
+	}
+	l.tallies, l.period = [2]map[int32]tally{{}, l.tallies[0]}, period
+}
+
+func (l *lateness) noteProgress(reached, newest, now int64) {
+	if newest <= reached {
+		l.since = 0
+	} else if l.since == 0 || reached != l.reached {
+		l.reached, l.since = reached, now
+	}
+}
+
+// worst returns the partition with the most late rows among those that have too many, at a time.
+func (l *lateness) worst(now int64) (partition int32, most tally) {
+	sums := map[int32]tally{}
+	for age, tallies := range l.tallies {
+		if now/latenessPeriod > l.period-int64(age)+1 {
+			break
+		}
+		for p, t := range tallies {
+			sums[p] = tally{sums[p].rows + t.rows, sums[p].late + t.late}
+		}
+	}
+	for _, p := range slices.Sorted(maps.Keys(sums)) {
+		if t := sums[p]; t.late >= leastLate && t.late*lateShare > t.rows && t.late > most.late {
+			partition, most = p, t
+		}
+	}
+	return partition, most
+}
+
+// Lateness warns if a view with final rows has lately got many late rows, or if its watermark has been held back for long.
+func (p *Program) Lateness() (warnings []version.Warning) {
+	c := p.time.closer
+	if c == nil {
+		return nil
+	}
+	for _, s := range c.streams {
+		if c.late >= leastLate {
+			warnings = append(warnings, s.warnOfLateRows(c.now)...)
+		}
+		if since := s.lateness.since; since != 0 && c.now-since >= latenessPeriod && !s.shared {
+			warnings = append(warnings, s.warnOfHold(c.now)...)
+		}
+	}
+	return warnings
+}
+
+func (s *eventStream) warnOfLateRows(now int64) []version.Warning {
+	partition, t := s.lateness.worst(now)
+	if t.late == 0 {
+		return nil
+	}
+	source := fmt.Sprintf("in partition %d of %q", partition, s.name)
+	if s.stage || partition == Everywhere {
+		source = fmt.Sprintf("of %q", s.name)
+	}
+	return []version.Warning{{Text: fmt.Sprintf("%d of the last %d events %s were late", t.late, t.rows, source),
+		Hint: "Raise the stream's idle_timeout for a backlog or a partition that pauses, and its watermark for events out of order. " +
+			"If miracledb_views.watermark is in the future, lower max_future. Then create the view again to count the late events."}}
+}
+
+func (s *eventStream) warnOfHold(now int64) []version.Warning {
+	cause, least := "", op.Never
+	for index := range max(len(s.partitions), int(s.rules.partitions)) {
+		p := noProgress
+		if index < len(s.partitions) {
+			p = s.partitions[index]
+		}
+		if s.isSilent(p, now) {
+			p.newest = max(p.newest, s.settled)
+		}
+		if p.newest < least {
+			cause, least = fmt.Sprintf("partition %d, which has no newer event", index), p.newest
+		}
+	}
+	for _, t := range s.open {
+		if t.newest <= s.reached {
+			cause = fmt.Sprintf("an open transaction of producer %d in partition %d", t.producer, t.partition)
+		}
+	}
+	held := (time.Duration(now-s.lateness.since) * time.Microsecond).Truncate(time.Minute)
+	return []version.Warning{{Text: fmt.Sprintf("the watermark of %q has been held back for %v by %s", s.name, held, cause),
+		Hint: "End the transaction, correct or stop the partition's producer, or lower the stream's idle_timeout."}}
+}
