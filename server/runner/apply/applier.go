@@ -54,6 +54,8 @@ type Applier struct {
 	parts    []ivm.Append
 	temporal temporalTopics
 	common   commonEnds
+	// timeTopic is the id of catalog.TimeTopic, once the log has it.
+	timeTopic log.TopicID
 	// active are those among open that the tick may have given rows.
 	active []*tick.Changes
 	// grown are the streams among open that the current append may have given rows.

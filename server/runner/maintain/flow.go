@@ -97,6 +97,7 @@ func (mt *maintainer) describe() {
 		d.Relation, d.flow, d.program = v.rel, v.flow, v.program.Under(v.rel.Timing)
 		if d.now.nodes != nil {
 			d.Watermark, d.Late, d.Closing = v.program.Watermark()
+			d.Lateness = v.program.Lateness()
 		}
 		if p := d.program; p != nil {
 			d.Class, d.Reason, d.Unbounded = p.Class.String(), p.Reason, p.Unbounded

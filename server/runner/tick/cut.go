@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // cutHeader is the header in which a record of catalog.TimeTopic has its Orders: docs/internals/format/cut.md.
@@ -28,6 +29,8 @@ type Orders struct {
 	Announcements []ivm.Announcement `json:"announcements,omitempty"`
 	// Start is set for the first cut of a leader. It is the key of the record.
 	Start bool `json:"-"`
+	// Waited is ivm.Moment.Waited. It follows from the key too.
+	Waited bool `json:"-"`
 }
 
 // Batch returns the record batch of a cut.
@@ -45,6 +48,7 @@ func (o *Orders) Batch(now time.Time) ([]byte, error) {
 func ReadOrders(batches []byte) (o Orders, err error) {
 	err = new(record.Iterator).Each(batches, func(_ int32, r record.Record) error {
 		o.Start = string(r.Key) == "start"
+		o.Waited = o.Start || string(r.Key) == catalog.WaitKey
 		for _, h := range r.Headers {
 			if string(h.Key) == cutHeader && json.Unmarshal(h.Value, &o) != nil {
 				return errs.New(errs.Corrupt, "the orders of a shared cut are invalid")

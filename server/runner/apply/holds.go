@@ -1,0 +1,53 @@
+package apply
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Watermarks need two facts beside the rows of a stream. Each follows from one append alone.
+
+// endsWait returns the ivm.Moment.Waited of an append.
+func (a *Applier) endsWait(e *log.Entry) bool {
+	if a.timeTopic.IsZero() {
+		topic, _ := a.o.Log.Topic(catalog.TimeTopic)
+		a.timeTopic = topic.ID
+	}
+	if len(e.Batches) != 1 || e.Batches[0].Partition.Topic != a.timeTopic {
+		return false
+	}
+	orders, _ := tick.ReadOrders(e.Batches[0].Batch) // noteCut reports invalid orders
+	return orders.Waited
+}
+
+// appendTxnEvents appends what an append does to the Kafka transactions in streams with a watermark.
+func appendTxnEvents(parts []ivm.Append, snap *catalog.Snapshot, e *log.Entry) []ivm.Append {
+	if len(e.Effective()) == len(e.Batches) {
+		return parts
+	}
+	for _, pb := range e.Batches {
+		rel, ok := snap.ByTopic(pb.Partition.Topic)
+		if !ok || rel.Options["watermark"] == "" {
+			continue
+		}
+		for b, err := range record.Batches(pb.Batch) {
+			if err != nil || !b.Transactional() {
+				break
+			}
+			event := ivm.TxnWrites
+			if b.Control() {
+				event = ivm.TxnAborts
+			}
+			if slices.ContainsFunc(e.Commits, func(r log.TxnRange) bool { return r.Partition == pb.Partition && r.Producer == b.ProducerID }) {
+				event = ivm.TxnCommits
+			}
+			parts = append(parts, ivm.Append{Relation: rel.ID, Partition: pb.Partition.Index, Txn: event, Producer: b.ProducerID})
+		}
+	}
+	return parts
+}
