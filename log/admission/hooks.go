@@ -30,6 +30,13 @@ func (h *Hooks) RefuseUntil(ready <-chan struct{}) {
 	h.mu.ready = ready
 }
 
+// Refusal returns the error with which Produce fails because of RefuseUntil, or nil.
+func (h *Hooks) Refusal() error {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return log.Recovering(h.mu.ready)
+}
+
 // Set gives a topic its hook; nil takes it away.
 func (h *Hooks) Set(topic log.TopicID, hook log.AdmissionHook) {
 	h.mu.Lock()
@@ -69,10 +76,7 @@ func (h *Hooks) Txn() log.TxnHook {
 // refuses internal topics, transaction markers, batches over the topic's max.message.bytes, records that cannot be read, timestamps
 // outside the topic's limits, and records without a key in compacted topics. It corrects each batch's maximum timestamp and compression.
 func (h *Hooks) Produce(ctx context.Context, l log.Log, a log.Append) (*log.Ticket, error) {
-	h.mu.RLock()
-	ready := h.mu.ready
-	h.mu.RUnlock()
-	if err := log.Recovering(ready); err != nil {
+	if err := h.Refusal(); err != nil {
 		return nil, err
 	}
 	if a.Txn != 0 || a.Bulk {

@@ -366,6 +366,9 @@ func (b *Broker) expireTxns(ctx context.Context) {
 	}
 	met := map[txnBegun]time.Time{}
 	for clock.Sleep(ctx, min(txnTick, b.opts.CleanInterval)) {
+		if b.hooks.Refusal() != nil { // an abort before the server has marked its start would end the stop in the log too early
+			continue
+		}
 		now, before := b.opts.Clock.Now(), met
 		met = make(map[txnBegun]time.Time, len(before))
 		for _, t := range b.txns(true) {

@@ -202,6 +202,9 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 				Hint: "Remove the cause, then run CREATE OR REPLACE MATERIALIZED VIEW."})
 		} else if !s.Backfilling && v.Sees(rel) {
 			h.Alarms = append(h.Alarms, faultAlarms(held.Value, rel, v)...)
+			for _, w := range s.Lateness {
+				h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q: %s", rel.Name, w.Text), Hint: w.Hint})
+			}
 		}
 	}
 }

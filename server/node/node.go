@@ -74,7 +74,9 @@ type Node struct {
 	backups    backupState
 	archive    archiveState
 
-	present     atomic.Pointer[term]
+	present atomic.Pointer[term]
+	// waitMarked is when markWait last appended an event.
+	waitMarked  atomic.Pointer[time.Time]
 	temporaries *temporary.Store
 
 	gate         *access.Gate
@@ -312,7 +314,11 @@ func (n *Node) openSQL() (err error) {
 }
 
 func (n *Node) markTime(ctx context.Context) error {
-	_, err := n.term().database.MarkTime(ctx, "tick")
+	t, key := n.term(), "tick"
+	if log.Recovering(t.ready) != nil {
+		key = catalog.WaitKey
+	}
+	_, err := t.database.MarkTime(ctx, key)
 	return err
 }
 

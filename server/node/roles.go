@@ -226,13 +226,16 @@ func (n *Node) parting(t *term) time.Duration {
 
 // startTerm waits for the tables to have the log, and does what a leader owes before its first client.
 func (n *Node) startTerm(ctx context.Context, t *term) error {
-	steps := []func(context.Context) error{func(ctx context.Context) error { return n.Runner.WaitApplied(ctx, n.Log.End()) }}
-	if t.leads {
-		steps = append(steps, t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures, n.purger.awaitRestored, n.prepareFeeds)
+	if err := n.Runner.WaitApplied(ctx, n.Log.End()); err != nil {
+		return err
 	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return err
+	if t.leads {
+		defer n.beginWait(ctx)()
+		steps := []func(context.Context) error{t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures, n.purger.awaitRestored, n.prepareFeeds}
+		for _, step := range steps {
+			if err := step(ctx); err != nil {
+				return err
+			}
 		}
 	}
 	return n.mode.beginTerm(ctx, t)

@@ -63,7 +63,7 @@ func (s *single) openBroker(cluster *broker.Cluster) (*broker.Broker, error) {
 		return nil, err
 	}
 	s.useLog(l)
-	l.Throttle(s.newThrottle())
+	l.Throttle(s.markingWaits(s.newThrottle()))
 	s.files, s.broker = l, l
 	return l, nil
 }

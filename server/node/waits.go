@@ -1,0 +1,57 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Watermarks follow from the log alone, so the log must tell a producer that is kept waiting from one that is silent. A start marks the end of
+// a stop or a failover. This file marks the rest of the start, and the time for which a lock or --max-view-lag holds a produced batch back.
+
+// waitMarkEvery is the time between two events with catalog.WaitKey during a wait. It is well below any useful idle_timeout.
+const waitMarkEvery = 250 * time.Millisecond
+
+// beginWait marks the log for as long as producers wait. The caller calls end when they do not any more.
+func (n *Node) beginWait(ctx context.Context) (end func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	timer := time.AfterFunc(waitMarkEvery, func() {
+		defer close(done)
+		for waits := true; waits; waits = clock.Sleep(ctx, waitMarkEvery) {
+			n.markWait(ctx)
+		}
+	})
+	return func() {
+		cancel()
+		if !timer.Stop() {
+			<-done
+		}
+	}
+}
+
+// markWait appends one mark for all producers that wait, if any stream has a watermark.
+func (n *Node) markWait(ctx context.Context) {
+	last, now := n.waitMarked.Load(), time.Now()
+	if last != nil && now.Sub(*last) < waitMarkEvery/2 || !n.waitMarked.CompareAndSwap(last, &now) {
+		return
+	}
+	if slices.ContainsFunc(n.Catalog.Current().Relations(), func(r *catalog.Relation) bool { return r.Options["watermark"] != "" }) {
+		_, _ = n.term().database.MarkTime(ctx, catalog.WaitKey) // a log that refuses appends has reported why
+	}
+}
+
+// markingWaits returns the first hook of every produced append. throttle follows it, and may be nil.
+func (n *Node) markingWaits(throttle log.AdmissionHook) log.AdmissionHook {
+	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
+		defer n.beginWait(ctx)()
+		if throttle == nil {
+			return submit(a)
+		}
+		return throttle(ctx, a, submit)
+	}
+}
