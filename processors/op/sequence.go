@@ -48,8 +48,18 @@ type Turn struct {
 	Drop int
 	// Wake asks for another turn once the watermark has passed this time, even if no row is released. It is Never unless it is set.
 	Wake int64
+	// Faults are the rows on which the Machine has failed, and which it has gone on without.
+	Faults []RowFault
 	// Err makes the partition a fault. The partition then starts again without its released rows.
 	Err error
+}
+
+// RowFault is a released row of a Turn that is a fault.
+type RowFault struct {
+	Row int
+	Err error
+	// Stays is set if the row is still among the partition's rows, because only one result has failed.
+	Stays bool
 }
 
 // Sequence releases rows in time order once the watermark has passed their time, and runs a state machine over each partition. Its output
@@ -177,6 +187,11 @@ func (s *Sequence) release(ctx context.Context, partitions []uint32) (processors
 		if err := s.checkTurn(g, &turns[i], rows, i); err != nil {
 			return processors.Batch{}, err
 		}
+		for _, f := range turns[i].Faults {
+			if err := s.reportRow(rows.Rows, rows.start(i)+f.Row, 1, false, f.Err); err != nil {
+				return processors.Batch{}, err
+			}
+		}
 		s.endTurn(g, &turns[i], entries[rows.start(i):ends[i]])
 	}
 	return inTimeOrder(out, times), nil
@@ -201,9 +216,16 @@ func (s *Sequence) endTurn(g uint32, turn *Turn, released [][]byte) {
 	for _, entry := range released[:turn.Drop] {
 		s.rows.roots[g] = s.rows.rows.Add(s.rows.roots[g], entry, -1)
 	}
+	kept := len(released) - turn.Drop
+	for _, f := range turn.Faults {
+		if !f.Stays && f.Row >= turn.Drop {
+			s.rows.roots[g] = s.rows.rows.Add(s.rows.roots[g], released[f.Row], -1)
+			kept--
+		}
+	}
 	s.notes.rows.Clear(s.notes.roots[g])
 	s.notes.roots[g] = 0
-	if turn.Drop < len(released) || turn.Carry != nil {
+	if kept > 0 || turn.Carry != nil {
 		entry := append(appendTime(appendTime(nil, s.spec.Watermark.New), turn.Wake), turn.Carry...)
 		s.notes.roots[g] = s.notes.rows.Add(0, entry, 1)
 	}

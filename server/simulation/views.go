@@ -70,7 +70,7 @@ var views = map[string]view{
 			"DEFINE low AS v < 5, high AS v >= 5 AND id <> $mark)"},
 	"hours": {options: final, closes: "day + hour + interval '10 minutes'", open: true,
 		query: "SELECT window_start::date AS day, window_start::time AS hour, count(*) AS n FROM tumble(clicks, ts, '1 minute') WHERE id <> $mark GROUP BY window_start"},
-	"ratios": {options: final + ", on_fault = 'skip'", closes: "ts", open: true,
+	"ratios": {options: final + ", on_fault = 'skip'", closes: "ts",
 		query:  "SELECT id, ts, lag(100 / (v - 7)) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE id <> $mark",
 		oracle: "SELECT id, ts, lag(100 / (v - 7)) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE v <> 7"},
 	lookupView: {query: "SELECT c.id, a.balance FROM clicks c LEFT JOIN lookup(accounts) a ON a.id = c.k WHERE c.id <> $mark"},

@@ -46,15 +46,19 @@ func NewMatcher(n *plan.Match) (*Matcher, error) { return new(compiler).matcher(
 
 // Continue searches the ordered rows of a partition whose further rows will have times from watermark on. It emits each match that no further
 // row can change, with its time, and updates progress. The caller removes the first drop rows, and calls again when it has more rows or the
-// watermark has passed wake, which is math.MaxInt64 if no watermark can decide a match.
+// watermark has passed wake, which is math.MaxInt64 if no watermark can decide a match. If an attempt fails, progress and drop are those before it.
 func (m *Matcher) Continue(ctx context.Context, ectx *expr.Ctx, rows []row.Row, progress *MatchProgress, watermark int64,
 	emit func(time int64, r row.Row) error) (drop int, wake int64, err error) {
 	s := newSearch(m, newExecution(ctx, &Prepared{}, nil, ectx, Options{}))
 	s.rows, s.open, s.watermark, s.MatchProgress = rows, true, watermark, *progress
 	var out []row.Row
 	for decided := true; decided; {
+		before := s.MatchProgress
 		if out, decided, err = s.advance(out[:0]); err != nil {
-			return 0, 0, err
+			s.MatchProgress, s.Mapped = before, len(s.mapped)
+			drop = s.dropPassedRows()
+			*progress = s.MatchProgress
+			return drop, 0, err
 		}
 		for _, r := range out {
 			time, err := s.timeOf(r)

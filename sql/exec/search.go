@@ -42,6 +42,8 @@ type MatchProgress struct {
 	Start, Covered int
 	// Matches counts the matches so far.
 	Matches int64
+	// Mapped is, after an error, the number of rows that the failing attempt had mapped.
+	Mapped int
 }
 
 // search finds the matches in one partition by backtracking. It tries alternatives in the order of preference, so the first match that it finds

@@ -110,6 +110,23 @@ func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 	return list
 }
 
+// rowArguments returns all that window functions may compute of a row, for itself or for another row. Behind the watermark a row has been
+// emitted by the time that a later row reads it, so it must fail before.
+func rowArguments(calls []plan.WindowCall) (list []expr.Expr) {
+	for _, c := range calls {
+		args := append([]expr.Expr{expr.Bigint(0)}, c.Args...)
+		if c.Func.Kind != expr.AggregateFunc { // the offset and the default of lag are computed for the row's own result
+			args = args[:min(len(args), 2)]
+		}
+		for _, e := range args {
+			if e = guarded(c.Filter, e); len(expr.Children(e)) > 0 {
+				list = append(list, &expr.IsNull{Arg: e})
+			}
+		}
+	}
+	return list
+}
+
 // checking returns a function that fails where one of some expressions over a stream does, and otherwise is f.
 func (c *compiler) checking(s *stream, checks []expr.Expr, f op.Func) (op.Func, error) {
 	if len(checks) == 0 {

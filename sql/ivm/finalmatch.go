@@ -105,13 +105,24 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*stream, 
 	if err != nil {
 		return nil, err
 	}
+	suspects, err := newSuspects(n)
+	if err != nil {
+		return nil, err
+	}
 	alone := n.WithInputs([]plan.Node{&plan.Values{Output: plan.Output{Cols: n.Input.Columns()}}})
 	numbered, zone := n.Uses(n.NumberColumn()), cmp.Or(c.time.zone, time.UTC)
 	return c.sequence(sequencing{label: "match_recognize; " + describeNode(alone), input: n.Input, partitionBy: n.PartitionBy, time: n.OrderBy[0].Expr,
 		order: n.OrderBy[1:], read: read, output: n.Cols, need: need, carryWidth: 3,
 		run: func(ctx context.Context, p *partition) (err error) {
 			progress := exec.MatchProgress{Start: int(p.carry[0].Int()), Covered: int(p.carry[1].Int()), Matches: p.carry[2].Int()}
-			if p.Drop, p.Wake, err = matcher.Continue(ctx, expr.InZone(zone), p.rows, &progress, p.watermark, p.emit); err != nil {
+			env := expr.InZone(zone)
+			p.Drop, p.Wake, err = matcher.Continue(ctx, env, p.rows, &progress, p.watermark, p.emit)
+			for p.isolates(err) {
+				p.pass(p.Drop)
+				suspects.setAside(env, p, &progress, err)
+				p.Drop, p.Wake, err = matcher.Continue(ctx, env, p.rows, &progress, p.watermark, p.emit)
+			}
+			if err != nil {
 				return stopOnRunaway(err)
 			}
 			if !numbered {

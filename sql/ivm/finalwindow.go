@@ -131,6 +131,9 @@ func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) 
 	part := &plan.Window{Output: plan.Output{Cols: slices.Clone(n.Input.Columns())}}
 	q := sequencing{input: n.Input, partitionBy: n.Calls[0].PartitionBy, time: w.time, order: n.Calls[0].OrderBy, checks: windowArguments(n.Calls),
 		output: n.Cols, need: need, carryWidth: 1, run: m.run}
+	if c.derived.isolates {
+		q.checks = rowArguments(n.Calls)
+	}
 	var names []string
 	for i, call := range n.Calls {
 		call.PartitionBy, names = nil, append(names, call.Func.Name)
@@ -193,17 +196,43 @@ func (m *windowMachine) compileOrder(order []plan.SortKey) (err error) {
 }
 
 func (m *windowMachine) run(ctx context.Context, p *partition) error {
-	done, ready := 0, m.countReady(p)
-	if !p.carry[0].IsNull() {
-		done = int(p.carry[0].Int())
-	}
-	if ready > done {
-		if err := m.emit(ctx, p, done, ready); err != nil {
+	done := int(countIn(p.carry[0]))
+	for ready := m.countReady(p); ready > done; ready = m.countReady(p) {
+		out, err := m.computeFramed(ctx, p.rows, done, ready)
+		if p.isolates(err) {
+			done, err = m.rejectFramed(ctx, p, done)
+		} else if err == nil {
+			done, err = m.emit(p, done, out)
+		}
+		if err != nil {
 			return err
 		}
 	}
-	m.forget(p, max(done, ready))
+	m.forget(p, done)
 	return nil
+}
+
+// rejectFramed rejects each row with which the framed functions fail, although they do not fail over the rows before it. done is the number of
+// rows that have been emitted, and the result is that number among the remaining rows.
+func (m *windowMachine) rejectFramed(ctx context.Context, p *partition, done int) (int, error) {
+	for good, more := 0, 1; good < len(p.rows); {
+		more = min(more, len(p.rows)-good)
+		_, err := m.computeFramed(ctx, p.rows[:good+more], 0, 0)
+		switch {
+		case err == nil:
+			good, more = good+more, 2*more
+		case !p.isolates(err):
+			return 0, err
+		case more > 1:
+			more /= 2
+		default:
+			p.reject(good, err)
+			if good < done {
+				done--
+			}
+		}
+	}
+	return done, nil
 }
 
 // countReady returns the number of leading rows whose frames are complete. Rows of one time are ready together.
@@ -216,46 +245,57 @@ func (m *windowMachine) countReady(p *partition) int {
 	return ready
 }
 
-// emit emits the rows [from, to) of a partition.
-func (m *windowMachine) emit(ctx context.Context, p *partition, from, to int) error {
+// emit completes and emits out, which are the rows of a partition that begin at first. It returns the index of the next row to emit.
+func (m *windowMachine) emit(p *partition, first int, out []row.Row) (next int, err error) {
+	complete, err := m.computeRunning(p, first, out)
+	for i := 0; i < complete && err == nil; i++ {
+		err = p.emit(p.Times[first+i], out[i])
+	}
+	return first + complete, err
+}
+
+// computeRunning fills in the running functions, and returns the number of rows that have them. It stops before the peers of a row that it rejects.
+func (m *windowMachine) computeRunning(p *partition, first int, out []row.Row) (complete int, _ error) {
+	if len(m.running) == 0 {
+		return len(out), nil
+	}
+	env, before := m.time.exprContext(), make(row.Row, len(p.carry))
+	for complete < len(out) {
+		end, err := m.endOfPeers(env, out, complete)
+		if err != nil {
+			return 0, err
+		}
+		copy(before, p.carry)
+		for _, r := range m.running {
+			failed, err := r.add(env, p.carry, out[complete:end])
+			if p.isolates(err) {
+				copy(p.carry, before)
+				p.reject(first+complete+failed, err)
+				return complete, nil
+			}
+			if err != nil {
+				return 0, err
+			}
+		}
+		complete = end
+	}
+	return complete, nil
+}
+
+// computeFramed returns rows[from:to] with the functions that the row executor computes.
+func (m *windowMachine) computeFramed(ctx context.Context, rows []row.Row, from, to int) ([]row.Row, error) {
 	out, values := make([]row.Row, to-from), make(row.Row, (to-from)*m.columns)
 	for i := range out {
 		out[i], values = values[:m.columns], values[m.columns:]
-		copy(out[i], p.rows[from+i])
+		copy(out[i], rows[from+i])
 	}
-	if err := m.computeFramed(ctx, p.rows, from, out); err != nil {
-		return err
-	}
-	env := m.time.exprContext()
-	for start := 0; start < len(out) && len(m.running) > 0; {
-		end, err := m.endOfPeers(env, out, start)
-		if err != nil {
-			return err
-		}
-		for _, r := range m.running {
-			if err := r.add(env, p.carry, out[start:end]); err != nil {
-				return err
-			}
-		}
-		start = end
-	}
-	for i, r := range out {
-		if err := p.emit(p.Times[from+i], r); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// computeFramed fills in the functions that the row executor computes. The rows of out are those of rows that begin at first.
-func (m *windowMachine) computeFramed(ctx context.Context, rows []row.Row, first int, out []row.Row) error {
 	if len(m.framedColumns) == 0 {
-		return nil
+		return out, nil
 	}
 	m.framed.inputs[0].group = rows
 	defer func() { m.framed.inputs[0].group = nil }()
-	next := -first
-	return m.framed.each(ctx, func(results []row.Row) error {
+	next := -from
+	return out, m.framed.each(ctx, func(results []row.Row) error {
 		for _, r := range results { // they keep their order, which is that of the window
 			if next >= 0 && next < len(out) {
 				for k, column := range m.framedColumns {

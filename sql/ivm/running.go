@@ -196,21 +196,22 @@ func (r *running) compile(column, place int) (err error) {
 	return err
 }
 
-// add takes rows that are equal in the window's order, and writes the function's result into each of them.
-func (r *running) add(env *expr.Ctx, carry row.Row, peers []row.Row) (err error) {
+// add takes rows that are equal in the window's order, and writes the function's result into each of them. With an error it returns the
+// index of the row that has failed.
+func (r *running) add(env *expr.Ctx, carry row.Row, peers []row.Row) (failed int, err error) {
 	state := carry[r.place : r.place+len(r.steps)]
 	for i, one := range peers {
 		if err := r.addRow(env, state, one, i == 0); err != nil {
-			return err
+			return i, err
 		}
 		if one[r.column], err = r.result(env, state); err != nil {
-			return err
+			return i, err
 		}
 	}
 	for i := 0; r.byPeers && i < len(peers); i++ {
 		peers[i][r.column] = peers[len(peers)-1][r.column]
 	}
-	return nil
+	return 0, nil
 }
 
 func (r *running) addRow(env *expr.Ctx, state, one row.Row, first bool) error {

@@ -32,7 +32,8 @@ type sequencing struct {
 	need   map[int]bool
 	// carryWidth is the length of partition.carry.
 	carryWidth int
-	// run takes one turn of one partition. An error that depends only on the rows makes the partition a fault.
+	// run takes one turn of one partition. It sets failing rows aside if partition.isolates says so. Any other error that depends only on
+	// the rows makes the partition a fault.
 	run func(ctx context.Context, p *partition) error
 }
 
@@ -46,6 +47,43 @@ type partition struct {
 	carry row.Row
 	// emit puts out a row with the columns of sequencing.output and its event time. It does not keep the row.
 	emit func(time int64, r row.Row) error
+	// isolating is set in a view with catalog.WatermarkSemantics.
+	isolating bool
+	// places has the index in the turn of each of rows, and then the number of the turn's rows. It is nil until a row has failed.
+	places []int
+}
+
+// isolates reports whether the machine goes on after an error.
+func (p *partition) isolates(err error) bool {
+	return p.isolating && err != nil && processors.DataError(stopOnRunaway(err)) != nil
+}
+
+func (p *partition) notePlaces() {
+	if p.places == nil {
+		p.places = indexes(len(p.rows) + 1)
+	}
+}
+
+// blame makes row i a fault, and keeps it.
+func (p *partition) blame(i int, cause error) {
+	p.notePlaces()
+	p.Faults = append(p.Faults, op.RowFault{Row: p.places[i], Err: cause, Stays: true})
+}
+
+// reject makes row i a fault, and removes it. It takes time for the rows before i only.
+func (p *partition) reject(i int, cause error) {
+	p.notePlaces()
+	p.Faults = append(p.Faults, op.RowFault{Row: p.places[i], Err: cause})
+	copy(p.rows[1:], p.rows[:i])
+	copy(p.Times[1:], p.Times[:i])
+	copy(p.places[1:], p.places[:i])
+	p.pass(1)
+}
+
+// pass drops the first n rows at once.
+func (p *partition) pass(n int) {
+	p.notePlaces()
+	p.rows, p.Times, p.places = p.rows[n:], p.Times[n:], p.places[n:]
 }
 
 // sequence compiles the input of a state machine and adds the machine.
@@ -72,7 +110,8 @@ func (c *compiler) addSequence(s *stream, q sequencing, spec op.SequenceSpec, f 
 	if err != nil {
 		return nil, err
 	}
-	m := &machine{sequencing: q, in: subplanInput{types: q.input.OutputTypes(), read: read}, shown: sortedColumns(q.need), schema: &row.Schema{}}
+	m := &machine{sequencing: q, in: subplanInput{types: q.input.OutputTypes(), read: read}, shown: sortedColumns(q.need), schema: &row.Schema{},
+		isolating: c.derived.isolates}
 	out := &stream{at: map[int]int{}}
 	for i, column := range m.shown {
 		out.at[column], out.types = i, append(out.types, q.output[column].Type)
@@ -96,6 +135,8 @@ type machine struct {
 	in     subplanInput
 	shown  []int
 	schema *row.Schema
+	// isolating is partition.isolating.
+	isolating bool
 }
 
 func (m *machine) run(ctx context.Context, groups op.Groups, turns []op.Turn, watermark int64) (arrow.Record, []int64, error) {
@@ -107,7 +148,7 @@ func (m *machine) run(ctx context.Context, groups op.Groups, turns []op.Turn, wa
 	defer b.Release()
 	var times []int64
 	shown := make(row.Row, len(m.shown))
-	p := &partition{watermark: watermark, carry: make(row.Row, m.carryWidth), emit: func(time int64, r row.Row) error {
+	p := &partition{watermark: watermark, isolating: m.isolating, carry: make(row.Row, m.carryWidth), emit: func(time int64, r row.Row) error {
 		for i, column := range m.shown {
 			shown[i] = r[column]
 		}
@@ -121,7 +162,7 @@ func (m *machine) run(ctx context.Context, groups op.Groups, turns []op.Turn, wa
 	rows := m.in.rowsOf(groups.Rows)
 	for i := range turns {
 		count := len(turns[i].Times)
-		p.Turn, p.rows, rows = &turns[i], rows[:count:count], rows[count:]
+		p.Turn, p.rows, p.places, rows = &turns[i], rows[:count:count], nil, rows[count:]
 		if p.Err = stopOnRunaway(m.takeTurn(ctx, p)); p.Err != nil && processors.DataError(p.Err) == nil {
 			return nil, nil, p.Err
 		}
@@ -135,8 +176,14 @@ func (m *machine) takeTurn(ctx context.Context, p *partition) (err error) {
 			return err
 		}
 	}
-	if err := m.sequencing.run(ctx, p); err != nil {
+	times := p.Times
+	err = m.sequencing.run(ctx, p)
+	p.Times = times
+	if err != nil {
 		return err
+	}
+	if p.places != nil {
+		p.Drop = p.places[p.Drop]
 	}
 	if p.Carry = nil; slices.ContainsFunc(p.carry, func(v row.Value) bool { return !v.IsNull() }) {
 		p.Carry = row.EncodeRow(nil, p.carry)

@@ -1,0 +1,109 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// A pattern computes a condition only for the rows that its search reaches, so no row can be checked in advance. The attempts and their errors
+// are the same however the rows are divided into turns. So the failing row is found after an error, among the rows that the attempt has read.
+
+// suspects finds the row on which an attempt of a pattern has failed.
+type suspects struct {
+	// checks are the parts of the conditions and measures that read a single row, as functions of that row.
+	checks []expr.Evaluator
+	// ahead is how many rows past its last one an attempt may read.
+	ahead int
+}
+
+func newSuspects(n *plan.Match) (*suspects, error) {
+	s := &suspects{}
+	var parts []expr.Expr
+	for _, read := range n.Reads {
+		s.ahead = max(s.ahead, read.Shift)
+		if read.Aggregate == nil {
+			parts = append(parts, read.Value)
+			continue
+		}
+		for _, e := range read.Exprs() {
+			parts = append(parts, guarded(read.Aggregate.Filter, e))
+		}
+	}
+	for _, e := range slices.Concat(n.Define, n.Measures) {
+		if e != nil {
+			parts = appendRowParts(parts, n, e)
+		}
+	}
+	for _, e := range parts {
+		if plan.ReadsFrom(n.ClassifierColumn(), []expr.Expr{e}) {
+			continue
+		}
+		check, err := expr.Compile(e)
+		if err != nil {
+			return nil, err
+		}
+		s.checks = append(s.checks, check)
+	}
+	return s, nil
+}
+
+// appendRowParts appends the largest parts of a condition or measure that read one row, with the columns of the pattern's input.
+func appendRowParts(parts []expr.Expr, n *plan.Match, e expr.Expr) []expr.Expr {
+	readOf := func(c *expr.Column) *plan.PatternRead { return &n.Reads[c.Index-n.ReadColumn(0)] }
+	var first *plan.PatternRead
+	several := false
+	plan.EachColumn(e, func(c *expr.Column) {
+		r := readOf(c)
+		if first == nil {
+			first = r
+		}
+		several = several || r.Aggregate != nil || !readsSameRow(r, first)
+	})
+	if first != nil && !several {
+		return append(parts, plan.Substitute(e, func(c *expr.Column) expr.Expr { return readOf(c).Value }))
+	}
+	for _, child := range expr.Children(e) {
+		if child != nil {
+			parts = appendRowParts(parts, n, child)
+		}
+	}
+	return parts
+}
+
+func readsSameRow(a, b *plan.PatternRead) bool {
+	return a.Set == b.Set && a.Final == b.Final && a.First == b.First && a.Offset == b.Offset && a.Shift == b.Shift
+}
+
+// setAside lets the search go on after the attempt at progress has failed. It rejects the row that causes the error by itself. If there is none,
+// as when a difference of two rows is a divisor, the attempt has no match, and its first row names the fault.
+func (s *suspects) setAside(env *expr.Ctx, p *partition, progress *exec.MatchProgress, cause error) {
+	end := progress.Start + progress.Mapped
+	progress.Mapped = 0
+	order := indexes(min(end+s.ahead, len(p.rows)))
+	slices.Reverse(order[:end]) // the row that was being tested is the likeliest
+	found := slices.IndexFunc(order, func(i int) bool { return s.fails(env, p.rows[i], cause) })
+	if found < 0 {
+		p.blame(progress.Start, cause)
+		progress.Start++
+		return
+	}
+	i := order[found]
+	p.reject(i, cause)
+	if i < progress.Start {
+		progress.Start--
+	}
+	if i < progress.Covered {
+		progress.Covered--
+	}
+}
+
+func (s *suspects) fails(env *expr.Ctx, r row.Row, cause error) bool {
+	return slices.ContainsFunc(s.checks, func(check expr.Evaluator) bool {
+		_, err := check(env, r)
+		return err != nil && err.Error() == cause.Error()
+	})
+}
