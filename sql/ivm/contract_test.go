@@ -44,6 +44,8 @@ func readContractQueries(t *testing.T) (queries []contractQuery) {
 	stream := *streamS
 	stream.Partitions = 2
 	stream.Options = map[string]string{"event_time": "ts", "watermark": "3 seconds"}
+	current := stream
+	current.Mapping, current.Options = catalog.CurrentMapping, map[string]string{"event_time": "ts", "watermark": "3 seconds", "idle_timeout": "2 seconds"}
 	for line := range strings.Lines(string(text)) {
 		q := contractQuery{text: strings.TrimSpace(line)}
 		if q.text == "" || strings.HasPrefix(q.text, "--") {
@@ -56,12 +58,25 @@ func readContractQueries(t *testing.T) (queries []contractQuery) {
 		sql, q.timing.Final = strings.CutPrefix(sql, "final: ")
 		q.node = planOver(t, sql, tableL, tableR, &stream)
 		queries = append(queries, q)
+		if q.timing.Final {
+			q.node = planOver(t, sql, tableL, tableR, &current)
+			queries = append(queries, q)
+		}
 	}
 	return queries
 }
 
 // timeOfAppend is the commit time of an append.
 func timeOfAppend(i int) time.Time { return time.Date(2000, 1, 1, 0, 0, i, 0, time.UTC) }
+
+// endsWait is the Moment.Waited of an append.
+func endsWait(i int) bool { return i%13 == 9 }
+
+// txnOfAppend returns what an append does to a transaction. Each stays open for four appends, and every second one is aborted.
+func txnOfAppend(i int) (_ Append, ok bool) {
+	event := map[int]TxnEvent{2: TxnWrites, 6: TxnCommits, 13: TxnWrites, 17: TxnAborts}[i%22]
+	return Append{Relation: streamS.ID, Partition: int32(i / 11 % 2), Txn: event, Producer: int64(i / 11), Time: timeOfAppend(i)}, event != 0
+}
 
 // randomAppends is randomTicks whose events are near their commit time. Some are late, and no two have the same time.
 func randomAppends(rng *rand.Rand) []tick {
@@ -87,7 +102,7 @@ type contractView struct {
 
 func (v *contractView) compile() {
 	var err error
-	v.p, err = Compile(v.t.Context(), v.node, Options{View: 50, Final: v.timing.Final, Semantics: catalog.StreamSemantics,
+	v.p, err = Compile(v.t.Context(), v.node, Options{View: 50, Final: v.timing.Final, Semantics: catalog.WatermarkSemantics,
 		Recompute: func(ctx context.Context, n plan.Node, _ delta.Position, yield func(row.Row) error) error {
 			return answer(ctx, n, v.now, yield)
 		}})
@@ -100,7 +115,7 @@ func (v *contractView) compile() {
 
 // step takes appends[from:to] as one step.
 func (v *contractView) step(appends []tick, from, to int) {
-	inputs, moment := map[delta.RelationID]delta.Delta{}, Moment{Now: timeOfAppend(to - 1)}
+	inputs, moment := map[delta.RelationID]delta.Delta{}, Moment{Now: timeOfAppend(to - 1), Waited: endsWait(from)}
 	for _, rel := range []*catalog.Relation{tableL, tableR, streamS} {
 		var rows []row.Row
 		var weights []int64
@@ -110,6 +125,9 @@ func (v *contractView) step(appends []tick, from, to int) {
 				weights = append(weights, appends[i].weights[rel.ID]...)
 			} else if len(appends[i].rows[rel.ID]) > 0 {
 				moment.Appends = append(moment.Appends, Append{Relation: rel.ID, Partition: int32(i % 2), End: len(rows), Time: timeOfAppend(i)})
+			}
+			if txn, ok := txnOfAppend(i); ok && rel == streamS {
+				moment.Appends = append(moment.Appends, txn)
 			}
 		}
 		if len(rows) > 0 {
@@ -163,6 +181,11 @@ func checkContract(t *testing.T, q contractQuery, seed uint64, met map[string]bo
 		to = min(from+1+rng.IntN(8), len(appends))
 		if strings.Contains(q.text, "lookup(") { // The applier ends a step before a table changes behind an event.
 			to = from + 1
+		}
+		for i := from; i < to; i++ {
+			if endsWait(i) { // Such an append is a step of its own.
+				to = max(i, from+1)
+			}
 		}
 		for i := from; i < to; i++ {
 			plain.step(appends, i, i+1)

@@ -21,6 +21,18 @@ func (d *deriver) joinsAtEventTime(n *optimize.NearestJoin) bool {
 	return l.appendOnly() && r.appendOnly() && l.exact(n.Left, n.Time) && r.exact(n.Right, n.Order[0].Expr)
 }
 
+// lookahead returns how far past a left row an as-of join that looks ahead searches for its partner; op.Never if it has no such bound.
+func (d *deriver) lookahead(n *optimize.NearestJoin) int64 {
+	least := op.Never
+	for _, cond := range n.Tolerance {
+		low, high, slack := timeComparison(cond)
+		if d.isolates && low != nil && expr.Equal(high, n.Time) && expr.Equal(shift(low, -len(n.Left.Columns())), n.Order[0].Expr) {
+			least = min(least, max(slack, 0))
+		}
+	}
+	return least
+}
+
 // mergedSides is the UNION ALL of the sides of an as-of join.
 type mergedSides struct {
 	cols  []plan.Column
@@ -48,7 +60,7 @@ func (m *mergedSides) union(n plan.Node) plan.Node {
 // finalAsOf compiles an as-of join as a state machine over the rows of both sides in time order.
 func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[int]bool) (*stream, error) {
 	var both mergedSides
-	j := &asOfMachine{width: len(n.Left.Columns()), places: map[int]int{}, columns: len(n.Cols)}
+	j := &asOfMachine{width: len(n.Left.Columns()), places: map[int]int{}, columns: len(n.Cols), lookahead: c.derived.lookahead(n)}
 	q := sequencing{label: fmt.Sprintf("as-of join; earlier %v strict %v", n.Order[0].Desc, n.Strict), read: map[int]bool{}, output: n.Cols, need: need, run: j.joinNext}
 	for _, column := range sortedColumns(need) {
 		name, typ := n.Cols[column].Name, n.Cols[column].Type
@@ -85,6 +97,8 @@ type asOfMachine struct {
 	columns, width int
 	places         map[int]int
 	isRight        int
+	// lookahead is deriver.lookahead.
+	lookahead int64
 }
 
 func (j *asOfMachine) emit(p *partition, out row.Row, i int, right row.Row) error {
@@ -116,13 +130,13 @@ func (j *asOfMachine) joinLatest(_ context.Context, p *partition) error {
 	return nil
 }
 
-// joinNext keeps each left row until the next right row is released.
+// joinNext keeps each left row until the next right row is released, or the watermark has passed its tolerance.
 func (j *asOfMachine) joinNext(_ context.Context, p *partition) error {
 	out := make(row.Row, j.columns)
 	for {
 		waiting := slices.IndexFunc(p.rows[p.Drop:], func(r row.Row) bool { return r[j.isRight].Bool() })
 		if waiting < 0 {
-			return nil
+			return j.emitUnanswered(p, out)
 		}
 		for i := range waiting {
 			if err := j.emit(p, out, p.Drop+i, p.rows[p.Drop+waiting]); err != nil {
@@ -131,4 +145,18 @@ func (j *asOfMachine) joinNext(_ context.Context, p *partition) error {
 		}
 		p.Drop += waiting + 1
 	}
+}
+
+// emitUnanswered emits the waiting left rows for which no partner can come any more.
+func (j *asOfMachine) emitUnanswered(p *partition, out row.Row) error {
+	for ; j.lookahead != op.Never && p.Drop < len(p.rows); p.Drop++ {
+		if last := later(p.Times[p.Drop], j.lookahead); last >= p.watermark {
+			p.Wake = last
+			break
+		}
+		if err := j.emit(p, out, p.Drop, p.rows[p.Drop]); err != nil { // a left row has NULL in the columns of the right side
+			return err
+		}
+	}
+	return nil
 }

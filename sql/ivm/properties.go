@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
@@ -311,6 +312,8 @@ func (d *deriver) nearest(n *optimize.NearestJoin) properties {
 	if p.held = true; n.Order[0].Desc { // the next row of the right side may come at any time
 		p.eventTimes = l.releasedAt(n.Left, n.Time, 0)
 		p.eventTimes = p.eventTimes.awaiting(n.Left, n.Time, r.frontierOf(n.Right, n.Order[0].Expr))
+	} else if l.endless != nil && d.lookahead(n) == op.Never {
+		d.warn("an as-of join keeps each row of stream %q until its partner comes: create the view with a tolerance, such as AND r.ts < l.ts + interval '1 hour'", l.endless.Name)
 	}
 	return p
 }

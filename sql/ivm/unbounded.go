@@ -110,6 +110,9 @@ func (d *deriver) warnOfFinalWindow(n *plan.Window, w *finalWindow, stream *cata
 		d.warn("%s keeps all rows of stream %q: give its frame a start, or partition it by a window", w.keepsAll, stream.Name)
 	case len(n.Calls[0].PartitionBy) > 0 && slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { _, ranks := rankings[c.Func.Name]; return ranks }):
 		d.warn("a ranking keeps every key of stream %q for ever: partition it by a window, or use deduplicate() to forget ids after a span", stream.Name)
+	case len(n.Calls[0].PartitionBy) > 0 && w.precedingRows+w.followingRows > 0:
+		d.warn("lag, lead and a frame of ROWS keep the last rows of every key of stream %q for ever: "+
+			"to forget idle keys, partition by a window too, or use a frame of RANGE", stream.Name)
 	}
 }
 

@@ -15,6 +15,8 @@ type NearestJoin struct {
 	Time   expr.Expr // over the left row
 	Strict bool
 	Order  []plan.SortKey // over the right row
+	// Tolerance are the bounds at the far end, over the joined row. The plan applies them to the join's result.
+	Tolerance []expr.Expr
 }
 
 // firstRows is a lateral query "SELECT exprs FROM rows WHERE conds ORDER BY order LIMIT count", whose result must then pass
@@ -140,7 +142,7 @@ func (f *firstRows) joinNearest(j *plan.Join) (_ *NearestJoin, tolerance []expr.
 		known = append(known, &expr.IsNull{Arg: e, Negated: true})
 	}
 	out.Join = *markRightSide(j, addFilter(f.rows, known))
-	out.Kind, out.Cond = plan.Left, nil
+	out.Kind, out.Cond, out.Tolerance = plan.Left, nil, slices.Clone(tolerance)
 	return out, tolerance
 }
 

@@ -41,3 +41,9 @@ final: select a.id, b.id from s a join s b on a.k = b.k and b.ts between a.ts - 
 final: select a.id, b.id from s a left join s b on a.v = b.v and b.ts between a.ts + interval '1 second' and a.ts + interval '4 seconds'
 final: select a.id, x.id from s a left join lateral (select id from s b where b.k = a.k and b.ts < a.ts order by b.ts desc limit 1) x on true
 final: select * from s match_recognize (partition by k order by ts measures high.id as id pattern (low+ high) within interval '20' second define low as v < 3, high as v >= 3)
+final: select id, lag(12 / v) over (partition by k order by ts), first_value(12 / (v - 1)) over (partition by k order by ts rows 2 preceding) from s
+final: select id, lag(v, 1, 12 / v) over (partition by k order by ts), nth_value(id, v) over (partition by k order by ts rows 2 preceding) from s
+final: select id, sum(v * 3e307::float8) over (partition by k order by ts), lag(id) over (partition by k order by ts) from s
+final: select * from s match_recognize (partition by k order by ts measures high.id as id, 12 / first(low.v) as part pattern (low+ high) define low as 12 / (v - 1) <> 6, high as v >= 3)
+final: select * from s match_recognize (order by ts measures match_number() as number, sum(12 / v) as parts all rows per match pattern (a b+) define b as 12 / prev(v - 2) > 12 / (v - prev(v)))
+final: select a.id, x.id from s a left join lateral (select id from s b where b.k = a.k and b.ts > a.ts and b.ts <= a.ts + interval '2 seconds' order by b.ts limit 1) x on true
