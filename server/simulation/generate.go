@@ -88,6 +88,7 @@ var optionalSteps = []step{
 	{4, (*generator).interrupt},
 	{2, (*generator).fill},
 	{2, (*generator).slow},
+	{3, func(g *generator) { g.add("kafka-overtaken click(%d,1,1) click(%d,7,12)", g.IntN(keys), g.IntN(keys)) }},
 	{3, func(g *generator) { g.add("cut %s %s", g.member(), g.maybe("deaf")) }},
 }
 

@@ -36,14 +36,15 @@ func violation(guarantee, format string, arguments ...any) error {
 
 // operations has the function of each verb. Each must accept any state, and any subset of its words.
 var operations = map[string]func(*run, Operation) error{
-	"sql":           (*run).writeSQL,
-	"rollback":      (*run).rollBack,
-	"produce":       (*run).produce,
-	"kafka-commit":  (*run).produceInTransaction,
-	"kafka-abort":   (*run).produceInTransaction,
-	"kafka-abandon": (*run).produceInTransaction,
-	"http":          (*run).command,
-	"erase":         (*run).erase,
+	"sql":             (*run).writeSQL,
+	"rollback":        (*run).rollBack,
+	"produce":         (*run).produce,
+	"kafka-commit":    (*run).produceInTransaction,
+	"kafka-abort":     (*run).produceInTransaction,
+	"kafka-abandon":   (*run).produceInTransaction,
+	"kafka-overtaken": (*run).produceOvertaken,
+	"http":            (*run).command,
+	"erase":           (*run).erase,
 
 	"create":     (*run).defineView,
 	"replace":    (*run).defineView,

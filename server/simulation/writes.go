@@ -1,6 +1,9 @@
 package simulation
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // parseChanges returns the changes of an operation that a protocol can make.
 func (r *run) parseChanges(o Operation, fits func(change) bool) (all []change, err error) {
@@ -87,6 +90,29 @@ func (r *run) produceInTransaction(o Operation) error {
 	})
 	if o.Verb != "kafka-commit" {
 		return r.judge("a Kafka transaction that does not commit", err)
+	}
+	return r.finishWrite(c, outcomeOfKafka(err), err)
+}
+
+// produceOvertaken commits a transaction only after a later click has been produced, and the other partitions have been silent for their
+// timeout. The manual says that the open transaction holds the watermark, so none of its clicks may be late.
+func (r *run) produceOvertaken(o Operation) error {
+	all, err := r.parseChanges(o, func(c change) bool { return hasRecords(c) && c.records[0].topic == "clicks" })
+	if len(all) == 0 || len(r.model.worlds) >= maxWorlds/2 {
+		return err
+	}
+	if err := r.joinBackground(); err != nil { // A view does not know a transaction that is older than itself.
+		return err
+	}
+	c := together(all)
+	var overtaking error
+	err = r.client.produceInTransaction(r.leader(), c.records, func(p *producer) error {
+		overtaking = r.produce(Operation{Words: []string{"click(0,1,40)"}})
+		time.Sleep(4 * time.Second)
+		return p.end(true)
+	})
+	if overtaking != nil {
+		return overtaking
 	}
 	return r.finishWrite(c, outcomeOfKafka(err), err)
 }
