@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
@@ -42,13 +43,17 @@ type deriver struct {
 	known    map[plan.Node]*properties
 	lowered  map[plan.Node]plan.Node
 	warnings []string
+	// isolates is set from catalog.WatermarkSemantics on. A row that fails behind the watermark then costs no other row, and an as-of join
+	// waits no longer than its tolerance.
+	isolates bool
 	// onlyWarns is set when nothing but the warnings is used.
 	onlyWarns bool
 }
 
 func newDeriver(o Options) *deriver {
 	return &deriver{final: o.Final, streams: o.Semantics >= catalog.StreamSemantics, zoned: o.Zone != nil,
-		known: map[plan.Node]*properties{}, lowered: map[plan.Node]plan.Node{}}
+		isolates: o.Semantics >= catalog.WatermarkSemantics,
+		known:    map[plan.Node]*properties{}, lowered: map[plan.Node]plan.Node{}}
 }
 
 // waits reports whether operators may wait for the frontiers of their inputs.
@@ -307,6 +312,8 @@ func (d *deriver) nearest(n *optimize.NearestJoin) properties {
 	if p.held = true; n.Order[0].Desc { // the next row of the right side may come at any time
 		p.eventTimes = l.releasedAt(n.Left, n.Time, 0)
 		p.eventTimes = p.eventTimes.awaiting(n.Left, n.Time, r.frontierOf(n.Right, n.Order[0].Expr))
+	} else if l.endless != nil && d.lookahead(n) == op.Never {
+		d.warn("an as-of join keeps each row of stream %q until its partner comes: create the view with a tolerance, such as AND r.ts < l.ts + interval '1 hour'", l.endless.Name)
 	}
 	return p
 }
