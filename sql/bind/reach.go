@@ -20,7 +20,7 @@ import (
 
 // Reach is what a routine may use, itself or through other routines, as the text of their bodies shows.
 //
-// A routine is sealed if all of that is immutable and needs no session. It then always runs on the sealed host, and finds names along a
+// A routine is sealed if all of that is immutable and needs no session. It can then run on the sealed host, which finds names along a
 // search path of its own. Only a sealed routine may compute something that is stored, and what it reaches cannot change while it does.
 type Reach struct {
 	// Obstacle says why the routine is not sealed, or is "". The other fields are incomplete then.
@@ -33,6 +33,8 @@ type Reach struct {
 	Catches bool
 
 	builtins map[*catalog.Routine][]*expr.Func
+	// searches are the unqualified names in the bodies that have no SET search_path.
+	searches []search
 	// relation is one whose row type, or the type of whose column, is used; nil: none.
 	relation *catalog.Relation
 	in       *catalog.Snapshot
@@ -49,6 +51,53 @@ func ReachOf(in *catalog.Snapshot, r *catalog.Routine) *Reach {
 		x.add(nil, r)
 		return x
 	})
+}
+
+// search is the lookup of a function's or type's name along a path.
+type search struct {
+	name   string
+	isType bool
+	path   []string
+}
+
+// found returns the schemas of a path that have the name.
+func (s search) found(in *catalog.Snapshot, path []string) []string {
+	return slices.DeleteFunc(slices.Clone(path), func(schema string) bool {
+		if !s.isType {
+			return len(in.Overloads(schema, s.name)) == 0
+		}
+		_, isType := in.Type(schema, s.name)
+		_, isRelation := in.Lookup(schema, s.name)
+		return !isType && !isRelation
+	})
+}
+
+func (x *Reach) noteSearch(r *catalog.Routine, s search) {
+	if PathSetting(r) == nil {
+		x.searches = append(x.searches, s)
+	}
+}
+
+// agreesWith reports whether a search path finds nothing but what the sealed host finds.
+func (x *Reach) agreesWith(path []string) bool {
+	return !slices.ContainsFunc(x.searches, func(s search) bool {
+		found := s.found(x.in, path)
+		return len(found) > 0 && !slices.Equal(found, s.found(x.in, s.path))
+	})
+}
+
+// seals reports whether a call runs on the sealed host. A call in a stored definition does whenever it can, so that it has one meaning on
+// every node. Any other call follows the search path in effect, and is sealed only if that makes no difference.
+func (a *analyzer) seals(x *Reach) bool {
+	if !x.Sealed() || a.o.sealed || a.o.Stored || a.spelled != nil {
+		return x.Sealed()
+	}
+	for r := range x.Callees {
+		if path := PathSetting(r); path != nil && !x.agreesWith(path) {
+			return false
+		}
+	}
+	return x.agreesWith(a.usable(a.o.SearchPath))
 }
 
 // requireSealed fails unless routines may compute a materialized view, or else an index, a check or a generated column.
@@ -198,6 +247,8 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 	}
 	if len(names) > 1 {
 		path = names[:1]
+	} else if path != nil {
+		x.noteSearch(r, search{name: name, path: path})
 	}
 	for _, schema := range path {
 		x.Functions[[2]string{schema, name}] = true
@@ -235,6 +286,8 @@ func (x *Reach) addTypeName(r *catalog.Routine, n *pg.TypeName) {
 	}
 	if len(names) > 1 {
 		o.SearchPath = names[:1]
+	} else if r.StandardBody == "" {
+		x.noteSearch(r, search{name: names[0], isType: true, path: o.SearchPath})
 	}
 	for _, schema := range o.SearchPath {
 		x.Types[[2]string{schema, names[len(names)-1]}] = true

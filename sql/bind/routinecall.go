@@ -45,14 +45,19 @@ func (a *analyzer) noteCall(o *overload, loc int32) error {
 	if a.spelled != nil && catalog.IsTemporary(o.ID) {
 		return errs.SQL(codes.FeatureNotSupported, "a stored definition cannot call temporary function %s", o.Name)
 	}
-	a.needsCall(o.in, o.Routine)
+	reach := ReachOf(o.in, o.Routine)
+	if !a.seals(reach) {
+		reach = nil
+	}
+	a.needsCall(o.Routine, reach)
 	return nil
 }
 
 // needsCall notes that the role which runs the statement must be allowed to call a routine, also inside the view of another owner.
-func (a *analyzer) needsCall(in *catalog.Snapshot, r *catalog.Routine) {
-	if who := cmp.Or(a.o.reader, a.o.As); who != nil && !who.Super && r != nil {
-		a.needsExecute(who, r, ReachOf(in, r), map[*catalog.Routine]bool{})
+// reach is nil for a call that is not sealed.
+func (a *analyzer) needsCall(r *catalog.Routine, reach *Reach) {
+	if who := cmp.Or(a.o.reader, a.o.As); who != nil && !who.Super {
+		a.needsExecute(who, r, reach, map[*catalog.Routine]bool{})
 	}
 }
 
@@ -62,7 +67,9 @@ func (a *analyzer) needsCallsIn(stored string) {
 		return
 	}
 	for _, id := range catalog.CalledIn(stored) {
-		a.needsCall(a.o.Catalog, a.o.Catalog.Routine(id))
+		if r := a.o.Catalog.Routine(id); r != nil {
+			a.needsCall(r, ReachOf(a.o.Catalog, r))
+		}
 	}
 }
 
@@ -82,7 +89,7 @@ func (a *analyzer) needsExecute(who *auth.Who, r *catalog.Routine, reach *Reach,
 		*a.demands = append(*a.demands, &need{refused: errs.SQL(codes.InsufficientPrivilege, "permission denied for %s %s", r.Kind, r.Name)})
 		return
 	}
-	if seen[r] || !reach.Sealed() {
+	if seen[r] || reach == nil || !reach.Sealed() {
 		return
 	}
 	if seen[r] = true; r.SecurityDefiner || r.Kind == catalog.Aggregate {
@@ -128,7 +135,8 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 	if o.Result == row.Trigger {
 		return nil, errs.SQL(codes.FeatureNotSupported, "trigger functions can only be called as triggers")
 	}
-	if c.f = funcOf(fn, ReachOf(o.in, o.Routine).Sealed()); o.Kind == catalog.Aggregate {
+	fn.Seals = a.seals(ReachOf(o.in, o.Routine))
+	if c.f = funcOf(fn); o.Kind == catalog.Aggregate {
 		if err := o.aggregate(c.f, fn, typesOfExprs(c.args)); err != nil {
 			return nil, err
 		}
@@ -152,10 +160,10 @@ func StoredName(r *catalog.Routine) string {
 }
 
 // funcOf makes a routine callable. The name has the schema, so that no planner takes it for a built-in function.
-func funcOf(fn *routine.Function, sealed bool) *expr.Func {
+func funcOf(fn *routine.Function) *expr.Func {
 	r := fn.Def
 	f := &expr.Func{OID: row.OID(r.ID), Name: parse.QuoteName(r.Schema) + "." + r.Name, Ret: fn.Result.OID, Volat: volatilities[r.Volatility], Strict: r.Strict,
-		Routine: &expr.Routine{StoredName: StoredName(r), Sealed: sealed, Collation: fn.Collation}}
+		Routine: &expr.Routine{StoredName: StoredName(r), Sealed: fn.Seals, Collation: fn.Collation}}
 	if fn.Collation != "" { // a circuit tells its expressions apart by their text
 		f.Name += " COLLATE " + parse.QuoteName(fn.Collation)
 	}
@@ -256,7 +264,7 @@ func (a *analyzer) procedureCall(fc *pg.FuncCall) (plan.Statement, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := &plan.Call{Procedure: &expr.Call{Func: funcOf(fn, false), Args: args, Typ: fn.Result.Type}, Word: "CALL"}
+	st := &plan.Call{Procedure: &expr.Call{Func: funcOf(fn), Args: args, Typ: fn.Result.Type}, Word: "CALL"}
 	fields, _ := fn.Result.Fields()
 	for i, p := range o.Params {
 		if p.IsOutput() {
@@ -301,7 +309,7 @@ func (a *analyzer) do(n *pg.DoStmt) (plan.Statement, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &plan.Call{Procedure: &expr.Call{Func: funcOf(fn, false), Typ: fn.Result.Type}, Word: "DO"}, CheckLanguage(r.Language, a.o)
+	return &plan.Call{Procedure: &expr.Call{Func: funcOf(fn), Typ: fn.Result.Type}, Word: "DO"}, CheckLanguage(r.Language, a.o)
 }
 
 // CheckBody finds the errors of a routine's body that show before it runs: those of syntax and of the types of variables, and in a

@@ -54,7 +54,7 @@ func sealedOptions(in *catalog.Snapshot, r *catalog.Routine) Options {
 	return Options{Catalog: in.In(max(r.Database, catalog.DatabaseID)), SearchPath: sealedPath(r), As: auth.NewRoles(nil).Root(), sealed: true}
 }
 
-func (h *sealedHost) Enter(r *catalog.Routine) (routine.Host, *catalog.Routine, error) {
+func (h *sealedHost) Enter(r *catalog.Routine, _ bool) (routine.Host, *catalog.Routine, error) {
 	if h.def == nil && h.session == nil {
 		if x := ReachOf(h.in, r); !x.Sealed() {
 			return nil, nil, errs.SQL(codes.FeatureNotSupported, "%s %s cannot be called here: %s", r.Kind, r.Name, x.Obstacle)

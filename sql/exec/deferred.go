@@ -9,10 +9,10 @@ import (
 // Deferred takes apart a plan that is one row of VALUES, with or without WITH. It returns the plan without that row, and the row's
 // expressions as functions of the row at Depth 1. They can be called any number of times while the plan runs, with its ContextOf.
 func (p *Prepared) Deferred() (*Prepared, []expr.Evaluator, error) {
-	rest, body := *p, p.root
+	rest, body := *p, unwrapped(p.root)
 	rest.root = &valuesOp{}
 	if with, ok := body.(*withOp); ok {
-		rest.root, body = &withOp{bindings: with.bindings, body: rest.root}, with.body
+		rest.root, body = &withOp{bindings: with.bindings, body: rest.root}, unwrapped(with.body)
 	}
 	values, ok := body.(*valuesOp)
 	if !ok || len(values.rows) != 1 {

@@ -7,32 +7,40 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// hasEffects reports whether computing a row of an operator may take a lock or change something.
-func hasEffects(n plan.Node) (effects bool) {
-	if j, ok := n.(*plan.Join); ok && j.Lateral {
-		plan.EachNode(j.Right, func(n plan.Node) {
-			_, locks := n.(*plan.LockRows)
-			effects = effects || locks || slices.ContainsFunc(plan.Exprs(n), plan.Volatile)
-		})
-	}
-	return effects || slices.ContainsFunc(plan.Exprs(n), plan.Volatile)
+// HasEffects reports whether computing a row of a plan may take a lock or call a volatile function.
+//
+// Every operator of such a plan passes one row at a time, and computes no row before it is asked for it. A function then runs only for the
+// rows that are used, and sees what was done with the rows before its own.
+func HasEffects(root plan.Node) (effects bool) {
+	plan.EachNode(root, func(n plan.Node) {
+		_, locks := n.(*plan.LockRows)
+		effects = effects || locks || slices.ContainsFunc(plan.Exprs(n), plan.Volatile)
+	})
+	return effects
 }
 
-// inputOf compiles the first input of an operator. Below a limit, one that has effects gets a row at a time, so that it has none for
-// rows that are never returned.
-func (c *compiler) inputOf(n plan.Node) (operator, error) {
-	input, err := c.compile(n.Inputs()[0])
-	if c.limits > 0 && hasEffects(n) {
-		input = singlyOp{input}
+// batch is the most rows that an operator computes at once.
+func (s *shared) batch() int {
+	if s.singly {
+		return 1
 	}
-	return input, err
+	return batchRows
 }
 
+// singlyOp hands on the batches of its input row by row.
 type singlyOp struct{ input operator }
 
 func (op singlyOp) open(x *execution) (cursor, error) {
 	in, err := op.input.open(x)
 	return &singlyCursor{cursor: in}, err
+}
+
+// unwrapped returns an operator without the singlyOp around it.
+func unwrapped(op operator) operator {
+	if singly, ok := op.(singlyOp); ok {
+		return singly.input
+	}
+	return op
 }
 
 type singlyCursor struct {

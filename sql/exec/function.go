@@ -236,15 +236,20 @@ type projectSetCursor struct {
 	rest    []row.Row
 	current row.Row
 	calls   zipped
+	// longest is the number of rows in the current batches of the calls, of which expanded are done.
+	longest, expanded int
 }
 
-func (c *projectSetCursor) next() (out []row.Row, _ error) {
-	for len(out) < batchRows {
-		longest, err := c.calls.advance()
+func (c *projectSetCursor) next() (out []row.Row, err error) {
+	for len(out) < c.x.batch() {
+		if c.expanded == c.longest {
+			c.expanded = 0
+			c.longest, err = c.calls.advance()
+		}
 		switch {
 		case err != nil:
-		case longest > 0:
-			out, err = c.expand(out, longest)
+		case c.longest > 0:
+			out, err = c.expand(out)
 		case len(c.rest) > 0:
 			c.current, c.rest = c.rest[0], c.rest[1:]
 			err = c.calls.open(c.x, c.op.sets, c.current)
@@ -263,10 +268,11 @@ func (c *projectSetCursor) next() (out []row.Row, _ error) {
 	return out, c.x.check()
 }
 
-// expand appends the rows of the calls' current batches.
-func (c *projectSetCursor) expand(out []row.Row, longest int) ([]row.Row, error) {
+// expand appends the next rows of the calls' current batches.
+func (c *projectSetCursor) expand(out []row.Row) ([]row.Row, error) {
 	r, lists := c.current, c.calls.lists
-	for n := range longest {
+	for ; c.expanded < c.longest && (!c.x.singly || len(out) == 0); c.expanded++ {
+		n := c.expanded
 		o := make(row.Row, len(c.op.sets))
 		for i, s := range c.op.sets {
 			switch {

@@ -43,7 +43,7 @@ func (u *unhashed) holds(ectx *expr.Ctx, l, r row.Row) (bool, error) {
 }
 
 func (c *compiler) join(n *plan.Join) (operator, error) {
-	left, err := c.inputOf(n)
+	left, err := c.compile(n.Left)
 	if err != nil {
 		return nil, err
 	}
@@ -226,7 +226,7 @@ func (c *joinCursor) next() ([]row.Row, error) {
 			return nil, err
 		}
 		var out []row.Row
-		for len(c.lefts) > 0 && len(out) < batchRows {
+		for len(c.lefts) > 0 && len(out) < c.x.batch() {
 			var err error
 			if out, err = c.joinRow(out, c.lefts[0]); err != nil {
 				return nil, err
@@ -293,7 +293,7 @@ func (c *joinCursor) joinRow(out []row.Row, l row.Row) ([]row.Row, error) {
 	}
 	var err error
 	if c.op.lateral {
-		err = c.lateralRows(l, try, func() bool { return len(out) >= batchRows })
+		err = c.lateralRows(l, try, func() bool { return len(out) >= c.x.batch() })
 	} else {
 		err = c.candidates(l, try)
 	}

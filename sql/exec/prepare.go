@@ -19,6 +19,7 @@ type Prepared struct {
 	subplans map[expr.Subplan]*subplan
 	columns  []plan.Column
 	plan     *physical.Plan
+	singly   bool
 }
 
 // Plan is what the planner has decided.
@@ -48,7 +49,7 @@ type compiler struct {
 	env      physical.Environment
 	plan     *physical.Plan
 	profile  *Profile // nil: nothing is counted
-	limits   int      // above the operator that is being compiled
+	singly   bool     // see HasEffects
 }
 
 func (c *compiler) step(n plan.Node) physical.Step { return c.plan.Step(n) }
@@ -67,8 +68,8 @@ func PrepareIn(ctx context.Context, node plan.Node, env physical.Environment) (*
 
 // prepare compiles a plan. env is for planning the fallbacks of its Delegated leaves.
 func prepare(chosen *physical.Plan, env physical.Environment, profile *Profile) (_ *Prepared, err error) {
-	c := &compiler{subplans: map[expr.Subplan]*subplan{}, env: env, plan: chosen, profile: profile}
-	p := &Prepared{subplans: c.subplans, columns: chosen.Root.Columns(), plan: chosen}
+	c := &compiler{subplans: map[expr.Subplan]*subplan{}, env: env, plan: chosen, profile: profile, singly: HasEffects(chosen.Root)}
+	p := &Prepared{subplans: c.subplans, columns: chosen.Root.Columns(), plan: chosen, singly: c.singly}
 	if p.point, err = c.pointPlan(chosen.Root); err == nil && p.point == nil {
 		p.root, err = c.compile(chosen.Root)
 	}
@@ -77,7 +78,11 @@ func prepare(chosen *physical.Plan, env physical.Environment, profile *Profile) 
 
 // compile compiles a node.
 func (c *compiler) compile(node plan.Node) (operator, error) {
-	return c.profile.measure(node, func() (operator, error) { return c.operator(node) })
+	op, err := c.profile.measure(node, func() (operator, error) { return c.operator(node) })
+	if c.singly && err == nil {
+		op = singlyOp{op}
+	}
+	return op, err
 }
 
 func (c *compiler) operator(node plan.Node) (operator, error) {
@@ -178,6 +183,9 @@ func (c *compiler) compileSubquery(s *expr.Subquery) error {
 		return nil
 	}
 	op, err := c.compile(node)
+	if c.singly && s.Kind == expr.Exists { // The kept rows of a subquery are computed to their end.
+		op = &limitOp{input: op, count: func(*expr.Ctx, row.Row) (row.Value, error) { return row.NewInt(1), nil }}
+	}
 	if err == nil {
 		c.subplans[s.Plan] = &subplan{op: op, once: !s.Correlated && !recursing(node), hashable: hashableIn(s)}
 	}

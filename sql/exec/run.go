@@ -174,6 +174,7 @@ type shared struct {
 	// read is scanned with the rows that were read by key.
 	read   int
 	finite bool
+	singly bool // see HasEffects
 	// argument is where an aggregate of one argument gets it.
 	argument [1]row.Value
 }
@@ -186,7 +187,7 @@ type execution struct {
 
 func newExecution(ctx context.Context, p *Prepared, src Source, ectx *expr.Ctx, o Options) *execution {
 	s := &shared{ctx: ctx, src: src, plans: p.subplans, modify: o.Modify, given: o.Given, budget: int64(o.Memory), spill: o.Spill,
-		account: limit.Account{Pool: o.Pool}, finite: o.Finite}
+		account: limit.Account{Pool: o.Pool}, finite: o.Finite, singly: p.singly}
 	if s.budget == 0 {
 		s.budget = int64(MemoryBudget)
 	}

@@ -16,7 +16,7 @@ import (
 type scanOp struct {
 	path   *physical.Path
 	ranges []*rangeOp
-	// singly says that the condition has effects, and is not evaluated beyond a row that passes: see inputOf.
+	// singly says that the condition is not evaluated beyond a row that passes: see HasEffects.
 	singly bool
 }
 
@@ -33,7 +33,7 @@ func (c *compiler) scan(n *plan.Scan, cond expr.Expr) (operator, error) {
 		}
 		op.ranges = append(op.ranges, compiled)
 	}
-	op.singly = c.limits > 0 && cond != nil && plan.Volatile(cond)
+	op.singly = cond != nil && plan.Volatile(cond)
 	if op.path.Skip {
 		return skipScanOf(op.path), nil
 	}
@@ -68,6 +68,7 @@ func (c *scanCursor) next() (rows []row.Row, err error) {
 	for {
 		if len(c.untested) > 0 {
 			rows, c.untested = c.untested, nil
+			c.x.read -= len(rows) // They were counted with their batch.
 		} else if c.it == nil {
 			var more bool
 			if rows, more, err = c.start(); !more {

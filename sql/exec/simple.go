@@ -29,6 +29,9 @@ func (op *valuesOp) open(x *execution) (cursor, error) {
 	if len(op.rows) == 1 && len(op.rows[0]) == 0 {
 		return &listCursor{rows: one}, nil
 	}
+	if x.singly {
+		return &valuesCursor{x: x, rest: op.rows}, nil
+	}
 	out := make([]row.Row, len(op.rows))
 	for i, list := range op.rows {
 		r, err := evalRow(x.ectx, list, nil)
@@ -39,6 +42,26 @@ func (op *valuesOp) open(x *execution) (cursor, error) {
 	}
 	return &listCursor{rows: out}, nil
 }
+
+// valuesCursor computes each row when it is asked for.
+type valuesCursor struct {
+	x    *execution
+	rest [][]expr.Evaluator
+	out  [1]row.Row
+}
+
+func (c *valuesCursor) next() (_ []row.Row, err error) {
+	if len(c.rest) == 0 {
+		return nil, nil
+	}
+	if c.out[0], err = evalRow(c.x.ectx, c.rest[0], nil); err != nil {
+		return nil, err
+	}
+	c.rest = c.rest[1:]
+	return c.out[:], nil
+}
+
+func (c *valuesCursor) close() {}
 
 func evalRow(ectx *expr.Ctx, list []expr.Evaluator, in row.Row) (row.Row, error) {
 	out := make(row.Row, len(list))
@@ -62,7 +85,7 @@ func (c *compiler) filter(n *plan.Filter) (operator, error) {
 	if s, ok := n.Input.(*plan.Scan); ok {
 		return c.scan(s, n.Cond)
 	}
-	input, err := c.inputOf(n)
+	input, err := c.compile(n.Input)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +139,7 @@ type projectOp struct {
 }
 
 func (c *compiler) project(n *plan.Project) (operator, error) {
-	input, err := c.inputOf(n)
+	input, err := c.compile(n.Input)
 	if err != nil {
 		return nil, err
 	}
@@ -178,8 +201,6 @@ type limitOp struct {
 }
 
 func (c *compiler) limit(n *plan.Limit) (operator, error) {
-	c.limits++
-	defer func() { c.limits-- }()
 	op := &limitOp{}
 	var err error
 	if s, ok := n.Input.(*plan.Sort); ok && !n.WithTies && n.Count != nil {

@@ -59,6 +59,8 @@ type cteRows struct {
 	rows []row.Row
 	done bool
 	kept *spool
+	// rest computes the rows that kept still lacks, in a plan that passes single rows. It is nil after the last.
+	rest cursor
 	// recursion makes the rows of a recursive binding.
 	recursion *recursion
 }
@@ -100,6 +102,10 @@ func (c *withCursor) close() {
 		if r := c.x.ctes[b.binding]; r != nil {
 			if r.recursion != nil {
 				r.recursion.close()
+			}
+			if r.rest != nil {
+				r.rest.close()
+				r.rest = nil
 			}
 			if r.kept != nil {
 				r.kept.close()
@@ -160,6 +166,9 @@ func (op *cteScan) open(x *execution) (cursor, error) {
 	if r.cte.once {
 		return r.cte.query.open(r.x)
 	}
+	if x.singly {
+		return r.openLazily()
+	}
 	if r.kept == nil {
 		var err error
 		if r.kept, err = spoolOf(r.x, r.cte.query); err != nil {
@@ -168,3 +177,53 @@ func (op *cteScan) open(x *execution) (cursor, error) {
 	}
 	return r.kept.open(x)
 }
+
+// openLazily returns a cursor that has the query compute only the rows which no other cursor has asked for yet.
+func (r *cteRows) openLazily() (cursor, error) {
+	if r.kept == nil {
+		rest, err := r.cte.query.open(r.x)
+		if err != nil {
+			return nil, err
+		}
+		r.kept, r.rest = newSpool(r.x.shared), rest
+	}
+	return &lazyCursor{rows: r}, nil
+}
+
+// computeNext adds the query's next rows to kept.
+func (r *cteRows) computeNext() error {
+	rows, err := r.rest.next()
+	if err == nil && len(rows) == 0 {
+		r.rest.close()
+		r.rest = nil
+	}
+	for i := 0; i < len(rows) && err == nil; i++ {
+		err = r.kept.add(rows[i])
+	}
+	return err
+}
+
+type lazyCursor struct {
+	rows *cteRows
+	read int
+	out  [1]row.Row
+}
+
+func (c *lazyCursor) next() (_ []row.Row, err error) {
+	r := c.rows
+	if c.read == r.kept.count && r.rest != nil {
+		if err := r.computeNext(); err != nil {
+			return nil, err
+		}
+	}
+	if c.read == r.kept.count {
+		return nil, nil
+	}
+	if c.out[0], err = r.kept.at(c.read); err != nil {
+		return nil, err
+	}
+	c.read++
+	return c.out[:], nil
+}
+
+func (c *lazyCursor) close() {}

@@ -23,6 +23,8 @@ type Function struct {
 	Result Type
 	// Collation is that of the arguments, or "".
 	Collation string
+	// Seals says that this call runs on the sealed host even in a session.
+	Seals bool
 	// Sealed returns the host for a call without a session.
 	Sealed func() Host
 }
@@ -137,7 +139,7 @@ func (f *frame) call(caller *expr.Ctx, args []row.Value) (err error) {
 	if f.fn.Def.Result == row.Trigger && f.firing == nil {
 		return errs.SQL(codes.FeatureNotSupported, "trigger functions can only be called as triggers")
 	}
-	if f.host, f.def, err = host.Enter(f.fn.Def); err != nil {
+	if f.host, f.def, err = host.Enter(f.fn.Def, f.fn.Seals); err != nil {
 		return err
 	}
 	f.stack.frames = append(f.stack.frames, f)

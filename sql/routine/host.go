@@ -27,7 +27,8 @@ type TypeName = pg.TypeName
 // Host is where a routine runs.
 type Host interface {
 	// Enter begins a call. It returns the host of the body, which the caller must Leave, and the routine's current definition.
-	Enter(r *catalog.Routine) (Host, *catalog.Routine, error)
+	// sealed is Function.Seals.
+	Enter(r *catalog.Routine, sealed bool) (Host, *catalog.Routine, error)
 	Leave()
 	Stack() *Stack
 	// Refresh prepares a context for the body's expressions, and returns the plans that are valid now.

@@ -82,6 +82,20 @@ func (l *advisoryLocks) rollbackTo(n int) {
 	}
 }
 
+// restore holds each lock as often as in an earlier copy of held, except for one that another session has taken since it was given back.
+func (l *advisoryLocks) restore(ctx context.Context, s *Session, earlier map[advisoryHold]int) {
+	for h, count := range l.held {
+		for range count - earlier[h] {
+			l.give(h)
+		}
+	}
+	for h, count := range earlier {
+		for range count - l.held[h] {
+			_ = l.take(ctx, s, h, -1)
+		}
+	}
+}
+
 // keepSavepoints says that all savepoints but the first n were released.
 func (l *advisoryLocks) keepSavepoints(n int) {
 	for i := len(l.inSavepoints) - 1; i >= 0 && l.inSavepoints[i].savepoints > n; i-- {

@@ -70,7 +70,7 @@ func compileValues(source plan.Node) []expr.Evaluator {
 // eachInserted calls fn with the rows of an INSERT's source.
 func (s *frame) eachInserted(ctx context.Context, p *prepared, c *compiledWrite, ectx *expr.Ctx, fn func(row.Row, txn.Sight) error) error {
 	if c.values == nil || len(p.calls.Routines) > 0 || !s.reads.Direct() {
-		return s.before(ctx, p, c.source, ectx.Params, fn)
+		return s.before(ctx, p, c, ectx.Params, fn)
 	}
 	r := make(row.Row, len(c.values))
 	err := s.reads.Evaluate(ctx, ectx, func() (err error) {

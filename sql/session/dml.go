@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -27,6 +28,8 @@ type compiledWrite struct {
 	conflict  *onConflict
 	set       []expr.Evaluator
 	returning []expr.Evaluator
+	// singly says that each row of the source is written before the next is computed. callsRoutines says that computing it may read tables.
+	singly, callsRoutines bool
 	// subqueries are those of conflict, returning and merge.
 	subqueries subqueries
 	// recheck is the condition of an UPDATE or DELETE whose source is a filter over the table: READ COMMITTED checks it
@@ -51,6 +54,8 @@ func (p *prepared) compiled(make func() (*compiledWrite, error)) (*compiledWrite
 		if err != nil {
 			return nil, err
 		}
+		w.singly = exec.HasEffects(w.source)
+		w.callsRoutines = callsRoutine(w.source, func(*expr.Routine) bool { return true })
 		p.once.write = w
 	}
 	return p.once.write, nil
@@ -174,7 +179,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		return 0, err
 	}
 	complete := late(st.Table)
-	plain := conflict == nil && c.returning == nil && len(c.checks)+len(c.policies) == 0 && len(p.calls.Routines) == 0
+	plain := conflict == nil && c.returning == nil && len(c.checks)+len(c.policies) == 0 && len(p.calls.Routines) == 0 && !c.callsRoutines
 	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
 	err = s.eachInserted(ctx, p, c, ectx, func(in row.Row, _ txn.Sight) error {
 		if plain && n >= loadAfter {
@@ -216,24 +221,25 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	return n - l.skipped, err
 }
 
-// before runs a plan and calls fn with every row, as they are before fn changes any: so INSERT ... SELECT from the same table ends. Few rows
-// are read first, many while fn works, out of a state that is held.
-func (s *frame) before(ctx context.Context, p *prepared, n plan.Node, args []row.Value, fn func(row.Row, txn.Sight) error) error {
-	r, err := p.route(ctx, n)
+// before runs a source and calls fn with every row, as they are before fn changes any: so INSERT ... SELECT from the same table ends. Few rows
+// without effects are read first, all others while fn works, out of a state that is held.
+func (s *frame) before(ctx context.Context, p *prepared, c *compiledWrite, args []row.Value, fn func(row.Row, txn.Sight) error) error {
+	r, err := p.route(ctx, c.source)
 	if err == nil {
 		r, err = s.reads.Plan(ctx, r, args)
 	}
 	if err != nil {
 		return err
 	}
-	if !r.Few() && !plan.Modifies(n) {
+	streams := c.singly || !r.Few() && !plan.Modifies(c.source)
+	if streams {
 		r = r.Pinned()
 	}
 	rs, err := s.reads.Open(ctx, r, args)
 	if err != nil {
 		return err
 	}
-	if !r.Few() && !plan.Modifies(n) {
+	if streams {
 		return drain(ctx, rs, func(r row.Row) error { return fn(r, rs.Sight()) })
 	}
 	var all []row.Row
@@ -509,7 +515,7 @@ func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWr
 		return fn(now.Key, now.Row, r)
 	}
 	if c.cursor == "" {
-		err = s.before(ctx, p, c.source, args, change)
+		err = s.before(ctx, p, c, args, change)
 		return n, err
 	}
 	found, err := s.current(ctx, p.cursorName(c.cursor, args), w.Relation)

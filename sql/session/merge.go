@@ -76,7 +76,7 @@ func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compil
 		return 0, err
 	}
 	done := map[string]bool{}
-	err = s.before(ctx, p, c.source, args, func(r row.Row, sight txn.Sight) error {
+	err = s.before(ctx, p, c, args, func(r row.Row, sight txn.Sight) error {
 		for {
 			m, err := c.chooseAction(w, r)
 			if err != nil || m == nil || m.Do == plan.MergeNothing {

@@ -80,7 +80,7 @@ func (s *Session) prepareNested(text string, params []string) (*prepared, []row.
 		return nil, nil, err
 	}
 	for _, r := range p.calls.Routines {
-		if !bind.ReachOf(p.catalog, r).Sealed() {
+		if p.calls.Stable || !bind.ReachOf(p.catalog, r).Sealed() {
 			return nil, nil, readOnlyError("%s()", r.Name)
 		} // even a stable function can call a volatile one
 	}

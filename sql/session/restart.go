@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
@@ -14,7 +15,8 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// A statement starts again, with the locks that it has got, when it has waited for something that its plan or its rows are older than.
+// A statement starts again, with the locks of rows and tables that it has got, when it has waited for something that its plan or its rows are
+// older than. All its other effects are undone, except that sequences stay advanced.
 
 // statementStart names the savepoint of a statement. SQL cannot spell it.
 const statementStart = "\x00statement"
@@ -31,12 +33,13 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 	tx := s.begin()
 	tx.SavepointKeepingLocks(statementStart)
 	s.restarts = true
-	deferred := s.deferred.events
-	s.signals.savepoint(statementStart)
+	s.markEffects(statementStart)
+	// A rollback keeps these, but a statement that starts again would repeat them.
+	locks, notices := maps.Clone(s.advisoryOwn.held), len(s.notices)
 	defer func() {
 		s.restarts = false
-		s.signals.release(statementStart)
 		_ = tx.Release(statementStart)
+		s.keepEffects(statementStart)
 	}()
 	for attempt := 1; ; attempt++ {
 		err := once()
@@ -48,9 +51,11 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 			return err
 		}
 		undo := tx.RollbackTo(statementStart)
-		s.signals.rollbackTo(statementStart)
+		s.undoEffects(statementStart)
 		s.firing.reset()
-		if s.rewindWrites(deferred); undo != nil || !again {
+		s.advisoryOwn.restore(ctx, s.Session, locks)
+		s.notices = s.notices[:min(notices, len(s.notices))]
+		if undo != nil || !again {
 			return cmp.Or(undo, err) // runReplanning takes over
 		}
 		if err := s.changer.Rewind(); err != nil {

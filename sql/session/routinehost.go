@@ -52,14 +52,14 @@ func (s *Session) routineStack() *routine.Stack {
 	return stack
 }
 
-func (h *host) Enter(called *catalog.Routine) (routine.Host, *catalog.Routine, error) {
+func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catalog.Routine, error) {
 	s, r := h.s, called
 	if snap := s.snapshot(); r.ID != 0 {
 		if r = snap.Routine(r.ID); r == nil || !slices.EqualFunc(r.Params, called.Params, func(a, b catalog.Param) bool { return a.Mode == b.Mode }) {
 			return nil, nil, errs.SQL(codes.UndefinedFunction, "%s %s was dropped or changed", called.Kind, called.Name)
 		}
-		if r.Volatility == "immutable" && bind.ReachOf(snap, r).Sealed() {
-			return bind.SealedHost(snap, h).Enter(r)
+		if sealed && bind.ReachOf(snap, r).Sealed() {
+			return bind.SealedHost(snap, h).Enter(r, true)
 		}
 	}
 	callee := &host{environment: environment{s: s, nested: h.nested}, readOnly: r.Volatility != "volatile", changes: s.begin().Count(),
@@ -164,9 +164,12 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 		h.s.routines.writingLoops++
 		defer func() { h.s.routines.writingLoops-- }()
 	}
-	if interleaved && h.mayCommit {
-		err = h.spooled(ctx, r, counting)
-	} else {
+	switch {
+	case interleaved && h.mayCommit:
+		err = h.loopAcrossCommits(ctx, st.Plan().Input(), r, counting)
+	case interleaved:
+		err = drain(ctx, &prefetching{batches: r, ahead: firstPrefetch}, counting)
+	default:
 		err = drain(ctx, r, counting)
 	}
 	if err != nil && err != routine.ErrEnough {
@@ -224,23 +227,6 @@ func (h *host) checkUndisturbed(st plan.Statement, defined int) error {
 	return nil
 }
 
-// spooled is drain for a loop that may end the transaction of its query.
-func (h *host) spooled(ctx context.Context, rows batches, each func(row.Row) error) error {
-	spool, n := exec.NewSpool(cursorMemory, h.s.reader.Spill()), int64(0)
-	defer spool.Close()
-	err := drain(ctx, rows, func(r row.Row) error {
-		n++
-		return spool.Add(slices.Clone(r))
-	})
-	for i := int64(0); i < n && err == nil; i++ {
-		var r row.Row
-		if r, err = spool.At(i); err == nil {
-			err = each(r)
-		}
-	}
-	return err
-}
-
 // exceptionBlock names the savepoint of a block with handlers. SQL cannot spell it.
 const exceptionBlock = "\x00exception"
 
@@ -295,6 +281,11 @@ func (h *host) EndTransaction(commit, chain bool) (err error) {
 	}
 	if s.routines.writingLoops > 0 {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "cannot perform transaction commands inside a cursor loop that is not read-only")
+	}
+	for _, loop := range s.routines.loops {
+		if err := loop.hold(s.statementContext(), s); err != nil {
+			return err
+		}
 	}
 	s.running.Lock()
 	ctx, cancel, seen := s.running.ctx, s.running.cancel, s.running.seen

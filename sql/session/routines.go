@@ -29,6 +29,8 @@ type routines struct {
 	prepared func(*prepared) error
 	// definer is the owner of the innermost running SECURITY DEFINER function, or 0.
 	definer uint32
+	// loops are the running loops whose bodies may end the transaction.
+	loops []*loopRows
 	// writingLoops counts the running loops over statements that change rows.
 	writingLoops int
 	// writing are the relations that running statements change, and writes counts the statements of routines that have changed rows.

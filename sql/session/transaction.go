@@ -106,37 +106,51 @@ func (s *Session) savepoint(st *plan.Transaction) (*result, error) {
 	switch st.Kind {
 	case plan.Savepoint:
 		s.tx.Savepoint(st.Name)
-		s.deferred.savepoint(s.tx.Savepoints(), s.written().Timing)
-		s.settings.Savepoint(st.Name)
-		s.signals.savepoint(st.Name)
+		s.markEffects(st.Name)
 		s.changer.Savepoint(st.Name)
 	case plan.ReleaseSavepoint:
 		err := s.tx.Release(st.Name)
-		s.settings.Release(st.Name)
-		s.signals.release(st.Name)
 		s.changer.Release(st.Name)
-		s.advisoryTx.keepSavepoints(s.tx.Savepoints())
-		s.endReadOnly(s.tx.Savepoints() + 1)
-		for _, c := range s.cursors {
-			c.level = min(c.level, s.tx.Savepoints())
-		}
+		s.keepEffects(st.Name)
 		return command(st.Tag()), err
 	case plan.RollbackTo:
 		if err := s.tx.RollbackTo(st.Name); err != nil {
 			return nil, err
 		}
-		s.settings.RollbackTo(st.Name)
-		s.signals.rollbackTo(st.Name)
-		saved := s.deferred.saved[s.tx.Savepoints()]
-		s.written().Timing = saved.timing
-		s.rewindWrites(saved.events)
-		s.advisoryTx.rollbackTo(s.tx.Savepoints())
+		s.undoEffects(st.Name)
 		s.failed = false
-		s.endReadOnly(s.tx.Savepoints())
-		s.closeCursors(func(c *cursor) bool { return !c.held && c.level >= s.tx.Savepoints() })
 		return command(st.Tag()), s.changer.RollbackTo(st.Name)
 	}
 	return command(st.Tag()), nil
+}
+
+// markEffects, keepEffects and undoEffects follow the creation and release of a savepoint of the transaction, and a rollback to it. They
+// cover what the session has changed beside rows and definitions.
+func (s *Session) markEffects(savepoint string) {
+	s.deferred.savepoint(s.tx.Savepoints(), s.written().Timing)
+	s.settings.Savepoint(savepoint)
+	s.signals.savepoint(savepoint)
+}
+
+func (s *Session) keepEffects(savepoint string) {
+	s.settings.Release(savepoint)
+	s.signals.release(savepoint)
+	s.advisoryTx.keepSavepoints(s.tx.Savepoints())
+	s.endReadOnly(s.tx.Savepoints() + 1)
+	for _, c := range s.cursors {
+		c.level = min(c.level, s.tx.Savepoints())
+	}
+}
+
+func (s *Session) undoEffects(savepoint string) {
+	s.settings.RollbackTo(savepoint)
+	s.signals.rollbackTo(savepoint)
+	saved := s.deferred.saved[s.tx.Savepoints()]
+	s.written().Timing = saved.timing
+	s.rewindWrites(saved.events)
+	s.advisoryTx.rollbackTo(s.tx.Savepoints())
+	s.endReadOnly(s.tx.Savepoints())
+	s.closeCursors(func(c *cursor) bool { return !c.held && c.level >= s.tx.Savepoints() })
 }
 
 func (s *Session) beginBlock(st *plan.Transaction) error {

@@ -63,16 +63,14 @@ func (s *frame) announce(w *writer, st plan.Statement) (err error) {
 	return err
 }
 
-// endWrites checks the constraints of a whole statement, and then runs its AFTER triggers.
+// endWrites checks the constraints of a whole statement, and runs its AFTER triggers.
 func (s *frame) endWrites(ctx context.Context, st *write.Statement) error {
 	if s.firing == nil {
 		return st.End(ctx)
 	}
+	defer s.firing.reset()
 	st.Fire(s.firing)
-	if err := st.End(ctx); err != nil {
-		return err
-	}
-	return s.firing.finish()
+	return st.End(ctx)
 }
 
 // truncateFiring is TRUNCATE with its triggers.
@@ -85,6 +83,9 @@ func (s *frame) truncateFiring(ctx context.Context, st *plan.Truncate) (err erro
 	}
 	if err == nil {
 		err = s.truncate(ctx, st)
+	}
+	for i := 0; i < len(st.Tables) && err == nil; i++ {
+		err = s.firing.Conclude(st.Tables[i], catalog.OnTruncate)
 	}
 	if err != nil {
 		return err
@@ -126,7 +127,7 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	}
 	ret, width, tag := &returned{fs: c.returning, w: w}, len(view.Columns), m.Tag()
 	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (n int64, err error) {
-		err = s.before(ctx, p, c.source, args, func(in row.Row, _ txn.Sight) (err error) {
+		err = s.before(ctx, p, c, args, func(in row.Row, _ txn.Sight) (err error) {
 			var old, next row.Row
 			out := slices.Clone(in)
 			if st, inserts := m.(*plan.Insert); inserts {
@@ -153,6 +154,9 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 		})
 		return n, err
 	})
+	if err == nil {
+		err = s.firing.Conclude(view, event)
+	}
 	if err == nil && !s.modifies {
 		err = s.firing.finish()
 	}

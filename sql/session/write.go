@@ -58,8 +58,8 @@ func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error)
 
 // judge holds what a statement wrote against the constraints, but of one with a data-modifying WITH: that is judged together.
 func (s *frame) judge(ctx context.Context, w *writer) error {
-	if s.modifies {
-		return nil
+	if err := w.Conclude(); err != nil || s.modifies {
+		return err
 	}
 	return s.endWrites(ctx, w.Statement)
 }

@@ -28,6 +28,21 @@ func (tx *Tx) Since(n int, fn func([]Change) error) error {
 	return nil
 }
 
+// Between is Since for the changes with the numbers in [from, to).
+func (tx *Tx) Between(from, to int, fn func([]Change) error) error {
+	w := walk{tx: tx, n: from}
+	for w.n < to {
+		cs, err := w.next()
+		if err != nil {
+			return err
+		}
+		if err := fn(cs[:len(cs)-max(0, w.n-to)]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Last gives the last version of the row of a change that Since gave; nil: it is deleted.
 func (tx *Tx) Last(c *Change) row.Row {
 	if _, again := tx.recent.latest.get(Resource{c.Relation.ID, string(c.Key)}); !again && c.Relation.Keyed() && tx.disk != nil && !tx.disk.wrote[c.Relation.ID] {

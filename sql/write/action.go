@@ -2,6 +2,7 @@ package write
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -98,50 +99,92 @@ func (t *Table) value(column int) (row.Value, error) {
 	return f(t.o.Expr(), nil)
 }
 
-// act does to the rows that refer to changed ones what their foreign keys say. What it does may have such consequences too: changes go on
-// until there are none.
-func (s *Statement) act(ctx context.Context) error {
-	first := s.before
-	return s.tx.Since(s.before, func(changes []txn.Change) error {
-		changes, first = s.withoutEnded(changes, first), first+len(changes)
-		return s.referred(ctx, changes, func(ref reference) error {
-			if ref.fk.OnDelete == catalog.NoAction && ref.fk.OnUpdate == catalog.NoAction {
-				return nil
+// act does to the rows that refer to changed ones what their foreign keys say. Where a trigger may observe the order, it takes the changes
+// one by one.
+func (s *Statement) act(ctx context.Context, changes []txn.Change) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	together := len(changes)
+	if together > 1 && s.triggers != nil && s.cascadesToTriggers(changes) {
+		together = 1
+	}
+	for some := range slices.Chunk(changes, together) {
+		if err := s.referred(ctx, some, func(ref reference) error { return s.actBy(ctx, ref, some) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cascadesToTriggers reports whether the actions of foreign keys may lead from some changes to a table with triggers.
+func (s *Statement) cascadesToTriggers(changes []txn.Change) bool {
+	var parents []*catalog.Relation
+	add := func(rel *catalog.Relation) {
+		if !slices.Contains(parents, rel) {
+			parents = append(parents, rel)
+		}
+	}
+	for i := range changes {
+		if changes[i].Old != nil {
+			add(changes[i].Relation)
+		}
+	}
+	for i := 0; i < len(parents); i++ {
+		for child, fk := range rows.Referring(s.o.Catalog(), parents[i]) {
+			if !hasAction(fk) {
+				continue
 			}
-			keys := lost(changes, ref)
-			for key, c := range keys {
-				if action(ref.fk, c.New) == catalog.NoAction {
-					delete(keys, key)
-				}
+			if len(child.Triggers) > 0 {
+				return true
 			}
-			if len(keys) == 0 || s.skipAction(ref) {
-				return nil
-			}
-			child, err := s.Table(ref.child)
-			if err != nil {
-				return err
-			}
-			if s.triggers != nil && (child.Fires() || ref.fk.OnDelete == catalog.SetDefault || ref.fk.OnUpdate == catalog.SetDefault) {
-				defer s.triggers.ActAsOwner(ref.child)()
-			}
-			for _, c := range keys {
-				if a := action(ref.fk, c.New); a == catalog.Cascade && c.New == nil {
-					err = child.Announce(catalog.OnDelete, nil)
-				} else if a != catalog.Restrict {
-					err = child.Announce(catalog.OnUpdate, ref.fk.Columns)
-				}
-				if err != nil {
-					return err
-				}
-			}
-			return s.children(ctx, ref, keys, func(key []byte, c txn.Change) error {
-				if action(ref.fk, c.New) == catalog.Restrict {
-					return s.refuse(ctx, ref, key, c)
-				}
-				return child.follow(ctx, ref, key, c)
-			})
-		})
+			add(child)
+		}
+	}
+	return false
+}
+
+func hasAction(fk *catalog.ForeignKey) bool {
+	return fk.OnDelete != catalog.NoAction || fk.OnUpdate != catalog.NoAction
+}
+
+// actBy is act for one foreign key.
+func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Change) error {
+	if !hasAction(ref.fk) {
+		return nil
+	}
+	keys := lost(changes, ref)
+	maps.DeleteFunc(keys, func(_ string, c txn.Change) bool { return action(ref.fk, c.New) == catalog.NoAction })
+	if len(keys) == 0 || s.skipAction(ref) {
+		return nil
+	}
+	child, err := s.Table(ref.child)
+	if err != nil {
+		return err
+	}
+	if s.triggers != nil && (child.Fires() || ref.fk.OnDelete == catalog.SetDefault || ref.fk.OnUpdate == catalog.SetDefault) {
+		defer s.triggers.BeginAction(ref.child)()
+	}
+	for _, c := range keys {
+		if a := action(ref.fk, c.New); a == catalog.Cascade && c.New == nil {
+			err = child.Announce(catalog.OnDelete, nil)
+		} else if a != catalog.Restrict {
+			err = child.Announce(catalog.OnUpdate, ref.fk.Columns)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	err = s.children(ctx, ref, keys, func(key []byte, c txn.Change) error {
+		if action(ref.fk, c.New) == catalog.Restrict {
+			return s.refuse(ctx, ref, key, c)
+		}
+		return child.follow(ctx, ref, key, c)
 	})
+	if err != nil {
+		return err
+	}
+	return child.Conclude()
 }
 
 // skipAction reports whether the action of a foreign key is disabled, as triggers are. The key is then checked at the transaction's end.

@@ -11,7 +11,8 @@
 //	_, err = tx.Commit(ctx, now)
 //
 // A Statement is what constraints mean by "the statement": FOREIGN KEY and deferrable UNIQUE are checked once all its rows are written,
-// and CASCADE and the other actions change the rows that refer to them. Both happen in End. Deferred constraints wait for the end of the
+// and CASCADE and the other actions change the rows that refer to them. Both happen in End, in one order with the AFTER triggers.
+// Deferred constraints wait for the end of the
 // Transaction. After an error the caller rolls back, at least to where the statement began.
 //
 // Rows are found by their heap key. A writer first locks a row with Table.Current, and builds on the version that it returns. Produced

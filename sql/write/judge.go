@@ -6,40 +6,12 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
-
-// End does what foreign keys say about the rows that refer to changed ones, and judges the constraints that hold for a statement as a
-// whole: FOREIGN KEY and deferrable UNIQUE. Those that are deferred wait for the transaction's end.
-func (s *Statement) End(ctx context.Context) error {
-	if s.tx.Count() == s.before {
-		return nil
-	}
-	if s.triggers != nil {
-		defer s.noteEnded()
-	}
-	if s.removes {
-		if err := s.db.o.Sequencer.Current(ctx, 0); err != nil { // what refers to removed rows may be new
-			return err
-		}
-	}
-	if !s.related() {
-		return nil
-	}
-	if err := s.act(ctx); err != nil {
-		return err
-	}
-	return s.judge(ctx, func(deferrable, deferred bool, id delta.RelationID) bool {
-		if deferrable && s.defers(id, deferred) {
-			s.putOff = true
-			return false
-		}
-		return true
-	})
-}
 
 // EndWithoutActions is End that changes no further row: one that refers to a removed row is a violation, whatever its foreign key's action
 // is. No constraint is deferred.
@@ -131,26 +103,40 @@ type due func(deferrable, deferred bool, id delta.RelationID) bool
 
 // judge holds the rows as they are now against the constraints that are due, of those that the statement's changes can have broken.
 func (s *Statement) judge(ctx context.Context, now due) error {
-	var unique []delta.RelationID
-	return s.tx.Since(s.before, func(changes []txn.Change) error { return s.judgeSome(ctx, changes, &unique, now) })
+	j := judging{now: now}
+	return s.tx.Since(s.before, func(changes []txn.Change) error { return s.judgeSome(ctx, changes, &j) })
 }
 
-// judgeSome judges some of a statement's changes. unique are the indexes that were looked at.
-func (s *Statement) judgeSome(ctx context.Context, changes []txn.Change, unique *[]delta.RelationID, now due) error {
+// judging is the state of one pass of checks over a statement's changes.
+type judging struct {
+	now due
+	// unique are the indexes that were looked at.
+	unique []delta.RelationID
+	// moved is the old row of the previous change, if that has given it another primary key. The next change stores it under that key.
+	moved row.Row
+}
+
+// judgeSome judges some of a statement's changes.
+func (s *Statement) judgeSome(ctx context.Context, changes []txn.Change, pass *judging) error {
+	now := pass.now
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	for i := range changes {
 		c := &changes[i]
-		if err := s.allReferred(ctx, c, now); err != nil {
+		if err := s.allReferred(ctx, c, pass.moved, now); err != nil {
 			return err
+		}
+		pass.moved = nil
+		if c.Moved != nil {
+			pass.moved = c.Old
 		}
 		for j := range c.Relation.Indexes {
 			x := &c.Relation.Indexes[j]
-			if !x.Unique || !x.Deferrable || c.New == nil || slices.Contains(*unique, x.ID) || !now(true, x.Deferred, x.ID) {
+			if !x.Unique || !x.Deferrable || c.New == nil || slices.Contains(pass.unique, x.ID) || !now(true, x.Deferred, x.ID) {
 				continue
 			}
-			*unique = append(*unique, x.ID)
+			pass.unique = append(pass.unique, x.ID)
 			if err := s.distinct(ctx, c.Relation, x); err != nil {
 				return err
 			}
@@ -159,8 +145,8 @@ func (s *Statement) judgeSome(ctx context.Context, changes []txn.Change, unique 
 	return s.referred(ctx, changes, func(ref reference) error { return s.unreferenced(ctx, changes, ref, now) })
 }
 
-// allReferred fails when a changed row refers to one that is not there.
-func (s *Statement) allReferred(ctx context.Context, c *txn.Change, now due) error {
+// allReferred fails when a changed row refers to one that is not there. moved is what the row was under another key, or nil.
+func (s *Statement) allReferred(ctx context.Context, c *txn.Change, moved row.Row, now due) error {
 	if len(c.Relation.ForeignKeys) == 0 || c.New == nil {
 		return nil
 	}
@@ -173,11 +159,19 @@ func (s *Statement) allReferred(ctx context.Context, c *txn.Change, now due) err
 		if !now(fk.Deferrable, fk.Deferred, fk.ID) {
 			continue
 		}
-		if err := s.refers(ctx, c.Relation, fk, r, c.Old); err != nil {
+		err := s.refers(ctx, c.Relation, fk, r, c.Old)
+		if s.unsettled > 0 && errs.Is(err, errs.Constraint) && (keepsReference(fk, c.Old, r) || keepsReference(fk, moved, r)) {
+			s.postponed = true // The parent has gone, and its action is still to come.
+		} else if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// keepsReference reports whether a row has the same values in the columns of a foreign key as old, which may be nil.
+func keepsReference(fk *catalog.ForeignKey, old, r row.Row) bool {
+	return old != nil && !slices.ContainsFunc(fk.Columns, func(i int) bool { return i >= len(old) || row.Compare(old[i], r[i]) != 0 })
 }
 
 // distinct fails when one of the rows that the statement has written shares its value in a unique index with another row.

@@ -1,14 +1,15 @@
 package write
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // Origin is where a statement's changes come from.
@@ -30,12 +31,17 @@ type Triggers interface {
 	Announce(rel *catalog.Relation, event catalog.Event, assigned []int) error
 	// Before may change next. It reports whether the change is to be made.
 	Before(rel *catalog.Relation, assigned []int, old, next row.Row) (bool, error)
-	// After notes a change that was made.
-	After(rel *catalog.Relation, assigned []int, old, next row.Row) error
+	// After queues the triggers of a row, for which the transaction has made the changes with the numbers in [from, to).
+	After(rel *catalog.Relation, assigned []int, old, next row.Row, from, to int) error
+	// Conclude queues the triggers that follow the rows of some announced events. They replace those of the same events that have not run.
+	Conclude(rel *catalog.Relation, events catalog.Event) error
+	// Next returns the number of the change before whose foreign keys the first queued trigger runs. FireNext runs that trigger.
+	Next() (before int, queued bool)
+	FireNext() error
 	// ObservesInserts reports whether a trigger of an announced relation may notice which rows the statement has inserted so far.
 	ObservesInserts(rel *catalog.Relation) bool
-	// ActAsOwner runs functions as the owner of a relation, for the action of one of its foreign keys.
-	ActAsOwner(rel *catalog.Relation) (restore func())
+	// BeginAction precedes the action of a foreign key of a relation. It counts as a level of triggers, and runs as the relation's owner.
+	BeginAction(rel *catalog.Relation) (end func())
 }
 
 // Fire makes the statement run triggers, if its origin is SQL. Every other origin repeats or reverses changes whose triggers have run.
@@ -56,7 +62,18 @@ func (t *Table) Announce(event catalog.Event, assigned []int) error {
 	if event == catalog.OnUpdate {
 		t.Assigned = assigned
 	}
+	t.announced |= event
 	return t.triggers.Announce(t.Relation, event, assigned)
+}
+
+// Conclude comes after the changes that were announced.
+func (t *Table) Conclude() error {
+	events := t.announced
+	if events == 0 {
+		return nil
+	}
+	t.announced = 0
+	return t.triggers.Conclude(t.Relation, events)
 }
 
 // ErrTriggeredChange says that a function or trigger has changed a row that its statement was about to change.
@@ -80,12 +97,17 @@ func (t *Table) fireBefore(key []byte, old, next row.Row) (proceed bool, err err
 	return proceed, nil
 }
 
-// fireAfter notes a change for the AFTER triggers, unless it has failed with err.
+// fireAfter queues the AFTER triggers of the row that was written last, unless that has failed with err.
 func (t *Table) fireAfter(old, next row.Row, err error) error {
 	if err != nil || !t.Fires() {
 		return err
 	}
-	return t.triggers.After(t.Relation, t.Assigned, old, next)
+	to := t.tx.Count()
+	from := to - 1
+	if old != nil && next != nil && !bytes.Equal(rows.Key(nil, t.Relation, old), rows.Key(nil, t.Relation, next)) {
+		from-- // A new key takes a deletion and an insertion.
+	}
+	return t.triggers.After(t.Relation, t.Assigned, old, next, from, to)
 }
 
 // ObservesInserts reports whether a trigger may notice which rows the statement has inserted so far.
@@ -118,13 +140,14 @@ func (t *Table) insertFiring(ctx context.Context, rs []row.Row) (n int, err erro
 			kept, places = append(kept, rs[n]), append(places, n)
 		}
 	}
+	first := t.tx.Count()
 	written, err := t.tx.InsertAll(t.Relation, kept)
 	if err != nil {
 		return 0, err
 	}
 	for i, r := range kept {
 		if written {
-			err = t.fireAfter(nil, r, nil)
+			err = t.triggers.After(t.Relation, nil, nil, r, first+i, first+i+1)
 		} else {
 			_, err = t.insert(ctx, slices.Clone(r), nil)
 		}
@@ -133,41 +156,6 @@ func (t *Table) insertFiring(ctx context.Context, rs []row.Row) (n int, err erro
 		}
 	}
 	return n, cmp.Or(invalid, t.checkSize())
-}
-
-// span is the changes in [from, to) of a transaction.
-type span struct{ from, to int }
-
-// Rewind follows a rollback to a savepoint.
-func (t *Transaction) Rewind() {
-	for n := len(t.ended); n > 0 && t.ended[n-1].to > t.tx.Count(); n = len(t.ended) {
-		if t.ended[n-1].to = t.tx.Count(); t.ended[n-1].from >= t.tx.Count() {
-			t.ended = t.ended[:n-1]
-		}
-	}
-}
-
-func (s *Statement) noteEnded() {
-	own, n := span{s.before, s.tx.Count()}, len(s.ended)
-	for ; n > 0 && s.ended[n-1].to >= own.from; n-- {
-		own.from = min(own.from, s.ended[n-1].from)
-	}
-	s.ended = append(s.ended[:n], own)
-}
-
-// withoutEnded returns changes, which begin at number first, without those of statements that functions have run inside this one.
-// Their foreign keys have acted already, and must not act on rows that were written since.
-func (s *Statement) withoutEnded(changes []txn.Change, first int) (own []txn.Change) {
-	if n := len(s.ended); n == 0 || s.ended[n-1].to <= first {
-		return changes
-	}
-	for i, c := range changes {
-		at, _ := slices.BinarySearchFunc(s.ended, first+i+1, func(x span, to int) int { return x.to - to })
-		if at == len(s.ended) || s.ended[at].from > first+i {
-			own = append(own, c)
-		}
-	}
-	return own
 }
 
 // Defers reports whether a trigger waits for the transaction's end.

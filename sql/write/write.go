@@ -81,6 +81,10 @@ type Transaction struct {
 	skipped []delta.RelationID
 	// ended are the changes of the statements that have ended, in ascending order: see withoutEnded.
 	ended []span
+	// unsettled counts the statements whose foreign keys are still to act while their triggers run. postponed says that a row has lacked
+	// its parent meanwhile, so those statements must judge all their changes again.
+	unsettled int
+	postponed bool
 }
 
 // Transaction writes in tx.
@@ -130,6 +134,8 @@ type Table struct {
 	// Assigned are the columns that an UPDATE names, and Skipped counts the rows that triggers have left alone.
 	Assigned []int
 	Skipped  int64
+	// announced are the events since the last Conclude.
+	announced catalog.Event
 	// warned says that the statement has reported a rejected event.
 	warned bool
 	// LoadsAt, if it is not zero, lets InsertAll use txn.Tx.LoadColumns with that time.

@@ -1,0 +1,83 @@
+package session
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/routine"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// deferredTriggers are the constraint triggers that wait for the end of the transaction.
+type deferredTriggers struct {
+	events []deferredTrigger
+	// saved has the state at each savepoint, by its depth.
+	saved map[int]savedDeferrals
+}
+
+type savedDeferrals struct {
+	events []deferredTrigger
+	timing write.Timing
+}
+
+type deferredTrigger struct {
+	function *routine.Function
+	event    *routine.Firing
+	// bytes is the memory of this event and all before it.
+	bytes int64
+}
+
+func (d *deferredTriggers) savepoint(depth int, timing write.Timing) {
+	if d.saved == nil {
+		d.saved = map[int]savedDeferrals{}
+	}
+	d.saved[depth] = savedDeferrals{d.events, timing}
+}
+
+// rewindWrites follows a rollback to a moment at which some triggers were deferred.
+func (s *Session) rewindWrites(deferred []deferredTrigger) {
+	if s.deferred.events = deferred; s.writes != nil {
+		s.writes.Rewind()
+	}
+}
+
+func (s *Session) deferTrigger(function *routine.Function, e *routine.Firing) error {
+	size := row.Row{e.Old, e.New, e.OldTable, e.NewTable}.Bytes()
+	if n := len(s.deferred.events); n > 0 {
+		size += s.deferred.events[n-1].bytes
+	}
+	if most := s.routineStack().MaxBytes; size > int64(most) {
+		return errs.SQL(codes.OutOfMemory, "the rows of deferred triggers need more than %v of memory", most).WithHint("Commit in parts.")
+	}
+	s.deferred.events = append(s.deferred.events, deferredTrigger{function, e, size})
+	return nil
+}
+
+// fireDeferred runs the deferred triggers that no longer wait, or all of them before a commit.
+func (s *Session) fireDeferred(ctx context.Context, all bool) error {
+	if len(s.deferred.events) > 0 && s.statementContext().Done() == nil { // an implicit commit comes after its statement
+		_, done := s.watch(ctx, "COMMIT")
+		defer s.party.SetWorking(true)
+		defer done()
+	}
+	due := func(d deferredTrigger) bool { return all || !s.writes.Defers(d.event.Trigger) }
+	for slices.ContainsFunc(s.deferred.events, due) {
+		now := slices.DeleteFunc(slices.Clone(s.deferred.events), func(d deferredTrigger) bool { return !due(d) })
+		s.deferred.events = slices.DeleteFunc(slices.Clone(s.deferred.events), due)
+		for _, d := range now {
+			rel := s.snapshot().RelationOfType(d.function.Result.Composite())
+			if rel != nil && !slices.ContainsFunc(rel.Triggers, func(t catalog.TriggerDef) bool { return t.ID == d.event.Trigger.ID }) {
+				continue
+			}
+			if _, err := s.fire(s.expression(nil), d.function, d.event); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,102 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// A loop over a query computes so many rows before its first round, and so many at a time after those. Volatile functions in the query
+// can tell, so the numbers are PostgreSQL's.
+const (
+	firstPrefetch = 10
+	laterPrefetch = 50
+)
+
+// prefetching joins small batches to one of at least ahead rows.
+type prefetching struct {
+	batches
+	ahead int
+	ended bool
+}
+
+func (p *prefetching) Next(ctx context.Context) (rows []row.Row, _ error) {
+	for !p.ended && len(rows) < p.ahead {
+		batch, err := p.batches.Next(ctx)
+		p.ended = err == io.EOF
+		if err != nil && !p.ended {
+			return nil, err
+		}
+		if rows == nil && len(batch) >= p.ahead {
+			return batch, nil
+		}
+		rows = append(rows, batch...)
+	}
+	if len(rows) == 0 {
+		return nil, io.EOF
+	}
+	p.ahead = laterPrefetch
+	return rows, nil
+}
+
+// loopRows are the rows of a loop whose body may end the transaction. They are computed as they are needed, until hold keeps the rest.
+type loopRows struct {
+	query batches
+	batch []row.Row
+	// held is nil until hold has closed the query.
+	held        *exec.Spool
+	count, read int64
+}
+
+// loopAcrossCommits is drain for such a loop. A query without effects ends before the first round, so the body may redefine its tables.
+func (h *host) loopAcrossCommits(ctx context.Context, query plan.Node, rows batches, each func(row.Row) error) error {
+	r, loop := &h.s.routines, &loopRows{query: rows}
+	if query == nil || !exec.HasEffects(query) {
+		if err := loop.hold(ctx, h.s); err != nil {
+			return errors.Join(err, loop.Close())
+		}
+	}
+	r.loops = append(r.loops, loop)
+	defer func() { r.loops = slices.Delete(r.loops, len(r.loops)-1, len(r.loops)) }()
+	return drain(ctx, loop, each)
+}
+
+// Next returns a copy of the batch, since hold may go on reading the query while the loop has it.
+func (l *loopRows) Next(ctx context.Context) ([]row.Row, error) {
+	if l.held == nil {
+		batch, err := l.query.Next(ctx)
+		l.batch = append(l.batch[:0], batch...)
+		return l.batch, err
+	}
+	if l.read == l.count {
+		return nil, io.EOF
+	}
+	r, err := l.held.At(l.read)
+	l.read, l.batch = l.read+1, append(l.batch[:0], r)
+	return l.batch, err
+}
+
+// hold reads the query to its end, before the transaction ends.
+func (l *loopRows) hold(ctx context.Context, s *Session) error {
+	if l.held != nil {
+		return nil
+	}
+	l.held = exec.NewSpool(cursorMemory, s.reader.Spill())
+	return drain(ctx, l.query, func(r row.Row) error {
+		l.count++
+		return l.held.Add(slices.Clone(r))
+	})
+}
+
+func (l *loopRows) Close() error {
+	if l.held == nil {
+		return l.query.Close()
+	}
+	l.held.Close()
+	return nil
+}

@@ -1,0 +1,165 @@
+package write
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/sql/txn"
+)
+
+// ending is the work that follows a statement's own changes, in PostgreSQL's order.
+//
+// The transaction's list of changes is the queue: foreign keys act on each change and check it, and what they change joins the end of the
+// list. Each AFTER trigger waits for a place in that list. The changes between two triggers are handled together, so a statement without
+// triggers has one pass of actions and one pass of checks.
+type ending struct {
+	*Statement
+	// acted and judged are the numbers of the first changes that still lack their actions, and their checks.
+	acted, judged int
+	checks        judging
+}
+
+// End does what foreign keys say about the rows that refer to changed ones, judges the constraints that hold for a statement as a whole
+// (FOREIGN KEY and deferrable UNIQUE), and runs the AFTER triggers. Deferred constraints wait for the transaction's end.
+func (s *Statement) End(ctx context.Context) error {
+	if s.tx.Count() == s.before {
+		return s.fireAll()
+	}
+	if s.triggers != nil {
+		defer s.noteEnded()
+	}
+	if s.removes {
+		if err := s.db.o.Sequencer.Current(ctx, 0); err != nil { // what refers to removed rows may be new
+			return err
+		}
+	}
+	if s.related() {
+		e := ending{Statement: s, acted: s.before, judged: s.before, checks: judging{now: s.isImmediate}}
+		if err := e.enforce(ctx); err != nil {
+			return err
+		}
+	}
+	return s.fireAll()
+}
+
+// isImmediate is the due of a statement's end. It notes that a constraint waits for the transaction's end.
+func (s *Statement) isImmediate(deferrable, deferred bool, id delta.RelationID) bool {
+	if deferrable && s.defers(id, deferred) {
+		s.putOff = true
+		return false
+	}
+	return true
+}
+
+// nextTrigger returns the number of the change before which the next AFTER trigger runs, if one is queued.
+func (s *Statement) nextTrigger() (before int, queued bool) {
+	if s.triggers == nil {
+		return 0, false
+	}
+	return s.triggers.Next()
+}
+
+func (s *Statement) fireAll() error {
+	for {
+		if _, queued := s.nextTrigger(); !queued {
+			return nil
+		}
+		if err := s.triggers.FireNext(); err != nil {
+			return err
+		}
+	}
+}
+
+// enforce acts on all changes and judges them. It runs the triggers that come before the last of them.
+func (e *ending) enforce(ctx context.Context) error {
+	e.unsettled++
+	err := e.tx.Since(e.before, func(changes []txn.Change) error { return e.advance(ctx, changes) })
+	e.unsettled--
+	if err != nil {
+		return err
+	}
+	// A unique index is judged as a whole, so a check before the last change does not count.
+	if e.postponed || len(e.checks.unique) > 0 {
+		e.judged, e.checks = e.before, judging{now: e.checks.now}
+	}
+	if e.unsettled == 0 {
+		e.postponed = false
+	}
+	return e.tx.Since(e.judged, func(changes []txn.Change) error { return e.judgeSome(ctx, changes, &e.checks) })
+}
+
+// advance acts on the next changes, and runs the triggers that come before any of them.
+func (e *ending) advance(ctx context.Context, changes []txn.Change) error {
+	first := e.acted
+	for end := first + len(changes); e.acted < end; {
+		until := end
+		if before, queued := e.nextTrigger(); queued {
+			until = min(before, end)
+		}
+		if until <= e.acted {
+			if err := e.judgeActed(ctx, changes, first); err != nil {
+				return err
+			}
+			if err := e.triggers.FireNext(); err != nil {
+				return err
+			}
+			continue
+		}
+		if err := e.act(ctx, e.withoutEnded(changes[e.acted-first:until-first], e.acted)); err != nil {
+			return err
+		}
+		e.acted = until
+	}
+	return nil
+}
+
+// judgeActed judges the changes that have had their actions. It reads again those before inHand, whose first change has the number first.
+func (e *ending) judgeActed(ctx context.Context, inHand []txn.Change, first int) error {
+	judge := func(changes []txn.Change) error {
+		own := e.withoutEnded(changes, e.judged)
+		e.judged += len(changes)
+		return e.judgeSome(ctx, own, &e.checks)
+	}
+	if e.judged < first {
+		if err := e.tx.Between(e.judged, first, judge); err != nil {
+			return err
+		}
+	}
+	return judge(inHand[e.judged-first : e.acted-first])
+}
+
+// span is the changes in [from, to) of a transaction.
+type span struct{ from, to int }
+
+// Rewind follows a rollback to a savepoint.
+func (t *Transaction) Rewind() {
+	for n := len(t.ended); n > 0 && t.ended[n-1].to > t.tx.Count(); n = len(t.ended) {
+		if t.ended[n-1].to = t.tx.Count(); t.ended[n-1].from >= t.tx.Count() {
+			t.ended = t.ended[:n-1]
+		}
+	}
+}
+
+func (s *Statement) noteEnded() {
+	own, n := span{s.before, s.tx.Count()}, len(s.ended)
+	for ; n > 0 && s.ended[n-1].to >= own.from; n-- {
+		own.from = min(own.from, s.ended[n-1].from)
+	}
+	s.ended = append(s.ended[:n], own)
+}
+
+// withoutEnded returns changes, which begin at number first, without those of statements that functions have run inside this one.
+// Their foreign keys have acted already, and must not act on rows that were written since.
+func (s *Statement) withoutEnded(changes []txn.Change, first int) (own []txn.Change) {
+	if n := len(s.ended); n == 0 || s.ended[n-1].to <= first {
+		return changes
+	}
+	for i, c := range changes {
+		at, _ := slices.BinarySearchFunc(s.ended, first+i+1, func(x span, to int) int { return x.to - to })
+		if at == len(s.ended) || s.ended[at].from > first+i {
+			own = append(own, c)
+		}
+	}
+	return own
+}
