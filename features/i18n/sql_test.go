@@ -38,6 +38,12 @@ func TestOverloadsKeepDigits(t *testing.T) {
 		"SELECT format_currency(1e15::float8, 'USD', 'en'), format_number(NULL::float8, 'en') IS NULL", "$1,000,000,000,000,000.00|t",
 		"SELECT format_number(9007199254740993, 'en'), format_number('9007199254740993.10', 'en')", "9,007,199,254,740,993|9,007,199,254,740,993.10",
 		"SELECT unaccent('unaccent', 'Hôtel'), unaccent('public.unaccent', 'é')", "Hotel|e")
+	nodetest.Exec(t, c, "CREATE FUNCTION bare(text) RETURNS text IMMUTABLE STRICT LANGUAGE sql AS $$SELECT public.unaccent('public.unaccent', $1)$$",
+		"CREATE SCHEMA extensions", "CREATE TABLE places (name text PRIMARY KEY, plain text GENERATED ALWAYS AS (extensions.unaccent(name)) STORED)",
+		"CREATE UNIQUE INDEX ON places (bare(name))", "DROP SCHEMA extensions", "INSERT INTO places VALUES ('Hôtel')")
+	expect(t, c, "SELECT plain FROM places WHERE bare(name) = 'Hotel'", "Hotel")
+	nodetest.Refused(t, c, "INSERT INTO places VALUES ('Hotél')", "23505")
+	nodetest.Refused(t, c, "SELECT extensions.unaccent('é')", "3F000")
 	for _, sql := range []string{"CREATE COLLATION c (provider = icu, locale = 'und-u-ks-level2', deterministic = false)", "CREATE COLLATION c (locale = 'de_DE')",
 		"CREATE COLLATION c (provider = icu, locale = 'en-u-kr-grek')", "SELECT format_date(current_date, 'th-u-ca-buddhist')"} {
 		_, err := c.Exec(t.Context(), sql)

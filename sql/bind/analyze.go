@@ -179,6 +179,8 @@ type analyzer struct {
 	// called has the routines that the text calls, by location. keepsCalls says that none is inlined.
 	called     map[int32]*catalog.Routine
 	keepsCalls bool
+	// checking is set while a check is bound: see PureReachOf.
+	checking bool
 }
 
 func newAnalyzer(st *parse.Statement, o Options) *analyzer {

@@ -83,8 +83,9 @@ const (
 	IndexExpr     = ExprKind(inIndex)
 	PredicateExpr = ExprKind(inPredicate) // WHERE of an index
 	PolicyExpr    = ExprKind(inPolicy)
-	TriggerExpr   = ExprKind(inWhere) // WHEN
-	UsingExpr     = ExprKind(inUsing) // of ALTER COLUMN … TYPE
+	TriggerExpr   = ExprKind(inWhere)  // WHEN
+	UsingExpr     = ExprKind(inUsing)  // of ALTER COLUMN … TYPE
+	FilterExpr    = ExprKind(inHaving) // WHERE of a publication
 )
 
 // Expression checks an expression over the columns of a relation, which is nil for a default. Only USING may have parameters.
@@ -93,14 +94,15 @@ func (b *Binder) Expression(n *pg.Node, over *catalog.Relation, kind ExprKind) (
 	if a.spelled == nil && kind != UsingExpr {
 		a.spelled = map[int32]string{}
 	}
-	a.keepsCalls = true
+	a.keepsCalls, a.checking = true, kind == CheckExpr
+	defer func() { a.checking = false }()
 	called := len(a.o.Calls.Routines)
 	var s *scope
 	if over != nil {
 		s = relationScope(over, "", nil)
 	}
 	switch kind {
-	case CheckExpr:
+	case CheckExpr, FilterExpr:
 		e, err = a.condition(s, n, inCheck, "argument of CHECK")
 	case TriggerExpr:
 		e, err = a.condition(s, n, inCheck, "argument of WHEN")

@@ -118,8 +118,15 @@ func (a *analyzer) functionName(fc *pg.FuncCall) (string, error) {
 	if len(path) == 1 || path[0] == "pg_catalog" && len(path) == 2 || path[0] == "information_schema" && strings.HasPrefix(name, "_pg_") {
 		return name, nil
 	}
+	ofExtension := len(path) == 2 && expr.InExtension(name)
+	if ofExtension && a.o.Stored { // The schema may have been dropped since.
+		return name, nil
+	}
 	if err := a.schemaExists(path[0]); err != nil {
 		return "", a.at(fc.Location, err)
+	}
+	if ofExtension {
+		return name, nil
 	}
 	// What no function has as its name gives the error that a missing function gives.
 	return strings.Join(path, "."), nil

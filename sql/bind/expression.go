@@ -199,7 +199,7 @@ func (a *analyzer) param(p *pg.ParamRef) (expr.Expr, error) {
 	n := int(p.Number)
 	if a.variables != nil {
 		if v := a.variables.Positional(n); v != nil {
-			return a.collatedVariable(v), nil
+			return a.collatedVariable(v)
 		}
 	}
 	if n < 1 || n > maxParams || a.o.Variables != nil {

@@ -53,6 +53,9 @@ func (a *analyzer) writable(rv *pg.RangeVar, verb writeVerb) (*catalog.Relation,
 		if verb == updating || verb == inserting || verb == deleting {
 			return a.writtenView(r, verb)
 		}
+		if verb == copying && r.HasTrigger(catalog.InsteadOf, catalog.OnInsert) {
+			return r, nil
+		}
 	case catalog.System:
 		return nil, r.System()
 	}

@@ -31,8 +31,11 @@ type Reach struct {
 	Functions, Types map[[2]string]bool
 	// Catches says that a body has an exception handler, and so can tell which labels an enum lacks.
 	Catches bool
+	// Recent names something in the reach that the first releases with routines cannot compute, or is "".
+	Recent string
 
-	builtins map[*catalog.Routine][]*expr.Func
+	ignoresMarks bool
+	builtins     map[*catalog.Routine][]*expr.Func
 	// searches are the unqualified names in the bodies that have no SET search_path.
 	searches []search
 	// relation is one whose row type, or the type of whose column, is used; nil: none.
@@ -45,8 +48,34 @@ func (x *Reach) Sealed() bool { return x.Obstacle == "" }
 
 // ReachOf returns the reach of a routine.
 func ReachOf(in *catalog.Snapshot, r *catalog.Routine) *Reach {
-	return catalog.Derived(in, r, func() *Reach {
-		x := &Reach{Callees: map[*catalog.Routine][]*catalog.Routine{}, Functions: map[[2]string]bool{}, Types: map[[2]string]bool{},
+	return reachOf(in, reachKey{routine: r})
+}
+
+// PureReachOf is ReachOf whatever the routines are marked as. It is for checks, whose functions need no IMMUTABLE in PostgreSQL.
+func PureReachOf(in *catalog.Snapshot, r *catalog.Routine) *Reach {
+	if x := ReachOf(in, r); x.Sealed() {
+		return x
+	}
+	return reachOf(in, reachKey{routine: r, ignoresMarks: true})
+}
+
+type reachKey struct {
+	routine      *catalog.Routine
+	ignoresMarks bool
+}
+
+// reach returns the reach that decides about a call in what is being bound.
+func (a *analyzer) reach(in *catalog.Snapshot, r *catalog.Routine) *Reach {
+	if a.checking || a.o.sealed {
+		return PureReachOf(in, r)
+	}
+	return ReachOf(in, r)
+}
+
+func reachOf(in *catalog.Snapshot, key reachKey) *Reach {
+	r := key.routine
+	return catalog.Derived(in, key, func() *Reach {
+		x := &Reach{ignoresMarks: key.ignoresMarks, Callees: map[*catalog.Routine][]*catalog.Routine{}, Functions: map[[2]string]bool{}, Types: map[[2]string]bool{},
 			builtins: map[*catalog.Routine][]*expr.Func{}, in: in.In(max(r.Database, catalog.DatabaseID))}
 		x.add(nil, r)
 		return x
@@ -107,10 +136,10 @@ func (a *analyzer) requireSealed(list []*catalog.Routine, forView bool) error {
 		state, what = codes.FeatureNotSupported, "a materialized view"
 	}
 	for _, r := range list {
-		switch x := ReachOf(a.catalogWith(r.ID), r); {
+		switch x := a.reach(a.catalogWith(r.ID), r); {
 		case !x.Sealed():
 			return errs.SQL(state, "%s %s cannot be used in %s: %s", r.Kind, r.Name, what, x.Obstacle).
-				WithHint("Such a function must be IMMUTABLE and compute from its arguments alone, because every replica and every replay calls it again.")
+				WithHint("Such a function must compute from its arguments alone, because every replica and every replay calls it again. Except in a check, it must also be IMMUTABLE.")
 		case x.relation != nil && !forView: // the cleaner of a topic checks its records without the other relations
 			return errs.SQL(codes.FeatureNotSupported, "%s %s cannot be used in %s: it takes a type from relation %s", r.Kind, r.Name, what, x.relation.Name)
 		}
@@ -135,8 +164,11 @@ func (x *Reach) add(caller, r *catalog.Routine) {
 		return
 	}
 	x.Callees[r] = nil
+	if r.Volatility != "immutable" {
+		x.Recent = "a function that is not marked IMMUTABLE"
+	}
 	switch {
-	case r.Volatility != "immutable":
+	case r.Volatility != "immutable" && !x.ignoresMarks:
 		x.refuse(r, "is not marked IMMUTABLE")
 	case r.Result == row.Trigger, catalog.IsTemporary(r.ID):
 		x.refuse(r, "needs a session")
@@ -178,6 +210,9 @@ func (x *Reach) addBody(r *catalog.Routine) {
 		x.refuse(r, "uses %s", p.SessionOnly)
 	}
 	for _, v := range p.Vars {
+		if v.Collation != nil {
+			x.Recent = "COLLATE on a variable"
+		}
 		if v.Type != nil {
 			x.addTypeName(r, v.Type)
 		}
@@ -233,7 +268,8 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 		return
 	}
 	_, found := BuiltinType(names)
-	if len(names) == 1 || names[0] == "pg_catalog" {
+	if len(names) == 1 || names[0] == "pg_catalog" || expr.InExtension(name) && len(x.in.Overloads(names[0], name)) == 0 {
+		x.Recent = cmp.Or(x.Recent, laterCall(fc))
 		fromJSON, _ := expr.RecordFromJSON(name, nil)
 		found = found || expr.HasFunction(name) || fromJSON != nil
 		for _, f := range expr.Overloads(name) {
@@ -260,6 +296,30 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 	if !found {
 		x.refuse(r, "calls %s(), which is not in its search path", name)
 	}
+}
+
+// laterCall returns the name of a call of a built-in function that the first releases with routines cannot resolve, or "".
+func laterCall(fc *pg.FuncCall) string {
+	names, name := parse.Names(fc.Funcname), parse.LastName(fc.Funcname)
+	_, stored := catalog.QualifiedRoutine(names[0])
+	if !stored && (expr.CameAfterRoutines(name) || builtinName(fc) == "" && expr.InExtension(name)) {
+		return strings.Join(names, ".")
+	}
+	return ""
+}
+
+// LaterCall returns the first such name in a stored text, or "".
+func LaterCall(stored string) (found string) {
+	list, err := parse.Parse("SELECT (" + stored + "\n)")
+	if err != nil {
+		return ""
+	}
+	parse.Walk(list[0].Tree.ProtoReflect(), func(m protoreflect.Message) {
+		if fc, ok := m.Interface().(*pg.FuncCall); ok {
+			found = cmp.Or(found, laterCall(fc))
+		}
+	})
+	return found
 }
 
 // isHidden reports whether a routine along a path takes every call that would fit a built-in function.

@@ -45,7 +45,7 @@ func (a *analyzer) noteCall(o *overload, loc int32) error {
 	if a.spelled != nil && catalog.IsTemporary(o.ID) {
 		return errs.SQL(codes.FeatureNotSupported, "a stored definition cannot call temporary function %s", o.Name)
 	}
-	reach := ReachOf(o.in, o.Routine)
+	reach := a.reach(o.in, o.Routine)
 	if !a.seals(reach) {
 		reach = nil
 	}
@@ -68,16 +68,19 @@ func (a *analyzer) needsCallsIn(stored string) {
 	}
 	for _, id := range catalog.CalledIn(stored) {
 		if r := a.o.Catalog.Routine(id); r != nil {
-			a.needsCall(r, ReachOf(a.o.Catalog, r))
+			a.needsCall(r, a.reach(a.o.Catalog, r))
 		}
 	}
 }
 
 // needsRulesOf is needsCall for the checks and generated columns that a write to a relation computes.
 func (a *analyzer) needsRulesOf(r *catalog.Relation) {
+	checking := a.checking
+	a.checking = true
 	for _, check := range r.Checks {
 		a.needsCallsIn(check.Expr)
 	}
+	a.checking = checking
 	for i := range r.Columns {
 		a.needsCallsIn(r.Columns[i].Generated)
 	}
@@ -135,7 +138,7 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 	if o.Result == row.Trigger {
 		return nil, errs.SQL(codes.FeatureNotSupported, "trigger functions can only be called as triggers")
 	}
-	fn.Seals = a.seals(ReachOf(o.in, o.Routine))
+	fn.Seals = a.seals(a.reach(o.in, o.Routine))
 	if c.f = funcOf(fn); o.Kind == catalog.Aggregate {
 		if err := o.aggregate(c.f, fn, typesOfExprs(c.args)); err != nil {
 			return nil, err

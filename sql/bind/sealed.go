@@ -54,9 +54,9 @@ func sealedOptions(in *catalog.Snapshot, r *catalog.Routine) Options {
 	return Options{Catalog: in.In(max(r.Database, catalog.DatabaseID)), SearchPath: sealedPath(r), As: auth.NewRoles(nil).Root(), sealed: true}
 }
 
-func (h *sealedHost) Enter(r *catalog.Routine, _ bool) (routine.Host, *catalog.Routine, error) {
+func (h *sealedHost) Enter(r *catalog.Routine, sealed bool) (routine.Host, *catalog.Routine, error) {
 	if h.def == nil && h.session == nil {
-		if x := ReachOf(h.in, r); !x.Sealed() {
+		if x := ReachOf(h.in, r); !x.Sealed() && !(sealed && PureReachOf(h.in, r).Sealed()) {
 			return nil, nil, errs.SQL(codes.FeatureNotSupported, "%s %s cannot be called here: %s", r.Kind, r.Name, x.Obstacle)
 		}
 	}

@@ -24,8 +24,17 @@ func AnalyzeExpr(text string, rel *catalog.Relation) (expr.Expr, error) {
 			return a.settle(e), nil
 		})
 	}
+	return storedCondition(text, rel, true)
+}
+
+// Condition checks the stored WHEN of a trigger, over the columns of rel.
+func Condition(text string, rel *catalog.Relation) (expr.Expr, error) {
+	return storedCondition(text, rel, false)
+}
+
+func storedCondition(text string, rel *catalog.Relation, checking bool) (expr.Expr, error) {
 	return analyzeText(text, rel.Enums, relationScope(rel, "", nil), func(a *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
-		a.o.Literals = defaultLiterals()
+		a.o.Literals, a.checking = defaultLiterals(), checking
 		return a.condition(s, n, inCheck, "argument of CHECK")
 	})
 }

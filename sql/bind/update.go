@@ -123,6 +123,7 @@ func (a *analyzer) pastBindings(target *pg.RangeVar, outer *scope) *pg.RangeVar 
 func (a *analyzer) assignments(s *scope, r *catalog.Relation, list []*pg.Node) ([]plan.SetColumn, error) {
 	var out []plan.SetColumn
 	var rows multiSource
+	byElements := map[int]bool{}
 	a.needsRulesOf(r)
 	list, err := a.wholeAssignments(s, list)
 	if err != nil {
@@ -130,6 +131,12 @@ func (a *analyzer) assignments(s *scope, r *catalog.Relation, list []*pg.Node) (
 	}
 	for _, n := range list {
 		t := n.GetResTarget()
+		if assignsElement(t) {
+			if out, err = a.elementAssignment(s, r, t, out, byElements); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		c, err := a.targetColumn(r, t, updating)
 		if err != nil {
 			return nil, err
@@ -149,6 +156,65 @@ func (a *analyzer) assignments(s *scope, r *catalog.Relation, list []*pg.Node) (
 		out = append(out, plan.SetColumn{Column: c.index, Expr: e})
 	}
 	return out, nil
+}
+
+// assignsElement reports whether an entry of a SET list has the form column[i]… = value.
+func assignsElement(t *pg.ResTarget) bool {
+	other := func(step *pg.Node) bool { return step.GetAIndices() == nil || step.GetAIndices().IsSlice }
+	return len(t.Indirection) > 0 && t.Val.GetMultiAssignRef() == nil && !slices.ContainsFunc(t.Indirection, other)
+}
+
+// elementAssignment adds such an entry to a SET list. It builds on the earlier entries for elements of its column, which byElements notes.
+func (a *analyzer) elementAssignment(s *scope, r *catalog.Relation, t *pg.ResTarget, list []plan.SetColumn, byElements map[int]bool) ([]plan.SetColumn, error) {
+	c, err := a.targetColumn(r, &pg.ResTarget{Name: t.Name, Location: t.Location}, updating)
+	if err != nil {
+		return nil, err
+	}
+	if t.Val.GetSetToDefault() != nil {
+		return nil, a.at(t.Location, errs.SQL(codes.FeatureNotSupported, "cannot set an array element to DEFAULT"))
+	}
+	at := slices.IndexFunc(list, func(o plan.SetColumn) bool { return o.Column == c.index })
+	if at >= 0 && !byElements[c.index] {
+		return nil, errs.SQL(codes.Syntax, "multiple assignments to same column %q", t.Name)
+	}
+	if at < 0 {
+		old, err := a.cell(r, c.index, pg.MakeColumnRefNode([]*pg.Node{pg.MakeStrNode(s.items[0].alias), pg.MakeStrNode(t.Name)}, t.Location), s, inSet)
+		if err != nil {
+			return nil, err
+		}
+		at, byElements[c.index] = len(list), true
+		list = append(list, plan.SetColumn{Column: c.index, Expr: old})
+	}
+	list[at].Expr, err = a.withElement(s, list[at].Expr, t)
+	return list, err
+}
+
+// withElement returns an array or a jsonb value with the element that an entry of a SET list assigns.
+func (a *analyzer) withElement(s *scope, whole expr.Expr, t *pg.ResTarget) (expr.Expr, error) {
+	var indices []*pg.A_Indices
+	for _, step := range t.Indirection {
+		indices = append(indices, step.GetAIndices())
+	}
+	e, err := a.subscript(s, whole, indices, t.Location, inSet)
+	if err != nil {
+		return nil, err
+	}
+	element, ok := e.(*expr.Subscript)
+	if !ok {
+		return nil, a.at(t.Location, errs.SQL(codes.FeatureNotSupported, "assignment to a part of column %q is not supported", t.Name))
+	}
+	value, err := a.expression(s, t.Val, inSet)
+	if err != nil {
+		return nil, err
+	}
+	if !expr.CanCast(value.Type().OID, element.Typ.OID, expr.Assignment) {
+		return nil, a.at(t.Location, errs.SQL(codes.DatatypeMismatch, "subscripted assignment to %q requires type %s but expression is of type %s",
+			t.Name, expr.BaseName(element.Typ), expr.BaseName(value.Type())).WithHint("You will need to rewrite or cast the expression."))
+	}
+	if value, err = a.coerce(value, element.Typ, expr.Assignment, parse.Location(t.Val), ""); err != nil {
+		return nil, err
+	}
+	return expr.Assigned(whole, element.Lower, value), nil
 }
 
 // multiSource keeps the checked subquery of (a, b) = (SELECT ...) for the columns after the first.

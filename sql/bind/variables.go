@@ -37,7 +37,11 @@ func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32, in plac
 	if v == nil {
 		return a.column(s, names, loc)
 	}
-	value, missing := a.fieldOfVariable(a.collatedVariable(v), names[len(names)-len(fields)-1], fields)
+	variable, err := a.collatedVariable(v)
+	if err != nil {
+		return nil, err
+	}
+	value, missing := a.fieldOfVariable(variable, names[len(names)-len(fields)-1], fields)
 	if missing == nil && a.variables.Conflict == plpgsql.UseVariable {
 		return value, nil
 	}
@@ -57,12 +61,16 @@ func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32, in plac
 		WithDetail("It could refer to either a PL/pgSQL variable or a table column.")
 }
 
-// collatedVariable gives a variable the collation of the call's arguments (PostgreSQL 43.3.6).
-func (a *analyzer) collatedVariable(v *expr.Param) expr.Expr {
-	if !expr.Collatable(v.Typ) {
-		return a.withCollation(v, "")
+// collatedVariable gives a variable its own collation, or else that of the call's arguments (PostgreSQL 43.3.6).
+func (a *analyzer) collatedVariable(v *expr.Param) (expr.Expr, error) {
+	if declared := a.variables.DeclaredCollation(v); declared != nil {
+		name, err := a.collation(declared, -1, v.Typ)
+		return a.withCollation(v, name), err
 	}
-	return a.withCollation(v, a.variables.Collation)
+	if !expr.Collatable(v.Typ) {
+		return a.withCollation(v, ""), nil
+	}
+	return a.withCollation(v, a.variables.Collation), nil
 }
 
 func (a *analyzer) fieldOfVariable(e expr.Expr, variable string, fields []string) (expr.Expr, error) {

@@ -27,6 +27,7 @@ var families = [][]def{
 	cipherFuncs,
 	eventFuncs,
 	routineFuncs,
+	laterFuncs,
 	bitFuncs,
 	xid8Funcs,
 	pathFuncs,

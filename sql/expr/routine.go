@@ -82,6 +82,16 @@ var routineFuncs = []def{
 	{"jsonb_populate_recordset(anyelement,jsonb) anyelement", stable | nullable, setFunc{bind: populateRecordset}},
 }
 
+// laterFuncs are the functions that came after those.
+var laterFuncs = []def{
+	{"int2send(int2) bytea", 0, sendInteger(2)},
+}
+
+// CameAfterRoutines reports whether the first releases with routines lack a function of this name.
+func CameAfterRoutines(name string) bool {
+	return slices.ContainsFunc(laterFuncs, func(d def) bool { return strings.HasPrefix(d.sig, name+"(") })
+}
+
 func oidVectorTypes(ctx *Ctx, args []row.Value) (row.Value, error) {
 	var names []string
 	for _, oid := range args[0].List() {

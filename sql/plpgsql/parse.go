@@ -259,8 +259,10 @@ func (p *parser) declaration(name string) *Var {
 	}
 	v.Constant = p.take("constant")
 	p.dataType(v, "collate", "not", "default", ":=", "=", ";")
-	if p.sees("collate") {
-		p.fail(codes.FeatureNotSupported, "COLLATE in the declaration of a variable is not supported")
+	if p.take("collate") {
+		for _, name := range p.dottedName() {
+			v.Collation = append(v.Collation, pg.MakeStrNode(name))
+		}
 	}
 	if v.NotNull = p.take("not", "null"); p.take("default") || p.take(":=") || p.take("=") {
 		v.Default = p.expression(";")

@@ -45,11 +45,13 @@ var TriggerVars = []Var{{Name: "new"}, {Name: "old"}, {Name: "tg_name", Builtin:
 
 // Var is a variable. Its type is Builtin, Type or that of Like. With none of them, the call provides it.
 type Var struct {
-	Name              string
-	Line              int
-	Builtin           row.OID
-	Type              *pg.TypeName
-	Like              *Target
+	Name    string
+	Line    int
+	Builtin row.OID
+	Type    *pg.TypeName
+	Like    *Target
+	// Collation is the name after COLLATE, or nil.
+	Collation         []*pg.Node
 	Constant, NotNull bool
 	// ZeroBased is set for an array whose first subscript is 0.
 	ZeroBased bool

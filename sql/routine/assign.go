@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plpgsql"
 )
 
@@ -72,14 +73,11 @@ func nested(array row.Value) bool {
 
 // index computes a subscript of an array of n elements, counted from 0.
 func (f *frame) index(q *plpgsql.SQL, n int) (int, error) {
-	i, err := f.required(q, row.Int4, "array subscript in assignment")
+	i, err := f.evaluateAs(q, row.Int4)
 	if err != nil {
 		return 0, err
 	}
-	if i.Int() < 1 || n == 0 && i.Int() > 1 {
-		return 0, errs.SQL(codes.FeatureNotSupported, "arrays with a lower bound other than 1 are not supported").WithHint("Assign to element 1 first.")
-	}
-	return int(i.Int()) - 1, f.ctx.Fits(max(0, i.Int()-int64(n)) * row.ValueBytes)
+	return expr.AssignedIndex(&f.ctx, i, n)
 }
 
 // setElement assigns to an element of an array of one dimension, in place if nothing else refers to the array.
@@ -134,7 +132,7 @@ func (a assignment) into(whole row.Value, t row.Type, path []plpgsql.Step) (row.
 		values[i], err = a.into(values[i], part, path[1:])
 		return row.NewRecord(values), err
 	case t.OID == row.JSONB:
-		return row.Null, errs.SQL(codes.FeatureNotSupported, "assignment to a subscript of jsonb is not supported").WithHint("Use jsonb_set.")
+		return a.intoJSON(whole, path)
 	case !row.IsArray(t.OID):
 		return row.Null, errs.SQL(codes.DatatypeMismatch, "cannot subscript type %s because it does not support subscripting", t)
 	}
@@ -156,4 +154,35 @@ func (a assignment) into(whole row.Value, t row.Type, path []plpgsql.Step) (row.
 		err = errs.SQL(arraySubscriptError, "array subscript out of range")
 	}
 	return row.NewList(list), err
+}
+
+// intoJSON is into for jsonb.
+func (a assignment) intoJSON(whole row.Value, path []plpgsql.Step) (row.Value, error) {
+	if a.stack.MaxSteps > 0 { // Earlier releases rejected the records that came here, and a replay must reject them too.
+		return row.Null, errs.SQL(codes.FeatureNotSupported, "assignment to a subscript of jsonb is not supported").WithHint("Use jsonb_set.")
+	}
+	subscripts := make([]row.Value, len(path))
+	for i, step := range path {
+		if step.Index == nil {
+			return row.Null, errs.SQL(codes.DatatypeMismatch, "cannot assign to field %q of column %q because its type jsonb is not a composite type", step.Field, a.variable)
+		}
+		v, t, err := a.evaluate(step.Index)
+		switch {
+		case err != nil:
+		case t.OID != row.Unknown && expr.CanCast(t.OID, row.Int4, expr.Implicit):
+			subscripts[i] = v
+		case expr.CanCast(t.OID, row.Text, expr.Implicit):
+			subscripts[i], err = a.convert(v, t, row.T(row.Text))
+		default:
+			err = errs.SQL(codes.DatatypeMismatch, "subscript type %s is not supported", expr.BaseName(t))
+		}
+		if err != nil {
+			return row.Null, err
+		}
+	}
+	value, err := a.convert(a.value, a.from, row.T(row.JSONB))
+	if err != nil {
+		return row.Null, err
+	}
+	return expr.AssignJSON(&a.ctx, whole, subscripts, value)
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -80,6 +81,18 @@ func (v *Variables) Table(name string) *expr.Param {
 func (v *Variables) ZeroBased(e expr.Expr) bool {
 	p, ok := e.(*expr.Param)
 	return ok && v != nil && p.N <= len(v.declared) && v.declared[p.N-1].ZeroBased
+}
+
+// DeclaredCollation returns the name after COLLATE in the declaration of a variable, or of the one whose type it has. It may be nil.
+func (v *Variables) DeclaredCollation(p *expr.Param) []*pg.Node {
+	if p.N > len(v.declared) {
+		return nil
+	}
+	d := v.declared[p.N-1]
+	for d.Collation == nil && d.Like != nil && d.Like.Path == nil {
+		d = v.declared[d.Like.Slot]
+	}
+	return d.Collation
 }
 
 func (v *Variables) param(slot int) *expr.Param {

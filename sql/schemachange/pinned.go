@@ -32,7 +32,7 @@ func pinnedBy(snap *catalog.Snapshot, t bind.Text) (list []*bind.Reach) {
 	}
 	for _, id := range ids {
 		if r := snap.Routine(id); r != nil {
-			list = append(list, bind.ReachOf(snap, r))
+			list = append(list, bind.PureReachOf(snap, r))
 		}
 	}
 	return list
@@ -49,6 +49,10 @@ func (d *definer) keepsRoutines(r *catalog.Record) error {
 		if what := newKind(r); what != "" {
 			return errs.SQL(codes.FeatureNotSupported, "cannot create %s while a member of the cluster runs an earlier release", what).WithHint("Upgrade all members first.")
 		}
+	}
+	if what := d.laterKind(r); what != "" {
+		return errs.SQL(codes.FeatureNotSupported, "cannot create a definition that uses %s while a member of the cluster runs an earlier release", what).
+			WithHint("Upgrade all members first.")
 	}
 	if err := d.lockCalled(r); err != nil || d.retargeting {
 		return err
@@ -99,6 +103,37 @@ func newKind(r *catalog.Record) string {
 	return ""
 }
 
+// laterKind names what the texts of a record need that a member of the cluster cannot compute, or returns "".
+func (d *definer) laterKind(r *catalog.Record) (what string) {
+	if catalog.IsTemporary(r.ID) || r.Dropped || d.s.db.allCurrent() {
+		return ""
+	}
+	var texts []bind.Text
+	snap := d.s.snapshot()
+	if r.Relation != nil {
+		_, texts = bind.Texts(r.Relation)
+	} else if r.Type != nil && r.Type.Domain != nil {
+		_, texts = bind.DomainTexts(r.Type, snap.Enums())
+	}
+	for _, t := range texts {
+		what = cmp.Or(what, bind.LaterCall(*t.SQL))
+		for _, x := range pinnedBy(snap, t) {
+			what = cmp.Or(what, x.Recent)
+		}
+	}
+	return what
+}
+
+// checksCallRoutines reports whether a check of a relation or a domain calls a routine, which need not be marked as immutable.
+func checksCallRoutines(snap *catalog.Snapshot) bool {
+	if !snap.HasRoutines() {
+		return false
+	}
+	calls := func(c catalog.Check) bool { return catalog.CalledIn(c.Expr) != nil }
+	return slices.ContainsFunc(snap.Relations(), func(r *catalog.Relation) bool { return slices.ContainsFunc(r.Checks, calls) }) ||
+		slices.ContainsFunc(snap.Types(), func(t *catalog.UserType) bool { return t.Domain != nil && slices.ContainsFunc(t.Domain.Checks, calls) })
+}
+
 func cannotChange(what, user string) error {
 	if user == "" {
 		return nil
@@ -110,7 +145,8 @@ func cannotChange(what, user string) error {
 // unpinned fails if a pinned routine reaches something that is about to change.
 func (d *definer) unpinned(what string, concerned func(*bind.Reach) bool) error {
 	snap := d.s.snapshot()
-	if !slices.ContainsFunc(snap.Routines(), func(r *catalog.Routine) bool { return r.Volatility == "immutable" && concerned(bind.ReachOf(snap, r)) }) {
+	marked := func(r *catalog.Routine) bool { return r.Volatility == "immutable" && concerned(bind.ReachOf(snap, r)) }
+	if !checksCallRoutines(snap) && !slices.ContainsFunc(snap.Routines(), marked) {
 		return nil
 	}
 	user, _ := textUser(snap, 0, func(t bind.Text) bool {

@@ -91,3 +91,9 @@ func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relat
 
 // upgraded reports whether every member of the cluster reads the definitions that only this release writes. It is true on a single node.
 func (d *Database) upgraded() bool { return !log.HasOlderMembers(d.o.Log) }
+
+// allCurrent reports whether all members of the cluster have the level of this release.
+func (d *Database) allCurrent() bool {
+	cluster, ok := d.o.Log.(interface{ Members() []log.Member })
+	return !ok || log.ClusterLevel(cluster.Members()) == log.Level
+}

@@ -187,3 +187,62 @@ func TestEffectsEqualPostgres(t *testing.T) {
 		}
 	}
 }
+
+// An UPDATE with FROM starts again after it has waited for a changed row. What its triggers did in the first attempt is gone.
+func TestRestartedStatementLeavesNoEffects(t *testing.T) {
+	t.Parallel()
+	s := nodetest.Start(t)
+	holder, waiter := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, holder, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)",
+		`CREATE FUNCTION count_row() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+			PERFORM set_config('app.rows', (current_setting('app.rows')::int + 1)::text, false), pg_advisory_lock(NEW.id);
+			RETURN NEW;
+		END$$`,
+		"CREATE TRIGGER counting BEFORE UPDATE OF id ON t FOR EACH ROW EXECUTE FUNCTION count_row()", "BEGIN", "UPDATE t SET n = 31 WHERE id = 3")
+	nodetest.Exec(t, waiter, "SET app.rows = 0")
+	done := make(chan error)
+	go func() {
+		_, err := waiter.Exec(t.Context(), "UPDATE t SET id = id, n = n + step FROM (SELECT 1 AS step) s")
+		done <- err
+	}()
+	nodetest.Eventually(t, s.Connect(t), "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
+	nodetest.Exec(t, holder, "COMMIT")
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Expect(t, waiter, "SELECT current_setting('app.rows'), pg_advisory_unlock(1), pg_advisory_unlock(1)", "3|t|f")
+}
+
+// The savepoint of a statement must not leave its locks to a later savepoint of the client.
+func TestAdvisoryLockOfAnUpdateOutlastsALaterSavepoint(t *testing.T) {
+	t.Parallel()
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 1)",
+		"BEGIN", "UPDATE t SET n = 2 WHERE pg_try_advisory_xact_lock(id)", "SAVEPOINT later", "ROLLBACK TO later")
+	nodetest.Expect(t, s.Connect(t), "SELECT pg_try_advisory_lock(1)", "f")
+}
+
+func TestCopyIntoAViewWithATrigger(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, s text)", "CREATE VIEW v AS SELECT * FROM t", "CREATE VIEW plain AS SELECT * FROM t",
+		`CREATE FUNCTION store() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+			IF TG_LEVEL = 'STATEMENT' THEN INSERT INTO t SELECT 100 + count(*), TG_WHEN FROM t; RETURN NULL; END IF;
+			IF NEW.id < 0 THEN RETURN NULL; END IF;
+			INSERT INTO t VALUES (NEW.id, upper(NEW.s));
+			RETURN NEW;
+		END$$`,
+		"CREATE TRIGGER rows INSTEAD OF INSERT ON v FOR EACH ROW EXECUTE FUNCTION store()",
+		"CREATE TRIGGER first BEFORE INSERT ON v EXECUTE FUNCTION store()", "CREATE TRIGGER last AFTER INSERT ON v EXECUTE FUNCTION store()")
+	tag, err := c.PgConn().CopyFrom(t.Context(), strings.NewReader("a\t1\nb\t-1\n\\N\t2\n"), "COPY v (s, id) FROM STDIN")
+	if err != nil || tag.String() != "COPY 2" {
+		t.Fatalf("%s, %v", tag, err)
+	}
+	for statement, state := range map[string]string{"COPY v FROM STDIN": "23505", "COPY plain FROM STDIN": "42809"} {
+		if _, err := c.PgConn().CopyFrom(t.Context(), strings.NewReader("7\tx\n1\tx\n"), statement); code(err) != state {
+			t.Errorf("%s: %v, want %s", statement, err, state)
+		}
+	}
+	nodetest.Expect(t, c, "TABLE t ORDER BY id", "1|A\n2|\n100|BEFORE\n103|AFTER")
+}

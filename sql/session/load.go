@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -84,16 +85,13 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 	if err != nil {
 		return nil, err
 	}
-	w, err := s.writer(st.Table, s.expression(args))
+	open := s.copyIntoTable
+	if st.Table.Kind == catalog.View {
+		open = s.copyIntoView
+	}
+	target, err := open(st, defaults, s.expression(args), format.Header)
 	if err != nil {
 		return nil, err
-	}
-	if err := s.announce(w, st); err != nil {
-		return nil, err
-	}
-	// A routine in a default could use the transaction between two rows.
-	if computes := len(st.Columns) < len(st.Table.Columns); s.ready().Route != "row" && len(s.cursors) == 0 && (s.firing == nil || !computes) {
-		w.LoadsAt = s.txStart
 	}
 	r := &result{}
 	columns := make([]sql.Column, len(st.Columns))
@@ -103,7 +101,7 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 	}
 	c := &copying{relation: st.Table.ID}
 	s.copying.Store(c)
-	statement, l := ctx, &loader{w: w, columns: st.Columns, defaults: defaults}
+	statement := ctx
 	r.copy = &sql.Copy{In: true, Format: format, Columns: columns, Bytes: &c.bytes,
 		Write: func(ctx context.Context, rows []row.Row) error {
 			if err := statement.Err(); err != nil {
@@ -112,17 +110,12 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 			if err := bind.RefuseSerialized(st.Table); err != nil && len(rows) > 0 {
 				return err
 			}
-			for _, in := range rows {
-				if err := l.add(ctx, in); err != nil {
-					return l.atLine(err, format.Header)
-				}
-			}
 			c.rows.Add(int64(len(rows)))
-			return l.atLine(l.flush(ctx), format.Header)
+			return target.write(ctx, rows)
 		},
 		Done: func(ctx context.Context) error {
-			err := s.judge(ctx, w)
-			r.tag = "COPY " + strconv.FormatInt(c.rows.Load()-w.Skipped, 10)
+			skipped, err := target.end(ctx)
+			r.tag = "COPY " + strconv.FormatInt(c.rows.Load()-skipped, 10)
 			s.copying.Store(nil)
 			r.end(err)
 			return err
@@ -133,6 +126,69 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 		},
 	}
 	return r, nil
+}
+
+// copyTarget takes the rows of a COPY FROM. end returns how many of them triggers have left out.
+type copyTarget struct {
+	write func(ctx context.Context, rows []row.Row) error
+	end   func(ctx context.Context) (skipped int64, err error)
+}
+
+func (s *frame) copyIntoTable(st *plan.Copy, defaults []expr.Evaluator, ectx *expr.Ctx, header bool) (copyTarget, error) {
+	w, err := s.writer(st.Table, ectx)
+	if err != nil {
+		return copyTarget{}, err
+	}
+	if err := s.announce(w, st); err != nil {
+		return copyTarget{}, err
+	}
+	// A routine in a default could use the transaction between two rows.
+	if computes := len(st.Columns) < len(st.Table.Columns); s.ready().Route != "row" && len(s.cursors) == 0 && (s.firing == nil || !computes) {
+		w.LoadsAt = s.txStart
+	}
+	l := &loader{w: w, columns: st.Columns, defaults: defaults}
+	return copyTarget{
+		write: func(ctx context.Context, rows []row.Row) error {
+			for _, in := range rows {
+				if err := l.add(ctx, in); err != nil {
+					return l.atLine(err, header)
+				}
+			}
+			return l.atLine(l.flush(ctx), header)
+		},
+		end: func(ctx context.Context) (int64, error) { return w.Skipped, s.judge(ctx, w) },
+	}, nil
+}
+
+// copyIntoView hands the rows to the INSTEAD OF triggers of a view.
+func (s *frame) copyIntoView(st *plan.Copy, defaults []expr.Evaluator, ectx *expr.Ctx, _ bool) (copyTarget, error) {
+	s.begin()
+	view, skipped := st.Table, int64(0)
+	w := &writer{Table: &write.Table{Relation: view}, ectx: ectx} // It only assembles rows.
+	return copyTarget{
+		write: func(_ context.Context, rows []row.Row) error {
+			for _, in := range rows {
+				r, err := w.assemble(st.Columns, defaults, in)
+				if err != nil {
+					return err
+				}
+				done, err := s.firing.Before(view, nil, nil, r)
+				if err != nil {
+					return err
+				}
+				if !done {
+					skipped++
+				}
+			}
+			return nil
+		},
+		end: func(context.Context) (int64, error) {
+			if err := s.firing.Conclude(view, catalog.OnInsert); err != nil {
+				return 0, err
+			}
+			return skipped, s.firing.finish()
+		},
+	}, s.firing.Announce(view, catalog.OnInsert, nil)
 }
 
 // copying is how far a COPY FROM is: see pg_stat_progress_copy.

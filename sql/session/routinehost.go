@@ -58,7 +58,7 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 		if r = snap.Routine(r.ID); r == nil || !slices.EqualFunc(r.Params, called.Params, func(a, b catalog.Param) bool { return a.Mode == b.Mode }) {
 			return nil, nil, errs.SQL(codes.UndefinedFunction, "%s %s was dropped or changed", called.Kind, called.Name)
 		}
-		if sealed && bind.ReachOf(snap, r).Sealed() {
+		if sealed && bind.PureReachOf(snap, r).Sealed() {
 			return bind.SealedHost(snap, h).Enter(r, true)
 		}
 	}

@@ -83,7 +83,7 @@ func (t *trigger) compile(def *catalog.TriggerDef, rel *catalog.Relation, snap *
 	}
 	over := rel.TriggerRows()
 	over.Enums = snap.Enums()
-	cond, err := bind.AnalyzeExpr(def.When, over)
+	cond, err := bind.Condition(def.When, over)
 	if err == nil {
 		t.when, err = expr.CompilePredicate(cond)
 	}

@@ -112,11 +112,11 @@ func systemColumnIn(n *pg.Node) (name string) {
 	return name
 }
 
-// momentary names a function in e whose answer depends on the moment, the session or chance; "": none.
+// momentary names a function in e whose answer depends on the moment, the session or chance; "": none. The binder has checked the routines.
 func momentary(e expr.Expr) (name string) {
 	expr.Walk(e, func(e expr.Expr) bool {
 		c, ok := e.(*expr.Call)
-		if ok && (c.Func.Volat == expr.Volatile || c.Func.Volat == expr.Stable && (len(c.Func.Args) == 0 || c.Func.Name == "age" && len(c.Func.Args) == 1)) {
+		if ok && c.Func.Routine == nil && (c.Func.Volat == expr.Volatile || c.Func.Volat == expr.Stable && (len(c.Func.Args) == 0 || c.Func.Name == "age" && len(c.Func.Args) == 1)) {
 			name = c.Func.Name
 		}
 		return name == ""

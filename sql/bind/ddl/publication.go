@@ -180,7 +180,7 @@ func (a *checker) selection(t *pg.PublicationTable, r *catalog.Relation) (_ *cat
 	if t.WhereClause == nil {
 		return s, nil
 	}
-	if _, err := a.Expression(t.WhereClause, r, bind.CheckExpr); err != nil {
+	if _, err := a.Expression(t.WhereClause, r, bind.FilterExpr); err != nil {
 		if e, ok := err.(*errs.Error); ok {
 			e.Message = strings.NewReplacer("check constraints", "publication WHERE expressions", "check constraint", "publication WHERE expression",
 				"CHECK", "PUBLICATION WHERE").Replace(e.Message)
