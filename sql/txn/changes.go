@@ -3,6 +3,7 @@ package txn
 import (
 	"io"
 	"iter"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
@@ -148,7 +149,7 @@ type Frozen struct {
 
 // Freeze gives the changes so far, to be closed when they are no longer read.
 func (tx *Tx) Freeze() Frozen {
-	tx.frozen++
+	tx.frozen = append(tx.frozen, len(tx.changes))
 	f := Frozen{tx: tx, changes: tx.changes, recent: tx.recent, truncated: tx.truncated}
 	if tx.disk != nil {
 		f.older = tx.disk.count
@@ -159,7 +160,9 @@ func (tx *Tx) Freeze() Frozen {
 // Close lets go of them.
 func (f *Frozen) Close() {
 	if f.tx != nil {
-		f.tx.frozen--
+		if i := slices.Index(f.tx.frozen, len(f.changes)); i >= 0 {
+			f.tx.frozen = slices.Delete(f.tx.frozen, i, i+1)
+		}
 		*f = Frozen{}
 	}
 }

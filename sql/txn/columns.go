@@ -46,7 +46,7 @@ var blockValues = sync.Pool{New: func() any { return new([]row.Value) }}
 // LoadColumns inserts rows, unless the transaction or the relation needs them as changes, or a key is not free (ok is false). now is the time
 // that Commit will get. After it, the caller must call Unpack before anything but a write, Commit or Rollback.
 func (tx *Tx) LoadColumns(rel *catalog.Relation, rs []row.Row, now time.Time) (ok bool) {
-	if tx.columns == nil && (tx.Dirty() || tx.disk != nil || tx.frozen+len(tx.savepoints)+len(tx.forbidden) > 0 || !ingest.IsPlain(rel)) {
+	if tx.columns == nil && (tx.Dirty() || tx.disk != nil || len(tx.frozen)+len(tx.savepoints)+len(tx.forbidden) > 0 || !ingest.IsPlain(rel)) {
 		return false
 	}
 	load := cmp.Or(tx.columns, &columnLoad{rel: rel})

@@ -74,11 +74,11 @@ func (o *memoryOrder) advance(r *recent, changes []Change, keep bool) {
 	}
 }
 
-// retreat takes back the changes from n on.
-func (o *memoryOrder) retreat(r *recent, changes []Change, n int) {
+// retreat takes back the changes from n on. keep is as in advance.
+func (o *memoryOrder) retreat(r *recent, changes []Change, n int, keep bool) {
 	for ; o.n > n; o.n-- {
 		if c := &changes[o.n-1]; c.Relation.ID == o.rel.ID {
-			o.replace(c.New, r.before(changes, o.n-1), c.Key, false)
+			o.replace(c.New, r.before(changes, o.n-1), c.Key, keep)
 		}
 	}
 }
@@ -232,7 +232,7 @@ func (t Table) inMemory(by order, lower, upper []byte, reverse bool, n int) (fou
 		i, r.orders = len(r.orders), append(r.orders, &memoryOrder{order: by, tree: btreemap.New[[]byte, []byte](treeDegree, bytes.Compare)})
 	}
 	o := r.orders[i]
-	o.advance(r, t.f.changes, t.f.tx.frozen > 1)
+	o.advance(r, t.f.changes, len(t.f.tx.frozen) > 1)
 	from, to := btreemap.GE(lower), btreemap.Max[[]byte]()
 	if upper != nil {
 		to = btreemap.LT(upper)

@@ -6,8 +6,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// recent indexes the changes in memory. Changes are only added to it while a Frozen reads it: whatever else happens to them gives the
-// transaction a new one.
+// recent indexes the changes in memory. It never loses or alters a change that a Frozen reads: the transaction gets a new index
+// instead.
 type recent struct {
 	latest   resourceMap[int] // index of the last change of a row
 	previous []int32          // for each change, the one before of the same row; -1: none
@@ -45,10 +45,10 @@ func (r *recent) add(c *Change) {
 	r.previous = append(r.previous, int32(before))
 }
 
-// truncate forgets the changes from n on.
-func (r *recent) truncate(changes []Change, n int) {
+// truncate forgets the changes from n on. With keep, the orders keep the entries that an open Frozen may need.
+func (r *recent) truncate(changes []Change, n int, keep bool) {
 	for _, o := range r.orders {
-		o.retreat(r, changes, n)
+		o.retreat(r, changes, n, keep)
 	}
 	for i := len(changes) - 1; i >= n; i-- {
 		if res := (Resource{changes[i].Relation.ID, string(changes[i].Key)}); r.previous[i] < 0 {

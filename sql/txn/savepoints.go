@@ -114,11 +114,12 @@ func (tx *Tx) undo(sp savepoint) error {
 	}
 	all := tx.changes
 	tx.changes, tx.records, tx.size = sp.changes, tx.records[:sp.records], sp.size
-	if tx.frozen > 0 && len(all) > len(sp.changes) || sp.redefined {
+	undoneIsRead := slices.ContainsFunc(tx.frozen, func(n int) bool { return n > len(sp.changes) })
+	if undoneIsRead && len(all) > len(sp.changes) || sp.redefined {
 		tx.changes = slices.Clip(tx.changes) // what comes next must not take the place of what is read
 		tx.indexChanges()
 	} else {
-		tx.recent.truncate(all, len(sp.changes))
+		tx.recent.truncate(all, len(sp.changes), len(tx.frozen) > 0)
 	}
 	for _, c := range slices.Backward(tx.claimed[len(sp.claimed):]) {
 		if c.had {

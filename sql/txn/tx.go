@@ -52,7 +52,7 @@ type Tx struct {
 	memory     limit.Account // see bound
 	recent     *recent       // of changes
 	locked     lastLocked
-	frozen     int // how many read the changes as they were: see Freeze
+	frozen     []int // how many changes in memory each open Frozen has
 	records    []*catalog.Record
 	savepoints []savepoint
 	claims     map[Resource][]byte // unique index entries taken by changes
