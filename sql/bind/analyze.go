@@ -69,7 +69,7 @@ func Analyze(st *parse.Statement, o Options) (plan.Statement, []row.Type, error)
 		a.variables = o.Variables
 	}
 	defer func() { a.o.Context = nil }() // a definition may bind more when it runs
-	s, err := a.statement(st.Tree)
+	s, err := a.statement(a.limitedForInto(st.Tree))
 	if err != nil {
 		return nil, nil, err
 	}

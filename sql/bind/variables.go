@@ -5,6 +5,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -26,6 +27,18 @@ func takesVariables(n *pg.Node) bool {
 		return t.CreateTableAsStmt.Objtype == pg.ObjectType_OBJECT_TABLE
 	}
 	return false
+}
+
+// limitedForInto adds LIMIT 2 to a sorted query of which INTO uses no more rows, so that the planner reads few. The steps of a sealed query
+// are counted, and must stay as they are.
+func (a *analyzer) limitedForInto(n *pg.Node) *pg.Node {
+	sel := n.GetSelectStmt()
+	if a.variables == nil || !a.variables.Into || a.o.sealed || len(sel.GetSortClause()) == 0 || sel.LimitCount != nil {
+		return n
+	}
+	limited := proto.CloneOf(n)
+	limited.GetSelectStmt().LimitCount, limited.GetSelectStmt().LimitOption = pg.MakeAConstIntNode(2, -1), pg.LimitOption_LIMIT_OPTION_COUNT
+	return limited
 }
 
 // columnOrVariable resolves a name that may be a variable of a routine (PostgreSQL 43.11.1).

@@ -129,7 +129,7 @@ func (p *parser) enter(label string, loop bool) (leave func()) {
 }
 
 func (p *parser) add(st *parse.Statement) *SQL {
-	q := &SQL{len(p.SQL), st, p.names}
+	q := &SQL{ID: len(p.SQL), Statement: st, Names: p.names}
 	p.SQL = append(p.SQL, q)
 	return q
 }

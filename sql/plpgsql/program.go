@@ -86,6 +86,8 @@ type SQL struct {
 	ID        int
 	Statement *parse.Statement
 	Names     *Names
+	// Into says that the statement has INTO, which takes its first row and at most asks whether there is a second.
+	Into bool
 }
 
 // Target is a variable, or a part of it, that is assigned to.

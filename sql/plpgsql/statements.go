@@ -103,6 +103,7 @@ func (p *parser) sqlStatement() *Execute {
 		}
 	}
 	x.SQL = p.add(p.parseOne(before + p.source(from, p.at)))
+	x.SQL.Into = x.Into != nil
 	return x
 }
 

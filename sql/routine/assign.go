@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/plpgsql"
 )
 
@@ -24,11 +25,43 @@ func (f *frame) assignExpression(t plpgsql.Target, q *plpgsql.SQL) error {
 			return nil
 		}
 	}
+	// The steps of a call without a session decide which records are rejected, so such a call keeps the cost of a copy.
+	if c.appended != nil && c.appendsTo == t.Slot && len(t.Path) == 0 && f.stack.MaxSteps == 0 && f.growsInPlace(t.Slot) {
+		return f.appendElement(c)
+	}
 	v, from, err := f.compute(c)
 	if err != nil {
 		return err
 	}
 	return f.assign(t, v, from)
+}
+
+// compileAppend compiles the element of an expression without effects that appends it to a variable, and returns that variable's slot.
+func compileAppend(e expr.Expr) (element expr.Evaluator, slot int) {
+	call, ok := e.(*expr.Call)
+	if !ok || call.Func.Routine != nil || call.Func.Name != "||" && call.Func.Name != "array_append" || len(call.Args) != 2 || plan.Volatile(e) {
+		return nil, 0
+	}
+	array, ok := call.Args[0].(*expr.Param)
+	if !ok || !row.IsArray(array.Typ.OID) || call.Args[1].Type().OID != array.Typ.Element().OID || call.Args[1].Type().OID == row.Record {
+		return nil, 0
+	}
+	element, _ = expr.Compile(call.Args[1]) // Compiling the whole expression reports the error.
+	return element, array.N - 1
+}
+
+// growsInPlace reports whether a variable is an array of at most one dimension that no domain checks as a whole.
+func (f *frame) growsInPlace(slot int) bool {
+	return row.IsArray(f.vars[slot].OID) && f.vars[slot].Check == nil && !nested(f.ctx.Params[slot])
+}
+
+// appendElement is a := a || x without a copy of the array.
+func (f *frame) appendElement(c *compiled) error {
+	value, err := c.appended(&f.ctx, nil)
+	if err != nil {
+		return err
+	}
+	return f.storeElement(c.appendsTo, len(f.ctx.Params[c.appendsTo].List()), value, c.typ.Element())
 }
 
 // assign assigns a value of any type to a variable or a part of it.
@@ -37,7 +70,7 @@ func (f *frame) assign(t plpgsql.Target, value row.Value, from row.Type) error {
 		return f.set(t.Slot, value, from)
 	}
 	v, whole := &f.vars[t.Slot], f.ctx.Params[t.Slot]
-	if len(t.Path) == 1 && t.Path[0].Index != nil && row.IsArray(v.OID) && v.Check == nil && !nested(whole) {
+	if len(t.Path) == 1 && t.Path[0].Index != nil && f.growsInPlace(t.Slot) {
 		return f.setElement(t.Slot, t.Path[0].Index, value, from)
 	}
 	whole, err := assignment{f, f.program.Vars[t.Slot].Name, value, from}.into(whole, v.Type.Type, t.Path)
@@ -82,11 +115,15 @@ func (f *frame) index(q *plpgsql.SQL, n int) (int, error) {
 
 // setElement assigns to an element of an array of one dimension, in place if nothing else refers to the array.
 func (f *frame) setElement(slot int, subscript *plpgsql.SQL, value row.Value, from row.Type) error {
-	v, list := &f.vars[slot], f.ctx.Params[slot].List()
-	i, err := f.index(subscript, len(list))
+	i, err := f.index(subscript, len(f.ctx.Params[slot].List()))
 	if err != nil {
 		return err
 	}
+	return f.storeElement(slot, i, value, from)
+}
+
+func (f *frame) storeElement(slot, i int, value row.Value, from row.Type) (err error) {
+	v, list := &f.vars[slot], f.ctx.Params[slot].List()
 	if value, err = f.convert(value, from, v.Element()); err != nil {
 		return err
 	}

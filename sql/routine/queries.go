@@ -27,6 +27,9 @@ type compiled struct {
 	typ  row.Type
 	// integer is a faster eval for some expressions, or nil.
 	integer integerFunc
+	// appended computes x for an expression of the form a || x, where a is the array variable in appendsTo. It is nil for any other.
+	appended  expr.Evaluator
+	appendsTo int
 	// effects says that it may change the session, or keep a value beyond its result.
 	effects bool
 }
@@ -81,6 +84,7 @@ func (f *frame) prepare(st *parse.Statement, vars *Variables) (c *compiled, err 
 		c.effects = plan.Volatile(e)
 		e = expr.Fold(e)
 		c.integer = compileInteger(e)
+		c.appended, c.appendsTo = compileAppend(e)
 		c.eval, err = expr.Compile(e)
 	}
 	return c, err

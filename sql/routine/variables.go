@@ -31,6 +31,8 @@ type Variables struct {
 	// Collation is that of the variables of text types. Resolved says that the statement calls routines only by their stored names.
 	Collation string
 	Resolved  bool
+	// Into is plpgsql.SQL.Into.
+	Into bool
 	// Owner is the role that owns the routine.
 	Owner uint32
 	// names and declared are nil for dynamic SQL, which has only $1 and so on.
@@ -44,7 +46,7 @@ type Variables struct {
 
 // Variables returns what a statement of the body sees of the parameters.
 func (fn *Function) Variables(p *plpgsql.Program, q *plpgsql.SQL) *Variables {
-	v := &Variables{Conflict: p.Conflict, Collation: fn.Collation, Resolved: fn.Def.StandardBody != "", Owner: fn.Def.OwnerID(), names: q.Names, declared: p.Vars}
+	v := &Variables{Conflict: p.Conflict, Collation: fn.Collation, Resolved: fn.Def.StandardBody != "", Owner: fn.Def.OwnerID(), Into: q.Into, names: q.Names, declared: p.Vars}
 	for _, t := range fn.Params {
 		v.types = append(v.types, t.Type)
 	}
