@@ -69,7 +69,7 @@ func Analyze(st *parse.Statement, o Options) (plan.Statement, []row.Type, error)
 		a.variables = o.Variables
 	}
 	defer func() { a.o.Context = nil }() // a definition may bind more when it runs
-	s, err := a.statement(st.Tree)
+	s, err := a.statement(a.limitedForInto(st.Tree))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -179,6 +179,8 @@ type analyzer struct {
 	// called has the routines that the text calls, by location. keepsCalls says that none is inlined.
 	called     map[int32]*catalog.Routine
 	keepsCalls bool
+	// checking is set while a check is bound: see PureReachOf.
+	checking bool
 }
 
 func newAnalyzer(st *parse.Statement, o Options) *analyzer {
