@@ -1,0 +1,402 @@
+package schedule
+
+import (
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// Tick numbers the ticks from 1.
+type Tick uint64
+
+// never is after all ticks.
+const never Tick = math.MaxUint64
+
+// Input is a relation that a task reads.
+type Input[T any] struct {
+	Relation delta.RelationID
+	// Producer is the task that computes the relation, or nil for a table or a stream.
+	Producer *Task[T]
+	// Held keeps the producer from passing the reader.
+	Held bool
+}
+
+// edge is an input of a task during the ticks in (after, through].
+type edge[T any] struct {
+	Input[T]
+	reader         *Task[T]
+	after, through Tick
+}
+
+// Task is the place of one view in the schedule.
+type Task[T any] struct {
+	// Value belongs to the caller.
+	Value T
+
+	// at is the end of the last step, and is valid while the task is awake. last is the tick with which the task ends.
+	at, last Tick
+	awake    bool
+	// busy is set during a step or a claim, and queued while the task is in a queue or among the blocked tasks of another task.
+	busy, queued bool
+	inputs       []*edge[T]
+	holders      []*edge[T]
+	blocked      []*Task[T]
+}
+
+// Awake reports whether the task has steps to take or to finish.
+func (t *Task[T]) Awake() bool { return t.awake }
+
+// Busy reports whether the task is in a step or is claimed.
+func (t *Task[T]) Busy() bool { return t.busy }
+
+// Step is the work of a task on the ticks in (From, To].
+type Step[T any] struct {
+	Task     *Task[T]
+	From, To Tick
+	Heavy    bool
+}
+
+// Options connect a Schedule to its driver.
+type Options[T any] struct {
+	// StopAfter returns the first stop after a tick that is not the newest.
+	StopAfter func(Tick) Tick
+	// IsHeavy reports whether a step is expected to be slow.
+	IsHeavy func(Step[T]) bool
+}
+
+// Schedule is the state of all tasks. It is not safe for concurrent use.
+type Schedule[T any] struct {
+	o Options[T]
+	// passed is the last result of Complete.
+	newest, passed Tick
+	boundaries     []Tick
+	awake          map[*Task[T]]struct{}
+	timed          map[*Task[T]]struct{}
+	readers        map[delta.RelationID][]*edge[T]
+	// ready are the tasks whose next step has yet to be examined, and heavy those whose step was found heavy.
+	ready, heavy []*Task[T]
+}
+
+// New returns a Schedule without tasks.
+func New[T any](o Options[T]) *Schedule[T] {
+	return &Schedule[T]{o: o, awake: map[*Task[T]]struct{}{}, timed: map[*Task[T]]struct{}{}, readers: map[delta.RelationID][]*edge[T]{}}
+}
+
+// NewTask returns an idle task without inputs.
+func NewTask[T any](value T) *Task[T] { return &Task[T]{Value: value, last: never} }
+
+// Newest returns the number of the last tick.
+func (s *Schedule[T]) Newest() Tick { return s.newest }
+
+// EndGroup makes the newest tick a boundary.
+func (s *Schedule[T]) EndGroup() {
+	if n := len(s.boundaries); n == 0 || s.boundaries[n-1] != s.newest {
+		s.boundaries = append(s.boundaries, s.newest)
+	}
+}
+
+// SetInputs gives a task other inputs from the next tick on. The newest tick must be a boundary.
+func (s *Schedule[T]) SetInputs(t *Task[T], inputs []Input[T]) {
+	for _, e := range t.inputs {
+		e.through = min(e.through, s.newest)
+	}
+	s.dropEdges(t, s.At(t))
+	for _, in := range inputs {
+		e := &edge[T]{Input: in, reader: t, after: s.newest, through: never}
+		t.inputs = append(t.inputs, e)
+		s.readers[in.Relation] = append(s.readers[in.Relation], e)
+		if in.Held {
+			in.Producer.holders = append(in.Producer.holders, e)
+		}
+	}
+}
+
+// dropEdges forgets the inputs that a task no longer has after a tick.
+func (s *Schedule[T]) dropEdges(t *Task[T], at Tick) {
+	t.inputs = slices.DeleteFunc(t.inputs, func(e *edge[T]) bool {
+		if e.through > at {
+			return false
+		}
+		isEdge := func(other *edge[T]) bool { return other == e }
+		s.readers[e.Relation] = slices.DeleteFunc(s.readers[e.Relation], isEdge)
+		if len(s.readers[e.Relation]) == 0 {
+			delete(s.readers, e.Relation)
+		}
+		if e.Producer != nil {
+			e.Producer.holders = slices.DeleteFunc(e.Producer.holders, isEdge)
+		}
+		return true
+	})
+}
+
+// SetTimed says whether every tick wakes a task, whatever it has changed.
+func (s *Schedule[T]) SetTimed(t *Task[T], timed bool) {
+	if timed && t.last == never {
+		s.timed[t] = struct{}{}
+	} else {
+		delete(s.timed, t)
+	}
+}
+
+// Timed yields the tasks that every tick wakes.
+func (s *Schedule[T]) Timed() iter.Seq[*Task[T]] { return keys(s.timed) }
+
+// Awake yields the tasks that are awake, in no order.
+func (s *Schedule[T]) Awake() iter.Seq[*Task[T]] { return keys(s.awake) }
+
+func keys[T any](set map[*Task[T]]struct{}) iter.Seq[*Task[T]] {
+	return func(yield func(*Task[T]) bool) {
+		for t := range set {
+			if !yield(t) {
+				return
+			}
+		}
+	}
+}
+
+// Advance adds a tick that has changed some relations. It wakes their readers, the tasks in wanted, the timed tasks, and every task
+// that reads the relations of those. wanted must have each task that has new inputs. relationOf returns the relation that a task computes.
+// Advance returns the tasks that were idle.
+func (s *Schedule[T]) Advance(changed []delta.RelationID, wanted []*Task[T], relationOf func(T) delta.RelationID) (woken []*Task[T]) {
+	wake := func(t *Task[T]) {
+		if !t.awake && t.last > s.newest {
+			t.awake, t.at = true, s.newest
+			s.awake[t] = struct{}{}
+			woken = append(woken, t)
+		}
+	}
+	wakeReaders := func(id delta.RelationID) {
+		for t := range s.Readers(id) {
+			wake(t)
+		}
+	}
+	for _, t := range wanted {
+		wake(t)
+	}
+	for t := range s.timed {
+		wake(t)
+	}
+	for _, id := range changed {
+		wakeReaders(id)
+	}
+	for i := 0; i < len(woken); i++ {
+		wakeReaders(relationOf(woken[i].Value))
+		s.enqueue(woken[i])
+	}
+	s.newest++
+	return woken
+}
+
+// EndWith makes a tick the last that a task takes. That tick must be, or become, a boundary.
+func (s *Schedule[T]) EndWith(t *Task[T], last Tick) {
+	t.last = last
+	delete(s.timed, t)
+	for _, e := range t.inputs {
+		e.through = min(e.through, last)
+	}
+	if !t.busy && s.At(t) >= last {
+		s.settle(t)
+	}
+}
+
+// Abandon ends a task that is not busy, wherever it is.
+func (s *Schedule[T]) Abandon(t *Task[T]) { s.EndWith(t, s.At(t)) }
+
+// At returns the last tick that a task has taken.
+func (s *Schedule[T]) At(t *Task[T]) Tick {
+	if t.awake {
+		return t.at
+	}
+	return s.newest
+}
+
+func (s *Schedule[T]) enqueue(t *Task[T]) {
+	if !t.queued {
+		t.queued = true
+		s.ready = append(s.ready, t)
+	}
+}
+
+// Waiting reports whether Next may return a light step, and whether it may return a heavy step.
+func (s *Schedule[T]) Waiting() (light, heavy bool) { return len(s.ready) > 0, len(s.heavy) > 0 }
+
+// Next begins a step of a kind that is allowed, if there is one. Light steps come first. The caller must keep its end a stop, if it is one,
+// until it calls Finish.
+func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
+	for {
+		queue := &s.ready
+		if !light || len(s.ready) == 0 {
+			queue = &s.heavy
+		}
+		if len(*queue) == 0 || queue == &s.heavy && !heavy {
+			return Step[T]{}, false
+		}
+		t := (*queue)[0]
+		*queue = (*queue)[1:]
+		if !t.awake || t.busy { // the end of a claim examines it again
+			t.queued = false
+			continue
+		}
+		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t), Heavy: queue == &s.heavy}
+		if other := s.findObstacle(step); other != nil {
+			other.blocked = append(other.blocked, t)
+		} else if !step.Heavy && s.o.IsHeavy(step) {
+			s.heavy = append(s.heavy, t)
+		} else {
+			t.busy, t.queued = true, false
+			return step, true
+		}
+	}
+}
+
+func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
+	end := s.o.StopAfter(t.at)
+	if i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) {
+		end = min(end, s.boundaries[i])
+	}
+	return end
+}
+
+// findObstacle returns a task that must go on before a step can begin, or nil.
+func (s *Schedule[T]) findObstacle(step Step[T]) *Task[T] {
+	for _, e := range step.Task.inputs {
+		if e.Producer == nil || step.To <= e.after || step.To > e.through {
+			continue
+		}
+		if s.At(e.Producer) < min(step.To, e.Producer.last) || e.Held && e.Producer.busy {
+			return e.Producer
+		}
+	}
+	for _, e := range step.Task.holders {
+		// The holder needs the state as of each of its steps in (after, through] that has an end up to From.
+		if at := s.At(e.reader); e.reader.awake && at < min(step.From, e.through) && e.after < step.From {
+			return e.reader
+		}
+	}
+	return nil
+}
+
+// FindCause returns the task that a task waits for, directly or not. That is the task itself if it waits for no other.
+func (s *Schedule[T]) FindCause(t *Task[T]) *Task[T] {
+	for t.awake && !t.busy {
+		other := s.findObstacle(Step[T]{Task: t, From: t.at, To: t.at + 1})
+		if other == nil {
+			break
+		}
+		t = other
+	}
+	return t
+}
+
+// Finish ends a step.
+func (s *Schedule[T]) Finish(step Step[T]) {
+	t := step.Task
+	t.at, t.busy = step.To, false
+	s.settle(t)
+}
+
+// settle lets a task that has stopped being busy go on, or become idle, and does the same for the tasks that have waited for it.
+func (s *Schedule[T]) settle(t *Task[T]) {
+	s.dropEdges(t, s.At(t))
+	if t.awake && t.at < min(s.newest, t.last) {
+		s.enqueue(t)
+	} else {
+		t.awake = false
+		delete(s.awake, t)
+	}
+	s.unblock(t)
+}
+
+func (s *Schedule[T]) unblock(t *Task[T]) {
+	s.ready = append(s.ready, t.blocked...)
+	t.blocked = t.blocked[:0]
+}
+
+// LetGo ends a task's hold on its inputs.
+func (s *Schedule[T]) LetGo(t *Task[T]) {
+	for _, e := range t.inputs {
+		if e.Held {
+			e.Held = false
+			e.Producer.holders = slices.DeleteFunc(e.Producer.holders, func(other *edge[T]) bool { return other == e })
+		}
+	}
+	s.unblock(t)
+}
+
+// Claim lends a task to the caller between two of its steps, until Unclaim. It reports false while anybody else may use the task's state.
+func (s *Schedule[T]) Claim(t *Task[T]) bool {
+	if t.busy || slices.ContainsFunc(t.holders, func(e *edge[T]) bool { return e.reader.busy }) {
+		return false
+	}
+	t.busy = true
+	return true
+}
+
+// Unclaim ends a claim.
+func (s *Schedule[T]) Unclaim(t *Task[T]) {
+	t.busy = false
+	s.settle(t)
+}
+
+// IsRead reports whether a task needs the changes that a relation has in a tick.
+func (s *Schedule[T]) IsRead(id delta.RelationID, in Tick) bool {
+	return slices.ContainsFunc(s.readers[id], func(e *edge[T]) bool { return e.after < in && in <= e.through })
+}
+
+// Consumed returns the tick up to which no task needs the changes of a relation.
+func (s *Schedule[T]) Consumed(id delta.RelationID) Tick {
+	floor := s.newest
+	for _, e := range s.readers[id] {
+		floor = min(floor, max(s.At(e.reader), e.after))
+	}
+	return floor
+}
+
+// Complete returns the tick that all tasks have taken, and forgets the boundaries up to it.
+func (s *Schedule[T]) Complete() Tick {
+	floor := s.newest
+	for t := range s.awake {
+		floor = min(floor, t.at)
+	}
+	passed, _ := slices.BinarySearch(s.boundaries, floor+1)
+	s.boundaries, s.passed = s.boundaries[passed:], floor
+	return floor
+}
+
+// Passed returns the last result of Complete.
+func (s *Schedule[T]) Passed() Tick { return s.passed }
+
+// InputsOf yields the inputs that a task has in a step.
+func (s *Schedule[T]) InputsOf(step Step[T]) iter.Seq[Input[T]] {
+	return func(yield func(Input[T]) bool) {
+		for _, e := range step.Task.inputs {
+			if e.after < step.To && step.To <= e.through && !yield(e.Input) {
+				return
+			}
+		}
+	}
+}
+
+// Readers yields the tasks that read a relation in the next tick.
+func (s *Schedule[T]) Readers(id delta.RelationID) iter.Seq[*Task[T]] {
+	return func(yield func(*Task[T]) bool) {
+		for _, e := range s.readers[id] {
+			if e.through == never && !yield(e.reader) {
+				return
+			}
+		}
+	}
+}
+
+// Producers yields the tasks that a task reads in the next tick.
+func (s *Schedule[T]) Producers(t *Task[T]) iter.Seq[*Task[T]] {
+	return func(yield func(*Task[T]) bool) {
+		for _, e := range t.inputs {
+			if e.through == never && e.Producer != nil && !yield(e.Producer) {
+				return
+			}
+		}
+	}
+}
