@@ -1,0 +1,224 @@
+package changes
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/sql/ivm"
+)
+
+const (
+	// smallChunk is the size up to which a chunk may exceed the budget, until twice the budget is used. Small chunks are those of the
+	// quick views, which should not pay for a file because a slow view fills the memory.
+	smallChunk = 16 << 10
+	// columnOverhead estimates the memory of an Arrow array apart from its buffers, chunkOverhead that of a chunk in a file, and appendBytes
+	// that of an ivm.Append.
+	columnOverhead = 512
+	chunkOverhead  = 256
+	appendBytes    = 96
+)
+
+// Deltas are the rows of a relation, and beside them what its readers need to know of those rows, such as their watermarks.
+type Deltas = map[delta.RelationID]delta.Delta
+
+// Options describe a Buffer.
+type Options struct {
+	// Memory is the budget in bytes.
+	Memory int64
+	Spill  *spill.Space
+	// Retry runs a write of a file, and may repeat it while the disk is full.
+	Retry func(write func() error) error
+}
+
+// Buffer has the changes of all relations. Its methods may be called from any goroutine.
+type Buffer struct {
+	o     Options
+	files files
+	mu    struct {
+		sync.Mutex
+		queues map[delta.RelationID]*queue
+		memory int64
+		// freed is closed when chunks are next removed. It exists only while somebody waits for it.
+		freed chan struct{}
+	}
+}
+
+// queue has the chunks of one relation, in their order.
+type queue struct {
+	chunks []*Chunk
+	// joined is the result of the last Join, which the relation's other readers usually need too.
+	joined *joined
+}
+
+// Chunk is the change of a relation in one tick, or a part of it.
+type Chunk struct {
+	Tick schedule.Tick
+	// Part says that the change has several chunks.
+	Part bool
+	// Rows counts the relation's rows, Appends the appends that have brought them, and Bytes is their size in memory.
+	Rows, Appends int
+	Bytes         int64
+	// Arrivals divides the rows of the tick's streams among their appends.
+	Arrivals []ivm.Append
+
+	relation delta.RelationID
+	// deltas is nil if the chunk is in a file.
+	deltas Deltas
+	stored *storedChunk
+}
+
+// New returns an empty Buffer.
+func New(o Options) *Buffer {
+	b := &Buffer{o: o, files: files{space: o.Spill}}
+	b.mu.queues = map[delta.RelationID]*queue{}
+	return b
+}
+
+// Add appends a chunk to a relation's changes, and sets its Rows and Bytes. The Buffer keeps the deltas, which nobody may release or change.
+// Readers must not ask for a tick before its last chunk has been added.
+func (b *Buffer) Add(relation delta.RelationID, c Chunk, deltas Deltas) error {
+	c.relation, c.Rows = relation, deltas[relation].Len()
+	for _, d := range deltas {
+		if d.Rows == nil {
+			continue
+		}
+		c.Bytes += int64(processors.Batch{Rows: d.Rows}.Bytes()+8*len(d.Weights)) + d.Rows.NumCols()*columnOverhead
+		for _, column := range d.Rows.Columns() {
+			column.NullN() // an array caches this at its first use, which would be a race between readers
+		}
+	}
+	return b.o.Retry(func() (err error) {
+		if c.deltas = deltas; c.Bytes > 0 && !b.fits(c.Bytes) {
+			c.deltas = nil
+			if c.stored, err = b.files.write(deltas); err != nil {
+				return err
+			}
+		}
+		b.enqueue(&c)
+		return nil
+	})
+}
+
+func (b *Buffer) fits(bytes int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.memory <= b.o.Memory || bytes <= smallChunk && b.mu.memory <= 2*b.o.Memory
+}
+
+func (b *Buffer) enqueue(c *Chunk) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	q := b.mu.queues[c.relation]
+	if q == nil {
+		q = &queue{}
+		b.mu.queues[c.relation] = q
+	}
+	if n := len(q.chunks); n > 0 && q.chunks[n-1].Tick == c.Tick {
+		q.chunks[n-1].Part, c.Part = true, true
+	}
+	q.chunks = append(q.chunks, c)
+	b.mu.memory += c.memory()
+}
+
+func (c *Chunk) memory() int64 {
+	n := chunkOverhead + appendBytes*int64(len(c.Arrivals))
+	if c.stored == nil {
+		n += c.Bytes
+	}
+	return n
+}
+
+// Range returns the chunks of a relation in the ticks (from, to]. They are valid until Trim passes them.
+func (b *Buffer) Range(relation delta.RelationID, from, to schedule.Tick) []*Chunk {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	q := b.mu.queues[relation]
+	if q == nil {
+		return nil
+	}
+	return slices.Clone(q.chunks[q.after(from):q.after(to)])
+}
+
+// CountRows returns the sum of Chunk.Rows over a Range.
+func (b *Buffer) CountRows(relation delta.RelationID, from, to schedule.Tick) (rows int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if q := b.mu.queues[relation]; q != nil {
+		for _, c := range q.chunks[q.after(from):q.after(to)] {
+			rows += c.Rows
+		}
+	}
+	return rows
+}
+
+// after returns the index of the first chunk after a tick.
+func (q *queue) after(t schedule.Tick) int {
+	i, _ := slices.BinarySearchFunc(q.chunks, t, func(c *Chunk, t schedule.Tick) int {
+		if c.Tick <= t {
+			return -1
+		}
+		return 1
+	})
+	return i
+}
+
+// Revoke removes the chunks that a relation has in a tick, which no reader has asked for yet.
+func (b *Buffer) Revoke(relation delta.RelationID, t schedule.Tick) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if q := b.mu.queues[relation]; q != nil {
+		first := q.after(t - 1)
+		b.free(q.chunks[first:])
+		q.chunks = q.chunks[:first]
+	}
+}
+
+// Trim removes the chunks that all readers have taken. consumed returns the tick up to which that holds for a relation.
+func (b *Buffer) Trim(consumed func(delta.RelationID) schedule.Tick) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for id, q := range b.mu.queues {
+		n := q.after(consumed(id))
+		b.free(q.chunks[:n])
+		if q.chunks = q.chunks[n:]; len(q.chunks) == 0 {
+			delete(b.mu.queues, id)
+		}
+	}
+}
+
+func (b *Buffer) free(chunks []*Chunk) {
+	for _, c := range chunks {
+		b.mu.memory -= c.memory()
+		if c.stored != nil {
+			b.files.free(c.stored)
+		}
+	}
+	clear(chunks)
+	if len(chunks) > 0 && b.mu.freed != nil {
+		close(b.mu.freed)
+		b.mu.freed = nil
+	}
+}
+
+// RemoveFiles removes the files whose chunks have been trimmed. Trim leaves that to this method, because it takes long.
+func (b *Buffer) RemoveFiles() { b.files.removeUnused() }
+
+// Usage returns the bytes that the Buffer has in memory and on disk, and a channel that is closed when some of them have been freed.
+func (b *Buffer) Usage() (memory, disk int64, freed <-chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.mu.freed == nil {
+		b.mu.freed = make(chan struct{})
+	}
+	return b.mu.memory, b.files.bytes.Load(), b.mu.freed
+}
+
+// Close removes all chunks. Nobody may use the Buffer any more.
+func (b *Buffer) Close() {
+	b.Trim(func(delta.RelationID) schedule.Tick { return ^schedule.Tick(0) })
+	b.RemoveFiles()
+}

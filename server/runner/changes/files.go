@@ -1,0 +1,167 @@
+package changes
+
+import (
+	"bytes"
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/ipc"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
+	"github.com/miracledb/miracledb/internal/spill"
+)
+
+// fileBytes is the size at which the next chunk begins a new file. A file is removed with its last chunk.
+const fileBytes = 64 << 20
+
+// files has the chunks that do not fit into memory.
+type files struct {
+	space *spill.Space
+	// writing is held while a chunk is written.
+	writing iolock.Mutex
+	// bytes is the size of the files that have chunks.
+	bytes atomic.Int64
+	mu    struct {
+		sync.Mutex
+		// open takes the next chunk, unless it is nil.
+		open   *file
+		unused []*file
+	}
+}
+
+type file struct {
+	*spill.File
+	chunks int
+}
+
+// storedChunk is a chunk in a file, with one block for each delta.
+type storedChunk struct {
+	file   *file
+	deltas []storedDelta
+}
+
+// storedDelta is a delta whose block has its weights, and then its rows as an Arrow IPC stream.
+type storedDelta struct {
+	// Delta has neither rows nor weights.
+	delta.Delta
+	key     delta.RelationID
+	schema  *arrow.Schema
+	weights int
+	block   spill.Block
+}
+
+func (f *files) write(deltas Deltas) (*storedChunk, error) {
+	c := &storedChunk{}
+	var blocks [][]byte
+	for key, d := range deltas {
+		if d.Len() == 0 {
+			continue
+		}
+		block, err := encode(d)
+		if err != nil {
+			return nil, errs.New(errs.Internal, "encoding the changes of relation %d: %w", key, err)
+		}
+		blocks = append(blocks, block)
+		c.deltas = append(c.deltas, storedDelta{Delta: delta.Delta{Relation: d.Relation, From: d.From, To: d.To}, key: key, schema: d.Rows.Schema(), weights: len(d.Weights)})
+	}
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	c.file = f.addChunk()
+	for i, block := range blocks {
+		var err error
+		if c.deltas[i].block, err = c.file.Append(block); err != nil {
+			f.free(c)
+			return nil, err
+		}
+		f.bytes.Add(spill.HeaderBytes + int64(len(block)))
+	}
+	return c, nil
+}
+
+// addChunk returns the file for a new chunk.
+func (f *files) addChunk() *file {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.mu.open == nil || f.mu.open.Size() >= fileBytes {
+		f.mu.open = &file{File: f.space.NewFile("changes")}
+	}
+	f.mu.open.chunks++
+	return f.mu.open
+}
+
+func encode(d delta.Delta) ([]byte, error) {
+	weights, err := binary.Append(nil, binary.NativeEndian, d.Weights)
+	if err != nil {
+		return nil, err
+	}
+	block := bytes.NewBuffer(weights)
+	w := ipc.NewWriter(block, ipc.WithSchema(d.Rows.Schema()))
+	if err := w.Write(d.Rows); err != nil {
+		return nil, err
+	}
+	err = w.Close()
+	return block.Bytes(), err
+}
+
+func (f *files) read(c *storedChunk) (Deltas, error) {
+	deltas := Deltas{}
+	for _, stored := range c.deltas {
+		block, err := c.file.Read(stored.block, nil)
+		if err != nil {
+			return nil, err
+		}
+		if deltas[stored.key], err = stored.decode(block); err != nil {
+			return nil, errs.New(errs.Internal, "decoding the changes of relation %d: %w", stored.key, err)
+		}
+	}
+	return deltas, nil
+}
+
+func (s *storedDelta) decode(block []byte) (delta.Delta, error) {
+	d := s.Delta
+	if s.weights > 0 {
+		d.Weights = make([]int64, s.weights)
+		if _, err := binary.Decode(block, binary.NativeEndian, d.Weights); err != nil {
+			return d, err
+		}
+	}
+	r, err := ipc.NewReader(bytes.NewReader(block[8*s.weights:]))
+	if err != nil {
+		return d, err
+	}
+	rec, err := r.Read()
+	if err != nil {
+		return d, err
+	}
+	d.Rows = array.NewRecord(s.schema, rec.Columns(), rec.NumRows())
+	return d, nil
+}
+
+func (f *files) free(c *storedChunk) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c.file.chunks--
+	if c.file.chunks > 0 {
+		return
+	}
+	if f.mu.open == c.file {
+		f.mu.open = nil
+	}
+	f.bytes.Add(-c.file.Size())
+	f.mu.unused = append(f.mu.unused, c.file)
+}
+
+func (f *files) removeUnused() {
+	f.mu.Lock()
+	unused := f.mu.unused
+	f.mu.unused = nil
+	f.mu.Unlock()
+	for _, one := range unused {
+		one.Close()
+	}
+}

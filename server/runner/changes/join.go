@@ -1,0 +1,145 @@
+package changes
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/workers"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/ivm"
+)
+
+// parallelRows is the number of rows from which the columns of a record are joined side by side.
+const parallelRows = 4096
+
+// Joined is the deltas of consecutive chunks as one change. Its readers must not release or change them.
+type Joined struct {
+	Deltas Deltas
+	// derived has what readers have computed from the deltas for each other.
+	derived sync.Map
+}
+
+// Derive returns the result of compute, which is called once for all readers that have the same key.
+func Derive[T any](j *Joined, key any, compute func() T) T {
+	once, _ := j.derived.LoadOrStore(key, sync.OnceValue(compute))
+	return once.(func() T)()
+}
+
+type joined struct {
+	first, last *Chunk
+	result      func() (*Joined, error)
+}
+
+// Join returns consecutive chunks of one relation as one change.
+func (b *Buffer) Join(chunks []*Chunk) (*Joined, error) {
+	first, last := chunks[0], chunks[len(chunks)-1]
+	b.mu.Lock()
+	q := b.mu.queues[first.relation]
+	j := q.joined
+	if j == nil || j.first != first || j.last != last {
+		j = &joined{first, last, sync.OnceValues(func() (*Joined, error) { return b.join(chunks) })}
+		q.joined = j
+	}
+	b.mu.Unlock()
+	return j.result()
+}
+
+func (b *Buffer) join(chunks []*Chunk) (*Joined, error) {
+	if len(chunks) == 1 && chunks[0].stored == nil {
+		return &Joined{Deltas: chunks[0].deltas}, nil
+	}
+	parts := map[delta.RelationID][]delta.Delta{}
+	for _, c := range chunks {
+		deltas, err := c.deltas, error(nil)
+		if c.stored != nil {
+			if deltas, err = b.files.read(c.stored); err != nil {
+				return nil, err
+			}
+		}
+		for id, d := range deltas {
+			if d.Len() > 0 {
+				parts[id] = append(parts[id], d)
+			}
+		}
+	}
+	j := &Joined{Deltas: Deltas{}}
+	for id, list := range parts {
+		d, err := concatenate(list)
+		if err != nil {
+			return nil, err
+		}
+		for _, column := range d.Rows.Columns() {
+			column.NullN() // as in Add
+		}
+		j.Deltas[id] = d
+	}
+	return j, nil
+}
+
+func concatenate(list []delta.Delta) (d delta.Delta, err error) {
+	if d = list[len(list)-1]; len(list) == 1 {
+		return d, nil
+	}
+	d.From, d.Weights = list[0].From, nil
+	weighted := slices.ContainsFunc(list, func(part delta.Delta) bool { return part.Weights != nil })
+	records := make([]arrow.Record, len(list))
+	for i, part := range list {
+		records[i] = part.Rows
+		for k := 0; weighted && k < part.Len(); k++ {
+			d.Weights = append(d.Weights, part.Weight(k))
+		}
+	}
+	d.Rows, err = Concatenate(records)
+	return d, err
+}
+
+// Concatenate copies records of one schema into a new record.
+func Concatenate(records []arrow.Record) (arrow.Record, error) {
+	rows, columns := int64(0), make([]arrow.Array, records[0].NumCols())
+	for _, rec := range records {
+		rows += rec.NumRows()
+	}
+	copyColumn := func(c int) (err error) {
+		parts := make([]arrow.Array, len(records))
+		for i, rec := range records {
+			parts[i] = rec.Column(c)
+		}
+		columns[c], err = op.Concatenate(parts)
+		return err
+	}
+	var err error
+	if rows >= parallelRows {
+		err = workers.Each(len(columns), copyColumn)
+	}
+	for c := 0; rows < parallelRows && c < len(columns) && err == nil; c++ {
+		err = copyColumn(c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return array.NewRecord(records[0].Schema(), columns, rows), nil
+}
+
+// JoinArrivals returns the Arrivals of consecutive chunks as they divide the joined rows of each stream.
+func JoinArrivals(chunks []*Chunk) []ivm.Append {
+	if len(chunks) == 1 {
+		return chunks[0].Arrivals
+	}
+	var all []ivm.Append
+	before, reached := map[delta.RelationID]int{}, map[delta.RelationID]int{}
+	for _, c := range chunks {
+		for _, a := range c.Arrivals {
+			a.End += before[a.Relation]
+			reached[a.Relation] = max(reached[a.Relation], a.End)
+			all = append(all, a)
+		}
+		for id, end := range reached {
+			before[id] = end
+		}
+	}
+	return all
+}
