@@ -1,31 +1,39 @@
 package views
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Latest holds the newest published version and lets readers wait for a later one. A version is closed when a newer one
-// has been published and its last reader has released it. The zero Latest is empty and ready.
+// Latest holds the published versions and lets readers wait for them. A version is published as soon as it has the tables and streams, and
+// each view that was still at work then arrives in it later. A version is closed when a newer one has been published and its last holder
+// has released it. The zero Latest is empty and ready.
 type Latest[V Snapshot] struct {
 	// Asked, when set, is called whenever a reader looks for a version. It must not block.
 	Asked func()
 	// Keep is how long AcquireAt still finds a shared version after the next one was published.
 	Keep time.Duration
 
+	// expecting counts the readers that wait for nothing but the next version.
+	expecting atomic.Int32
+
 	mu struct {
 		sync.Mutex
+		// open are the versions that are published and not closed, oldest first.
+		open    []*Held[V]
 		current *Held[V]
-		shared  *Held[V]      // the newest version that is not local
-		recent  []kept[V]     // earlier shared versions, oldest first
-		next    chan struct{} // closed and replaced at each Publish
-		closed  bool
+		shared  *Held[V]  // the newest version that is not local
+		recent  []kept[V] // earlier shared versions, oldest first
+		// next is closed at the next publication, completed when a version has got its last view, and a channel of arrived when that view
+		// arrives in a version. Each exists only while somebody waits for it.
+		next, completed chan struct{}
+		arrived         map[delta.RelationID]chan struct{}
+		closed          bool
 	}
 }
 
@@ -40,37 +48,65 @@ type Held[V Snapshot] struct {
 	Value V
 
 	latest *Latest[V]
-	refs   int // guarded by latest.mu
+	// latest.mu guards the rest. missing are the views that have yet to arrive.
+	refs    int
+	missing map[delta.RelationID]struct{}
+	shared  bool
 }
 
 // Hold returns the first hold on a version that is not published. Its last holder closes it.
 func Hold[V Snapshot](v V) *Held[V] { return &Held[V]{Value: v, latest: new(Latest[V]), refs: 1} }
 
-// Publish makes v the newest version; Latest owns it from now on. Versions are published in the order of their
-// Positions.
-func (l *Latest[V]) Publish(v V) error { return l.publish(v, true) }
+// Prepare returns the first hold on a version that lacks some views, and that no reader finds before Publish.
+func (l *Latest[V]) Prepare(v V, missing map[delta.RelationID]struct{}) *Held[V] {
+	return &Held[V]{Value: v, latest: l, refs: 1, missing: missing}
+}
 
-// PublishLocal is Publish for a version at a Position that other replicas may have no version at.
-func (l *Latest[V]) PublishLocal(v V) error { return l.publish(v, false) }
-
-func (l *Latest[V]) publish(v V, shared bool) error {
+// Publish makes a version of Prepare the newest, and takes a hold of its own. Versions are published in the order of their Positions.
+// shared is false at a Position at which other replicas may have no version.
+func (l *Latest[V]) Publish(h *Held[V], shared bool) error {
 	l.mu.Lock()
 	if l.mu.closed {
 		l.mu.Unlock()
-		return v.Close()
+		return nil
 	}
 	old := []*Held[V]{l.mu.current}
-	if l.mu.current = (&Held[V]{Value: v, latest: l, refs: 1}); shared {
+	h.refs++
+	h.shared = shared
+	l.mu.current, l.mu.open = h, append(l.mu.open, h)
+	if shared {
 		old = l.retire(old)
-		l.mu.shared = l.mu.current
-		l.mu.shared.refs++
+		l.mu.shared = h
+		h.refs++
 	}
-	if l.mu.next != nil {
-		close(l.mu.next)
-		l.mu.next = nil
+	notify(&l.mu.next)
+	if len(h.missing) == 0 {
+		notify(&l.mu.completed)
 	}
 	l.mu.Unlock()
 	return release(old)
+}
+
+func notify(waiters *chan struct{}) {
+	if *waiters != nil {
+		close(*waiters)
+		*waiters = nil
+	}
+}
+
+// Arrive says that the version has a view now.
+func (h *Held[V]) Arrive(view delta.RelationID) {
+	l := h.latest
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(h.missing, view)
+	if waiters, ok := l.mu.arrived[view]; ok {
+		close(waiters)
+		delete(l.mu.arrived, view)
+	}
+	if len(h.missing) == 0 {
+		notify(&l.mu.completed)
+	}
 }
 
 // retire keeps the shared version for a while, and appends to old those whose time is over.
@@ -95,66 +131,6 @@ func release[V Snapshot](holds []*Held[V]) (err error) {
 	return err
 }
 
-// Acquire returns the newest version at or after at, waiting for it to be published. The caller releases it.
-// Errors: Canceled when ctx ends first, Unavailable after Close.
-func (l *Latest[V]) Acquire(ctx context.Context, at delta.Position) (*Held[V], error) {
-	return l.acquire(ctx, at, &l.mu.current)
-}
-
-// AcquireShared is Acquire without the versions of PublishLocal.
-func (l *Latest[V]) AcquireShared(ctx context.Context, at delta.Position) (*Held[V], error) {
-	return l.acquire(ctx, at, &l.mu.shared)
-}
-
-// AcquireAt is AcquireShared that prefers the version at exactly that Position, if it is still kept.
-func (l *Latest[V]) AcquireAt(ctx context.Context, at delta.Position) (*Held[V], error) {
-	newest, err := l.AcquireShared(ctx, at)
-	if err != nil || newest.Value.Position() == at {
-		return newest, err
-	}
-	l.mu.Lock()
-	i := slices.IndexFunc(l.mu.recent, func(k kept[V]) bool { return k.held.Value.Position() == at })
-	if i < 0 {
-		l.mu.Unlock()
-		return newest, nil
-	}
-	found := l.mu.recent[i].held
-	found.refs++
-	l.mu.Unlock()
-	if err := newest.Release(); err != nil {
-		return nil, errors.Join(err, found.Release())
-	}
-	return found, nil
-}
-
-func (l *Latest[V]) acquire(ctx context.Context, at delta.Position, newest **Held[V]) (*Held[V], error) {
-	for {
-		if l.Asked != nil {
-			l.Asked()
-		}
-		l.mu.Lock()
-		if l.mu.closed {
-			l.mu.Unlock()
-			return nil, errs.New(errs.Unavailable, "the server is stopping")
-		}
-		if h := *newest; h != nil && !h.Value.Position().Less(at) {
-			h.refs++
-			l.mu.Unlock()
-			return h, nil
-		}
-		if l.mu.next == nil {
-			l.mu.next = make(chan struct{})
-		}
-		next := l.mu.next
-		l.mu.Unlock()
-		select {
-		case <-next:
-		case <-ctx.Done():
-			return nil, errs.New(errs.Canceled, "waiting for the views to reach position %v: %w", at, ctx.Err())
-		}
-	}
-}
-
 // Retain adds a hold: Release must be called once more.
 func (h *Held[V]) Retain() *Held[V] {
 	h.latest.mu.Lock()
@@ -163,12 +139,33 @@ func (h *Held[V]) Retain() *Held[V] {
 	return h
 }
 
+// TryRetain is Retain for a caller without a hold. It reports false if the version is closed.
+func (h *Held[V]) TryRetain() bool {
+	h.latest.mu.Lock()
+	defer h.latest.mu.Unlock()
+	if h.refs > 0 {
+		h.refs++
+	}
+	return h.refs > 0
+}
+
+// IsOpen reports whether the version has a holder.
+func (h *Held[V]) IsOpen() bool {
+	h.latest.mu.Lock()
+	defer h.latest.mu.Unlock()
+	return h.refs > 0
+}
+
 // Release releases the hold. Releasing the last hold on a superseded version closes it.
 func (h *Held[V]) Release() error {
-	h.latest.mu.Lock()
+	l := h.latest
+	l.mu.Lock()
 	h.refs--
 	last := h.refs == 0
-	h.latest.mu.Unlock()
+	if last {
+		l.mu.open = slices.DeleteFunc(l.mu.open, func(other *Held[V]) bool { return other == h })
+	}
+	l.mu.Unlock()
 	if last {
 		return h.Value.Close()
 	}
@@ -184,15 +181,17 @@ func (l *Latest[V]) Close() error {
 		old = append(old, k.held)
 	}
 	l.mu.current, l.mu.shared, l.mu.recent = nil, nil, nil
-	if l.mu.next != nil {
-		close(l.mu.next)
-		l.mu.next = nil
+	notify(&l.mu.next)
+	notify(&l.mu.completed)
+	for _, waiters := range l.mu.arrived {
+		close(waiters)
 	}
+	l.mu.arrived = nil
 	l.mu.Unlock()
 	return release(old)
 }
 
-// Newest is Acquire without the wait. ok is false before the first Publish and after Close.
+// Newest returns the newest version, which may lack views. ok is false before the first Publish and after Close.
 func (l *Latest[V]) Newest() (h *Held[V], ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

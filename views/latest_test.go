@@ -2,8 +2,12 @@ package views_test
 
 import (
 	"context"
+	"errors"
+	"maps"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -24,7 +28,8 @@ func TestLatest(t *testing.T) {
 	var open atomic.Int64
 	publish := func(seq uint64) {
 		open.Add(1)
-		if err := l.Publish(version{seq, &open}); err != nil {
+		h := l.Prepare(version{seq, &open}, nil)
+		if err := errors.Join(l.Publish(h, true), h.Release()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -78,4 +83,69 @@ func TestLatest(t *testing.T) {
 	if open.Load() != 0 {
 		t.Fatalf("%d versions open after Close", open.Load())
 	}
+}
+
+func TestReadersWaitOnlyForTheirViews(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l views.Latest[version]
+		var open atomic.Int64
+		publish := func(seq uint64, shared bool, missing ...delta.RelationID) *views.Held[version] {
+			open.Add(1)
+			set := map[delta.RelationID]struct{}{}
+			for _, id := range missing {
+				set[id] = struct{}{}
+			}
+			h := l.Prepare(version{seq, &open}, set)
+			if err := l.Publish(h, shared); err != nil {
+				t.Fatal(err)
+			}
+			return h
+		}
+		got := map[string]uint64{}
+		var mu sync.Mutex
+		ask := func(name string, seq uint64, n views.Need) {
+			n.At = version{seq: seq}.Position()
+			go func() {
+				if h, err := l.AcquireFor(t.Context(), n); err == nil {
+					mu.Lock()
+					defer mu.Unlock()
+					got[name] = h.Value.seq
+					_ = h.Release()
+				}
+			}()
+		}
+		expect := func(want map[string]uint64) {
+			t.Helper()
+			synctest.Wait()
+			if !maps.Equal(got, want) {
+				t.Fatalf("served %v, want %v", got, want)
+			}
+			clear(got)
+		}
+		first, second, third := publish(1, true), publish(2, true, 7, 8), publish(3, false, 7, 8)
+		ask("tables", 2, views.Need{})
+		ask("old", 1, views.Need{Views: []delta.RelationID{7}})
+		ask("seven", 2, views.Need{Views: []delta.RelationID{7}})
+		ask("both", 2, views.Need{Views: []delta.RelationID{7, 8}})
+		ask("all", 3, views.Need{All: true})
+		ask("shared", 2, views.Need{Shared: true})
+		expect(map[string]uint64{"tables": 3, "old": 1, "shared": 2})
+		if l.IsExpected() {
+			t.Error("readers that wait for views count as waiting for the next version")
+		}
+		second.Arrive(7)
+		expect(map[string]uint64{"seven": 2})
+		third.Arrive(7)
+		second.Arrive(8)
+		expect(map[string]uint64{"both": 2})
+		third.Arrive(8)
+		ask("next", 4, views.Need{})
+		expect(map[string]uint64{"all": 3})
+		if !l.IsExpected() {
+			t.Error("a reader of the next version is not counted")
+		}
+		if err := errors.Join(first.Release(), second.Release(), third.Release(), l.Close()); err != nil || open.Load() != 0 || first.TryRetain() {
+			t.Errorf("%d versions are open: %v", open.Load(), err)
+		}
+	})
 }

@@ -87,12 +87,17 @@ func (s *Subscription) Advance(ctx context.Context, wait bool) (err error) {
 	if wait {
 		to = log.Position{Epoch: s.at.Epoch, Sequence: s.at.Sequence + 1}
 	}
-	if s.held, err = s.bus.Versions.Acquire(ctx, to); err != nil {
+	need := views.Need{At: to}
+	for _, source := range s.sources {
+		need.Views = append(need.Views, source.Relation)
+	}
+	if s.held, err = s.bus.Versions.AcquireFor(ctx, need); err != nil {
 		return err
 	}
 	if v := s.held.Value; v.Replicated && s.hasView(v.Catalog) {
 		s.Close()
-		if s.held, err = s.bus.Versions.AcquireShared(ctx, to); err != nil {
+		need.Shared = true
+		if s.held, err = s.bus.Versions.AcquireFor(ctx, need); err != nil {
 			return err
 		}
 	}

@@ -19,7 +19,7 @@ import (
 
 // restartedAt returns the last Position at which all rows of an append-only view were replaced; zero if there is none.
 func restartedAt(v *version.Version, rel *catalog.Relation) log.Position {
-	if of, ok := v.Columnar.Relation(rel.ID); ok && of.Derived != nil {
+	if of, ok := v.Columns(rel.ID); ok && of.Derived != nil {
 		return of.Derived.Restarted
 	}
 	return log.Position{}
@@ -35,7 +35,7 @@ func Restarted(v *version.Version, rel *catalog.Relation, at log.Position) error
 
 // viewHistory is history for an append-only view. The rows that have replaced earlier rows are no new events, so it leaves them out.
 func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place, fn visitor) error {
-	of, ok := v.Columnar.Relation(r.rel.ID)
+	of, ok := v.Columns(r.rel.ID)
 	if !ok {
 		return nil // it has had no rows
 	}

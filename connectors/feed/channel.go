@@ -160,7 +160,7 @@ func (c *channel) read(ctx context.Context, from log.Position, v *version.Versio
 	if err := cmp.Or(r.valid(ctx), r.running(v)); err != nil {
 		return nil, false, err
 	}
-	if changed, known := v.Changed[r.rel.ID]; known && !from.Less(changed) && !r.gathers(v) {
+	if changed := v.View(r.rel.ID).Changed; !changed.IsZero() && !from.Less(changed) && !r.gathers(v) {
 		return nil, false, nil
 	}
 	w := &writer{span: token{from: from, to: v.At}, mark: r.mark, most: largeBytes, full: func(*Batch) error { return errLarge }}

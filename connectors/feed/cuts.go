@@ -17,10 +17,18 @@ import (
 
 // acquire returns a version at or after a Position, up to which the changes of a relation may be sent.
 func (o *Options) acquire(ctx context.Context, rel *catalog.Relation, at log.Position) (*views.Held[*version.Version], error) {
-	if rel.Kind == catalog.MaterializedView || o.Catalog.Current().Sharded(rel) {
-		return o.Versions.AcquireShared(ctx, at)
+	shared := rel.Kind == catalog.MaterializedView || o.Catalog.Current().Sharded(rel)
+	return o.Versions.AcquireFor(ctx, views.Need{At: at, Views: version.IDs(rel), Shared: shared})
+}
+
+// findUnknown reports whether a Position is the end of a tick, and whether a view was stopped there or has passed it within a step.
+func (o *Options) findUnknown(view *catalog.Relation, at log.Position) (marked, unknown bool, err error) {
+	m, marked, err := o.Views.Marked(at)
+	if err != nil {
+		return false, false, err
 	}
-	return o.Versions.Acquire(ctx, at)
+	interval, err := o.Views.FindUnknown(view.ID, at, m)
+	return marked, interval != nil, err
 }
 
 // atCuts reports whether the relation's past is read at shared cuts only.
@@ -43,9 +51,9 @@ func (f *Feed) Continues(rel *catalog.Relation, from Place) error {
 		needed = append(needed, from.Within)
 	}
 	for _, at := range needed {
-		if m, _, err := f.o.Views.Marked(at); err != nil {
+		if _, unknown, err := f.o.findUnknown(rel, at); err != nil {
 			return err
-		} else if !m.Covers(rel.ID) {
+		} else if unknown {
 			return (&reader{o: &f.o, rel: rel}).notKnown(at)
 		}
 	}
@@ -58,11 +66,15 @@ func (r *reader) nextCut(v *version.Version, at log.Position, outages []outage) 
 		at = created
 	}
 	for {
-		cut, m, err := v.Views.NextMark(at)
+		cut, m, err := r.snapshot(v).NextMark(at)
 		if err != nil || cut.IsZero() {
 			return v.At, err
 		}
-		if m.Covers(r.rel.ID) && !slices.ContainsFunc(outages, func(o outage) bool { return o.from.Less(cut) && cut.Less(o.to) }) {
+		unknown, err := r.snapshot(v).FindUnknown(r.rel.ID, cut, m)
+		if err != nil {
+			return v.At, err
+		}
+		if unknown == nil && !slices.ContainsFunc(outages, func(o outage) bool { return o.from.Less(cut) && cut.Less(o.to) }) {
 			return cut, nil
 		}
 		at = log.Position{Epoch: cut.Epoch, Sequence: cut.Sequence + 1}
@@ -76,7 +88,7 @@ func (r *reader) historyAtCuts(v *version.Version, from Place, fn func(log.Posit
 	if err != nil {
 		return err
 	}
-	return r.o.Views.HistoryInSpans(v.Views, r.rel.ID, from.After, func(at log.Position) (log.Position, error) {
+	return r.o.Views.HistoryInSpans(r.snapshot(v), r.rel.ID, from.After, func(at log.Position) (log.Position, error) {
 		if from.Skip > 0 && !from.Within.Less(at) {
 			return from.Within, nil
 		}

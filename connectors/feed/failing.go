@@ -23,7 +23,7 @@ func (r *reader) outages(v *version.Version, after log.Position) (list []outage,
 		return nil, nil
 	}
 	key, from := version.FailingKey(r.rel.ID), after
-	err = r.o.Views.History(v.Views, version.Failures, after, func(at log.Position, d heap.Difference) error {
+	err = r.o.Views.History(r.snapshot(v), version.Failures, after, func(at log.Position, d heap.Difference) error {
 		switch {
 		case !bytes.Equal(d.Key, key):
 		case d.Old == nil:
@@ -55,7 +55,7 @@ func (r *reader) snapshotAt(v *version.Version, at log.Position) (log.Position, 
 }
 
 func (r *reader) failedAt(v *version.Version, at log.Position) (bool, error) {
-	then, err := v.Views.AsOf(at)
+	then, err := r.snapshot(v).AsOf(at)
 	if err != nil {
 		return false, err
 	}

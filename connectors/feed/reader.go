@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
@@ -52,7 +53,7 @@ func (r *reader) store() *heap.Store {
 // snapshot is that heap in a version.
 func (r *reader) snapshot(v *version.Version) *heap.Snapshot {
 	if r.rel.Kind == catalog.MaterializedView {
-		return v.Views
+		return v.View(r.rel.ID).Rows()
 	}
 	return v.Tables
 }
@@ -64,7 +65,7 @@ func (r *reader) running(v *version.Version) error {
 	} else if view := dist.FindPaused(v, r.rel); view != nil && !r.ownShard {
 		return dist.ErrPaused(view)
 	}
-	if err := v.Broken[r.rel.ID]; err != nil {
+	if err := v.View(r.rel.ID).Broken; err != nil {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query: %v", r.rel.Name, err)
 	}
 	return v.Failure(r.rel)
@@ -80,15 +81,15 @@ func (r *reader) known(ctx context.Context, at log.Position) error {
 	if err := r.behindGap(at); err != nil || r.rel.Kind != catalog.MaterializedView {
 		return err
 	}
-	held, err := r.o.Versions.Acquire(ctx, at)
+	held, err := r.o.Versions.AcquireFor(ctx, views.Need{At: at, Views: version.IDs(r.rel)})
 	if err != nil {
 		return err
 	}
 	replicated, restarted := held.Value.Replicated, Restarted(held.Value, r.rel, at)
-	m, ok, err := r.o.Views.Marked(at)
+	ok, unknown, err := r.o.findUnknown(r.rel, at)
 	switch err = errors.Join(err, held.Release(), restarted); {
 	case err != nil || at.IsZero():
-	case !m.Covers(r.rel.ID), replicated && (!ok || at.Less(r.o.Catalog.Created(r.rel))):
+	case unknown, replicated && (!ok || at.Less(r.o.Catalog.Created(r.rel))):
 		err = r.notKnown(at)
 	case !ok:
 		err = errs.New(errs.NotFound, "%w: the rows of views at %v were lost in a crash", log.ErrHistoryThinned, at)
@@ -148,7 +149,7 @@ func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position
 		if err := Restarted(v, r.rel, at); err != nil {
 			return err
 		}
-		if of, ok := v.Columnar.Relation(r.rel.ID); ok {
+		if of, ok := v.Columns(r.rel.ID); ok {
 			return r.inSharedOrder(v, func(fn visitor) error { return of.RowsAt(ctx, at, r.inserted(fn)) }, fn)
 		}
 		return nil
@@ -176,7 +177,7 @@ func (r *reader) appended(ctx context.Context, v *version.Version, from, to log.
 	if !r.rel.OnlyAdds() {
 		return ingest.Appended(ctx, r.o.Log, r.rel, nil, from, to, numbered(fn))
 	}
-	of, ok := v.Columnar.Relation(r.rel.ID)
+	of, ok := v.Columns(r.rel.ID)
 	if !ok {
 		return nil // it has had no rows
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -73,7 +74,7 @@ func compareHeads(a, b *shardAnswer) int {
 var errUnread = errors.New("the rest of the answer is not read")
 
 func (r *reader) merge(ctx context.Context, q *shardRequest, fn visitor) error {
-	team, err := r.o.convene(ctx, q.To)
+	team, err := r.o.convene(ctx, q.To, r.rel.ID)
 	if err != nil {
 		return err
 	}
@@ -117,10 +118,10 @@ func (r *reader) merge(ctx context.Context, q *shardRequest, fn visitor) error {
 // convenePatience bounds the wait for a shared cut and for the shards. No cut comes while there is no writer.
 const convenePatience = 30 * time.Second
 
-func (o *Options) convene(ctx context.Context, at log.Position) (*dist.Team, error) {
+func (o *Options) convene(ctx context.Context, at log.Position, relation delta.RelationID) (*dist.Team, error) {
 	ctx, cancel := context.WithTimeout(ctx, convenePatience)
 	defer cancel()
-	return o.Shards.Convene(ctx, o.Versions, at)
+	return o.Shards.Convene(ctx, o.Versions, at, relation)
 }
 
 func (r *reader) visit(a *shardAnswer, shards int, fn visitor) (err error) {

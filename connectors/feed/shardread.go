@@ -45,11 +45,15 @@ const messageBytes = 256 << 10
 
 // shardStream is what each shard does for the readers of a sharded relation.
 func (o *Options) shardStream() dist.Stream {
-	return dist.Stream{Method: "feed.Read", Answer: func(ctx context.Context, v *version.Version, body []byte, send func([]byte) error) error {
+	return dist.Stream{Method: "feed.Read", Answer: func(ctx context.Context, held dist.Version, body []byte, send func([]byte) error) error {
 		var q shardRequest
 		if err := json.Unmarshal(body, &q); err != nil {
 			return err
 		}
+		if err := held.Await(ctx, q.Relation); err != nil {
+			return err
+		}
+		v := held.Value
 		rel, ok := v.Catalog.ByID(q.Relation)
 		if !ok {
 			return errs.New(errs.NotFound, "the relation was dropped or replaced while its changes were followed")
@@ -145,7 +149,7 @@ func (r *reader) checkShard(v *version.Version, q *shardRequest) error {
 		return nil
 	}
 	for _, at := range []log.Position{first, q.To} {
-		if m, _, err := r.o.Views.Marked(at); err != nil || !m.Covers(r.rel.ID) {
+		if _, unknown, err := r.o.findUnknown(r.rel, at); err != nil || unknown {
 			return cmp.Or(err, r.notKnown(at))
 		}
 	}

@@ -50,7 +50,7 @@ func (s Stored) Differs(ctx context.Context, from, to *version.Version) bool {
 }
 
 func (s Stored) living(v *version.Version) int64 {
-	if of, ok := v.Columnar.Relation(s.r.rel.ID); ok {
+	if of, ok := v.Columns(s.r.rel.ID); ok {
 		return of.Rows
 	}
 	return 0

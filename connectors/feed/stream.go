@@ -17,7 +17,7 @@ func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.
 	if err := cmp.Or(f.o.Catalog.Incomplete(rel), (&reader{o: &f.o, rel: rel}).running(v), Restarted(v, rel, after)); err != nil {
 		return err
 	}
-	of, ok := v.Columnar.Relation(rel.ID)
+	of, ok := v.Columns(rel.ID)
 	if !ok {
 		return nil // it has had no rows
 	}

@@ -75,7 +75,7 @@ type change struct {
 
 // last is when a row of the relation changed last; nil: never, or nobody knows any more.
 func (c *changes) last(ctx context.Context, v *version.Version, rel *catalog.Relation) *time.Time {
-	at, end := v.Changed[rel.ID], int64(0)
+	at, end := v.View(rel.ID).Changed, int64(0)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	known, ok := c.mu.byID[rel.ID]

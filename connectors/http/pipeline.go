@@ -24,7 +24,7 @@ type Flow struct {
 	Entries int     `json:"state_entries,omitempty" doc:"entries in the view's state"`
 	State   int64   `json:"state_bytes,omitempty"`
 
-	OwnLag    float64  `json:"own_lag_ms,omitempty" doc:"how long a step of the view takes, which is its part of lag_ms"`
+	OwnLag    float64  `json:"own_lag_ms,omitempty" doc:"how long a step of the view takes"`
 	CPU       float64  `json:"cpu_ms,omitempty" doc:"CPU time since the view's circuit was opened"`
 	Load      float64  `json:"cpu_load,omitempty" doc:"share of one processor, over the last ten seconds"`
 	Unbounded []string `json:"unbounded,omitempty" doc:"a warning for each part of the state that grows without bound"`
@@ -68,10 +68,13 @@ func registerPipeline(api huma.API, o Options) {
 			defer func() { _ = held.Release() }()
 			out := &pipelineOutput{}
 			out.Body.Nodes, out.Body.Edges = []pipelineNode{}, []pipelineEdge{}
-			lag := int64(0)
-			if first, behind := timeOf(ctx, o.Log, held.Value.At); behind {
-				lag = max(1, time.Since(first).Milliseconds())
+			lagAt := func(at log.Position) int64 {
+				if first, behind := timeOf(ctx, o.Log, at); behind {
+					return max(1, time.Since(first).Milliseconds())
+				}
+				return 0
 			}
+			lag := lagAt(held.Value.At)
 			before, _ := o.Log.PositionAt(time.Now().Add(-rateWindow)) // zero: the log is younger
 			snap := o.Catalog.Current().In(catalog.DatabaseID)
 			for _, rel := range snap.Relations() {
@@ -104,7 +107,12 @@ func registerPipeline(api huma.API, o Options) {
 				if f, ok := o.Flow(rel.ID); ok && v.measures(rel) {
 					n.Flow = f
 				}
-				n.Stopped = cmp.Or(v.Reason(rel, held.Value.Broken[rel.ID]), v.Failure(held.Value, rel))
+				version.Inspect(o.Versions, rel, func(at *version.Version) {
+					n.Stopped = cmp.Or(v.Reason(rel, at.View(rel.ID).Broken), v.Failure(at, rel))
+					if at.At.Less(held.Value.At) {
+						n.Lag = lagAt(at.At)
+					}
+				})
 				out.Body.Nodes = append(out.Body.Nodes, n)
 				out.Body.Edges = append(out.Body.Edges, reads(snap, v, rel, n.ID)...)
 			}

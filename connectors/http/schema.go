@@ -91,9 +91,13 @@ func registerSchema(api huma.API, o Options) {
 			r := describe(snap, rel)
 			if v.measures(rel) {
 				r.measure(&o, snap, rel)
-				r.Changed = changes.last(ctx, held.Value, rel)
 			}
-			r.Stopped = cmp.Or(v.Reason(rel, held.Value.Broken[rel.ID]), v.Failure(held.Value, rel))
+			version.Inspect(o.Versions, rel, func(at *version.Version) {
+				if v.measures(rel) {
+					r.Changed = changes.last(ctx, at, rel)
+				}
+				r.Stopped = cmp.Or(v.Reason(rel, at.View(rel.ID).Broken), v.Failure(at, rel))
+			})
 			out.Body.Relations = append(out.Body.Relations, r)
 		}
 		return out, nil

@@ -85,6 +85,14 @@ func samples(n plan.Node) (limited bool) {
 
 // compute brings the pending changes of all results to a version. Its error ends the group.
 func (g *group) compute(ctx context.Context, from *version.Version, to held) error {
+	// Another group may have chosen the version, and functions read further relations.
+	needed := version.IDs(g.plan.Relations...)
+	for r := range g.outside {
+		needed = append(needed, version.IDs(r.reads.Relations...)...)
+	}
+	if err := to.Await(ctx, needed...); err != nil {
+		return err
+	}
 	for _, rel := range g.plan.Relations {
 		if err := g.hub.o.Feed.Stored(rel).Readable(to.Value); err != nil {
 			return err

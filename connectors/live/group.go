@@ -86,7 +86,7 @@ func (g *group) furthest() held {
 // acquire waits for a version. The members of a cluster agree on the rows of materialized views only at shared cuts, and any group may
 // share a connection with a group that reads such a view.
 func (g *group) acquire(ctx context.Context, at log.Position) (held, error) {
-	return g.hub.o.Versions.AcquireShared(ctx, at)
+	return g.hub.o.Versions.AcquireFor(ctx, views.Need{At: at, Views: version.IDs(g.plan.Relations...), Shared: true})
 }
 
 func (g *group) run(ctx context.Context, arguments row.Row) (err error) {

@@ -20,6 +20,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -106,7 +107,11 @@ func (j *job) source(ctx context.Context) (s iceberg.Source, err error) {
 
 // round exports all members at one Position. defined is false when the job must end or start again.
 func (e *exporter) round(ctx context.Context) (defined bool, err error) {
-	held, err := e.o.Bus.Versions.AcquireShared(ctx, e.o.Log.End())
+	need := views.Need{At: e.o.Log.End(), Shared: true}
+	for _, m := range e.members {
+		need.Views = append(need.Views, m.Relation, m.Published())
+	}
+	held, err := e.o.Bus.Versions.AcquireFor(ctx, need)
 	if err != nil {
 		return false, err
 	}
@@ -177,7 +182,7 @@ func (e *exporter) exportMember(ctx context.Context, v *version.Version, i int, 
 		return errs.New(errs.Internal, "relation %d of a publication does not exist", e.members[i].Relation)
 	}
 	err := e.o.Allowed(e.publication.OwnerID(), rel, "")
-	if err == nil && rel.Kind == catalog.MaterializedView && e.o.Views.DurablePosition().Less(v.Changed[rel.ID]) {
+	if err == nil && rel.Kind == catalog.MaterializedView && e.o.Views.DurablePosition().Less(v.View(rel.ID).Changed) {
 		err = e.o.Views.Flush()
 	}
 	if err == nil {

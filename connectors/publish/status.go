@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -65,7 +66,7 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 
 // Unfit returns why this node, which has become the leader, cannot continue a publication that another member could; nil if it can continue all.
 func (p *Publisher) Unfit(ctx context.Context) (err error) {
-	held, err := p.o.Bus.Versions.Acquire(ctx, p.o.Log.End())
+	held, err := p.o.Bus.Versions.AcquireFor(ctx, views.Need{At: p.o.Log.End()})
 	if err != nil {
 		return err
 	}
@@ -75,7 +76,10 @@ func (p *Publisher) Unfit(ctx context.Context) (err error) {
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
 		pub := snap.PublicationByID(m.Publication)
 		if rel, ok := snap.ByID(m.Relation); ok && pub != nil && pub.Is("enabled") {
-			if err := cmp.Or(held.Value.Broken[rel.ID], p.o.Bus.Feed.Continues(rel, p.ledger.of(m).Place)); err != nil {
+			if err := held.Await(ctx, rel.ID); err != nil {
+				return err
+			}
+			if err := cmp.Or(held.Value.View(rel.ID).Broken, p.o.Bus.Feed.Continues(rel, p.ledger.of(m).Place)); err != nil {
 				return fmt.Errorf("publication %q cannot continue with %q on this node: %w", pub.Name, rel.Name, err)
 			}
 		}

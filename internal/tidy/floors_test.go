@@ -14,15 +14,15 @@ const module = "github.com/miracledb/miracledb/"
 // rows lists the packages floor by floor, and on each floor from left to right: a package imports lower floors, its own
 // tree's root, and packages left of it. "tree/..." stands for a package and all below it.
 var rows = [][]string{
-	{"internal/errs", "internal/varint", "internal/regex", "internal/limit", "internal/clock", "internal/ratelimit", "internal/workers", "internal/ports", "internal/vfs", "internal/lsm", "internal/spill", "internal/malloc", "internal/certs", "internal/peers", "internal/testenv/...", "internal/tidy"},
+	{"internal/errs", "internal/varint", "internal/regex", "internal/limit", "internal/clock", "internal/ratelimit", "internal/workers", "internal/iolock", "internal/ports", "internal/vfs", "internal/lsm", "internal/spill", "internal/malloc", "internal/certs", "internal/peers", "internal/testenv/...", "internal/tidy"},
 	{"internal/schema", "internal/row", "internal/row/...", "internal/delta"},
 	{"log", "log/record", "log/topics", "log/admission", "log/aborted", "log/segment", "log/journal", "log/raft", "log/commits", "log/keys", "log/broker", "log/broker/brokertest", "log/external", "log/logtest", "log/anomaly", "log/group", "log/share", "log/access", "log/schemas", "log/kafka", "log/kafka/ecosystem"},
-	{"processors", "processors/state", "processors/op", "processors/circuit"},
+	{"processors", "processors/state", "processors/op", "processors/circuit", "processors/schedule"},
 	{"views", "views/catalog", "views/rows", "views/heap", "views/columnar", "views/version", "views/viewstest"},
 	{"sql", "sql/auth", "sql/parse", "sql/expr", "sql/plan", "sql/optimize", "sql/parametric", "sql/statistics", "sql/physical", "sql/ingest", "sql/exec", "sql/ivm/vector", "sql/ivm", "sql/duck/...", "sql/dist", "sql/plpgsql", "sql/routine", "sql/bind", "sql/bind/ddl", "sql/txn", "sql/txn/txntest", "sql/write", "sql/temporary", "sql/settings", "sql/pgcatalog", "sql/route", "sql/schemachange", "sql/session", "sql/pgwire", "sql/pgwire/programs", "sql/logictest", "sql/isolationtest", "sql/historytest"},
 	{"backup"},
 	{"connectors/...", "features/..."},
-	{"deploy", "server/runner/tick", "server/runner/apply", "server/runner/maintain", "server/runner/exchange", "server/runner", "server/node", "server/node/nodetest", "server/node/tests/...", "server/simulation/machine", "server/simulation", "server/bench/flights", "server/bench", "server/cli"},
+	{"deploy", "server/runner/changes", "server/runner/tick", "server/runner/apply", "server/runner/maintain", "server/runner/exchange", "server/runner", "server/node", "server/node/nodetest", "server/node/tests/...", "server/simulation/machine", "server/simulation", "server/bench/flights", "server/bench", "server/cli"},
 	{"cmd/..."},
 }
 

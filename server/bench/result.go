@@ -15,6 +15,7 @@ type Figures struct {
 	QPS             float64 `json:"qps,omitempty"`
 	P50             float64 `json:"p50_ms,omitempty"`
 	P99             float64 `json:"p99_ms,omitempty"`
+	Longest         float64 `json:"longest_ms,omitempty"`
 	PeakRSS         float64 `json:"peak_rss_mb,omitempty"` // MiB
 	Seconds         float64 `json:"seconds,omitempty"`
 	Size            float64 `json:"size_mb,omitempty"` // MiB on disk

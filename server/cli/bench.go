@@ -18,7 +18,7 @@ import (
 func newBench() *cobra.Command {
 	return parent("bench", "Run a benchmark against a comparable system", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchRestore(),
 		newBenchShards(), newBenchTimeseries(), newBenchTPCC(), newBenchTPCH(), newBenchEvents(), newBenchProduce(),
-		newBenchNexmark(), newBenchState(), newBenchTPCHViews(), newBenchViews())
+		newBenchNeighbours(), newBenchNexmark(), newBenchState(), newBenchTPCHViews(), newBenchViews())
 }
 
 func newBenchFlights() *cobra.Command {
@@ -163,6 +163,9 @@ func printBench(cmd *cobra.Command, r *bench.Result) error {
 		return err
 	}
 	if err := printCosts(out, cases); err != nil {
+		return err
+	}
+	if err := printLongest(out, cases); err != nil {
 		return err
 	}
 	if r.PeakRSS > 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/registry"
 	"github.com/miracledb/miracledb/connectors/webhook"
 	"github.com/miracledb/miracledb/internal/certs"
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -125,6 +126,8 @@ type Config struct {
 	MaxTransaction limit.Bytes
 	// Spill says from when on what is gathered goes to disk. Tests lower it.
 	Spill Spill
+	// BeforeStep lets tests make a view slow: see runner.Options.
+	BeforeStep func(context.Context, delta.RelationID)
 	// Pace is how long small commits gather before they are applied: see runner.Options. Tests raise it.
 	Pace time.Duration
 	// EngineMemory bounds the analytical engine; 0: nearly a quarter of Memory.
@@ -158,6 +161,7 @@ type Spill struct {
 	State       bool          // views keep no state in memory between steps: see runner.Options
 	Checkpoint  int64         // records after which the views are saved: see runner.Options
 	Circuit     circuit.Sizes // of the pieces and partitions of circuits: see runner.Options
+	Changes     limit.Bytes   // of the changes that wait for views: see runner.Options
 }
 
 // Cluster is what a Kafka cluster knows a node by.

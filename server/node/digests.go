@@ -42,7 +42,7 @@ func (n *Node) digests(ctx context.Context, from log.Position) (_ log.Position, 
 	v := held.Value
 	unchanged, ends := map[delta.RelationID]maintain.Digest{}, map[delta.RelationID]int64{}
 	for _, rel := range v.Catalog.Relations() {
-		same := rel.Kind == catalog.MaterializedView && !c.at.Less(v.Changed[rel.ID])
+		same := rel.Kind == catalog.MaterializedView && !c.at.Less(v.View(rel.ID).Changed)
 		if (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) && len(rel.ForeignKeys) == 0 && !rel.Expires() { // only its own records change it
 			if ends[rel.ID], err = n.endOf(rel.Topic, v.At); err != nil {
 				return from, nil, err

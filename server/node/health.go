@@ -17,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 const (
@@ -183,30 +184,45 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 	}
 	if n.Runner.Recovering() {
 		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "the views are recovering",
-			Hint: "Producers, consumers and tables are served. Reads of streams and views wait until they have caught up with the log."})
+			Hint: "Producers, consumers and tables are served. Each stream and view can be read once it has caught up with the log."})
 		return
 	}
-	held, err := n.Versions.Acquire(ctx, log.Position{})
-	if err != nil {
-		return
-	}
-	defer func() { _ = held.Release() }()
-	f := httpapi.FreshnessOf(ctx, n.Log, held.Value.At)
-	h.FreshAt = &f.FreshAt
-	if late := time.Since(f.FreshAt); late > lateViews {
+	h.FreshAt = new(httpapi.FreshnessOf(ctx, n.Log, n.Runner.Complete()).FreshAt)
+	if late := time.Since(httpapi.FreshnessOf(ctx, n.Log, n.Runner.Published()).FreshAt); late > lateViews {
 		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "tables and views are " + late.Round(time.Second).String() + " behind the log"})
 	}
 	for _, s := range n.Runner.Status() {
-		if rel, err := s.Relation, cmp.Or(dist.Stopped(held.Value, s.Relation), s.Broken); err != nil && v.Sees(rel) {
-			h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)),
-				Hint: "Remove the cause, then run CREATE OR REPLACE MATERIALIZED VIEW."})
-		} else if !s.Backfilling && v.Sees(rel) {
-			h.Alarms = append(h.Alarms, faultAlarms(held.Value, rel, v)...)
-			for _, w := range s.Lateness {
-				h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q: %s", rel.Name, w.Text), Hint: w.Hint})
-			}
+		if v.Sees(s.Relation) {
+			version.Inspect(n.Versions, s.Relation, func(at *version.Version) { h.Alarms = append(h.Alarms, viewAlarms(at, &s, v)...) })
 		}
 	}
+}
+
+// viewAlarms returns the alarms of one view.
+func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer) (alarms []httpapi.Alarm) {
+	rel := s.Relation
+	if err := cmp.Or(dist.Stopped(at, rel), s.Broken); err != nil {
+		return []httpapi.Alarm{{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)),
+			Hint: "Remove the cause, then run CREATE OR REPLACE MATERIALIZED VIEW."}}
+	}
+	if !s.Backfilling {
+		alarms = faultAlarms(at, rel, v)
+		for _, w := range s.Lateness {
+			alarms = append(alarms, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q: %s", rel.Name, w.Text), Hint: w.Hint})
+		}
+	}
+	if s.Lag <= lateViews {
+		return alarms
+	}
+	late := httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q is %v behind the log", rel.Name, s.Lag.Round(time.Second)),
+		Hint: "Its readers wait for it. EXPLAIN shows which of its operators takes the time."}
+	if s.WaitsFor != nil {
+		late.Hint = "It waits for another view."
+	}
+	if s.WaitsFor != nil && v.Sees(s.WaitsFor) {
+		late.Hint = fmt.Sprintf("It waits for view %q.", s.WaitsFor.Name)
+	}
+	return append(alarms, late)
 }
 
 // shardAlarms names the sharded streams whose topics have got more partitions.

@@ -3,8 +3,11 @@ package node
 import (
 	"cmp"
 	"context"
+	"slices"
+	"sync"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -22,18 +25,32 @@ func (n *Node) recoveryPatience() time.Duration {
 	return cmp.Or(n.config.RecoveryPatience, 3*time.Second)
 }
 
-// newThrottle returns the hook that bounds the lag of views; nil: there is no bound. Topics without a relation cost the views nothing.
+// newThrottle returns the hook that bounds the lag of views; nil: there is no bound. A producer waits only for the views that
+// are computed from the relations which it writes.
 func (n *Node) newThrottle() log.AdmissionHook {
 	if n.config.MaxViewLag == 0 {
 		return nil
 	}
-	throttle := runner.NewThrottle(n.config.MaxViewLag, func() log.Position { return n.Runner.Published() })
+	var throttles sync.Map // by relation
+	var admit func(context.Context, []delta.RelationID, log.Append, func(log.Append) (*log.Ticket, error)) (*log.Ticket, error)
+	admit = func(ctx context.Context, ids []delta.RelationID, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
+		if len(ids) == 0 {
+			return submit(a)
+		}
+		throttle, ok := throttles.Load(ids[0])
+		if !ok {
+			throttle, _ = throttles.LoadOrStore(ids[0], runner.NewThrottle(n.config.MaxViewLag, func() log.Position { return n.Runner.Taken(ids[0]) }))
+		}
+		return throttle.(*runner.Throttle).Admit(ctx, a, func(a log.Append) (*log.Ticket, error) { return admit(ctx, ids[1:], a, submit) })
+	}
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
+		var ids []delta.RelationID
 		for _, b := range a.Batches {
 			if rel, ok := n.Catalog.Current().ByTopic(b.Partition.Topic); ok && (rel.Kind == catalog.Stream || rel.Kind == catalog.Table) {
-				return throttle.Admit(ctx, a, submit)
+				ids = append(ids, rel.ID)
 			}
 		}
-		return submit(a)
+		slices.Sort(ids) // so that two appends never wait for each other
+		return admit(ctx, slices.Compact(ids), a, submit)
 	}
 }

@@ -148,7 +148,7 @@ func (m *metrics) observe(n *Node) {
 	m.addGauge("miracledb_log_sequence", "Sequence of the newest durable append.",
 		func() float64 { return float64(n.Log.End().Sequence) })
 	m.addGauge("miracledb_views_sequence", "Sequence up to which the published version of the views has followed.",
-		func() float64 { return float64(n.Runner.Published().Sequence) })
+		func() float64 { return float64(n.Runner.Complete().Sequence) })
 	m.registry.MustRegister(viewFaults{n}, viewUsage{n}, changeMetrics{n}, resources{n})
 	m.observeLiveQueries(n)
 	m.addGauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.term().database.Activities())) })

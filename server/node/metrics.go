@@ -100,7 +100,7 @@ func (r resources) Collect(to chan<- prometheus.Metric) {
 }
 
 func (n *Node) viewsLag() time.Duration {
-	at := n.Runner.Published()
+	at := n.Runner.Complete()
 	if !at.Less(n.Log.End()) {
 		return 0
 	}

@@ -307,8 +307,8 @@ func (n *Node) openSQL() (err error) {
 	if n.traits.failsOver {
 		markTime = nil // a leader's runner gets the term's handle
 	}
-	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.sharedTicks, LocalLog: !n.traits.externalLog,
-		EvictAlways: n.config.Spill.State, Frozen: n.traits.frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.fs, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
+	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.sharedTicks,
+		ChangeMemory: n.config.Spill.Changes, BeforeStep: n.config.BeforeStep, EvictAlways: n.config.Spill.State, Frozen: n.traits.frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.fs, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, Spill: n.spill, WithoutViews: n.config.WithoutViews,

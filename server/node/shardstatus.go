@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/raft"
 	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/views"
 )
 
 const (
@@ -102,7 +103,7 @@ func (s *shardSet) ownReport(ctx context.Context) shardReport {
 	if log.Recovering(s.recovered) != nil {
 		return r
 	}
-	if held, err := s.Versions.Acquire(ctx, log.Position{}); err == nil {
+	if held, err := s.Versions.AcquireFor(ctx, views.Need{}); err == nil {
 		r.Position = held.Value.At
 		_ = held.Release()
 	}

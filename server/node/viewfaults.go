@@ -1,14 +1,11 @@
 package node
 
 import (
-	"context"
 	"fmt"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	httpapi "github.com/miracledb/miracledb/connectors/http"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -20,7 +17,7 @@ func faultAlarms(at *version.Version, rel *catalog.Relation, v httpapi.Viewer) [
 		return []httpapi.Alarm{{Severity: "error", Message: fmt.Sprintf("view %q has an error: %s", rel.Name, reason),
 			Hint: "Correct the rows that miracledb_view_faults lists; the view then resumes by itself."}}
 	}
-	if n, _ := at.Views.Count(version.FaultsOf(rel.ID)); n > 0 {
+	if n, _ := at.View(rel.ID).Rows().Count(version.FaultsOf(rel.ID)); n > 0 {
 		return []httpapi.Alarm{{Severity: "warning", Message: fmt.Sprintf("view %q has set failing rows aside", rel.Name), Hint: "miracledb_view_faults lists them."}}
 	}
 	return nil
@@ -43,33 +40,26 @@ func (viewFaults) Describe(to chan<- *prometheus.Desc) {
 	to <- stoppedMetric
 }
 
-// metricsPatience is how long a scrape waits for the first version during recovery.
-const metricsPatience = 10 * time.Millisecond
-
 func (c viewFaults) Collect(to chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(context.Background(), metricsPatience)
-	defer cancel()
-	held, err := c.n.Versions.Acquire(ctx, log.Position{})
-	if err != nil {
-		return
+	snap := c.n.Catalog.Current()
+	for _, rel := range snap.Relations() {
+		if database, ok := snap.DatabaseByID(auth.DatabaseOf(rel)); ok && rel.Kind == catalog.MaterializedView {
+			version.Inspect(c.n.Versions, rel, func(v *version.Version) { collectFaults(to, v, rel, database.Name) })
+		}
 	}
-	defer func() { _ = held.Release() }()
-	v := held.Value
-	for _, rel := range v.Catalog.Relations() {
-		database, ok := v.Catalog.DatabaseByID(auth.DatabaseOf(rel))
-		if !ok || rel.Kind != catalog.MaterializedView {
-			continue
-		}
-		count, _ := v.Views.Count(version.FaultsOf(rel.ID))
-		failing, stopped := 0.0, 0.0
-		if v.Broken[rel.ID] != nil {
-			stopped = 1
-		}
-		to <- prometheus.MustNewConstMetric(stoppedMetric, prometheus.GaugeValue, stopped, database.Name, relationLabel(rel))
-		if stopped == 1 || v.Failure(rel) != nil {
-			failing = 1
-		}
-		to <- prometheus.MustNewConstMetric(faultsMetric, prometheus.GaugeValue, float64(count), database.Name, relationLabel(rel))
-		to <- prometheus.MustNewConstMetric(failingMetric, prometheus.GaugeValue, failing, database.Name, relationLabel(rel))
+}
+
+func collectFaults(to chan<- prometheus.Metric, v *version.Version, rel *catalog.Relation, database string) {
+	view := v.View(rel.ID)
+	count, _ := view.Rows().Count(version.FaultsOf(rel.ID))
+	failing, stopped := 0.0, 0.0
+	if view.Broken != nil {
+		stopped = 1
 	}
+	if stopped == 1 || v.Failure(rel) != nil {
+		failing = 1
+	}
+	to <- prometheus.MustNewConstMetric(stoppedMetric, prometheus.GaugeValue, stopped, database, relationLabel(rel))
+	to <- prometheus.MustNewConstMetric(faultsMetric, prometheus.GaugeValue, float64(count), database, relationLabel(rel))
+	to <- prometheus.MustNewConstMetric(failingMetric, prometheus.GaugeValue, failing, database, relationLabel(rel))
 }

@@ -13,7 +13,9 @@ import (
 var (
 	viewCPUMetric = prometheus.NewDesc("miracledb_view_cpu_seconds_total", "CPU time that a materialized view has taken since its circuit was opened.",
 		[]string{"database", "relation"}, nil)
-	viewLagMetric = prometheus.NewDesc("miracledb_view_own_lag_seconds", "How long a step of a materialized view takes, which is its part of the lag of all views.",
+	viewLagMetric = prometheus.NewDesc("miracledb_view_own_lag_seconds", "How long a step of a materialized view takes.",
+		[]string{"database", "relation"}, nil)
+	viewBehindMetric = prometheus.NewDesc("miracledb_view_lag_seconds", "Age of the oldest change that a materialized view has yet to take.",
 		[]string{"database", "relation"}, nil)
 	operatorCPUMetric = prometheus.NewDesc("miracledb_view_operator_cpu_seconds_total", "CPU time of one operator of a materialized view, by its number in EXPLAIN.",
 		[]string{"database", "relation", "operator"}, nil)
@@ -25,7 +27,7 @@ var (
 type viewUsage struct{ n *Node }
 
 func (viewUsage) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{viewCPUMetric, viewLagMetric, operatorCPUMetric, operatorLagMetric} {
+	for _, d := range []*prometheus.Desc{viewCPUMetric, viewLagMetric, viewBehindMetric, operatorCPUMetric, operatorLagMetric} {
 		to <- d
 	}
 }
@@ -50,6 +52,7 @@ func (c viewUsage) Collect(to chan<- prometheus.Metric) {
 func collectViewUsage(to chan<- prometheus.Metric, s *version.Status, database, relation string) {
 	to <- prometheus.MustNewConstMetric(viewCPUMetric, prometheus.CounterValue, s.CPU.Seconds(), database, relation)
 	to <- prometheus.MustNewConstMetric(viewLagMetric, prometheus.GaugeValue, s.OwnLag.Seconds(), database, relation)
+	to <- prometheus.MustNewConstMetric(viewBehindMetric, prometheus.GaugeValue, s.Lag.Seconds(), database, relation)
 	for _, o := range s.Operators {
 		to <- prometheus.MustNewConstMetric(operatorCPUMetric, prometheus.CounterValue, o.CPU.Seconds(), database, relation, strconv.Itoa(o.Number))
 		to <- prometheus.MustNewConstMetric(operatorLagMetric, prometheus.GaugeValue, o.OwnLag.Seconds(), database, relation, strconv.Itoa(o.Number))

@@ -21,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // produce appends one batch for each list of values to the first partition of a topic.
@@ -67,16 +68,16 @@ func events(from, n int) (values []string) {
 	return values
 }
 
-// viewsOfEvents loads events into views, and returns their rows and the number of appends at which a tick has ended. With behind, the views
-// take nothing until all is applied, so the ticks are shed and merged. Otherwise each append is a tick.
+// viewsOfEvents loads events into views, and returns their rows and the number of appends at which a view has ended a step. With behind, the
+// views take nothing until all is applied, so they merge the ticks. Otherwise each append is a tick.
 func viewsOfEvents(t *testing.T, behind bool, spill node.Spill) (rows []string, ticks int) {
-	s := nodetest.StartWith(t, node.Config{Spill: spill})
-	c := latest(t, s)
-	held, open := gate(t, 0)
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{Spill: spill, BeforeStep: slow.wait})
+	c, open := latest(t, s), slow.open
 	nodetest.Exec(t, c, createEvents, "CREATE TABLE p (k int PRIMARY KEY, price int)", "INSERT INTO p SELECT i, i FROM generate_series(0, 7) i")
 	plain := []string{"SELECT id % 5000 AS g, count(*), count(DISTINCT site) AS sites FROM e GROUP BY 1", "SELECT site, sum(price) FROM e LEFT JOIN p USING (k) GROUP BY 1",
 		"SELECT k, sum(id) FROM e WHERE site = 's1' GROUP BY k", "SELECT id FROM e WHERE k > 6 AND site IN ('s1', 's2', '')", "SELECT count(*) FROM e WHERE k = 0",
-		"SELECT max(id) FROM e WHERE k IN (0, 3)", "SELECT k FROM p WHERE price = 3", "SELECT k FROM p WHERE price = 4", "SELECT count(*) FROM e WHERE " + held}
+		"SELECT max(id) FROM e WHERE k IN (0, 3)", "SELECT k FROM p WHERE price = 3", "SELECT k FROM p WHERE price = 4"}
 	views := []string{"WITH (emit = 'on_window_close') AS SELECT time_bucket('5 seconds', ts), k, sum(id) FROM e GROUP BY 1, 2", "AS SELECT id FROM late_rows(e)",
 		"AS SELECT sum(price) FROM e JOIN lookup(p) p ON p.k = e.k", "AS SELECT id, ts FROM e WHERE k = 1",
 		"WITH (emit = 'on_window_close') AS SELECT time_bucket('3 seconds', ts), sum(id) FROM v3 GROUP BY 1"}
@@ -85,6 +86,9 @@ func viewsOfEvents(t *testing.T, behind bool, spill node.Spill) (rows []string, 
 	}
 	for i, view := range views {
 		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d %s", i, view))
+	}
+	for _, rel := range s.Catalog.Current().Relations() {
+		slow.hold(rel.ID)
 	}
 	var ends []log.Position
 	id := 0
@@ -99,19 +103,21 @@ func viewsOfEvents(t *testing.T, behind bool, spill node.Spill) (rows []string, 
 		}
 		if !behind {
 			open()
-			nodetest.Exec(t, c, "TABLE v2")
+			nodetest.Exec(t, c, "TABLE v2; TABLE v0")
 		}
 	}
 	open()
 	answers(t, c, "SELECT count(DISTINCT id), (SELECT count(*) FROM e__rejected) FROM e", fmt.Sprint(id-id/1000, "|", id/1000))
-	for i, query := range plain[:len(plain)-1] {
+	for i, query := range plain {
 		equals(t, c, fmt.Sprint("v", len(views)-len(plain)+i), query)
 	}
 	for i := range views {
 		rows = append(rows, nodetest.Text(t, c, fmt.Sprintf("SELECT count(*), md5(string_agg(v::text, '' ORDER BY v::text)) FROM v%d v", i)))
 	}
+	first, _ := s.Catalog.Current().In(catalog.DatabaseID).Lookup("public", "v0")
 	for _, end := range ends {
-		if _, found, _ := s.Views.Marked(end); found {
+		mark, found, _ := s.Views.Marked(end)
+		if unknown, _ := s.Views.FindUnknown(first.ID, end, mark); found && unknown == nil {
 			ticks++
 		}
 	}
@@ -129,8 +135,8 @@ func TestMergedTicksEqualSingleTicks(t *testing.T) {
 	}
 }
 
-// The views are more than their memory behind, and cannot move.
-func TestTablesAreServedWhileViewsRecover(t *testing.T) {
+// One view is more than its memory behind, and cannot move.
+func TestOthersAreServedWhileAViewRecovers(t *testing.T) {
 	if nodetest.OverKafka() {
 		t.Skip("only a single node serves early")
 	}
@@ -162,7 +168,9 @@ func TestTablesAreServedWhileViewsRecover(t *testing.T) {
 	fails(t, c, "TABLE v", "57014")
 	c = latest(t, s)
 	answers(t, c, "SELECT count(DISTINCT v) FROM t", "19991")
-	for path, want := range map[string]string{"/metrics": "miracledb_", "/v1/health": "recovering", "/v1/schema": "recovering", "/v1/pipeline": "recovering"} {
+	equals(t, c, "m", sums)
+	answers(t, c, "SELECT count(*) FROM e", "50001")
+	for path, want := range map[string]string{"/metrics": "miracledb_", "/v1/health": "recovering", "/v1/schema": "relations", "/v1/pipeline": "lag_ms"} {
 		answer, err := (&http.Client{Timeout: time.Minute}).Get("http://" + s.HTTP + path)
 		if err != nil {
 			t.Fatal(err)
@@ -178,10 +186,10 @@ func TestTablesAreServedWhileViewsRecover(t *testing.T) {
 	equals(t, c, "m", sums)
 }
 
-// The records of shed ticks have left the log's memory, and their topics lose them before the views read them again.
-func TestShedTicksOutliveTheirTopics(t *testing.T) {
+// The topics lose their records before a slow view has taken them.
+func TestChangesOutliveTheirTopics(t *testing.T) {
 	if nodetest.OverKafka() {
-		t.Skip("only a single node sheds ticks")
+		t.Skip("the test cleans the built-in log")
 	}
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, Log: broker.Options{SegmentSize: limit.MiB, CleanInterval: 20 * time.Millisecond}})
 	c, l := latest(t, s), s.Log.(*broker.Broker)
@@ -215,11 +223,16 @@ func TestProducersWaitForViews(t *testing.T) {
 	s := nodetest.StartWith(t, node.Config{MaxViewLag: time.Second})
 	c := latest(t, s)
 	held, open := gate(t, 0)
-	nodetest.Exec(t, c, createEvents, "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM e WHERE "+held)
+	nodetest.Exec(t, c, createEvents, "CREATE TABLE unread (id int) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM e WHERE "+held)
 	_, first := produce(t.Context(), s, "e", events(0, 2000))
 	impatient, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	_, second := produce(impatient, s, "e", events(2000, 10))
+	for range 3 {
+		if _, err := produce(t.Context(), s, "unread", events(0, 2000)); err != nil {
+			t.Fatal("a producer of another stream:", err)
+		}
+	}
 	open()
 	if _, third := produce(t.Context(), s, "e", events(2000, 10)); first != nil || !errors.Is(second, context.DeadlineExceeded) || third != nil {
 		t.Fatal(first, second, third)

@@ -1,16 +1,16 @@
 // Package runner applies the log to the stores: log → rows → heap → circuits → columnar → version.
 //
-// Two goroutines share the work, so that a write is acknowledged without waiting for the views:
+// The work has two stages, so that a write is acknowledged without waiting for the views:
 //
 //   - The applier (runner/apply) reads whole appends in order, applies tables to their heap, and cuts ticks.
-//   - The view maintainer (runner/maintain) takes the ticks one by one, steps the column store, the circuits and the
-//     views' heap, and publishes a Version: everything that a statement may read at one Position.
+//   - runner/maintain applies each tick to the column store, publishes its Version, and lets each view follow by itself.
+//     Changes wait for their views in runner/changes.
 //
 // The two meet only in runner/tick. Every store keeps its own Position and skips what it has. After a crash they may all be
 // at different places: the replay starts at the lowest and ends a tick at each of them, so that a store is either behind a
 // tick or past it.
 //
-// This package starts and stops both goroutines. It also refuses to rebuild a store from an incomplete log (rebuild.go),
+// This package starts and stops both stages. It also refuses to rebuild a store from an incomplete log (rebuild.go),
 // and tells the log's cleaner which row a record of a table's topic changed (compaction.go).
 //
 // It is on a layer above processors and views because it drives both; they meet only in internal/delta. It deliberately

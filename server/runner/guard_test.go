@@ -137,7 +137,7 @@ func TestDefinitionCancelsStep(t *testing.T) {
 			c, writer := stall(t, s), s.Connect(t)
 			ctx, cancel := context.WithCancel(t.Context())
 			written := make(chan struct{})
-			go func() { // more ticks than normally wait for the view maintainer
+			go func() { // more ticks than normally wait for the views
 				defer close(written)
 				for i := 100; ctx.Err() == nil; i++ {
 					_, _ = writer.Exec(ctx, "INSERT INTO t VALUES ($1, 1, 1)", i)

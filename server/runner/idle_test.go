@@ -59,7 +59,7 @@ func TestIdleRelationsCostNothing(t *testing.T) {
 	answers(t, c, "SELECT (SELECT sum(count) FROM above0), (SELECT count(*) FROM recomputed0), (SELECT sum(count) FROM tier0)", "4|5|2")
 }
 
-// Ticks of another table keep the log's time moving, so the view maintainer never appends an event for the time alone.
+// Ticks of another table keep the log's time moving, so the source never appends an event for the time alone.
 func TestTimeReachesIdleViews(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)

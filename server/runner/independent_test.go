@@ -1,6 +1,7 @@
 package runner_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -8,15 +9,20 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
-const readsIndependent = "SET miracledb.read = independent; SET statement_timeout = '40s'"
+const readsIndependent = "SET miracledb.read = latest; SET statement_timeout = '40s'"
 
 // createSlowView creates the table holds, and a view of it whose step for a row waits while the file of that name exists.
 func createSlowView(t *testing.T, c *pgx.Conn, columns string) {
@@ -30,6 +36,17 @@ func holdSlowView(t *testing.T, c *pgx.Conn, statements string) (open func()) {
 	return open
 }
 
+// heldViews keeps some views from taking steps, as node.Config.BeforeStep.
+type heldViews struct{ ids sync.Map }
+
+func (h *heldViews) hold(id delta.RelationID) { h.ids.Store(id, true) }
+func (h *heldViews) open()                    { h.ids.Clear() }
+
+func (h *heldViews) wait(ctx context.Context, id delta.RelationID) {
+	for _, held := h.ids.Load(id); held && clock.Sleep(ctx, time.Millisecond); _, held = h.ids.Load(id) {
+	}
+}
+
 func waits(t *testing.T, c *pgx.Conn, query string) {
 	t.Helper()
 	nodetest.Exec(t, c, "SET statement_timeout = 150")
@@ -37,7 +54,7 @@ func waits(t *testing.T, c *pgx.Conn, query string) {
 	nodetest.Exec(t, c, "ROLLBACK", "SET statement_timeout = '40s'")
 }
 
-func TestSlowViewDelaysNoIndependentReader(t *testing.T) {
+func TestSlowViewDelaysNoOtherRelation(t *testing.T) {
 	for name, columns := range map[string]string{"incremental": "count(*)", "recomputed": "count(*), random() < 2"} {
 		t.Run(name, func(t *testing.T) {
 			s := nodetest.StartWith(t, node.Config{Spill: node.Spill{Tick: 50}})
@@ -55,15 +72,24 @@ func TestSlowViewDelaysNoIndependentReader(t *testing.T) {
 			answers(t, c, "SELECT k, n, v, sum FROM good JOIN t USING (k), total ORDER BY k DESC", "3|30|30|30\n1|0|0|30")
 			answers(t, c, "SELECT k FROM good WHERE n = 30; SELECT n FROM good WHERE k = 1; SELECT n FROM good WHERE k = 2", "3\n0")
 			fails(t, c, "SET LOCAL ROLE nobody; TABLE good", "42501")
-			for _, query := range []string{"TABLE slow", "TABLE above", "TABLE ratios", "TABLE bad", "TABLE size", "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE good"} {
+			for _, query := range []string{"TABLE slow", "TABLE above", "SELECT * FROM good, above", "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE slow"} {
 				waits(t, c, query)
 			}
-			waits(t, other, "TABLE good")
-			nodetest.Exec(t, other, "ALTER TABLE t ADD w int")
-			waits(t, c, "TABLE good")
-			open()
-			answers(t, c, "SELECT * FROM above, total, size", "1|30|99")
+			answers(t, c, "SELECT name, waits_for FROM miracledb_views WHERE lag > '100 ms' ORDER BY 1", "above|slow\nslow|NULL")
+			answers(t, other, "SET miracledb.read = independent; TABLE size", "99")
+			answers(t, s.Connect(t), "SELECT count FROM slow", "0") // a session that has seen nothing newer need not wait
 			fails(t, c, "TABLE ratios", "division by zero")
+			subscriber.Await(t, s.HTTP)
+			nodetest.Exec(t, other, "ALTER TABLE t ADD w int", "CREATE MATERIALIZED VIEW late AS SELECT max(n) FROM good", "CREATE INDEX ON late (max)")
+			answers(t, c, "TABLE late", "30")
+			// A transaction has its snapshot before the slow view does, and later writes stay out of it.
+			answers(t, other, "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE size", "99")
+			nodetest.Exec(t, c, "INSERT INTO holds VALUES ('/nowhere'); DELETE FROM big WHERE id = 1")
+			answers(t, c, "TABLE size", "98")
+			open()
+			answers(t, c, "SELECT * FROM above, total, size", "2|30|98")
+			answers(t, other, "SELECT * FROM above, total, size", "1|30|99")
+			nodetest.Exec(t, other, "COMMIT")
 			stoppedAlone(t, s, c, "asked for")
 			answers(t, c, "TABLE ratios ORDER BY 1", "1|60\n3|2")
 			subscriber.Await(t, s.HTTP)
@@ -72,18 +98,22 @@ func TestSlowViewDelaysNoIndependentReader(t *testing.T) {
 	}
 }
 
-// The events exceed the queue, so their ticks shed them. Each view has a twin that nobody reads early.
+// A slow view keeps the events waiting, so they exceed the memory for changes. Each view has a twin that is as slow.
 func TestIndependentReadsOfEvents(t *testing.T) {
-	s := nodetest.StartWith(t, node.Config{Memory: small})
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{Memory: small, BeforeStep: slow.wait, Spill: node.Spill{Changes: 64 * limit.KiB}})
 	c := s.Connect(t)
-	createSlowView(t, c, "count(*)")
 	nodetest.Exec(t, c, createEvents, readsIndependent)
 	queries := []string{"AS SELECT id, site FROM e WHERE k = 1 AND id % 9 = 0", "AS SELECT site, count(*) FROM e WHERE k = 2 GROUP BY 1",
 		"WITH (emit = 'on_window_close') AS SELECT time_bucket('1 minute', ts), k, count(*) FROM e GROUP BY 1, 2"}
 	for i, q := range queries {
 		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d %s; CREATE MATERIALIZED VIEW twin%[1]d %[2]s", i, q))
 	}
-	open, early := holdSlowView(t, c, ""), make([]string, len(queries))
+	for i := range queries {
+		twin, _ := s.Catalog.Current().In(catalog.DatabaseID).Lookup("public", fmt.Sprint("twin", i))
+		slow.hold(twin.ID)
+	}
+	open, early := slow.open, make([]string, len(queries))
 	for round := range 12 {
 		if _, err := produce(t.Context(), s, "e", events(round*9000, 9000)); err != nil {
 			t.Fatal(err)
@@ -100,7 +130,7 @@ func TestIndependentReadsOfEvents(t *testing.T) {
 	}
 }
 
-// The slow view is always a few ticks behind the others, so checkpoints are cut while circuits are ahead. Concurrent readers compare each view
+// The slow view is always a few ticks behind the others, so checkpoints are cut while the views are at different Positions. Concurrent readers compare each view
 // with its query. After a kill the views are restored, not computed.
 func TestKillsAmongIndependentReads(t *testing.T) {
 	t.Setenv(nodetest.DividedEnv, "1")

@@ -14,7 +14,7 @@ import (
 // lagPoll is how often a waiting producer looks again.
 const lagPoll = 5 * time.Millisecond
 
-// Throttle bounds the lag of the views by delaying producers. It bounds the waiting records by the number that the views have taken in the
+// Throttle bounds the lag of the views of one relation by delaying its producers. It bounds the waiting records by the number that the views have taken in the
 // last half of the allowed lag. Their age alone would not do: by the time the oldest is too old, a fast producer has added hours of work.
 type Throttle struct {
 	lag time.Duration

@@ -55,7 +55,7 @@ func wantMirrors(t *testing.T, s *nodetest.Server, want int) {
 	}
 	defer stored.Close()
 	for _, id := range stored.Relations() {
-		if _, ok := held.Value.Mirrors.Read(id); !ok {
+		if _, ok := held.Value.Mirror(id); !ok {
 			t.Fatalf("the version lacks mirror %d", id)
 		}
 	}
@@ -184,7 +184,7 @@ func TestMirrorsOfTiersAndTypes(t *testing.T) {
 	answers(t, c, fmt.Sprintf("SET miracledb.as_of = '%s'; SELECT count(*) FROM types", past), "9000")
 }
 
-// A stalled view maintainer holds up only the scan that needs its next version. That scan still gets a mirror.
+// A stalled view holds up only the scan that needs its next version. That scan still gets a mirror.
 func TestFirstScanPassesAStalledMaintainer(t *testing.T) {
 	s := nodetest.Start(t)
 	writer := s.Connect(t)

@@ -14,8 +14,6 @@ import (
 	"github.com/miracledb/miracledb/server/runner/apply"
 	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/views"
-	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -30,7 +28,7 @@ type Runner struct {
 	o       Options
 	applier *apply.Applier
 	hurry   chan struct{} // capacity 1: see Hurry
-	waiters atomic.Int32  // in WaitApplied and AcquireFor
+	waiters atomic.Int32  // in WaitApplied
 
 	mu struct {
 		sync.Mutex
@@ -182,13 +180,6 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 			return ctx.Err()
 		}
 	}
-}
-
-// AcquireFor is Views.AcquireFor, during which the applier does not wait for slow views.
-func (r *Runner) AcquireFor(ctx context.Context, at log.Position, relations []*catalog.Relation) (*views.Held[*version.Version], error) {
-	r.waiters.Add(1)
-	defer r.waiters.Add(-1)
-	return r.Views.AcquireFor(ctx, at, relations)
 }
 
 // Close writes a last checkpoint, so that the next start replays nothing. Run has returned.

@@ -37,7 +37,7 @@ type step struct {
 func Generate(seed uint64, withOpen bool) History {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0x5eed)), withOpen: withOpen}
 	options := g.some(slices.Sorted(maps.Keys(sizes)), 25)
-	options = append(options, g.some([]string{"archive", "tier", "policy-function"}, 35)...)
+	options = append(options, g.some([]string{"archive", "tier", "policy-function", "slow-views"}, 35)...)
 	options = append(options, g.some([]string{"cluster"}, 12)...)
 	g.add("setup partitions=%d %s", 1+g.IntN(3), strings.Join(options, " "))
 	g.changes = append(g.some(slices.Sorted(maps.Keys(changes)), 60), "put", "click", "event")

@@ -1,9 +1,13 @@
 package simulation
 
 import (
+	"context"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/server/node"
 )
@@ -58,7 +62,19 @@ var sizes = map[string]func(*node.Config){
 	"partitioned-state":    func(c *node.Config) { c.Spill.Circuit.Partition = 1 },
 	"evicted-state":        func(c *node.Config) { c.Spill.State = true },
 	"frequent-checkpoints": func(c *node.Config) { c.Spill.Checkpoint = 20 },
+	"changes-on-disk":      func(c *node.Config) { c.Spill.Changes = 1 },
+	"slow-views":           func(c *node.Config) { c.BeforeStep = delayStep },
 	"short-history":        func(c *node.Config) { c.History = time.Minute },
+}
+
+// delayStep makes every other view slow, and now and then any view, so that the views are at different Positions.
+func delayStep(ctx context.Context, view delta.RelationID) {
+	switch n := rand.IntN(100); {
+	case n < 2:
+		clock.Sleep(ctx, 900*time.Millisecond)
+	case n < 10 || n < 60 && view%2 == 0:
+		clock.Sleep(ctx, time.Duration(rand.IntN(60))*time.Millisecond)
+	}
 }
 
 // configOf returns what all nodes of a run have in common.

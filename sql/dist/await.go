@@ -63,7 +63,7 @@ func Overdue(l log.Log, now time.Time) log.Position {
 func (c *Cluster) AwaitExchange(ctx context.Context, l log.Log, versions *views.Latest[*version.Version], relations []*catalog.Relation, needed log.Position) (log.Position, error) {
 	began := time.Now()
 	for probed := began; ; {
-		held, err := versions.Acquire(ctx, needed)
+		held, err := versions.AcquireFor(ctx, views.Need{At: needed, Views: version.IDs(relations...)})
 		if err != nil {
 			return needed, err
 		}
@@ -92,7 +92,7 @@ func (c *Cluster) AwaitExchange(ctx context.Context, l log.Log, versions *views.
 			probed = time.Now()
 		}
 		patient, cancel := context.WithTimeout(ctx, probeEvery)
-		if next, err := versions.Acquire(patient, log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}); err == nil {
+		if next, err := versions.AcquireFor(patient, views.Need{At: log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}}); err == nil {
 			_ = next.Release() // nothing is written through it
 		}
 		if cancel(); ctx.Err() != nil {

@@ -90,7 +90,7 @@ func (c *Cluster) Wake(ctx context.Context, l log.Log, versions *views.Latest[*v
 	if c == nil {
 		return nil
 	}
-	held, err := versions.Acquire(ctx, log.Position{})
+	held, err := versions.AcquireFor(ctx, views.Need{})
 	if err != nil {
 		return err
 	}

@@ -95,7 +95,7 @@ func at(sequence uint64) log.Position { return log.Position{Epoch: 1, Sequence: 
 
 // publish gives the node a version without stores, which is never closed.
 func (n *node) publish(t *testing.T, sequence uint64) Version {
-	if err := n.o.Versions.Publish(&version.Version{At: at(sequence), Catalog: n.o.Catalog.Current()}); err != nil {
+	if err := n.o.Versions.Publish(n.o.Versions.Prepare(&version.Version{At: at(sequence), Catalog: n.o.Catalog.Current()}, nil), true); err != nil {
 		t.Fatal(err)
 	}
 	v, err := n.o.Versions.Acquire(t.Context(), at(sequence))

@@ -47,7 +47,7 @@ func CheckPlacement(snap *catalog.Snapshot, rel *catalog.Relation) error {
 
 // Stopped returns why a view does not follow its query, as far as a node knows without asking: on this node, or in the exchange.
 func Stopped(v *version.Version, view *catalog.Relation) error {
-	if err := cmp.Or(v.Broken[view.ID], CheckPlacement(v.Catalog, view)); err != nil {
+	if err := cmp.Or(v.View(view.ID).Broken, CheckPlacement(v.Catalog, view)); err != nil {
 		return err
 	}
 	for _, source := range v.Catalog.ExchangedSources(view) {
@@ -59,22 +59,25 @@ func Stopped(v *version.Version, view *catalog.Relation) error {
 }
 
 func statusStream(c *catalog.Catalog) Stream {
-	return Stream{Method: "dist.Status", Answer: func(_ context.Context, v *version.Version, body []byte, send func([]byte) error) (err error) {
+	return Stream{Method: "dist.Status", Answer: func(ctx context.Context, held Version, body []byte, send func([]byte) error) (err error) {
 		var request StatusRequest
 		if err := json.Unmarshal(body, &request); err != nil {
 			return err
 		}
-		all := map[delta.RelationID]ViewStatus{}
+		v, all := held.Value, map[delta.RelationID]ViewStatus{}
 		for _, rel := range v.Catalog.WithInternal() {
 			if rel.Spread == nil && rel.PartOf == 0 {
 				continue
 			}
-			s := ViewStatus{Trouble: v.TroubleOf(rel), Closing: v.Closing[rel.ID]}
+			if err := held.Await(ctx, rel.ID); err != nil {
+				return err
+			}
+			s := ViewStatus{Trouble: v.TroubleOf(rel), Closing: v.View(rel.ID).Closing}
 			if err := Unreadable(c, v.Catalog, rel); err != nil {
 				s.Trouble = version.Trouble{Stopped: err.Error()}
 			}
-			if s.Faults, err = v.Views.Count(version.FaultsOf(rel.ID)); s.Faults > 0 && request.View == cmp.Or(rel.PartOf, rel.ID) {
-				s.Listed, err = version.Faults(v.Views, rel.ID, request.Faults)
+			if s.Faults, err = v.View(rel.ID).Rows().Count(version.FaultsOf(rel.ID)); s.Faults > 0 && request.View == cmp.Or(rel.PartOf, rel.ID) {
+				s.Listed, err = version.Faults(v.View(rel.ID).Rows(), rel.ID, request.Faults)
 			}
 			if all[rel.ID] = s; err != nil {
 				return err

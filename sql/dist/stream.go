@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/version"
@@ -12,8 +13,8 @@ import (
 // Stream is a Service whose answer is a sequence of messages.
 type Stream struct {
 	Method string
-	// Answer may reuse a message when send has returned.
-	Answer func(ctx context.Context, v *version.Version, request []byte, send func([]byte) error) error
+	// Answer must await the views that it reads. It may reuse a message when send has returned.
+	Answer func(ctx context.Context, v Version, request []byte, send func([]byte) error) error
 }
 
 // ServeStream answers other nodes' calls of a stream. A nil Cluster has no other nodes.
@@ -27,7 +28,7 @@ func (c *Cluster) ServeStream(s Stream) {
 			return err
 		}
 		defer func() { err = errors.Join(err, v.Release()) }()
-		return s.Answer(ctx, v.Value, request, send)
+		return s.Answer(ctx, v, request, send)
 	})
 }
 
@@ -48,10 +49,11 @@ type Team struct {
 	workers []assignment
 }
 
-// Convene returns the Team of the newest shared cut, which is at or after a Position. The caller releases it. Errors: those of Cut.Await.
-func (c *Cluster) Convene(ctx context.Context, versions *views.Latest[*version.Version], at log.Position) (*Team, error) {
+// Convene returns the Team of the newest shared cut, which is at or after a Position and has some views on this node. The caller releases
+// it. Errors: those of Cut.Await.
+func (c *Cluster) Convene(ctx context.Context, versions *views.Latest[*version.Version], at log.Position, needed ...delta.RelationID) (*Team, error) {
 	for attempt := 0; ; attempt++ {
-		held, err := versions.AcquireShared(ctx, at)
+		held, err := versions.AcquireFor(ctx, views.Need{At: at, Views: needed, Shared: true})
 		if err != nil {
 			return nil, err
 		}
@@ -87,7 +89,7 @@ func (t *Team) Size() int { return len(t.workers) }
 func (t *Team) Ask(ctx context.Context, shard int, s Stream, request []byte, receive func([]byte) error) error {
 	w := t.workers[shard]
 	if w.address == "" {
-		return s.Answer(ctx, t.Version, request, receive)
+		return s.Answer(ctx, t.held, request, receive)
 	}
 	var refused error
 	err := t.cut.c.o.Peers.Stream(ctx, w.address, s.Method, append(t.cut.c.request(w.shard, t.cut.at).encode(), request...), func(message []byte) error {

@@ -21,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views"
 )
 
 // Task is a part with what its expressions and its executor need of the session.
@@ -112,7 +113,7 @@ func (w *worker) acquire(ctx context.Context, b []byte) (v Version, r request, r
 	}
 	w.c.mu.Unlock()
 	if v == nil {
-		v, err = w.c.o.Versions.AcquireAt(ctx, r.At)
+		v, err = w.c.o.Versions.AcquireAt(ctx, views.Need{At: r.At, Shared: true})
 	}
 	return v, r, b[n:], err
 }

@@ -31,6 +31,17 @@ func (c *closer) needsStep(m *Moment) bool {
 	return m.Waited || c.notesTxns(m) || c.announces(m) || !c.still(m.Now.UnixMicro())
 }
 
+// MoveTo says that the state which was restored is also that of a later Position.
+func (p *Program) MoveTo(at delta.Position) { p.graph.Skip(at) }
+
+// Timed reports whether a tick that changes none of the view's inputs may need a Step. Otherwise the view needs no Skip either.
+func (p *Program) Timed() bool {
+	t := p.time
+	last := &t.moment
+	expires := t.tier != nil && (t.timing.Retention > 0 || t.tier.horizon != op.Before)
+	return p.Restless || t.volatile || last.Catalog == nil || last.Partial || last.Ahead || t.watermarks != nil || expires || len(t.thresholds) > 0
+}
+
 // still reports whether all watermarks stay where they are at a time, if no rows arrive.
 func (c *closer) still(now int64) bool {
 	return !c.filling && !slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.reachedAt(now) > s.reached })

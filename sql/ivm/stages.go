@@ -24,13 +24,8 @@ const (
 // watermarksOf names the watermarks of a view.
 func watermarksOf(view delta.RelationID) delta.RelationID { return view | watermarksBit }
 
-// IsWatermarks reports whether an input of a circuit has the watermarks of a view, and no rows.
-func IsWatermarks(input delta.RelationID) bool { return input&watermarksBit != 0 }
-
-// Consults reports whether a circuit with some inputs needs more of a view than its changes: its watermarks, or its expired buckets.
-func Consults(inputs []delta.RelationID, view delta.RelationID) bool {
-	return slices.Contains(inputs, watermarksOf(view)) || slices.Contains(inputs, ExpiredOf(view))
-}
+// IsAuxiliary reports whether an input of a circuit is no relation of the catalog, such as the watermarks of a view.
+func IsAuxiliary(input delta.RelationID) bool { return input >= arrivedBit }
 
 // lateOf names the rows that arrive behind the watermark of a relation.
 func lateOf(stream delta.RelationID) delta.RelationID { return stream | lateBit }
@@ -133,17 +128,32 @@ func (s *eventStream) askView(running Running, measure func(*closer) []int64) in
 	return op.Before
 }
 
-// StartAt gives a view, before its Fill, the watermarks of the views that it reads. A view that is filled without them gets them with
-// the next step of those views.
-func (p *Program) StartAt(running Running) {
+// Exported returns the watermark of each event-time column after the last step. It is nil if the view has no event time.
+func (p *Program) Exported() map[int]int64 {
+	c := p.time.watermarks
+	if c == nil || len(c.exported) == 0 {
+		return nil
+	}
+	values, byColumn := c.measure(func(in *eventStream) int64 { return in.watermark.New }), map[int]int64{}
+	for _, e := range c.exported {
+		byColumn[e.column] = values[e.gauge.index]
+	}
+	return byColumn
+}
+
+// StartAt gives a view, before its Fill, the Exported watermarks of the views that it reads. A view that is filled without them gets them
+// with the next step of those views.
+func (p *Program) StartAt(exported func(delta.RelationID) map[int]int64) {
 	if p.time.watermarks == nil {
 		return
 	}
 	for _, s := range p.time.watermarks.streams {
-		if s.stage {
-			s.announced = s.askView(running, func(c *closer) []int64 {
-				return c.measure(func(in *eventStream) int64 { return in.watermark.New })
-			})
+		if !s.stage {
+			continue
+		}
+		s.announced = op.Before
+		if watermark, ok := exported(s.id)[s.column]; ok {
+			s.announced = watermark
 		}
 	}
 }

@@ -143,7 +143,10 @@ func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) 
 
 // forget removes the hidden groups that no retraction can reach.
 func (t *tier) forget(in *keptInput) {
-	t.forgotten = t.forgettable(in)
+	// A coarser tier may read the field of a tier without a retention at any time.
+	if before := t.forgettable(in); before != t.forgotten {
+		t.forgotten = before
+	}
 	t.buckets.Forget(t.forgotten)
 }
 

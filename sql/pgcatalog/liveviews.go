@@ -2,7 +2,6 @@ package pgcatalog
 
 import (
 	"strings"
-	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -33,11 +32,12 @@ const liveViewsColumns = `9001 pg_catalog.miracledb_views v
  own_lag interval
  cpu_time interval
  cpu_load double precision
+ waits_for text
 `
 
 // LiveViews is a Session that knows what materialized views are doing, and how far they are behind the log.
 type LiveViews interface {
-	LiveViews() (_ []version.Status, lag time.Duration)
+	LiveViews() []version.Status
 	// ViewFaults returns the first faults of a view, with all their details.
 	ViewFaults(view *catalog.Relation, most int) []version.Fault
 }
@@ -48,7 +48,7 @@ func miracledbViews(c *scan) {
 	if !ok {
 		return
 	}
-	list, lag := s.LiveViews()
+	list := s.LiveViews()
 	var all []fields
 	byName := map[[2]string]fields{}
 	for _, v := range list {
@@ -61,11 +61,14 @@ func miracledbViews(c *scan) {
 		if !serving {
 			rows, _ := c.session.Stats(rel.ID)
 			f = fields{"schema": text(rel.Schema), "name": text(rel.Name), "state": text("live"), "class": some(v.Class), "reason": some(v.Reason),
-				"lag": row.NewInterval(0, 0, lag.Microseconds()), "rows": num(rows), "rows_per_second": row.NewFloat(v.Rate),
+				"lag": row.NewInterval(0, 0, v.Lag.Microseconds()), "rows": num(rows), "rows_per_second": row.NewFloat(v.Rate),
 				"faults": num(v.Faults), "state_entries": num(v.Entries), "state_bytes": num(v.Memory), "state_disk_bytes": num(v.Disk),
 				"own_lag": row.NewInterval(0, 0, v.OwnLag.Microseconds()), "cpu_time": row.NewInterval(0, 0, v.CPU.Microseconds()), "cpu_load": row.NewFloat(v.Load),
 				"warning": some(strings.Join(v.Unbounded, "\n"))}
 			all, byName[name] = append(all, f), f
+		}
+		if v.WaitsFor != nil && c.showsView(v.WaitsFor) {
+			f["waits_for"] = text(v.WaitsFor.Name)
 		}
 		f["backfill_rows"], f["backfill_total"], f["progress"] = num(v.Read), num(v.Total), row.NewFloat(1)
 		if v.Closing {

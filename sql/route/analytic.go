@@ -21,19 +21,19 @@ func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Re
 	}
 	switch {
 	case rel.Kind == catalog.Table, rel.OnlyAdds():
-		r, ok := v.Columnar.Relation(rel.ID)
+		r, ok := v.Columns(rel.ID)
 		if !ok {
 			return src, nil // no row was ever there
 		}
 		return columns(src, r, bounds)
 	case rel.Kind == catalog.MaterializedView:
-		if r, ok := v.Mirrors.Read(rel.ID); ok && r.Damage() == nil { // the next version drops a damaged one
+		if r, ok := v.Mirror(rel.ID); ok && r.Damage() == nil { // the next version drops a damaged one
 			return columns(src, r, bounds)
 		}
 		if d.Estimate(rel) > maxImage {
 			return nil, declined(&duck.Unsupported{Reason: "a view without a mirror is too large for an image in memory"})
 		}
-		return src, d.images.fill(ctx, src, v.Views, rel, v.Changed[rel.ID])
+		return src, d.images.fill(ctx, src, v.View(rel.ID).Rows(), rel, v.View(rel.ID).Changed)
 	}
 	return nil, errs.New(errs.Internal, "the analytical engine does not read %s %q", rel.Kind, rel.Name)
 }

@@ -60,8 +60,6 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 		return choice{spread: true, reason: "this node has one of several shards"}, s.checkSpread(r)
 	case s.session.Modes().AsOf != "":
 		return choice{reason: "miracledb.as_of: the past is read row by row"}, nil
-	case s.readsPreview():
-		return choice{reason: "miracledb.read = independent: views that are ahead of slower views are read row by row"}, nil
 	case r.secured:
 		return choice{reason: "row security decides row by row"}, nil
 	case forced == "row":

@@ -120,8 +120,8 @@ func (d *delegation) mirror(ctx context.Context) error {
 		if rel.Kind != catalog.MaterializedView || rel.AppendOnly || d.s.Estimate(rel) < fewRows {
 			continue
 		}
-		if d.s.pinned == nil && d.s.outer == nil { // Mirror would give up behind a long tick that the statement must wait for anyway
-			held, err := d.s.acquire(ctx, true)
+		if d.s.pinned == nil && d.s.outer == nil { // Mirror would give up behind a long step that the statement must wait for anyway
+			held, err := d.s.acquire(ctx, true, rel)
 			if err == nil {
 				err = held.Release()
 			}
@@ -139,7 +139,7 @@ func (d *delegation) mirror(ctx context.Context) error {
 // prepare compiles the plan, and gives src a version if it has none.
 func (d *delegation) prepare(ctx context.Context, src *source, args []row.Value) (_ *exec.Prepared, err error) {
 	if src.held == nil {
-		if src.held, err = d.s.acquire(ctx, d.r.views); err != nil {
+		if src.held, err = d.s.acquire(ctx, d.r.views, d.r.relations...); err != nil {
 			return nil, err
 		}
 	}

@@ -30,7 +30,7 @@ type Frame struct {
 	statement Statement
 	// Finite gives the query the bounds of a materialized view.
 	Finite bool
-	// outer is the version of the statement whose function runs this query, that of acquireIndependent or Fix, or nil.
+	// outer is the version of the statement whose function runs this query, that of Fix, or nil.
 	outer Version
 	// around is what the statement reads whose WITH this is, or nil. All parts of one statement read the same (PostgreSQL 7.8.4).
 	around *source
@@ -78,13 +78,6 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 	}
 	if err := s.awaitDefinitions(ctx, r.relations); err != nil {
 		return nil, err
-	}
-	if s.isIndependent(r) {
-		release, err := s.acquireIndependent(ctx, r)
-		if err != nil {
-			return nil, err
-		}
-		defer release()
 	}
 	r, err := s.mergedAtRead(ctx, r)
 	if err == nil {
@@ -201,6 +194,11 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 // once they have everything that was durable when the statement began.
 func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
 	h, err := s.exchangedVersion(ctx, r)
+	if h != nil && r.views {
+		if err := s.awaitViewsIn(ctx, h, r.relations); err != nil {
+			return nil, errors.Join(err, h.Release())
+		}
+	}
 	if err == nil {
 		err = s.checkLosses(r, h)
 	}
@@ -234,7 +232,7 @@ func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 	if spreads := s.spreads(r); spreads && s.around != nil && s.around.cut != nil {
 		return s.around.held.Retain(), nil
 	} else if spreads || r.queries && s.anySharded() {
-		return s.acquireCut(ctx, r.views)
+		return s.acquireCut(ctx, r.views, r.relations...)
 	}
 	if !r.views && !r.columns && !r.queries {
 		if s.session.Modes().Latest {
@@ -242,7 +240,7 @@ func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 		}
 		return nil, nil
 	}
-	return s.acquire(ctx, r.views)
+	return s.acquire(ctx, r.views, r.relations...)
 }
 
 // Rows are the rows of a running query. Closing them releases what it reads.

@@ -20,6 +20,7 @@ import (
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -75,7 +76,7 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 	if err != nil {
 		return nil, err
 	}
-	base, err := s.awaitVersion(ctx, at)
+	base, err := s.awaitVersion(ctx, at, r.relations...)
 	if err != nil {
 		return nil, err
 	}
@@ -94,10 +95,7 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 			return nil, err
 		}
 	}
-	v := &version.Version{At: at, Catalog: base.Value.Catalog, Columnar: base.Value.Columnar, Broken: base.Value.Broken, Readable: base.Value.Readable, Of: base}
-	if v.Tables, err = base.Value.Tables.AsOf(at); err == nil {
-		v.Views, err = base.Value.Views.AsOf(at)
-	}
+	v, err := version.AsOf(base, at)
 	if err != nil {
 		return nil, s.tooEarly(at, err)
 	}
@@ -106,7 +104,7 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 
 // endOfTick returns the last Position up to another at which the rows of views are known: in a replicated database, a shared cut.
 func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (log.Position, error) {
-	at, mark, err := v.Views.LastMark(asked)
+	at, stopped, err := findKnown(v, r.relations, asked)
 	if err != nil {
 		return at, s.tooEarly(at, err)
 	}
@@ -125,13 +123,36 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 				WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or run the view's query on its tables.")
 		}
 	}
-	for _, rel := range r.relations {
-		if !mark.Covers(rel.ID) {
-			return at, errs.SQL(snapshotTooOld, "materialized view %q was stopped or recovering on this node at miracledb.as_of = %q", rel.Name, s.session.Modes().AsOf).
-				WithHint("Ask another member of the cluster.")
+	if stopped != nil {
+		e := errs.SQL(snapshotTooOld, "materialized view %q was stopped or recovering on this node at miracledb.as_of = %q", stopped.Name, s.session.Modes().AsOf)
+		if v.Replicated {
+			return at, e.WithHint("Ask another member of the cluster.")
 		}
+		return at, e.WithHint("Run the view's query on its tables.")
 	}
 	return at, nil
+}
+
+// findKnown returns the last mark up to a Position at which all views among some relations have ended a step, and a view that was not
+// maintained there, or nil.
+func findKnown(v *version.Version, relations []*catalog.Relation, asked log.Position) (at log.Position, stopped *catalog.Relation, err error) {
+	at, mark, err := v.LastMark(asked)
+	for i := 0; i < len(relations) && err == nil; i++ {
+		rel := relations[i]
+		if rel.Kind != catalog.MaterializedView {
+			continue
+		}
+		unknown, err := v.View(rel.ID).Rows().FindUnknown(rel.ID, at, mark)
+		if err != nil {
+			return at, nil, err
+		}
+		if unknown != nil && unknown.Cause == heap.Passed {
+			return findKnown(v, relations, unknown.After)
+		} else if unknown != nil {
+			stopped = rel
+		}
+	}
+	return at, stopped, err
 }
 
 // tooEarly says how far back the past is kept.
@@ -259,7 +280,7 @@ func (s *source) pastStream(ctx context.Context, rel *catalog.Relation, all exec
 // appendedSince calls fn with the rows that a stream has got after the moment that is read.
 func (s *source) appendedSince(ctx context.Context, rel *catalog.Relation, fn func(log.Position, row.Row) error) error {
 	from, to := s.held.Value.At, s.held.Value.Of.Value.At
-	stored, ok := s.held.Value.Columnar.Relation(rel.ID)
+	stored, ok := s.held.Value.Columns(rel.ID)
 	if !ok {
 		return nil
 	}

@@ -108,9 +108,6 @@ func (e *environment) Column(rel *catalog.Relation, place int) *statistics.Colum
 }
 
 func (e *environment) Indexed(rel *catalog.Relation, index *catalog.Index) bool {
-	if e.s.readsPreview() {
-		return false
-	}
 	if definedHere(rel) && !rel.AppendOnly && e.s.session.Modes().AsOf == "" {
 		return true
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -48,7 +49,6 @@ type Modes struct {
 	AsOf          string // miracledb.as_of; "" for the present
 	Route         string // miracledb.route
 	Latest        bool   // miracledb.read = latest or independent
-	Independent   bool   // miracledb.read = independent
 	Location      *time.Location
 	TempFileLimit limit.Bytes // 0: none
 }
@@ -105,8 +105,10 @@ func (s *Reader) EndTransaction() {
 	s.endExports()
 }
 
-// Durable waits for a version that has everything that is durable now.
-func (s *Reader) Durable(ctx context.Context) (Version, error) { return s.acquire(ctx, false) }
+// Durable waits for a version that has everything that is durable now, in the tables, the streams and some views.
+func (s *Reader) Durable(ctx context.Context, relations ...*catalog.Relation) (Version, error) {
+	return s.acquire(ctx, false, relations...)
+}
 
 // Spill says where the session's temporary files go, and what bounds them.
 func (s *Reader) Spill() exec.Spill {
@@ -126,13 +128,25 @@ func (s *Reader) wanted(withViews bool) log.Position {
 	return at
 }
 
-// awaitVersion waits for a version at or after a Position.
-func (d *Stores) awaitVersion(ctx context.Context, at log.Position) (h Version, err error) {
+// awaitVersion waits for a version at or after a Position that has some relations.
+func (d *Stores) awaitVersion(ctx context.Context, at log.Position, relations ...*catalog.Relation) (h Version, err error) {
 	err = d.o.AwaitStores(ctx, func(ctx context.Context) (err error) {
-		h, err = d.o.Versions.Acquire(ctx, at)
+		h, err = d.o.Versions.AcquireFor(ctx, views.Need{At: at, Views: version.IDs(relations...)})
 		return err
 	})
 	return h, err
+}
+
+// awaitViewsIn waits until a version has some relations. A transaction, or the caller of a function, has chosen it without knowing them.
+func (d *Stores) awaitViewsIn(ctx context.Context, h Version, relations []*catalog.Relation) error {
+	if h.Value.Of != nil {
+		h = h.Value.Of
+	}
+	ids := version.IDs(relations...)
+	if h.Has(ids...) {
+		return nil
+	}
+	return d.o.AwaitStores(ctx, func(ctx context.Context) error { return h.Await(ctx, ids...) })
 }
 
 // awaitTables waits until the tables' heap has applied a Position.
@@ -141,8 +155,8 @@ func (d *Stores) awaitTables(ctx context.Context, at log.Position) error {
 }
 
 // acquire waits for a version at or after the Position that is wanted.
-func (s *Reader) acquire(ctx context.Context, withViews bool) (Version, error) {
-	h, err := s.awaitVersion(ctx, s.wanted(withViews))
+func (s *Reader) acquire(ctx context.Context, withViews bool, relations ...*catalog.Relation) (Version, error) {
+	h, err := s.awaitVersion(ctx, s.wanted(withViews), relations...)
 	if err == nil && s.seen.Less(h.Value.At) {
 		s.seen = h.Value.At
 	}
@@ -152,10 +166,10 @@ func (s *Reader) acquire(ctx context.Context, withViews bool) (Version, error) {
 // Following fails when a view that is read has stopped or has faults: its rows are old or incomplete, and nobody would see that.
 func Following(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
-		if v.Readable[rel.ID] { // with a warning
+		if v.View(rel.ID).Readable { // with a warning
 			continue
 		}
-		if err := v.Broken[rel.ID]; err != nil {
+		if err := v.View(rel.ID).Broken; err != nil {
 			stopped := errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err)
 			if exec.OutOfMemory(err) {
 				return stopped.WithHint("Raise --memory, or correct the data or the query. Then run CREATE OR REPLACE MATERIALIZED VIEW.")
@@ -172,15 +186,15 @@ func Following(v *version.Version, relations []*catalog.Relation) error {
 // warnOfStopped tells the client of each stopped view whose rows it reads all the same.
 func (s *Reader) warnOfStopped(v *version.Version, relations []*catalog.Relation) {
 	for _, rel := range relations {
-		if v.Readable[rel.ID] {
+		if v.View(rel.ID).Readable {
 			s.session.Warn(codes.Warning, "materialized view %q has stopped following its query, and shows the rows that it had then", rel.Name)
 		}
 	}
 }
 
-// AwaitViews waits until views have seen what this session has.
-func (s *Reader) AwaitViews(ctx context.Context) error {
-	h, err := s.awaitVersion(ctx, s.seen)
+// AwaitViews waits until a view has seen what this session has.
+func (s *Reader) AwaitViews(ctx context.Context, view *catalog.Relation) error {
+	h, err := s.awaitVersion(ctx, s.seen, view)
 	if err != nil {
 		return err
 	}

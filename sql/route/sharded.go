@@ -16,7 +16,9 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // A node with one of several shards reads a sharded relation only as a worker. As a coordinator it replaces each scan by a part that
@@ -109,16 +111,19 @@ func (s *Reader) holdEverywhere(v Version) {
 }
 
 // acquireCut is acquire for a version that every node has.
-func (s *Reader) acquireCut(ctx context.Context, withViews bool) (h Version, err error) {
+func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*catalog.Relation) (h Version, err error) {
+	need := views.Need{Views: version.IDs(relations...), Shared: true}
 	least, wanted := s.wanted(true), s.wanted(withViews)
 	if s.o.Standby && least.Less(wanted) {
 		patient, cancel := context.WithTimeout(ctx, cutPatience)
-		h, _ = s.o.Versions.AcquireShared(patient, wanted)
+		need.At = wanted
+		h, _ = s.o.Versions.AcquireFor(patient, need)
 		cancel()
 		wanted = least
 	}
 	if h == nil {
-		if h, err = s.o.Versions.AcquireShared(ctx, wanted); err != nil {
+		need.At = wanted
+		if h, err = s.o.Versions.AcquireFor(ctx, need); err != nil {
 			return nil, err
 		}
 	}

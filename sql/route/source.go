@@ -104,7 +104,7 @@ func (s *source) reader(rel *catalog.Relation) (heap.Reader, error) {
 		if s.held == nil {
 			return nil, errs.New(errs.Internal, "view %q is read without a version", rel.Name)
 		}
-		return s.held.Value.Views, nil
+		return s.held.Value.View(rel.ID).Rows(), nil
 	case rel.Temporary():
 		return s.s.o.Tables, nil // nobody else changes them
 	case s.held != nil:

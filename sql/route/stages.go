@@ -39,7 +39,7 @@ func (s *Reader) neededInput() log.Position {
 
 // findBehind is dist.Behind for the newest version.
 func (s *Frame) findBehind(ctx context.Context, r *Route) (*catalog.Relation, error) {
-	held, err := s.awaitVersion(ctx, s.o.Catalog.Current().Position())
+	held, err := s.awaitVersion(ctx, s.o.Catalog.Current().Position(), r.relations...)
 	if err != nil {
 		return nil, err
 	}

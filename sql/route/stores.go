@@ -68,8 +68,6 @@ type Circuits interface {
 	Explain(id delta.RelationID) (text string, ok bool)
 	// Mirror has a view kept as columns, from the newest version on.
 	Mirror(ctx context.Context, id delta.RelationID) error
-	// AcquireFor returns a version at or after a Position that has some tables and views, without waiting for other views.
-	AcquireFor(ctx context.Context, at log.Position, relations []*catalog.Relation) (Version, error)
 }
 
 // Version is a held version of all stores.
@@ -111,9 +109,9 @@ func (d *Stores) Estimate(rel *catalog.Relation) int64 {
 	case rel.Kind == catalog.MaterializedView && !rel.AppendOnly:
 		return d.o.Views.Stats(rel.ID).Rows
 	case rel.OnlyAdds():
-		if h, ok := d.o.Versions.Newest(); ok {
+		if h, ok := d.o.Versions.NewestWith(rel.ID); ok {
 			defer func() { _ = h.Release() }()
-			if r, ok := h.Value.Columnar.Relation(rel.ID); ok {
+			if r, ok := h.Value.Columns(rel.ID); ok {
 				return r.Rows
 			}
 		}
@@ -129,9 +127,9 @@ func (d *Stores) Size(rel *catalog.Relation) int64 {
 	case rel.Kind == catalog.MaterializedView && !rel.AppendOnly:
 		return d.o.Views.Stats(rel.ID).Bytes
 	case rel.OnlyAdds():
-		if h, ok := d.o.Versions.Newest(); ok {
+		if h, ok := d.o.Versions.NewestWith(rel.ID); ok {
 			defer func() { _ = h.Release() }()
-			if r, ok := h.Value.Columnar.Relation(rel.ID); ok {
+			if r, ok := h.Value.Columns(rel.ID); ok {
 				n := d.o.Views.Stats(rel.ID).Bytes // the copy for the indexes of a view
 				for _, seg := range r.Segments {
 					n += seg.Bytes

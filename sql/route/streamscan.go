@@ -19,9 +19,6 @@ func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator
 	if s.held == nil {
 		return nil, errs.New(errs.Internal, "stream %q is read without a version", q.Relation.Name)
 	}
-	if p := s.held.Value.Preview; p != nil {
-		return &withAdded{newColumnIterator(ctx, s.held.Retain(), q.Relation, q.Columns), p.Added[q.Relation.ID], q.Relation.RowSchema()}, nil
-	}
 	if s.past() {
 		return s.pastStream(ctx, q.Relation, newColumnIterator(ctx, s.held.Retain(), q.Relation, nil))
 	}
@@ -37,7 +34,7 @@ func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(
 	if err := s.Whole(rel, "a change that checks or rewrites the stored rows"); err != nil && !s.uncommitted(rel) {
 		return err
 	}
-	held, err := s.acquire(ctx, false)
+	held, err := s.acquire(ctx, false, rel)
 	if err != nil {
 		return err
 	}
@@ -72,7 +69,7 @@ type columnIterator struct {
 func newColumnIterator(ctx context.Context, held Version, rel *catalog.Relation, columns []int) *columnIterator {
 	ctx, cancel := context.WithCancel(ctx)
 	schema := rel.RowSchema()
-	r, ok := held.Value.Columnar.Relation(rel.ID)
+	r, ok := held.Value.Columns(rel.ID)
 	if ok && r.Schema.NumFields() < len(schema.Columns) {
 		schema = &row.Schema{Columns: schema.Columns[:r.Schema.NumFields()]}
 		columns = slices.DeleteFunc(slices.Clone(columns), func(i int) bool { return i >= len(schema.Columns) })

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -223,11 +224,11 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 	if d.s.session.Tx().Changed(rel.ID) {
 		return false, nil
 	}
-	held, err := d.s.db.o.Versions.Acquire(ctx, d.s.db.o.Log.End())
+	held, err := d.s.db.o.Versions.AcquireFor(ctx, views.Need{At: d.s.db.o.Log.End()})
 	if err != nil {
 		return false, err
 	}
-	stored, ok := held.Value.Columnar.Relation(rel.ID)
+	stored, ok := held.Value.Columns(rel.ID)
 	return !ok || stored.Rows == 0, held.Release()
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/version"
@@ -32,12 +33,12 @@ func (d *definer) stored(rel *catalog.Relation, test func(v *version.Version, co
 	}
 	ctx, cancel := context.WithTimeout(d.ctx, versionPatience)
 	defer cancel()
-	held, err := d.s.db.o.Versions.Acquire(ctx, d.s.db.o.Log.End())
+	held, err := d.s.db.o.Versions.AcquireFor(ctx, views.Need{At: d.s.db.o.Log.End(), Views: version.IDs(rel)})
 	if err != nil {
 		return true
 	}
 	defer func() { _ = held.Release() }()
-	columns, _ := held.Value.Columnar.Relation(rel.ID)
+	columns, _ := held.Value.Columns(rel.ID)
 	return test(held.Value, columns)
 }
 
@@ -51,7 +52,7 @@ func (d *definer) hasEmitted(view *catalog.Relation) bool {
 		if view.AppendOnly {
 			return columns != nil && columns.Derived.Next > 0
 		}
-		n, err := v.Views.Count(view.ID)
+		n, err := v.View(view.ID).Rows().Count(view.ID)
 		return n > 0 || err != nil
 	})
 }

@@ -11,7 +11,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // equalOnMembers refuses to declare a relation over records that each member of a cluster compacts at its own time. Only the last record of
@@ -79,11 +81,11 @@ func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relat
 	if !s.db.o.Circuits.Replicated() {
 		return nil
 	}
-	held, err := s.db.o.Versions.Acquire(ctx, log.Position{})
+	held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{Views: version.IDs(old)})
 	if err != nil {
 		return err
 	}
-	if rel.Generation = old.Generation; held.Value.Broken[old.ID] != nil {
+	if rel.Generation = old.Generation; held.Value.View(old.ID).Broken != nil {
 		rel.Generation++
 	}
 	return held.Release()

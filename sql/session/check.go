@@ -74,7 +74,7 @@ func (s *Session) checkRelation(id delta.RelationID, repair bool) (row.Value, er
 
 // inspect checks the newest committed version of a relation, and returns its definition there.
 func (s *Session) inspect(ctx context.Context, rel *catalog.Relation) (committed *catalog.Relation, findings []version.Finding, err error) {
-	held, err := s.reader.Durable(ctx)
+	held, err := s.reader.Durable(ctx, rel)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -89,7 +89,7 @@ func (s *Session) inspect(ctx context.Context, rel *catalog.Relation) (committed
 	}
 	f := version.Finding{Part: version.PartView, Repairable: !committed.Final && !committed.Temporal && !committed.KeepsRows &&
 		!(committed.AppendOnly && committed.Expires()) && v.Catalog.Outlived(committed) == nil}
-	switch stopped := v.Broken[rel.ID]; {
+	switch stopped := v.View(rel.ID).Broken; {
 	case stopped != nil:
 		f.Problem = "it has stopped: " + stopped.Error()
 	case !f.Repairable:

@@ -20,7 +20,9 @@ import (
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // defining is the session as its schemachange.Changer sees it.
@@ -116,7 +118,7 @@ func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos lo
 		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView && (r.Version > 1 || r.Relation.Starts == nil) {
 			continue
 		}
-		held, err := s.db.o.Versions.Acquire(ctx, pos)
+		held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{At: pos, Views: version.IDs(append(s.db.o.Catalog.Current().PartsOf(r.Relation), r.Relation)...)})
 		if e, ok := errors.AsType[*errs.Error](context.Cause(ctx)); err != nil && ok && e.State == codes.AdminShutdown {
 			return nil // the session ends, and its last answer is that it has committed
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/route"
@@ -114,36 +113,42 @@ func (s *Session) onlyGrantsOrComments(r *catalog.Record) bool {
 }
 
 // LiveViews implements pgcatalog.LiveViews.
-func (e *environment) LiveViews() (list []version.Status, lag time.Duration) {
+func (e *environment) LiveViews() (list []version.Status) {
 	o := &e.s.db.o
 	list = o.Circuits.Status()
-	held, err := o.Versions.Acquire(e.s.statementContext(), log.Position{})
-	if err != nil {
-		return list, 0 // the server is stopping
-	}
-	defer func() { _ = held.Release() }()
-	for i := range list {
-		if v := &list[i]; v.Broken == nil && !v.Backfilling {
-			v.Broken = dist.Stopped(held.Value, v.Relation)
-			v.Faults, _ = held.Value.Views.Count(version.FaultsOf(v.Relation.ID))
-			errors.As(held.Value.Failure(v.Relation), &v.Failure)
+	// A view that is idle lacks only what the column store lacks.
+	waiting := time.Duration(0)
+	if newest, ok := o.Versions.Newest(); ok {
+		if at := newest.Value.At; at.Less(o.Log.End()) {
+			if appended, ok := e.s.reader.TimeOf(at); ok {
+				waiting = max(0, o.Clock.Now().Sub(appended))
+			}
 		}
+		_ = newest.Release() // it only closes snapshots
 	}
-	e.addShardStatus(held.Value.Catalog, list)
-	if appended, ok := e.s.reader.TimeOf(held.Value.At); ok {
-		lag = max(0, o.Clock.Now().Sub(appended))
+	for i := range list {
+		v := &list[i]
+		if v.Lag = max(v.Lag, waiting); v.Broken != nil || v.Backfilling {
+			continue
+		}
+		version.Inspect(o.Versions, v.Relation, func(at *version.Version) {
+			v.Broken = dist.Stopped(at, v.Relation)
+			v.Faults, _ = at.View(v.Relation.ID).Rows().Count(version.FaultsOf(v.Relation.ID))
+			errors.As(at.Failure(v.Relation), &v.Failure)
+		})
 	}
-	return list, lag
+	e.addShardStatus(o.Catalog.Current(), list)
+	return list
 }
 
-// ViewFaults implements pgcatalog.LiveViews. It waits until the views have every commit.
+// ViewFaults implements pgcatalog.LiveViews. It waits until the view has every commit.
 func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fault {
-	held, err := e.s.reader.Durable(e.s.statementContext())
+	held, err := e.s.reader.Durable(e.s.statementContext(), view)
 	if err != nil {
 		return nil // the statement is canceled, or the server is stopping
 	}
 	defer func() { _ = held.Release() }()
-	list, _ := version.Faults(held.Value.Views, view.ID, most) // reading the view reports damage
+	list, _ := version.Faults(held.Value.View(view.ID).Rows(), view.ID, most) // reading the view reports damage
 	return e.withShardFaults(view, list, most)
 }
 
@@ -166,7 +171,7 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 		return row.Null, err
 	}
 	ctx := s.statementContext()
-	held, err := s.reader.Durable(ctx)
+	held, err := s.reader.Durable(ctx, append(s.snapshot().PartsOf(rel), rel)...)
 	if err != nil {
 		return row.Null, err
 	}

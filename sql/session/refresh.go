@@ -29,7 +29,7 @@ func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 		return err
 	}
 	s.reader.Saw(s.db.o.Log.End())
-	return s.reader.AwaitViews(ctx)
+	return s.reader.AwaitViews(ctx, view)
 }
 
 // behindOwnWrites adds to a list the materialized views that lack changes of the transaction: the view itself, and those that it reads.

@@ -161,7 +161,7 @@ func (s *Session) ready() *readied {
 		}
 		s.readied = readied{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
 			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"),
-			Latest: s.settings.Value("miracledb.read") != "session", Independent: s.settings.Value("miracledb.read") == "independent"}}
+			Latest: s.settings.Value("miracledb.read") != "session"}}
 		s.readied.slow = s.settings.Milliseconds("log_min_duration_statement")
 		s.readied.statementTimeout, s.readied.lockTimeout = s.settings.Milliseconds("statement_timeout"), s.settings.Milliseconds("lock_timeout")
 		s.readied.idleTimeout, s.readied.idleInTxTimeout = s.settings.Milliseconds("idle_session_timeout"), s.settings.Milliseconds("idle_in_transaction_session_timeout")

@@ -50,7 +50,7 @@ var postgresText string
 var own = []*Parameter{
 	// session: own writes are seen, nobody waits for strangers; latest: what anyone was told is durable is seen, in tables and views.
 	{Name: "miracledb.read", Type: "enum", Context: "user", Values: []string{"session", "latest", "independent"}, Default: "session",
-		Category: "MiracleDB", Short: "What a query of views waits for: the session's own writes, all acknowledged writes, or all acknowledged writes in its own views alone."},
+		Category: "MiracleDB", Short: "What a query of views waits for: the session's own writes, or all acknowledged writes. independent means latest."},
 	{Name: "miracledb.age", Type: "integer", Unit: "ms", Context: "internal", Max: 1<<31 - 1, Default: "0", Category: "MiracleDB",
 		Short: "How long ago this follower last had all commits. 0 on a leader."},
 	{Name: "miracledb.max_age", Type: "integer", Unit: "ms", Context: "user", Max: 1<<31 - 1, Default: strconv.FormatInt(DefaultMaxAge.Milliseconds(), 10),

@@ -15,7 +15,7 @@ import (
 )
 
 // ColumnFile has the rows that a large transaction has loaded into a table, as blocks of Arrow columns. The goroutines that encode the records
-// build the blocks, so the view maintainer need not read the rows back from the heap and decode them. The column store and the circuits get a
+// build the blocks, so the source of the views need not read the rows back from the heap and decode them. The column store and the circuits get a
 // large tick in key order on every member and in every replay, so the file is given up unless the keys rise.
 type ColumnFile struct {
 	file   *spill.File

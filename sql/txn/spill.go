@@ -38,7 +38,7 @@ type spilled struct {
 	encoded    []byte      // the row that was appended last
 	ahead      *ahead      // nil: no record is encoded before the commit
 	noAhead    bool        // see dropAhead
-	columns    *ColumnFile // nil: the view maintainer reads the rows from the heap
+	columns    *ColumnFile // nil: the source of the views reads the rows from the heap
 	hadColumns bool
 }
 

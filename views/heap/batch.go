@@ -21,6 +21,10 @@ type Batch struct {
 	store *Store
 	b     *pebble.Batch
 	pos   delta.Position
+	// owners is nil unless BeginFor has made the batch. complete is nil unless SetComplete was called.
+	owners   []delta.RelationID
+	complete *delta.Position
+	buffers  *undoBuffers
 	// overlay holds what the batch wrote, by full key: a hash map, because an indexed Pebble batch costs a skip list
 	// insertion per write and a merging iterator per read.
 	overlay map[string]*written
@@ -41,6 +45,8 @@ type Batch struct {
 	ranges  []span        // that are removed
 	loaded  []string      // the files that Load wrote
 	entries *spill.Sorter // of Loader.SetIndex
+	// scratchDir has the batch's sorted files.
+	scratchDir string
 }
 
 // written is the newest state of one key in a batch, as far as it is in memory.
@@ -64,10 +70,28 @@ func (s *Store) Begin(pos delta.Position) (*Batch, error) {
 		}
 		return nil, errs.New(errs.Invalid, "heap: batch at %v, but the store is at %v", pos, at)
 	}
+	return s.newBatch(pos), nil
+}
+
+// undoBuffers are the memory that a batch reuses for undo records: see writeUndo and putUndo.
+type undoBuffers struct{ block, frames []byte }
+
+func (s *Store) newBatch(pos delta.Position) *Batch {
+	buffers := s.buffers.Get().(*undoBuffers)
 	return &Batch{
 		store: s, b: s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(int(s.opts.Batch / 2))), pos: pos, runs: map[delta.RelationID]rowRun{},
-		overlay: map[string]*written{}, stats: map[delta.RelationID]*counts{}, undone: map[delta.RelationID]struct{}{}, frames: s.undoFrames,
-	}, nil
+		overlay: map[string]*written{}, stats: map[delta.RelationID]*counts{}, undone: map[delta.RelationID]struct{}{},
+		buffers: buffers, frames: buffers.frames,
+	}
+}
+
+// end frees the batch.
+func (b *Batch) end() {
+	b.b.Close()
+	b.store.buffers.Put(b.buffers)
+	if b.owners == nil {
+		b.store.writing.Store(false)
+	}
 }
 
 // Position is that of the append being applied.
@@ -182,7 +206,7 @@ func (b *Batch) Drop(rel delta.RelationID) error {
 			return err
 		}
 	}
-	b.stats[rel] = &counts{}
+	b.stats[rel] = &counts{before: b.store.Stats(rel)}
 	return nil
 }
 
@@ -200,22 +224,26 @@ func (b *Batch) Commit() error {
 		return err
 	}
 	s := b.store
-	defer s.writing.Store(false)
-	defer b.b.Close()
-	if err := b.seal(); err != nil {
-		return err
+	defer b.end()
+	var err error
+	if b.owners == nil {
+		s.settled.Store(nil)
+	}
+	if b.spilled != nil { // sorting the files takes long, and must not hold up other batches
+		err = b.seal()
+		if err == nil {
+			err = b.orderIngest()
+		}
+		if err == nil {
+			err = b.ingest()
+		}
+		err = errors.Join(err, b.closeScratch())
 	}
 	s.files.committing.Lock()
 	defer s.files.committing.Unlock()
-	floor, err := b.prune()
-	err = cmp.Or(err, b.fileFramed(floor))
-	s.settled.Store(nil)
-	switch {
-	case err != nil:
-	case b.spilled != nil:
-		err = errors.Join(b.ingest(), b.closeScratch())
-	default:
-		err = s.apply(b.b)
+	floor, failure := b.prune()
+	if err = cmp.Or(err, failure); err == nil && b.spilled == nil {
+		err = b.applyInMemory(floor)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,8 +251,7 @@ func (b *Batch) Commit() error {
 		s.mu.failed = wrap("commit", err)
 		return s.mu.failed
 	}
-	s.settled.Store(new(b.pos))
-	s.mu.position = b.pos
+	b.notePosition()
 	s.mu.floor = floor
 	for rel, st := range b.stats {
 		if st.Stats == (Stats{}) {
@@ -236,27 +263,38 @@ func (b *Batch) Commit() error {
 		}
 	}
 	for rel := range b.undone {
-		s.undoRelations[rel], s.mu.changed[rel] = struct{}{}, b.pos
+		s.undoRelations[rel], s.mu.changed[rel] = struct{}{}, later(s.mu.changed[rel], b.pos)
 	}
 	s.undoWritten += b.undo
 	return nil
 }
 
+func (b *Batch) applyInMemory(floor delta.Position) error {
+	if err := b.seal(); err != nil {
+		return err
+	}
+	if err := b.fileFramed(floor); err != nil {
+		return err
+	}
+	return b.store.apply(b.b)
+}
+
 // Discard ends the batch without a trace.
 func (b *Batch) Discard() {
-	b.b.Close()
 	if b.spilled != nil {
 		_ = b.closeScratch() // what stays is removed at the next start
 	}
-	b.store.writing.Store(false)
+	b.end()
 }
 
 // seal adds the Position and the statistics.
 func (b *Batch) seal() error {
-	if err := b.b.Set(metaPosition, b.pos.AppendBinary(nil), nil); err != nil {
+	if err := b.sealPosition(); err != nil {
 		return wrap("commit", err)
 	}
 	for rel, st := range b.stats {
+		now := b.store.Stats(rel) // batches that run side by side may change different rows of one relation
+		st.Stats = Stats{st.Rows + now.Rows - st.before.Rows, st.Bytes + now.Bytes - st.before.Bytes}
 		key := binary.BigEndian.AppendUint32(slices.Clone(metaStats), uint32(rel))
 		var err error
 		if st.Stats == (Stats{}) {
@@ -366,12 +404,15 @@ func (b *Batch) fullKey(space byte, id delta.RelationID, key []byte) []byte {
 type counts struct {
 	Stats
 	written int64
+	// before are the Stats on which the batch has built.
+	before Stats
 }
 
 func (b *Batch) countsOf(rel delta.RelationID) *counts {
 	st := b.stats[rel]
 	if st == nil {
-		st = &counts{Stats: b.store.Stats(rel)}
+		before := b.store.Stats(rel)
+		st = &counts{Stats: before, before: before}
 		b.stats[rel] = st
 	}
 	return st

@@ -58,7 +58,7 @@ func (b *Batch) Write(rel delta.RelationID, r *Run) error {
 		return b.writeSingly(rel, r)
 	}
 	undo, err := b.writeRows(rel, r)
-	w := b.newUndoWriter(rel, b.store.undoBuffer, func(key, value []byte) error { return b.b.Set(key, value, nil) })
+	w := b.newUndoWriter(rel, b.buffers.block, func(key, value []byte) error { return b.b.Set(key, value, nil) })
 	for i, edits := range undo {
 		w.pos, b.undo = r.appends[i], b.undo+len(edits)
 		for _, at := range edits {
@@ -67,7 +67,7 @@ func (b *Batch) Write(rel delta.RelationID, r *Run) error {
 		err = cmp.Or(err, w.flush())
 	}
 	if cap(w.block) <= 4*undoBlockBytes {
-		b.store.undoBuffer = w.block
+		b.buffers.block = w.block
 	}
 	return b.fail(err)
 }

@@ -5,10 +5,11 @@ import (
 	"cmp"
 	"slices"
 	"sort"
-	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/iolock"
 )
 
 const (
@@ -23,7 +24,7 @@ const (
 // A write shrinks the gaps that it falls into before it becomes visible. They are kept in memory only.
 type gaps struct {
 	// writing is held during a write, and while a gap is added.
-	writing sync.Mutex
+	writing iolock.Mutex
 	// version counts the completed writes. A reader loads it before it pins its state, and known afterwards.
 	version atomic.Uint64
 	known   atomic.Pointer[[]*gap] // disjoint and in key order; never changed in place

@@ -2,6 +2,7 @@ package heap
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -70,7 +71,8 @@ func (b *Batch) spill() error {
 // openScratch prepares the batch to go on on disk. Its append is durable, so each write waits for space instead of failing.
 func (b *Batch) openScratch() (err error) {
 	s := b.store
-	if err := s.db.WaitingFS().MkdirAll(s.scratchDir(), 0o700); err != nil {
+	b.scratchDir = s.opts.FS.PathJoin(s.scratchDir(), rand.Text())
+	if err := s.db.WaitingFS().MkdirAll(b.scratchDir, 0o700); err != nil {
 		return err
 	}
 	space := s.opts.Spill.With(spill.Terms{Retry: s.db.WaitForSpace})
@@ -82,7 +84,7 @@ func (b *Batch) openScratch() (err error) {
 // closeScratch removes what a spilled batch has on disk.
 func (b *Batch) closeScratch() error {
 	b.entries.Close()
-	return errors.Join(b.spilled.Close(), b.store.opts.FS.RemoveAll(b.store.scratchDir()))
+	return errors.Join(b.spilled.Close(), b.store.opts.FS.RemoveAll(b.scratchDir))
 }
 
 // fromDisk gives what a spilled batch has written at a full key; known is false when it has not.

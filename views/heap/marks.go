@@ -2,7 +2,6 @@ package heap
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -17,12 +16,9 @@ const marks delta.RelationID = 0
 type Mark struct {
 	// Local says that other replicas may not know the state there.
 	Local bool
-	// Stale are the relations whose rows were out of date in this store.
+	// Stale are the relations whose rows were out of date in this store. Only earlier releases have written it: see Batch.NoteUnknown.
 	Stale []delta.RelationID
 }
-
-// Covers reports whether a relation's rows were up to date at the mark.
-func (m Mark) Covers(rel delta.RelationID) bool { return !slices.Contains(m.Stale, rel) }
 
 func (m Mark) encode() []byte {
 	if !m.Local && len(m.Stale) == 0 {

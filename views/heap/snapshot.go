@@ -103,13 +103,17 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 		return snap, nil
 	}
 	// A commit is under way, and the snapshot may have it or not.
-	b, found, err := get(snap.s, nil, metaPosition)
-	if err == nil && found {
-		snap.pos, err = delta.DecodePosition(b)
-	}
-	if err != nil {
-		snap.s.Close()
-		return nil, err
+	for _, key := range [][]byte{metaPosition, metaNewest} {
+		var pos delta.Position
+		b, found, err := get(snap.s, nil, key)
+		if err == nil && found {
+			pos, err = delta.DecodePosition(b)
+		}
+		if err != nil {
+			snap.s.Close()
+			return nil, err
+		}
+		snap.pos = later(snap.pos, pos)
 	}
 	return snap, nil
 }

@@ -30,7 +30,7 @@ type sortedFiles struct {
 }
 
 func (b *Batch) sortedFiles(name string) *sortedFiles {
-	return &sortedFiles{store: b.store, name: b.store.opts.FS.PathJoin(b.store.scratchDir(), name)}
+	return &sortedFiles{store: b.store, name: b.store.opts.FS.PathJoin(b.scratchDir, name)}
 }
 
 // put sets a key, or deletes it.

@@ -79,7 +79,7 @@ func (o *Options) defaults() {
 	}
 }
 
-// Store is an open heap. One goroutine uses Begin and its Batch; everything else may be called from any.
+// Store is an open heap. One goroutine uses Begin and its Batch; everything else, BeginFor included, may be called from any.
 type Store struct {
 	opts  Options
 	db    *lsm.DB
@@ -95,6 +95,9 @@ type Store struct {
 	mu struct {
 		sync.RWMutex
 		position delta.Position
+		// complete is the Position that all relations have reached, and ahead has the Positions of those that BeginFor has written.
+		complete delta.Position
+		ahead    map[delta.RelationID]delta.Position
 		stats    map[delta.RelationID]Stats
 		written  map[delta.RelationID]int64
 		// changed is the Position of each relation's newest undo record since opened, the Position at Open.
@@ -105,10 +108,11 @@ type Store struct {
 		failed        error // of a commit: the state in memory is no longer known to be that on disk
 	}
 
-	// What the applier alone touches.
+	// buffers has the *undoBuffers that no batch uses.
+	buffers sync.Pool
+
+	// files.committing guards the rest.
 	undoRelations map[delta.RelationID]struct{} // have undo records above floor
-	undoBuffer    []byte                        // see writeUndo
-	undoFrames    []byte                        // see putUndo
 	undoWritten   int                           // since the last removal
 	undoLeft      delta.Position                // up to which that may have left records; zero: it has not
 }
@@ -119,7 +123,8 @@ func Open(opts Options) (*Store, error) {
 	opts.defaults()
 	s := &Store{opts: opts, undoRelations: map[delta.RelationID]struct{}{}}
 	s.mu.stats, s.mu.written = map[delta.RelationID]Stats{}, map[delta.RelationID]int64{}
-	s.mu.changed = map[delta.RelationID]delta.Position{}
+	s.mu.changed, s.mu.ahead = map[delta.RelationID]delta.Position{}, map[delta.RelationID]delta.Position{}
+	s.buffers.New = func() any { return new(undoBuffers) }
 	s.rows.limit = int(opts.Rows / cacheShards)
 	o := s.pebbleOptions()
 	s.cache = newBlockCache(&opts)
@@ -204,7 +209,7 @@ func (s *Store) load() error {
 	if len(format) != 1 || format[0] != formatVersion {
 		return errs.New(errs.Corrupt, "heap: %s has format %x, this program reads %d", s.opts.Dir, format, formatVersion)
 	}
-	for key, p := range map[string]*delta.Position{string(metaPosition): &s.mu.position, string(metaFloor): &s.mu.floor} {
+	for key, p := range map[string]*delta.Position{string(metaPosition): &s.mu.complete, string(metaNewest): &s.mu.position, string(metaFloor): &s.mu.floor} {
 		b, found, err := s.get(nil, []byte(key))
 		if err != nil {
 			return err
@@ -215,7 +220,11 @@ func (s *Store) load() error {
 			}
 		}
 	}
+	s.mu.position = later(s.mu.position, s.mu.complete)
 	s.mu.wanted, s.mu.opened = s.mu.floor, s.mu.position
+	if err := s.loadAhead(); err != nil {
+		return err
+	}
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaStats, UpperBound: []byte{spaceMeta, 's' + 1}})
 	if err != nil {
 		return wrap("open", err)
@@ -268,7 +277,7 @@ func (s *Store) Position() delta.Position {
 	return s.mu.position
 }
 
-// DurablePosition is the Position the store would open at after a power cut now.
+// DurablePosition is the Position that all relations would have after a power cut now.
 func (s *Store) DurablePosition() delta.Position {
 	it, err := s.db.NewIter(&pebble.IterOptions{
 		LowerBound: metaPosition, UpperBound: []byte{spaceMeta, 'p' + 1}, OnlyReadGuaranteedDurable: true,

@@ -42,7 +42,7 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	}
 	// What a removal had to leave goes once the floor has passed it. Otherwise the records of a burst would stay until the next one.
 	enough, passed := s.undoWritten >= s.opts.UndoBatch, !s.undoLeft.IsZero() && !wanted.Less(s.undoLeft)
-	if b.spilled != nil || !floor.Less(wanted) || !enough && !passed && !s.freesUndoFile(floor, wanted) {
+	if b.spilled != nil || b.owners != nil || !floor.Less(wanted) || !enough && !passed && !s.freesUndoFile(floor, wanted) {
 		return floor, nil
 	}
 	for rel := range s.undoRelations {
@@ -55,6 +55,9 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 		}
 	}
 	if err := b.b.Set(metaFloor, wanted.AppendBinary(nil), nil); err != nil {
+		return floor, wrap("prune", err)
+	}
+	if err := b.pruneAhead(wanted); err != nil {
 		return floor, wrap("prune", err)
 	}
 	// Relations that are written to come back; the others have nothing left but what is above the floor, which a later
@@ -264,7 +267,7 @@ type past struct {
 func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if m, ok := p.mu.relations[rel]; ok || p.of.pos.Less(p.at) { // see Under
+	if m, ok := p.mu.relations[rel]; ok {
 		return m, nil
 	}
 	if err := p.of.checkRemembered(metaRowsFrom, rel, p.at); err != nil {

@@ -70,14 +70,14 @@ func appendUndoValue(b, old []byte) []byte {
 
 // writeUndo writes the undo records of edits, which are in the order of their keys.
 func (b *Batch) writeUndo(rel delta.RelationID, edits []Edit) error {
-	w := b.newUndoWriter(rel, b.store.undoBuffer, b.putUndo)
+	w := b.newUndoWriter(rel, b.buffers.block, b.putUndo)
 	for i := range edits {
 		if err := w.add(edits[i].Key, edits[i].Old); err != nil {
 			return err
 		}
 	}
 	if cap(w.block) <= 4*undoBlockBytes {
-		b.store.undoBuffer = w.block
+		b.buffers.block = w.block
 	}
 	return w.flush()
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/views"
 )
@@ -44,7 +45,7 @@ func (id undoFileID) key() []byte {
 	return binary.BigEndian.AppendUint64(metaUndoFile[:2:2], uint64(id))
 }
 
-// undoExtent says how many bytes of an undo file are in use, and which batch has added the last. It is stored as encoding/binary writes it.
+// undoExtent says how many bytes of an undo file are in use, and the newest Position of its blocks. It is stored as encoding/binary writes it.
 type undoExtent struct {
 	Size int64
 	Last delta.Position
@@ -60,7 +61,7 @@ type undoReference struct {
 // undoFiles are the undo files of a store.
 type undoFiles struct {
 	// committing keeps commits out while references are replaced. sealing is held until a sealed file is durable.
-	committing, sealing sync.Mutex
+	committing, sealing iolock.Mutex
 	// obsolete has, for each file whose key is deleted, the sequence number of the deletion. No file is removed while its mutex is held.
 	obsolete struct {
 		sync.Mutex
@@ -134,7 +135,7 @@ func (b *Batch) fileFramed(floor delta.Position) error {
 		err = cmp.Or(err, set(f.key, undoReference{undoReferenceTag, id, extent.Size - int64(len(b.frames)-f.offset)}))
 	}
 	if cap(b.frames) <= int(b.store.opts.Batch/8) {
-		b.store.undoFrames = b.frames[:0]
+		b.buffers.frames = b.frames[:0]
 	}
 	return err
 }
@@ -154,7 +155,7 @@ func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ 
 	if !f.refused {
 		_, err := f.open.Write(frames)
 		if f.refused = err != nil; err == nil {
-			f.extents[f.id] = undoExtent{f.extents[f.id].Size + int64(len(frames)), at}
+			f.extents[f.id] = undoExtent{f.extents[f.id].Size + int64(len(frames)), later(f.extents[f.id].Last, at)}
 		}
 	}
 	return f.id, f.extents[f.id], !f.refused

@@ -83,12 +83,13 @@ func (v *Version) Failure(view *catalog.Relation) error {
 	if view.Kind != catalog.MaterializedView {
 		return nil
 	}
-	failing, err := FailingOf(v.Views, view.ID)
+	failing, err := FailingOf(v.View(view.ID).Rows(), view.ID)
 	if err != nil || failing.Origin == 0 {
 		return cmp.Or(err, v.exchangedFailure(view))
 	}
 	f := &Failure{View: view, catalog: v.Catalog}
-	first, err := Faults(v.Views, failing.Origin, 1)
+	faults := v.View(failing.Origin).Rows()
+	first, err := Faults(faults, failing.Origin, 1)
 	if err != nil {
 		return err
 	}
@@ -96,7 +97,7 @@ func (v *Version) Failure(view *catalog.Relation) error {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q had an error at position %v", view.Name, v.At)
 	}
 	if f.Fault = first[0]; v.Of == nil {
-		f.Count, err = v.Views.Count(FaultsOf(failing.Origin))
+		f.Count, err = faults.Count(FaultsOf(failing.Origin))
 	}
 	return cmp.Or[error](err, f)
 }

@@ -53,7 +53,7 @@ func (t Trouble) Err(snap *catalog.Snapshot, view *catalog.Relation) error {
 
 // TroubleOf returns why this node's rows of a view cannot be read.
 func (v *Version) TroubleOf(view *catalog.Relation) Trouble {
-	err := cmp.Or(v.Broken[view.ID], v.Failure(view))
+	err := cmp.Or(v.View(view.ID).Broken, v.Failure(view))
 	if f, ok := errors.AsType[*Failure](err); ok {
 		return Trouble{Origin: f.Origin.ID, Fault: f.Fault, Count: f.Count}
 	} else if err != nil {

@@ -23,6 +23,9 @@ type Status struct {
 	// Faults counts the rows on which the view fails. Failure is set while it cannot be read because of faults, its own or those of its inputs.
 	Faults  int64
 	Failure *Failure
+	// Lag is the age of the oldest change that the view has yet to take. WaitsFor is the view that keeps it from that, or nil.
+	Lag      time.Duration
+	WaitsFor *catalog.Relation
 	// Rate is the rows added and taken away per second, over the last ten seconds.
 	Rate float64
 	// Usage is the time that the view takes, and Operators divide it.
@@ -49,8 +52,7 @@ type Usage struct {
 	// CPU is the processor time since the circuit was opened, and Load the share of one processor over the last ten seconds.
 	CPU  time.Duration
 	Load float64
-	// OwnLag is the mean duration of a step over the last ten seconds, or for a view that of the running step if it is longer. All views are
-	// published together, so each of them adds its own lag to the lag of all.
+	// OwnLag is the mean duration of a step over the last ten seconds, or for a view that of the running step if it is longer.
 	OwnLag time.Duration
 }
 

@@ -2,9 +2,8 @@ package version
 
 import (
 	"errors"
+	"sync"
 	"time"
-
-	"github.com/apache/arrow/go/v17/arrow"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -15,54 +14,96 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// Version is everything a statement may read at one Position.
+// Version is everything a statement may read at one Position. It has the tables and streams from the start. A materialized view may arrive
+// later, so its reader must have asked for it: see views.Need.
 type Version struct {
-	At       log.Position
-	Time     time.Time // when the append at At was committed: now() of the views
-	Catalog  *catalog.Snapshot
-	Tables   *heap.Snapshot
-	Views    *heap.Snapshot
-	Columnar *columnar.Snapshot
-	Mirrors  Mirrors
-	// Changed is the Position of each view's last change, so that what was made of its rows can be kept until then.
-	Changed map[delta.RelationID]log.Position
-	// Broken says why a view has stopped following; nil: none has.
-	Broken map[delta.RelationID]error
-	// Readable are the views in Broken whose rows may be read all the same, because they exist nowhere else.
-	Readable map[delta.RelationID]bool
-	// Closing has, for each sharded view that waits for a watermark, what this shard has seen.
-	Closing map[delta.RelationID]Closing
-	// Watermarks has, for each running view with final rows, the watermarks of its inputs.
-	Watermarks map[delta.RelationID][]int64
+	At      log.Position
+	Time    time.Time // when the append at At was committed: now() of the views
+	Catalog *catalog.Snapshot
+	Tables  *heap.Snapshot
+	// Stores have the tables' and streams' columns, and the views that had nothing left to do when the version was made.
+	Stores
+	// States describes those views, and Missing names the others.
+	States  map[delta.RelationID]*State
+	Missing map[delta.RelationID]struct{}
 	// Replicated says that other members compute the same relations: the past of views is then read at shared cuts only.
 	Replicated bool
-	// Of is set of a version of the past or a preview: the one that it was made from, whose snapshots it lives on.
+	// Of is set of a version of the past: the one that it was made from, whose snapshots it lives on.
 	Of *views.Held[*Version]
-	// Preview is set if the version is newer than Of.
-	Preview *Preview
+
+	mu struct {
+		sync.Mutex
+		// arrived has the views that have arrived, and for a version of the past the views that were asked for.
+		arrived map[delta.RelationID]View
+		mirrors map[delta.RelationID]mirror
+		// owned are the further snapshots that Close closes.
+		owned []views.Snapshot
+	}
 }
 
-// Preview completes a version that one statement has computed because slow views delay the next published version. Such a version has only
-// the tables and the statement's views, without indexes and mirrors.
-type Preview struct {
-	// Added has the rows of append-only views that follow those in the column store.
-	Added map[delta.RelationID][]arrow.Record
-	// Tables is the snapshot on which Version.Tables lives.
-	Tables *heap.Snapshot
+// Stores are the snapshots from which some relations are read.
+type Stores struct {
+	heap    *heap.Snapshot
+	columns *columnar.Snapshot
 }
+
+// StoresOf returns the Stores with a snapshot of the heap of views, and one of the column store.
+func StoresOf(views *heap.Snapshot, columns *columnar.Snapshot) Stores { return Stores{views, columns} }
 
 // Position returns the log position of the version.
 func (v *Version) Position() log.Position { return v.At }
 
+// Columns returns what the column store has of a table, a stream or an append-only view; ok is false if that has never had a row.
+func (v *Version) Columns(id delta.RelationID) (_ *columnar.Relation, ok bool) {
+	if v.Of != nil {
+		return v.Of.Value.Columns(id)
+	}
+	if _, missing := v.Missing[id]; missing {
+		return v.View(id).columns.Relation(id)
+	}
+	return v.columns.Relation(id)
+}
+
+// Own makes Close close a snapshot.
+func (v *Version) Own(s views.Snapshot) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.mu.owned = append(v.mu.owned, s)
+}
+
 // Close lets go of the snapshots.
 func (v *Version) Close() error {
-	if v.Preview != nil {
-		return errors.Join(v.Preview.Tables.Close(), v.Of.Release())
-	}
 	if v.Of != nil {
 		return v.Of.Release()
 	}
-	return errors.Join(v.Tables.Close(), v.Views.Close(), v.Columnar.Close(), v.Mirrors.close())
+	return errors.Join(v.heap.Close(), v.columns.Close(), v.Discard())
+}
+
+// Discard is Close for a version that has got no Stores.
+func (v *Version) Discard() error {
+	err := v.Tables.Close()
+	for _, s := range v.mu.owned {
+		err = errors.Join(err, s.Close())
+	}
+	return err
+}
+
+// AsOf returns the version of an earlier Position, from the undo records of base. It takes over the hold. Errors: NotFound when that past is
+// no longer kept.
+func AsOf(base *views.Held[*Version], at log.Position) (_ *Version, err error) {
+	v := &Version{At: at, Catalog: base.Value.Catalog, Of: base}
+	if v.Tables, err = base.Value.Tables.AsOf(at); err != nil {
+		return nil, err
+	}
+	if _, err := base.Value.heap.AsOf(at); err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+// LastMark is heap.Snapshot.LastMark of the heap of views.
+func (v *Version) LastMark(pos log.Position) (log.Position, heap.Mark, error) {
+	return v.heap.LastMark(pos)
 }
 
 // ErrRecovering refuses a request that needs a version, and should not wait for the first one.

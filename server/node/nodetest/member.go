@@ -258,7 +258,7 @@ func controls(n *node.Node) http.Handler {
 			if !ok {
 				return nil, errors.New("there is no such relation")
 			}
-			if stored, ok := held.Value.Columnar.Relation(rel.ID); ok {
+			if stored, ok := held.Value.Columns(rel.ID); ok {
 				return stored.Rows, nil
 			}
 			return 0, nil

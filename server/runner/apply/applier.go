@@ -68,7 +68,7 @@ type Applier struct {
 	waits    map[string]int
 	settling bool
 	freed    []string
-	// large says that the tick has more changes than are held in memory: the view maintainer reads those of touched relations from the heap.
+	// large says that the tick has more changes than are held in memory: the source of the views reads those of touched relations from the heap.
 	large bool
 	// loaded is the tick's Loaded.
 	loaded tick.Loaded
@@ -140,7 +140,7 @@ func (a *Applier) skipsTables() bool { return a.o.Rebuild == tick.ColumnsFromTab
 
 func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, error) {
 	to := entries[len(entries)-1].Position
-	t := &tick.Tick{From: a.pos, To: to, Deltas: map[delta.RelationID]delta.Delta{}, Edits: map[delta.RelationID][]heap.Edit{}}
+	t := &tick.Tick{From: a.pos, To: to, Began: entries[0].Time, Deltas: map[delta.RelationID]delta.Delta{}, Edits: map[delta.RelationID][]heap.Edit{}}
 	replaying := !a.o.Tables.Position().Less(to)
 	if a.large = a.isLarge(&entries[0]); a.large {
 		defer a.o.Tables.Frugal()()
@@ -284,7 +284,6 @@ func (a *Applier) reader(rel *catalog.Relation) ingest.Reader {
 func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	for _, b := range e.Batches {
 		t.Records += int64(b.Records)
-		t.LogBytes += len(b.Batch)
 	}
 	if err := cmp.Or(a.splitRejected(e.Position), a.define(t, e)); err != nil {
 		return err
@@ -306,7 +305,6 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 		}
 	}
 	a.at, a.judged = e.Position, e.Txn != 0
-	t.Produced = t.Produced || !a.judged
 	bulk := a.large && a.judged && len(e.Commits) > 0
 	if bulk {
 		t.Bulk = *e

@@ -5,7 +5,6 @@ import (
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/views/catalog"
 )
 
 func definesRelations(e *log.Entry) bool {
@@ -22,21 +21,14 @@ func (a *Applier) endsTick(e *log.Entry) bool {
 	return writes(e, a.common.topics) || len(a.cuts) > 0 && !e.Position.Less(a.cuts[0])
 }
 
-// spanOf passes the rules of Cut on to the view maintainer, for the tick of some appends.
+// spanOf passes the rules of Cut on to the views, for the tick of some appends.
 func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
-	if len(t.Streams) == 0 || len(t.Edits) > 0 || t.Moment.Shared {
-		return s
-	}
-	ofTable := func(b log.PartitionBatch) bool { // a transaction's marker counts for its records
-		rel, ok := t.Catalog.ByTopic(b.Partition.Topic)
-		return ok && rel.Kind == catalog.Table
-	}
+	s.Open, s.Closes = true, t.Moment.Shared
 	for i := range entries {
 		e := &entries[i]
-		if e.Txn != 0 || a.standsAlone(e) || a.endsTick(e) || slices.ContainsFunc(e.Batches, ofTable) {
-			return tick.Span{}
-		}
-		s = tick.Span{Open: true, Events: s.Events || writes(e, a.temporal.events), Tables: s.Tables || writes(e, a.temporal.tables), Until: a.arrivesBy(e, s.Until)}
+		s.Open, s.Closes = s.Open && !a.standsAlone(e), s.Closes || a.endsTick(e)
+		s.Events, s.Tables = s.Events || writes(e, a.temporal.events), s.Tables || writes(e, a.temporal.tables)
+		s.Until = a.arrivesBy(e, s.Until)
 	}
 	return s
 }

@@ -102,7 +102,7 @@ func Run(ctx context.Context, o Options) error {
 func (e *exchange) awaitNews(ctx context.Context) {
 	for ctx.Err() == nil && !e.pausedViewIsUsed() {
 		patient, cancel := context.WithTimeout(ctx, clockEvery)
-		held, err := e.Versions.AcquireShared(patient, log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1})
+		held, err := e.Versions.AcquireFor(patient, views.Need{At: log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}, Shared: true})
 		timedOut := patient.Err() != nil
 		cancel()
 		if err == nil {

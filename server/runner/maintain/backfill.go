@@ -4,75 +4,52 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
-	"github.com/miracledb/miracledb/views/version"
 )
 
 const (
-	// maxBacklog bounds the bytes of changes that wait for one backfill; a quarter of the views' memory is a second
-	// bound. When the backlog is full, the view maintainer waits.
-	maxBacklog = 512 << 20
-	// releasePatience is how long a statement waits for the view maintainer to clean up after its backfill.
+	// releasePatience is how long a statement waits for the source to clean up after its backfill.
 	releasePatience = time.Second
-	// columnOverhead estimates the bytes that an Arrow array needs in addition to its buffers.
-	columnOverhead = 512
-	// catchUpRounds is how many times a backfill drains its backlog before it counts as caught up.
-	catchUpRounds = 8
+	// catchUpSteps is the number of steps after which a backfill counts as caught up, even if more ticks have come.
+	catchUpSteps = 8
 )
 
-// backfill computes a view in a goroutine of its own, before the view's definition is in the log. It first reads a
-// published version, and then applies the ticks after that version. The view maintainer adopts the result in the tick
-// that contains the definition. Nothing depends on the backfill until then, so a crash loses only work.
+// backfill is the task that computes a view before the view's definition is in the log. Its first step reads a version, and its later steps
+// take the ticks after that version. The view's own task adopts the result in the tick that contains the definition. Nothing depends on the
+// backfill until then, so a crash loses only work.
 type backfill struct {
+	task *task
 	view *view
 	rel  *catalog.Relation
 	// replaces is set when a running view has the same id. The difference from that view's rows is then collected in
 	// view.pending. Otherwise the rows are staged in the heap.
 	replaces bool
-	// announced is set when the backfill was started by the leader's announcement. outdated is set when rows have
-	// expired from its inputs since it began.
-	announced, outdated bool
-	since               log.Position
-	cancel              context.CancelFunc
+	// donor is the view whose state the backfill may reuse, or nil.
+	donor *task
+	// from is the version of the first step, until that step has ended, and since its Position.
+	from  held
+	since log.Position
+	// outdated is set when rows have left its inputs without a change since it began.
+	outdated bool
 	// staged counts the rows of an append-only view that are in the column store.
 	staged int64
-	// ended is canceled when the goroutine accepts no more changes. ready is closed when the backfill has caught up,
-	// and done is closed when the goroutine has returned and err is set.
-	ended       context.Context
-	ready, done chan struct{}
-	err         error
+	steps  int
+	// ended is set once the view has been adopted or discarded.
+	ended bool
 
-	room *semaphore.Weighted // limits the backlog to the number of bytes in the field most
-	most int64
-	news chan struct{} // signaled when the backlog grows; closed after the last change
-	mu   struct {
-		sync.Mutex
-		backlog []waitingTick
-	}
-}
-
-func (o *options) backlogBytes() int64 {
-	if o.Memory == nil {
-		return maxBacklog
-	}
-	return min(maxBacklog, int64(o.Memory.Size/4))
-}
-
-type waitingTick struct {
-	tick.Tick
-	bytes int64
+	ctx    context.Context
+	cancel context.CancelFunc
+	err    error
+	// ready gets err when the backfill has caught up or has failed.
+	ready chan error
 }
 
 // Backfill computes the materialized view rel in the background, for a transaction that holds the catalog's lock and is
@@ -80,7 +57,7 @@ type waitingTick struct {
 // returns when the view has caught up with the log. The caller must call release once the definition is published or
 // will never be. An error of the view's query on its data is returned.
 //
-// Without a backfill, a view is computed within the tick that contains its definition.
+// Without a backfill, a view is computed in the step of its definition.
 func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error) {
 	var fill *backfill
 	release = func() { r.release(fill) }
@@ -88,42 +65,38 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 		return release, nil
 	}
 	v := new(view).open(&r.o, rel, snap)
-	if v.broken != nil || v.isRecomputed() { // a recomputed view runs its query within the tick anyway
+	if v.broken != nil || v.isRecomputed() { // a recomputed view runs its query in the step anyway
 		return release, v.broken
 	}
 	if committed, ok := r.o.Catalog.Current().ByID(rel.ID); ok && v.computes(committed) { // a REVOKE must not wait for a slow view
 		return release, nil
 	}
 	v.beside, v.ahead = true, true
-	err = r.Try(ctx, old, func(ctx context.Context) error {
-		held, err := r.o.Versions.Acquire(ctx, r.o.Log.End())
+	return release, r.Try(ctx, old, func(ctx context.Context) error {
+		current, err := r.o.Versions.AcquireFor(ctx, views.Need{At: r.o.Log.End(), Views: []delta.RelationID{old}})
 		if err != nil {
 			return err
 		}
-		return errors.Join(held.Release(), r.do(ctx, func(running context.Context) (err error) {
-			fill, err = r.maintainer.startBackfill(running, v, old)
+		err = errors.Join(current.Release(), r.do(ctx, func(context.Context) (err error) {
+			fill, err = r.source.startBackfill(v, old)
 			return err
 		}))
+		if fill == nil {
+			return err
+		}
+		select {
+		case err := <-fill.ready:
+			return err
+		case <-r.stopped:
+			return errStopped
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	})
-	if fill == nil {
-		return release, err
-	}
-	if r.o.Replicated {
-		r.o.announce(ctx, rel, old)
-	}
-	select {
-	case <-fill.ready:
-	case <-fill.done:
-		err = fill.err
-	case <-ctx.Done():
-		err = context.Cause(ctx)
-		fill.cancel() // the view maintainer may be waiting for room in the backlog
-	}
-	return release, err
 }
 
-// release abandons a backfill unless a tick has adopted it. If a slow view keeps the view maintainer busy for longer
-// than releasePatience, release returns and the cleanup happens later.
+// release abandons a backfill unless its definition has been committed. If the source is busy for longer than releasePatience, release
+// returns and the cleanup happens later.
 func (r *Views) release(fill *backfill) {
 	if fill == nil {
 		return
@@ -132,13 +105,7 @@ func (r *Views) release(fill *backfill) {
 	go func() {
 		defer close(done)
 		// Errors are ignored: the next start removes any staged rows that remain.
-		_ = r.doAnyTime(context.Background(), func(running context.Context) error {
-			if r.o.Replicated && slices.Contains(r.maintainer.backfills, fill) {
-				// If this order is lost, the first cut of the next leader ends the announced backfill.
-				_, _ = r.o.submit(running, r.o.term.Load(), tick.Orders{Abandon: fill.rel.ID})
-			}
-			return r.maintainer.abandon(fill)
-		})
+		_ = r.do(context.Background(), func(context.Context) error { return r.o.scheduler.abandon(fill) })
 	}()
 	select {
 	case <-done:
@@ -146,190 +113,237 @@ func (r *Views) release(fill *backfill) {
 	}
 }
 
-// startBackfill starts computing a view from the newest version. It returns nil when the running view already computes
-// the same rows, or when the view must be computed in the tick of its definition.
-func (mt *maintainer) startBackfill(ctx context.Context, v *view, old delta.RelationID) (*backfill, error) {
-	current := mt.find(v.rel.ID)
-	if current != nil && current.computes(v.rel) || mt.mustComputeInTick(v, mt.find(old)) {
+// startBackfill starts computing a view from the newest version. It returns nil when the view must be computed in the step of its definition.
+func (c *source) startBackfill(v *view, old delta.RelationID) (*backfill, error) {
+	s := c.o.scheduler
+	current, donor := s.find(v.rel.ID), s.find(old)
+	if c.mustComputeInStep(v, current, donor) {
 		return nil, nil
 	}
 	// A failed transaction may have left a backfill of the same view.
-	if err := mt.abandon(mt.backfillOf(v.rel.ID)); err != nil {
+	if err := s.abandon(s.findBackfill(v.rel.ID)); err != nil {
 		return nil, err
 	}
-	if err := mt.prepare(ctx, v); err != nil {
-		return nil, err
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.last == nil || s.mu.last.Value.At != c.pos {
+		return nil, nil
 	}
-	held, err := mt.o.Versions.Acquire(canceled, mt.pos)
-	if err != nil {
-		return nil, err
-	}
+	fill := &backfill{task: s.newTask(), view: v, rel: v.rel, replaces: current != nil, from: s.mu.last.Retain(), since: c.pos, ready: make(chan error, 1)}
+	fill.ctx, fill.cancel = context.WithCancel(s.ctx)
+	k := fill.task
+	k.fill, k.v, v.task = fill, v, k
+	k.describe()
+	inputs := s.inputsOf(v.rel, c.catalog, v.definitions)
 	// Inherited state would give its rows in another order than the input has.
-	if from := mt.find(old); from != nil && !v.rel.AppendOnly && from.synced && from.broken == nil && !mt.hasFaults(from) && !(mt.o.Replicated && mt.hasPast(from)) &&
-		v.account.SetState(from.account.State()) {
-		if err := errs.Guard(func() error { return v.program.Inherit(from.program) }); err != nil {
-			v.release()
-			return nil, errors.Join(err, held.Release())
-		}
+	if donor != nil && !v.rel.AppendOnly && (donor == current || !donor.place.Awake()) {
+		fill.donor = donor
+		inputs = append(inputs, schedule.Input[*task]{Relation: old, Producer: donor.place, Held: true})
 	}
-	v.settle()
-	fill := &backfill{view: v, rel: v.rel, replaces: current != nil, since: mt.pos, ready: make(chan struct{}), done: make(chan struct{}),
-		most: mt.o.backlogBytes(), room: semaphore.NewWeighted(mt.o.backlogBytes()), news: make(chan struct{}, 1)}
-	fill.ended, fill.cancel = context.WithCancel(ctx)
-	mt.backfills = append(mt.backfills, fill)
-	mt.describe()
-	go func() {
-		defer close(fill.done)
-		defer fill.cancel()
-		if fill.err = errs.Guard(func() error { return fill.run(fill.ended, held) }); fill.err != nil {
-			v.program.Discard(fill.err)
-			v.account.Close()
-		}
-	}()
+	if current != nil && current != fill.donor {
+		inputs = append(inputs, schedule.Input[*task]{Relation: v.rel.ID, Producer: current.place})
+	}
+	s.endGroup()
+	s.mu.plan.SetInputs(k.place, inputs)
+	s.mu.backfills = append(s.mu.backfills, fill)
+	s.listTasks()
+	s.repeatFrame(&visit{}, []*task{k})
+	c.group = group{}
+	s.dispatch()
 	return fill, nil
 }
 
-func (mt *maintainer) backfillOf(id delta.RelationID) *backfill {
-	if i := slices.IndexFunc(mt.backfills, func(b *backfill) bool { return b.rel.ID == id }); i >= 0 {
-		return mt.backfills[i]
+func (s *scheduler) findBackfill(id delta.RelationID) *backfill {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.IndexFunc(s.mu.backfills, func(b *backfill) bool { return b.rel.ID == id }); i >= 0 {
+		return s.mu.backfills[i]
 	}
 	return nil
 }
 
-// adopt waits for the backfill of rel to reach the start of the current tick, and returns its view. It returns nil when
-// there is no usable backfill.
-func (mt *maintainer) adopt(ctx context.Context, rel *catalog.Relation, b *heap.Batch) (*view, error) {
-	fill := mt.backfillOf(rel.ID)
-	if fill == nil || !mt.canAdopt(fill, rel) {
-		return nil, mt.abandon(fill)
+// takeBackfill ends the backfill of a view whose definition the next tick has, and returns it. The caller holds the mutex.
+func (s *scheduler) takeBackfill(rel *catalog.Relation) *backfill {
+	i := slices.IndexFunc(s.mu.backfills, func(b *backfill) bool { return b.rel.ID == rel.ID })
+	if i < 0 {
+		return nil
 	}
-	close(fill.news)
-	if <-fill.done; fill.err != nil {
-		return nil, mt.abandon(fill)
+	fill := s.mu.backfills[i]
+	if !fill.rel.SameRows(rel) {
+		fill.cancel()
 	}
-	mt.forget(fill)
+	s.mu.backfills = slices.Delete(s.mu.backfills, i, i+1)
+	s.mu.plan.EndWith(fill.task.place, s.mu.plan.Newest())
+	return fill
+}
+
+// abandon stops a backfill and removes its staged rows. It ignores nil, and a backfill that was already taken or abandoned.
+func (s *scheduler) abandon(fill *backfill) error {
+	if fill == nil || s.findBackfill(fill.rel.ID) != fill {
+		return nil
+	}
+	fill.cancel()
+	if err := s.claim(context.Background(), fill.task); err != nil {
+		return err
+	}
+	err := fill.discard()
+	s.mu.Lock()
+	s.mu.backfills = slices.DeleteFunc(s.mu.backfills, func(b *backfill) bool { return b == fill })
+	s.mu.plan.Abandon(fill.task.place)
+	s.listTasks()
+	s.mu.Unlock()
+	s.unclaim(fill.task)
+	return err
+}
+
+// discard frees the view and removes its staged rows, unless that was adopted. b may be nil.
+func (b *backfill) discard() error {
+	if b == nil || b.ended {
+		return nil
+	}
+	b.end()
+	b.view.release()
+	if b.replaces {
+		return nil
+	}
+	b.task.o.Columnar.Discard(b.rel.ID)
+	return b.task.o.Views.Unstage(b.rel.ID)
+}
+
+func (b *backfill) end() {
+	b.cancel()
+	release(b.from)
+	b.ended, b.from, b.task.v = true, nil, nil
+}
+
+// adopt returns the view of the backfill of the step's definition, or nil when there is none with the same rows that computing the definition
+// now would produce.
+func (k *task) adopt(ctx context.Context, t *step, b *heap.Batch) (*view, error) {
+	fill, rel := t.definition.fill, t.definition.after
+	if fill == nil || fill.err != nil || fill.steps == 0 || fill.outdated || b == nil ||
+		!fill.view.computes(rel) || fill.rel.AppendOnly != rel.AppendOnly || fill.rel.KeepsRows != rel.KeepsRows {
+		return nil, fill.discard()
+	}
+	fill.end()
 	fill.view.rel, fill.view.beside, fill.view.ahead = rel, false, false
 	if rel.AppendOnly {
-		return fill.view, mt.streams.adopt(ctx, b, fill, mt.arrivalTime(ctx))
+		return fill.view, k.streams.adopt(ctx, b, fill, t.frame.arrival)
 	}
 	return fill.view, b.Adopt(rel.ID)
 }
 
-// abandon stops a backfill and removes its staged rows. It ignores nil, and a backfill that was already adopted or
-// abandoned.
-func (mt *maintainer) abandon(fill *backfill) error {
-	if !slices.Contains(mt.backfills, fill) {
-		return nil
-	}
-	mt.forget(fill)
-	fill.cancel()
-	<-fill.done
-	fill.view.release()
-	if fill.replaces {
-		return nil
-	}
-	mt.o.Columnar.Discard(fill.rel.ID)
-	return mt.o.Views.Unstage(fill.rel.ID)
-}
-
-func (mt *maintainer) forget(fill *backfill) {
-	mt.backfills = slices.DeleteFunc(mt.backfills, func(b *backfill) bool { return b == fill })
-	mt.status.stale.Store(true)
-}
-
-// enqueue adds a tick to the backlog, and waits while the backlog is full. It keeps only the deltas of the view's
-// inputs and of the view that is being replaced.
-func (b *backfill) enqueue(deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment) {
-	w := waitingTick{Tick: tick.Tick{To: to, Moment: m, Deltas: map[delta.RelationID]delta.Delta{}}}
-	for id, d := range deltas {
-		if d.Len() > 0 && (id == b.rel.ID || slices.Contains(b.view.inputs, id)) {
-			d.Rows.Retain()
-			w.Deltas[id] = d
-			for _, c := range d.Rows.Columns() {
-				w.bytes = min(w.bytes+int64(c.Data().SizeInBytes())+columnOverhead, b.most)
-			}
-		}
-	}
-	if len(w.Deltas) == 0 || b.room.Acquire(b.ended, w.bytes) != nil {
-		w.Release()
+// take takes a step. An error ends the backfill alone.
+func (b *backfill) take(t *step) {
+	if b.err != nil || b.ended {
 		return
 	}
-	prepareForSharing(w.Deltas)
-	b.mu.Lock()
-	b.mu.backlog = append(b.mu.backlog, w)
-	b.mu.Unlock()
-	select {
-	case b.news <- struct{}{}:
-	default:
+	b.err = errs.Guard(func() error {
+		if err := context.Cause(b.ctx); err != nil {
+			return err
+		}
+		if b.steps == 0 {
+			return b.fill(t)
+		}
+		return b.step(t)
+	})
+	s := b.task.s
+	s.mu.Lock()
+	s.mu.plan.LetGo(b.task.place)
+	isNewest := t.ticks.To == s.mu.plan.Newest()
+	s.mu.Unlock()
+	if b.steps++; b.err != nil {
+		b.view.program.Discard(b.err)
+		b.view.account.Close()
 	}
-}
-
-// fill computes the view from a version, which it releases.
-func (b *backfill) fill(ctx context.Context, held *views.Held[*version.Version]) (err error) {
-	defer func() { err = errors.Join(err, held.Release()) }()
-	from := readingOf(held.Value)
-	if !b.replaces {
-		return b.view.compute(ctx, from, b.keep)
-	}
-	if err := b.view.compare(ctx, from); err != nil {
-		return err
-	}
-	return b.view.pending.compact(ctx)
-}
-
-func (b *backfill) run(ctx context.Context, held *views.Held[*version.Version]) error {
-	b.view.strict = !b.rel.SkipsFaults() // a failing row makes the statement that creates the view fail
-	err := b.fill(ctx, held)
-	b.view.strict = false
-	for round := 0; round < catchUpRounds && err == nil; round++ {
-		err = b.catchUp(ctx)
-	}
-	if err == nil {
-		close(b.ready)
-	}
-	for more := true; more && err == nil; {
+	if b.err != nil || isNewest || b.steps > catchUpSteps {
 		select {
-		case _, more = <-b.news:
-			err = b.catchUp(ctx)
-		case <-ctx.Done():
-			err = context.Cause(ctx)
+		case b.ready <- b.err:
+		default:
 		}
 	}
-	return err
 }
 
-// catchUp steps the circuit through the backlog.
-func (b *backfill) catchUp(ctx context.Context) error {
-	b.mu.Lock()
-	backlog := b.mu.backlog
-	b.mu.backlog = nil
-	b.mu.Unlock()
-	for i, w := range backlog {
-		err := b.step(ctx, &w.Tick)
-		w.Release()
-		backlog[i] = waitingTick{}
-		b.room.Release(w.bytes)
+// fill is the first step.
+func (b *backfill) fill(t *step) error {
+	from, v, s := b.from, b.view, b.task.s
+	b.from = nil
+	defer release(from)
+	if err := t.prepare(b.ctx, v, from.Value); err != nil {
+		return err
+	}
+	if err := b.inheritState(); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.mu.plan.LetGo(b.task.place)
+	s.dispatch()
+	s.mu.Unlock()
+	v.settle()
+	v.strict = !b.rel.SkipsFaults() // a failing row makes the statement that creates the view fail
+	defer func() { v.strict = false }()
+	if !b.replaces {
+		return v.compute(b.ctx, readingOf(from.Value), b.keep)
+	}
+	if err := v.compare(b.ctx, readingOf(from.Value)); err != nil {
+		return err
+	}
+	return v.pending.compact(b.ctx)
+}
+
+// inheritState copies the state that the view shares with the donor, which waits for this step.
+func (b *backfill) inheritState() error {
+	if b.donor == nil {
+		return nil
+	}
+	old, o := b.donor.v, b.task.o
+	if !old.isRunning() || o.hasFaults(old.rel.ID) || o.Replicated && old.hasPast(b.donor.catalog) || !b.view.account.SetState(old.account.State()) {
+		return nil
+	}
+	return b.view.program.Inherit(old.program)
+}
+
+// step applies later ticks.
+func (b *backfill) step(t *step) error {
+	v := b.view
+	for _, in := range t.inputs {
+		if f := in.filledAt(t); f != nil && f.restarted && slices.Contains(v.inputs, in.relation) {
+			b.outdated = true
+		}
+	}
+	if b.outdated = b.outdated || t.expiresInputs(v); b.outdated {
+		return nil
+	}
+	if len(t.findChanged(v)) > 0 {
+		if err := t.feed(b.ctx, v, false, func(bool) error { return b.keepResult() }); err != nil {
+			return err
+		}
+	}
+	if !b.replaces {
+		return nil
+	}
+	chunks := b.task.s.changes.Range(b.rel.ID, t.ticks.From, t.ticks.To)
+	for i := range chunks {
+		j, err := b.task.s.changes.Join(chunks[i : i+1])
 		if err != nil {
 			return err
 		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
+		if err := v.pending.add(j.Deltas[b.rel.ID], -1); err != nil {
+			return err
 		}
 	}
-	// enqueue drops changes once the context has ended.
-	return context.Cause(ctx)
+	return nil
 }
 
-// step applies one tick of the backlog.
-func (b *backfill) step(ctx context.Context, t *tick.Tick) error {
+// keepResult follows a step of the circuit.
+func (b *backfill) keepResult() error {
 	v := b.view
-	if v.step(ctx, t.Deltas, t.To, t.Moment, false); v.failed != nil {
+	if v.failed != nil {
 		return v.failed
 	}
 	d := v.out
 	v.out = delta.Delta{}
 	defer d.Release()
-	if err := v.o.splitIntoPieces(ctx, d, b.keep); err != nil {
+	if err := v.o.splitIntoPieces(b.ctx, d, b.keep); err != nil {
 		return err
 	}
 	if !v.settle() && v.program.Evictable() > 0 {
@@ -339,9 +353,6 @@ func (b *backfill) step(ctx context.Context, t *tick.Tick) error {
 	}
 	if !v.settle() && !v.program.MayExceed() {
 		return v.o.Memory.Exhausted("the view's state", v.account.State())
-	}
-	if b.replaces {
-		return v.pending.add(t.Deltas[b.rel.ID], -1)
 	}
 	return nil
 }
@@ -355,7 +366,7 @@ func (b *backfill) keep(d delta.Delta) error {
 	case b.replaces:
 		return b.view.pending.add(d, 1)
 	case b.rel.AppendOnly:
-		return b.stage(b.ended, d)
+		return b.stage(b.ctx, d)
 	}
 	return b.view.o.Views.Stage(b.rel.ID, b.since, b.view.encode(d))
 }

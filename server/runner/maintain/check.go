@@ -2,7 +2,6 @@ package maintain
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -25,7 +24,7 @@ const (
 
 // check is the version at a cut that Check has appended, and the time until which it is kept.
 type check struct {
-	held  *views.Held[*version.Version]
+	held  held
 	until time.Time
 }
 
@@ -52,23 +51,28 @@ func (r *Views) Check(ctx context.Context) (log.Position, error) {
 // DigestsAt waits until the cut that Check returned is applied, and summarizes all relations as of that cut. Errors:
 // NotFound after a minute or a restart.
 func (r *Views) DigestsAt(ctx context.Context, at log.Position) (list []Checked, err error) {
-	held, err := r.o.Versions.Acquire(ctx, at)
+	reached, err := r.o.Versions.AcquireFor(ctx, views.Need{At: at})
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(held.Release(), r.doUnlessStalled(ctx, func(context.Context) error {
-		i := slices.IndexFunc(r.maintainer.checks, func(c check) bool { return c.held.Value.At == at })
+	release(reached)
+	var kept held
+	err = r.do(ctx, func(context.Context) error {
+		i := slices.IndexFunc(r.source.checks, func(c check) bool { return c.held.Value.At == at })
 		if i < 0 {
 			return errs.New(errs.NotFound, "this member has not kept its relations at position %v", at).WithHint("Run the check again.")
 		}
-		held = r.maintainer.checks[i].held.Retain()
+		kept = r.source.checks[i].held.Retain()
 		return nil
-	}))
+	})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, held.Release()) }()
-	return digestRelations(ctx, held.Value)
+	defer release(kept)
+	if err := r.unlessStalled(ctx, kept.AwaitAll); err != nil {
+		return nil, err
+	}
+	return digestRelations(ctx, kept.Value)
 }
 
 func digestRelations(ctx context.Context, v *version.Version) (list []Checked, err error) {
@@ -79,13 +83,13 @@ func digestRelations(ctx context.Context, v *version.Version) (list []Checked, e
 	for _, rel := range v.Catalog.Relations() {
 		d, running := digests[rel.ID]
 		c := Checked{ID: rel.ID, Name: fmt.Sprintf("%s %s.%s", rel.Kind, rel.Schema, rel.Name), Digest: d}
-		switch stopped := v.Broken[rel.ID]; {
+		switch stopped := v.View(rel.ID).Broken; {
 		case stopped != nil:
 			c.Stopped = stopped.Error()
 		case !running:
 			continue
 		case rel.Kind == catalog.MaterializedView:
-			if c.Faults, err = v.Views.Count(version.FaultsOf(rel.ID)); err != nil {
+			if c.Faults, err = v.View(rel.ID).Rows().Count(version.FaultsOf(rel.ID)); err != nil {
 				return nil, err
 			}
 		}
@@ -94,20 +98,10 @@ func digestRelations(ctx context.Context, v *version.Version) (list []Checked, e
 	return list, nil
 }
 
-// keepForCheck keeps the version that was just published, for DigestsAt.
-func (mt *maintainer) keepForCheck() error {
-	held, err := mt.o.Versions.Acquire(canceled, mt.pos)
-	if err == nil {
-		mt.checks = append(mt.checks, check{held, time.Now().Add(checkKept)})
-		mt.endChecks(maxChecks)
-	}
-	return err
-}
-
 // endChecks releases the kept versions whose time is up, and then the oldest versions until no more than most remain.
-func (mt *maintainer) endChecks(most int) {
-	for len(mt.checks) > most || len(mt.checks) > 0 && time.Now().After(mt.checks[0].until) {
-		_ = mt.checks[0].held.Release() // releasing only closes snapshots
-		mt.checks = slices.Delete(mt.checks, 0, 1)
+func (c *source) endChecks(most int) {
+	for len(c.checks) > most || len(c.checks) > 0 && time.Now().After(c.checks[0].until) {
+		_ = c.checks[0].held.Release() // releasing only closes snapshots
+		c.checks = slices.Delete(c.checks, 0, 1)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -53,11 +54,14 @@ func (m *manifest) write(fs vfs.FS, dir string) error {
 
 // retainFrom pins the log at the checkpoint Position p, and lets the heaps discard the undo records that neither a
 // replay from p nor any reader needs.
-func (mt *maintainer) retainFrom(p log.Position) {
-	floor := mt.history(p)
-	_ = mt.o.Log.Pin("views", p)
-	mt.o.Tables.SetUndoFloor(floor)
-	mt.o.Views.SetUndoFloor(floor)
+func (c *source) retainFrom(p log.Position) {
+	floor := c.checkpoints.past.floor(p)
+	if c.o.Keep != nil {
+		floor = c.o.Keep(floor)
+	}
+	_ = c.o.Log.Pin("views", p)
+	c.o.Tables.SetUndoFloor(floor)
+	c.o.Views.SetUndoFloor(floor)
 }
 
 func (o *options) removeOthers(keep string) error {
@@ -115,42 +119,68 @@ var errNotAdmitted = errors.New("the checkpoint does not fit into memory")
 
 // restore loads the circuits from the checkpoint in dir. A circuit whose file is missing, damaged or written for
 // another plan stays empty, and is computed from its inputs later.
-func (mt *maintainer) restore(m *manifest, dir string) error {
-	for _, v := range mt.views {
-		if v.broken != nil {
-			continue
-		}
-		name := circuitName(v.rel.ID)
+func (c *source) restore(m *manifest, dir string) error {
+	c.checkpoints.files = map[*ivm.Program]savedFile{}
+	for _, k := range *c.o.scheduler.tasks.Load() {
+		name := circuitName(k.id)
 		sum, ok := m.Files[name]
-		if !ok || mt.streams.isIncomplete(v.rel.ID) {
+		if !ok || k.v.broken != nil || k.streams.isIncomplete(k.id) {
 			continue
 		}
-		read := func() error {
-			return readSaved(mt.o.FS, mt.o.FS.PathJoin(dir, name), sum, func(s savedState) error {
-				if !mt.admit(v, limit.Bytes(s.size)) {
-					return errNotAdmitted
-				}
-				return v.load(s)
-			})
-		}
-		err := read()
-		for _, earlier := range findCandidates(m.Definitions[name], v.rel.ID) {
-			if errs.Is(err, errs.Conflict) && mt.openWith(v, earlier) == nil {
-				err = read()
-			}
-		}
-		if errs.Is(err, errs.Conflict) && (v.rel.Final || mt.catalog.Outlived(v.rel) != nil) && v.openReleased() == nil {
-			err = read()
-		}
-		switch {
-		case err == nil:
-			v.synced = true
-		case errors.Is(err, errNotAdmitted), mt.stopIfPanicked(v, err):
-		case errs.Is(err, errs.Conflict), errs.Is(err, errs.Corrupt):
-			mt.open(v, v.rel)
-		default:
+		// The circuit would take changes that never reached the stored rows.
+		lost, err := c.o.Views.WasLost(k.id, m.position())
+		if err != nil {
 			return err
 		}
+		if lost {
+			continue
+		}
+		f := savedFile{path: c.o.FS.PathJoin(dir, name), sum: sum}
+		if err := k.restore(&f, m.Definitions[name]); err != nil {
+			return err
+		}
+		if k.v.isRunning() {
+			k.v.program.MoveTo(m.position()) // the file may be that of an earlier checkpoint
+			c.checkpoints.files[k.v.program] = f
+		}
+		k.noteMemory()
+	}
+	return nil
+}
+
+// restore loads the view's circuit from a file, and completes f. definitions are those of the manifest.
+func (k *task) restore(f *savedFile, definitions []*catalog.Relation) error {
+	v := k.v
+	read := func() error {
+		return readSaved(k.o.FS, f.path, f.sum, func(s savedState) error {
+			if !k.admit(limit.Bytes(s.size)) {
+				return errNotAdmitted
+			}
+			f.pieces = s.pieces
+			return v.load(s)
+		})
+	}
+	k.o.routes.remove(v.program)
+	err := read()
+	for _, earlier := range findCandidates(definitions, v.rel.ID) {
+		if errs.Is(err, errs.Conflict) && k.openWith(earlier) == nil {
+			err = read()
+		}
+	}
+	if errs.Is(err, errs.Conflict) && (v.rel.Final || k.catalog.Outlived(v.rel) != nil) && v.openReleased() == nil {
+		err = read()
+	}
+	switch {
+	case err == nil:
+		v.synced = true
+	case errors.Is(err, errNotAdmitted), k.stopIfPanicked(err):
+	case errs.Is(err, errs.Conflict), errs.Is(err, errs.Corrupt):
+		k.open(v.rel)
+	default:
+		return err
+	}
+	if v.broken == nil {
+		k.o.routes.add(v.program)
 	}
 	return nil
 }

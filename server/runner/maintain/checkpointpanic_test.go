@@ -5,6 +5,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/processors"
@@ -12,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
 )
 
 type panicking struct{ processors.Circuit }
@@ -32,25 +34,38 @@ func TestPanicInCheckpointStopsOneView(t *testing.T) {
 		}
 		return p, err
 	}
-	mt := &maintainer{o: o, catalog: catalog.New().Current()}
+	var err error
+	if o.Views, err = heap.Open(heap.Options{FS: o.FS, Dir: "views"}); err != nil {
+		t.Fatal(err)
+	}
+	defer o.Views.Close()
+	o.scheduler = newScheduler(o)
+	var tasks []*task
 	open := func() {
-		mt.views = []*view{mt.open(new(view), &catalog.Relation{ID: 1}), mt.open(new(view), &catalog.Relation{ID: 2}), mt.open(new(view), &catalog.Relation{ID: 3})}
+		tasks = nil
+		for id := range delta.RelationID(3) {
+			k := o.scheduler.newTask()
+			k.id, k.catalog, k.v = id+1, catalog.New().Current(), &view{task: k}
+			k.open(&catalog.Relation{ID: k.id})
+			tasks = append(tasks, k)
+		}
+		o.scheduler.tasks.Store(&tasks)
 	}
 	open()
-	file := &circuitFile{view: mt.views[0], path: circuitName(1)}
-	err := errors.Join(file.serialize(), file.finish(o.FS))
+	file := &circuitFile{path: circuitName(1)}
+	err = errors.Join(file.serialize(tasks[0].v), file.finish(o.FS))
 	sum := file.sum
 	if err != nil || o.FS.Link(circuitName(1), circuitName(2)) != nil {
 		t.Fatal(err)
 	}
-	if err := (&circuitFile{view: mt.views[1]}).serialize(); !mt.stopIfPanicked(mt.views[1], err) {
+	if err := new(circuitFile).serialize(tasks[1].v); !tasks[1].stopIfPanicked(err) {
 		t.Errorf("writing gives %v", err)
 	}
 	open()
-	if err := mt.restore(&manifest{Files: map[string]uint64{circuitName(1): sum, circuitName(2): sum}}, ""); err != nil || !mt.views[0].synced {
+	if err := (&source{o: o}).restore(&manifest{Files: map[string]uint64{circuitName(1): sum, circuitName(2): sum}}, ""); err != nil || !tasks[0].v.synced {
 		t.Fatalf("the sound view is not restored: %v", err)
 	}
-	if len(stopped) != 4 || errs.StackOf(mt.views[1].broken) == "" || errs.StackOf(mt.views[2].broken) == "" {
+	if len(stopped) != 4 || errs.StackOf(tasks[1].v.broken) == "" || errs.StackOf(tasks[2].v.broken) == "" {
 		t.Errorf("views stopped with %v", stopped)
 	}
 }

@@ -2,294 +2,228 @@ package maintain
 
 import (
 	"context"
-	"runtime"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// parallelRows is the number of rows from which work is worth a goroutine of its own.
-const parallelRows = 512
-
-// stepCircuits steps the views with the deltas of t, and adds each view's output to t.Deltas for the views that read
-// it. to is t.To, or t.From when t is only a part of a tick and more parts are to come. b is nil when the heap of views
-// already contains the tick.
-func (mt *maintainer) stepCircuits(ctx context.Context, t *tick.Tick, to log.Position, b *heap.Batch) error {
-	appends := countAppends(t)
-	for i, level := range mt.levels {
-		if err := mt.stepDeferred(ctx, i, t, b); err != nil {
+// stepCircuit steps a running circuit with the changes of a step. b is nil when the heap already contains the step.
+func (k *task) stepCircuit(ctx context.Context, t *step, b *heap.Batch) error {
+	v := k.v
+	if !v.isDue(t.To) {
+		return nil
+	}
+	if v.isRecomputed() {
+		return k.runQuery(ctx, t, b)
+	}
+	return t.feed(ctx, v, b != nil, func(last bool) error {
+		if err := k.takeResult(ctx, t, b); err != nil || last {
 			return err
 		}
-		for _, v := range level {
-			v.stepping = stepping{selected: v.selected[:0], appends: appends}
+		k.fitState(true)
+		return k.flushOutput(t)
+	})
+}
+
+// runQuery is stepCircuit for a view without an incremental form. Its query needs all relations as of the end of the step, so without a
+// version the view loses its state, and is computed at the next stop.
+func (k *task) runQuery(ctx context.Context, t *step, b *heap.Batch) error {
+	v := k.v
+	if b == nil || !t.isReadable() {
+		if b == nil || t.hasRows(v) || v.program.Restless {
+			k.open(v.rel)
 		}
-		for _, r := range mt.routes[i] {
-			r.divide(t.Deltas[r.relation])
-		}
-		for rest := level; len(rest) > 0; mt.fitState() {
-			var stepped []*view
-			mt.admitGuests(ctx, func() { stepped, rest = mt.stepLevel(ctx, rest, t, to, b != nil) })
-			for _, v := range stepped {
-				if err := mt.takeResult(ctx, v, t, b); err != nil {
-					return err
-				}
-			}
-		}
-		for i := 0; i < len(level) && to == t.To; i++ {
-			if err := mt.takeEarly(ctx, level[i], t, b); err != nil {
+		return nil
+	}
+	// The circuit asks only whether an input has changed.
+	deltas := changes.Deltas{}
+	for _, in := range t.findChanged(v) {
+		for i := 0; i < len(in.chunks) && deltas[in.rel.ID].Len() == 0; i++ {
+			if err := t.addInput(deltas, v, in.chunks[i:i+1]); err != nil {
 				return err
 			}
 		}
-		for _, v := range level {
-			if to == t.To && b != nil && (mt.canReadAt(t) || mt.isDefinedIn(v, t)) {
-				if !v.synced && v.broken == nil {
-					mt.fitState() // make room: the views that were just computed have added state
-				}
-				if err := mt.finish(ctx, v, t, b); err != nil {
-					return err
-				}
-			} else if to == t.To && mt.isDefinedIn(v, t) {
-				if err := mt.refill(ctx, v, t); err != nil {
-					return err
-				}
-			} else if v.isDue(t.To) && v.isRecomputed() && v.countInputRows(t.Deltas) > 0 {
-				mt.open(v, v.rel) // a query cannot read half a tick, so the view is computed at the tick's end
-			}
-			if to == t.To {
-				if err := mt.emitPending(ctx, v, t, b); err != nil {
-					return err
-				}
-			}
-		}
 	}
-	mt.fitState()
-	for _, fill := range mt.backfills {
-		fill.enqueue(t.Deltas, to, mt.momentOf(t, to))
+	err := k.read(t, b, func(r *reading) {
+		v.reading, v.stepping = r, stepping{}
+		v.step(ctx, deltas, t.To, t.moment(t.To), true)
+		v.reading = nil
+	})
+	if err != nil {
+		return err
 	}
-	return nil
+	return k.takeResult(ctx, t, b)
 }
 
-// stepLevel steps the incremental views of one level, in parallel if they have many input rows. A view without new rows
-// is stepped only if the passing of time changes it. stepLevel returns the views that it has stepped. When memory is
-// short it stops early and also returns the rest of the level, so that the caller can first write and free the results
-// so far.
-func (mt *maintainer) stepLevel(ctx context.Context, level []*view, t *tick.Tick, to log.Position, write bool) (stepped, rest []*view) {
-	var g errgroup.Group
-	g.SetLimit(runtime.GOMAXPROCS(0))
-	defer func() { _ = g.Wait() }() // each view keeps its own error
-	shared, m := false, mt.momentOf(t, to)
-	step := func(v *view) {
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		if to != t.To {
-			v.divided = t.To
-		}
-		if v.deferred {
-			v.step(ctx, nil, to, m, write)
-		} else if !v.hasTaken(t.To) { // a guest may have been quicker
-			v.step(ctx, t.Deltas, to, m, write)
-		}
-	}
-	for i, v := range level {
-		v.mu.Lock()
-		mt.o.relief.begin(v)
-		work := v.countSelectedRows(t.Deltas)
-		if v.deferred {
-			work, v.selected = 0, nil
-		}
-		idle := !v.isDue(t.To) || work == 0 && (to != t.To || v.skip(&m, to)) || v.isRecomputed()
-		mt.o.relief.end(v)
-		if v.mu.Unlock(); idle {
-			continue
-		}
-		if len(stepped) > 0 && mt.o.Memory.Busy() {
-			return stepped, level[i:]
-		}
-		stepped = append(stepped, v)
-		if work < parallelRows || len(level) == 1 {
-			step(v)
-			continue
-		}
-		if !shared {
-			prepareForSharing(t.Deltas)
-			shared = true
-		}
-		g.Go(func() error {
-			step(v)
-			return nil
-		})
-	}
-	return stepped, nil
-}
-
-// prepareForSharing makes deltas safe to read from several goroutines. An Arrow array computes and caches its null
-// count on first use, which would be a data race.
-func prepareForSharing(deltas map[delta.RelationID]delta.Delta) {
-	for _, d := range deltas {
-		if d.Rows == nil {
-			continue
-		}
-		for _, c := range d.Rows.Columns() {
-			c.NullN()
-		}
-	}
-}
-
-// takeResult handles the result of a view's step: it emits the output, or deals with the failure.
-func (mt *maintainer) takeResult(ctx context.Context, v *view, t *tick.Tick, b *heap.Batch) error {
+// takeResult handles the result of the circuit's step: it emits the output, or deals with the failure.
+func (k *task) takeResult(ctx context.Context, t *step, b *heap.Batch) error {
+	v := k.v
 	d := v.out
 	v.out = delta.Delta{}
 	if v.failed != nil {
-		if mt.recoverFromMerge(v, t, b != nil && mt.canReadAt(t)) {
+		if k.recoverFromMerge(t) {
 			d.Release()
 			return nil
 		}
-		return mt.fail(ctx, v, v.failed)
+		return k.fail(ctx, v.failed)
 	}
 	if !v.isRecomputed() {
-		mt.merging.note(mt.o.Memory, v.peak, t.Records)
+		k.o.merging.note(k.o.Memory, v.peak, t.Records)
 	}
-	defer mt.trimBuffers(v)
+	defer k.trimBuffers()
 	v.settle()
-	if watermarks := v.program.Watermarks(); watermarks.Len() > 0 {
-		t.Deltas[watermarks.Relation] = watermarks
-	}
+	t.addOutput(v.program.Watermarks())
 	if v.pending != nil {
 		defer d.Release()
-		return mt.fail(ctx, v, errs.Guard(func() error { return v.pending.add(d, 1) }))
+		return k.fail(ctx, errs.Guard(func() error { return v.pending.add(d, 1) }))
 	}
-	if expired := v.program.Expired(); expired.Len() > 0 {
-		t.Deltas[expired.Relation] = expired
-	}
-	return mt.emit(ctx, v, d, v.inEdits, t, b)
+	t.addOutput(v.program.Expired())
+	return k.emit(ctx, d, v.inEdits, t, b)
 }
 
-// emit writes a change of a view to the heap, and adds it to t.Deltas for the views that read it. If encoded is set,
-// v.edits already holds the change. Otherwise the change is encoded and written in pieces, which is correct because a
-// delta has its retractions before its insertions.
-func (mt *maintainer) emit(ctx context.Context, v *view, d delta.Delta, encoded bool, t *tick.Tick, b *heap.Batch) error {
+// addOutput takes over a delta for the view's readers.
+func (t *step) addOutput(d delta.Delta) {
+	if d.Len() == 0 || !t.isRead {
+		return
+	}
+	if t.output == nil {
+		t.output = changes.Deltas{}
+	}
+	t.output[d.Relation] = d
+}
+
+// flushOutput makes the output so far a chunk of the view's change.
+func (k *task) flushOutput(t *step) error {
+	output := t.output
+	if t.output = nil; output == nil {
+		return nil
+	}
+	return k.s.changes.Add(k.v.rel.ID, changes.Chunk{Tick: t.ticks.To}, output)
+}
+
+// emit writes a change of the view to the heap, and adds it to the step's output. If encoded is set, v.edits already holds the change.
+// Otherwise the change is encoded and written in pieces, which is correct because a delta has its retractions before its insertions.
+func (k *task) emit(ctx context.Context, d delta.Delta, encoded bool, t *step, b *heap.Batch) error {
+	v := k.v
 	if d.Len() == 0 {
 		d.Release()
 		return nil
 	}
 	if v.rel.AppendOnly {
 		plain, err := withoutWeights(d)
-		if d.Release(); err != nil {
-			return mt.fail(ctx, v, err)
+		d.Release()
+		if err != nil {
+			return k.fail(ctx, err)
 		}
 		d = plain
 	}
+	if t.output[v.rel.ID].Len() > 0 {
+		if err := k.flushOutput(t); err != nil {
+			return err
+		}
+	}
 	d.Relation, d.From, d.To = v.rel.ID, t.From, t.To
-	t.Deltas[v.rel.ID] = d
-	mt.changed[v.rel.ID] = t.To
+	t.addOutput(d)
+	k.changed = t.To
 	v.flow.changes += int64(d.Len())
 	if b == nil {
 		return nil
 	}
 	if v.rel.AppendOnly {
-		return mt.appendRows(ctx, v, d, b)
+		return k.appendRows(ctx, t, d, b)
 	}
-	write := func(piece delta.Delta) (err error) {
-		if piece.Len() < parallelRows {
-			err = v.write(b)
-		} else {
-			mt.workOn(ctx, v, func() { err = v.write(b) })
+	write := func(piece delta.Delta) error {
+		if err := v.write(b); err != nil {
+			return err
 		}
-		if err == nil {
-			mt.mirrors.apply(v, piece, b)
-		}
-		return err
+		k.o.mirrors.apply(v, piece, b)
+		return nil
 	}
 	if encoded {
 		return write(d)
 	}
-	return mt.o.splitIntoPieces(ctx, d, func(piece delta.Delta) error {
-		if v.broken != nil || mt.stopIfPanicked(v, errs.Guard(func() error { v.encode(piece); return nil })) {
+	return k.o.splitIntoPieces(ctx, d, func(piece delta.Delta) error {
+		if v.broken != nil || k.stopIfPanicked(errs.Guard(func() error { v.encode(piece); return nil })) {
 			return nil
 		}
 		return write(piece)
 	})
 }
 
-// finish does the work of a view that must read the relations as of the end of the tick. It fills a circuit that has no
-// state, or runs the query of a recomputed view.
-func (mt *maintainer) finish(ctx context.Context, v *view, t *tick.Tick, b *heap.Batch) (err error) {
-	switch {
-	case v.broken != nil, awaitsParts(v, t):
-	case !v.synced:
-		v.divided = t.To
-		mt.describe()
-		// Make room first, because a fill can evict only its own state.
-		for v.origin == stateLost && mt.o.Memory != nil && mt.needsRoom() && mt.evictLargest() {
-		}
-		if err := mt.prepare(ctx, v); err != nil {
-			return mt.fail(ctx, v, err)
-		}
-		if v.rel.AppendOnly {
-			defer mt.arrangeTiers()
-			return mt.fillStream(ctx, v, t, b)
-		}
-		err = mt.read(t, b, func(r *reading) {
-			mt.workOn(ctx, v, func() { v.failed = errs.Guard(func() error { return mt.recompute(ctx, v, t, r) }) })
-		})
-		if err == nil {
-			mt.noteComputed(v, t)
-			err = mt.fail(ctx, v, v.failed)
-			if v.broken == nil {
-				mt.rebase(v)
-			}
-		}
-	case v.isDue(t.To) && v.isRecomputed():
-		err = mt.read(t, b, func(r *reading) {
-			v.reading = r
-			mt.workOn(ctx, v, func() { v.step(ctx, t.Deltas, t.To, mt.momentOf(t, t.To), true) })
-			v.reading = nil
-		})
-		if err == nil {
-			err = mt.takeResult(ctx, v, t, b)
-		}
+// compute fills a circuit that has no state, if the relations can be read at the end of the step. It then emits the change that is pending.
+func (k *task) compute(ctx context.Context, t *step, b *heap.Batch) (err error) {
+	v := k.v
+	if t.version != nil {
+		v.awaitsParts = awaitsParts(v, t.version.Value)
 	}
+	switch {
+	case v.synced || v.broken != nil || v.awaitsParts:
+	case b != nil && (t.isReadable() || k.isDefinedIn(t)):
+		err = k.fillCircuit(ctx, t, b)
+	case k.isDefinedIn(t):
+		err = k.refill(ctx, t)
+	}
+	pending := v.pending
+	if v.pending = nil; pending == nil || err != nil {
+		pending.close()
+		return err
+	}
+	defer pending.close()
+	return pending.emitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
+}
+
+// fillCircuit computes the view from its inputs as of the end of the step.
+func (k *task) fillCircuit(ctx context.Context, t *step, b *heap.Batch) error {
+	v := k.v
+	k.describe()
+	// Make room first, because a fill can evict only its own state.
+	k.fitState(true)
+	for v.origin == stateLost && k.o.Memory != nil && k.s.needsRoom() && k.s.evictLargest(nil) {
+	}
+	if err := t.prepare(ctx, v, t.version.Value); err != nil {
+		return k.fail(ctx, err)
+	}
+	if v.rel.AppendOnly {
+		return k.fillStream(ctx, t, b)
+	}
+	err := k.read(t, b, func(r *reading) {
+		v.failed = errs.Guard(func() error { return k.recompute(ctx, t, r) })
+	})
+	if err != nil {
+		return err
+	}
+	k.noteComputed(t)
+	if v.failed != nil {
+		return k.failFill(ctx, v.failed)
+	}
+	t.noteFilled(v, false)
+	return nil
+}
+
+// emitPiece emits a piece of the change that computing a view has found. The rest of the output, such as watermarks, goes with the last.
+func (k *task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *step, b *heap.Batch) error {
+	if last {
+		return k.emit(ctx, piece, false, t, b)
+	}
+	rest := t.output
+	if rest[k.v.rel.ID].Len() > 0 { // those rows came first
+		rest = nil
+	} else {
+		t.output = nil
+	}
+	if err := k.emit(ctx, piece, false, t, b); err != nil {
+		return err
+	}
+	err := k.flushOutput(t)
+	t.output = rest
 	return err
 }
 
-// emitPending emits v.pending: the difference between a new circuit's result and the stored rows, or a change that has overflowed.
-func (mt *maintainer) emitPending(ctx context.Context, v *view, t *tick.Tick, b *heap.Batch) error {
-	if v.pending == nil {
-		return nil
-	}
-	pending := v.pending
-	v.pending, v.divided = nil, t.To
-	defer pending.close()
-	return pending.emitPieces(func(piece delta.Delta, last bool) error { return mt.emitPiece(ctx, v, piece, last, t, b) })
-}
-
-// emitPiece emits a piece of the change that computing a view has found. The view's readers take the last piece with the tick itself.
-func (mt *maintainer) emitPiece(ctx context.Context, v *view, piece delta.Delta, last bool, t *tick.Tick, b *heap.Batch) error {
-	if last {
-		return mt.emit(ctx, v, piece, false, t, b)
-	}
-	return mt.stepReaders(ctx, t, b, func(part *tick.Tick) error { return mt.emit(ctx, v, piece, false, part, b) })
-}
-
-// stepReaders lets emit add a view's change to a new part of the tick t, and steps the view's readers with that part.
-func (mt *maintainer) stepReaders(ctx context.Context, t *tick.Tick, b *heap.Batch, emit func(part *tick.Tick) error) error {
-	part := &tick.Tick{From: t.From, To: t.To, Catalog: t.Catalog, Deltas: map[delta.RelationID]delta.Delta{}}
-	defer part.Release()
-	if err := emit(part); err != nil {
-		return err
-	}
-	return mt.stepCircuits(ctx, part, t.From, b)
-}
-
-// noteComputed records that a view was computed from its inputs. The rows that it read count towards the next
-// checkpoint, because a restart before that checkpoint would read them again.
-func (mt *maintainer) noteComputed(v *view, t *tick.Tick) {
-	mt.changed[v.rel.ID] = t.To
-	v.computed = t.To
-	mt.records += v.flow.read.Load()
+// noteComputed records that the view was computed from its inputs. The rows that it read count towards the next checkpoint, because a
+// restart before that checkpoint would read them again.
+func (k *task) noteComputed(t *step) {
+	k.changed, k.v.computed = t.To, t.To
+	k.o.unsavedRecords.Add(k.v.flow.read.Load())
 }

@@ -2,6 +2,7 @@ package maintain
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -12,7 +13,6 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -21,36 +21,77 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// reading gives access to all relations as of one Position: a published version, or the end of the tick that is being
-// applied.
+// reading gives access to the relations as of one Position: that of a version, or the end of a step.
 type reading struct {
-	at            log.Position
-	now           time.Time
-	catalog       *catalog.Snapshot
-	tables, views heap.Reader
-	columnar      *columnar.Snapshot
+	at      log.Position
+	now     time.Time
+	catalog *catalog.Snapshot
+	tables  heap.Reader
+	// rowsOf returns the heap that has a view, and columnsOf is version.Version.Columns.
+	rowsOf    func(delta.RelationID) heap.Reader
+	columnsOf func(delta.RelationID) (*columnar.Relation, bool)
 	// undone is set when tables is reconstructed from undo records. Its indexes cannot be used then.
 	undone bool
-	// streamsAhead is set when the column store may have events from after the Position.
-	streamsAhead bool
+	// ahead is set when streams and append-only views may have rows from after the Position.
+	ahead bool
 	// withoutEvents leaves out all rows of sharded streams and append-only views.
 	withoutEvents bool
 }
 
 func readingOf(v *version.Version) *reading {
-	return &reading{at: v.At, now: v.Time, catalog: v.Catalog, tables: v.Tables, views: v.Views, columnar: v.Columnar}
+	rowsOf := func(id delta.RelationID) heap.Reader { return v.View(id).Rows() }
+	return &reading{at: v.At, now: v.Time, catalog: v.Catalog, tables: v.Tables, rowsOf: rowsOf, columnsOf: v.Columns}
 }
 
-// read calls fn with the relations as of the end of a tick, which must have its Tables. b supplies the rows of the
-// views, including the changes of the views that were already stepped in this tick.
-func (mt *maintainer) read(t *tick.Tick, b heap.Reader, fn func(*reading)) error {
-	snap, err := mt.o.Columnar.Snapshot()
+// read calls fn with the relations as of the end of a step, which must have a version. own supplies the rows of the task's view.
+func (k *task) read(t *step, own heap.Reader, fn func(*reading)) error {
+	columns, err := k.o.Columnar.DerivedSnapshot()
 	if err != nil {
 		return err
 	}
-	fn(&reading{at: t.To, now: t.Moment.Now, catalog: t.Catalog, tables: t.Tables, views: b, columnar: snap, undone: t.To.Less(mt.tablesAt),
-		streamsAhead: t.To.Less(mt.together)})
-	return snap.Close()
+	at, self := t.version.Value, k.v.rel.ID
+	r := readingOf(at)
+	r.undone, r.ahead = t.To.Less(k.o.tablesAt), t.frame.past
+	r.rowsOf = func(id delta.RelationID) heap.Reader {
+		if id == self {
+			return own
+		}
+		return at.View(id).Rows()
+	}
+	r.columnsOf = func(id delta.RelationID) (*columnar.Relation, bool) {
+		if id == self {
+			return columns.Relation(id)
+		}
+		return at.Columns(id)
+	}
+	fn(r)
+	return columns.Close()
+}
+
+// takeSnapshots returns snapshots that have the view as of the end of a step. to takes over what else they need.
+func (k *task) takeSnapshots(t *step, to *version.Version) (version.Stores, error) {
+	rows, err := k.snapshotRows(t, to)
+	if err != nil || !k.v.rel.AppendOnly {
+		return version.StoresOf(rows, nil), err
+	}
+	columns, err := k.o.Columnar.DerivedSnapshot()
+	if err != nil {
+		return version.Stores{}, errors.Join(err, rows.Close())
+	}
+	return version.StoresOf(rows, columns), nil
+}
+
+// snapshotRows is takeSnapshots for the heap alone. In a replay the heap may be ahead: see reading.headOf for an append-only view.
+func (k *task) snapshotRows(t *step, to *version.Version) (*heap.Snapshot, error) {
+	if !t.To.Less(k.o.Views.PositionOf(k.v.rel.ID)) || k.v.rel.AppendOnly {
+		return k.o.Views.SnapshotAt(t.To)
+	}
+	now, err := k.o.Views.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	to.Own(now)
+	return now.AsOf(t.To)
 }
 
 // compute fills the view's new circuit from its inputs, and passes the view's rows to yield in pieces. A piece is valid
@@ -78,6 +119,7 @@ func (v *view) compute(ctx context.Context, from *reading, yield func(delta.Delt
 	})
 	v.settle()
 	v.synced = err == nil
+	v.edition++
 	return err
 }
 
@@ -100,7 +142,7 @@ func (o *options) pieceBytes() int { return int(min(maxPieceBytes, o.Memory.Limi
 
 // count estimates the number of rows of a relation.
 func (o *options) count(in *reading, id delta.RelationID) int64 {
-	if r, ok := in.columnar.Relation(id); ok {
+	if r, ok := in.columnsOf(id); ok {
 		return r.Rows
 	}
 	return o.Tables.Stats(id).Rows + o.Views.Stats(id).Rows
@@ -122,7 +164,7 @@ func (r *reading) scan(ctx context.Context, id delta.RelationID, columns []int, 
 	}
 	switch rel.Kind {
 	case catalog.Stream:
-		if r.streamsAhead {
+		if r.ahead {
 			return r.scanEarlierEvents(ctx, rel, columns, size, yield)
 		}
 		return r.scanColumns(ctx, id, columns, size, yield)
@@ -133,7 +175,7 @@ func (r *reading) scan(ctx context.Context, id delta.RelationID, columns []int, 
 }
 
 func (r *reading) scanColumns(ctx context.Context, id delta.RelationID, columns []int, size int, yield func(processors.Batch) error) error {
-	of, ok := r.columnar.Relation(id)
+	of, ok := r.columnsOf(id)
 	if !ok {
 		return nil
 	}
@@ -198,7 +240,7 @@ func pick[T any](dst, all []T, indexes []int) []T {
 // heap returns the heap that holds a relation's rows.
 func (r *reading) heap(rel *catalog.Relation) heap.Reader {
 	if rel.Kind == catalog.MaterializedView {
-		return r.views
+		return r.rowsOf(rel.ID)
 	}
 	return r.tables
 }

@@ -3,7 +3,6 @@ package maintain
 import (
 	"context"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -12,15 +11,15 @@ import (
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
-	"github.com/miracledb/miracledb/views/heap"
 )
 
 // A shared cut is an append to catalog.TimeTopic or to the catalog. Every member of a replicated database ends a tick there.
 const (
 	// cutEvery is the least time between two cuts that the leader appends.
 	cutEvery = 100 * time.Millisecond
-	// After a cut, the leader waits cutPause times the duration of the cut's tick, so that a lagging member can catch up.
-	cutPause = 4
+	// No view may skip a cut. While a view is at work whose steps to cuts are all slow, the leader therefore waits cutPause times their
+	// duration, so that the view catches up on every member.
+	cutPause = 2
 	// idleCutEvery is how often an idle leader appends a cut: a member computes a view that it has lost only in a tick.
 	idleCutEvery = 10 * time.Second
 )
@@ -30,14 +29,13 @@ type term struct{ log log.Log }
 
 // cutting is what a leader needs to append cuts.
 type cutting struct {
-	// wanted is set when the view maintainer is not at a cut, or when the passing of time alone changes a view.
+	// wanted is set when the source is not at a cut, or when the passing of time alone changes a view.
 	wanted bool
 	// pending is the last cut that was submitted, in the term of.
 	pending *log.Ticket
 	of      *term
-	// submitted and applied are when the last cut was; took has the durations of the last two ticks at cuts.
+	// submitted and applied are when the last cut was.
 	submitted, applied time.Time
-	took               [2]time.Duration
 	// expired has the last tick.Orders.Expire of each relation.
 	expired map[delta.RelationID]int64
 }
@@ -68,43 +66,47 @@ func (o *options) submit(ctx context.Context, in *term, orders tick.Orders) (*lo
 		return nil, err
 	}
 	// On a full disk a cut may expire rows, and subscribers wait for it.
-	return in.log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}, Reserve: orders.Backfill == nil})
+	return in.log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}, Reserve: true})
 }
 
-// noteTick records a finished tick and its duration.
-func (c *cutting) noteTick(t *tick.Tick, took time.Duration) {
+// noteTick records a finished tick.
+func (c *cutting) noteTick(t *tick.Tick) {
 	if c.expired == nil {
 		c.expired = map[delta.RelationID]int64{}
 	}
 	maps.Copy(c.expired, t.Orders.Expire)
 	if c.wanted = !t.Moment.Shared; t.Moment.Shared {
-		c.applied, c.took = time.Now(), [2]time.Duration{c.took[1], took}
+		c.applied = time.Now()
 	}
 }
 
 // cut appends a cut if this node leads and one is wanted. If it is too early for that, it returns how long to wait.
-func (mt *maintainer) cut(ctx context.Context) (wait time.Duration) {
-	c, in := &mt.cuts, mt.o.term.Load()
-	if in == nil || !c.wanted || c.pending != nil && c.of == in && mt.pos.Less(c.pending.Position) && log.Failed(c.pending) == nil {
+func (c *source) cut(ctx context.Context) (wait time.Duration) {
+	cuts, in := &c.cuts, c.o.term.Load()
+	if in == nil || !cuts.wanted || cuts.pending != nil && cuts.of == in && c.pos.Less(cuts.pending.Position) && log.Failed(cuts.pending) == nil {
 		return 0
 	}
-	if wait = max(cutEvery, cutPause*min(c.took[0], c.took[1])) - time.Since(c.submitted); wait > 0 {
-		return wait
+	since := time.Since(cuts.submitted)
+	if since < cutEvery {
+		return cutEvery - since
 	}
-	c.submitted, c.of = time.Now(), in
-	c.pending, _ = mt.o.submit(ctx, in, tick.Orders{Expire: mt.expirable(mt.o.Clock.Now())}) // the log has reported why, and the next beat tries again
+	if wait = cutPause*c.o.scheduler.findSlowestCut() - since; wait > 0 {
+		return min(wait, cutEvery)
+	}
+	cuts.submitted, cuts.of = time.Now(), in
+	cuts.pending, _ = c.o.submit(ctx, in, tick.Orders{Expire: c.expirable(c.o.Clock.Now())}) // the log has reported why, and the next beat tries again
 	return 0
 }
 
 // expirable is the leader's decision which rows of streams expire at a time. Only the leader knows what publications have yet to read.
-func (mt *maintainer) expirable(now time.Time) map[delta.RelationID]int64 {
+func (c *source) expirable(now time.Time) map[delta.RelationID]int64 {
 	orders := map[delta.RelationID]int64{}
-	for _, rel := range mt.time.expiring {
+	for _, rel := range c.time.expiring {
 		until := rel.Horizon(now)
-		if mt.pos != mt.o.Log.End() { // the column store cannot tell whether later rows are held
-			until = min(until, mt.time.moment.Now.UnixMicro()-1)
+		if c.pos != c.o.Log.End() { // the column store cannot tell whether later rows are held
+			until = min(until, c.moment.Now.UnixMicro()-1)
 		}
-		if until, due := mt.expirableInShards(rel, until, now); due && !mt.backfillReads(rel.ID) && !rel.Reprieved(mt.o.Log.History().Reprieve(), now) {
+		if until, due := c.expirableInShards(rel, until, now); due && !c.o.scheduler.isFilling(rel.ID) && !rel.Reprieved(c.o.Log.History().Reprieve(), now) {
 			orders[rel.ID] = until
 		}
 	}
@@ -121,13 +123,24 @@ func orderedExpirations(t *tick.Tick) (changes []columnar.RelationChange) {
 	return changes
 }
 
-// markOf describes the end of a tick in a replicated database. A view is stale unless it and the views that it reads have taken the tick.
-func (mt *maintainer) markOf(t *tick.Tick) heap.Mark {
-	m := heap.Mark{Local: !t.Moment.Shared}
-	for _, v := range mt.views { // a view comes after those that it reads
-		if !v.synced && !awaitsParts(v, t) || v.broken != nil || v.pending != nil || slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return !m.Covers(id) }) {
-			m.Stale = append(m.Stale, v.rel.ID)
+// findSlowestCut returns how long the steps to a cut take, for the slowest view that is at work. One slow step does not count.
+func (s *scheduler) findSlowestCut() (slowest time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for k := range s.eachAwake {
+		slowest = max(slowest, min(k.took[0], k.took[1]))
+	}
+	return slowest
+}
+
+// isFilling reports whether a backfill reads a relation, or a view whose definition is in no checkpoint.
+func (s *scheduler) isFilling(id delta.RelationID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for reader := range s.mu.plan.Readers(id) {
+		if k := reader.Value; k.fill != nil || k.unsaved != 0 {
+			return true
 		}
 	}
-	return m
+	return false
 }

@@ -59,10 +59,11 @@ func vacate(snap *catalog.Snapshot, r *catalog.Relation) (*catalog.Snapshot, err
 	return snap.With(&catalog.Record{ID: other.ID, Version: snap.Version(other.ID) + 1, Relation: &moved})
 }
 
-// openWith compiles a view against the current catalog, with the definitions in earlier substituted for their current
+// openWith compiles the view against the current catalog, with the definitions in earlier substituted for their current
 // versions.
-func (mt *maintainer) openWith(v *view, earlier []*catalog.Relation) (err error) {
-	snap, current, source := mt.catalog, v.rel, *v.rel
+func (k *task) openWith(earlier []*catalog.Relation) (err error) {
+	v := k.v
+	snap, current, source := k.catalog, v.rel, *v.rel
 	for _, r := range earlier {
 		if r.ID == current.ID {
 			source.Query, source.Canonical = r.Query, r.Canonical
@@ -77,7 +78,7 @@ func (mt *maintainer) openWith(v *view, earlier []*catalog.Relation) (err error)
 		}
 		r.Version = version // keep the old version number, so that the next checkpoint saves this definition too
 	}
-	v.open(mt.o, &source, snap).rel = current
+	v.open(k.o, &source, snap).rel = current
 	return v.broken
 }
 

@@ -65,7 +65,7 @@ func (d *difference) subtract(ctx context.Context, from *reading) error {
 	if d.rel.AppendOnly {
 		return from.scanAppended(ctx, d.rel, nil, d.o.pieceRows(), func(b processors.Batch) error { return d.add(delta.Delta{Rows: b.Rows}, -1) })
 	}
-	return scanStored(ctx, d.rel, from.views, func(key, encoded []byte, weight int64) error {
+	return scanStored(ctx, d.rel, from.heap(d.rel), func(key, encoded []byte, weight int64) error {
 		return d.addStored(key, encoded, -weight)
 	})
 }

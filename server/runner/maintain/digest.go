@@ -44,7 +44,7 @@ func UpdateDigests(ctx context.Context, v *version.Version, unchanged map[delta.
 		default:
 			continue
 		}
-		if v.Broken[rel.ID] != nil {
+		if v.View(rel.ID).Broken != nil {
 			continue
 		}
 		if d, ok := unchanged[rel.ID]; ok {

@@ -3,13 +3,11 @@ package maintain
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
-	"github.com/miracledb/miracledb/server/runner/tick"
 )
 
 const (
@@ -71,26 +69,7 @@ func (v *view) ordinaryChange() limit.Bytes {
 	return proportion * size
 }
 
-// countAppends returns the number of appends that have brought rows of streams to a tick.
-func countAppends(t *tick.Tick) (n int) {
-	for _, appends := range t.Appends {
-		n += len(appends)
-	}
-	return n
-}
-
 // needsSmallTicks reports whether a rise in fan-out within a merged tick could stop the view, or a reader, for good.
 func (v *view) needsSmallTicks() bool {
 	return v.broken == nil && (v.hasOrderedReader || v.isIrreplaceable()) && v.program.HoldsFanOut(!v.hasOrderedReader)
-}
-
-// markOrderedReaders sets hasOrderedReader of each view.
-func (mt *maintainer) markOrderedReaders() {
-	read := map[delta.RelationID]bool{}
-	for _, v := range slices.Backward(mt.views) {
-		v.hasOrderedReader = read[v.rel.ID]
-		for _, id := range v.inputs {
-			read[id] = read[id] || v.hasOrderedReader || v.rel.Final || v.rel.Temporal
-		}
-	}
 }

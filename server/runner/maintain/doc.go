@@ -1,34 +1,25 @@
-// Package maintain is the view maintainer. It applies ticks to the column store, to the circuits of the materialized
-// views and to the heap that stores the views' rows, and then publishes a version that statements can read.
+// Package maintain applies ticks to the column store and to the materialized views, and publishes the versions that statements read.
 //
-// One goroutine owns the view maintainer (maintainer.go); other goroutines reach it through Views (views.go). When the
-// heap of tables is ahead of a tick, the tick's changes are read from undo records, never from the newest rows. The
-// same holds for the heap of views (replay.go). A replay computes a view in the tick of its definition (redefinition.go).
+// The source (source.go) takes the ticks in one goroutine. It applies each to the column store, passes its changes to a changes.Buffer, and
+// publishes a version that lacks the views which the tick wakes. Each view is a task (task.go) that takes steps over ranges of ticks, and
+// adds its view to the version at the end of each. A schedule.Schedule chooses the steps, the scheduler runs them (scheduler.go), and the
+// versions that readers hold say where they end (frames.go). The catalog says which task reads which (graph.go). Other goroutines reach all
+// this through Views (views.go).
 //
-// A checkpoint (saving.go) flushes the stores, saves the state of every circuit at one Position, and moves the pin
-// that keeps the log from being cleaned. A circuit without state is computed from its inputs in pieces (compute.go),
-// and the difference between its result and the stored rows is applied as an ordinary change (difference.go). A new or
-// replaced view is normally computed before its definition commits, in a goroutine of its own (backfill.go). Views that
-// do not read each other are stepped in parallel (circuits.go). A view skips a tick that brings it no rows, unless the
-// passing of time changes its result.
+// A step gives the circuit its changes (input.go), and writes the rows, faults (faults.go) and index entries (indexes.go) of the view in one
+// batch. An append-only view is stored by column, through a journal in the heap of views (streamstore.go). A circuit without state is
+// computed from its inputs in pieces (compute.go), and the difference between its result and the stored rows is an ordinary change
+// (difference.go). A new or replaced view is normally computed before its definition commits, by a task of its own (backfill.go).
 //
-// Ticks that wait are merged (queue.go). Views that select rows by one column get only their own (routing.go), and a
-// circuit divides large changes and large state (dividing.go).
+// A checkpoint (saving.go) flushes the stores, and saves each circuit when its task reaches one Position. In the replay after it, a store
+// that is ahead of a tick supplies its changes from undo records, never from its newest rows (replay.go).
 //
-// While a slow view delays a tick, a statement may step other views through the waiting ticks (gate.go, early.go), and read
-// the results over the newest version (preview.go).
+// A view whose input rows have expired keeps the stored rows that it cannot compute again (history.go). A tier is a view that aggregates
+// into time buckets; a coarser tier reads a finer tier and outlives its buckets (tiers.go).
 //
-// A view whose input rows have expired keeps the stored rows that it can no longer compute (history.go). A tier is a
-// view that aggregates into time buckets; a coarser tier reads a finer tier and outlives its buckets (tiers.go).
-//
-// An append-only view is stored by column, in order, through a journal in the heap of views (streamstore.go).
-//
-// A fault is a row on which a view's query fails. Faults (faults.go) and index entries (indexes.go) are written in the
-// same batch as the view's rows.
-//
-// A view fails alone. A panic (guard.go) stops only that view, and so does a lack of memory (memory.go) that evicting
-// other views cannot cure (relief.go). A slow step is canceled when the log drops or replaces its view (watchdog.go). A
-// server started with --without-views runs no view at all (repair.go).
+// A view fails alone. A panic (guard.go) stops only that view, and so does a lack of memory that evicting other views cannot cure
+// (relief.go). A slow step is canceled when the log drops or replaces its view (watchdog.go). A server started with --without-views runs no
+// view at all (repair.go).
 //
 // The package deliberately checks no constraint and writes no table.
 package maintain

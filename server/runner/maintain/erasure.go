@@ -1,7 +1,10 @@
 package maintain
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"sync"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -33,23 +36,27 @@ func erasedEvents(t *tick.Tick) (changes []columnar.RelationChange) {
 	return changes
 }
 
-// SaveCheckpoint replaces the checkpoint with one at the view maintainer's Position. It fails if one of the views has not been computed,
+// SaveCheckpoint replaces the checkpoint with one at the newest Position. It fails if one of the views has not been computed,
 // because such a view still has its earlier rows. Recovery must be over. computed is a Position by which all the views had their
 // new rows: a replay computes a view later than in the tick of its definition.
 func (r *Views) SaveCheckpoint(ctx context.Context, views []delta.RelationID) (computed log.Position, err error) {
-	computed = r.end
-	err = r.do(ctx, func(context.Context) error {
-		if r.o.WithoutViews {
-			return errWithoutViews
+	if r.o.WithoutViews {
+		return r.o.replayEnd, errWithoutViews
+	}
+	var mu sync.Mutex
+	latest, stopped := r.o.replayEnd, error(nil)
+	err = r.requestCheckpoint(ctx, func(k *task) {
+		mu.Lock()
+		defer mu.Unlock()
+		switch v := k.v; {
+		case !slices.Contains(views, v.rel.ID):
+		case !v.isRunning():
+			stopped = errs.New(errs.Conflict, "materialized view %q has stopped: replace it or drop it", v.rel.Name)
+		case latest.Less(v.computed):
+			latest = v.computed
 		}
-		for _, id := range views {
-			if v := r.maintainer.find(id); v != nil && (v.broken != nil || !v.synced) {
-				return errs.New(errs.Conflict, "materialized view %q has stopped: replace it or drop it", v.rel.Name)
-			} else if v != nil && computed.Less(v.computed) {
-				computed = v.computed
-			}
-		}
-		return r.maintainer.checkpoint()
 	})
-	return computed, err
+	mu.Lock()
+	defer mu.Unlock()
+	return latest, cmp.Or(stopped, err)
 }

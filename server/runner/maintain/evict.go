@@ -56,41 +56,17 @@ func (v *view) memory() limit.Bytes {
 }
 
 func (v *view) evictable() limit.Bytes {
-	if !v.synced || v.broken != nil {
+	if !v.isRunning() || v.beside {
 		return 0
 	}
 	return v.program.Evictable()
 }
 
 func (v *view) evict() error {
+	v.edition++
 	err := v.program.Evict()
 	if err == nil {
 		v.account.SetState(v.memory())
 	}
 	return err
-}
-
-// findLargestEvictable returns the view whose eviction frees the most memory, among the views that the filter accepts.
-// It returns nil if none of them has evictable state.
-func (mt *maintainer) findLargestEvictable(among func(*view) bool) (largest *view) {
-	most := limit.Bytes(0)
-	for _, v := range mt.views {
-		if among(v) && v.evictable() > most {
-			largest, most = v, v.evictable()
-		}
-	}
-	return largest
-}
-
-// evictLargest moves the state of the view with the most evictable state to disk, and reports whether there was such a
-// view. If the eviction fails, that view stops.
-func (mt *maintainer) evictLargest() bool {
-	v := mt.findLargestEvictable(func(*view) bool { return true })
-	if v == nil {
-		return false
-	}
-	if err := v.evict(); err != nil {
-		mt.stopView(v, err)
-	}
-	return true
 }

@@ -2,7 +2,6 @@ package maintain
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -10,14 +9,13 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/processors"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/version"
 )
 
 // newFaults holds the changes to a view's faults that are not in the heap yet. settleFaults writes them at the end of
-// the tick.
+// the step.
 type newFaults struct {
 	// changes has one entry for each changed fault: its key, the length of its details, and the details. It is nil
 	// until the first change.
@@ -100,51 +98,42 @@ func removeFaults(store *heap.Store, b *heap.Batch, view delta.RelationID, which
 }
 
 // hasFaults reports whether the heap has faults of a view.
-func (mt *maintainer) hasFaults(v *view) bool {
-	return mt.o.Views.Stats(version.FaultsOf(v.rel.ID)).Rows != 0
+func (o *options) hasFaults(id delta.RelationID) bool {
+	return o.Views.Stats(version.FaultsOf(id)).Rows != 0
 }
 
-// settleFaults runs at the end of a tick. It writes the changes to the views' faults, and records which views cannot be
-// read because of faults. b is nil when the heap already contains the tick.
-func (mt *maintainer) settleFaults(t *tick.Tick, b *heap.Batch) error {
-	var changed []*view
-	for _, v := range mt.views {
-		redefined := slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return d.After != nil && d.After.ID == v.rel.ID })
-		if b != nil && (redefined || v.faults != newFaults{}) {
-			unknown, err := v.writeFaults(b)
-			if err != nil {
-				return err
-			}
-			// An earlier release computed a result from a row that now fails. That result is still stored, so compute
-			// the view again.
-			if unknown && !mt.preservesHistory(v) {
-				mt.stopped = append(mt.stopped, v.rel.ID)
-				mt.open(v, v.rel)
-				mt.arrangeTiers()
-			}
-			changed = append(changed, v)
-		}
-		v.faults.close()
+// settleFaults writes the changes to the view's faults, and reports whether the view must be computed again. b is nil when the heap already
+// contains the step.
+func (k *task) settleFaults(t *step, b *heap.Batch) (again bool, err error) {
+	v := k.v
+	defer v.faults.close()
+	if b == nil || v.faults == (newFaults{}) {
+		return false, nil
 	}
-	if len(changed) == 0 {
+	t.hasNewFaults = true
+	wasComputed := v.faults.all
+	unknown, err := v.writeFaults(b)
+	// An earlier release computed a result from a row that now fails. That result is still stored.
+	if err != nil || !unknown || wasComputed || k.preservesHistory(v) {
+		return false, err
+	}
+	t.lostState = true
+	k.open(v.rel)
+	return t.isReadable(), nil
+}
+
+// mayChangeFailure reports whether a view that the view reads may have got or lost its faults in a step.
+func (k *task) mayChangeFailure(t *step) bool {
+	return slices.ContainsFunc(t.inputs, func(in input) bool { return in.outcome != nil }) && k.o.Views.ChangedSince(version.Failures, t.From)
+}
+
+// noteFailing updates the view's row in version.Failures, which says whether the view can be read.
+func (k *task) noteFailing(t *step, b *heap.Batch) error {
+	v := k.v
+	own := t.definition != nil || t.hasNewFaults || v.faults.indexed
+	if v.faults.close(); !own && !k.mayChangeFailure(t) {
 		return nil
 	}
-	origins := map[delta.RelationID]delta.RelationID{}
-	for _, v := range mt.views { // the views are in dependency order
-		reached := slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { _, ok := origins[id]; return ok })
-		if own := slices.Contains(changed, v); own || reached {
-			if err := v.noteFailing(b, own, origins); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// noteFailing updates the view's row in version.Failures. own is set when the view's own faults or options may have
-// changed. If the view's Failing.Origin changes, noteFailing adds it to origins, so that the caller also updates the
-// views that read this view.
-func (v *view) noteFailing(b *heap.Batch, own bool, origins map[delta.RelationID]delta.RelationID) error {
 	before, err := version.FailingOf(b, v.rel.ID)
 	if err != nil {
 		return err
@@ -157,18 +146,11 @@ func (v *view) noteFailing(b *heap.Batch, own bool, origins map[delta.RelationID
 		}
 		now.Own = len(first) > 0 && (first[0].Class != version.RowFault || !v.rel.SkipsFaults())
 	}
-	for _, id := range v.inputs {
-		input, err := version.FailingOf(b, id)
-		if err != nil {
-			return err
-		}
-		now.Origin = cmp.Or(now.Origin, input.Origin)
+	if now.Origin, err = k.findFailingInput(t); err != nil {
+		return err
 	}
 	if now.Origin == 0 && now.Own {
 		now.Origin = v.rel.ID
-	}
-	if now.Origin != before.Origin {
-		origins[v.rel.ID] = now.Origin
 	}
 	switch {
 	case now == before:
@@ -178,6 +160,25 @@ func (v *view) noteFailing(b *heap.Batch, own bool, origins map[delta.RelationID
 		_, _, err = b.Set(version.Failures, version.FailingKey(v.rel.ID), now.Encode())
 	}
 	return err
+}
+
+// findFailingInput returns the Failing.Origin of the first input that has one at the end of a step. The inputs may be further by now.
+func (k *task) findFailingInput(t *step) (delta.RelationID, error) {
+	now, err := k.o.Views.Snapshot()
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = now.Close() }()
+	then, err := now.AsOf(t.To)
+	if err != nil {
+		return 0, err
+	}
+	for _, id := range k.v.inputs {
+		if input, err := version.FailingOf(then, id); input.Origin != 0 || err != nil {
+			return input.Origin, err
+		}
+	}
+	return 0, nil
 }
 
 // dropFaults removes all traces of a dropped view's faults.

@@ -2,13 +2,13 @@ package maintain
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -16,7 +16,7 @@ const (
 	// flowWindow is the period over which rates are averaged, and markEvery is how often the counts are sampled.
 	flowWindow = 10 * time.Second
 	markEvery  = time.Second
-	// statusPatience is how long a reader of the status waits for a busy view maintainer before it settles for the
+	// statusPatience is how long a reader of the status waits for the steps that are running before it settles for the
 	// previous status.
 	statusPatience = 250 * time.Millisecond
 )
@@ -27,9 +27,10 @@ type flow struct {
 	// goroutine may load them.
 	read, total atomic.Int64
 	changes     int64
-	// usage is the time of all steps. workingSince is the start of a running step, or nil. Any goroutine may load workingSince.
+	// usage is the time of all steps, and last the duration of the last. workingSince is the start of a running step, or nil. Any goroutine may load workingSince.
 	usage        circuit.Usage
 	steps        int64
+	last         time.Duration
 	workingSince atomic.Pointer[time.Time]
 	// marks are samples of the counts, taken before a tick and at most once a second.
 	marks []flowMark
@@ -42,12 +43,10 @@ type flowMark struct {
 	nodes          []circuit.Node
 }
 
-// status is the description of the views that the view maintainer publishes for other goroutines, which must not touch
-// the circuits.
+// status is the description of a view that its task publishes for other goroutines, which must not touch the circuit.
 type status struct {
-	views  atomic.Pointer[[]described]
-	stale  atomic.Bool // the views have changed since they were described
-	marked time.Time
+	described atomic.Pointer[described]
+	stale     atomic.Bool // the view has changed since it was described
 }
 
 // described is the status of one view at one moment.
@@ -61,25 +60,10 @@ type described struct {
 
 func (v *view) mark(now time.Time) flowMark {
 	m := flowMark{at: now, changes: v.flow.changes, steps: v.flow.steps, usage: v.flow.usage}
-	if v.synced && v.broken == nil {
+	if v.isRunning() {
 		m.nodes = v.program.Nodes()
 	}
 	return m
-}
-
-// mark samples the counts of the views before a tick, at most once a second.
-func (mt *maintainer) mark() {
-	now := mt.o.Clock.Now()
-	due := now.Sub(mt.status.marked) >= markEvery
-	for _, v := range mt.views {
-		if due || len(v.flow.marks) == 0 {
-			v.flow.marks = append(trimMarks(v.flow.marks, now), v.mark(now))
-		}
-	}
-	if due {
-		mt.status.marked = now
-		mt.describe()
-	}
 }
 
 // trimMarks returns the marks that are no older than flowWindow.
@@ -90,35 +74,42 @@ func trimMarks(marks []flowMark, now time.Time) []flowMark {
 	return marks
 }
 
-// describe publishes the status of views and backfills.
-func (mt *maintainer) describe() {
-	var list []described
-	add := func(v *view, d described) {
-		d.Relation, d.flow, d.program = v.rel, v.flow, v.program.Under(v.rel.Timing)
-		if d.now.nodes != nil {
-			d.Watermark, d.Late, d.Closing = v.program.Watermark()
-			d.Lateness = v.program.Lateness()
-		}
-		if p := d.program; p != nil {
-			d.Class, d.Reason, d.Unbounded = p.Class.String(), p.Reason, p.Unbounded
-		}
-		if d.now.nodes != nil && v.store != nil {
-			d.Disk = v.store.Bytes()
-		}
-		for _, n := range d.now.nodes {
-			d.Entries, d.Memory = d.Entries+n.Entries, d.Memory+n.Memory
-		}
-		list = append(list, d)
+// sampleFlow samples the counts of the view before a step, at most once a second.
+func (k *task) sampleFlow() {
+	f, now := k.v.flow, k.o.Clock.Now()
+	if n := len(f.marks); n == 0 || now.Sub(f.marks[n-1].at) >= markEvery {
+		f.marks = append(trimMarks(f.marks, now), k.v.mark(now))
+		k.describe()
 	}
-	now := mt.o.Clock.Now()
-	for _, v := range mt.views {
-		add(v, described{Status: version.Status{Backfilling: !v.synced && v.broken == nil, Broken: v.broken}, marks: v.flow.marks, now: v.mark(now)})
+}
+
+// describe publishes the status of the view.
+func (k *task) describe() {
+	v := k.v
+	k.status.stale.Store(false)
+	if v == nil {
+		k.status.described.Store(nil)
+		return
 	}
-	for _, b := range mt.backfills {
-		add(b.view, described{Status: version.Status{Backfilling: true}})
+	d := &described{flow: v.flow, program: v.program.Under(v.rel.Timing)}
+	d.Relation, d.Backfilling = v.rel, true
+	if k.fill == nil {
+		d.Backfilling, d.Broken, d.marks, d.now = !v.synced && v.broken == nil, v.broken, v.flow.marks, v.mark(k.o.Clock.Now())
 	}
-	mt.status.views.Store(&list)
-	mt.status.stale.Store(false)
+	if d.now.nodes != nil {
+		d.Watermark, d.Late, d.Closing = v.program.Watermark()
+		d.Lateness = v.program.Lateness()
+	}
+	if p := d.program; p != nil {
+		d.Class, d.Reason, d.Unbounded = p.Class.String(), p.Reason, p.Unbounded
+	}
+	if d.now.nodes != nil && v.store != nil {
+		d.Disk = v.store.Bytes()
+	}
+	for _, n := range d.now.nodes {
+		d.Entries, d.Memory = d.Entries+n.Entries, d.Memory+n.Memory
+	}
+	k.status.described.Store(d)
 }
 
 // measure sets the rate and the usage of the view, and returns those of each node of its circuit.
@@ -150,24 +141,42 @@ func (d *described) measure(now time.Time) []ivm.Activity {
 	return nodes
 }
 
-// loadStatus returns the status of the views. If it is stale, loadStatus first asks the view maintainer to refresh it,
-// and waits at most statusPatience for its turn.
-func (r *Views) loadStatus() []described {
-	s := &r.maintainer.status
-	if s.stale.Load() {
-		ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
-		defer cancel()
-		if r.doAnyTime(ctx, func(context.Context) error { r.maintainer.describe(); return nil }) != nil {
-			s.stale.Store(false) // the next reader does not wait for the same tick again
+// loadStatus returns the status of the tasks. It refreshes a stale status between two steps of its task, and waits at most statusPatience
+// for all of those.
+func (r *Views) loadStatus(tasks ...*task) (list []described) {
+	s := r.o.scheduler
+	ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
+	defer cancel()
+	for _, k := range tasks {
+		if k.status.stale.Swap(false) && s.claim(ctx, k) == nil { // the next reader does not wait for the same step again
+			k.describe()
+			s.unclaim(k)
+		}
+		if d := k.status.described.Load(); d != nil {
+			list = append(list, *d)
+			list[len(list)-1].Lag, list[len(list)-1].WaitsFor = s.findLag(k)
 		}
 	}
-	return *s.views.Load()
+	return list
+}
+
+// findLag returns the age of the oldest change that a view lacks, and the view that it waits for, or nil.
+func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relation) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !k.place.Awake() || k.fill != nil || k.behindSince.IsZero() {
+		return 0, nil
+	}
+	if cause := s.mu.plan.FindCause(k.place).Value; cause != k {
+		waitsFor = cause.latest().rel
+	}
+	return max(0, s.o.Clock.Now().Sub(k.behindSince)), waitsFor
 }
 
 // Status reports what the materialized views are doing. A view that is being replaced has two entries: first the view
 // that serves queries, then its replacement.
 func (r *Views) Status() (list []version.Status) {
-	for _, d := range r.loadStatus() {
+	for _, d := range r.loadStatus(*r.o.scheduler.tasks.Load()...) {
 		d.measure(r.o.Clock.Now())
 		d.Read, d.Total = d.flow.read.Load(), d.flow.total.Load()
 		list = append(list, d.Status)
@@ -175,14 +184,20 @@ func (r *Views) Status() (list []version.Status) {
 	return withoutParts(list)
 }
 
-// Explain describes how a view is maintained. ok is false when the view maintainer does not know the view.
+// Explain describes how a view is maintained. ok is false when the view is unknown.
 func (r *Views) Explain(id delta.RelationID) (text string, ok bool) {
-	list := r.loadStatus()
-	i := slices.IndexFunc(list, func(d described) bool { return d.Relation.ID == id })
-	if i < 0 {
+	k := r.o.scheduler.find(id)
+	if fill := r.o.scheduler.findBackfill(id); k == nil && fill != nil {
+		k = fill.task
+	}
+	if k == nil {
 		return "", false
 	}
-	d := list[i] // a copy, because measure changes it
+	list := r.loadStatus(k)
+	if len(list) == 0 {
+		return "", false
+	}
+	d := list[0]
 	switch {
 	case d.Broken != nil:
 		return "stopped: " + d.Broken.Error(), true

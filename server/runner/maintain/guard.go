@@ -3,13 +3,10 @@ package maintain
 import (
 	"cmp"
 	"context"
-	"errors"
-	"os"
 	"strconv"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/processors"
 )
 
@@ -21,8 +18,6 @@ func (v *view) runGuarded(ctx context.Context, work func(context.Context) error)
 	ctx, stop := v.startTiming(ctx)
 	defer stop()
 	if !v.beside {
-		v.o.relief.begin(v)
-		defer v.o.relief.end(v)
 		defer func(spared bool) { v.account.Spared = spared }(v.account.Spared)
 	}
 	ctx = processors.WithRelief(ctx, func() bool { return v.relieve(ctx) })
@@ -39,68 +34,45 @@ func (v *view) runGuarded(ctx context.Context, work func(context.Context) error)
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-// fail stops the view v if err concerns only that view, as a panic or an exceeded limit does, so that the other views
+func circuitName(id delta.RelationID) string { return strconv.FormatUint(uint64(id), 10) + ".circuit" }
+
+// fail stops the view if err concerns only that view, as a panic or an exceeded limit does, so that the other views
 // go on. It returns err instead if ctx has ended or data is corrupt, which concerns all views.
-func (mt *maintainer) fail(ctx context.Context, v *view, err error) error {
+func (k *task) fail(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() != nil || errs.Is(err, errs.Corrupt) {
 		return err
 	}
-	mt.stopView(v, err)
+	k.stopView(err)
 	return nil
 }
 
-// stopIfPanicked stops a view if err comes from a panic, and reports whether it did. Callers use it where any other
+// stopIfPanicked stops the view if err comes from a panic, and reports whether it did. Callers use it where any other
 // error is an I/O error, for which the view is not to blame.
-func (mt *maintainer) stopIfPanicked(v *view, err error) bool {
+func (k *task) stopIfPanicked(err error) bool {
 	panicked := errs.StackOf(err) != ""
 	if panicked {
-		mt.stopView(v, err)
+		k.stopView(err)
 	}
 	return panicked
 }
 
-// stopView stops maintaining a view because of err, and frees its state. The stored rows stay as they are.
-func (mt *maintainer) stopView(v *view, err error) {
+// stopView stops maintaining the view because of err, and frees its state. The stored rows stay as they are. The next step records with them
+// that the view has stopped, so that no replay steps an older checkpoint past changes that never reached the rows.
+func (k *task) stopView(err error) {
+	v := k.v
 	v.release()
 	if v.program != nil {
 		v.program.Discard(err)
+		k.o.routes.remove(v.program)
 	}
 	v.broken = err
 	if err == errWithoutViews {
 		return
 	}
-	mt.stopped = append(mt.stopped, v.rel.ID)
-	mt.retryLater(v, err)
-	mt.stopEarlyReaders(v)
-	mt.status.stale.Store(true)
-	if mt.o.Broken != nil && err != errSuperseded {
-		mt.o.Broken(v.rel, err)
+	k.unreported = true
+	k.retryLater(err)
+	k.status.stale.Store(true)
+	if k.o.Broken != nil && err != errSuperseded {
+		k.o.Broken(v.rel, err)
 	}
 }
-
-// invalidate removes the checkpoint files of the views that have stopped. It must run before the heap commits a tick
-// without the changes of those views. Otherwise a replay, in which the view might not stop at the same place, would
-// step the circuit past changes that never reached the stored rows.
-func (mt *maintainer) invalidate() error {
-	if len(mt.stopped) == 0 {
-		return nil
-	}
-	if s := mt.saving; s != nil && s.manifest != nil {
-		<-s.done // it was cut while those views were running
-	}
-	m, dir, err := findNewestManifest(mt.o.FS, mt.o.Dir)
-	if m != nil {
-		for _, id := range mt.stopped {
-			if removed := mt.o.FS.Remove(mt.o.FS.PathJoin(dir, circuitName(id))); !errors.Is(removed, os.ErrNotExist) {
-				err = errors.Join(err, removed)
-			}
-		}
-		err = errors.Join(err, vfs.SyncDir(mt.o.FS, dir))
-	}
-	if err == nil {
-		mt.stopped = nil
-	}
-	return err
-}
-
-func circuitName(id delta.RelationID) string { return strconv.FormatUint(uint64(id), 10) + ".circuit" }

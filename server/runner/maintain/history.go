@@ -2,6 +2,7 @@ package maintain
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -10,10 +11,10 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
-	"github.com/miracledb/miracledb/views/version"
 )
 
 // origin is the reason why a view has no state.
@@ -33,9 +34,9 @@ const (
 )
 
 // originOf returns the reason why the definition rel needs a new circuit. old is the view that it replaces, or nil.
-func (mt *maintainer) originOf(rel *catalog.Relation, old *view, t *tick.Tick) origin {
+func (k *task) originOf(rel *catalog.Relation, old *view, t *step) origin {
 	switch {
-	case t.To.Less(mt.o.Views.Position()): // the heap has rows from after the definition
+	case t.version == nil && t.To.Less(k.o.Views.PositionOf(rel.ID)): // the heap has rows from after the definition
 		return stateLost
 	case old == nil:
 		return created
@@ -51,7 +52,7 @@ func (mt *maintainer) originOf(rel *catalog.Relation, old *view, t *tick.Tick) o
 // and whether any row may have expired. Where the column store does not know that time, the result is an estimate that
 // errs on the late side.
 func (r *reading) expiry(stream *catalog.Relation, column int) (newest int64, some bool) {
-	of, ok := r.columnar.Relation(stream.ID)
+	of, ok := r.columnsOf(stream.ID)
 	if !ok {
 		return op.Never, true
 	}
@@ -71,18 +72,23 @@ const unknownAhead = 24 * time.Hour
 
 // recompute fills the circuit of a view that has no state, and sets v.pending to the change that the stored rows need.
 // It keeps stored rows whose input has expired, and the rows of closed windows.
-func (mt *maintainer) recompute(ctx context.Context, v *view, t *tick.Tick, from *reading) error {
-	if mt.mayDiverge(v, t, from) {
+func (k *task) recompute(ctx context.Context, t *step, from *reading) error {
+	v := k.v
+	if k.mayDiverge(t, from) {
 		return errDiverges
+	}
+	hasRows, err := from.hasRows(v.rel)
+	if err != nil {
+		return err
 	}
 	// Closed windows cannot be computed again, because the inputs do not record which rows arrived too late for them.
 	keepsClosed := v.origin == stateLost || v.keepsClosed
-	closed := v.rel.Final && !v.rel.Staged() && v.program.Continuable() && (v.rel.KeepsRows || keepsClosed && mt.o.Views.Stats(v.rel.ID).Rows > 0)
-	if !closed && (v.origin == created || !mt.preservesHistory(v) || !v.program.Lacks(from.expiry)) {
+	closed := v.rel.Final && !v.rel.Staged() && v.program.Continuable() && (v.rel.KeepsRows || keepsClosed && hasRows)
+	if !closed && (v.origin == created || !k.preservesHistory(v) || !v.program.Lacks(from.expiry)) {
 		return v.compare(ctx, from)
 	}
 	if !v.program.Continuable() {
-		if mt.o.Views.Stats(v.rel.ID).Rows > 0 {
+		if hasRows {
 			return errStateLost
 		}
 		return v.compare(ctx, from)
@@ -91,7 +97,7 @@ func (mt *maintainer) recompute(ctx context.Context, v *view, t *tick.Tick, from
 		return err
 	}
 	v.pending = v.newDifference()
-	err := scanStored(ctx, v.rel, from.views, func(key, encoded []byte, weight int64) error {
+	err = scanStored(ctx, v.rel, from.heap(v.rel), func(key, encoded []byte, weight int64) error {
 		r, err := rows.Decode(v.rel, encoded)
 		if err != nil || v.program.Keep(r, weight) {
 			return err
@@ -105,7 +111,7 @@ func (mt *maintainer) recompute(ctx context.Context, v *view, t *tick.Tick, from
 }
 
 // beginContinuing prepares the view's empty circuit to go on from stored rows. The caller passes them to Program.Keep, and calls computeRest.
-func (v *view) beginContinuing(t *tick.Tick, from *reading) error {
+func (v *view) beginContinuing(t *step, from *reading) error {
 	var gap time.Time
 	if v.missed = v.missed || v.mayMissInput(t); v.missed {
 		gap = from.now
@@ -124,43 +130,70 @@ func (v *view) computeRest(ctx context.Context, from *reading, yield func(delta.
 	return v.compute(ctx, from, yield)
 }
 
-// mayMissInput reports whether the stored rows of a view that is computed in the tick t may lack some input that has
+// hasRows reports whether a view in the heap has a stored row.
+func (r *reading) hasRows(rel *catalog.Relation) (bool, error) {
+	it := r.heap(rel).Scan(rel.ID, nil, nil, false)
+	found := it.Next()
+	return found, errors.Join(it.Err(), it.Close())
+}
+
+// mayMissInput reports whether the stored rows of a view that is computed in a step may lack some input that has
 // already arrived. That is so after the view was stopped. It is also so after a replacement: the old query does not
-// receive the rows of the transaction that replaces it, and a replay may compute the new query in a later tick.
-func (v *view) mayMissInput(t *tick.Tick) bool {
+// receive the rows of the transaction that replaces it, and a replay may compute the new query in a later step.
+func (v *view) mayMissInput(t *step) bool {
 	if v.origin == stateLost || v.origin == replacedStopped {
 		return true
 	}
-	return v.defined != log.Position{} && (v.defined != t.To || v.hasNewRows(t.Deltas) || len(t.Large)+len(t.Bulk.Commits) > 0)
+	return v.defined != log.Position{} && (v.defined != t.To || t.hasRows(v))
 }
 
-// mustComputeInTick reports whether a view must be computed in the tick of its definition instead of by a backfill. old
-// is the view that it replaces, or nil. The reasons are:
+// preservesHistory reports whether a view keeps results of input rows that have since expired or changed, so that it
+// cannot be computed again from its inputs alone.
+func (k *task) preservesHistory(v *view) bool {
+	return k.s.preservesHistory(v.rel, v.program, k.catalog)
+}
+
+func (s *scheduler) preservesHistory(rel *catalog.Relation, own *ivm.Program, snap *catalog.Snapshot) bool {
+	return nil != ivm.Preserves(rel, snap, func(other *catalog.Relation) *ivm.Program {
+		if other.ID == rel.ID {
+			return own
+		}
+		if k := s.find(other.ID); k != nil {
+			return k.latest().compiled
+		}
+		return nil
+	})
+}
+
+// mustComputeInStep reports whether a view must be computed in the step of its definition instead of by a backfill. same is the task of the
+// view with its id, and old that of the view which it replaces; either may be nil. The reasons are:
 //   - The rows of a temporal join depend on the Position at which it begins.
 //   - The members of a cluster must agree on which buckets of a finer tier had expired.
 //   - A view that preserves history needs the stored rows of old.
 //   - Stored rows that are kept, or that are in an order or have fewer columns, cannot be compared in the background.
 //   - A state machine behind the watermark would keep all stored rows, since the rows that come meanwhile may not be late.
-//   - The coarser tiers that read old may have to be computed again in the same tick: see rebase.
-func (mt *maintainer) mustComputeInTick(v, old *view) bool {
-	if same := mt.find(v.rel.ID); v.rel.KeepsRows || same != nil && (v.rel.AppendOnly || v.rel.Final || len(same.rel.Columns) != len(v.rel.Columns)) {
+//   - The coarser tiers that read old may have to be computed again in the same tick: see followFill.
+func (c *source) mustComputeInStep(v *view, same, old *task) bool {
+	s := c.o.scheduler
+	if v.rel.KeepsRows || same != nil && (v.rel.AppendOnly || v.rel.Final || len(same.latest().rel.Columns) != len(v.rel.Columns)) {
 		return true
 	}
-	return v.rel.Temporal || v.program.FillsByTime() || mt.o.Replicated && mt.readsExpiringTier(v) || old != nil && (mt.preservesHistory(old) || len(mt.findCoarser(old)) > 0 && (old.rel.Expires() || old.rel.Growing()))
-}
-
-// findPredecessor returns the ended view that rel replaces under a new id, or nil.
-func findPredecessor(rel *catalog.Relation, ended []*view) *view {
-	if i := slices.IndexFunc(ended, func(v *view) bool { return v.rel.ID == rel.Replaces }); i >= 0 {
-		return ended[i]
+	if v.rel.Temporal || v.program.FillsByTime() || c.o.Replicated && v.readsExpiringTier(c.catalog) {
+		return true
 	}
-	return nil
+	if old == nil {
+		return false
+	}
+	was := old.latest()
+	keepsOld := func(k *task) bool { return k.latest().program != nil && k.latest().program.Keeps(was.rel.ID) }
+	return s.preservesHistory(was.rel, was.compiled, c.catalog) || (was.rel.Expires() || was.rel.Growing()) && slices.ContainsFunc(*s.tasks.Load(), keepsOld)
 }
 
-// inherit copies the stored rows of the view old to its successor v, as they were before the current tick. New columns
+// inherit copies the stored rows of the view old to its successor, as they were before the step. New columns
 // are NULL.
-func (mt *maintainer) inherit(ctx context.Context, v *view, old *catalog.Relation, b *heap.Batch) (err error) {
-	snap, err := mt.o.Views.Snapshot()
+func (k *task) inherit(ctx context.Context, t *step, old *catalog.Relation, b *heap.Batch) (err error) {
+	v := k.v
+	snap, err := k.o.Views.Snapshot()
 	if err != nil {
 		return err
 	}
@@ -173,17 +206,17 @@ func (mt *maintainer) inherit(ctx context.Context, v *view, old *catalog.Relatio
 			return nil
 		}
 		if v.rel.AppendOnly { // redefineStored makes the copy for its indexes
-			return mt.streams.append(b, v, d.Rows, b.Position(), mt.arrivalTime(ctx))
+			return k.streams.append(b, v, d.Rows, b.Position(), t.frame.arrival)
 		}
 		return v.writeCopy(ctx, d, b)
 	}
 	r, size := make(row.Row, len(v.rel.Columns)), int64(0)
-	return mt.readStreams(snap, func(from *reading) error {
+	return k.o.readStreams(snap, func(from *reading) error {
 		err := from.eachStored(ctx, old, func(was row.Row, weight int64) error {
 			for to, from := range places {
 				r[to] = was[from]
 			}
-			if pending.Add(r, weight); pending.Rows.Len() < mt.o.pieceRows() && size < maxPieceBytes {
+			if pending.Add(r, weight); pending.Rows.Len() < k.o.pieceRows() && size < maxPieceBytes {
 				size += r.Bytes()
 				return nil
 			}
@@ -212,15 +245,4 @@ func mapColumns(old, next *catalog.Relation) map[int]int {
 		}
 	}
 	return places
-}
-
-// isReadableWhileStopped reports whether statements may read the stored rows of a view that is not being maintained.
-// They may if the view preserves history, which may exist nowhere else, or if the view itself is sound and all its
-// inputs are readable.
-func (mt *maintainer) isReadableWhileStopped(v *view, in *version.Version) bool {
-	if v.broken == errWithoutViews || in.Broken[v.rel.ID] == errNotComputed {
-		return false
-	}
-	hidden := func(id delta.RelationID) bool { return in.Broken[id] != nil && !in.Readable[id] }
-	return mt.preservesHistory(v) || v.rel.KeepsRows || v.broken == nil && !slices.ContainsFunc(v.inputs, hidden)
 }

@@ -2,7 +2,6 @@ package maintain
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -15,7 +14,6 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
@@ -29,37 +27,25 @@ import (
 // countsOf returns the id under which the heap counts the rows of each value of a unique index.
 func countsOf(index delta.RelationID) delta.RelationID { return version.FaultsOf(index) }
 
-// redefineStored builds and drops the indexes of the views that a tick redefines, and removes the faults of the views
-// that the tick drops. It must run before the tick changes the rows of those views.
-func (mt *maintainer) redefineStored(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
-	seen := map[delta.RelationID]bool{}
-	for _, d := range t.Changed {
-		rel := cmp.Or(d.After, d.Before)
-		if b == nil || rel.Kind != catalog.MaterializedView || seen[rel.ID] {
-			continue
-		}
-		seen[rel.ID] = true
-		after, kept := t.Catalog.ByID(rel.ID)
-		var built bool
-		var err error
-		if kept && after.AppendOnly {
-			if built, err = mt.redefineCopy(ctx, d.Before, after, b); err != nil {
-				return err
-			}
-		}
-		for _, x := range subtractIndexes(d.Before, after) {
-			if err := mt.dropIndex(b, rel, x, kept); err != nil {
-				return err
-			}
-		}
-		if added := subtractIndexes(after, d.Before); len(added) > 0 && !built {
-			err = mt.buildIndexes(ctx, b, after, added)
-		} else if !kept {
-			err = dropFaults(b, rel)
-		}
-		if err != nil {
+// redefineStored builds and drops the indexes of a view that has a new definition. before is nil for a new view. It must run before the
+// step changes the view's rows.
+func (k *task) redefineStored(ctx context.Context, before, after *catalog.Relation, b *heap.Batch) (err error) {
+	if b == nil {
+		return nil
+	}
+	var built bool
+	if after.AppendOnly {
+		if built, err = k.redefineCopy(ctx, before, after, b); err != nil {
 			return err
 		}
+	}
+	for _, x := range subtractIndexes(before, after) {
+		if err := k.dropIndex(b, after, x, true); err != nil {
+			return err
+		}
+	}
+	if added := subtractIndexes(after, before); len(added) > 0 && !built {
+		return k.buildIndexes(ctx, b, after, added)
 	}
 	return nil
 }
@@ -74,17 +60,17 @@ func subtractIndexes(rel, other *catalog.Relation) []*catalog.Index {
 	})
 }
 
-func (mt *maintainer) dropIndex(b *heap.Batch, view *catalog.Relation, x *catalog.Index, withFaults bool) error {
+func (k *task) dropIndex(b *heap.Batch, view *catalog.Relation, x *catalog.Index, withFaults bool) error {
 	if err := errors.Join(b.DropIndex(x.ID), b.DropIndex(countsOf(x.ID))); err != nil || !withFaults {
 		return err
 	}
 	prefix := version.FaultKey(version.IndexFault, uint32(x.ID), [16]byte{})[:5]
-	return removeFaults(mt.o.Views, b, view.ID, func(key []byte) bool { return bytes.HasPrefix(key, prefix) })
+	return removeFaults(k.o.Views, b, view.ID, func(key []byte) bool { return bytes.HasPrefix(key, prefix) })
 }
 
-func (mt *maintainer) buildIndexes(ctx context.Context, b *heap.Batch, view *catalog.Relation, indexes []*catalog.Index) error {
+func (k *task) buildIndexes(ctx context.Context, b *heap.Batch, view *catalog.Relation, indexes []*catalog.Index) error {
 	w := &indexWriter{b: b, rel: view, indexes: indexes}
-	return scanStored(ctx, view, mt.o.Views, func(key, encoded []byte, weight int64) error {
+	return scanStored(ctx, view, k.o.Views, func(key, encoded []byte, weight int64) error {
 		if !view.Keyed() {
 			key = encoded
 		}

@@ -54,7 +54,7 @@ func (r *Views) Inspect(ctx context.Context, at *version.Version, rel *catalog.R
 	}
 	rowStore := at.Tables
 	if rel.Kind == catalog.MaterializedView {
-		rowStore = at.Views
+		rowStore = at.View(rel.ID).Rows()
 	}
 	if err := note(version.Finding{Part: version.PartUndo}, rowStore.CheckUndo(ctx, rel.ID)); err != nil {
 		return nil, err
@@ -131,14 +131,14 @@ func rebuildsColumns(t *tick.Tick, rel *catalog.Relation) bool {
 // rebuildColumns rewrites, in the column store, each table for which rebuildsColumns holds, with its rows as of the end
 // of the tick. Under tick.ColumnsFromTables it rewrites all tables, once the replay has reached the Position of their
 // heap.
-func (mt *maintainer) rebuildColumns(ctx context.Context, t *tick.Tick) error {
-	all := mt.o.Rebuild == tick.ColumnsFromTables && !mt.tablesAt.Less(t.To)
-	if all && t.To != mt.tablesAt || !all && len(t.Changed) == 0 {
+func (c *source) rebuildColumns(ctx context.Context, t *tick.Tick) error {
+	all := c.o.Rebuild == tick.ColumnsFromTables && !c.o.tablesAt.Less(t.To)
+	if all && t.To != c.o.tablesAt || !all && len(t.Changed) == 0 {
 		return nil
 	}
 	for _, rel := range t.Catalog.Relations() {
 		if all && rel.Kind == catalog.Table || rebuildsColumns(t, rel) {
-			if err := mt.rebuildColumnsOf(ctx, rel, t.To); err != nil {
+			if err := c.rebuildColumnsOf(ctx, rel, t.To); err != nil {
 				return err
 			}
 		}
@@ -146,8 +146,8 @@ func (mt *maintainer) rebuildColumns(ctx context.Context, t *tick.Tick) error {
 	return nil
 }
 
-func (mt *maintainer) rebuildColumnsOf(ctx context.Context, rel *catalog.Relation, at log.Position) error {
-	newest, err := mt.o.Tables.Snapshot()
+func (c *source) rebuildColumnsOf(ctx context.Context, rel *catalog.Relation, at log.Position) error {
+	newest, err := c.o.Tables.Snapshot()
 	if err != nil {
 		return err
 	}
@@ -156,8 +156,8 @@ func (mt *maintainer) rebuildColumnsOf(ctx context.Context, rel *catalog.Relatio
 	if err != nil {
 		return err
 	}
-	apply := func(c columnar.RelationChange) error {
-		return mt.o.retryColumnWrite(ctx, func() error { return mt.o.Columnar.ApplyPart(at, c) })
+	apply := func(change columnar.RelationChange) error {
+		return c.o.retryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(at, change) })
 	}
 	if err := apply(columnar.RelationChange{Relation: rel.ID, Drop: true}); err != nil {
 		return err
@@ -166,8 +166,8 @@ func (mt *maintainer) rebuildColumnsOf(ctx context.Context, rel *catalog.Relatio
 	bytes := 0
 	err = scanStored(ctx, rel, tables, func(key, encoded []byte, _ int64) (err error) {
 		edits, bytes = append(edits, heap.Edit{Key: slices.Clone(key), Row: slices.Clone(encoded)}), bytes+len(encoded)
-		if len(edits) >= mt.o.pieceRows() || bytes >= mt.o.pieceBytes() {
-			err = apply(mt.columnEdits(rel, edits, false))
+		if len(edits) >= c.o.pieceRows() || bytes >= c.o.pieceBytes() {
+			err = apply(c.columnEdits(rel, edits, false))
 			edits, bytes = edits[:0], 0
 		}
 		return err
@@ -175,5 +175,5 @@ func (mt *maintainer) rebuildColumnsOf(ctx context.Context, rel *catalog.Relatio
 	if err != nil || len(edits) == 0 {
 		return err
 	}
-	return apply(mt.columnEdits(rel, edits, false))
+	return apply(c.columnEdits(rel, edits, false))
 }

@@ -19,26 +19,26 @@ import (
 // Folders are the directories of the stores that a Runner drives.
 type Folders struct{ Tables, Views, Columnar, Circuits string }
 
-// Checkpoint makes every store durable at the view maintainer's Position.
+// Checkpoint makes every store durable at the newest Position.
 func (r *Views) Checkpoint(ctx context.Context) error {
-	return r.doUnlessStalled(ctx, func(context.Context) error { return r.maintainer.checkpoint() })
+	return r.unlessStalled(ctx, func(ctx context.Context) error { return r.requestCheckpoint(ctx, nil) })
 }
 
 // Link writes a checkpoint and links the files of all stores into new folders. It returns the Position from which a
-// server that starts on those folders replays the log.
+// server that starts on those folders replays the log. All views are at that Position, as earlier releases expect.
 func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err error) {
-	err = r.doUnlessStalled(ctx, func(context.Context) error {
-		mt, fs := r.maintainer, r.o.FS
-		if err := mt.checkpoint(); err != nil {
+	err = r.doLevelUnlessStalled(ctx, func() error {
+		fs := r.o.FS
+		if err := r.source.checkpoint(); err != nil {
 			return err
 		}
-		m, dir, err := findNewestManifest(fs, mt.o.Dir)
+		m, dir, err := findNewestManifest(fs, r.o.Dir)
 		if m == nil {
-			return errors.Join(err, errs.New(errs.Unavailable, "the checkpoint in %s cannot be read", mt.o.Dir))
+			return errors.Join(err, errs.New(errs.Unavailable, "the checkpoint in %s cannot be read", r.o.Dir))
 		}
 		folder := fs.PathJoin(to.Circuits, fs.PathBase(dir))
 		for name := range m.Files {
-			// The file is gone if its view has stopped since the checkpoint.
+			// An earlier release removed the file of a view that had stopped since the checkpoint.
 			if _, err := fs.Stat(fs.PathJoin(dir, name)); errors.Is(err, os.ErrNotExist) {
 				continue
 			}
@@ -48,7 +48,7 @@ func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err er
 		}
 		from = m.position()
 		return errors.Join(vfs.LinkInto(fs, folder, fs.PathJoin(dir, manifestName)),
-			mt.o.Tables.Link(to.Tables), mt.o.Views.Link(to.Views), mt.o.Columnar.Link(to.Columnar))
+			r.o.Tables.Link(to.Tables), r.o.Views.Link(to.Views), r.o.Columnar.Link(to.Columnar))
 	})
 	return from, err
 }
@@ -58,13 +58,13 @@ func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err er
 func StoredVersion(o tick.Options, readCatalog func(end log.Position) error) (*version.Version, error) {
 	m, _, err := findNewestManifest(o.FS, o.Dir)
 	end := o.Log.End()
-	if m == nil || m.position() != end || o.Tables.Position() != end || o.Views.Position() != end || o.Columnar.DurablePosition() != end {
+	if m == nil || m.position() != end || o.Tables.Position() != end || o.Views.Complete() != end || o.Columnar.DurablePosition() != end {
 		return nil, err
 	}
 	if err := readCatalog(end); err != nil {
 		return nil, err
 	}
-	v := &version.Version{At: end, Catalog: o.Catalog.Current(), Broken: map[delta.RelationID]error{}}
+	v := &version.Version{At: end, Catalog: o.Catalog.Current(), States: map[delta.RelationID]*version.State{}}
 	var stopped func(*catalog.Relation) bool
 	stopped = func(rel *catalog.Relation) bool {
 		_, saved := m.Files[strconv.FormatUint(uint64(rel.ID), 10)+".circuit"]
@@ -77,14 +77,14 @@ func StoredVersion(o tick.Options, readCatalog func(end log.Position) error) (*v
 	}
 	for _, rel := range v.Catalog.Relations() {
 		if stopped(rel) {
-			v.Broken[rel.ID] = errStateLost
+			v.States[rel.ID] = &version.State{Broken: errStateLost}
 		}
 	}
-	var faults [3]error
-	v.Tables, faults[0] = o.Tables.Snapshot()
-	v.Views, faults[1] = o.Views.Snapshot()
-	v.Columnar, faults[2] = o.Columnar.Snapshot()
-	return v, errors.Join(faults[:]...)
+	tables, err1 := o.Tables.Snapshot()
+	views, err2 := o.Views.Snapshot()
+	columns, err3 := o.Columnar.Snapshot()
+	v.Tables, v.Stores = tables, version.StoresOf(views, columns)
+	return v, errors.Join(err1, err2, err3)
 }
 
 // The first start after a restore ends a tick at each of the last restoredAppends appends, and before those once in

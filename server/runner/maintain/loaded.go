@@ -9,12 +9,11 @@ import (
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
-	"github.com/miracledb/miracledb/views/heap"
 )
 
 // applyLoaded applies a table's rows from the columns that came with a large tick, up to the last row, and returns how many it has applied.
 // complete is false if the tick has no such columns, or if some cannot be read. The heap has the same rows in the same order.
-func (mt *maintainer) applyLoaded(ctx context.Context, t *tick.Tick, rel *catalog.Relation, b *heap.Batch) (applied int, complete bool, err error) {
+func (c *source) applyLoaded(ctx context.Context, t *tick.Tick, rel *catalog.Relation) (applied int, complete bool, err error) {
 	file := t.Loaded.Columns
 	if file == nil || t.Loaded.Relation != rel.ID {
 		return 0, false, nil
@@ -22,7 +21,7 @@ func (mt *maintainer) applyLoaded(ctx context.Context, t *tick.Tick, rel *catalo
 	var changes []columnar.RelationChange
 	rows, size := 0, 0
 	for i := range file.Blocks() {
-		rec, keys, bytes, err := file.Read(i, mt.decoderOf(rel).empty.Schema())
+		rec, keys, bytes, err := file.Read(i, c.decoderOf(rel).empty.Schema())
 		if err != nil {
 			return applied, false, nil
 		}
@@ -30,9 +29,9 @@ func (mt *maintainer) applyLoaded(ctx context.Context, t *tick.Tick, rel *catalo
 		if last {
 			rec, keys = rec.NewSlice(0, rec.NumRows()-1), keys[:len(keys)-1]
 		}
-		changes = append(changes, columnar.RelationChange{Relation: rel.ID, Rows: rec, Keys: keys, New: !t.From.Less(mt.replayEnd)})
+		changes = append(changes, columnar.RelationChange{Relation: rel.ID, Rows: rec, Keys: keys, New: !t.From.Less(c.o.replayEnd)})
 		if rows, size = rows+len(keys), size+bytes; rows >= partRows || size > partBytes || last && rows > 0 {
-			if err := mt.applyBlocks(ctx, t, changes, b); err != nil {
+			if err := c.applyBlocks(ctx, t, changes); err != nil {
 				return 0, false, err
 			}
 			applied, changes, rows, size = applied+rows, nil, 0, 0
@@ -42,15 +41,15 @@ func (mt *maintainer) applyLoaded(ctx context.Context, t *tick.Tick, rel *catalo
 }
 
 // applyBlocks applies new rows of one table as a part of t. The blocks are joined only if a circuit reads them.
-func (mt *maintainer) applyBlocks(ctx context.Context, t *tick.Tick, blocks []columnar.RelationChange, b *heap.Batch) error {
+func (c *source) applyBlocks(ctx context.Context, t *tick.Tick, blocks []columnar.RelationChange) error {
 	part := &tick.Tick{From: t.From, To: t.To, Deltas: map[delta.RelationID]delta.Delta{}, Streams: map[delta.RelationID][]arrow.Record{}}
-	if id := blocks[0].Relation; mt.isRead(id) {
-		for _, c := range blocks {
-			part.Streams[id] = append(part.Streams[id], c.Rows)
+	if id := blocks[0].Relation; c.isRead(id) {
+		for _, block := range blocks {
+			part.Streams[id] = append(part.Streams[id], block.Rows)
 		}
 	}
 	if err := part.JoinStreams(); err != nil {
 		return err
 	}
-	return mt.applyPartOf(ctx, t, part, b, blocks...)
+	return c.applyPartOf(ctx, t, part, blocks...)
 }

@@ -4,13 +4,10 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
-	"github.com/miracledb/miracledb/sql/ivm"
-	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // editBytes estimates the memory for encoding one changed row, apart from its values: two heap.Edit values, two heap.SortKeys
@@ -63,7 +60,6 @@ func (v *view) release() {
 }
 
 func (v *view) releaseMemory() {
-	v.dropEarly(len(v.early))
 	v.pending.close()
 	v.pending = nil
 	v.faults.close()
@@ -77,105 +73,13 @@ func (v *view) dropBuffers() {
 
 // trimBuffers frees the view's encoding buffers if they are too large to keep for the next tick. Together the views may
 // keep an eighth of their pool in such buffers.
-func (mt *maintainer) trimBuffers(v *view) {
+func (k *task) trimBuffers() {
+	v := k.v
 	size := editBytes * cap(v.unsorted)
 	for _, buf := range v.encoded {
 		size += cap(buf)
 	}
-	if pool := mt.o.Memory; pool != nil && size > int(pool.Size)/8/len(mt.views) {
+	if pool := k.o.Memory; pool != nil && size > int(pool.Size)/8/max(1, len(*k.s.tasks.Load())) {
 		v.dropBuffers()
 	}
-}
-
-// fitState evicts state to disk until the state in memory fits into the pool. When nothing more can be evicted, it
-// stops the views that chooseVictim selects.
-func (mt *maintainer) fitState() {
-	mt.stopFailed()
-	mt.overfull = false
-	pool := mt.o.Memory
-	for pool != nil && pool.Used() > pool.Size/2 && mt.needsRoom() && mt.evictLargest() {
-	}
-	for pool != nil && pool.Used() > pool.MaxState() {
-		var all limit.Bytes // backfills are not counted, because they check their own memory
-		for _, v := range mt.views {
-			all += v.account.State()
-		}
-		if all <= pool.MaxState() {
-			return
-		}
-		if mt.evictLargest() {
-			continue
-		}
-		v := mt.chooseVictim(all)
-		if mt.overfull = v != nil && len(v.early) > 0; v == nil || mt.overfull {
-			return
-		}
-		mt.stopView(v, pool.Exhausted("the view's state", v.account.State()))
-	}
-}
-
-// needsRoom reports whether the next steps may need more memory than the pool has free. That is assumed whenever a view
-// has evicted state, which its steps must read back.
-func (mt *maintainer) needsRoom() bool {
-	var work limit.Bytes
-	for _, v := range mt.views {
-		work += v.worked
-		if v.store != nil {
-			return true
-		}
-	}
-	return mt.o.Memory.Used()+3*work > mt.o.Memory.Size
-}
-
-// chooseVictim returns the view to stop because the state of all views, whose total size is all, is too large. It
-// returns nil when no view should be stopped. It prefers the largest view that can be computed again.
-//
-// A spared view may not be computable again, so it may use the whole pool. It is never stopped for the state that it
-// was loaded with: starting the server with too small a budget must not destroy it.
-func (mt *maintainer) chooseVictim(all limit.Bytes) *view {
-	pool := mt.o.Memory
-	largest := slices.Clone(mt.views)
-	slices.SortStableFunc(largest, func(a, b *view) int { return int(b.account.State() - a.account.State()) })
-	var last *view
-	for _, v := range largest {
-		switch state := v.account.State(); {
-		case state == 0:
-		case !mt.isSpared(v) && (v == largest[0] || state > pool.Size/smallShare):
-			return v
-		case last == nil && all > pool.Size && state > pool.Size/smallShare && state > v.loaded+v.loaded/4:
-			last = v
-		}
-	}
-	return last
-}
-
-// preservesHistory reports whether a view keeps results of input rows that have since expired or changed, so that it
-// cannot be computed again from its inputs alone.
-func (mt *maintainer) preservesHistory(v *view) bool {
-	programOf := func(rel *catalog.Relation) *ivm.Program {
-		if v := mt.find(rel.ID); v != nil {
-			return v.program
-		}
-		return nil
-	}
-	return ivm.Preserves(v.rel, mt.catalog, programOf) != nil
-}
-
-// A view whose state is at most 1/smallShare of the pool is not stopped while a larger view keeps running.
-const smallShare = 64
-
-// admit reserves memory for a view's checkpoint, evicting other views if necessary, and reports whether the checkpoint
-// should be loaded. It should if it fits, or if the view is spared and so cannot do without it.
-func (mt *maintainer) admit(v *view, size limit.Bytes) bool {
-	for !v.account.SetState(size) && mt.evictLargest() {
-	}
-	if v.account.SetState(size) || mt.isSpared(v) {
-		return true
-	}
-	// Any other view is computed again from its inputs, and can evict state while that happens.
-	if v.rel.Final || v.rel.Temporal || mt.o.Replicated {
-		mt.stopView(v, mt.o.Memory.Exhausted("the view's state", size))
-	}
-	v.account.SetState(0)
-	return false
 }

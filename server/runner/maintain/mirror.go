@@ -29,8 +29,8 @@ const (
 
 var errUnread = errors.New("the view changes much and no query reads its mirror")
 
-// mirror keeps a copy of a view's rows in a column store, for the analytical engine. Between ticks, fill copies rows
-// from the heap in key order. During ticks, apply takes the circuit's output for the keys that fill has already passed.
+// mirror keeps a copy of a view's rows in a column store, for the analytical engine. Between steps, fill copies rows
+// from the heap in key order. During steps, apply takes the circuit's output for the keys that fill has already passed.
 //
 // A row's key in the mirror is its key in the heap followed by an ordinal, which distinguishes the duplicate rows of a
 // view that has no key.
@@ -40,7 +40,7 @@ type mirror struct {
 	// nextKey and nextOrdinal are where fill continues, until the mirror is complete.
 	nextKey     []byte
 	nextOrdinal int64
-	complete    bool
+	complete    atomic.Bool
 	saved       log.Position
 	// read is set by each query that reads the mirror. That renews allowance, the number of changes that may still be
 	// applied before the mirror is dropped as unread.
@@ -68,7 +68,7 @@ func newMirror(o *options, rel *catalog.Relation) *mirror {
 
 // publish adds the mirror to a version, if the mirror is complete. It fails if one of the mirror's files is damaged.
 func (m *mirror) publish(v *version.Version) error {
-	if !m.complete {
+	if !m.complete.Load() {
 		return nil
 	}
 	snapshot, err := m.o.Mirrors.Snapshot()
@@ -80,7 +80,7 @@ func (m *mirror) publish(v *version.Version) error {
 			return errors.Join(columns.Damage(), snapshot.Close())
 		}
 	}
-	v.Mirrors.Add(m.rel.ID, snapshot, &m.read)
+	v.AddMirror(m.rel.ID, snapshot, &m.read)
 	return nil
 }
 
@@ -122,7 +122,7 @@ func (m *mirror) apply(v *view, d delta.Delta, b *heap.Batch) error {
 // has not reached the key.
 func (m *mirror) countFilled(key []byte) int64 {
 	switch order := bytes.Compare(key, m.nextKey); {
-	case m.complete || order < 0:
+	case m.complete.Load() || order < 0:
 		return math.MaxInt64
 	case order == 0:
 		return m.nextOrdinal
@@ -156,8 +156,11 @@ func (m *mirror) fill(from heap.Reader) error {
 			return m.write()
 		}
 	}
-	m.complete = true
-	return errors.Join(it.Err(), m.write())
+	if err := errors.Join(it.Err(), m.write()); err != nil {
+		return err
+	}
+	m.complete.Store(true)
+	return nil
 }
 
 // catchUp brings a mirror that was saved at the Position at up to date, from the heap's undo records.
@@ -167,7 +170,6 @@ func (m *mirror) catchUp(at log.Position) error {
 		return err
 	}
 	m.saved = at
-	m.complete = true
 	err = m.o.Views.History(snap, m.rel.ID, at, func(p log.Position, d heap.Difference) error {
 		if p != at { // one write to the store may change a key only once
 			if err := m.write(); err != nil {
@@ -182,7 +184,9 @@ func (m *mirror) catchUp(at log.Position) error {
 		}
 		return m.change(d.Key, before, now, len(d.New), m.appendDecoded)
 	})
-	return errors.Join(err, m.write(), snap.Close())
+	err = errors.Join(err, m.write(), snap.Close())
+	m.complete.Store(err == nil)
+	return err
 }
 
 // split returns the encoded row in a value of the heap, and how many copies of the row the view has. A nil value has no
@@ -239,7 +243,7 @@ func (m *mirror) write() error {
 	if len(m.keyBytes) == 0 {
 		return nil
 	}
-	err := applyNext(m.o.Mirrors, columnar.RelationChange{Relation: m.rel.ID, Rows: m.rows.NewRecord(), Keys: m.keys, New: m.filling, Deletes: m.deletes})
+	err := m.o.mirrors.write(columnar.RelationChange{Relation: m.rel.ID, Rows: m.rows.NewRecord(), Keys: m.keys, New: m.filling, Deletes: m.deletes})
 	m.keys, m.deletes, m.keyBytes, m.rowBytes = m.keys[:0], m.deletes[:0], m.keyBytes[:0], 0
 	return err
 }

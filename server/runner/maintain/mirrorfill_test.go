@@ -25,6 +25,7 @@ func TestMirrorFillsBetweenTicks(t *testing.T) {
 	}
 	for seed := range uint64(40) {
 		r, o := rand.New(rand.NewPCG(seed, 0)), &options{Options: tick.Options{LargeTick: 3}}
+		o.mirrors.o = o
 		var err error
 		o.Views, err = heap.Open(heap.Options{FS: vfs.NewMem(), Dir: "views"})
 		must(err)
@@ -33,7 +34,7 @@ func TestMirrorFillsBetweenTicks(t *testing.T) {
 		rel := &catalog.Relation{ID: 7, Key: []int{0}[:seed%2], Columns: []catalog.Column{{Name: "k", Type: row.T(row.Int8)}, {Name: "n", Type: row.T(row.Int8)}}}
 		v, m := &view{rel: rel, schema: rel.RowSchema()}, newMirror(o, rel)
 		want := map[int64]int64{} // the sum of n by k: one row with a key, else so many rows of 1
-		for at := (log.Position{Sequence: 1}); !m.complete; at.Sequence++ {
+		for at := (log.Position{Sequence: 1}); !m.complete.Load(); at.Sequence++ {
 			c := tick.NewChanges(rel)
 			add := func(k, sign int64) {
 				n, weight := int64(1), want[k]

@@ -1,9 +1,7 @@
 package maintain
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -19,28 +17,25 @@ const partRows = 32 << 10
 // partBytes ends a part of a table with wide rows earlier.
 const partBytes = 8 << 20
 
-// applyParts applies the changes of a tick that is too large for memory to the column store and the circuits, one part
-// at a time. The last part of each relation is left in t, and the caller applies it like any other tick. Only
-// then do the stores and circuits reach the tick's end.
-func (mt *maintainer) applyParts(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
-	if err := mt.applyTableParts(ctx, t, b); err != nil {
+// applyParts applies the changes of a tick that is too large for memory to the column store and passes them on, one part
+// at a time. The last part of each relation is left in t, and the caller applies it like any other tick.
+func (c *source) applyParts(ctx context.Context, t *tick.Tick) error {
+	if err := c.applyTableParts(ctx, t); err != nil {
 		return err
 	}
-	return mt.applyStreamParts(ctx, t, b)
+	return c.applyStreamParts(ctx, t)
 }
 
-// applyTableParts does the work of applyParts for tables. If a temporal join may receive stream rows in parts, it also
-// applies the last part of each table, so that the join sees the whole table first.
-func (mt *maintainer) applyTableParts(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
+// applyTableParts does the work of applyParts for tables.
+func (c *source) applyTableParts(ctx context.Context, t *tick.Tick) error {
 	if len(t.Large) == 0 {
 		return nil
 	}
-	whole := len(t.Bulk.Commits) > 0 && slices.ContainsFunc(mt.views, func(v *view) bool { return v.rel.Temporal })
-	defer mt.o.Tables.Frugal()()
+	defer c.o.Tables.Frugal()()
 	tables := t.Tables
 	if tables == nil {
 		var err error
-		if tables, err = mt.o.Tables.Snapshot(); err != nil {
+		if tables, err = c.o.Tables.Snapshot(); err != nil {
 			return err
 		}
 		defer func() { _ = tables.Close() }()
@@ -50,13 +45,13 @@ func (mt *maintainer) applyTableParts(ctx context.Context, t *tick.Tick, b *heap
 			continue // dropped by the same append
 		}
 		apply := func(edits []heap.Edit, last bool) error {
-			if last && !whole {
+			if last {
 				t.Edits[rel.ID] = edits
 				return nil
 			}
-			return mt.applyPartOf(ctx, t, &tick.Tick{Edits: map[delta.RelationID][]heap.Edit{rel.ID: edits}, Deltas: map[delta.RelationID]delta.Delta{}}, b)
+			return c.applyPartOf(ctx, t, &tick.Tick{Edits: map[delta.RelationID][]heap.Edit{rel.ID: edits}, Deltas: map[delta.RelationID]delta.Delta{}})
 		}
-		applied, complete, err := mt.applyLoaded(ctx, t, rel, b)
+		applied, complete, err := c.applyLoaded(ctx, t, rel)
 		if complete {
 			err = apply([]heap.Edit{t.Loaded.Last}, true)
 		} else if err == nil {
@@ -66,7 +61,7 @@ func (mt *maintainer) applyTableParts(ctx context.Context, t *tick.Tick, b *heap
 			return err
 		}
 	}
-	return mt.decodeEdits(t)
+	return nil
 }
 
 // eachPart calls fn with the changes that one append has made to a table, in parts that are never empty. Another goroutine
@@ -110,21 +105,21 @@ func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, ski
 	return fn(edits, true)
 }
 
-// applyPart applies the rows of a stream that are collected in c, and empties c.
-func (mt *maintainer) applyPart(ctx context.Context, t *tick.Tick, c *tick.Changes, b *heap.Batch) error {
-	return mt.applyPartOf(ctx, t, &tick.Tick{Deltas: map[delta.RelationID]delta.Delta{c.Rel.ID: c.Delta(t.From, t.To)}}, b)
+// applyPart applies the rows of a stream that are collected in rows, and empties that.
+func (c *source) applyPart(ctx context.Context, t *tick.Tick, rows *tick.Changes) error {
+	return c.applyPartOf(ctx, t, &tick.Tick{Deltas: map[delta.RelationID]delta.Delta{rows.Rel.ID: rows.Delta(t.From, t.To)}})
 }
 
-// applyPartOf applies some changes of the tick t to the column store and the circuits, and releases them. loaded are for the column store alone.
-func (mt *maintainer) applyPartOf(ctx context.Context, t, part *tick.Tick, b *heap.Batch, loaded ...columnar.RelationChange) error {
+// applyPartOf applies some changes of the tick t to the column store, passes them on, and releases them. loaded are for the column store alone.
+func (c *source) applyPartOf(ctx context.Context, t, part *tick.Tick, loaded ...columnar.RelationChange) error {
 	defer part.Release()
 	part.From, part.To, part.Catalog = t.From, t.To, t.Catalog
-	if err := cmp.Or(context.Cause(ctx), mt.decodeEdits(part)); err != nil {
+	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	columns := append(mt.collectColumnChanges(part), loaded...)
-	if err := mt.o.retryColumnWrite(ctx, func() error { return mt.o.Columnar.ApplyPart(t.To, columns...) }); err != nil {
+	columns := append(c.collectColumnChanges(part), loaded...)
+	if err := c.o.retryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, columns...) }); err != nil {
 		return err
 	}
-	return mt.stepCircuits(ctx, part, t.From, b)
+	return c.passOn(part)
 }

@@ -1,194 +1,152 @@
 package maintain
 
 import (
-	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
 )
 
+// Ticks wait in a short queue for the source, and their changes then wait in the changes.Buffer for the views. When either is full, the stage
+// before it waits, so a burst stays in the log. It does not wait for long, and not at all once somebody waits for it in turn: the Buffer
+// then goes on on disk. Only when that has reached maxBacklog does a slow view hold up the others.
 const (
-	// queuedTicks is how many ticks the applier may be ahead of the view maintainer. When the queue has to grow, the limit is maxTicks.
+	// queuedTicks is the usual length of the queue, and maxTicks its length while the source is blocked.
 	queuedTicks = 64
 	maxTicks    = 1 << 16
-	// The queued ticks may take 1/queuedShare of the views' memory, up to mostQueued bytes. Half of that may be merged into one tick.
+	// The queue and the Buffer may each take 1/queuedShare of the views' memory, up to mostQueued bytes.
 	queuedShare = 16
 	mostQueued  = 64 * limit.MiB
-	// behindBytes is the size of the queued ticks from which they are merged. Below it, subscribers of views see each tick.
-	behindBytes = 256 << 10
-	// shedBytes is the size from which a tick that runs ahead sheds its rows, and tickOverhead what a tick takes without rows.
-	shedBytes    = 16 << 10
-	tickOverhead = 1 << 10
-	// appendBytes is what a tick keeps of an append to a stream.
-	appendBytes = 96
-	// queuePoll is how often a waiting applier checks for a slow step.
-	queuePoll = 2 * time.Millisecond
-	// writerPatience is how long the bytes of the queue may keep a statement waiting, and stopPatience how long the queue may delay a stop.
+	maxBacklog  = 4 * limit.GiB
+	// writerPatience is how long a blocked source keeps a statement waiting, and roomPatience how long the source waits for the views.
 	writerPatience = 250 * time.Millisecond
-	stopPatience   = time.Second
-	// shedPatience is how long a step runs before produced records pass it although nobody waits for them. They are then decoded twice.
-	shedPatience = 3 * time.Second
-	// blockedPatience is how long the applier waits on a full queue before it stops a view whose step has run for
-	// taskPatience.
+	roomPatience   = time.Second
+	// blockedPatience is how long the source waits on a full backlog before it stops a view whose step has run for taskPatience.
 	blockedPatience = 10 * time.Second
+	// stopPatience is how long the queue and the views may each delay a stop.
+	stopPatience = time.Second
+	// queuePoll is how often a stage that waits checks whether it is awaited.
+	queuePoll = 2 * time.Millisecond
 )
 
-var errBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took more than %v to compute, and writes were waiting for it", taskPatience)
+// These estimate the memory of a tick without rows, of an append to a stream, and of an Arrow array apart from its buffers.
+const (
+	tickOverhead   = 1 << 10
+	appendBytes    = 96
+	columnOverhead = 512
+)
 
-// Send queues a tick for the view maintainer. Writes and DDL wait for the applier, which calls Send, so the views must not block it for
-// long. The queue grows beyond its normal length behind a slow step, and where mayRunAhead allows it. When that is not enough, a slow view
-// is stopped. awaited reports whether somebody waits for the applier.
-func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) error {
-	if r.hasRoom(t) {
-		r.overdrawn = 0
-	}
-	for began, length := time.Now(), len(r.ticks); ctx.Err() == nil && !r.leftBehind && !r.hasRoom(t); {
-		// A queue that has grown shrinks by taking one tick for every two that leave it.
-		overdue := len(r.ticks) < queuedTicks && time.Since(began) > writerPatience || length > queuedTicks && len(r.ticks) <= length-2
-		if r.growFor(t, overdue, awaited) {
-			break
-		}
-		since := r.stopping.Load()
-		r.leftBehind = since != nil && time.Since(*since) > stopPatience && awaited()
-		if time.Since(began) > blockedPatience && r.end.Less(t.To) && !r.Recovering() { // a replay stops no view
-			r.o.watch.interrupt(taskPatience, errBlocking)
-		}
-		select {
-		case <-r.taken:
-		case <-time.After(queuePoll):
-		case <-ctx.Done():
-		}
-	}
-	if ctx.Err() != nil || r.leftBehind {
-		t.Release()
-		return context.Cause(ctx)
-	}
-	if len(t.Unread) > 0 {
-		r.shed.Add(1)
-	}
-	r.queued.Add(tickBytes(t))
-	r.o.gate.noteQueued(t)
-	r.ticks <- t
-	return nil
+// queue has the ticks between the applier and the source.
+type queue struct {
+	ticks chan *tick.Tick
+	bytes atomic.Int64
+	// taken is signaled when a tick has left, and moved is the time of that.
+	taken chan struct{}
+	moved atomic.Pointer[time.Time]
+	// awaited is the last argument of Send.
+	awaited atomic.Pointer[func() bool]
+	// stopping is the time of BeginStop, or nil. leftBehind is set once Send has discarded a tick.
+	stopping   atomic.Pointer[time.Time]
+	leftBehind bool
 }
 
-// BeginStop says that the server is stopping. If a commit then waits behind a full queue, Send discards all further ticks, and the next
-// start replays them.
-func (r *Views) BeginStop() { r.stopping.Store(new(time.Now())) }
-
-// growFor reports whether the queue grows beyond its normal length for a tick, which then sheds what can be read again. overdue says that
-// the tick has waited as long as a statement should. When ticks that cannot shed have used up the bytes, the queue still takes queuedTicks
-// more for statements, so that the slow view can be dropped.
-func (r *Views) growFor(t *tick.Tick, overdue bool, awaited func() bool) bool {
-	wanted := r.mayRunAhead(t, awaited) || overdue && r.end.Less(t.To) && awaited()
-	if len(r.ticks) == cap(r.ticks) || !wanted && r.o.watch.findStalled(slowStep, everyView) == nil {
-		return false
-	}
-	full := r.queued.Load()+tickBytes(t) > r.o.queueBytes()
-	sheds := r.o.LocalLog && r.o.Rebuild == tick.FromLog
-	if full && !wanted && t.Produced && !awaited() && (!sheds || r.o.watch.findStalled(shedPatience, everyView) == nil) {
-		return false
-	}
-	if 2*r.queued.Load() >= r.o.backlogBytes() {
-		if r.overdrawn == queuedTicks || !awaited() {
-			return false
-		}
-		r.overdrawn++
-	}
-	if full {
-		t.ShedEdits()
-	}
-	if sheds && (full || wanted && tickBytes(t) >= shedBytes) {
-		t.Shed()
-	}
-	return true
-}
-
-// hasRoom reports whether a tick fits into the queue of normal length.
-func (r *Views) hasRoom(t *tick.Tick) bool {
-	// A replay does not run ahead, because the size of its next tick depends on the memory that the latest steps used.
-	replayed := t.Merged && !r.end.Less(t.To)
-	return len(r.ticks) == 0 || !replayed && len(r.ticks) < queuedTicks && r.queued.Load()+tickBytes(t) <= r.o.queueBytes()
-}
-
-// mayRunAhead reports whether the applier should leave the views behind, at the price of decoding the rows of streams twice. It should in
-// a long recovery, and when somebody waits for the tables behind a backlog of events. Writers of tables alone are held to the views' pace.
-func (r *Views) mayRunAhead(t *tick.Tick, awaited func() bool) bool {
-	if r.Recovering() {
-		return time.Since(r.opened) > r.o.RecoveryPatience
-	}
-	return r.o.RecoveryPatience > 0 && awaited() && (r.shed.Load() > 0 || len(t.Streams) > 0 && t.Produced && tickBytes(t) >= shedBytes)
-}
-
-// Recovering reports whether the server may serve tables although there is no version yet: see tick.Options.RecoveryPatience.
-func (r *Views) Recovering() bool {
-	return r.o.RecoveryPatience > 0 && log.Recovering(r.recovered) != nil
-}
-
-// restore decodes the rows that a queued tick has shed.
-func (r *Views) restore(ctx context.Context, t *tick.Tick) error {
-	if len(t.Unread)+len(t.UnreadEdits) == 0 {
-		return nil
-	}
-	if len(t.Unread) > 0 {
-		defer r.shed.Add(-1)
-	}
-	before := tickBytes(t)
-	err := cmp.Or(r.rereader.Restore(ctx, t), t.RestoreEdits())
-	r.queued.Add(tickBytes(t) - before)
-	return err
+func newQueue() queue {
+	return queue{ticks: make(chan *tick.Tick, maxTicks), taken: make(chan struct{}, 1)}
 }
 
 func (o *options) queueBytes() int64 { return int64(min(o.Memory.Limit()/queuedShare, mostQueued)) }
 
-// nextTicks returns the channel that has the next tick.
-func (r *Views) nextTicks() <-chan *tick.Tick {
-	if len(r.unmerged) > 0 {
-		return r.unmerged
+// Send queues a tick. awaited reports whether somebody waits for the applier, which calls Send.
+func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) error {
+	q, size := &r.queue, tickBytes(t)
+	q.awaited.Store(&awaited)
+	if len(q.ticks) == 0 {
+		q.moved.Store(new(time.Now()))
 	}
-	return r.ticks
-}
-
-// absorbQueued follows the receipt of a tick. When the view maintainer is behind, it merges the waiting ticks into t, so that a group which
-// several of them change is computed and written once.
-func (r *Views) absorbQueued(ctx context.Context, t *tick.Tick) error {
-	err := r.restore(ctx, t)
-	size := tickBytes(t)
-	behind := r.queued.Load() >= behindBytes
-	for err == nil && behind && t.Span.Open && len(r.ticks) > 0 {
-		next := <-r.ticks
-		err = r.restore(ctx, next)
-		more := tickBytes(next)
-		if err != nil || !t.CanAbsorb(next) || size+more > r.o.queueBytes()/2 || t.Records+next.Records > r.maintainer.merging.findMergeLimit() {
-			r.unmerged <- next
-			break
+	for ctx.Err() == nil && !q.leftBehind && !r.hasRoom(t, size) {
+		since := q.stopping.Load()
+		q.leftBehind = since != nil && time.Since(*since) > stopPatience && awaited()
+		select {
+		case <-q.taken:
+		case <-time.After(queuePoll):
+		case <-ctx.Done():
 		}
-		t.Absorb(next)
-		size += more
 	}
-	r.queued.Add(-size)
-	r.o.gate.forgetThrough(t.To)
-	r.noteTaken()
-	return err
+	if ctx.Err() != nil || q.leftBehind {
+		t.Release()
+		return context.Cause(ctx)
+	}
+	q.bytes.Add(size)
+	q.ticks <- t
+	return nil
 }
 
-// noteTaken wakes an applier that waits in Send.
-func (r *Views) noteTaken() {
+// hasRoom reports whether the queue takes a tick. It grows for statements while the source is blocked, so that they can free a full disk or
+// drop a slow view.
+func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
+	q := &r.queue
+	length, bytes := len(q.ticks), q.bytes.Load()+size
+	if !r.o.replayEnd.Less(t.To) && t.Merged { // the size of the next tick of a replay depends on the memory that the latest steps used
+		return length == 0
+	}
+	if length == 0 || length < queuedTicks && bytes <= r.o.queueBytes() {
+		return true
+	}
+	return length < maxTicks && (length < queuedTicks || bytes <= 2*r.o.queueBytes()) && time.Since(*q.moved.Load()) > writerPatience && r.isAwaited()
+}
+
+// isAwaited reports whether somebody waits for the tables. A start waits for the views too, for a while.
+func (r *Views) isAwaited() bool {
+	awaited := r.queue.awaited.Load()
+	if r.source.isReplaying.Load() {
+		return r.o.RecoveryPatience > 0 && time.Since(r.opened) > r.o.RecoveryPatience
+	}
+	return awaited != nil && (*awaited)()
+}
+
+// noteTaken follows the receipt of a tick.
+func (q *queue) noteTaken(t *tick.Tick) {
+	q.bytes.Add(-tickBytes(t))
+	q.moved.Store(new(time.Now()))
 	select {
-	case r.taken <- struct{}{}:
+	case q.taken <- struct{}{}:
 	default:
 	}
 }
 
+// awaitsRoom returns a channel if the source should wait for the views before it takes the next tick. The channel is closed when they have
+// freed something.
+func (r *Views) awaitsRoom() <-chan struct{} {
+	c, budget := r.source, r.o.queueBytes()
+	memory, disk, freed := r.o.scheduler.changes.Usage()
+	full := disk > int64(maxBacklog) || memory > 4*max(budget, int64(mostQueued))
+	if memory <= budget && !full {
+		c.roomlessSince = time.Time{}
+		return nil
+	}
+	if c.roomlessSince.IsZero() {
+		c.roomlessSince = time.Now()
+	}
+	waited := time.Since(c.roomlessSince)
+	if full && waited > blockedPatience && !c.isReplaying.Load() { // a replay stops no view
+		r.o.watch.interrupt(taskPatience, errBlocking)
+	}
+	expected := r.o.Versions.IsExpected() && !c.isReplaying.Load()
+	if !full && (waited > roomPatience || expected || r.isAwaited()) {
+		return nil
+	}
+	return freed
+}
+
+// BeginStop says that the server is stopping. If a commit then waits behind a full queue, Send discards all further ticks, and the next
+// start replays them.
+func (r *Views) BeginStop() { r.queue.stopping.Store(new(time.Now())) }
+
 // EndOfTicks says that Send will not be called again.
-func (r *Views) EndOfTicks() { close(r.ticks) }
+func (r *Views) EndOfTicks() { close(r.queue.ticks) }
 
 // tickBytes estimates the memory of the tick's changes.
 func tickBytes(t *tick.Tick) (n int64) {

@@ -9,7 +9,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 )
@@ -20,41 +19,14 @@ import (
 //
 //   - The heap of tables may be ahead, and is read through its undo records.
 //   - The column store may be ahead, and its later events are left out.
-//   - The heap of views is behind the tick, and is written as usual; or it ends with the tick, and only the circuit is filled.
+//   - The views that the view reads may be ahead, and are read through their undo records, or without the later entries of their journals.
+//   - The view's own rows are behind the tick, and are written as usual; or they have the tick, and only the circuit is filled.
 //
-// The heap of views gets no further unless the checkpoint that follows such a definition has failed. The view has then lost its state.
-
-// isDefinedIn reports whether a tick has emptied the circuit of a view, and can fill it again even if canReadAt is false.
-func (mt *maintainer) isDefinedIn(v *view, t *tick.Tick) bool {
-	if v.synced || v.broken != nil || v.isRecomputed() {
-		return false
-	}
-	return v.agreed == t.To && t.Tables != nil && !t.To.Less(mt.o.Views.Position())
-}
-
-// attachPastTables sets t.Tables, from undo records, for a replayed tick that changes the catalog. The caller must call done after the tick.
-func (mt *maintainer) attachPastTables(t *tick.Tick) (done func(), err error) {
-	// A rebuild from the tables may skip their changes, so it computes the views at its end. It has none that depends on its past.
-	isWanted := t.Tables == nil && len(t.Changed) > 0 && mt.o.Rebuild == tick.FromLog
-	if !isWanted || t.To.Less(mt.o.Views.Position()) || t.To.Less(mt.o.Tables.UndoFloor()) {
-		return func() {}, nil
-	}
-	now, err := mt.o.Tables.Snapshot()
-	if err != nil {
-		return nil, err
-	}
-	if t.Tables, err = now.AsOf(t.To); err != nil {
-		return nil, errors.Join(err, now.Close())
-	}
-	return func() {
-		t.Tables = nil
-		_ = now.Close()
-	}, nil
-}
+// Streams and append-only views do not expire between such a definition and the checkpoint that follows it.
 
 // scanEarlierEvents is scan for a stream of which the column store has events from after the reading's Position.
 func (r *reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, columns []int, size int, yield func(processors.Batch) error) error {
-	of, ok := r.columnar.Relation(rel.ID)
+	of, ok := r.columnsOf(rel.ID)
 	if !ok {
 		return nil
 	}
@@ -87,21 +59,36 @@ func (r *reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, 
 	return flush()
 }
 
-// refill fills the circuit of a view whose rows the heap of views has as of the tick. If they are not the rows that the circuit gives, as
-// after a computation that has failed, the view has lost its state.
-func (mt *maintainer) refill(ctx context.Context, v *view, t *tick.Tick) error {
-	rows, err := mt.o.Views.Snapshot()
+// isDefinedIn reports whether a step has emptied the circuit of the view, and can fill it again even if the step is not readable.
+func (k *task) isDefinedIn(t *step) bool {
+	v := k.v
+	return !v.synced && v.broken == nil && !v.isRecomputed() && v.agreed == t.To && t.version != nil
+}
+
+// refill fills the circuit of a view whose rows the heap has for the step. If they are not the rows that the circuit gives, as after a
+// computation that has failed, or if the view has stopped later, the view has lost its state.
+func (k *task) refill(ctx context.Context, t *step) error {
+	v := k.v
+	lost, err := k.o.Views.WasLost(v.rel.ID, t.To)
+	if err != nil {
+		return err
+	}
+	if lost {
+		k.open(v.rel)
+		return nil
+	}
+	rows, err := k.snapshotRows(t, t.version.Value)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = rows.Close() }()
-	if err := mt.prepare(ctx, v); err != nil {
-		return mt.fail(ctx, v, err)
+	if err := t.prepare(ctx, v, t.version.Value); err != nil {
+		return k.fail(ctx, err)
 	}
 	var agrees bool
-	err = mt.read(t, rows, func(from *reading) {
+	err = k.read(t, rows, func(from *reading) {
 		v.failed = errs.Guard(func() (err error) {
-			agrees, err = mt.agreesWithStored(ctx, v, t, from)
+			agrees, err = k.agreesWithStored(ctx, t, from)
 			return err
 		})
 	})
@@ -109,29 +96,38 @@ func (mt *maintainer) refill(ctx context.Context, v *view, t *tick.Tick) error {
 	case err != nil:
 		return err
 	case v.failed != nil:
-		return mt.fail(ctx, v, v.failed)
+		return k.failFill(ctx, v.failed)
 	case agrees:
-		mt.rebase(v)
+		t.noteFilled(v, false)
 	default:
-		mt.open(v, v.rel)
-		mt.arrangeTiers()
+		k.open(v.rel)
 	}
 	return nil
 }
 
-// agreesWithStored fills a view's circuit, and reports whether the stored rows need no change.
-func (mt *maintainer) agreesWithStored(ctx context.Context, v *view, t *tick.Tick, from *reading) (bool, error) {
+// failFill is fail for the computation of a view. One that a replay cannot compute in the past is computed at the next readable step.
+func (k *task) failFill(ctx context.Context, err error) error {
+	if !errors.Is(err, errPastLost) {
+		return k.fail(ctx, err)
+	}
+	k.open(k.v.rel)
+	return nil
+}
+
+// agreesWithStored fills the view's circuit, and reports whether the stored rows need no change.
+func (k *task) agreesWithStored(ctx context.Context, t *step, from *reading) (bool, error) {
+	v := k.v
 	if v.rel.AppendOnly {
 		result := v.newSequence()
 		defer result.close()
-		replace, err := mt.computeStream(ctx, v, t, from, result)
+		replace, err := k.computeStream(ctx, t, from, result)
 		return !replace && result.rows == result.stored.GetCardinality(), err
 	}
 	defer func() {
 		v.pending.close()
 		v.pending = nil
 	}()
-	if err := mt.recompute(ctx, v, t, from); err != nil {
+	if err := k.recompute(ctx, t, from); err != nil {
 		return false, err
 	}
 	return v.pending.isEmpty()

@@ -34,11 +34,11 @@ func (o *options) noteRepair() error {
 }
 
 // checkWithheld returns the reason why a view must not even be compiled, or nil if the view may run.
-func (mt *maintainer) checkWithheld(rel *catalog.Relation) error {
+func (k *task) checkWithheld(rel *catalog.Relation) error {
 	switch {
-	case mt.o.WithoutViews:
+	case k.o.WithoutViews:
 		return errWithoutViews
-	case mt.o.repaired && mt.pos.Less(mt.replayEnd) && mt.o.watch.isSuperseded(rel):
+	case k.o.repaired && k.step.From.Less(k.o.replayEnd) && k.o.watch.isSuperseded(rel):
 		return errSuperseded
 	}
 	return nil
@@ -46,7 +46,7 @@ func (mt *maintainer) checkWithheld(rel *catalog.Relation) error {
 
 // flushTables replaces the checkpoint under Options.WithoutViews: it flushes only the heap of tables and the column
 // store.
-func (mt *maintainer) flushTables() error {
-	mt.records = 0
-	return errors.Join(mt.o.Tables.Flush(), mt.o.Columnar.Flush())
+func (c *source) flushTables() error {
+	c.o.unsavedRecords.Store(0)
+	return errors.Join(c.o.Tables.Flush(), c.o.Columnar.Flush())
 }

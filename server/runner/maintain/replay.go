@@ -3,62 +3,52 @@ package maintain
 import (
 	"slices"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// resetUnsteppable empties the circuits that cannot be stepped through a replayed tick for which canReadAt is false.
-// These belong to recomputed views, whose query would have to read the relations, and to views that read a view without
-// a running circuit. A temporal join, or a view over rows that expire, may not be computable again, so it keeps its
-// circuit whenever recallChanges can supply the changes of its inputs.
-func (mt *maintainer) resetUnsteppable(t *tick.Tick) {
-	loose, unrecorded := map[delta.RelationID]bool{}, map[delta.RelationID]bool{}
-	for _, v := range mt.views {
-		reads := func(set map[delta.RelationID]bool) bool {
-			return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return set[id] })
-		}
-		if v.isDue(t.To) && (v.isRecomputed() || reads(unrecorded) || reads(loose) && mt.catalog.Outlived(v.rel) == nil && !v.rel.Temporal && !v.rel.KeepsRows) {
-			mt.open(v, v.rel)
-		}
-		if !v.synced || v.broken != nil {
-			// recallChanges cannot supply the changes of a tier, because the heap lacks its expired buckets, nor those
-			// of a view that has stopped during the replay, because it may have stopped at another Position than
-			// before.
-			loose[v.rel.ID] = !mt.isDefinedIn(v, t) || mt.streams.headOf(v.rel.ID).Restarted == t.To
-			unrecorded[v.rel.ID] = v.rel.Expires() && !v.rel.AppendOnly || v.synced || reads(unrecorded)
-		}
-	}
-}
-
-// recallChanges adds to t.Deltas the changes of each view that has no state but is read by a running circuit. It reads
-// them from the undo records of the heap of views, which must already contain the tick.
-func (mt *maintainer) recallChanges(t *tick.Tick) error {
-	for _, v := range mt.views {
-		if v.synced || !slices.ContainsFunc(mt.views, func(r *view) bool { return r.isDue(t.To) && slices.Contains(r.inputs, v.rel.ID) }) {
-			continue
-		}
-		c := tick.NewChanges(v.rel)
-		if err := mt.recall(c, t); err != nil {
-			return err
-		}
-		t.Deltas[v.rel.ID] = c.Delta(t.From, t.To)
-	}
-	return nil
-}
-
-// recall adds to c the changes that a view had in a replayed tick.
-func (mt *maintainer) recall(c *tick.Changes, t *tick.Tick) error {
-	if c.Rel.AppendOnly {
-		return mt.streams.recall(c, t)
-	}
-	return mt.o.Views.Changes(c.Rel.ID, t.From, t.To, func(d heap.Difference) error {
-		if c.Rel.Keyed() {
-			return c.AddEdit(&heap.Edit{Row: d.New, Old: d.Old})
-		}
-		return addWeightedChange(c, d)
+// readsUnrecorded reports whether a view reads one without a running circuit, whose changes recall cannot supply. The heap lacks the expired
+// buckets of a tier.
+func (t *step) readsUnrecorded(v *view) bool {
+	return slices.ContainsFunc(t.inputs, func(in input) bool {
+		return in.outcome != nil && in.outcome.unrecorded && slices.Contains(v.inputs, in.relation)
 	})
+}
+
+// recall gives the readers of a view without a running circuit the changes that its stored rows have in a replayed step.
+func (k *task) recall(t *step) error {
+	v := k.v
+	t.output = nil
+	k.s.changes.Revoke(v.rel.ID, t.ticks.To)
+	c := tick.NewChanges(v.rel)
+	// flush passes on the rows so far if they are enough for a piece.
+	flush := func(least int) error {
+		if c.Rows.Len() < least {
+			return nil
+		}
+		t.addOutput(c.Delta(t.From, t.To))
+		return k.flushOutput(t)
+	}
+	var err error
+	if v.rel.AppendOnly {
+		// The head has only the last restart, and this definition may have caused an earlier one.
+		if restarted := k.streams.headOf(v.rel.ID).Restarted; restarted == t.To || t.definition != nil && t.To.Less(restarted) {
+			t.noteFilled(v, true)
+		}
+		err = k.streams.recall(c, t, func() error { return flush(k.o.pieceRows()) })
+	} else {
+		err = k.o.Views.Changes(v.rel.ID, t.From, t.To, func(d heap.Difference) error {
+			if v.rel.Keyed() {
+				return c.AddEdit(&heap.Edit{Row: d.New, Old: d.Old})
+			}
+			return addWeightedChange(c, d)
+		})
+	}
+	if err != nil {
+		return err
+	}
+	return flush(1)
 }
 
 // addWeightedChange is Changes.AddEdit for a view without a key, whose stored rows carry weights.

@@ -1,126 +1,168 @@
 package maintain
 
 import (
-	"slices"
+	"sync"
 
 	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/sql/ivm"
 )
 
-// route divides the changes of a relation among the views of one level that select rows by the same column: see ivm.Selection. A row
-// then costs one lookup instead of a comparison in each view, and a view that gets no row is not stepped.
-type route struct {
+// routes divides the changes of a relation among the views that select rows by the same column: see ivm.Selection. A row then costs one
+// lookup instead of a comparison in each view, and a view that gets no row is not stepped.
+type routes struct {
+	mu struct {
+		sync.Mutex
+		byColumn map[routeKey]*routeGroup
+	}
+}
+
+type routeKey struct {
 	relation delta.RelationID
 	column   int
-	// integers and texts map a value to the indexes of the targets that select it.
+}
+
+// routeGroup has the programs that select by one column. route is nil until it is needed.
+type routeGroup struct {
+	selections map[*ivm.Program]*ivm.Selection
+	route      *route
+}
+
+// route maps a value to the indexes of the programs that select it. It never changes.
+type route struct {
+	indexes  map[*ivm.Program]int
 	integers map[int64][]int
 	texts    map[string][]int
-	targets  []routeTarget
 }
 
-type routeTarget struct {
-	view *view
-	// flow is that of the view when the route was made. A view that has been compiled again since has another, and gets all rows.
-	flow *flow
-	rows []int32
-}
-
-// routesOf returns the routes of a level. A lone view applies its filter as fast itself.
-func routesOf(level []*view) (routes []*route) {
-	for _, v := range level {
-		if v.broken != nil {
-			continue
+func (r *routes) add(p *ivm.Program) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, s := range p.Selections {
+		key := routeKey{s.Relation, s.Column}
+		if r.mu.byColumn == nil {
+			r.mu.byColumn = map[routeKey]*routeGroup{}
 		}
-		for _, s := range v.program.Selections {
-			i := slices.IndexFunc(routes, func(r *route) bool { return r.relation == s.Relation && r.column == s.Column })
-			if i < 0 {
-				i, routes = len(routes), append(routes, &route{relation: s.Relation, column: s.Column, integers: map[int64][]int{}, texts: map[string][]int{}})
-			}
-			r := routes[i]
-			for _, n := range s.Integers {
-				r.integers[n] = append(r.integers[n], len(r.targets))
-			}
-			for _, text := range s.Texts {
-				r.texts[text] = append(r.texts[text], len(r.targets))
-			}
-			r.targets = append(r.targets, routeTarget{view: v, flow: v.flow})
+		if r.mu.byColumn[key] == nil {
+			r.mu.byColumn[key] = &routeGroup{selections: map[*ivm.Program]*ivm.Selection{}}
 		}
+		g := r.mu.byColumn[key]
+		g.selections[p], g.route = &p.Selections[i], nil
 	}
-	return slices.DeleteFunc(routes, func(r *route) bool { return len(r.targets) < 2 })
 }
 
-// selectedRows are the rows of a relation's delta that a view must see.
-type selectedRows struct {
-	relation delta.RelationID
-	rows     []int32
-}
-
-// divide adds to view.selected of each target. A NULL may reach the views of the value that stands in its place, whose filters drop it.
-func (r *route) divide(d delta.Delta) {
-	if d.Len() == 0 || r.column >= int(d.Rows.NumCols()) {
+// remove undoes add. p may be nil, or unknown.
+func (r *routes) remove(p *ivm.Program) {
+	if p == nil {
 		return
 	}
-	switch column := d.Rows.Column(r.column).(type) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range p.Selections {
+		key := routeKey{s.Relation, s.Column}
+		if g := r.mu.byColumn[key]; g != nil {
+			delete(g.selections, p)
+			if g.route = nil; len(g.selections) == 0 {
+				delete(r.mu.byColumn, key)
+			}
+		}
+	}
+}
+
+// find returns the route of a selection, or nil. A lone view applies its filter as fast itself.
+func (r *routes) find(s *ivm.Selection) *route {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	g := r.mu.byColumn[routeKey{s.Relation, s.Column}]
+	if g == nil || len(g.selections) < 2 {
+		return nil
+	}
+	if g.route != nil {
+		return g.route
+	}
+	g.route = &route{indexes: map[*ivm.Program]int{}, integers: map[int64][]int{}, texts: map[string][]int{}}
+	for p, selection := range g.selections {
+		index := len(g.route.indexes)
+		g.route.indexes[p] = index
+		for _, n := range selection.Integers {
+			g.route.integers[n] = append(g.route.integers[n], index)
+		}
+		for _, text := range selection.Texts {
+			g.route.texts[text] = append(g.route.texts[text], index)
+		}
+	}
+	return g.route
+}
+
+// selectRows returns the rows of a change that a program must see. routed is false if it should take all.
+func (r *routes) selectRows(j *changes.Joined, p *ivm.Program, s *ivm.Selection) (rows []int32, routed bool) {
+	route, d := r.find(s), j.Deltas[s.Relation]
+	if route == nil {
+		return nil, false
+	}
+	index, known := route.indexes[p]
+	if !known {
+		return nil, false
+	}
+	divided := changes.Derive(j, route, func() [][]int32 { return route.divide(d, s.Column) })
+	if divided == nil || len(divided[index]) > d.Len()/2 { // more rows are not worth a copy
+		return nil, false
+	}
+	return divided[index], true
+}
+
+// divide returns the rows of each program, or nil if it cannot tell. A NULL may reach the views of the value that stands in its place, whose
+// filters drop it.
+func (r *route) divide(d delta.Delta, column int) [][]int32 {
+	if d.Len() == 0 || column >= int(d.Rows.NumCols()) {
+		return nil
+	}
+	divided := make([][]int32, len(r.indexes))
+	switch values := d.Rows.Column(column).(type) {
 	case *array.Int16:
-		divideIntegers(r, column.Int16Values())
+		divideIntegers(r, divided, values.Int16Values())
 	case *array.Int32:
-		divideIntegers(r, column.Int32Values())
+		divideIntegers(r, divided, values.Int32Values())
 	case *array.Int64:
-		divideIntegers(r, column.Int64Values())
+		divideIntegers(r, divided, values.Int64Values())
 	case *array.String:
-		for i := range column.Len() {
-			r.send(i, r.texts[column.Value(i)])
+		for i := range values.Len() {
+			sendRow(divided, i, r.texts[values.Value(i)])
 		}
 	default:
-		return
+		return nil
 	}
-	for i := range r.targets {
-		t := &r.targets[i]
-		if t.view.flow == t.flow && len(t.rows) <= d.Len()/2 { // more rows are not worth a copy
-			t.view.selected = append(t.view.selected, selectedRows{r.relation, t.rows})
-		}
-		t.rows = nil
-	}
+	return divided
 }
 
-func divideIntegers[T int16 | int32 | int64](r *route, values []T) {
+func divideIntegers[T int16 | int32 | int64](r *route, divided [][]int32, values []T) {
 	for i, n := range values {
-		r.send(i, r.integers[int64(n)])
+		sendRow(divided, i, r.integers[int64(n)])
 	}
 }
 
-func (r *route) send(row int, targets []int) {
+func sendRow(divided [][]int32, row int, targets []int) {
 	for _, i := range targets {
-		r.targets[i].rows = append(r.targets[i].rows, int32(row))
+		divided[i] = append(divided[i], int32(row))
 	}
 }
 
-// countSelectedRows is countInputRows without the rows that routes keep from the view.
-func (v *view) countSelectedRows(deltas map[delta.RelationID]delta.Delta) int {
-	n := v.countInputRows(deltas)
-	for _, s := range v.selected {
-		n -= deltas[s.relation].Len() - len(s.rows)
+// selectionOf returns the selection by which the view may be routed the rows of a relation, or nil.
+func (v *view) selectionOf(id delta.RelationID) *ivm.Selection {
+	for i := range v.program.Selections {
+		if s := &v.program.Selections[i]; s.Relation == id {
+			return s
+		}
 	}
-	return n
+	return nil
 }
 
-// selectInputs returns the deltas without those rows.
-func (v *view) selectInputs(deltas map[delta.RelationID]delta.Delta) map[delta.RelationID]delta.Delta {
-	if len(v.selected) == 0 {
-		return deltas
-	}
-	own := make(map[delta.RelationID]delta.Delta, len(v.inputs))
-	for _, id := range v.inputs {
-		own[id] = deltas[id]
-	}
-	for _, s := range v.selected {
-		d := own[s.relation]
-		b := op.Select(processors.Batch{Rows: d.Rows, Weights: d.Weights}, s.rows)
-		d.Rows, d.Weights = b.Rows, b.Weights
-		own[s.relation] = d
-	}
-	return own
+func pickRows(d delta.Delta, rows []int32) delta.Delta {
+	b := op.Select(processors.Batch{Rows: d.Rows, Weights: d.Weights}, rows)
+	d.Rows, d.Weights = b.Rows, b.Weights
+	return d
 }

@@ -44,28 +44,28 @@ type storeFile struct {
 
 // circuitFile is a view's file of a checkpoint that is being written.
 type circuitFile struct {
-	view    *view
 	program *ivm.Program
+	edition int64
 	path    string
+	// previous is the view's file of the last checkpoint. unchanged says that this one is a link to that.
+	previous  savedFile
+	unchanged bool
 	// A small state is in state, and a large state in packs. evicted says that a copy of the view's store is beside the file.
 	state   bytes.Buffer
 	packs   *pieceWriter
 	evicted bool
-	// failed is the error of serialize.
-	failed error
 	// sum is the file's checksum, once it is finished.
 	sum      uint64
 	finished bool
 }
 
-// serialize takes all that the file needs from the view, between two ticks.
-func (f *circuitFile) serialize() error {
-	v := f.view
+// serialize takes all that the file needs from the view, between two steps.
+func (f *circuitFile) serialize(v *view) error {
 	if f.evicted = v.store != nil; f.packs == nil && !f.evicted && v.program.Memory() < indexFrom {
 		return errs.Guard(func() error { return v.program.Circuit.Checkpoint(&f.state) })
 	}
 	if f.packs == nil {
-		f.packs = v.saved.beginNext(v.o.FS, f.path+packsSuffix)
+		f.packs = f.previous.pieces.beginNext(v.o.FS, f.path+packsSuffix)
 	}
 	if err := errs.Guard(func() error { return v.program.Circuit.Checkpoint(f.packs) }); err != nil || !f.evicted {
 		return err
@@ -78,6 +78,10 @@ func (f *circuitFile) finish(fs vfs.FS) (err error) {
 	if f.finished {
 		return nil
 	}
+	if f.unchanged {
+		f.sum, f.finished = f.previous.sum, true
+		return linkSaved(fs, f.previous.path, fs.PathDir(f.path))
+	}
 	if f.packs != nil {
 		if err := f.finishIndex(fs); err != nil {
 			return err
@@ -89,6 +93,15 @@ func (f *circuitFile) finish(fs vfs.FS) (err error) {
 	})
 	f.state, f.finished = bytes.Buffer{}, true
 	return err
+}
+
+// movedTo describes the finished file after it has moved to another path.
+func (f *circuitFile) movedTo(path string) savedFile {
+	moved := savedFile{path: path, sum: f.sum, edition: f.edition, pieces: f.packs.movedTo(path + packsSuffix)}
+	if f.unchanged {
+		moved.pieces = pieces{dir: path + packsSuffix, list: f.previous.pieces.list}
+	}
+	return moved
 }
 
 // finishIndex makes the packs durable, and puts their index into f.state.
@@ -191,7 +204,6 @@ func (v *view) load(s savedState) error {
 	})
 	v.settle()
 	v.loaded = v.account.State()
-	v.saved = s.pieces
 	return err
 }
 
@@ -204,6 +216,11 @@ func linkSaved(fs vfs.FS, path, to string) error {
 		}
 		for _, name := range names {
 			if err := vfs.LinkInto(fs, fs.PathJoin(to, fs.PathBase(dir)), fs.PathJoin(dir, name)); err != nil {
+				return err
+			}
+		}
+		if len(names) > 0 {
+			if err := vfs.SyncDir(fs, fs.PathJoin(to, fs.PathBase(dir))); err != nil {
 				return err
 			}
 		}

@@ -13,21 +13,21 @@ const expirySteps = 32
 
 // expirableInShards is columnar.Store.Expirable for all shards. The leader does not have the rows of other shards, so it judges those by the
 // times of the log's appends.
-func (mt *maintainer) expirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
-	l, dated := mt.o.Log.(datedLog)
-	if mt.o.Shard.Whole() || !dated || !mt.catalog.Sharded(rel) {
-		return mt.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
+func (c *source) expirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
+	l, dated := c.o.Log.(datedLog)
+	if c.o.Shard.Whole() || !dated || !c.catalog.Sharded(rel) {
+		return c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
 	}
-	last := mt.lastArrival(rel)
-	if held := mt.o.Columnar.Held(rel.ID); held.Less(last) {
+	last := c.lastArrival(rel)
+	if held := c.o.Columnar.Held(rel.ID); held.Less(last) {
 		read, err := l.TimeOf(held)
 		if err != nil {
 			return until, false
 		}
 		until = min(until, read.UnixMicro()-1)
 	}
-	until, due = mt.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
-	step, ordered := max(time.Second, rel.Retention/expirySteps).Microseconds(), mt.cuts.expired[rel.ID]
+	until, due = c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
+	step, ordered := max(time.Second, rel.Retention/expirySteps).Microseconds(), c.cuts.expired[rel.ID]
 	if due || until < ordered+step {
 		return until, due
 	}
@@ -36,12 +36,12 @@ func (mt *maintainer) expirableInShards(rel *catalog.Relation, until int64, now 
 }
 
 // lastArrival returns a Position after which a sharded stream or append-only view has got no row in any shard.
-func (mt *maintainer) lastArrival(rel *catalog.Relation) (last log.Position) {
-	for _, in := range mt.catalog.WithSources(rel) {
-		at := log.LastWrite(mt.o.Log, in.Topic)
+func (c *source) lastArrival(rel *catalog.Relation) (last log.Position) {
+	for _, in := range c.catalog.WithSources(rel) {
+		at := log.LastWrite(c.o.Log, in.Topic)
 		if in.Kind == catalog.MaterializedView {
-			if p := mt.runningProgram(in.ID); p == nil || !p.Stateless { // any append may close a window
-				return mt.pos
+			if k := c.o.scheduler.find(in.ID); k == nil || !k.latest().running || !k.latest().program.Stateless { // any append may close a window
+				return c.pos
 			}
 			at = in.Since
 		}

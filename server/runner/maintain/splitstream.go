@@ -15,10 +15,11 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// splitAppendOnly divides an append-only view, and renews the reading. Rows that show the shard key follow it, with their Positions and age.
+// splitAppendOnly divides an append-only view. Rows that show the shard key follow it, with their Positions and age.
 // The view's readers see no change, as for a stream.
-func (mt *maintainer) splitAppendOnly(ctx context.Context, v *view, how inheritance, from *reading, b *heap.Batch) error {
-	if how == toHeir && mt.o.Split.Heir(mt.o.Shard) {
+func (k *task) splitAppendOnly(ctx context.Context, how inheritance, from reading) error {
+	v, b := k.v, k.batch
+	if how == toHeir && k.o.Split.Heir(k.o.Shard) {
 		return nil
 	}
 	rel, keyed := v.rel, v.rel.Spread.Partitions > 0 && v.synced && v.broken == nil
@@ -26,9 +27,9 @@ func (mt *maintainer) splitAppendOnly(ctx context.Context, v *view, how inherita
 		if !rel.InHeap() {
 			return nil
 		}
-		return mt.copyOldest(ctx, rel, math.MaxInt64, weight, b)
+		return k.copyOldest(ctx, rel, math.MaxInt64, weight, b)
 	}
-	if err := cmp.Or(index(-1), mt.siftRows(ctx, rel, keyed, b)); err != nil {
+	if err := cmp.Or(index(-1), k.siftRows(ctx, rel, keyed, b)); err != nil {
 		return err
 	}
 	if how != byKey && !(keyed && v.program.Stateless) {
@@ -41,30 +42,25 @@ func (mt *maintainer) splitAppendOnly(ctx context.Context, v *view, how inherita
 				return err
 			}
 			defer d.Release()
-			return mt.streams.append(b, v, d.Rows, mt.pos, from.now.UnixMicro())
+			return k.streams.append(b, v, d.Rows, from.at, from.now.UnixMicro())
 		}
-		if err := mt.computeInShard(ctx, v, how, *from, func(from *reading) error { return v.compute(ctx, from, store) }); err != nil {
+		if err := k.computeInShard(ctx, how, from, func(from *reading) error { return v.compute(ctx, from, store) }); err != nil {
 			return err
 		}
 	}
-	renewed, err := mt.o.Columnar.Snapshot()
-	if err != nil {
-		return err
-	}
-	err, from.columnar = from.columnar.Close(), renewed
-	return cmp.Or(err, index(1))
+	return index(1)
 }
 
 // siftRows leaves an append-only view the rows of this shard's keys, or without keyed no rows.
-func (mt *maintainer) siftRows(ctx context.Context, rel *catalog.Relation, keyed bool, b *heap.Batch) error {
+func (k *task) siftRows(ctx context.Context, rel *catalog.Relation, keyed bool, b *heap.Batch) error {
 	var keep func(arrow.Record) arrow.Record
-	if owns, key := mt.o.owns(rel), rel.Spread.Key; keyed {
+	if owns, key := k.o.owns(rel), rel.Spread.Key; keyed {
 		keep = func(rec arrow.Record) arrow.Record {
 			return op.Where(processors.Batch{Rows: rec}, func(i int) bool { return owns(row.PeekArrow(rec.Column(key), i, rel.Columns[key].Type)) }).Rows
 		}
 	}
-	st := mt.streams.change(b, rel.ID)
-	kept, err := mt.o.Columnar.Sift(ctx, rel.ID, keep)
+	st := k.streams.change(b, rel.ID)
+	kept, err := k.o.Columnar.Sift(ctx, rel.ID, keep)
 	st.First, st.Next, st.copied = st.Next, st.Next+kept, st.Next+kept
 	return cmp.Or(err, st.write(b, rel.ID))
 }

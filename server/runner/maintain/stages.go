@@ -3,32 +3,17 @@ package maintain
 import (
 	"slices"
 
-	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/version"
 )
 
 // awaitsParts reports whether a view is a second stage whose parts have not arrived yet. It keeps its stored rows until they have, because
 // its result over no rows was never that of its query.
-func awaitsParts(v *view, t *tick.Tick) bool {
-	if v.synced || !v.rel.Staged() || t.Tables == nil {
+func awaitsParts(v *view, at *version.Version) bool {
+	if v.synced || !v.rel.Staged() {
 		return false
 	}
-	p, err := version.ProgressOf(t.Catalog, t.Tables, v.rel)
+	p, err := version.ProgressOf(at.Catalog, at.Tables, v.rel)
 	return err == nil && !p.Filled // computing the view reports damage
-}
-
-// seenTimes is version.Version.Closing.
-func (mt *maintainer) seenTimes() (all map[delta.RelationID]version.Closing) {
-	for _, v := range mt.views {
-		if (v.rel.SharedTime || v.rel.Final && v.rel.Spread != nil) && v.synced && v.broken == nil {
-			if all == nil {
-				all = map[delta.RelationID]version.Closing{}
-			}
-			all[v.rel.ID] = v.program.SeenTimes(mt.time.moment.Now)
-		}
-	}
-	return all
 }
 
 // withoutParts adds the status of each part to that of its view.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 	"github.com/zeebo/xxh3"
@@ -13,7 +12,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/spill"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/heap"
 )
 
@@ -138,26 +136,28 @@ var errRowsLost = errs.New(errs.Unavailable, "the column store has lost some of 
 
 // fillStream fills the circuit of an append-only view that has no state, and appends the computed rows that the view lacks. If the view
 // has rows that its query no longer gives, all its rows are replaced.
-func (mt *maintainer) fillStream(ctx context.Context, v *view, t *tick.Tick, b *heap.Batch) error {
+func (k *task) fillStream(ctx context.Context, t *step, b *heap.Batch) error {
+	v := k.v
 	result := v.newSequence()
 	defer result.close()
 	var replace bool
-	err := mt.read(t, b, func(from *reading) {
+	err := k.read(t, b, func(from *reading) {
 		v.failed = errs.Guard(func() (err error) {
-			replace, err = mt.computeStream(ctx, v, t, from, result)
+			replace, err = k.computeStream(ctx, t, from, result)
 			return err
 		})
 	})
 	if err != nil {
 		return err
 	}
-	if mt.noteComputed(v, t); v.failed != nil {
-		return mt.fail(ctx, v, v.failed)
+	k.noteComputed(t)
+	if v.failed != nil {
+		return k.failFill(ctx, v.failed)
 	}
 	if !replace {
-		return result.emitPieces(func(piece delta.Delta, last bool) error { return mt.emitPiece(ctx, v, piece, last, t, b) })
+		return result.emitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
 	}
-	if err := mt.restartStream(ctx, v, t, b); err != nil {
+	if err := k.restartStream(ctx, t, b); err != nil {
 		return err
 	}
 	result.stored.Clear()
@@ -166,24 +166,29 @@ func (mt *maintainer) fillStream(ctx context.Context, v *view, t *tick.Tick, b *
 		if piece.Len() == 0 {
 			return nil
 		}
-		return mt.appendRows(ctx, v, piece, b)
+		return k.appendRows(ctx, t, piece, b)
 	})
 }
 
 // computeStream computes an append-only view into result, and reports whether the result must replace the stored rows.
-func (mt *maintainer) computeStream(ctx context.Context, v *view, t *tick.Tick, from *reading, result *sequence) (replace bool, err error) {
-	h, incomplete := mt.streams.headOf(v.rel.ID), mt.streams.isIncomplete(v.rel.ID)
+func (k *task) computeStream(ctx context.Context, t *step, from *reading, result *sequence) (replace bool, err error) {
+	v := k.v
+	h, err := from.headOf(v.rel.ID)
+	if err != nil {
+		return false, err
+	}
+	incomplete := k.streams.isIncomplete(v.rel.ID)
 	lacks := v.program.Lacks(from.expiry)
 	hasFixedRows := h.Next > 0 && (v.rel.KeepsRows || v.rel.Final || h.First > 0 && v.rel.Expires())
-	keeps := v.origin != created && (hasFixedRows || lacks && mt.preservesHistory(v))
+	keeps := v.origin != created && (hasFixedRows || lacks && k.preservesHistory(v))
 	switch {
-	case mt.mayDiverge(v, t, from):
+	case k.mayDiverge(t, from):
 		return false, errDiverges
 	case keeps && incomplete:
 		return false, errRowsLost
 	case keeps, v.rel.KeepsRows && v.rel.Spread != nil: // the rows may be in other shards
-		return false, mt.continueStream(ctx, v, t, from, result)
-	case h.First == h.Next || incomplete:
+		return false, k.continueStream(ctx, t, from, result)
+	case h.First >= h.Next || incomplete:
 		return incomplete, v.compute(ctx, from, result.add)
 	}
 	result.hashes = v.o.Tally()
@@ -199,7 +204,8 @@ func (mt *maintainer) computeStream(ctx context.Context, v *view, t *tick.Tick, 
 }
 
 // continueStream computes the state of an append-only view that keeps its stored rows. Only windows that have closed since are new.
-func (mt *maintainer) continueStream(ctx context.Context, v *view, t *tick.Tick, from *reading, result *sequence) error {
+func (k *task) continueStream(ctx context.Context, t *step, from *reading, result *sequence) error {
+	v := k.v
 	if err := v.beginContinuing(t, from); err != nil {
 		return err
 	}
@@ -207,7 +213,7 @@ func (mt *maintainer) continueStream(ctx context.Context, v *view, t *tick.Tick,
 		if err := from.eachStored(ctx, v.rel, func(r row.Row, weight int64) error { v.program.Keep(r, weight); return nil }); err != nil {
 			return err
 		}
-		if of, ok := from.columnar.Relation(v.rel.ID); ok {
+		if of, ok := from.columnsOf(v.rel.ID); ok {
 			newest := make(row.Row, len(v.rel.Columns)) // stands for the rows that have expired
 			for column, instant := range of.History.Newest {
 				newest[column] = row.NewTimestamp(instant)
@@ -218,32 +224,22 @@ func (mt *maintainer) continueStream(ctx context.Context, v *view, t *tick.Tick,
 	return v.computeRest(ctx, from, result.add)
 }
 
-// restartStream removes all rows of an append-only view. The circuits that read the view cannot take retractions, so they are emptied, and
-// computed again later in the same tick.
-func (mt *maintainer) restartStream(ctx context.Context, v *view, t *tick.Tick, b *heap.Batch) error {
-	st := mt.streams.change(b, v.rel.ID)
+// restartStream removes all rows of an append-only view. Its readers are computed again when they reach the step's end.
+func (k *task) restartStream(ctx context.Context, t *step, b *heap.Batch) error {
+	v := k.v
+	st := k.streams.change(b, v.rel.ID)
 	if st.incomplete && v.rel.InHeap() { // the copy alone knows which rows it has
-		if err := mt.clearCopy(ctx, v, b); err != nil {
+		if err := k.clearCopy(ctx, b); err != nil {
 			return err
 		}
 		st.First = st.Next
 	}
-	if st.Restarted = t.To; v.defined != t.To || v.hasNewRows(t.Deltas) {
+	st.Restarted, st.incomplete = t.To, false
+	if v.defined != t.To || t.hasRows(v) {
 		st.Lost = t.To // a publication could not tell the new events from those that it has sent
 	}
-	st.incomplete = false
-	for _, reader := range mt.views {
-		if reader.synced && reader.broken == nil && slices.Contains(reader.inputs, v.rel.ID) {
-			mt.stopped = append(mt.stopped, reader.rel.ID)
-			mt.open(reader, reader.rel)
-			reader.origin, reader.agreed, reader.defined, reader.keepsClosed = replaced, v.agreed, v.defined, true
-		}
-	}
-	mt.arrangeTiers()
-	for _, fill := range mt.backfills {
-		fill.outdated = fill.outdated || slices.Contains(fill.view.inputs, v.rel.ID)
-	}
-	if err := mt.removeBefore(ctx, v.rel, st.Next, b); err != nil {
+	t.noteFilled(v, true)
+	if err := k.removeBefore(ctx, v.rel, st.Next, b); err != nil {
 		return err
 	}
 	return st.write(b, v.rel.ID)

@@ -8,7 +8,6 @@ import (
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 )
 
 // partBatches limits the record batches in one part, and so the size of a part with wide rows: SQL writes record
@@ -17,10 +16,10 @@ const partBatches = 32
 
 // applyStreamParts does the work of applyParts for the rows that a large SQL transaction has appended to streams. It
 // reads those rows from the log.
-func (mt *maintainer) applyStreamParts(ctx context.Context, t *tick.Tick, b *heap.Batch) error {
+func (c *source) applyStreamParts(ctx context.Context, t *tick.Tick) error {
 	for _, r := range t.Bulk.Commits {
 		if rel, ok := t.Catalog.ByTopic(r.Partition.Topic); ok && rel.Kind == catalog.Stream && t.Deltas[rel.ID].Rows == nil {
-			if err := mt.applyStreamInParts(ctx, t, rel, b); err != nil {
+			if err := c.applyStreamInParts(ctx, t, rel); err != nil {
 				return err
 			}
 		}
@@ -28,24 +27,24 @@ func (mt *maintainer) applyStreamParts(ctx context.Context, t *tick.Tick, b *hea
 	return nil
 }
 
-func (mt *maintainer) applyStreamInParts(ctx context.Context, t *tick.Tick, rel *catalog.Relation, b *heap.Batch) error {
-	reader, c, batches := ingest.NewCommitted(rel), tick.NewChanges(rel), 0
-	err := record.Effects(ctx, mt.o.Log, &t.Bulk, func(topic log.TopicID) bool { return topic == rel.Topic }, func(in log.PartitionBatch) error {
+func (c *source) applyStreamInParts(ctx context.Context, t *tick.Tick, rel *catalog.Relation) error {
+	reader, rows, batches := ingest.NewCommitted(rel), tick.NewChanges(rel), 0
+	err := record.Effects(ctx, c.o.Log, &t.Bulk, func(topic log.TopicID) bool { return topic == rel.Topic }, func(in log.PartitionBatch) error {
 		batches++
-		if c.Rows.Len() >= partRows || batches > partBatches {
+		if rows.Rows.Len() >= partRows || batches > partBatches {
 			batches = 1
-			if err := mt.applyPart(ctx, t, c, b); err != nil {
+			if err := c.applyPart(ctx, t, rows); err != nil {
 				return err
 			}
 		}
-		faults, err := reader.DecodeColumns(c.Rows, in.Batch, ingest.Place{Partition: in.Partition.Index, Position: t.To})
-		if len(faults) > 0 && mt.o.Rejected != nil { // none are expected: SQL has validated the rows
-			mt.o.Rejected(rel, len(faults))
+		faults, err := reader.DecodeColumns(rows.Rows, in.Batch, ingest.Place{Partition: in.Partition.Index, Position: t.To})
+		if len(faults) > 0 && c.o.Rejected != nil { // none are expected: SQL has validated the rows
+			c.o.Rejected(rel, len(faults))
 		}
 		return err
 	})
 	if err == nil {
-		t.Deltas[rel.ID] = c.Delta(t.From, t.To)
+		t.Deltas[rel.ID] = rows.Delta(t.From, t.To)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"strconv"
+	"sync"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -19,8 +20,8 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// streamStore stores the rows of append-only views. A tick writes them to a journal in the heap of views, in the batch that also has
-// the other views' rows, the faults and the tick's mark. After the commit they are copied to the column store, where all statements read
+// streamStore stores the rows of a task's append-only view. A step writes them to a journal in the heap of views, in the batch that also has
+// the view's faults and Position. After the commit they are copied to the column store, where all statements read
 // them, and the next checkpoint removes them from the journal. The column store flushes the heap first, so the Position of the heap
 // alone decides which rows survive a crash, as it does for all other views.
 type streamStore struct {
@@ -36,8 +37,8 @@ type streamStore struct {
 // storedStream is the state of one append-only view, including the changes of the running tick.
 type storedStream struct {
 	head
-	// copied is the ordinal up to which the column store has the rows, and trimmed the ordinal up to which the journal is known not to.
-	copied, trimmed int64
+	// copied is the ordinal up to which the column store has the rows.
+	copied int64
 	// fresh are the rows after copied, unless inJournal is set: they must be read from the journal then.
 	fresh     []columnar.Extension
 	inJournal bool
@@ -49,9 +50,22 @@ type storedStream struct {
 	recalled int64
 }
 
+func newStreamStore(o *options) streamStore {
+	return streamStore{o: o, byID: map[delta.RelationID]*storedStream{}, behind: map[delta.RelationID]bool{}}
+}
+
+// storedStreams has the append-only views that the heap had at the start, until their tasks take them.
+type storedStreams struct{ byID sync.Map }
+
+// take moves a view from the storedStreams to s, if they have it.
+func (s *streamStore) take(id delta.RelationID) {
+	if st, ok := s.o.stored.byID.LoadAndDelete(id); ok {
+		s.byID[id], s.behind[id] = st.(*storedStream), true
+	}
+}
+
 // open reads the heads, and removes the rows of backfills that never became a view.
-func (s *streamStore) open(o *options) error {
-	*s = streamStore{o: o, byID: map[delta.RelationID]*storedStream{}, behind: map[delta.RelationID]bool{}}
+func (s *storedStreams) open(o *options) error {
 	o.Columnar.DeriveFrom(o.Views.Flush)
 	heads, err := readHeads(o.Views)
 	if err != nil {
@@ -77,7 +91,7 @@ func (s *streamStore) open(o *options) error {
 			return err
 		}
 		st.incomplete = oldest > max(st.copied, h.First)
-		s.byID[id], s.behind[id] = st, true
+		s.byID.Store(id, st)
 	}
 	return nil
 }
@@ -179,7 +193,7 @@ func (s *streamStore) adopt(ctx context.Context, b *heap.Batch, fill *backfill, 
 			return err
 		}
 	}
-	s.byID[id] = &storedStream{head: head{Birth: fill.since, Next: fill.staged}, copied: fill.staged, trimmed: fill.staged}
+	s.byID[id] = &storedStream{head: head{Birth: fill.since, Next: fill.staged}, copied: fill.staged}
 	return s.byID[id].write(b, id)
 }
 
@@ -234,30 +248,15 @@ func (s *streamStore) copyView(ctx context.Context, rel *catalog.Relation, st *s
 	return err
 }
 
-// copiedRows returns the ordinals up to which the column store has the rows of the views.
-func (s *streamStore) copiedRows() map[*storedStream]int64 {
-	copied := map[*storedStream]int64{}
-	for _, st := range s.byID {
-		copied[st] = st.copied
-	}
-	return copied
-}
-
-// trimJournals removes the rows from the journals that copiedRows has named at the cut of a checkpoint which is durable now.
-func (s *streamStore) trimJournals(copied map[*storedStream]int64) error {
+// noteCopied adds to copied the ordinal up to which the column store has the rows.
+func (s *streamStore) noteCopied(copied map[delta.RelationID]int64) {
 	for id, st := range s.byID {
-		if st.trimmed < copied[st] {
-			if err := s.o.Views.TrimIndex(id, entryKey(copied[st]+1)); err != nil {
-				return err
-			}
-			st.trimmed = copied[st]
-		}
+		copied[id] = st.copied
 	}
-	return nil
 }
 
-// recall adds to c the rows that a view got in a replayed tick after the newest checkpoint.
-func (s *streamStore) recall(c *tick.Changes, t *tick.Tick) error {
+// recall adds to c the rows that a view got in a replayed step after the newest checkpoint. It calls added after each entry.
+func (s *streamStore) recall(c *tick.Changes, t *step, added func() error) error {
 	st := s.byID[c.Rel.ID]
 	if st == nil {
 		return nil
@@ -267,11 +266,15 @@ func (s *streamStore) recall(c *tick.Changes, t *tick.Tick) error {
 			return errEnough
 		}
 		st.recalled = h.First
-		return eachInChunk(c.Rel, chunk, func(r row.Row) error {
+		err := eachInChunk(c.Rel, chunk, func(r row.Row) error {
 			if st.recalled++; t.From.Less(h.At) {
 				c.Add(r, 1)
 			}
 			return nil
 		})
+		if err != nil {
+			return err
+		}
+		return added()
 	})
 }

@@ -1,11 +1,8 @@
 package maintain
 
 import (
-	"slices"
-
 	"github.com/apache/arrow/go/v17/arrow"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -23,8 +20,8 @@ type tableDecoder struct {
 	decode columnar.Decoder
 }
 
-func (mt *maintainer) decoderOf(rel *catalog.Relation) *tableDecoder {
-	if d := mt.decoders[rel.ID]; d != nil && d.changes.Rel == rel {
+func (c *source) decoderOf(rel *catalog.Relation) *tableDecoder {
+	if d := c.decoders[rel.ID]; d != nil && d.changes.Rel == rel {
 		return d
 	}
 	b := row.NewBuilder(nil, rel.RowSchema())
@@ -39,26 +36,18 @@ func (mt *maintainer) decoderOf(rel *catalog.Relation) *tableDecoder {
 		}
 		return b.NewRecord(), nil
 	}}
-	if mt.decoders == nil {
-		mt.decoders = map[delta.RelationID]*tableDecoder{}
-	}
-	mt.decoders[rel.ID] = d
+	c.decoders[rel.ID] = d
 	return d
 }
 
-// decodeEdits adds to t.Deltas the edits of each table that a circuit may read in this tick.
-func (mt *maintainer) decodeEdits(t *tick.Tick) error {
-	for _, d := range t.Changed {
-		if d.Before != nil {
-			delete(mt.decoders, d.Before.ID)
-		}
-	}
+// decodeEdits adds to t.Deltas the edits of each table that a task reads.
+func (c *source) decodeEdits(t *tick.Tick) error {
 	for id, edits := range t.Edits {
 		rel, ok := t.Catalog.ByID(id)
-		if !ok || len(t.Changed) == 0 && !mt.isRead(id) {
+		if !ok || !c.isRead(id) {
 			continue
 		}
-		if err := addEdits(t, mt.decoderOf(rel).changes, edits); err != nil {
+		if err := addEdits(t, c.decoderOf(rel).changes, edits); err != nil {
 			return err
 		}
 	}
@@ -76,15 +65,9 @@ func addEdits(t *tick.Tick, c *tick.Changes, edits []heap.Edit) error {
 	return nil
 }
 
-// isRead reports whether a relation is an input of a view or of a backfill.
-func (mt *maintainer) isRead(id delta.RelationID) bool {
-	return slices.ContainsFunc(mt.views, func(v *view) bool { return slices.Contains(v.inputs, id) }) ||
-		slices.ContainsFunc(mt.backfills, func(b *backfill) bool { return slices.Contains(b.view.inputs, id) })
-}
-
 // columnEdits returns the change of a table's columns. exact says that the columns have just the rows from before the edits.
-func (mt *maintainer) columnEdits(rel *catalog.Relation, edits []heap.Edit, exact bool) columnar.RelationChange {
-	d := mt.decoderOf(rel)
+func (c *source) columnEdits(rel *catalog.Relation, edits []heap.Edit, exact bool) columnar.RelationChange {
+	d := c.decoderOf(rel)
 	return columnar.RelationChange{Relation: rel.ID, Rows: d.empty, Keys: [][]byte{}, Decode: d.decode, Edits: func(yield func(columnar.Edit) bool) {
 		for i := range edits {
 			if e := &edits[i]; !yield(columnar.Edit{Key: e.Key, Row: e.Row, New: exact && e.Old == nil}) {

@@ -6,86 +6,94 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // errStateLost stops a view that cannot be computed again. Its rows stay readable, since they may exist nowhere else.
 var errStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed from have expired, and its rows are neither groups nor events that can be continued: "+
 	"restore a backup, or copy its rows with CREATE TABLE AS and create it again")
 
-// arrangeTiers lists the streams that have a retention, and links each tier to the finer tiers that it reads.
-func (mt *maintainer) arrangeTiers() {
-	mt.time.expiring = slices.DeleteFunc(mt.catalog.WithInternal(), func(r *catalog.Relation) bool {
-		return !r.OnlyAdds() || r.Retention == 0
-	})
-	for _, v := range mt.views {
-		mt.linkFinerTiers(v)
-	}
-}
-
-// linkFinerTiers gives a view's program the programs of the inputs whose expired rows the view keeps. An input that is
-// not a running view is linked as nil.
-func (mt *maintainer) linkFinerTiers(v *view) {
+// linkFinerTiers gives a view's program the programs of the inputs whose expired rows the view keeps. An input that has stopped is linked
+// as nil.
+func (k *task) linkFinerTiers(t *step, v *view) {
 	for _, id := range v.inputs {
 		if v.broken != nil || !v.program.Keeps(id) {
 			continue
 		}
-		if finer := mt.find(id); finer != nil && finer.broken == nil {
-			v.program.StandOn(id, finer.program)
-		} else {
-			v.program.StandOn(id, nil)
+		var finer *ivm.Program
+		if in := t.outcomeOf(id); in != nil {
+			finer = in.program
 		}
+		v.program.StandOn(id, finer)
 	}
 }
 
-// findCoarser returns the running views that keep the expired rows of the view finer.
-func (mt *maintainer) findCoarser(finer *view) []*view {
-	return slices.DeleteFunc(slices.Clone(mt.views), func(v *view) bool { return v.broken != nil || !v.program.Keeps(finer.rel.ID) })
-}
-
-// prepare readies a view for being computed from its inputs.
-func (mt *maintainer) prepare(ctx context.Context, v *view) error {
-	mt.linkFinerTiers(v)
-	v.program.StartAt(mt.runningProgram)
+// prepare readies a view for being computed from its inputs at a version.
+func (t *step) prepare(ctx context.Context, v *view, at *version.Version) error {
+	t.task.linkFinerTiers(t, v)
+	v.program.StartAt(func(id delta.RelationID) map[int]int64 { return at.View(id).Exported })
 	return v.program.TakeHidden(ctx)
 }
 
-// rebase empties the circuits of the coarser tiers that read a view which was just computed, so that they are computed
-// again in the same tick. This is needed where the change of the finer view's stored rows is not enough to update them:
-// it does not show what happened to expired buckets, and partial states that should only grow may have shrunk.
-func (mt *maintainer) rebase(finer *view) {
-	defer mt.arrangeTiers()
-	changed := finer.origin == replaced || finer.origin == replacedStopped
-	if !(finer.rel.Expires() && !finer.continued || changed && finer.rel.Growing()) {
-		return
-	}
-	otherExpires := func(id delta.RelationID) bool {
-		in, ok := mt.catalog.ByID(id)
-		return ok && id != finer.rel.ID && in.Expires()
-	}
-	for _, v := range mt.findCoarser(finer) {
-		if v.synced && (v.program.Continuable() || !finer.continued && !slices.ContainsFunc(v.inputs, otherExpires)) {
-			mt.open(v, v.rel)
-			v.origin = rebased
-			if changed {
-				v.origin = replaced
-			}
-			v.missed, v.agreed, v.keepsClosed = finer.missed, finer.agreed, true
-		}
+// filled describes how a view was computed from its inputs, for readers that the change of its stored rows does not update.
+type filled struct {
+	at log.Position
+	// restarted says that an append-only view has lost all its rows.
+	restarted bool
+	// These are the view's own fields.
+	origin            origin
+	continued, missed bool
+	agreed, defined   log.Position
+}
+
+// noteFilled tells the readers that the step has computed the view, unless that is an ordinary change for them. It is not for a tier: the
+// change does not show what happened to expired buckets, and partial states that should only grow may have shrunk.
+func (t *step) noteFilled(v *view, restarted bool) {
+	f := &filled{at: t.To, restarted: restarted, origin: v.origin, continued: v.continued, missed: v.missed, agreed: v.agreed, defined: v.defined}
+	if restarted || !v.rel.AppendOnly && (v.rel.Expires() && !v.continued || f.isRedefined() && v.rel.Growing()) {
+		t.filled = f
 	}
 }
 
-// needsCheckpoint reports whether a tick changes a relation's timing options, or defines a view that might get other
-// rows if a later start computed it from its inputs. A checkpoint is written after such a tick, before its version is
-// published.
-func (mt *maintainer) needsCheckpoint(t *tick.Tick) bool {
-	return slices.ContainsFunc(t.Changed, func(d tick.Definition) bool {
-		if d.After == nil {
-			return false
-		}
-		v := mt.find(d.After.ID)
-		return d.Before != nil && d.Before.Timing != d.After.Timing ||
-			v != nil && v.broken == nil && (v.program.Windowed() || v.rel.Final || v.rel.Temporal || v.rel.KeepsRows || v.rel.AppendOnly && v.rel.Expires() || mt.catalog.Outlived(v.rel) != nil)
-	})
+func (f *filled) isRedefined() bool { return f.origin == replaced || f.origin == replacedStopped }
+
+// filledAt returns how an input was computed at the end of a step, or nil.
+func (in input) filledAt(t *step) *filled {
+	if in.outcome == nil || in.outcome.filled == nil || in.outcome.filled.at != t.To || t.From == t.To {
+		return nil
+	}
+	return in.outcome.filled
+}
+
+// followFill empties the circuit after an input was computed, so that the view is computed again in the same step. A circuit over an
+// append-only view cannot take retractions.
+func (k *task) followFill(in *catalog.Relation, f *filled) {
+	v := k.v
+	if f.restarted {
+		k.open(v.rel)
+		v.origin, v.agreed, v.defined, v.keepsClosed = replaced, f.agreed, f.defined, true
+		return
+	}
+	otherExpires := func(id delta.RelationID) bool {
+		other, ok := k.catalog.ByID(id)
+		return ok && id != in.ID && other.Expires()
+	}
+	if !v.program.Keeps(in.ID) || !v.program.Continuable() && (f.continued || slices.ContainsFunc(v.inputs, otherExpires)) {
+		return
+	}
+	k.open(v.rel)
+	v.origin, v.missed, v.agreed, v.keepsClosed = rebased, f.missed, f.agreed, true
+	if f.isRedefined() {
+		v.origin = replaced
+	}
+}
+
+// needsCheckpoint reports whether the view might get other rows if a later start computed it from its inputs.
+func (k *task) needsCheckpoint() bool {
+	v := k.v
+	return v != nil && v.broken == nil &&
+		(v.program.Windowed() || v.rel.Final || v.rel.Temporal || v.rel.KeepsRows || v.rel.AppendOnly && v.rel.Expires() || k.catalog.Outlived(v.rel) != nil)
 }

@@ -1,12 +1,12 @@
 package maintain
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -14,93 +14,130 @@ import (
 )
 
 // The time of a view is the commit time of the last append. When nothing is appended and the time alone would change a view or
-// expire rows, the view maintainer has an event appended that carries the current time.
+// expire rows, the source has an event appended that carries the current time.
 const (
-	// beatEvery is how often the view maintainer checks whether such an event is needed.
+	// beatEvery is how often the source checks whether such an event is needed.
 	beatEvery = 200 * time.Millisecond
-	// restlessPause limits the cost of a view that is recomputed whole whenever the time advances: the view maintainer first
-	// idles for this multiple of the last tick's duration.
+	// restlessPause limits the cost of a view that is recomputed whole whenever the time advances: its task first idles for this multiple
+	// of its last step's duration.
 	restlessPause = 4
 )
 
-// timekeeping is the state with which the view maintainer advances the time of views.
+// timekeeping is the state with which the source advances the time.
 type timekeeping struct {
-	moment ivm.Moment // of the current tick, or the last one
 	// expiring are the streams and append-only views with a retention, and expired is the log's time when their rows were last looked at.
 	expiring []*catalog.Relation
 	expired  time.Time
-	// viewExpirations are the current tick's expirations of append-only views. afterCut caches arrivalTime until the next shared cut.
-	viewExpirations []columnar.RelationChange
-	afterCut        int64
-	// began and ended bound the last tick by the clock.
-	began, ended time.Time
+	// arrival is frame.arrival of the current tick, or the last one.
+	arrival int64
 }
 
-// momentOf is the moment of a step to a Position, which is the end of the tick or, for a part of it, its start.
-func (mt *maintainer) momentOf(t *tick.Tick, to log.Position) ivm.Moment {
-	m := mt.time.moment
-	if to != t.To {
-		m = ivm.Moment{Now: m.Now, Partial: true, Replicated: m.Replicated}
+func (c *source) listExpiring() {
+	c.time.expiring = slices.DeleteFunc(c.catalog.WithInternal(), func(r *catalog.Relation) bool { return !r.OnlyAdds() || r.Retention == 0 })
+}
+
+// noteArrival sets the time from which the rows age that views append in a tick. The members of a cluster must expire the same rows although
+// their ticks differ, so there it is the time of the first append after the last shared cut.
+func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
+	switch {
+	case !c.o.Replicated:
+		c.time.arrival = t.Moment.Now.UnixMicro()
+	case c.time.arrival == 0:
+		c.time.arrival = cmp.Or(c.findFirstAfterCut(ctx), t.Began).UnixMicro()
+	case c.moment.Shared:
+		c.time.arrival = t.Began.UnixMicro()
 	}
-	return mt.completeMoment(m)
 }
 
-// completeMoment adds to the moment of a tick what the applier does not know.
-func (mt *maintainer) completeMoment(m ivm.Moment) ivm.Moment {
-	m.Reprieve, m.Catalog, m.Running = mt.o.Log.History().Reprieve(), mt.catalog, mt.runningProgram
-	return m
+// findFirstAfterCut returns the time of the append that follows the last shared cut before the source's Position; zero if it is unknown.
+func (c *source) findFirstAfterCut(ctx context.Context) time.Time {
+	snap, err := c.o.Views.Snapshot()
+	if err != nil {
+		return time.Time{}
+	}
+	defer func() { _ = snap.Close() }()
+	cut, _, err := snap.LastMark(c.pos)
+	if err != nil {
+		return time.Time{}
+	}
+	entries, err := c.o.Log.ReadFrom(ctx, cut, 1)
+	if err != nil || len(entries) == 0 {
+		return time.Time{}
+	}
+	return entries[0].Time
 }
 
 // beat moves the log's time if that would change something.
-func (mt *maintainer) beat(ctx context.Context) {
-	now := mt.o.Clock.Now()
+func (c *source) beat(ctx context.Context) {
+	now, s := c.o.Clock.Now(), c.o.scheduler
 	switch {
-	case mt.o.term.Load() != nil:
-		mt.cuts.wanted = mt.cuts.wanted || time.Since(mt.cuts.applied) >= idleCutEvery || mt.idle(now) && (mt.needsEmptyTick(now) || len(mt.expirable(now)) > 0)
-	case mt.o.MayFollow() || mt.o.WithoutViews || !mt.idle(now):
-	case mt.needsEmptyTick(now) || len(mt.expirations(now)) > 0:
-		mt.time.expired = time.Time{}
-		_ = mt.o.MarkTime(ctx) // a log that refuses appends has reported why, and the next beat tries again
+	case c.o.term.Load() != nil:
+		c.cuts.wanted = c.cuts.wanted || time.Since(c.cuts.applied) >= idleCutEvery || c.idle(now) && (s.needsEmptyTick(now) || len(c.expirable(now)) > 0)
+	case c.o.MayFollow() || c.o.WithoutViews || !c.idle(now):
+	case s.needsEmptyTick(now) || !s.holdsExpiry() && len(c.expirations(now)) > 0:
+		c.time.expired = time.Time{}
+		_ = c.o.MarkTime(ctx) // a log that refuses appends has reported why, and the next beat tries again
 	}
 }
 
 // idle reports whether the log's time has stood still for a beat.
-func (mt *maintainer) idle(now time.Time) bool {
-	return now.Sub(mt.time.moment.Now) >= beatEvery && mt.pos == mt.o.Log.End()
+func (c *source) idle(now time.Time) bool {
+	return now.Sub(c.moment.Now) >= beatEvery && c.pos == c.o.Log.End()
 }
 
-// needsEmptyTick reports whether a tick without rows would change a view. A view that has stopped between ticks needs a tick to be published as stopped.
-func (mt *maintainer) needsEmptyTick(now time.Time) bool {
-	rested := now.Sub(mt.time.ended) >= restlessPause*mt.time.ended.Sub(mt.time.began)
-	return len(mt.stopped) > 0 || slices.ContainsFunc(mt.views, func(v *view) bool {
-		return mt.retryDue(v, now) || v.broken == nil && (!v.synced && !v.rel.Staged() || v.program.Restless && rested || v.program.Due(now, mt.runningProgram))
-	})
-}
-
-// runningProgram is an ivm.Running.
-func (mt *maintainer) runningProgram(id delta.RelationID) *ivm.Program {
-	if v := mt.find(id); v != nil && v.synced && v.broken == nil {
-		return v.program
+// needsEmptyTick reports whether a tick without rows would change an idle view. A view that has stopped between steps needs a tick to be
+// published as stopped. Only the caller wakes tasks, and the mutex keeps claims out.
+func (s *scheduler) needsEmptyTick(now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	isIdle := func(k *task) bool { return k != nil && !k.place.Awake() && !k.place.Busy() && k.v != nil }
+	running := func(id delta.RelationID) *ivm.Program {
+		if k := s.mu.byID[id]; isIdle(k) && k.v.isRunning() {
+			return k.v.program
+		}
+		return nil
 	}
-	return nil
+	for place := range s.mu.plan.Timed() {
+		k := place.Value
+		if !isIdle(k) {
+			continue
+		}
+		if v := k.v; k.unreported || k.isRetryDue(now) ||
+			v.broken == nil && (!v.synced && !v.rel.Staged() || v.program.Restless && !time.Now().Before(k.rested) || v.program.Due(now, running)) {
+			return true
+		}
+	}
+	return false
+}
+
+// holdsExpiry reports whether a view has yet to be computed from the rows of streams, now or in a replay.
+func (s *scheduler) holdsExpiry() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for place := range s.mu.plan.Timed() {
+		if k := place.Value; !k.latest().running && k.latest().program != nil && !k.isRecomputed {
+			return true
+		}
+	}
+	return len(s.mu.unsaved) > 0
 }
 
 // expirations are the changes that remove the rows of streams which have outlived their retention at a time.
-func (mt *maintainer) expirations(now time.Time) (changes []columnar.RelationChange) {
-	for _, rel := range mt.time.expiring {
-		if until := rel.Horizon(now); !rel.Reprieved(mt.o.Log.History().Reprieve(), now) && mt.o.Columnar.Expiring(rel.ID, until) {
+func (c *source) expirations(now time.Time) (changes []columnar.RelationChange) {
+	for _, rel := range c.time.expiring {
+		if until := rel.Horizon(now); !rel.Reprieved(c.o.Log.History().Reprieve(), now) && c.o.Columnar.Expiring(rel.ID, until) {
 			changes = append(changes, columnar.RelationChange{Relation: rel.ID, Time: now.UnixMicro(), Expire: until})
 		}
 	}
 	return changes
 }
 
-// dueExpirations are the expirations of the current tick. Rows stay while a view has yet to be computed from them.
-func (mt *maintainer) dueExpirations() []columnar.RelationChange {
-	now := mt.time.moment.Now
-	if mt.o.Replicated || now.Sub(mt.time.expired) < beatEvery || mt.o.WithoutViews || slices.ContainsFunc(mt.views, func(v *view) bool { return !v.synced && v.broken == nil }) {
+// dueExpirations are the expirations of the current tick.
+func (c *source) dueExpirations() []columnar.RelationChange {
+	now := c.moment.Now
+	if c.o.Replicated || now.Sub(c.time.expired) < beatEvery || c.o.WithoutViews || c.o.scheduler.holdsExpiry() {
 		return nil
 	}
-	mt.time.expired = now
-	return mt.expirations(now)
+	c.time.expired = now
+	return c.expirations(now)
 }

@@ -30,11 +30,12 @@ func (v *view) startTiming(ctx context.Context) (_ context.Context, stop func())
 	read := func() circuit.Usage {
 		return circuit.Usage{CPU: threadTime() - cpu + time.Duration(ofWorkers.Load()), Elapsed: v.o.Clock.Now().Sub(began)}
 	}
-	if !v.beside { // a backfill keeps no other view waiting
+	if !v.beside { // nobody waits for a backfill's rows
 		f.workingSince.Store(&began)
 	}
 	return circuit.WithStopwatch(ctx, read), func() {
-		f.usage, f.steps = f.usage.Add(read()), f.steps+1
+		used := read()
+		f.usage, f.steps, f.last = f.usage.Add(used), f.steps+1, used.Elapsed
 		f.workingSince.Store(nil)
 		runtime.UnlockOSThread()
 	}

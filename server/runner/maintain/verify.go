@@ -6,7 +6,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -34,7 +33,7 @@ func (r *Views) Verify(ctx context.Context, at *version.Version, rel *catalog.Re
 			return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps what expires from %q", rel.Name, in.Name)
 		}
 	}
-	v.program.PinWatermarks(at.Watermarks[rel.ID])
+	v.program.PinWatermarks(at.View(rel.ID).Watermarks)
 	if err := v.compare(ctx, readingOf(at)); err != nil {
 		return 0, 0, err
 	}
@@ -51,24 +50,6 @@ func (r *Views) Verify(ctx context.Context, at *version.Version, rel *catalog.Re
 		return nil
 	})
 	return missing, extra, err
-}
-
-// inputWatermarks is version.Version.Watermarks.
-func (mt *maintainer) inputWatermarks() map[delta.RelationID][]int64 {
-	all := map[delta.RelationID][]int64{}
-	for _, v := range mt.views {
-		if !v.synced || v.broken != nil {
-			continue
-		}
-		watermarks := v.program.InputWatermarks()
-		if len(v.early) > 0 {
-			watermarks = v.early[0].watermarks
-		}
-		if watermarks != nil {
-			all[v.rel.ID] = watermarks
-		}
-	}
-	return all
 }
 
 // floatDigits is the number of significant digits in which two floating-point results must agree.

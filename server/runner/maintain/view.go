@@ -2,8 +2,6 @@ package maintain
 
 import (
 	"context"
-	"slices"
-	"sync"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -15,12 +13,13 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // view is the runtime state of one materialized view. Only one goroutine uses it at a time.
 type view struct {
-	// mu is held by whoever uses the view while the gate is open.
-	mu      sync.Mutex
+	// task is nil for a view that is only verified.
+	task    *task
 	o       *options
 	rel     *catalog.Relation
 	schema  *row.Schema
@@ -67,9 +66,9 @@ type view struct {
 
 	// worked estimates the working memory of recent steps.
 	worked limit.Bytes
-	// beside is set while the view is computed outside the view maintainer's goroutine, by a backfill or by Verify.
+	// beside is set for a view that serves no query: that of a backfill, or of Verify.
 	beside bool
-	// unrelieved is set once such a view has waited in vain for the view maintainer to evict state. It does not ask
+	// unrelieved is set once such a view has waited in vain for other steps to free memory. It does not ask
 	// again.
 	unrelieved bool
 	// ahead is set while the view's definition is not in the log yet.
@@ -82,16 +81,15 @@ type view struct {
 	watched *watchedStep
 	// store has the state that the circuit has evicted; nil while all of it fits into memory.
 	store *lsm.Map
-	// saved lists the pieces of the view's last checkpoint, which the next checkpoint may reuse.
-	saved pieces
-
-	// early has the view's early steps, one for each tick from the current tick on. overlay caches their changes.
-	early   []*earlyStep
-	overlay *heap.Overlay
-	// divided is the end of the last tick in which the view's change was not one delta.
-	divided log.Position
-	// deferred says that the view gets the rows of the current tick from a deferral.
-	deferred bool
+	// edition grows whenever the circuit's state may have changed.
+	edition int64
+	// state is the last result of describeState.
+	state *version.State
+	// classified is the catalog for which classify has run, and checked the program for which checkInputs has.
+	classified *catalog.Snapshot
+	checked    *ivm.Program
+	// awaitsParts is set for a second stage whose parts have not arrived yet.
+	awaitsParts bool
 
 	stepping
 	// edits is a change encoded for the heap; its keys and rows point into encoded.
@@ -104,9 +102,7 @@ type view struct {
 
 // stepping has the arguments of a view's next step, and the result of its last.
 type stepping struct {
-	// selected narrows the inputs: see route.
-	selected []selectedRows
-	// appends is countAppends of the tick. The bound on the size of a change holds for each append.
+	// appends counts the appends that have brought rows of streams. The bound on the size of a change holds for each append.
 	appends int
 
 	out    delta.Delta
@@ -136,7 +132,7 @@ func (v *view) open(o *options, rel *catalog.Relation, snap *catalog.Snapshot) *
 // reset frees the view's state and makes v a view of the definition rel that has no circuit yet.
 func (v *view) reset(o *options, rel *catalog.Relation) {
 	v.release()
-	*v = view{o: o, rel: rel, schema: rel.RowSchema(), flow: &flow{}, history: v.history, hasOrderedReader: v.hasOrderedReader,
+	*v = view{task: v.task, o: o, rel: rel, schema: rel.RowSchema(), flow: &flow{}, history: v.history, hasOrderedReader: v.hasOrderedReader,
 		account: limit.Account{Pool: o.Memory, Spared: v.history}}
 }
 
@@ -146,26 +142,16 @@ func (v *view) computes(rel *catalog.Relation) bool {
 	return v.rel.ID == rel.ID && v.rel.SameRows(rel)
 }
 
+// isRunning reports whether the view is maintained and its circuit has its state.
+func (v *view) isRunning() bool { return v.synced && v.broken == nil }
+
 // isDue reports whether the view is running and its circuit has yet to apply the tick that ends at the Position to.
 func (v *view) isDue(to log.Position) bool {
-	return v.synced && v.broken == nil && !v.hasTaken(to) && v.program.Circuit.Position().Less(to)
+	return v.isRunning() && v.program.Circuit.Position().Less(to)
 }
 
 // isRecomputed reports whether the view has no incremental form, so that each step runs its whole query.
 func (v *view) isRecomputed() bool { return v.program.Class == ivm.Recompute }
-
-// countInputRows returns the number of rows in the deltas of the view's inputs.
-func (v *view) countInputRows(deltas map[delta.RelationID]delta.Delta) (n int) {
-	for _, id := range v.inputs {
-		n += deltas[id].Len()
-	}
-	return n
-}
-
-// hasNewRows reports whether one of the view's inputs has changed, apart from its watermarks.
-func (v *view) hasNewRows(deltas map[delta.RelationID]delta.Delta) bool {
-	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return deltas[id].Len() > 0 && !ivm.IsWatermarks(id) })
-}
 
 // skip advances the view over a tick that has no rows for it, without a step. It reports false if the tick needs a step
 // nevertheless.
@@ -173,17 +159,16 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 	if !v.program.Skip(m, to) {
 		return false
 	}
-	v.worked /= 2 // as settle does
+	v.worked /= 2          // as settle does
+	if v.program.Timed() { // its state has the time
+		v.edition++
+	}
 	return true
 }
 
 // step runs the circuit on the deltas, and sets v.out and v.failed. If encode is set, it also encodes the output unless
-// that exceeds encodedAtOnce. It modifies only this view, so several views can be stepped in parallel.
+// that exceeds encodedAtOnce.
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment, encode bool) {
-	if !v.beside { // an eviction changes the account too
-		v.o.relief.begin(v)
-		defer v.o.relief.end(v)
-	}
 	v.account.ResetPeak()
 	v.inEdits = false
 	v.failed = v.runGuarded(ctx, func(ctx context.Context) (err error) {
@@ -191,7 +176,7 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 		// Steps up to the view's definition are not shared, because a member without a backfill does not take them.
 		m.Shared = m.Shared && !v.ahead && v.agreed != to
 		v.program.At(m, v.rel.Timing)
-		if v.out, err = v.program.Circuit.Step(v.withOverflow(ctx), v.selectInputs(deltas), to); err != nil || !encode || v.rel.AppendOnly {
+		if v.out, err = v.program.Circuit.Step(v.withOverflow(ctx), deltas, to); err != nil || !encode || v.rel.AppendOnly {
 			return err
 		}
 		if size := encodingBytes(v.out); size <= v.o.encodedAtOnce() {
@@ -203,6 +188,9 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 		return err
 	})
 	v.peak = v.account.Peak()
+	if v.failed == nil && (len(deltas) > 0 || v.out.Len() > 0 || v.program.Timed()) {
+		v.edition++
+	}
 }
 
 // write applies v.edits to the view's rows and indexes in the heap. It relies on each row that the circuit retracts

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,68 +13,61 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/runner/apply"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
-// options holds the runner's options, and the objects that all parts of the view maintainer share.
+// options holds the runner's options, and what the source and all tasks share.
 type options struct {
 	tick.Options
-	watch    *watchdog
-	relief   *relief
-	term     atomic.Pointer[term] // nil unless this node leads a replicated database
-	repaired bool                 // a start without views happened after the newest checkpoint
-	gate     gate
-	// earlyBytes is the memory of all early steps.
-	earlyBytes atomic.Int64
+	// replayEnd is the log's end at Open, and tablesAt the Position that the heap of tables had then. together is the highest Position of
+	// any other store. The relations cannot be queried as of an earlier tick, because one store may already hold rows of later ticks.
+	replayEnd, tablesAt, together log.Position
+	repaired                      bool // a start without views happened after the newest checkpoint
+
+	scheduler *scheduler
+	watch     *watchdog
+	mirrors   mirrors
+	routes    routes
+	merging   merging
+	stored    storedStreams
+	term      atomic.Pointer[term] // nil unless this node leads a replicated database
+	// unsavedRecords counts the records that a restart would read again. wantsCheckpoint is signaled when a definition needs a checkpoint.
+	unsavedRecords  atomic.Int64
+	wantsCheckpoint chan struct{}
 }
 
-// Views runs the view maintainer in the goroutine that calls Follow. Other goroutines reach the view maintainer through
-// its methods.
+// Views maintains the column store and the materialized views. Its methods may be called from any goroutine.
 type Views struct {
-	o          options
-	maintainer *maintainer
+	o      options
+	source *source
 	// saved is the newest checkpoint at Open, or nil.
 	saved    *manifest
 	savedDir string
 	start    log.Position
-	stores   []log.Position // the Positions of the stores at Open, ascending
-	together log.Position   // see maintainer.together
-	end      log.Position   // the log's end at Open: recovery is over once a version at it is published
-	past     past
-	ticks    chan *tick.Tick
-	taken    chan struct{}   // signaled when a tick has left the queue
-	unmerged chan *tick.Tick // has the tick that absorbQueued has taken from ticks in vain
-	queued   atomic.Int64    // the bytes of the ticks in both channels
-	shed     atomic.Int64    // how many of them have shed rows
-	rereader apply.Rereader
-	copying  sync.Mutex // guards rereader and the queued ticks while the gate is open
-	// overdrawn counts the ticks that were queued beyond the limit of bytes: see growFor.
-	overdrawn int
-	// stopping is the time of BeginStop, or nil. leftBehind is set once Send has discarded a tick.
-	stopping   atomic.Pointer[time.Time]
-	leftBehind bool
-	// opened is when Open began, and recovered is closed when a tick has first been published.
+	cuts     []log.Position
+	queue    queue
+	// opened is when Open began, and recovered is closed once a version at the log's end has all views.
 	opened    time.Time
 	recovered chan struct{}
-	declared  bool // a checkpoint is due for tick.Declared
-	// tasks run in the view maintainer's goroutine between ticks, until stopped is closed. levelTasks wait until no circuit is ahead, and
-	// levelWaiters counts their senders.
-	tasks, levelTasks chan func(context.Context)
-	levelWaiters      atomic.Int32
-	stopped           chan struct{}
+	// requests run in the source's goroutine between two ticks, until stopped is closed.
+	requests chan func(context.Context)
+	stopped  chan struct{}
+	// level is set by Stop if all views are at the source's Position.
+	level bool
 }
+
+var errStopped = errs.New(errs.Unavailable, "the views have stopped")
 
 // Open reads the Positions of the stores and of the newest checkpoint. The caller must then advance the catalog to the
 // Position that Start returns, and call Restore.
 func Open(with tick.Options) (r *Views, err error) {
-	r = &Views{o: options{Options: with, watch: newWatchdog(with.Log)}, end: with.Log.End(), ticks: make(chan *tick.Tick, maxTicks),
-		taken: make(chan struct{}, 1), unmerged: make(chan *tick.Tick, 1), stopped: make(chan struct{}),
-		tasks: make(chan func(context.Context)), levelTasks: make(chan func(context.Context))}
+	r = &Views{o: options{Options: with, watch: newWatchdog(with.Log), replayEnd: with.Log.End(), tablesAt: with.Tables.Position()},
+		queue: newQueue(), opened: time.Now(), recovered: make(chan struct{}), requests: make(chan func(context.Context)), stopped: make(chan struct{})}
 	o := &r.o
-	o.relief = newRelief(r)
-	r.rereader, r.opened, r.recovered = apply.NewRereader(&o.Options), time.Now(), make(chan struct{})
+	o.mirrors.o, o.wantsCheckpoint = o, make(chan struct{}, 1)
 	if o.Replicated {
 		o.Columnar.Align()
 	}
@@ -84,27 +77,23 @@ func Open(with tick.Options) (r *Views, err error) {
 	if r.saved, r.savedDir, err = findNewestManifest(o.FS, o.Dir); err != nil {
 		return nil, err
 	}
-	r.stores = append([]log.Position{o.Views.Position()}, o.Columnar.Positions()...)
+	stores := slices.AppendSeq(append(o.Columnar.Positions(), o.Views.Complete(), o.Views.Position()), maps.Values(o.Views.Ahead()))
 	if r.saved != nil {
 		r.start = r.saved.position()
-		r.stores = append(r.stores, r.start)
+		stores = append(stores, r.start)
 	}
 	if o.Rebuild != tick.FromLog {
-		r.start, r.declared = o.Tables.Position(), true
+		r.start = o.tablesAt
 	}
-	for _, p := range []log.Position{o.Tables.Position(), o.Columnar.DurablePosition(), cmp.Or(o.Views.Position(), r.emptyViewsAt())} {
-		if r.end.Less(p) {
-			return nil, errs.New(errs.Corrupt, "a view is at %v, past the log's end at %v: remove the data directory's views and start again", p, r.end)
-		}
-		if p.Less(r.start) {
-			r.start = p
+	for _, p := range []log.Position{o.tablesAt, o.Columnar.DurablePosition(), o.Views.Position()} {
+		if o.replayEnd.Less(p) {
+			return nil, errs.New(errs.Corrupt, "a view is at %v, past the log's end at %v: remove the data directory's views and start again", p, o.replayEnd)
 		}
 	}
-	r.together = slices.MaxFunc(r.stores, log.Position.Compare)
-	r.stores = append(r.stores, o.Tables.Position())
-	slices.SortFunc(r.stores, log.Position.Compare)
-	r.stores = slices.Compact(r.stores)
-	return r, nil
+	r.start = slices.MinFunc([]log.Position{r.start, o.tablesAt, o.Columnar.DurablePosition(), cmp.Or(o.Views.Complete(), r.emptyViewsAt())}, log.Position.Compare)
+	o.together = slices.MaxFunc(stores, log.Position.Compare)
+	r.cuts, err = o.findCuts(append(stores, o.tablesAt))
+	return r, err
 }
 
 // emptyViewsAt returns the Position from which the log must be replayed when the heap of views is empty.
@@ -119,252 +108,174 @@ func (r *Views) emptyViewsAt() log.Position {
 func (r *Views) Start() log.Position { return r.start }
 
 // Cuts returns the Positions at which the replay must end a tick, in ascending order.
-func (r *Views) Cuts() []log.Position {
-	together := r.stores[len(r.stores)-1]
-	cuts := slices.Concat(r.stores, r.o.Cuts, r.o.findRestoredCuts(together))
-	if together.Less(r.end) {
-		cuts = append(cuts, r.end) // a subscriber that got the last append before a crash resumes there
+func (r *Views) Cuts() []log.Position { return r.cuts }
+
+// findCuts returns Views.Cuts, given the Positions of all stores.
+func (o *options) findCuts(stores []log.Position) ([]log.Position, error) {
+	// Somebody may have a token of any mark. A view that has yet to pass one must stop there, or record that it has not.
+	marks, err := o.Views.MarksAfter(o.Views.Complete())
+	last := slices.MaxFunc(stores, log.Position.Compare)
+	cuts := slices.Concat(stores, marks, o.Cuts, o.findRestoredCuts(last))
+	if last.Less(o.replayEnd) {
+		cuts = append(cuts, o.replayEnd) // a subscriber that got the last append before a crash resumes there
 	}
 	slices.SortFunc(cuts, log.Position.Compare)
-	return cuts
+	return slices.Compact(cuts), err
 }
 
 // Restore compiles the views of the catalog and loads their checkpoints.
 func (r *Views) Restore() error {
 	o := &r.o
-	r.maintainer = &maintainer{o: o, pos: r.start, saved: r.start, together: r.together, replayEnd: r.end, tablesAt: o.Tables.Position(),
-		catalog: o.Catalog.Current(),
-		history: r.past.floor, changed: map[delta.RelationID]log.Position{}, retries: map[delta.RelationID]retry{}, mirrors: mirrors{o: o}}
-	r.maintainer.merging.start(o.Memory)
-	if err := r.maintainer.streams.open(o); err != nil {
+	o.merging.start(o.Memory)
+	o.scheduler = newScheduler(o)
+	r.source = newSource(o, r.start)
+	if err := o.stored.open(o); err != nil {
 		return err
 	}
-	for _, rel := range o.Catalog.Current().WithInternal() {
-		if rel.Kind == catalog.MaterializedView {
-			r.maintainer.views = append(r.maintainer.views, r.maintainer.open(new(view), rel))
+	tasks := o.scheduler.addStored(r.source.catalog, r.start)
+	for _, k := range tasks {
+		rel, _ := k.catalog.ByID(k.id)
+		k.v = &view{task: k}
+		if err := k.takeStored(k.id); err != nil {
+			return err
 		}
+		k.open(rel)
+		k.noteStart()
 	}
 	if r.saved != nil {
-		if err := r.maintainer.restore(r.saved, r.savedDir); err != nil {
+		if err := r.source.restore(r.saved, r.savedDir); err != nil {
 			return err
 		}
 	}
 	if o.Keep != nil {
 		o.Keep(r.start)
-		r.maintainer.history = func(p log.Position) log.Position { return o.Keep(r.past.floor(p)) }
 	}
-	r.maintainer.arrange()
-	r.maintainer.describe()
-	if err := r.maintainer.copyStreams(o.Stopping); err != nil {
-		return err
+	for _, k := range tasks {
+		if err := k.settleStart(); err != nil {
+			return err
+		}
 	}
-	if o.MayFollow() && r.start == r.end {
-		return r.maintainer.publishStored()
+	if o.MayFollow() && r.start == o.replayEnd {
+		return r.source.publishStored()
 	}
 	return nil
 }
 
-// publishStored publishes the first version of a start that has nothing to replay.
-func (mt *maintainer) publishStored() error {
-	m, found, err := mt.o.Views.Marked(mt.pos)
-	if err != nil {
-		return err
-	}
-	mt.time.moment.Shared = found && !m.Local || mt.o.Frozen && mt.pos == mt.o.Log.End()
-	if l, ok := mt.o.Log.(datedLog); ok {
-		mt.time.moment.Now, _ = l.TimeOf(mt.pos) // an empty log has no time
-	}
-	tables, err := mt.o.Tables.Snapshot()
-	if err != nil {
-		return err
-	}
-	return mt.publish(tables)
-}
-
-// datedLog is a log that knows the time of each append.
-type datedLog interface {
-	TimeOf(log.Position) (time.Time, error)
-}
-
-// Stop ends the view maintainer's work after Follow has returned, and discards ticks until EndOfTicks is called.
+// Stop ends all work after Follow has returned, and discards ticks until EndOfTicks is called.
 func (r *Views) Stop() {
-	r.maintainer.close()
-	close(r.stopped)
-	if len(r.unmerged) > 0 {
-		(<-r.unmerged).Release()
+	s := r.o.scheduler
+	if r.source.failed == nil && !r.source.pos.Less(r.o.replayEnd) {
+		// The last checkpoint needs all views at one Position, and saves the next start a replay.
+		patient, cancel := context.WithTimeout(context.Background(), stopPatience)
+		_ = s.await(patient, s.isLevel)
+		cancel()
 	}
-	for t := range r.ticks {
+	r.level = s.stop() && r.source.failed == nil
+	r.source.close()
+	close(r.stopped)
+	for t := range r.queue.ticks {
 		t.Release()
 	}
 }
 
-// Close writes a last checkpoint after Stop, unless a tick was interrupted, a circuit is ahead, or recovery did not finish.
+// Close writes a last checkpoint after Stop, unless a view is behind or was interrupted, or recovery did not finish.
 func (r *Views) Close() error {
 	defer func() {
-		for _, v := range r.maintainer.views {
-			v.closeStore()
+		for _, k := range r.source.closed {
+			k.v.closeStore()
 		}
 	}()
-	if r.maintainer.torn || !r.maintainer.isLevel() || r.maintainer.pos.Less(r.end) {
+	if !r.level || r.source.pos.Less(r.o.replayEnd) {
 		return nil
 	}
-	return r.maintainer.checkpoint()
+	return r.source.checkpoint()
 }
 
-// longReplay is the longest replay that the next start may have to repeat. After a longer replay a checkpoint is
-// written, so that a process that is killed again and again does not take longer to start each time.
-const longReplay = 250 * time.Millisecond
-
-// Follow runs the view maintainer. It applies ticks until EndOfTicks is called, ctx ends, or an error occurs that
-// concerns all views. Between ticks it runs tasks, and writes a checkpoint when enough time has passed or enough
-// records were applied.
-func (r *Views) Follow(ctx context.Context) error {
-	timer := time.NewTicker(r.o.CheckpointInterval)
-	defer timer.Stop()
-	beats := time.NewTicker(beatEvery)
-	defer beats.Stop()
-	cut := time.NewTimer(cutEvery)
-	defer cut.Stop()
-	began, replaying := r.o.Clock.Now(), r.maintainer.pos.Less(r.end)
-	for {
-		due, levelTasks := false, r.levelTasks
-		if !r.maintainer.isLevel() {
-			levelTasks = nil
-		}
-		select {
-		case t, ok := <-r.nextTicks():
-			if !ok {
-				return nil
-			}
-			if err := r.step(ctx, t); err != nil {
-				return err
-			}
-			if s := r.maintainer.saving; s.awaitsCut() && s.cutAt == r.maintainer.pos {
-				if err := r.unlessScarce(r.maintainer.continueCheckpoint()); err != nil {
-					return err
-				}
-			}
-			due = r.maintainer.isCheckpointDue()
-			if replaying && !r.maintainer.pos.Less(r.end) {
-				replaying = false
-				due = due || r.o.Clock.Now().Sub(began) > longReplay
-			}
-		case <-r.maintainer.saving.phaseEnded():
-			if err := r.unlessScarce(r.maintainer.continueCheckpoint()); err != nil {
-				return err
-			}
-		case task := <-r.tasks:
-			task(ctx)
-		case task := <-levelTasks:
-			task(ctx)
-		case <-beats.C:
-			r.maintainer.beat(ctx)
-			r.maintainer.endChecks(maxChecks)
-		case <-cut.C:
-		case <-timer.C:
-			r.past.note(r.o.Clock.Now(), r.maintainer.pos, r.o.Window)
-			due = true
-		case <-ctx.Done():
-			return nil
-		}
-		if wait := r.maintainer.cut(ctx); wait > 0 {
-			cut.Reset(wait)
-		}
-		if due && !r.maintainer.pos.Less(r.end) {
-			if err := r.unlessScarce(r.maintainer.beginCheckpoint()); err != nil {
-				return err
-			}
-		}
-	}
-}
-
-// unlessScarce filters the error of a checkpoint. A lack of file descriptors or disk space is reported but is not an error: the data on
-// disk is still consistent, and the next start only has more to replay.
-func (r *Views) unlessScarce(err error) error {
-	if vfs.Scarce(err) && r.o.Columnar.Stopped() == nil {
-		r.o.ReportDelay(err)
-		return nil
-	}
-	return err
-}
-
-func (r *Views) step(ctx context.Context, t *tick.Tick) error {
-	defer t.Release()
-	if err := cmp.Or(r.absorbQueued(ctx, t), t.JoinStreams()); err != nil {
-		return err
-	}
-	publishable := t.Tables != nil && !t.To.Less(r.end)
-	done, err := r.maintainer.attachPastTables(t)
-	if err != nil {
-		return err
-	}
-	defer done()
-	if r.levelWaiters.Load() == 0 && !r.declared && !r.maintainer.overfull {
-		r.maintainer.current = t
-	}
-	defer r.maintainer.endEarly()
-	if err := r.maintainer.step(ctx, t); err != nil {
-		return err
-	}
-	r.declared = r.declared || t.Declared
-	r.declared = r.declared || t.From == r.o.Split.At && !t.From.IsZero() // without a checkpoint, a restart would have to copy the parent shard again
-	if r.maintainer.canReadAt(t) && r.o.Split.Until.Less(t.To) && (r.declared || r.maintainer.needsCheckpoint(t)) {
-		r.declared = false
-		if err := r.unlessScarce(r.maintainer.checkpoint()); err != nil {
-			return err
-		}
-	}
-	if !publishable {
-		return nil
-	}
-	tables := t.Tables
-	t.Tables = nil // the version owns it now
-	if err := r.maintainer.publish(tables); err != nil {
-		return err
-	}
-	if log.Recovering(r.recovered) != nil {
-		close(r.recovered)
-	}
-	r.maintainer.beginAnnounced(ctx, t)
-	if !t.Orders.Check {
-		return nil
-	}
-	return r.maintainer.keepForCheck()
-}
-
-// do runs a task in the view maintainer's goroutine, between two ticks, when all circuits are at its Position. The task
-// receives the context of Follow; ctx only bounds the wait for the task to start.
-func (r *Views) do(ctx context.Context, task func(running context.Context) error) error {
-	r.levelWaiters.Add(1)
-	defer r.levelWaiters.Add(-1)
-	return r.submit(ctx, r.levelTasks, task)
-}
-
-// doAnyTime is do for a task that allows circuits to be ahead.
-func (r *Views) doAnyTime(ctx context.Context, task func(running context.Context) error) error {
-	return r.submit(ctx, r.tasks, task)
-}
-
-func (r *Views) submit(ctx context.Context, to chan<- func(context.Context), task func(running context.Context) error) error {
+// do runs a request in the source's goroutine, between two ticks. The request receives the context of Follow; ctx only bounds the wait for it
+// to start.
+func (r *Views) do(ctx context.Context, request func(running context.Context) error) error {
 	done := make(chan error, 1)
 	select {
-	case to <- func(running context.Context) { done <- task(running) }:
+	case r.requests <- func(running context.Context) { done <- request(running) }:
 		return <-done
 	case <-r.stopped:
-		return errs.New(errs.Unavailable, "the views have stopped")
+		return errStopped
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// Published is the Position of the newest version; zero before the first.
+// levelPatience is how long doLevel first keeps the ticks waiting.
+const levelPatience = 100 * time.Millisecond
+
+// doLevel is do for a request that needs all views at the source's Position, and idle. Ticks wait meanwhile, so it first lets slow views
+// catch up, and tries again with more patience if they have fallen behind since.
+func (r *Views) doLevel(ctx context.Context, request func() error) error {
+	s := r.o.scheduler
+	for patience, ran := levelPatience, false; ; patience *= 2 {
+		complete, err := r.o.Versions.Acquire(ctx, r.Published())
+		if err != nil {
+			return err
+		}
+		release(complete)
+		err = r.do(ctx, func(context.Context) error {
+			patient, cancel := context.WithTimeout(ctx, patience)
+			defer cancel()
+			if ran = s.await(patient, s.isLevel) == nil; !ran {
+				return nil
+			}
+			return request()
+		})
+		if ran || err != nil {
+			return err
+		}
+	}
+}
+
+// Published is the Position of the newest version, which may lack views; zero before the first.
 func (r *Views) Published() log.Position {
-	held, err := r.o.Versions.Acquire(canceled, log.Position{})
+	newest, ok := r.o.Versions.Newest()
+	if !ok {
+		return log.Position{}
+	}
+	defer release(newest)
+	return newest.Value.At
+}
+
+// Complete is the Position of the newest version that has all views; zero before the first.
+func (r *Views) Complete() log.Position {
+	complete, err := r.o.Versions.AcquireFor(canceled, views.Need{All: true})
 	if err != nil {
 		return log.Position{}
 	}
-	defer func() { _ = held.Release() }()
-	return held.Value.At
+	defer release(complete)
+	return complete.Value.At
+}
+
+// Taken returns the Position up to which the column store, and every view that is computed from a relation, have its changes.
+func (r *Views) Taken(id delta.RelationID) log.Position {
+	s := r.o.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at, seen := s.mu.newest.at, map[*task]bool{}
+	var visit func(delta.RelationID)
+	visit = func(id delta.RelationID) {
+		for place := range s.mu.plan.Readers(id) {
+			if k := place.Value; k.fill == nil && !seen[k] {
+				if seen[k] = true; place.Awake() && k.from.at.Less(at) {
+					at = k.from.at
+				}
+				visit(k.id)
+			}
+		}
+	}
+	visit(id)
+	return at
+}
+
+// Recovering reports whether the server may serve although some views have no version yet: see tick.Options.RecoveryPatience.
+func (r *Views) Recovering() bool {
+	return r.o.RecoveryPatience > 0 && log.Recovering(r.recovered) != nil
 }
 
 // canceled is a context that has already ended, for calls that must not wait.
@@ -373,3 +284,101 @@ var canceled = func() context.Context {
 	cancel()
 	return ctx
 }()
+
+// addStored adds a task for each view of the catalog at the start, and returns them in the order of s.tasks.
+func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.newest = &frame{at: at, catalog: snap}
+	s.mu.newest.moment.Replicated = s.o.Replicated
+	var tasks []*task
+	for _, rel := range snap.WithInternal() {
+		if rel.Kind == catalog.MaterializedView {
+			k := s.newTask()
+			k.id, k.catalog, k.from = rel.ID, snap, s.mu.newest
+			s.mu.byID[k.id], tasks = k, append(tasks, k)
+			s.mu.plan.SetTimed(k.place, true)
+		}
+	}
+	s.connect(tasks, snap, 1)
+	s.listTasks()
+	s.mu.newest.ordered = s.findOrdered(snap)
+	s.endGroup()
+	return *s.tasks.Load()
+}
+
+// noteStart lets the other tasks see the view's program, before the first step.
+func (k *task) noteStart() {
+	o := &outcome{rel: k.v.rel, compiled: k.v.program, broken: k.v.broken}
+	if k.v.broken == nil {
+		o.program, k.isRecomputed = k.v.program, k.v.isRecomputed()
+	}
+	k.outcomes = nil
+	k.addOutcome(o, 0)
+}
+
+// stepInPlace returns a step of an idle task that goes nowhere. The views that it reads must be idle too.
+func (k *task) stepInPlace() *step {
+	s := k.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.mu.newest
+	t := &step{task: k, frame: f, From: f.at, To: f.at, Catalog: f.catalog}
+	t.ticks.From, t.ticks.To = f.number, f.number
+	for producer := range s.mu.plan.Producers(k.place) {
+		t.inputs = append(t.inputs, input{relation: producer.Value.id, outcome: producer.Value.latest(), held: true})
+	}
+	return t
+}
+
+// settleStart describes the view after its checkpoint was loaded. It must follow the views that the view reads.
+func (k *task) settleStart() error {
+	t := k.stepInPlace()
+	k.classify(t.Catalog, t.frame.ordered)
+	k.linkFinerTiers(t, k.v)
+	o, err := k.describeOutcome(t)
+	if err != nil {
+		return err
+	}
+	k.outcomes = nil
+	k.addOutcome(o, 0)
+	k.s.mu.states[k.id] = k.describeState(o, time.Time{})
+	k.noteMemory()
+	k.describe()
+	if k.batch != nil {
+		return nil
+	}
+	return k.copyStreams(k.o.Stopping, t.To)
+}
+
+// publishStored publishes the first version of a start that has nothing to replay.
+func (c *source) publishStored() error {
+	o, s := c.o, c.o.scheduler
+	m, found, err := o.Views.Marked(c.pos)
+	if err != nil {
+		return err
+	}
+	c.moment.Shared = found && !m.Local || o.Frozen && c.pos == o.Log.End()
+	if l, ok := o.Log.(datedLog); ok {
+		c.moment.Now, _ = l.TimeOf(c.pos) // an empty log has no time
+	}
+	s.mu.newest.moment.Now = c.moment.Now
+	for _, k := range *s.tasks.Load() {
+		s.mu.states[k.id] = k.describeState(k.latest(), c.moment.Now)
+		k.resumeMirror()
+	}
+	tables, err := o.Tables.Snapshot()
+	if err != nil {
+		return err
+	}
+	v := &version.Version{At: c.pos, Time: c.moment.Now, Catalog: c.catalog, Tables: tables, Replicated: o.Replicated}
+	if _, err := s.addVersion(v, false); err != nil {
+		return errors.Join(err, tables.Close())
+	}
+	return c.publish(s.mu.last)
+}
+
+// datedLog is a log that knows the time of each append.
+type datedLog interface {
+	TimeOf(log.Position) (time.Time, error)
+}

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -19,9 +21,11 @@ const (
 	watchEvery = 200 * time.Millisecond
 	// replacePatience is how long the backfill of a replacement waits behind a step of the view that it replaces.
 	replacePatience = 5 * time.Second
-	// taskPatience is how long a task such as a backup waits behind one step.
+	// taskPatience is how long a request such as a backup waits behind one step.
 	taskPatience = 30 * time.Second
 )
+
+var errBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took more than %v to compute, and writes were waiting for it", taskPatience)
 
 // errSuperseded stops a view whose rows nobody will read again.
 var errSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
@@ -44,7 +48,7 @@ type watchdog struct {
 type watchedStep struct {
 	w   *watchdog
 	rel *catalog.Relation
-	// blocks is set while the view maintainer waits for the step.
+	// blocks is set while readers of the view wait for the step.
 	blocks bool
 	began  time.Time
 	cancel context.CancelCauseFunc
@@ -134,7 +138,7 @@ func (w *watchdog) readCatalog() error {
 	return reader.Err()
 }
 
-// findStalled returns a view that counts accepts and whose current step has blocked the view maintainer for at least
+// findStalled returns a view that counts accepts and whose current step has run for at least
 // patience. It returns nil if there is none.
 func (w *watchdog) findStalled(patience time.Duration, counts func(*catalog.Relation) bool) *catalog.Relation {
 	w.mu.Lock()
@@ -149,7 +153,7 @@ func (w *watchdog) findStalled(patience time.Duration, counts func(*catalog.Rela
 
 func everyView(*catalog.Relation) bool { return true }
 
-// interrupt cancels the steps that have blocked the view maintainer for at least patience.
+// interrupt cancels the steps that have run for at least patience.
 func (w *watchdog) interrupt(patience time.Duration, cause error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -160,7 +164,7 @@ func (w *watchdog) interrupt(patience time.Duration, cause error) {
 	}
 }
 
-// stallError ends a wait for the view maintainer when a slow step blocks it.
+// stallError ends a wait for the views when a slow step blocks it.
 type stallError struct{ err *errs.Error }
 
 func (e stallError) Error() string { return e.err.Error() }
@@ -193,9 +197,14 @@ func (w *watchdog) waitUnlessStalled(ctx context.Context, patience time.Duration
 	return err
 }
 
-// doUnlessStalled is like do, for a task that needs all stores at one Position, such as a backup. It fails when one
-// view's step has blocked the view maintainer for taskPatience, and when the server runs without views.
-func (r *Views) doUnlessStalled(ctx context.Context, task func(running context.Context) error) error {
+// doLevelUnlessStalled is doLevel with the limits of unlessStalled.
+func (r *Views) doLevelUnlessStalled(ctx context.Context, request func() error) error {
+	return r.unlessStalled(ctx, func(ctx context.Context) error { return r.doLevel(ctx, request) })
+}
+
+// unlessStalled calls wait, which needs all views at one Position, as a backup does. It fails when one view's step has run for
+// taskPatience, and when the server runs without views.
+func (r *Views) unlessStalled(ctx context.Context, wait func(context.Context) error) error {
 	if r.o.WithoutViews {
 		return errs.New(errs.Unavailable, "the server runs with --without-views, so its views are behind its tables").WithHint("Start it without that flag first.")
 	}
@@ -209,7 +218,7 @@ func (r *Views) doUnlessStalled(ctx context.Context, task func(running context.C
 			return context.Cause(ctx)
 		}
 	}
-	return r.o.watch.waitUnlessStalled(ctx, taskPatience, everyView, func(ctx context.Context) error { return r.do(ctx, task) })
+	return r.o.watch.waitUnlessStalled(ctx, taskPatience, everyView, wait)
 }
 
 // Try calls wait, which may wait for the views, on behalf of a transaction that replaces the view old. Only that

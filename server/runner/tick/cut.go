@@ -20,11 +20,6 @@ type Orders struct {
 	Expire map[delta.RelationID]int64 `json:"expire,omitempty"`
 	// Check asks the members to keep their version of the cut for a comparison.
 	Check bool `json:"check,omitempty"`
-	// Backfill is the catalog.Record of a materialized view that is about to be committed, and Old the view whose state it may reuse.
-	Backfill json.RawMessage  `json:"backfill,omitempty"`
-	Old      delta.RelationID `json:"old,omitempty"`
-	// Abandon is a view whose announced backfill has ended.
-	Abandon delta.RelationID `json:"abandon,omitempty"`
 	// Announcements move the watermarks of views over sharded streams.
 	Announcements []ivm.Announcement `json:"announcements,omitempty"`
 	// Start is set for the first cut of a leader. It is the key of the record.

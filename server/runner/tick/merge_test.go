@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// Builders reuse the buffers of a tick's pieces, while the rows that the tick and its excerpt have joined must stay as they are.
+// Builders reuse the buffers of a tick's pieces, while the rows that the tick has joined must stay as they are.
 func TestJoinedRowsOutliveLentBuffers(t *testing.T) {
 	schema := &row.Schema{Columns: []row.Column{{Name: "n", Type: row.T(row.Int8)}, {Name: "s", Type: row.T(row.Text)},
 		{Name: "some_n", Type: row.T(row.Int4)}, {Name: "some_s", Type: row.T(row.Text)}, {Name: "b", Type: row.T(row.Bool)}}}
@@ -29,19 +29,14 @@ func TestJoinedRowsOutliveLentBuffers(t *testing.T) {
 		for i := range pieces {
 			whole.Streams[1] = append(whole.Streams[1], filled(100*i, 100*i+100).Lend())
 		}
-		ticks, want := []*Tick{whole.Excerpt([]delta.RelationID{1}), whole}, filled(0, 100*pieces).NewRecord()
-		for _, one := range ticks {
-			if err := one.JoinStreams(); err != nil {
-				t.Fatal(err)
-			}
-			for range 20 {
-				filled(900, 1000).Lend()
-			}
+		if err := whole.JoinStreams(); err != nil {
+			t.Fatal(err)
 		}
-		for i, one := range ticks {
-			if !array.RecordEqual(one.Deltas[1].Rows, want) {
-				t.Errorf("%d pieces: the rows of tick %d have changed", pieces, i)
-			}
+		for range 20 {
+			filled(900, 1000).Lend()
+		}
+		if !array.RecordEqual(whole.Deltas[1].Rows, filled(0, 100*pieces).NewRecord()) {
+			t.Errorf("%d pieces: the rows have changed", pieces)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -45,8 +46,6 @@ type Options struct {
 	// Replicated says that other members apply the same log and must give the same answers. The runner then appends only through the handle
 	// that Lead gives it.
 	Replicated bool
-	// LocalLog says that the log is cheap to read twice, so that waiting ticks may shed the rows of streams.
-	LocalLog bool
 	// Frozen says that a Replicated log never grows, and ends at the same Position on all members. Its end then counts as a shared cut.
 	Frozen bool
 	// Shard is the node's, and Split says from which larger shard its stores have come.
@@ -85,12 +84,15 @@ type Options struct {
 	Memory *limit.Pool
 	// EvictAlways moves all state of views to disk after every step. It is for tests.
 	EvictAlways bool
+	// ChangeMemory is how much of the changes that wait for views stays in memory; 0: as suits Memory.
+	ChangeMemory limit.Bytes
+	// BeforeStep, unless it is nil, is called before each step of a view. It lets tests make a view slow.
+	BeforeStep func(context.Context, delta.RelationID)
 	// Sizes say when circuits divide their work; zero: as suits Memory.
 	Sizes circuit.Sizes
 	// OlderMembers reports whether checkpoints must stay readable for a release that knows no partitioned operators. It may be nil.
 	OlderMembers func() bool
-	// RecoveryPatience is how long a start keeps the tables waiting for the views. If it is not 0, the applier may also pass a backlog of
-	// produced events when somebody waits for the tables: see maintain.Views.Send. The log must then be cheap to read twice.
+	// RecoveryPatience is how long a start keeps the tables waiting for the views; 0: until they have recovered.
 	RecoveryPatience time.Duration
 	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see maintain/repair.go.
 	WithoutViews bool

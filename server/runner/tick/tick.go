@@ -1,6 +1,8 @@
 package tick
 
 import (
+	"time"
+
 	"github.com/apache/arrow/go/v17/arrow"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -16,17 +18,12 @@ import (
 // Tick is what the appends in (from, to] did.
 type Tick struct {
 	From, To log.Position
-	// Deltas has one entry per changed stream. The view maintainer adds the Edits that views read, and the changes of views.
+	// Deltas has one entry per changed stream. The Edits that views read are added later.
 	Deltas map[delta.RelationID]delta.Delta
 	// Edits has the changes of tables and rejected relations, in their order, with the rows as the heap stores them.
 	Edits map[delta.RelationID][]heap.Edit
 	// Streams has the rows of streams, in pieces, until JoinStreams moves them to Deltas. A piece may be a row.Loan, which ends then.
 	Streams map[delta.RelationID][]arrow.Record
-	// Unread counts the rows that Shed has taken from Streams. LogBytes is the size of the tick's appends.
-	Unread   map[delta.RelationID]int
-	LogBytes int
-	// UnreadEdits are the relations whose Edits ShedEdits has taken.
-	UnreadEdits []delta.RelationID
 	// Appends divides the rows of a stream's delta among the appends that brought them.
 	Appends map[delta.RelationID][]columnar.Append
 	// Large are the keyed tables whose changes are in the heap alone: too many for memory. The tick is one append.
@@ -47,14 +44,12 @@ type Tick struct {
 	Records int64
 	// Merged says that several appends have brought the rows.
 	Merged bool
-	// Produced says that some of the appends are not commits of SQL.
-	Produced bool
-	Span     Span
-	Moment   ivm.Moment
+	// Began is the time of the first append.
+	Began  time.Time
+	Span   Span
+	Moment ivm.Moment
 	// Orders are those of the shared cut at which the tick ends.
 	Orders Orders
-	// excerpt is set by Excerpt.
-	excerpt bool
 }
 
 // Loaded is a table's changes as columns, if all are inserts and the commit has brought the columns.

@@ -1,0 +1,354 @@
+package maintain
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// The stops of the schedule are the ticks whose versions are open. A version is open while anybody holds it:
+//
+//   - Readers hold the versions that they read, and views.Latest the newest.
+//   - A task that is awake holds the last version that has its view, so that there is always one to read, and the version at the end of
+//     its step.
+//   - A task holds each version that it will have to read, such as that of its definition.
+//
+// Whatever a reader waits for therefore comes to exist: the slowest of its views holds a version at which the others stop too.
+
+// held is a hold on a version; nil is none.
+type held = *views.Held[*version.Version]
+
+func release(list ...held) {
+	for _, h := range list {
+		if h != nil {
+			_ = h.Release() // it only closes snapshots
+		}
+	}
+}
+
+// frame is the end of a tick, as the steps that end there need it. The tick's changes are in the changes.Buffer.
+type frame struct {
+	number  schedule.Tick
+	at      log.Position
+	catalog *catalog.Snapshot
+	// moment has no Appends.
+	moment ivm.Moment
+	orders tick.Orders
+	// arrival is the time, in Unix microseconds, from which the rows that views append in the tick age.
+	arrival int64
+	// expirations are those of append-only views. They make the frame a boundary.
+	expirations []columnar.RelationChange
+	// ordered has the views that a final view or a temporal join reads, directly or not.
+	ordered map[delta.RelationID]bool
+	// records counts those of all ticks so far. merged is Tick.Merged.
+	records int64
+	merged  bool
+	// version is nil if the relations cannot be read at the tick, and is no hold. past says that some store is ahead of it.
+	version held
+	past    bool
+	// visit is set for a frame that repeats the Position of the frame before it.
+	visit *visit
+}
+
+// pin is a hold that lasts until a tick has been passed.
+type pin struct {
+	until schedule.Tick
+	held  held
+}
+
+// frames has the frames at which a step can end.
+type frames struct {
+	newest *frame
+	// stops are the frames whose versions were open when last looked at. Both lists are in their order.
+	stops, boundaries []*frame
+	// last is a hold on the newest version, and candidate one on the result of findStop.
+	last, candidate held
+	// pins last until all tasks have passed their ticks.
+	pins []pin
+}
+
+func findFrame(list []*frame, number schedule.Tick) (int, bool) {
+	return slices.BinarySearchFunc(list, number, func(f *frame, number schedule.Tick) int { return cmp.Compare(f.number, number) })
+}
+
+// findStop is schedule.Options.StopAfter. It holds the version, which could otherwise close before the step begins.
+func (s *scheduler) findStop(after schedule.Tick) schedule.Tick {
+	s.releaseCandidate()
+	i, _ := findFrame(s.mu.stops, after+1)
+	for _, f := range s.mu.stops[i:] {
+		if f.version.TryRetain() {
+			s.mu.candidate = f.version
+			return f.number
+		}
+	}
+	return s.mu.newest.number
+}
+
+func (s *scheduler) releaseCandidate() {
+	release(s.mu.candidate)
+	s.mu.candidate = nil
+}
+
+// endGroup makes the newest frame a boundary. The caller holds the mutex, as for all methods in this file.
+func (s *scheduler) endGroup() {
+	f := s.mu.newest
+	if n := len(s.mu.boundaries); n > 0 && s.mu.boundaries[n-1] == f {
+		return
+	}
+	s.pinForQueries(false)
+	s.mu.plan.EndGroup()
+	s.mu.boundaries = append(s.mu.boundaries, f)
+}
+
+// pinForQueries lets the views without an incremental form run their queries at the newest frame, where others depend on that: at a cut, or
+// for a reader that depends on the order of changes. Elsewhere such a view skips to the next stop.
+func (s *scheduler) pinForQueries(isCut bool) {
+	f := s.mu.newest
+	for place := range s.mu.plan.Awake() {
+		if k := place.Value; (k.isRecomputed || k.uncompiled > 0) && (isCut || f.ordered[k.id]) {
+			k.pin(f, s.mu.last)
+		}
+	}
+}
+
+// pin keeps the version of a frame open until the task has passed it. newest is a hold on that version, if the frame has one.
+func (k *task) pin(f *frame, newest held) {
+	if n := len(k.pins); f.version != nil && (n == 0 || k.pins[n-1].until != f.number) {
+		k.pins = append(k.pins, pin{f.number, newest.Retain()})
+	}
+}
+
+// advance adds a frame, and wakes the tasks that it concerns.
+func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task) {
+	places := make([]*schedule.Task[*task], len(wanted))
+	for i, k := range wanted {
+		places[i] = k.place
+	}
+	for _, place := range s.mu.plan.Advance(changed, places, func(k *task) delta.RelationID { return k.id }) {
+		k := place.Value
+		k.from, k.behindSince = s.mu.newest, f.moment.Now
+		if s.mu.last != nil && k.fill == nil {
+			k.shown = s.mu.last.Retain()
+		}
+	}
+	f.number, s.mu.newest = s.mu.plan.Newest(), f
+}
+
+// addVersion makes v the version of the newest frame. It returns the hold on the version before.
+func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, err error) {
+	v.Missing = map[delta.RelationID]struct{}{}
+	for place := range s.mu.plan.Awake() {
+		if k := place.Value; s.mu.byID[k.id] == k {
+			v.Missing[k.id] = struct{}{}
+		}
+	}
+	rows, err := s.o.Views.SnapshotAt(v.At)
+	if err != nil {
+		return nil, err
+	}
+	snapshot := s.o.Columnar.Snapshot
+	if past {
+		snapshot = s.o.Columnar.DerivedSnapshot
+	}
+	columns, err := snapshot()
+	if err != nil {
+		_ = rows.Close() // err says more
+		return nil, err
+	}
+	v.Stores, v.States, s.mu.statesShared = version.StoresOf(rows, columns), s.mu.states, true
+	s.o.mirrors.addIdle(v)
+	previous, s.mu.last = s.mu.last, s.o.Versions.Prepare(v, maps.Clone(v.Missing))
+	s.mu.newest.version = s.mu.last
+	s.mu.stops = append(slices.DeleteFunc(s.mu.stops, func(f *frame) bool { return !f.version.IsOpen() }), s.mu.newest)
+	return previous, nil
+}
+
+func (s *scheduler) setState(id delta.RelationID, state *version.State) {
+	if s.mu.states[id] == state {
+		return
+	}
+	if s.mu.statesShared {
+		s.mu.states, s.mu.statesShared = maps.Clone(s.mu.states), false
+	}
+	if state == nil {
+		delete(s.mu.states, id)
+	} else {
+		s.mu.states[id] = state
+	}
+}
+
+// prepare describes a step for its task.
+func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
+	k, end := ticks.Task.Value, s.mu.newest
+	if i, ok := findFrame(s.mu.stops, ticks.To); ok {
+		end = s.mu.stops[i]
+	} else if i, ok := findFrame(s.mu.boundaries, ticks.To); ok {
+		end = s.mu.boundaries[i]
+	}
+	t := &k.step
+	*t = step{task: k, ticks: ticks, frame: end, From: k.from.at, To: end.at, Catalog: end.catalog, inputs: t.inputs[:0],
+		Records: end.records - k.from.records, hasWritten: k.wroteAt >= ticks.To}
+	if end.version == s.mu.candidate {
+		t.version, s.mu.candidate = s.mu.candidate, nil
+	}
+	for in := range s.mu.plan.InputsOf(ticks) {
+		one := input{relation: in.Relation, held: in.Held}
+		if in.Producer != nil {
+			one.outcome = in.Producer.Value.outcomeAt(ticks.To)
+		}
+		t.inputs = append(t.inputs, one)
+	}
+	if len(k.definitions) > 0 && k.definitions[0].tick == ticks.To {
+		t.definition, k.definitions = k.definitions[0], k.definitions[1:]
+	}
+	if k.fill == nil {
+		t.isRead = s.mu.plan.IsRead(t.relation(), ticks.To)
+	}
+	return t
+}
+
+// complete makes the results of a step known. It returns the holds that have ended.
+func (s *scheduler) complete(t *step) (unused []held) {
+	k := t.task
+	if t.outcome != nil {
+		k.addOutcome(t.outcome, s.mu.plan.Passed())
+		if t.outcome.filled != nil && t.isRead && t.version != nil { // its readers may have to be computed there too
+			s.mu.pins = append(s.mu.pins, pin{t.ticks.To, t.version.Retain()})
+		}
+	}
+	if t.wrote {
+		k.wroteAt = s.mu.plan.Newest()
+	}
+	if d := t.definition; d != nil && d.before != d.id() {
+		s.setState(d.before, nil)
+	}
+	if t.state != nil {
+		s.setState(t.relation(), t.state)
+	}
+	if t.isSaved && k.unsaved == t.ticks.To {
+		s.noteSaved(k)
+	}
+	k.from, k.behindSince, k.wasSlow = t.frame, t.frame.moment.Now, time.Since(t.began) > 2*lightPatience
+	if t.wrote {
+		k.rested = time.Now().Add(restlessPause * time.Since(t.began))
+	}
+	if t.frame.moment.Shared && t.wrote {
+		k.took = [2]time.Duration{k.took[1], time.Since(t.began)}
+	}
+	s.mu.plan.SetTimed(k.place, t.timed)
+	s.mu.plan.Finish(t.ticks)
+	if t.version != nil {
+		t.announce()
+		unused, k.shown = append(unused, k.shown), t.version
+	}
+	if !k.place.Awake() {
+		unused, k.shown = append(unused, k.shown), nil
+	}
+	for ; len(k.pins) > 0 && (k.pins[0].until <= t.ticks.To || !k.place.Awake()); k.pins = k.pins[1:] {
+		unused = append(unused, k.pins[0].held)
+	}
+	k.payVisits(t.ticks.To)
+	return unused
+}
+
+// forgetPassed frees what no task needs any more, and returns the holds that have ended.
+func (s *scheduler) forgetPassed() (unused []held) {
+	before := s.mu.plan.Passed()
+	complete := s.mu.plan.Complete()
+	if complete > before {
+		s.o.merging.grow()
+	}
+	passed, _ := findFrame(s.mu.boundaries, complete+1)
+	clear(s.mu.boundaries[:passed])
+	s.mu.boundaries = s.mu.boundaries[passed:]
+	s.mu.pins = slices.DeleteFunc(s.mu.pins, func(p pin) bool {
+		if p.until <= complete {
+			unused = append(unused, p.held)
+		}
+		return p.until <= complete
+	})
+	s.changes.Trim(s.mu.plan.Consumed)
+	return unused
+}
+
+// dropVersions returns all holds, after the last step.
+func (s *scheduler) dropVersions() []held {
+	unused, pins := []held{s.mu.last}, s.mu.pins
+	for place := range s.mu.plan.Awake() {
+		k := place.Value
+		unused, pins = append(unused, k.shown), append(pins, k.pins...)
+		k.shown, k.pins = nil, nil
+	}
+	for _, p := range pins {
+		unused = append(unused, p.held)
+	}
+	s.mu.last, s.mu.pins = nil, nil
+	return unused
+}
+
+// findComplete returns the Position that all views have reached.
+func (s *scheduler) findComplete() log.Position {
+	at := s.mu.newest.at
+	for place := range s.mu.plan.Awake() {
+		if k := place.Value; k.fill == nil && k.from.at.Less(at) {
+			at = k.from.at
+		}
+	}
+	return at
+}
+
+// visit is work that each view does when it reaches a frame.
+type visit struct {
+	tick schedule.Tick
+	do   func(*task)
+	// left counts the tasks that have yet to pass the frame. done is closed when none is left.
+	left int
+	done chan struct{}
+}
+
+// beginVisit adds a frame at which the task of each view calls do.
+func (s *scheduler) beginVisit(do func(*task)) *visit {
+	v := &visit{do: do, done: make(chan struct{})}
+	s.repeatFrame(v, slices.Collect(maps.Values(s.mu.byID)))
+	v.tick = s.mu.plan.Newest()
+	for place := range s.mu.plan.Awake() { // a view that is dropped must have finished too
+		if k := place.Value; k.fill == nil {
+			k.visits = append(k.visits, v)
+			v.left++
+		}
+	}
+	if v.left == 0 {
+		close(v.done)
+	}
+	s.dispatch()
+	return v
+}
+
+// repeatFrame adds a frame without changes.
+func (s *scheduler) repeatFrame(v *visit, wanted []*task) {
+	s.endGroup()
+	before := s.mu.newest
+	s.advance(&frame{at: before.at, catalog: before.catalog, moment: before.moment, ordered: before.ordered, records: before.records, visit: v}, nil, wanted)
+	s.endGroup()
+}
+
+func (k *task) payVisits(at schedule.Tick) {
+	for ; len(k.visits) > 0 && (k.visits[0].tick <= at || !k.place.Awake()); k.visits = k.visits[1:] {
+		v := k.visits[0]
+		v.left--
+		if v.left == 0 {
+			close(v.done)
+		}
+	}
+}

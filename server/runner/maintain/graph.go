@@ -1,0 +1,191 @@
+package maintain
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// The inputs of the tasks follow from the catalog alone, so they are known before a task has reached and compiled its definition.
+
+// arrivals is the relation under which the changes.Buffer has the order of the appends to streams with a watermark. No object has its id.
+const arrivals delta.RelationID = 1<<28 - 1
+
+// definition is what one tick does to the definition of a task's view.
+type definition struct {
+	tick schedule.Tick
+	// before is the view's id before the tick, or 0 for a new view. after is nil if the view is dropped. It may have another id.
+	before delta.RelationID
+	after  *catalog.Relation
+	// fill is the backfill that was running for after, or nil.
+	fill *backfill
+}
+
+func (d *definition) id() delta.RelationID {
+	if d.after == nil {
+		return 0
+	}
+	return d.after.ID
+}
+
+// redefine adapts the tasks to the definitions of the next tick. It returns the tasks that must take that tick, and those among them whose
+// own definitions change. The caller holds the mutex, as for all methods in this file.
+func (s *scheduler) redefine(t *tick.Tick) (wanted, defined []*task) {
+	next := s.mu.plan.Newest() + 1
+	var ids []delta.RelationID
+	for _, d := range t.Changed {
+		rel := cmp.Or(d.After, d.Before)
+		for reader := range s.mu.plan.Readers(rel.ID) {
+			wanted = append(wanted, reader.Value)
+		}
+		if rel.Kind == catalog.MaterializedView && !slices.Contains(ids, rel.ID) {
+			ids = append(ids, rel.ID)
+		}
+	}
+	dropped := map[delta.RelationID]*task{}
+	for _, id := range ids {
+		if _, kept := t.Catalog.ByID(id); !kept && s.mu.byID[id] != nil {
+			dropped[id] = s.mu.byID[id]
+			delete(s.mu.byID, id)
+		}
+	}
+	for _, id := range ids {
+		rel, kept := t.Catalog.ByID(id)
+		if !kept {
+			continue
+		}
+		// A view that replaces another under a new id takes over its task, and with that its rows.
+		k := cmp.Or(s.mu.byID[id], dropped[rel.Replaces])
+		if k == nil {
+			k = s.newTask()
+		}
+		delete(dropped, k.id)
+		k.definitions = append(k.definitions, &definition{tick: next, before: k.id, after: rel, fill: s.takeBackfill(rel)})
+		k.id, s.mu.byID[id], defined = id, k, append(defined, k)
+		k.uncompiled++
+		k.unsaved, s.mu.unsaved[k] = next, struct{}{}
+	}
+	for id, k := range dropped {
+		k.definitions, defined = append(k.definitions, &definition{tick: next, before: id}), append(defined, k)
+		s.mu.plan.EndWith(k.place, next)
+		s.noteSaved(k)
+	}
+	wanted = append(wanted, defined...)
+	s.connect(wanted, t.Catalog, next)
+	if len(defined) > 0 {
+		s.listTasks()
+	}
+	return wanted, defined
+}
+
+// connect gives some tasks the inputs that their views have in a catalog, from a tick on.
+func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule.Tick) {
+	done := map[*task]bool{}
+	for _, k := range tasks {
+		if done[k] || s.mu.byID[k.id] != k {
+			continue
+		}
+		done[k] = true
+		rel, _ := snap.ByID(k.id)
+		inputs := s.inputsOf(rel, snap, appendDefinitionsRead(nil, rel, snap))
+		if n := len(k.definitions); n > 0 && k.definitions[n-1].tick == from && k.definitions[n-1].fill != nil {
+			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].fill.task.place, Held: true})
+		}
+		s.mu.plan.SetInputs(k.place, inputs)
+	}
+}
+
+// inputsOf returns the relations whose changes a view takes, and the views into whose circuits it looks. read are the
+// definitions that its query reads.
+func (s *scheduler) inputsOf(view *catalog.Relation, snap *catalog.Snapshot, read []*catalog.Relation) (inputs []schedule.Input[*task]) {
+	add := func(id delta.RelationID, held bool) {
+		in := schedule.Input[*task]{Relation: id}
+		if k := s.mu.byID[id]; k != nil {
+			in.Producer, in.Held = k.place, held
+		}
+		if i := slices.IndexFunc(inputs, func(other schedule.Input[*task]) bool { return other.Relation == id }); i >= 0 {
+			inputs[i].Held = inputs[i].Held || in.Held
+		} else if id != view.ID {
+			inputs = append(inputs, in)
+		}
+	}
+	direct := slices.Clone(read)
+	for _, id := range view.DependsOn {
+		if in, ok := snap.ByID(id); ok && in.PartOf != 0 {
+			direct = append(direct, in)
+		}
+	}
+	if partials, ok := snap.Partials(); ok && view.Staged() {
+		direct = append(direct, partials)
+	}
+	var events []*catalog.Relation
+	for _, in := range direct {
+		if in.Kind == catalog.View {
+			continue
+		}
+		add(in.ID, in.Expires() && !in.AppendOnly) // a coarser tier asks which buckets the finer tier still has
+		if in.Kind == catalog.Stream {
+			add(arrivals, false)
+		}
+		if in.OnlyAdds() {
+			events = append(events, in)
+		}
+	}
+	// A silent stream borrows the time of the view's other streams, which it finds in the circuits between them and the view.
+	for i := 0; i < len(events) && len(events) > 1 && (view.Final || len(view.EventTimes) > 0); i++ {
+		for _, in := range snap.WithSources(events[i]) {
+			if in.AppendOnly && len(in.EventTimes) > 0 {
+				add(in.ID, true)
+			}
+		}
+	}
+	return inputs
+}
+
+// listTasks renews s.tasks.
+func (s *scheduler) listTasks() {
+	var list []*task
+	listed := map[*task]bool{}
+	var add func(*task)
+	add = func(k *task) {
+		if listed[k] || s.mu.byID[k.id] != k {
+			return
+		}
+		listed[k] = true
+		for producer := range s.mu.plan.Producers(k.place) {
+			add(producer.Value)
+		}
+		list = append(list, k)
+	}
+	for _, id := range slices.Sorted(maps.Keys(s.mu.byID)) {
+		add(s.mu.byID[id])
+	}
+	for _, fill := range s.mu.backfills {
+		list = append(list, fill.task)
+	}
+	s.tasks.Store(&list)
+}
+
+// findOrdered returns frame.ordered for a catalog.
+func (s *scheduler) findOrdered(snap *catalog.Snapshot) map[delta.RelationID]bool {
+	ordered := map[delta.RelationID]bool{}
+	for _, k := range slices.Backward(*s.tasks.Load()) {
+		if rel, ok := snap.ByID(k.id); ok && (ordered[k.id] || rel.Final || rel.Temporal) {
+			for producer := range s.mu.plan.Producers(k.place) {
+				ordered[producer.Value.id] = true
+			}
+		}
+	}
+	return ordered
+}
+
+// noteSaved says that a replay no longer needs the stores as of the task's definition.
+func (s *scheduler) noteSaved(k *task) {
+	k.unsaved = 0
+	delete(s.mu.unsaved, k)
+}

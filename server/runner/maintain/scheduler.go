@@ -1,0 +1,338 @@
+package maintain
+
+import (
+	"cmp"
+	"context"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Light steps run one after the other in one goroutine, because most take less time than waking another would. Heavy steps run side by side,
+// one on each core. No step can be interrupted, so a step that has run for its patience no longer counts, and the next begins beside it.
+const (
+	lightPatience = 5 * time.Millisecond
+	heavyPatience = 100 * time.Millisecond
+	// crowdedPatience replaces heavyPatience while the running steps have taken much of the memory.
+	crowdedPatience = 2 * time.Second
+	// parallelRows is the number of rows from which a step is heavy.
+	parallelRows = 512
+)
+
+// scheduler runs the steps that a schedule.Schedule chooses. The source adds the ticks: see frames.go.
+type scheduler struct {
+	o       *options
+	changes *changes.Buffer
+	// tasks lists the tasks of the views, each after those that it reads, and then those of the backfills. The list is replaced, never changed.
+	tasks atomic.Pointer[[]*task]
+	// ctx ends the steps. Its cause is the first error that concerns all views.
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	workers sync.WaitGroup
+	// handoff reaches a worker that has nothing to do. parked counts those workers.
+	handoff chan *step
+	parked  atomic.Int32
+
+	mu struct {
+		sync.Mutex
+		plan *schedule.Schedule[*task]
+		frames
+		// byID has the task of each view in the newest catalog.
+		byID map[delta.RelationID]*task
+		// states has the State of each view after its last step. A version shares the map while statesShared is set.
+		states       map[delta.RelationID]*version.State
+		statesShared bool
+		running      []*step
+		backfills    []*backfill
+		// unsaved are the tasks with scheduled.unsaved.
+		unsaved map[*task]struct{}
+		// claims counts the claimed tasks, and starved the running steps that wait for memory.
+		claims, starved int
+		// ended is closed when a step or a claim next ends. It exists only while somebody waits for it.
+		ended chan struct{}
+		timer *time.Timer
+		// due is when the timer fires; zero if it is not set.
+		due time.Time
+		// started is set while steps may begin. torn is set once a step was interrupted, after which no checkpoint may be written.
+		started, torn bool
+	}
+}
+
+func newScheduler(o *options) *scheduler {
+	s := &scheduler{o: o, handoff: make(chan *step)}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.changes = changes.New(changes.Options{Memory: cmp.Or(int64(o.ChangeMemory), o.queueBytes()), Spill: o.Spill, Retry: o.retryScarce})
+	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, IsHeavy: s.isHeavy})
+	s.mu.byID, s.mu.states = map[delta.RelationID]*task{}, map[delta.RelationID]*version.State{}
+	s.mu.unsaved = map[*task]struct{}{}
+	s.tasks.Store(new([]*task))
+	return s
+}
+
+func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
+	k := next.Task.Value
+	if k.wasSlow || len(k.definitions) > 0 || !k.latest().running && k.latest().broken == nil {
+		return true
+	}
+	rows := 0
+	for in := range s.mu.plan.InputsOf(next) {
+		rows += s.changes.CountRows(in.Relation, next.From, next.To)
+	}
+	return rows >= parallelRows
+}
+
+// next begins a step, or returns nil if none may begin now. The caller holds the mutex.
+func (s *scheduler) next() *step {
+	if light, heavy := s.mu.plan.Waiting(); !light && !heavy || !s.mu.started {
+		return nil
+	}
+	now, patience, places := time.Now(), heavyPatience, runtime.GOMAXPROCS(0)
+	if s.o.Memory.Busy() {
+		patience, places = crowdedPatience, 1
+	}
+	light := true
+	for _, t := range s.mu.running {
+		if age := now.Sub(t.began); t.ticks.Heavy && age < patience {
+			places--
+		} else if !t.ticks.Heavy && age < lightPatience {
+			light = false
+		}
+	}
+	defer s.releaseCandidate()
+	ticks, ok := s.mu.plan.Next(light, places > 0)
+	if !ok {
+		return nil
+	}
+	t := s.prepare(ticks)
+	t.began = now
+	s.mu.running = append(s.mu.running, t)
+	return t
+}
+
+// dispatch gives each step that may begin to a worker, and sets the timer if others have to wait. The caller holds the mutex.
+func (s *scheduler) dispatch() {
+	for t := s.next(); t != nil; t = s.next() {
+		select {
+		case s.handoff <- t:
+		default:
+			s.workers.Go(func() { s.work(t) })
+		}
+	}
+	light, heavy := s.mu.plan.Waiting()
+	if !light && !heavy || !s.mu.started {
+		return
+	}
+	wait := heavyPatience / 2
+	if light {
+		wait = lightPatience
+	}
+	if due := time.Now().Add(wait); s.mu.due.IsZero() || due.Before(s.mu.due) {
+		s.mu.due = due
+		s.setTimer(wait)
+	}
+}
+
+func (s *scheduler) setTimer(wait time.Duration) {
+	if s.mu.timer != nil {
+		s.mu.timer.Reset(wait)
+		return
+	}
+	s.mu.timer = time.AfterFunc(wait, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.mu.due = time.Time{}
+		s.dispatch()
+	})
+}
+
+// work takes steps until none is left. A few workers then wait for more, because a new goroutine would first have to grow its stack.
+func (s *scheduler) work(t *step) {
+	for t != nil {
+		if t = s.finish(t, t.task.take(s.ctx, t)); t != nil {
+			continue
+		}
+		if int(s.parked.Add(1)) <= runtime.GOMAXPROCS(0) {
+			select {
+			case t = <-s.handoff:
+			case <-s.ctx.Done():
+			}
+		}
+		s.parked.Add(-1)
+	}
+}
+
+// finish ends a step, and returns the worker's next.
+func (s *scheduler) finish(t *step, err error) *step {
+	s.mu.Lock()
+	s.mu.running = slices.DeleteFunc(s.mu.running, func(other *step) bool { return other == t })
+	var unused []held
+	if err != nil {
+		s.mu.started, s.mu.torn = false, true
+		s.cancel(err)
+		unused = append(unused, t.version)
+	} else {
+		unused = s.complete(t)
+	}
+	s.noteEnded(t.task)
+	wasHeavy := t.ticks.Heavy
+	next := s.next()
+	if next == nil || wasHeavy {
+		unused = append(unused, s.forgetPassed()...)
+	}
+	s.dispatch()
+	s.mu.Unlock()
+	release(unused...)
+	s.changes.RemoveFiles()
+	return next
+}
+
+// noteEnded follows a step or a claim of a task. The caller holds the mutex.
+func (s *scheduler) noteEnded(k *task) {
+	if len(k.claimants) > 0 && s.claimLocked(k) {
+		close(k.claimants[0])
+		k.claimants = k.claimants[1:]
+	}
+	if s.mu.ended != nil {
+		close(s.mu.ended)
+		s.mu.ended = nil
+	}
+}
+
+// nextEnd returns a channel that is closed when a step or a claim next ends. The caller holds the mutex.
+func (s *scheduler) nextEnd() <-chan struct{} {
+	if s.mu.ended == nil {
+		s.mu.ended = make(chan struct{})
+	}
+	return s.mu.ended
+}
+
+// await waits until a condition holds, which is tested under the mutex.
+func (s *scheduler) await(ctx context.Context, holds func() bool) error {
+	for {
+		s.mu.Lock()
+		if holds() {
+			s.mu.Unlock()
+			return nil
+		}
+		ended := s.nextEnd()
+		s.mu.Unlock()
+		select {
+		case <-ended:
+		case <-s.ctx.Done():
+			return errStopped
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// isLevel reports whether all views are at the newest tick. The caller holds the mutex.
+func (s *scheduler) isLevel() bool {
+	for place := range s.mu.plan.Awake() {
+		if place.Value.fill == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// tryClaim makes the caller the owner of a task that is between two steps, until unclaim.
+func (s *scheduler) tryClaim(k *task) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.claimLocked(k)
+}
+
+func (s *scheduler) claimLocked(k *task) bool {
+	if s.ctx.Err() != nil || !s.mu.plan.Claim(k.place) {
+		return false
+	}
+	s.mu.claims++
+	return true
+}
+
+// claim is tryClaim that waits for the end of the task's step.
+func (s *scheduler) claim(ctx context.Context, k *task) error {
+	s.mu.Lock()
+	if s.claimLocked(k) {
+		s.mu.Unlock()
+		return nil
+	}
+	granted := make(chan struct{})
+	k.claimants = append(k.claimants, granted)
+	s.mu.Unlock()
+	var err error
+	select {
+	case <-granted:
+		return nil
+	case <-s.ctx.Done():
+		err = errStopped
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.Index(k.claimants, granted)
+	if i < 0 {
+		return nil
+	}
+	k.claimants = slices.Delete(k.claimants, i, i+1)
+	return err
+}
+
+func (s *scheduler) unclaim(k *task) {
+	timed := k.isTimed()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.claims--
+	s.mu.plan.SetTimed(k.place, timed)
+	s.mu.plan.Unclaim(k.place)
+	s.noteEnded(k)
+	s.dispatch()
+}
+
+// start lets steps begin.
+func (s *scheduler) start() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.started = true
+}
+
+// stop interrupts the steps and waits for them. It reports whether all views have reached the newest tick undisturbed.
+func (s *scheduler) stop() (level bool) {
+	s.mu.Lock()
+	s.mu.started = false
+	s.cancel(context.Canceled)
+	if s.mu.timer != nil {
+		s.mu.timer.Stop()
+	}
+	s.mu.Unlock()
+	s.workers.Wait()
+	s.mu.Lock()
+	for s.mu.claims > 0 {
+		ended := s.nextEnd()
+		s.mu.Unlock()
+		<-ended
+		s.mu.Lock()
+	}
+	level = !s.mu.torn && s.isLevel()
+	unused := s.dropVersions()
+	s.mu.Unlock()
+	release(unused...)
+	s.changes.Close()
+	return level
+}
+
+// find returns the task of a view in the newest catalog, or nil.
+func (s *scheduler) find(id delta.RelationID) *task {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.byID[id]
+}

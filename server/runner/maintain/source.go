@@ -1,0 +1,471 @@
+package maintain
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// source applies the ticks to the column store, passes their changes on to the tasks, and publishes a version for each. It belongs to the
+// goroutine that runs Views.Follow, and never waits for a view's step.
+type source struct {
+	o *options
+	// pos, catalog and moment are those of the last tick.
+	pos     log.Position
+	catalog *catalog.Snapshot
+	moment  ivm.Moment
+	// failed is set when a tick was interrupted. isReplaying is set until the source has reached the log's end at Open.
+	failed      error
+	isReplaying atomic.Bool
+	// readable counts the readable ticks of the replay.
+	readable int
+	// pending is what the tick in progress gives the tasks.
+	pending  pendingFrame
+	group    group
+	decoders map[delta.RelationID]*tableDecoder
+	// roomlessSince is when the changes.Buffer became full or last freed something; zero while it has room.
+	roomlessSince time.Time
+
+	time        timekeeping
+	cuts        cutting
+	checkpoints checkpoints
+	// checks are the versions that are kept for DigestsAt, oldest first.
+	checks []check
+	// closed are the tasks that have a view after the last step, at which isClosed is set.
+	closed   []*task
+	isClosed bool
+}
+
+// pendingFrame collects the frame of the tick in progress.
+type pendingFrame struct {
+	number      schedule.Tick
+	changed     []delta.RelationID
+	expirations []columnar.RelationChange
+}
+
+// group describes the ticks since the last boundary, which a view may take as one.
+type group struct {
+	span           tick.Span
+	records, bytes int64
+}
+
+func newSource(o *options, start log.Position) *source {
+	c := &source{o: o, pos: start, catalog: o.Catalog.Current(), decoders: map[delta.RelationID]*tableDecoder{}}
+	c.checkpoints = checkpoints{at: start, trimmed: map[delta.RelationID]int64{}, isOwed: o.Rebuild != tick.FromLog}
+	c.isReplaying.Store(start.Less(o.replayEnd))
+	c.listExpiring()
+	return c
+}
+
+// longReplay is the longest replay that the next start may have to repeat. After a longer replay a checkpoint is
+// written, so that a process that is killed again and again does not take longer to start each time.
+const longReplay = 250 * time.Millisecond
+
+// Follow runs the source and the tasks. It applies ticks until EndOfTicks is called, ctx ends, or an error occurs that concerns all views.
+func (r *Views) Follow(ctx context.Context) error {
+	c, s := r.source, r.o.scheduler
+	s.start()
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	watching.Go(func() { r.awaitRecovery(ctx) })
+	err := r.follow(ctx)
+	if s.ctx.Err() != nil {
+		err = context.Cause(s.ctx)
+	}
+	if c.failed == nil && err != nil {
+		c.failed = err
+	}
+	return err
+}
+
+func (r *Views) awaitRecovery(ctx context.Context) {
+	began, replays := r.o.Clock.Now(), r.start.Less(r.o.replayEnd)
+	complete, err := r.o.Versions.Acquire(ctx, r.o.replayEnd)
+	if err != nil {
+		return
+	}
+	release(complete)
+	close(r.recovered)
+	r.o.noteDefined(replays && r.o.Clock.Now().Sub(began) > longReplay)
+}
+
+func (r *Views) follow(ctx context.Context) error {
+	c := r.source
+	timer := time.NewTicker(r.o.CheckpointInterval)
+	defer timer.Stop()
+	beats := time.NewTicker(beatEvery)
+	defer beats.Stop()
+	cut := time.NewTimer(cutEvery)
+	defer cut.Stop()
+	for {
+		var err error
+		var poll <-chan time.Time
+		ticks, freed := r.queue.ticks, r.awaitsRoom()
+		if freed != nil {
+			ticks, poll = nil, time.After(queuePoll)
+		}
+		select {
+		case t, ok := <-ticks:
+			if !ok {
+				return nil
+			}
+			r.queue.noteTaken(t)
+			err = c.take(ctx, t)
+		case <-freed:
+			c.roomlessSince = time.Time{}
+		case <-poll:
+		case <-c.checkpoints.phaseEnded():
+			err = c.unlessScarce(c.continueCheckpoint())
+		case request := <-r.requests:
+			request(ctx)
+		case <-r.o.wantsCheckpoint:
+			c.checkpoints.isWanted = true
+		case <-beats.C:
+			c.beat(ctx)
+			c.endChecks(maxChecks)
+		case <-cut.C:
+		case <-timer.C:
+			c.checkpoints.past.note(r.o.Clock.Now(), c.pos, r.o.Window)
+			c.checkpoints.isWanted = true
+		case <-ctx.Done():
+			return nil
+		}
+		if wait := c.cut(ctx); wait > 0 {
+			cut.Reset(wait)
+		}
+		if err == nil && c.isCheckpointDue() {
+			err = c.unlessScarce(c.beginCheckpoint())
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// unlessScarce filters the error of a checkpoint. A lack of file descriptors or disk space is reported but is not an error: the data on
+// disk is still consistent, and the next start only has more to replay.
+func (c *source) unlessScarce(err error) error {
+	if vfs.Scarce(err) && c.o.Columnar.Stopped() == nil {
+		c.o.ReportDelay(err)
+		return nil
+	}
+	return err
+}
+
+// retryScarce runs a write that must not fail on a full disk. It waits for space until the runner stops.
+func (o *options) retryScarce(write func() error) error {
+	return o.Patient(o.Stopping, vfs.Scarce, write)
+}
+
+// take applies a tick, unless the source has already passed it.
+func (c *source) take(ctx context.Context, t *tick.Tick) error {
+	defer t.Release()
+	if !c.pos.Less(t.To) {
+		return nil
+	}
+	if err := c.awaitSaved(t); err != nil {
+		return err
+	}
+	size, s := tickBytes(t), c.o.scheduler
+	c.noteArrival(ctx, t)
+	if err := c.advanceHeap(t); err != nil {
+		return err
+	}
+	if err := c.split(ctx, t); err != nil {
+		return err
+	}
+	var wanted, defined []*task
+	s.mu.Lock()
+	if !c.extendGroup(t, size) {
+		s.endGroup()
+	}
+	c.pending = pendingFrame{number: s.mu.plan.Newest() + 1}
+	if len(t.Changed) > 0 {
+		wanted, defined = s.redefine(t)
+	}
+	s.mu.Unlock()
+	c.catalog, c.moment = t.Catalog, t.Moment
+	if len(t.Changed) > 0 {
+		c.noteDefinitions(t)
+	}
+	if err := c.applyChanges(ctx, t); err != nil {
+		return err
+	}
+	made, err := c.addFrame(t, wanted, defined)
+	if err != nil {
+		return err
+	}
+	defer release(made)
+	s.changes.RemoveFiles()
+	c.pos = t.To
+	c.isReplaying.Store(c.pos.Less(c.o.replayEnd))
+	c.o.unsavedRecords.Add(t.Records)
+	c.cuts.noteTick(t)
+	return c.conclude(t, made)
+}
+
+// noteDefinitions follows a change of the catalog.
+func (c *source) noteDefinitions(t *tick.Tick) {
+	for _, d := range t.Changed {
+		if d.Before != nil {
+			delete(c.decoders, d.Before.ID)
+			c.checkpoints.isWanted = c.checkpoints.isWanted || d.After != nil && d.Before.Timing != d.After.Timing
+		}
+	}
+	c.listExpiring()
+}
+
+// extendGroup reports whether a tick of some bytes may be merged with the ticks before it, as the applier could have merged their appends.
+func (c *source) extendGroup(t *tick.Tick, bytes int64) bool {
+	g := &c.group
+	fits := g.records+t.Records <= c.o.merging.limit() && g.bytes+bytes <= c.o.queueBytes()/2
+	if fits && c.o.replayEnd.Less(t.To) && g.span.Extend(t.Span, t.Moment.Now) {
+		g.records, g.bytes = g.records+t.Records, g.bytes+bytes
+		return true
+	}
+	*g = group{t.Span, t.Records, bytes}
+	return false
+}
+
+// advanceHeap moves the heap of views to the end of a tick, which no view has taken yet. Its mark says that views may be read there.
+func (c *source) advanceHeap(t *tick.Tick) error {
+	o, s := c.o, c.o.scheduler
+	if o.WithoutViews || !o.Views.Position().Less(t.To) {
+		return nil
+	}
+	b, err := o.Views.Begin(t.To)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	b.SetComplete(s.findComplete())
+	s.mu.Unlock()
+	if o.Replicated || c.isReadable(t) {
+		if err := b.Mark(heap.Mark{Local: o.Replicated && !t.Moment.Shared}); err != nil {
+			b.Discard()
+			return err
+		}
+	}
+	return b.Commit()
+}
+
+// isReadable reports whether all relations can be read as of the end of a tick. During a replay they cannot while some store is ahead.
+func (c *source) isReadable(t *tick.Tick) bool { return t.Tables != nil && !t.To.Less(c.o.together) }
+
+// applyChanges applies the changes of the tables and streams to the column store, and passes them on.
+func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
+	if err := t.JoinStreams(); err != nil {
+		return err
+	}
+	if err := c.applyParts(ctx, t); err != nil {
+		return err
+	}
+	if err := c.rebuildColumns(ctx, t); err != nil {
+		return err
+	}
+	columns := c.collectColumnChanges(t)
+	if err := c.o.retryColumnWrite(ctx, func() error { return c.o.Columnar.Apply(t.To, columns...) }); err != nil {
+		return err
+	}
+	if len(t.Moment.Appends) > 0 && c.isRead(arrivals) {
+		if err := c.o.scheduler.changes.Add(arrivals, changes.Chunk{Tick: c.pending.number, Arrivals: t.Moment.Appends}, nil); err != nil {
+			return err
+		}
+	}
+	return c.passOn(t)
+}
+
+// isRead reports whether a task needs the changes that a relation has in the tick in progress.
+func (c *source) isRead(id delta.RelationID) bool {
+	s := c.o.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.plan.IsRead(id, c.pending.number)
+}
+
+// passOn adds the changes of a tick, or of a part of it, to the changes.Buffer if tasks read them.
+func (c *source) passOn(t *tick.Tick) error {
+	if err := c.decodeEdits(t); err != nil {
+		return err
+	}
+	for id, d := range t.Deltas {
+		if d.Len() == 0 || !c.isRead(id) {
+			continue
+		}
+		d.Rows.Retain()
+		if err := c.o.scheduler.changes.Add(id, changes.Chunk{Tick: c.pending.number, Appends: len(t.Appends[id])}, changes.Deltas{id: d}); err != nil {
+			return err
+		}
+		if !slices.Contains(c.pending.changed, id) {
+			c.pending.changed = append(c.pending.changed, id)
+		}
+	}
+	return nil
+}
+
+// addFrame hands a tick to the tasks. It returns a hold on its version, or nil if it has none.
+func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err error) {
+	o, s := c.o, c.o.scheduler
+	f := &frame{at: t.To, catalog: t.Catalog, moment: t.Moment, orders: t.Orders, expirations: c.pending.expirations, merged: t.Merged,
+		past: !c.isReadable(t), arrival: c.time.arrival}
+	f.moment.Appends = nil
+	v, err := c.newVersion(t, len(defined) > 0)
+	if err != nil {
+		return nil, err
+	}
+	changed := c.pending.changed
+	for id := range t.Orders.Expire { // a view without an incremental form sees the expiration
+		changed = append(changed, id)
+	}
+	var unused []held
+	defer func() { release(unused...) }()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f.records, f.ordered = s.mu.newest.records+t.Records, s.mu.newest.ordered
+	if len(defined) > 0 {
+		f.ordered = s.findOrdered(t.Catalog)
+	}
+	for _, e := range f.expirations {
+		if k := s.mu.byID[e.Relation]; k != nil {
+			wanted = append(wanted, k)
+		}
+	}
+	s.advance(f, changed, wanted)
+	if v != nil {
+		previous, err := s.addVersion(v, f.past)
+		if err != nil {
+			return nil, errors.Join(err, v.Discard())
+		}
+		unused, made = append(unused, previous), s.mu.last.Retain()
+	}
+	// A view that has lost its state is computed as early as it can be, because it may take all earlier events for stored. At the first
+	// readable tick it may have nothing to write.
+	if !f.past && c.readable < 2 {
+		c.readable++
+		defined = append(defined, slices.Collect(s.eachAwake)...)
+	}
+	for _, k := range defined {
+		k.pin(f, s.mu.last)
+	}
+	if t.Span.Closes || !t.Span.Open || len(f.expirations) > 0 || !o.replayEnd.Less(t.From) {
+		s.pinForQueries(t.Span.Closes || t.Moment.Shared)
+		s.endGroup()
+		c.group = group{}
+	}
+	unused = append(unused, s.forgetPassed()...)
+	s.dispatch()
+	return made, nil
+}
+
+// newVersion returns the version of a tick without its Stores, and takes over the tick's Tables. In a replay, a tick that some store is
+// ahead of gets one only if it defines views: see redefinition.go.
+func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error) {
+	o := c.o
+	v := &version.Version{At: t.To, Time: t.Moment.Now, Catalog: t.Catalog, Tables: t.Tables, Replicated: o.Replicated}
+	// A rebuild from the tables may skip their changes, so it computes the views at its end. It has none that depends on its past.
+	hasPast := defines && o.Rebuild == tick.FromLog && !t.To.Less(o.Tables.UndoFloor()) && !t.To.Less(o.Views.UndoFloor())
+	if !c.isReadable(t) && !hasPast {
+		return nil, nil
+	}
+	if t.Tables != nil {
+		t.Tables = nil
+		return v, nil
+	}
+	now, err := o.Tables.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	if v.Tables, err = now.AsOf(t.To); err != nil {
+		return nil, errors.Join(err, now.Close())
+	}
+	v.Own(now)
+	return v, nil
+}
+
+// conclude publishes the version of a tick, once what a replay could not repeat is durable.
+func (c *source) conclude(t *tick.Tick, made held) error {
+	o := c.o
+	isReadable := made != nil && !t.To.Less(o.together) && !t.To.Less(o.tablesAt)
+	// Without a checkpoint, a restart would have to copy the parent shard again.
+	c.checkpoints.isOwed = c.checkpoints.isOwed || t.From == o.Split.At && !t.From.IsZero()
+	if t.Declared {
+		c.checkpoints.isWanted = true
+		if err := c.unlessScarce(errors.Join(o.Tables.Flush(), o.Columnar.Flush())); err != nil {
+			return err
+		}
+	}
+	if isReadable && c.checkpoints.isOwed && o.Split.Until.Less(t.To) {
+		c.checkpoints.isOwed = false
+		if err := c.unlessScarce(c.checkpoint()); err != nil {
+			return err
+		}
+	}
+	if !isReadable || t.To.Less(o.replayEnd) || t.To == o.tablesAt && !o.MayFollow() {
+		return nil
+	}
+	if t.Orders.Check {
+		c.checks = append(c.checks, check{made.Retain(), time.Now().Add(checkKept)})
+		c.endChecks(maxChecks)
+	}
+	return c.publish(made)
+}
+
+func (c *source) publish(made held) error {
+	if c.o.Versions.Empty() && !c.o.WithoutViews {
+		c.o.mirrors.dropOrphans(c.catalog)
+	}
+	return c.o.Versions.Publish(made, !c.o.Replicated || c.moment.Shared)
+}
+
+// close follows the last step. It releases the kept versions, abandons the backfills, and frees the memory of the views.
+func (c *source) close() {
+	if c.checkpoints.saving != nil {
+		_ = c.endCheckpoint() // the last checkpoint meets a lasting error again
+	}
+	c.checkpoints.answer(errStopped)
+	c.isClosed = true
+	c.endChecks(0)
+	s := c.o.scheduler
+	for _, k := range slices.Concat(*s.tasks.Load(), slices.Collect(s.eachAwake)) {
+		for _, d := range k.definitions {
+			_ = d.fill.discard() // the next start removes any staged rows that remain
+		}
+		if k.batch != nil {
+			k.batch.Discard()
+			k.batch = nil
+		}
+		if k.fill != nil {
+			_ = k.fill.discard()
+		} else if k.v != nil && !slices.Contains(c.closed, k) {
+			k.v.releaseMemory() // the last checkpoint still needs the view's evicted state
+			c.closed = append(c.closed, k)
+		}
+	}
+}
+
+// eachAwake yields the tasks that are awake. The caller holds the mutex, unless the scheduler has stopped.
+func (s *scheduler) eachAwake(yield func(*task) bool) {
+	for place := range s.mu.plan.Awake() {
+		if !yield(place.Value) {
+			return
+		}
+	}
+}

@@ -1,0 +1,186 @@
+package views
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// Need says which versions serve a reader. Every version has all tables and streams.
+type Need struct {
+	// At is the oldest Position that will do.
+	At delta.Position
+	// Views are the views that the version must have. It has the views that those read too. Other relations in the list are ignored.
+	Views []delta.RelationID
+	// All stands for all views.
+	All bool
+	// Shared leaves out the versions that other replicas may not have.
+	Shared bool
+}
+
+// Acquire returns the newest version at or after a Position that has all views. It therefore waits for the slowest view; a reader that knows
+// its relations uses AcquireFor.
+func (l *Latest[V]) Acquire(ctx context.Context, at delta.Position) (*Held[V], error) {
+	return l.AcquireFor(ctx, Need{At: at, All: true})
+}
+
+// AcquireFor returns the newest version that serves a need, and waits until there is one. The caller releases it.
+// Errors: Canceled when ctx ends first, Unavailable after Close.
+func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
+	for {
+		if l.Asked != nil {
+			l.Asked()
+		}
+		l.mu.Lock()
+		if l.mu.closed {
+			l.mu.Unlock()
+			return nil, errClosed
+		}
+		// first is the oldest version that will serve once it has the views. Each view arrives in the versions in their order.
+		first := l.mu.current
+		for _, h := range slices.Backward(l.mu.open) {
+			if h.Value.Position().Less(n.At) {
+				break
+			}
+			if !h.shared && n.Shared {
+				continue
+			}
+			if first = h; h.findArrival(n, false) == nil {
+				h.refs++
+				l.mu.Unlock()
+				return h, nil
+			}
+		}
+		event, expects := first.findArrival(n, true), int32(0)
+		if event == nil {
+			event, expects = channelOf(&l.mu.next), 1
+		}
+		l.mu.Unlock()
+		l.expecting.Add(expects)
+		err := await(ctx, event, n.At)
+		l.expecting.Add(-expects)
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// IsExpected reports whether a reader waits for the next version, and for no view.
+func (l *Latest[V]) IsExpected() bool { return l.expecting.Load() > 0 }
+
+var errClosed = errs.New(errs.Unavailable, "the server is stopping")
+
+func await(ctx context.Context, event <-chan struct{}, at delta.Position) error {
+	select {
+	case <-event:
+		return nil
+	case <-ctx.Done():
+		return errs.New(errs.Canceled, "waiting for the views to reach position %v: %w", at, ctx.Err())
+	}
+}
+
+func channelOf(waiters *chan struct{}) chan struct{} {
+	if *waiters == nil {
+		*waiters = make(chan struct{})
+	}
+	return *waiters
+}
+
+// somethingMissing is what findArrival returns to a caller that does not wait.
+var somethingMissing = make(chan struct{})
+
+// findArrival returns nil if the version has the views of a need, or if there is no version. For a caller that waits, it otherwise returns a
+// channel that is closed when that may have changed.
+func (h *Held[V]) findArrival(n Need, waits bool) chan struct{} {
+	if h == nil || len(h.missing) == 0 {
+		return nil
+	}
+	i := slices.IndexFunc(n.Views, func(id delta.RelationID) bool { _, missing := h.missing[id]; return missing })
+	m := &h.latest.mu
+	switch {
+	case i < 0 && !n.All:
+		return nil
+	case !waits:
+		return somethingMissing
+	case n.All:
+		return channelOf(&m.completed)
+	}
+	if m.arrived == nil {
+		m.arrived = map[delta.RelationID]chan struct{}{}
+	}
+	if m.arrived[n.Views[i]] == nil {
+		m.arrived[n.Views[i]] = make(chan struct{})
+	}
+	return m.arrived[n.Views[i]]
+}
+
+// Await waits until the version has some views. No view passes a version that is held. Errors: those of AcquireFor.
+func (h *Held[V]) Await(ctx context.Context, views ...delta.RelationID) error {
+	return h.await(ctx, Need{Views: views})
+}
+
+// AwaitAll is Await for all views.
+func (h *Held[V]) AwaitAll(ctx context.Context) error { return h.await(ctx, Need{All: true}) }
+
+func (h *Held[V]) await(ctx context.Context, n Need) error {
+	for {
+		h.latest.mu.Lock()
+		event, closed := h.findArrival(n, true), h.latest.mu.closed
+		h.latest.mu.Unlock()
+		switch {
+		case event == nil:
+			return nil
+		case closed:
+			return errClosed
+		}
+		if err := await(ctx, event, h.Value.Position()); err != nil {
+			return err
+		}
+	}
+}
+
+// Has reports whether Await would return at once.
+func (h *Held[V]) Has(views ...delta.RelationID) bool {
+	h.latest.mu.Lock()
+	defer h.latest.mu.Unlock()
+	return h.findArrival(Need{Views: views}, false) == nil
+}
+
+// AcquireAt is AcquireFor that prefers the version at exactly the need's Position, if that is still open.
+func (l *Latest[V]) AcquireAt(ctx context.Context, n Need) (*Held[V], error) {
+	newest, err := l.AcquireFor(ctx, Need{At: n.At, Shared: n.Shared})
+	if err != nil {
+		return nil, err
+	}
+	found := newest
+	l.mu.Lock()
+	if i := slices.IndexFunc(l.mu.open, func(h *Held[V]) bool { return h.Value.Position() == n.At && (h.shared || !n.Shared) }); i >= 0 {
+		found = l.mu.open[i]
+	}
+	found.refs++
+	l.mu.Unlock()
+	err = newest.Release()
+	if err == nil {
+		err = found.await(ctx, n)
+	}
+	if err != nil {
+		_ = found.Release() // err says more
+		return nil, err
+	}
+	return found, nil
+}
+
+// NewestWith returns the newest version that has some views, without waiting. ok is false before the first such version and after Close.
+func (l *Latest[V]) NewestWith(views ...delta.RelationID) (_ *Held[V], ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, h := range slices.Backward(l.mu.open) {
+		if !l.mu.closed && h.findArrival(Need{Views: views}, false) == nil {
+			h.refs++
+			return h, true
+		}
+	}
+	return nil, false
+}

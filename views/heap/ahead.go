@@ -1,0 +1,176 @@
+package heap
+
+import (
+	"errors"
+	"maps"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// The relations of a store may advance separately. A batch of Begin then only moves the store's Position, which no relation is beyond, and
+// says which Position all relations have reached. A batch of BeginFor writes some relations, together with their own Position. A relation
+// is at the later of its own Position and that of all, so a relation that does not change needs no write.
+
+func later(a, b delta.Position) delta.Position {
+	if a.Less(b) {
+		return b
+	}
+	return a
+}
+
+// BeginFor starts a batch that brings some relations to pos, which must not be above the store's Position. Such batches may be open side by
+// side, and beside one of Begin, if they write different keys.
+func (s *Store) BeginFor(pos delta.Position, owners ...delta.RelationID) (*Batch, error) {
+	s.mu.RLock()
+	failed := s.mu.failed
+	s.mu.RUnlock()
+	if failed != nil {
+		return nil, failed
+	}
+	b := s.newBatch(pos)
+	b.owners = owners
+	return b, nil
+}
+
+// SetComplete says that all relations have reached pos, and not necessarily the batch's own Position.
+func (b *Batch) SetComplete(pos delta.Position) { b.complete = &pos }
+
+// SetComplete is Batch.SetComplete between the batches of Begin.
+func (s *Store) SetComplete(pos delta.Position) error {
+	s.files.committing.Lock()
+	defer s.files.committing.Unlock()
+	if !s.Complete().Less(pos) {
+		return nil
+	}
+	out := s.db.NewBatch()
+	defer func() { _ = out.Close() }()
+	err := out.Set(metaPosition, pos.AppendBinary(nil), nil)
+	if err == nil {
+		err = s.apply(out)
+	}
+	if err != nil {
+		return wrap("commit", err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.complete = pos
+	return nil
+}
+
+// Complete returns the Position that all relations have reached.
+func (s *Store) Complete() delta.Position {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.mu.complete
+}
+
+// PositionOf returns the Position that one relation has reached.
+func (s *Store) PositionOf(rel delta.RelationID) delta.Position {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return later(s.mu.complete, s.mu.ahead[rel])
+}
+
+// Ahead returns the Positions of the relations that are beyond Complete.
+func (s *Store) Ahead() map[delta.RelationID]delta.Position {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	ahead := maps.Clone(s.mu.ahead)
+	maps.DeleteFunc(ahead, func(_ delta.RelationID, pos delta.Position) bool { return !s.mu.complete.Less(pos) })
+	return ahead
+}
+
+// SnapshotAt is Snapshot for a reader of relations that are at pos.
+func (s *Store) SnapshotAt(pos delta.Position) (*Snapshot, error) {
+	snap, err := s.Snapshot()
+	if err == nil {
+		snap.pos = pos
+	}
+	return snap, err
+}
+
+// ChangedSince reports whether a relation may have changes after a Position.
+func (s *Store) ChangedSince(rel delta.RelationID, pos delta.Position) bool {
+	return !s.unchanged(rel, pos, pos)
+}
+
+func (b *Batch) sealPosition() (err error) {
+	pos := b.pos.AppendBinary(nil)
+	for _, rel := range b.owners {
+		err = errors.Join(err, b.b.Set(metaKey(metaAhead, rel), pos, nil))
+	}
+	switch {
+	case b.owners != nil:
+		return err
+	case b.complete == nil:
+		return b.b.Set(metaPosition, pos, nil)
+	}
+	complete := later(*b.complete, b.store.Complete())
+	return errors.Join(b.b.Set(metaNewest, pos, nil), b.b.Set(metaPosition, complete.AppendBinary(nil), nil))
+}
+
+// notePosition follows a commit. The caller holds the store's mutex.
+func (b *Batch) notePosition() {
+	s := b.store
+	for _, rel := range b.owners {
+		s.mu.ahead[rel] = b.pos
+	}
+	if b.owners != nil {
+		return
+	}
+	s.settled.Store(new(b.pos))
+	s.mu.position = b.pos
+	if b.complete == nil {
+		s.mu.complete = b.pos
+	} else {
+		s.mu.complete = later(s.mu.complete, *b.complete)
+	}
+}
+
+// orderIngest keeps a spilled batch of BeginFor from becoming durable before the earlier batches. Pebble flushes its memtables first only if
+// they share a key with the ingested files. For the batches of Begin, the Position is that key.
+func (b *Batch) orderIngest() error {
+	if b.owners == nil {
+		return nil
+	}
+	out := b.store.db.NewBatch()
+	defer func() { _ = out.Close() }()
+	if err := errors.Join(b.b.Delete(metaAhead, nil), out.Delete(metaAhead, nil)); err != nil {
+		return err
+	}
+	return b.store.apply(out)
+}
+
+// pruneAhead removes the own Positions of relations that all have passed, so that those of dropped relations do not stay.
+func (b *Batch) pruneAhead(floor delta.Position) (err error) {
+	s := b.store
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for rel, pos := range s.mu.ahead {
+		if _, exists := s.mu.stats[rel]; !exists && pos.Less(floor) && pos.Less(s.mu.complete) {
+			err = errors.Join(err, b.b.Delete(metaKey(metaAhead, rel), nil))
+			delete(s.mu.ahead, rel)
+		}
+	}
+	return err
+}
+
+func (s *Store) loadAhead() error {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaAhead, UpperBound: []byte{spaceMeta, metaAhead[1] + 1}})
+	if err != nil {
+		return wrap("open", err)
+	}
+	defer it.Close()
+	for it.First(); it.Valid(); it.Next() {
+		rel, err := relationOf(it.Key()[1:])
+		if err != nil {
+			return err
+		}
+		if s.mu.ahead[rel], err = delta.DecodePosition(it.Value()); err != nil {
+			return err
+		}
+	}
+	return wrap("open", it.Error())
+}

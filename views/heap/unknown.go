@@ -1,0 +1,149 @@
+package heap
+
+import (
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// A relation that advances by itself may pass marks without stopping at them, or be out of date for a while. Each such interval is stored as
+// an undo record of a relation that does not exist, under the Position of its end, so that it is removed with the rest of that past.
+
+func unknownOf(rel delta.RelationID) delta.RelationID { return rel | 1<<29 }
+
+// openEnd is the end of an interval that still lasts.
+var openEnd = delta.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64 - 1}
+
+// Unknown is an interval in which the undo records do not give a relation's rows.
+type Unknown struct {
+	// After is the last Position before the interval.
+	After delta.Position
+	Cause Cause
+}
+
+// Cause says why rows are unknown. A greater Cause is a worse one.
+type Cause uint8
+
+const (
+	// Passed: the changes of the interval are stored at its end.
+	Passed Cause = 1 + iota
+	// Stale: the relation was computed from one that was out of date.
+	Stale
+	// Lost: the relation was not maintained, and what it was computed with is lost.
+	Lost
+)
+
+func (u Unknown) encode() []byte { return append(u.After.AppendBinary([]byte{1}), byte(u.Cause)) }
+
+func decodeUnknown(b []byte) (u Unknown, err error) {
+	if len(b) != delta.PositionSize+2 {
+		return u, errs.New(errs.Corrupt, "heap: the record of an unknown interval has %d bytes", len(b))
+	}
+	u.Cause = Cause(b[len(b)-1])
+	u.After, err = delta.DecodePosition(b[1:])
+	return u, err
+}
+
+// NoteUnknown records an interval that ends before the batch's Position.
+func (b *Batch) NoteUnknown(rel delta.RelationID, u Unknown) error {
+	return b.putUnknown(rel, b.pos, u)
+}
+
+// BeginUnknown records an interval that lasts until EndUnknown.
+func (b *Batch) BeginUnknown(rel delta.RelationID, u Unknown) error {
+	return b.putUnknown(rel, openEnd, u)
+}
+
+// EndUnknown ends the interval u, which BeginUnknown has recorded, before the batch's Position.
+func (b *Batch) EndUnknown(rel delta.RelationID, u Unknown) error {
+	if err := b.fail(b.b.Delete(appendUndoKey(nil, unknownOf(rel), openEnd, nil), nil)); err != nil {
+		return err
+	}
+	return b.NoteUnknown(rel, u)
+}
+
+func (b *Batch) putUnknown(rel delta.RelationID, end delta.Position, u Unknown) error {
+	b.undo++
+	b.undone[unknownOf(rel)] = struct{}{}
+	return b.fail(b.b.Set(appendUndoKey(nil, unknownOf(rel), end, nil), u.encode(), nil))
+}
+
+// DropUnknown removes all intervals of a relation.
+func (b *Batch) DropUnknown(rel delta.RelationID) error {
+	lo, hi := bounds(spaceUndo, unknownOf(rel), nil, nil)
+	return b.fail(b.b.DeleteRange(lo, hi, nil))
+}
+
+// LastingUnknown returns the interval that BeginUnknown has recorded and that has not ended, or nil.
+func (s *Store) LastingUnknown(rel delta.RelationID) (*Unknown, error) {
+	value, found, err := s.get(nil, appendUndoKey(nil, unknownOf(rel), openEnd, nil))
+	if !found {
+		return nil, err
+	}
+	u, err := decodeUnknown(value)
+	return &u, err
+}
+
+// FindUnknown returns the interval that has the mark m, which is at pos. It returns nil if the relation's rows are known there.
+func (s *Store) FindUnknown(rel delta.RelationID, pos delta.Position, m Mark) (*Unknown, error) {
+	return findUnknown(s.db, rel, pos, m)
+}
+
+// FindUnknown is Store.FindUnknown as of the snapshot.
+func (s *Snapshot) FindUnknown(rel delta.RelationID, pos delta.Position, m Mark) (*Unknown, error) {
+	return findUnknown(s.s, rel, pos, m)
+}
+
+func findUnknown(g getter, rel delta.RelationID, pos delta.Position, m Mark) (_ *Unknown, err error) {
+	if slices.Contains(m.Stale, rel) {
+		return &Unknown{Cause: Lost}, nil
+	}
+	_, hi := bounds(spaceUndo, unknownOf(rel), nil, nil)
+	it, err := g.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, unknownOf(rel), after(pos), nil), UpperBound: hi})
+	if err != nil {
+		return nil, wrap("read marks", err)
+	}
+	defer func() { err = errors.Join(err, wrap("read marks", it.Close())) }()
+	if !it.First() {
+		return nil, nil
+	}
+	u, err := decodeUnknown(it.Value())
+	if err != nil || !u.After.Less(pos) {
+		return nil, err
+	}
+	return &u, nil
+}
+
+// WasLost reports whether a relation has an interval with the Cause Lost that ends after pos.
+func (s *Store) WasLost(rel delta.RelationID, pos delta.Position) (lost bool, err error) {
+	_, hi := bounds(spaceUndo, unknownOf(rel), nil, nil)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, unknownOf(rel), after(pos), nil), UpperBound: hi})
+	if err != nil {
+		return false, wrap("read marks", err)
+	}
+	for ok := it.First(); ok && err == nil && !lost; ok = it.Next() {
+		var u Unknown
+		u, err = decodeUnknown(it.Value())
+		lost = u.Cause == Lost
+	}
+	return lost, errors.Join(err, wrap("read marks", it.Close()))
+}
+
+// MarksAfter returns the Positions of all marks after pos.
+func (s *Store) MarksAfter(pos delta.Position) (list []delta.Position, err error) {
+	_, hi := bounds(spaceUndo, marks, nil, nil)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, marks, after(pos), nil), UpperBound: hi})
+	if err != nil {
+		return nil, wrap("read marks", err)
+	}
+	for ok := it.First(); ok && err == nil; ok = it.Next() {
+		pos, _, _, err = splitUndo(it.Key(), []byte{0})
+		list = append(list, pos)
+	}
+	return list, errors.Join(err, wrap("read marks", it.Close()))
+}

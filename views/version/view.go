@@ -1,0 +1,148 @@
+package version
+
+import (
+	"sync/atomic"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// State is what is known of a materialized view at a Position, apart from its rows.
+type State struct {
+	// Changed is the Position of the view's last change, so that what was made of its rows can be kept until then. It is zero if the view
+	// has not changed since the server started.
+	Changed log.Position
+	// Broken says why the view has stopped following. Readable says that its rows may be read all the same, because they exist nowhere else.
+	Broken   error
+	Readable bool
+	// Closing is what this shard has seen, for a sharded view that waits for a watermark.
+	Closing Closing
+	// Watermarks are those of the inputs of a view with final rows, and Exported those of its own event-time columns.
+	Watermarks []int64
+	Exported   map[int]int64
+}
+
+// View is a materialized view in a version.
+type View struct {
+	*State
+	Stores
+}
+
+// Rows returns the snapshot that has the view's rows, indexes and faults. It may have other views at other Positions.
+func (v View) Rows() *heap.Snapshot { return v.heap }
+
+var (
+	unchanged  = &State{}
+	notArrived = &State{Broken: errs.New(errs.Internal, "the view is read in a version that does not have it yet")}
+)
+
+// View returns a materialized view. For any other relation the result has the zero State.
+func (v *Version) View(id delta.RelationID) View {
+	if v.Of != nil {
+		return v.pastView(id)
+	}
+	if _, missing := v.Missing[id]; !missing {
+		if state, ok := v.States[id]; ok {
+			return View{state, v.Stores}
+		}
+		return View{unchanged, v.Stores}
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if view, ok := v.mu.arrived[id]; ok {
+		return view
+	}
+	return View{notArrived, v.Stores}
+}
+
+func (v *Version) pastView(id delta.RelationID) View {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if view, ok := v.mu.arrived[id]; ok {
+		return view
+	}
+	view := v.Of.Value.View(id)
+	if view.State == notArrived {
+		return view
+	}
+	view.State = &State{Broken: view.Broken, Readable: view.Readable}
+	if past, err := view.heap.AsOf(v.At); err != nil {
+		view.Broken, view.Readable = err, false
+	} else {
+		view.heap = past
+	}
+	v.keep(id, view)
+	return view
+}
+
+func (v *Version) keep(id delta.RelationID, view View) {
+	if v.mu.arrived == nil {
+		v.mu.arrived = make(map[delta.RelationID]View, len(v.Missing))
+	}
+	v.mu.arrived[id] = view
+}
+
+// Add adds a missing view, and takes over the snapshots of own. The version's own snapshots stand in for those that own lacks.
+func (v *Version) Add(id delta.RelationID, state *State, own Stores) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	view := View{state, v.Stores}
+	if own.heap != nil {
+		view.heap, v.mu.owned = own.heap, append(v.mu.owned, own.heap)
+	}
+	if own.columns != nil {
+		view.columns, v.mu.owned = own.columns, append(v.mu.owned, own.columns)
+	}
+	v.keep(id, view)
+}
+
+// mirror is a view that the version also has as columns.
+type mirror struct {
+	snapshot *columnar.Snapshot
+	read     *atomic.Bool
+}
+
+// AddMirror takes over a snapshot that has a view's rows as of the version. Each call of Mirror for the view sets read.
+func (v *Version) AddMirror(id delta.RelationID, snapshot *columnar.Snapshot, read *atomic.Bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.mu.mirrors == nil {
+		v.mu.mirrors = map[delta.RelationID]mirror{}
+	}
+	v.mu.mirrors[id], v.mu.owned = mirror{snapshot, read}, append(v.mu.owned, snapshot)
+}
+
+// Mirror returns a view's columns, if the version has them.
+func (v *Version) Mirror(id delta.RelationID) (*columnar.Relation, bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	found, ok := v.mu.mirrors[id]
+	if !ok {
+		return nil, false
+	}
+	found.read.Store(true)
+	return found.snapshot.Relation(id)
+}
+
+// IDs returns the ids of the materialized views among some relations, for a views.Need.
+func IDs(relations ...*catalog.Relation) (ids []delta.RelationID) {
+	for _, rel := range relations {
+		if rel.Kind == catalog.MaterializedView {
+			ids = append(ids, rel.ID)
+		}
+	}
+	return ids
+}
+
+// Inspect calls fn with the newest version that has a relation, if there is one. It is for reports, which must not wait for a slow view.
+func Inspect(l *views.Latest[*Version], rel *catalog.Relation, fn func(*Version)) {
+	if held, ok := l.NewestWith(rel.ID); ok {
+		defer func() { _ = held.Release() }() // it only closes snapshots
+		fn(held.Value)
+	}
+}
