@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/views"
 )
 
 func TestMain(m *testing.M) { nodetest.Main(m) }
@@ -246,7 +247,13 @@ func TestHistoryIsKeptUntilItIsSent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return p.Keep(s.Log.End())
+		var holders views.Holders
+		p.RegisterHolds(&holders)
+		at, isHeld := holders.Floor(views.UndoRecords, 0)
+		if !isHeld {
+			t.Fatal("the publication holds no undo records")
+		}
+		return at
 	}
 	if nodetest.Exec(t, c, "INSERT INTO t VALUES (1)"); floor() != created {
 		t.Errorf("history is kept from %v, want %v", floor(), created)

@@ -29,8 +29,6 @@ const (
 	lookEvery = 50 * time.Millisecond
 	// firstPause and longestPause bound the wait before a failed writer or sender starts again.
 	firstPause, longestPause = 100 * time.Millisecond, 10 * time.Second
-	// pinHolder is the name under which the log keeps the records of published streams.
-	pinHolder = "publications"
 )
 
 // Log is a log that tells when an append was made.
@@ -120,74 +118,6 @@ func (p *Publisher) Cuts() (cuts []log.Position) {
 		cuts = append(cuts, e.Place.After, e.Place.Within)
 	}
 	return cuts
-}
-
-// Keep lowers the Position down to which the heaps keep their history to what publications need, and pins the log for published streams.
-func (p *Publisher) Keep(floor log.Position) log.Position {
-	p.follow()
-	floor, streams := p.places(floor)
-	if len(streams) == 0 {
-		p.o.Log.Unpin(pinHolder)
-	} else {
-		_ = p.o.Log.Pin(pinHolder, slices.MinFunc(streams, log.Position.Compare)) // the writer reports a Position that is gone
-	}
-	return floor
-}
-
-// follow reads the progress that another node has stored. After an error the places stay older, which only keeps more history.
-func (p *Publisher) follow() {
-	if p.term.Load() == nil {
-		_ = p.ledger.load(context.Background())
-	}
-}
-
-// Floor is Keep without the pin.
-func (p *Publisher) Floor(floor log.Position) log.Position {
-	floor, _ = p.places(floor)
-	return floor
-}
-
-// places lowers floor to the places in tables and views, and returns those in streams.
-func (p *Publisher) places(floor log.Position) (_ log.Position, streams []log.Position) {
-	snap := p.o.Catalog.Current()
-	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
-		at := p.ledger.of(m).Place.After
-		if rel, ok := snap.ByID(m.Relation); ok && rel.Kind == catalog.Stream {
-			streams = append(streams, at)
-		} else if at.Less(floor) {
-			floor = at
-		}
-	}
-	return floor, streams
-}
-
-// Sent returns the Position up to which all publications have written a relation's changes; ok is false when none publishes it.
-func (p *Publisher) Sent(id delta.RelationID) (at log.Position, ok bool) {
-	for _, m := range p.o.Catalog.Current().Members(func(m *catalog.Member) bool { return (m.Topic != "" || m.Table != "") && m.Relation == id }) {
-		place := p.ledger.of(m).Place
-		if place.Snapshot { // the member begins with the rows that exist
-			return log.Position{}, true
-		}
-		if !ok || place.After.Less(at) {
-			at, ok = place.After, true
-		}
-	}
-	return at, ok
-}
-
-// Awaits returns a publication that has yet to write a relation's rows of a Position; nil: there is none. snap must be the catalog at the
-// log's end, because the progress of members that were dropped since is gone.
-func (p *Publisher) Awaits(snap *catalog.Snapshot, id delta.RelationID, at log.Position) *catalog.Publication {
-	behind := func(m *catalog.Member) bool {
-		place := p.ledger.of(m).Place
-		return place.Snapshot || place.After.Less(at)
-	}
-	for _, m := range snap.Members(func(m *catalog.Member) bool { return (m.Topic != "" || m.Table != "") && m.Relation == id && behind(m) }) {
-		if p.follow(); behind(m) {
-			return snap.PublicationByID(m.Publication)
-		}
-	}
-	return nil
 }
 
 // Run is Lead for a node that always leads.

@@ -33,7 +33,7 @@ func (n *Node) openChanges() (err error) {
 			}
 			return n.term().database.MayPublish(role, rel, topic)
 		}})
-	n.Columnar.Hold(n.readUpTo)
+	n.registerHolders()
 	return err
 }
 

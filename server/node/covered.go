@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -36,7 +38,13 @@ func (n *Node) coverage(ctx context.Context) (coverage, error) {
 	if err != nil {
 		return coverage{}, err
 	}
-	return coverage{held.Value.At, n.publisher.Floor(held.Value.At), held.Value.Catalog}, held.Release()
+	c := coverage{at: held.Value.At, undo: held.Value.At, catalog: held.Value.Catalog}
+	for _, h := range n.holders.Find(views.UndoRecords, 0) {
+		if h.Holder == publish.Holder && h.After.Less(c.undo) {
+			c.undo = h.After
+		}
+	}
+	return c, held.Release()
 }
 
 // markCovered notes which files of a snapshot hold only that history: segments of tables, and undo records.

@@ -4,10 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/exchange"
-	"github.com/miracledb/miracledb/views/version"
 )
 
 // exchangeAlarm is how long the writer's exchange may fail before that is an alarm.
@@ -41,14 +38,4 @@ func (n *Node) raiseExchangeFault(raise raiseAlarm) {
 	if fault.err != nil && time.Since(fault.since) > exchangeAlarm {
 		raise("error", "views that merge the results of shards, and their watermarks, stand still: "+fault.err.Error(), Hint(fault.err))
 	}
-}
-
-// readUpTo is the function of columnar.Store.Hold. The exchange reads the parts of views, and publications read all other relations.
-func (n *Node) readUpTo(id delta.RelationID) (log.Position, bool) {
-	snap := n.Catalog.Current()
-	if part, ok := snap.ByID(id); ok && part.PartOf != 0 {
-		p, _ := version.ProgressOf(snap, n.Tables, part) // with an error nothing expires
-		return p.Copied, true
-	}
-	return n.publisher.Sent(id)
 }

@@ -71,6 +71,7 @@ type Node struct {
 	Schemas    *schemas.Store
 	Bus        *bus.Bus
 	publisher  *publish.Publisher
+	holders    views.Holders
 	purger     *purger
 	backups    backupState
 	archive    archiveState
@@ -311,7 +312,7 @@ func (n *Node) openSQL() (err error) {
 		ChangeMemory: n.config.Spill.Changes, BeforeStep: n.config.BeforeStep, EvictAlways: n.config.Spill.State, Frozen: n.traits.frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.fs, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
-		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
+		Cuts: n.publisher.Cuts(), Holders: &n.holders, Memory: n.budget.views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
 		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.meta.Shard, Split: n.dir.meta.Split,
 		OlderMembers: n.hasOlderMembers, CheckpointRecords: n.config.Spill.Checkpoint, Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {

@@ -256,3 +256,21 @@ func TestLargeWritesDoNotKeepOutTheDropOfASlowView(t *testing.T) {
 	open()
 	answers(t, latest(t, s), "SELECT count(*) FROM t", "3000")
 }
+
+func TestHistoryHoldsNameTheirReaders(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	table(t, c, 10)
+	condition, open := gate(t, 11)
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW slow AS SELECT id FROM t WHERE "+condition, "CREATE TABLE e (n int) WITH (append_only, retention = '1 day')",
+		"CREATE PUBLICATION rows FOR TABLE t WITH (topic = 'rows', enabled = false)", "CREATE PUBLICATION events FOR TABLE e WITH (topic = 'events', enabled = false)",
+		"CREATE ROLE nobody", "INSERT INTO t VALUES (11, 0, 0)")
+	const holds = "SELECT holder, name, keeps, relation, since <= now() FROM miracledb_history_holds WHERE relation IS NOT NULL ORDER BY 1, 2, 3"
+	const published = "publications|events|expiring rows|e|t\npublications|events|log|e|t\npublications|rows|undo records|t|t"
+	nodetest.Eventually(t, c, holds, published+"\nviews||changes|slow|t")
+	open()
+	nodetest.Eventually(t, c, holds, published)
+	nodetest.Expect(t, c, "SELECT holder, keeps FROM miracledb_history_holds WHERE relation IS NULL ORDER BY 1, 2", "--history|undo records\nviews|log\nviews|undo records")
+	nodetest.Exec(t, c, "SET ROLE nobody")
+	nodetest.Expect(t, c, "SELECT count(*) FROM miracledb_history_holds", "0")
+}

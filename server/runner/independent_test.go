@@ -75,7 +75,7 @@ func TestSlowViewDelaysNoOtherRelation(t *testing.T) {
 			for _, query := range []string{"TABLE slow", "TABLE above", "SELECT * FROM good, above", "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE slow"} {
 				waits(t, c, query)
 			}
-			answers(t, c, "SELECT name, waits_for FROM miracledb_views WHERE lag > '100 ms' ORDER BY 1", "above|slow\nslow|NULL")
+			answers(t, c, "SELECT name, waits_for FROM miracledb_views WHERE lag > '100 ms' ORDER BY 1", "above|slow\nslow|")
 			answers(t, other, "SET miracledb.read = independent; TABLE size", "99")
 			answers(t, s.Connect(t), "SELECT count FROM slow", "0") // a session that has seen nothing newer need not wait
 			fails(t, c, "TABLE ratios", "division by zero")

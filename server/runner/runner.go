@@ -14,6 +14,8 @@ import (
 	"github.com/miracledb/miracledb/server/runner/apply"
 	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -48,6 +50,9 @@ func Open(o Options) (_ *Runner, err error) {
 	if o.Clock == nil {
 		o.Clock = clock.System{}
 	}
+	if o.Holders == nil {
+		o.Holders = &views.Holders{}
+	}
 	stopping, stop := context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
@@ -55,23 +60,22 @@ func Open(o Options) (_ *Runner, err error) {
 		}
 	}()
 	o.Stopping = stopping
-	views, err := maintain.Open(o)
+	if err := o.Tables.UnstageAll(); err != nil {
+		return nil, err
+	}
+	maintained, err := maintain.Open(o)
 	if err != nil {
 		return nil, err
 	}
-	start := views.Start()
+	start := maintained.Start()
 	if err := apply.ReadCatalog(&o, start); err != nil {
 		return nil, err
 	}
-	if err := views.Restore(); err != nil {
+	if err := maintained.Restore(); err != nil {
 		return nil, err
 	}
-	r := &Runner{Views: views, o: o, applier: apply.New(&o, start, views.Cuts()), hurry: make(chan struct{}, 1), stop: stop}
+	r := &Runner{Views: maintained, o: o, applier: apply.New(&o, start, maintained.Cuts()), hurry: make(chan struct{}, 1), stop: stop}
 	r.mu.applied, r.mu.changed = start, make(chan struct{})
-	// Nothing that is still to be applied may be cleaned away meanwhile.
-	if err := o.Log.Pin("views", start); err != nil {
-		return nil, err
-	}
 	return r, nil
 }
 
@@ -193,4 +197,9 @@ func (r *Runner) Close() error {
 // Filling reports which index is being filled, and how many of its table's rows it has; ok is false when none is.
 func (r *Runner) Filling() (relation, index delta.RelationID, rows, done int64, ok bool) {
 	return r.applier.Filling()
+}
+
+// StageIndex begins to build an index of a table before its definition commits. rel is that definition.
+func (r *Runner) StageIndex(rel *catalog.Relation, x *catalog.Index) *apply.StagedIndex {
+	return r.applier.StageIndex(rel, x)
 }

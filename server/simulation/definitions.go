@@ -95,7 +95,11 @@ func (r *run) createIndex(o Operation) error {
 	if column == "" {
 		return nil
 	}
-	return r.define(fmt.Sprintf("CREATE INDEX ON %s (%s)", o.subject(), column), o.has("background"), func(*world) {})
+	concurrently := ""
+	if o.has("concurrently") {
+		concurrently = "CONCURRENTLY "
+	}
+	return r.define(fmt.Sprintf("CREATE INDEX %sON %s (%s)", concurrently, o.subject(), column), o.has("background"), func(*world) {})
 }
 
 func (r *run) addColumn(o Operation) error {

@@ -71,7 +71,7 @@ var optionalSteps = []step{
 	{2, func(g *generator) { g.add("drop %s", g.view()) }},
 	{3, func(g *generator) { g.add("create %s variant=%d %s", g.view(), g.IntN(4), g.maybe("background")) }},
 	{2, func(g *generator) {
-		g.add("index %s %s", g.oneOf(g.view(), g.view(), "accounts"), g.maybe("background"))
+		g.add("index %s %s %s", g.oneOf(g.view(), g.view(), "accounts"), g.maybe("background"), g.maybe("concurrently"))
 	}},
 	{2, func(g *generator) { g.add("add-column %s", g.oneOf("accounts", "clicks", "ledger")) }},
 	{4, func(g *generator) { g.add("publish %s", g.relation()) }},

@@ -59,6 +59,7 @@ var builders = map[string]builder{
 	"pg_catalog.pg_publication_rel":      {pgPublicationRel, live},
 	"pg_catalog.pg_publication_tables":   {pgPublicationTables, live},
 	"pg_catalog.miracledb_publications":  {miracledbPublications, live},
+	"pg_catalog.miracledb_history_holds": {miracledbHistoryHolds, live},
 	"pg_catalog.miracledb_storage":       {miracledbStorage, live},
 	"pg_catalog.pg_range":                {given, constant},
 	"pg_catalog.pg_rewrite":              {pgRewrite, live},

@@ -34,7 +34,7 @@ var (
 )
 
 func init() {
-	for line := range strings.Lines(liveViewsColumns + viewFaultsColumns + storageColumns + statisticsColumns + columnsText + publicationColumns + subscriptionColumns) {
+	for line := range strings.Lines(liveViewsColumns + viewFaultsColumns + storageColumns + historyHoldsColumns + statisticsColumns + columnsText + publicationColumns + subscriptionColumns) {
 		line = strings.TrimSuffix(line, "\n")
 		if column, ok := strings.CutPrefix(line, " "); ok {
 			relations[len(relations)-1].addColumn(column)

@@ -32,6 +32,7 @@ type pending struct {
 	// defining is what the transaction makes of the roles, or nil if it leaves them alone.
 	defining  *roleChanges
 	roleMarks []roleMark
+	staged    StagedIndexes
 }
 
 // Changer returns the Changer of a new session.
@@ -135,7 +136,10 @@ func (s *Changer) RollbackTo(name string) error {
 func (s *Changer) Rewind() error { return s.rebuildOverlay() }
 
 // EndTransaction forgets what the transaction has defined.
-func (s *Changer) EndTransaction() { s.pending = pending{} }
+func (s *Changer) EndTransaction() {
+	s.staged.Release()
+	s.pending = pending{}
+}
 
 // Refresh adds what other transactions have committed meanwhile to the transaction's catalog.
 func (s *Changer) Refresh() error {

@@ -242,12 +242,10 @@ func checkReplaced(old, rel *catalog.Relation) error {
 	return nil
 }
 
-// lockIndexed takes the table lock of CREATE INDEX.
+// lockIndexed takes the first table lock of CREATE INDEX.
 func (d *definer) lockIndexed(st *plan.CreateIndex) error {
 	if st.Concurrently {
-		if err := d.awaitWriters(st.Table); err != nil {
-			return err
-		}
+		return d.awaitWriters(st.Table)
 	}
 	return d.lockTable(st.Table, txn.Share)
 }
@@ -296,23 +294,16 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 			return err
 		}
 	}
-	if view {
+	if !view {
+		err = d.buildIndex(st, next, &x, computed)
+	} else if err = d.excludeWriters(st); err == nil {
 		err = s.checkViewIndex(ctx, next, &x)
-	} else if computed || x.Unique {
-		if err = d.freeze(rel.ID); err == nil && computed {
-			err = s.checkComputed(ctx, next)
-		}
 	}
 	if err != nil {
 		return err
 	}
 	if !x.Stored() && !(x.Inverted && slices.ContainsFunc(x.Columns, func(place int) bool { return rows.HasTerms(next.TypeOf(place)) })) {
 		s.notice(codes.SuccessfulCompletion, "index %q is a definition only: queries read the table", x.Name)
-	}
-	if x.Unique && !view {
-		if err := s.checkUnique(ctx, next, &x); err != nil {
-			return err
-		}
 	}
 	return d.add(&catalog.Record{ID: rel.ID, Relation: next, Topic: s.topicOf(rel)})
 }

@@ -26,6 +26,8 @@ type Options struct {
 	Clock     clock.Clock
 	Circuits  Circuits
 	Publisher Publisher
+	// StageIndex begins the entries of a table's new index. rel is the definition that has the index. It may be nil.
+	StageIndex func(rel *catalog.Relation, x *catalog.Index) StagedIndex
 	// Access stores the roles, and Roles returns the committed ones.
 	Access *access.Store
 	Roles  func() *auth.Roles

@@ -59,8 +59,12 @@ type Options struct {
 	Circuits Circuits
 	// Storage lists what uses the disk. It may be nil.
 	Storage func() []pgcatalog.Stored
+	// HistoryHolds lists who still needs history. It may be nil.
+	HistoryHolds func() []pgcatalog.HistoryHold
 	// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 	Filling func() (relation, index delta.RelationID, rows, done int64, ok bool)
+	// StageIndex begins the entries of a table's new index. rel is the definition that has the index. It may be nil.
+	StageIndex func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex
 	// Publisher runs the publications.
 	Publisher Publisher
 	// Changes opens a call of changes() whose rows have these columns. since is a token; "": from now on, with snapshot after the rows that exist.
@@ -152,7 +156,7 @@ func New(o Options) *Database {
 	d.everybody.store = access.NewStore(o.Log)
 	d.definitions = schemachange.New(schemachange.Options{Log: o.Log, Catalog: o.Catalog, Temporary: o.Temporary, Versions: o.Versions, Sequencer: o.Sequencer,
 		Clock: o.Clock, Circuits: o.Circuits, Publisher: o.Publisher, Access: d.everybody.store, Roles: d.everybody.current, Guard: d.Guard(),
-		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction})
+		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction, StageIndex: o.StageIndex})
 	return d
 }
 

@@ -100,6 +100,14 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 	return started, nil
 }
 
+// stageIndexes writes the entries of the indexes that a transaction is about to commit. The client may cancel that.
+func (s *Session) stageIndexes(ctx context.Context, defined []*catalog.Record) (schemachange.StagedIndexes, error) {
+	watched, done := s.watch(ctx, s.activity().Query)
+	defer done()
+	indexes, err := s.changer.StageIndexes(watched, defined)
+	return indexes, s.reason(watched, err)
+}
+
 // onlyGrantsOrComments reports whether an uncommitted record changes the privileges or the comment of a relation, and nothing else. Its
 // commit need not wait for the views.
 func (s *Session) onlyGrantsOrComments(r *catalog.Record) bool {

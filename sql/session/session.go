@@ -308,6 +308,11 @@ func (s *Session) commit(ctx context.Context) error {
 	awaited := slices.DeleteFunc(slices.Clone(defined), s.onlyGrantsOrComments)
 	filled, err := s.backfill(ctx, defined)
 	defer filled.release()
+	var indexes schemachange.StagedIndexes
+	if err == nil && len(defined) > 0 {
+		indexes, err = s.stageIndexes(ctx, defined)
+		defer indexes.Release()
+	}
 	if err != nil {
 		s.endTx(false)
 		return err
@@ -341,6 +346,9 @@ func (s *Session) commit(ctx context.Context) error {
 		return err
 	}
 	s.reader.Saw(pos)
+	if len(indexes) > 0 {
+		_ = s.db.o.WaitApplied(ctx, pos) // else the applier fills the indexes itself
+	}
 	defer s.awaitStages(ctx, defined, pos)
 	return s.awaitDefined(ctx, awaited, pos)
 }

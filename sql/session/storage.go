@@ -10,3 +10,12 @@ func (e *environment) Storage() (_ []pgcatalog.Stored, monitors bool) {
 	}
 	return db.o.Storage(), db.Guard().Monitors(e.s.who().Role.Name)
 }
+
+// HistoryHolds implements pgcatalog.HistoryHolds.
+func (e *environment) HistoryHolds() []pgcatalog.HistoryHold {
+	db := e.s.db
+	if db.o.HistoryHolds == nil || !db.Guard().Monitors(e.s.who().Role.Name) {
+		return nil
+	}
+	return db.o.HistoryHolds()
+}

@@ -189,17 +189,22 @@ func (s *Store) Unstage(rel delta.RelationID) error {
 	return wrap("unstage", err)
 }
 
-// UnstageAll removes the staged rows that a crash has left.
+// UnstageAll removes the staged rows and index entries that a crash has left.
 func (s *Store) UnstageAll() error {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaStage, UpperBound: []byte{spaceMeta, metaStage[1] + 1}})
+	unstageIndex := func(index delta.RelationID) error { return s.StageIndex(index, false).Discard() }
+	return errors.Join(s.unstageEach(metaStage, s.Unstage), s.unstageEach(metaStagedIndex, unstageIndex))
+}
+
+func (s *Store) unstageEach(mark []byte, unstage func(delta.RelationID) error) error {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: mark, UpperBound: []byte{spaceMeta, mark[1] + 1}})
 	if err != nil {
 		return wrap("unstage", err)
 	}
 	defer it.Close()
 	for it.First(); it.Valid(); it.Next() {
-		rel, err := relationOf(it.Key()[1:])
+		id, err := relationOf(it.Key()[1:])
 		if err == nil {
-			err = s.Unstage(rel)
+			err = unstage(id)
 		}
 		if err != nil {
 			return err

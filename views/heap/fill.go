@@ -2,20 +2,109 @@ package heap
 
 import (
 	"bytes"
-	"encoding/binary"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// fillBytes is about how much Fill writes at once: far below the 4 GiB that a batch of Pebble holds.
-const fillBytes = 4 << 20
+// A new index gets its entries in batches of their own, so that it may be of any size. Nobody reads it until its definition holds.
+// Each such batch sets a mark, which the batch of the definition removes.
 
-// Fill gives a new index the entries of a relation's rows; entries makes those of one row. They are written in batches of
-// their own, before b commits, so that an index may be of any size: nobody reads it until its definition holds. After a crash the next Fill
+// fillBytes is about how much an EntryWriter writes at once. Commits wait for each such write.
+const fillBytes = 512 << 10
+
+// EntryWriter writes the entries of a new index beside the store's batches. One goroutine uses it at a time.
+type EntryWriter struct {
+	store *Store
+	index delta.RelationID
+	mark  []byte
+	// out is nil after a flush. It is indexed if the writer reads.
+	out   *pebble.Batch
+	reads bool
+	full  []byte
+}
+
+// StageIndex begins the entries of an index whose definition is not in the log yet. Batch.AdoptIndex or Discard ends the staging, and so
+// does UnstageAll after a crash. Only a writer that reads may call Get.
+func (s *Store) StageIndex(index delta.RelationID, reads bool) *EntryWriter {
+	return &EntryWriter{store: s, index: index, mark: metaKey(metaStagedIndex, index), reads: reads}
+}
+
+func (w *EntryWriter) batch() *pebble.Batch {
+	if w.out == nil && w.reads {
+		w.out = w.store.db.NewIndexedBatch()
+	} else if w.out == nil {
+		w.out = w.store.db.NewBatch()
+	}
+	return w.out
+}
+
+func (w *EntryWriter) keyOf(entry []byte) []byte {
+	w.full = appendKey(w.full[:0], spaceIndex, w.index, entry)
+	return w.full
+}
+
+// Get returns the row key that an entry has.
+func (w *EntryWriter) Get(entry []byte) (key []byte, found bool, err error) {
+	return get(w.batch(), nil, w.keyOf(entry))
+}
+
+// Set writes an entry.
+func (w *EntryWriter) Set(entry, key []byte) error {
+	return wrap("fill", w.batch().Set(w.keyOf(entry), key, nil))
+}
+
+// Delete removes an entry.
+func (w *EntryWriter) Delete(entry []byte) error {
+	return wrap("fill", w.batch().Delete(w.keyOf(entry), nil))
+}
+
+// IsFull reports whether Flush is due.
+func (w *EntryWriter) IsFull() bool { return w.out != nil && w.out.Len() >= fillBytes }
+
+// Flush passes the changes to the store.
+func (w *EntryWriter) Flush() error { return w.flush(nil) }
+
+// flush is Flush that stores progress in the mark.
+func (w *EntryWriter) flush(progress []byte) error {
+	defer w.close()
+	if err := w.batch().Set(w.mark, progress, nil); err != nil {
+		return wrap("fill", err)
+	}
+	return wrap("fill", w.store.apply(w.out))
+}
+
+func (w *EntryWriter) close() {
+	if w.out != nil {
+		_ = w.out.Close() // it only frees memory
+		w.out = nil
+	}
+}
+
+// Discard removes all entries. The writer may begin again.
+func (w *EntryWriter) Discard() error {
+	w.close()
+	defer w.close()
+	lo, hi := bounds(spaceIndex, w.index, nil, nil)
+	if err := errors.Join(w.batch().DeleteRange(lo, hi, nil), w.out.Delete(w.mark, nil)); err != nil {
+		return wrap("unstage", err)
+	}
+	return wrap("unstage", w.store.apply(w.out))
+}
+
+// AdoptIndex makes the staged entries of an index, which have been flushed, ordinary ones when the batch commits.
+func (b *Batch) AdoptIndex(index delta.RelationID) error {
+	return b.fail(b.b.Delete(metaKey(metaStagedIndex, index), nil))
+}
+
+// Fill gives a new index the entries of a relation's rows before b commits; entries makes those of one row. After a crash the next Fill
 // of the index goes on where the last one was, for the relation has the same rows then. b must not have written to it.
 func (b *Batch) Fill(index, rel delta.RelationID, entries func(key, row []byte) ([][]byte, error)) error {
-	mark := binary.BigEndian.AppendUint32(bytes.Clone(metaFill), uint32(index))
-	from, found, err := b.store.get(nil, mark)
+	w := &EntryWriter{store: b.store, index: index, mark: metaKey(metaFill, index)}
+	defer w.close()
+	from, found, err := b.store.get(nil, w.mark)
 	if err != nil {
 		return err
 	}
@@ -24,36 +113,27 @@ func (b *Batch) Fill(index, rel delta.RelationID, entries func(key, row []byte) 
 	}
 	it := b.store.Scan(rel, from, nil, false)
 	defer func() { _ = it.Close() }()
-	out := b.store.db.NewBatch()
-	defer func() { _ = out.Close() }()
-	var full []byte
+	var last []byte
 	for it.Next() {
 		list, err := entries(it.Key(), it.Value())
+		for i := 0; i < len(list) && err == nil; i++ {
+			err = w.Set(list[i], it.Key())
+		}
+		last = append(last[:0], it.Key()...)
+		if err == nil && w.IsFull() {
+			err = w.flush(last)
+		}
 		if err != nil {
 			return err
 		}
-		for _, e := range list {
-			full = appendKey(full[:0], spaceIndex, index, e)
-			if err := out.Set(full, it.Key(), nil); err != nil {
-				return wrap("fill", err)
-			}
-		}
-		if out.Len() < fillBytes {
-			continue
-		}
-		if err := out.Set(mark, it.Key(), nil); err != nil {
-			return wrap("fill", err)
-		}
-		if err := b.store.apply(out); err != nil {
-			return wrap("fill", err)
-		}
-		out.Reset()
 	}
 	if err := it.Err(); err != nil {
 		return err
 	}
-	if err := b.store.apply(out); err != nil {
-		return wrap("fill", err)
+	if w.out != nil {
+		if err := w.flush(last); err != nil {
+			return err
+		}
 	}
-	return b.fail(b.b.Delete(mark, nil))
+	return b.fail(b.b.Delete(w.mark, nil))
 }

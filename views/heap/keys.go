@@ -28,6 +28,8 @@ var (
 	metaFloor    = []byte{spaceMeta, 'u'}
 	metaStats    = []byte{spaceMeta, 's'} // + relation -> rows, bytes
 	metaFill     = []byte{spaceMeta, 'i'} // + index -> the last row that it has, while it is filled
+	// metaStagedIndex + index says that the index has entries but no definition yet.
+	metaStagedIndex = []byte{spaceMeta, 'x'}
 )
 
 // formatVersion is the first byte of the format record.

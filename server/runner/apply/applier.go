@@ -76,6 +76,8 @@ type Applier struct {
 	loading map[string]bool
 	it      record.Iterator
 	filling atomic.Pointer[filling] // the index that is being filled; nil: none
+	// staged may be used from any goroutine.
+	staged stagedIndexes
 	// newUnique are the unique indexes that the append has filled from stored rows.
 	newUnique []newUnique
 	widths    widths

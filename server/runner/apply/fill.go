@@ -25,6 +25,9 @@ func (a *Applier) fill(rel *catalog.Relation, x *catalog.Index) error {
 	if x.Unique && p.rows > 0 {
 		a.newUnique = append(a.newUnique, newUnique{rel: rel, index: x})
 	}
+	if adopted, err := a.adoptStaged(rel, x); adopted || err != nil {
+		return err
+	}
 	a.filling.Store(p)
 	defer a.filling.Store(nil)
 	return a.batch.Fill(x.ID, rel.ID, func(key, encoded []byte) ([][]byte, error) {
@@ -113,9 +116,9 @@ func (a *Applier) restoreEntry(u newUnique, key, encoded []byte) error {
 
 // Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 func (a *Applier) Filling() (relation, index delta.RelationID, rows, done int64, ok bool) {
-	f := a.filling.Load()
+	f := cmp.Or(a.filling.Load(), a.staged.findFilling())
 	if f == nil {
 		return 0, 0, 0, 0, false
 	}
-	return f.relation, f.index, f.rows, f.done.Load(), true
+	return f.relation, f.index, f.rows, min(f.done.Load(), f.rows), true
 }

@@ -52,18 +52,6 @@ func (m *manifest) write(fs vfs.FS, dir string) error {
 	return errors.Join(vfs.SyncDir(fs, dir), vfs.SyncDir(fs, fs.PathDir(dir)))
 }
 
-// retainFrom pins the log at the checkpoint Position p, and lets the heaps discard the undo records that neither a
-// replay from p nor any reader needs.
-func (c *source) retainFrom(p log.Position) {
-	floor := c.checkpoints.past.floor(p)
-	if c.o.Keep != nil {
-		floor = c.o.Keep(floor)
-	}
-	_ = c.o.Log.Pin("views", p)
-	c.o.Tables.SetUndoFloor(floor)
-	c.o.Views.SetUndoFloor(floor)
-}
-
 func (o *options) removeOthers(keep string) error {
 	names, err := o.FS.List(o.Dir)
 	if err != nil {

@@ -428,7 +428,7 @@ func (c *source) endCheckpoint() error {
 		for _, f := range s.mu.files {
 			k.files[f.program] = f.movedTo(fs.PathJoin(c.o.Dir, s.manifest.folder(), fs.PathBase(f.path)))
 		}
-		c.retainFrom(k.at)
+		_ = c.retainFrom(k.at) // the pin stays where it was
 		err = errors.Join(err, c.trimJournals(s.mu.copied))
 	} else {
 		for _, f := range s.mu.files {

@@ -147,8 +147,9 @@ func (r *Views) Restore() error {
 			return err
 		}
 	}
-	if o.Keep != nil {
-		o.Keep(r.start)
+	r.source.registerHolds()
+	if err := r.source.retainFrom(r.start); err != nil {
+		return err
 	}
 	for _, k := range tasks {
 		if err := k.settleStart(); err != nil {

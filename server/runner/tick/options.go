@@ -74,10 +74,9 @@ type Options struct {
 	CheckpointRecords  int64
 	// Window is how long undo records are kept for subscriptions and as-of; 0: 1 h.
 	Window time.Duration
-	// Keep lowers the Position down to which undo records are kept, for readers that are further behind. It is first called by Open, so that it
-	// can pin the log before that is cleaned. It may be nil.
-	Keep func(floor log.Position) log.Position
-	// Cuts are Positions from which such readers go on: a replay ends a tick at each.
+	// Holders has the other readers that need history. The runner adds its own holds, and removes what nobody needs.
+	Holders *views.Holders
+	// Cuts are Positions from which those readers go on: a replay ends a tick at each.
 	Cuts []log.Position
 
 	// Memory is what the state and the steps of all views share; nil: there is no limit.

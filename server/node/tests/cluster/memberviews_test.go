@@ -19,6 +19,7 @@ import (
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -201,7 +202,9 @@ func TestFollowerKeepsWhatPublicationsNeed(t *testing.T) {
 	unwritten := p.cut("INSERT INTO t VALUES (2)")
 	m := p.relation("m")
 	_, places, _ := changesUpTo(t, p.shadow.bus, m, feed.Place{}, written)
-	if floor := follower.Keep(unwritten); floor.Less(places[0].After) || !floor.Less(unwritten) {
+	var holders views.Holders
+	follower.RegisterHolds(&holders)
+	if floor, _ := holders.Floor(views.UndoRecords, 0); floor.Less(places[0].After) || !floor.Less(unwritten) {
 		t.Errorf("the follower keeps history from %v on; the first row is at %v, and the second not after %v", floor, places[0].After, unwritten)
 	}
 }

@@ -1,0 +1,78 @@
+package publish
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Holder is the name of the publications among the holders of history. The log stores their pin under it.
+const Holder = "publications"
+
+// RegisterHolds makes known what the publications have yet to read.
+func (p *Publisher) RegisterHolds(holders *views.Holders) {
+	for _, keeps := range []views.History{views.LogRecords, views.UndoRecords, views.ExpiringRows} {
+		holders.Register(Holder, keeps, func(id delta.RelationID) []views.HistoryHold { return p.listHolds(keeps, id) })
+	}
+}
+
+func (p *Publisher) listHolds(keeps views.History, id delta.RelationID) (holds []views.HistoryHold) {
+	if keeps != views.ExpiringRows { // the column store asks for those while it applies a tick
+		p.follow()
+	}
+	snap := p.o.Catalog.Current()
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return id == 0 || m.Relation == id }) {
+		rel, exists := snap.ByID(m.Relation)
+		isStream := exists && rel.Kind == catalog.Stream
+		hold := views.HistoryHold{Relation: m.Relation, After: p.ledger.of(m).Place.After}
+		isHeld := m.Topic != "" && isStream == (keeps == views.LogRecords)
+		if keeps == views.ExpiringRows {
+			hold.After = p.findSent(m)
+			isHeld = isWritten(m) && exists && rel.OnlyAdds()
+		}
+		if pub := snap.PublicationByID(m.Publication); pub != nil {
+			hold.Name = pub.Name
+		}
+		if isHeld {
+			holds = append(holds, hold)
+		}
+	}
+	return holds
+}
+
+// isWritten reports whether a member is written to a topic or to an Iceberg table.
+func isWritten(m *catalog.Member) bool { return m.Topic != "" || m.Table != "" }
+
+// findSent returns the Position up to which a member's rows have been written. It is zero until the rows that existed at its start are.
+func (p *Publisher) findSent(m *catalog.Member) log.Position {
+	place := p.ledger.of(m).Place
+	if place.Snapshot {
+		return log.Position{}
+	}
+	return place.After
+}
+
+// follow reads the progress that another node has stored. After an error the places stay older, which only keeps more history.
+func (p *Publisher) follow() {
+	if p.term.Load() == nil {
+		_ = p.ledger.load(context.Background())
+	}
+}
+
+// Awaits returns a publication that has yet to write a relation's rows of a Position; nil: there is none. snap must be the catalog at the
+// log's end, because the progress of members that were dropped since is gone.
+func (p *Publisher) Awaits(snap *catalog.Snapshot, id delta.RelationID, at log.Position) *catalog.Publication {
+	behind := func(m *catalog.Member) bool {
+		place := p.ledger.of(m).Place
+		return place.Snapshot || place.After.Less(at)
+	}
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return isWritten(m) && m.Relation == id && behind(m) }) {
+		if p.follow(); behind(m) {
+			return snap.PublicationByID(m.Publication)
+		}
+	}
+	return nil
+}

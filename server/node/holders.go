@@ -1,0 +1,55 @@
+package node
+
+import (
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// registerHolders connects the readers of history, apart from the views, with the column store, which removes rows.
+func (n *Node) registerHolders() {
+	n.publisher.RegisterHolds(&n.holders)
+	n.holders.Register("shards", views.ExpiringRows, n.listUncopiedParts)
+	n.Columnar.Hold(func(id delta.RelationID) (log.Position, bool) { return n.holders.Floor(views.ExpiringRows, id) })
+}
+
+// listUncopiedParts returns the holds of the exchange, which reads the parts of views.
+func (n *Node) listUncopiedParts(id delta.RelationID) (holds []views.HistoryHold) {
+	snap := n.Catalog.Current()
+	var candidates []*catalog.Relation
+	if id == 0 {
+		candidates = snap.WithInternal()
+	} else if rel, ok := snap.ByID(id); ok {
+		candidates = append(candidates, rel)
+	}
+	for _, part := range candidates {
+		if part.PartOf != 0 {
+			p, _ := version.ProgressOf(snap, n.Tables, part) // with an error nothing expires
+			holds = append(holds, views.HistoryHold{Relation: part.ID, After: p.Copied})
+		}
+	}
+	return holds
+}
+
+// historyHolds is session.Options.HistoryHolds. The log itself stores the holds of backups, because they outlive the process.
+func (n *Node) historyHolds() (list []pgcatalog.HistoryHold) {
+	holds := n.holders.Find("", 0)
+	if backups, ok := n.Log.(log.Holder); ok {
+		for _, h := range backups.Holds() {
+			holds = append(holds, views.HistoryHold{Holder: "backups", Name: h.Repo, Keeps: views.LogRecords, After: h.After})
+		}
+	}
+	snap := n.Catalog.Current()
+	for _, h := range holds {
+		one := pgcatalog.HistoryHold{Holder: h.Holder, Name: h.Name, Keeps: string(h.Keeps), Position: h.After.String()}
+		one.Relation, _ = snap.ByID(h.Relation)
+		if h.After.Less(n.Log.End()) {
+			one.Since, _ = n.Log.TimeOf(log.Position{Epoch: h.After.Epoch, Sequence: h.After.Sequence + 1}) // it may be too old to be known
+		}
+		list = append(list, one)
+	}
+	return list
+}

@@ -1,0 +1,166 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// StagedIndex has the entries of a table's index before its definition commits, so that no other commit waits while they are written.
+// server/runner implements it.
+type StagedIndex interface {
+	// CatchUp brings the entries to the table's newest rows, and returns the number of rows that were new or changed. It passes each of
+	// those to check, whose error it returns.
+	CatchUp(ctx context.Context, check func(r row.Row, isDuplicate bool) error) (changed int64, err error)
+	// Release follows the application of the definition, or the end of a transaction that has not committed it.
+	Release()
+}
+
+// StagedIndexes are those of one transaction, by their ids.
+type StagedIndexes map[delta.RelationID]StagedIndex
+
+// Release releases all.
+func (list StagedIndexes) Release() {
+	for _, x := range list {
+		x.Release()
+	}
+}
+
+// An index has caught up once a round finds few changed rows. Writers that are faster than it would keep that from happening.
+const (
+	fewChangedRows = 1000
+	catchUpRounds  = 8
+)
+
+// stage begins the entries of a new index. It returns nil if they cannot be made from the committed rows and definitions.
+func (s *Changer) stage(rel *catalog.Relation, x *catalog.Index) StagedIndex {
+	_, exists := s.db.o.Catalog.Current().ByID(rel.ID)
+	// A member with an earlier release would keep the staged entries that it finds in its copy of this node.
+	if !exists || rel.Kind != catalog.Table || s.db.o.StageIndex == nil || !s.db.current() || !x.Stored() && !x.Inverted {
+		return nil
+	}
+	definesOther := func(r *catalog.Record) bool { return r.Routine != nil || r.Type != nil }
+	if tx := s.session.Tx(); tx.Truncated(rel.ID) || len(tx.Erasures()) > 0 || len(rel.Exprs) > 0 && slices.ContainsFunc(tx.Records(), definesOther) {
+		return nil
+	}
+	if s.staged == nil {
+		s.staged = StagedIndexes{}
+	}
+	s.staged[x.ID] = s.db.o.StageIndex(rel, x)
+	return s.staged[x.ID]
+}
+
+func catchUp(ctx context.Context, staged StagedIndex, check func(row.Row, bool) error) error {
+	for range catchUpRounds {
+		if changed, err := staged.CatchUp(ctx, check); err != nil || changed <= fewChangedRows {
+			return err
+		}
+	}
+	return nil
+}
+
+// buildIndex checks the rows of a table or a stream against a new index, and takes the locks under which that result holds. With
+// CONCURRENTLY, writers go on until the entries have nearly caught up.
+func (d *definer) buildIndex(st *plan.CreateIndex, rel *catalog.Relation, x *catalog.Index, computed bool) error {
+	s, ctx := d.s, d.ctx
+	var staged StagedIndex
+	if !s.session.Tx().Changed(rel.ID) {
+		staged = s.stage(rel, x)
+	}
+	check := checkerOf(rel, x, computed)
+	if staged != nil {
+		// An acknowledged write may have corrected the rows that would fail.
+		if err := cmp.Or(s.db.o.Sequencer.Current(ctx, rel.ID), s.db.o.Sequencer.AwaitAcknowledged(ctx, rel)); err != nil {
+			return err
+		}
+		if err := catchUp(ctx, staged, check); err != nil {
+			return err
+		}
+	}
+	if err := d.excludeWriters(st); err != nil || !computed && !x.Unique {
+		return err
+	}
+	if err := d.freeze(rel.ID); err != nil {
+		return err
+	}
+	if staged != nil {
+		if err := s.db.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
+			return err
+		}
+		_, err := staged.CatchUp(ctx, check)
+		return err
+	}
+	if computed {
+		if err := s.checkComputed(ctx, rel); err != nil {
+			return err
+		}
+	}
+	if x.Unique {
+		return s.checkUnique(ctx, rel, x)
+	}
+	return nil
+}
+
+// excludeWriters takes the lock that CREATE INDEX CONCURRENTLY has put off.
+func (d *definer) excludeWriters(st *plan.CreateIndex) error {
+	if !st.Concurrently {
+		return nil
+	}
+	if err := d.awaitWriters(st.Table); err != nil {
+		return err
+	}
+	return d.lockTable(st.Table, txn.Share)
+}
+
+// checkerOf returns the check of StagedIndex.CatchUp. computed says that the index has expressions.
+func checkerOf(rel *catalog.Relation, x *catalog.Index, computed bool) func(row.Row, bool) error {
+	return func(r row.Row, isDuplicate bool) error {
+		if computed {
+			if err := write.TryIndexes(rel, plan.ProgramOf(rel), r); err != nil {
+				return err
+			}
+		}
+		if isDuplicate {
+			return duplicates(rel, x.Name, x.Columns, r)
+		}
+		return nil
+	}
+}
+
+// StageIndexes precedes a commit. It stages the new indexes that their statements have not, such as those of constraints, and hands all over
+// to the caller. An index that fails here is filled when its definition is applied, so only the end of ctx is an error.
+func (s *Changer) StageIndexes(ctx context.Context, defined []*catalog.Record) (StagedIndexes, error) {
+	known := map[delta.RelationID]bool{}
+	for _, r := range defined {
+		committed, ok := s.db.o.Catalog.Current().ByID(r.ID)
+		if !ok || r.Relation == nil {
+			continue
+		}
+		for x := range committed.IndexesWithEntries() {
+			known[x.ID] = true
+		}
+		for x := range r.Relation.IndexesWithEntries() {
+			if known[x.ID] {
+				continue
+			}
+			known[x.ID] = true
+			staged := s.staged[x.ID]
+			if staged == nil {
+				staged = s.stage(r.Relation, x)
+			}
+			if staged != nil && catchUp(ctx, staged, checkerOf(r.Relation, x, false)) != nil && ctx.Err() != nil {
+				return nil, context.Cause(ctx)
+			}
+		}
+	}
+	staged := s.staged
+	s.staged = nil
+	return staged, nil
+}
