@@ -147,9 +147,8 @@ func (s *Sorter) Sorted(prefix []byte) Cursor { return s.merge(s.mu.runs, prefix
 
 // merge returns the entries of some runs and of the buffer.
 func (s *Sorter) merge(runs []*run, prefix []byte) Cursor {
-	s.mu.Lock()
+	// Sorting moves only the references, which Get does not read, so a Get need not wait for it.
 	entries := s.mu.buffer.cursor(prefix)
-	s.mu.Unlock()
 	if len(runs) > 0 {
 		cursors := make([]Cursor, 0, len(runs)+1)
 		for _, r := range runs {
