@@ -2,12 +2,10 @@ package exec
 
 import (
 	"encoding/binary"
-	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/spill"
-	"github.com/miracledb/miracledb/internal/vfs"
 )
 
 const (
@@ -21,24 +19,10 @@ const (
 
 // Spill says where operators write the rows that exceed the memory budget.
 type Spill struct {
-	// FS is a SpaceFS. Without one nothing spills, and a statement over its budget ends with 53200.
-	FS vfs.FS
+	// Space may be nil. Then nothing spills, and a statement over its budget ends with 53200.
+	Space *spill.Space
 	// Limit bounds the files of one statement; 0: only the volume's free space does.
 	Limit limit.Bytes
-	// Dir and Total are ignored: the space has its own directory and count.
-	Dir   string
-	Total *atomic.Int64
-}
-
-// SpaceFS carries a space through the options of sql/route, which have a file system in its place.
-type SpaceFS struct {
-	vfs.FS
-	Space *spill.Space
-}
-
-func (s Spill) space() *spill.Space {
-	carrier, _ := s.FS.(SpaceFS)
-	return carrier.Space
 }
 
 // grow counts memory that its holder can give back by spilling.
@@ -59,7 +43,7 @@ func (r *reservation) full() bool {
 type temporary interface{ Close() }
 
 // canSpill reports whether the statement may write temporary files.
-func (s *shared) canSpill() bool { return s.spill.space() != nil }
+func (s *shared) canSpill() bool { return s.spill.Space != nil }
 
 // ownSpace returns the space under the statement's limit and context.
 func (s *shared) ownSpace() *spill.Space {
@@ -68,7 +52,7 @@ func (s *shared) ownSpace() *spill.Space {
 	}
 	s.temporaries = map[temporary]struct{}{}
 	if s.canSpill() {
-		s.space = s.spill.space().With(spill.Terms{Limit: s.spill.Limit, Check: s.check})
+		s.space = s.spill.Space.With(spill.Terms{Limit: s.spill.Limit, Check: s.check})
 	} else {
 		s.space = spill.Refusing(s.outOfMemory)
 	}

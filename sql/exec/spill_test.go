@@ -16,7 +16,7 @@ func TestRowSetOnDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &shared{ctx: t.Context(), budget: 8 << 10, spill: Spill{FS: SpaceFS{Space: space}}}
+	s := &shared{ctx: t.Context(), budget: 8 << 10, spill: Spill{Space: space}}
 	set, model := newRowSet(s, []row.Type{row.T(row.Int8)}), map[int64]bool{}
 	random := rand.New(rand.NewPCG(1, 0))
 	for range 40_000 {

@@ -112,7 +112,7 @@ func (s *Reader) Durable(ctx context.Context, relations ...*catalog.Relation) (V
 
 // Spill says where the session's temporary files go, and what bounds them.
 func (s *Reader) Spill() exec.Spill {
-	return exec.Spill{FS: s.o.SpillFS, Dir: s.o.SpillDir, Limit: s.session.Modes().TempFileLimit, Total: &s.spilled}
+	return exec.Spill{Space: s.o.Spill, Limit: s.session.Modes().TempFileLimit}
 }
 
 // wanted is the Position that a version must have: with views in it what this session has written or read, else everything that was

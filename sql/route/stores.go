@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
@@ -51,10 +51,9 @@ type Options struct {
 	MergedQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
 	// Frozen says that the log never grows.
 	Frozen bool
-	// QueryMemory is what the row executor holds for one statement before it spills to SpillDir.
+	// QueryMemory is what the row executor holds for one statement before it uses Spill.
 	QueryMemory limit.Bytes
-	SpillFS     vfs.FS
-	SpillDir    string
+	Spill       *spill.Space
 	// Memory is what all statements share, or nil for no limit.
 	Memory *limit.Pool
 	// Shards is nil outside a sharded cluster. Standby says that another node writes the log.
@@ -78,7 +77,6 @@ type Stores struct {
 	o          Options
 	images     images
 	statistics *statistics.Cache
-	spilled    atomic.Int64 // bytes in SpillDir
 	// applied is a Position that the tables' heap is known to have. It spares queries the runner's mutex.
 	applied atomic.Pointer[log.Position]
 	sharded atomic.Pointer[shardedStreams]

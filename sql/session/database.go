@@ -21,7 +21,6 @@ import (
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
-	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
@@ -149,7 +148,7 @@ func New(o Options) *Database {
 	d := &Database{o: o, plans: newPlanCache(), writes: writes, started: o.Clock.Now()}
 	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
 		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
-		QueryMemory: o.QueryMemory, SpillFS: exec.SpaceFS{Space: o.Spill}, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,
+		QueryMemory: o.QueryMemory, Spill: o.Spill, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,
 		MergedQuery: schemachange.MergedQuery, Frozen: o.Frozen, AwaitStores: d.awaitStores})
 	d.statistics.reset(pgcatalog.StatementKey{}, d.started)
 	d.mu.sessions = map[int32]*Session{}
