@@ -75,7 +75,7 @@ func TestStatusOfViews(t *testing.T) {
 		t.Error(text)
 	}
 	nodetest.Exec(t, c, "INSERT INTO t VALUES (9999, 0, 0)")
-	nodetest.Eventually(t, c, "SELECT lag > '100 ms' FROM miracledb_views WHERE name = 'm'", "t")
+	nodetest.Eventually(t, c, "SELECT name, lag > '100 ms' FROM miracledb_views ORDER BY 1", "m|f\nslow|t")
 	open()
-	nodetest.Eventually(t, c, "SELECT lag FROM miracledb_views WHERE name = 'm'", "00:00:00")
+	nodetest.Eventually(t, c, "SELECT max(lag) FROM miracledb_views", "00:00:00")
 }

@@ -42,6 +42,12 @@ func (s *eventStream) noteTxn(a Append) {
 	now := a.Time.UnixMicro()
 	s.advance(now)
 	s.endExpiredTxns(now)
+	if a.Txn == TxnsAbandoned {
+		for i := range s.open {
+			s.open[i].ends = true
+		}
+		return
+	}
 	i := slices.IndexFunc(s.open, func(t openTxn) bool { return t.partition == int64(a.Partition) && t.producer == a.Producer })
 	if i < 0 {
 		newest := s.settled

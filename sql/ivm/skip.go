@@ -2,6 +2,7 @@ package ivm
 
 import (
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors/op"
@@ -35,11 +36,34 @@ func (c *closer) needsStep(m *Moment) bool {
 func (p *Program) MoveTo(at delta.Position) { p.graph.Skip(at) }
 
 // Timed reports whether a tick that changes none of the view's inputs may need a Step. Otherwise the view needs no Skip either.
-func (p *Program) Timed() bool {
+func (p *Program) Timed() bool { return p.time.watermarks != nil || p.Clocked() }
+
+// Clocked is Timed without the watermarks: the view's state may depend on the time of its last tick.
+func (p *Program) Clocked() bool {
 	t := p.time
 	last := &t.moment
 	expires := t.tier != nil && (t.timing.Retention > 0 || t.tier.horizon != op.Before)
-	return p.Restless || t.volatile || last.Catalog == nil || last.Partial || last.Ahead || t.watermarks != nil || expires || len(t.thresholds) > 0
+	return p.Restless || t.volatile || last.Catalog == nil || last.Partial || last.Ahead || expires || len(t.thresholds) > 0
+}
+
+// The warnings about lateness age with the view's last tick, so longestQuiet bounds how outdated they are.
+const (
+	shortestQuiet = 16 * time.Millisecond
+	longestQuiet  = 20 * time.Second
+)
+
+// Quiet returns for how long after its last tick, which was at a time, a Timed view needs no Skip. It still needs each tick that has
+// Moment.Waited or a TxnEvent of its streams.
+func (p *Program) Quiet(now time.Time) (quiet time.Duration) {
+	c := p.time.watermarks
+	if c == nil || p.Clocked() || c.shared || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.shared || len(s.sources) > 0 }) {
+		return 0
+	}
+	// Without rows a watermark only rises, so it stays where it is at all earlier times too.
+	for d := shortestQuiet; d <= longestQuiet && c.still(now.Add(d).UnixMicro()); d *= 4 {
+		quiet = d
+	}
+	return quiet
 }
 
 // still reports whether all watermarks stay where they are at a time, if no rows arrive.

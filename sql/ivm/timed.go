@@ -34,8 +34,9 @@ type Moment struct {
 	// Replicated says that other members compute the view with other ticks, and Shared that all of them end one here.
 	Replicated, Shared bool
 	// Waited says that the server has taken no records, or has kept a producer waiting, since the append before this one. Such an append is
-	// a tick of its own.
-	Waited bool
+	// a tick of its own. Previous is then the time of the append before, unless that is unknown.
+	Waited   bool
+	Previous time.Time
 	// Announcements are those of the shared cut at which the tick ends.
 	Announcements []Announcement
 }
@@ -65,6 +66,8 @@ const (
 	TxnWrites TxnEvent = iota + 1
 	TxnCommits
 	TxnAborts
+	// TxnsAbandoned ends all transactions of a stream, as a restore does.
+	TxnsAbandoned
 )
 
 // Everywhere is the Partition of rows that SQL has inserted.

@@ -148,6 +148,7 @@ func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step st
 	c.runs = nil
 	appends := c.begin(&m, inputs)
 	if m.Waited && !c.filling {
+		c.now = max(c.now, m.Previous.UnixMicro())
 		c.excuse(m.Now.UnixMicro())
 	}
 	c.now = m.Now.UnixMicro()

@@ -22,12 +22,16 @@ func (a *Applier) notePart(id delta.RelationID, partition int32) {
 // noteAppend tells a tick the time of an append, and how far the deltas of streams with a watermark reach after it.
 func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	t.Moment.Now, t.Moment.Waited = e.Time, a.endsWait(e)
+	if t.Moment.Waited {
+		t.Moment.Previous = a.findPreviousTime()
+	}
+	a.lastTime = e.Time
 	for _, c := range a.grown {
 		if a.watermarked[c.Rel.ID] {
 			a.notePart(c.Rel.ID, ivm.Everywhere)
 		}
 	}
-	a.parts = appendTxnEvents(a.parts, a.o.Catalog.Current(), e)
+	a.parts = appendTxnEvents(a.appendAbandoned(a.parts, e), a.o.Catalog.Current(), e)
 	for i, part := range a.parts {
 		part.Time, part.More = e.Time, i < len(a.parts)-1 || part.Txn != 0 && len(t.Bulk.Commits) > 0 // the rows of a bulk follow its parts
 		t.Moment.Appends = append(t.Moment.Appends, part)

@@ -56,6 +56,10 @@ type Applier struct {
 	common   commonEnds
 	// timeTopic is the id of catalog.TimeTopic, once the log has it.
 	timeTopic log.TopicID
+	// lastTime is that of the last append; zero before the first.
+	lastTime time.Time
+	// forks are the restores of the log; nil before the first append.
+	forks []log.Fork
 	// active are those among open that the tick may have given rows.
 	active []*tick.Changes
 	// grown are the streams among open that the current append may have given rows.

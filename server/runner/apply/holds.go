@@ -2,6 +2,7 @@ package apply
 
 import (
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
@@ -23,6 +24,30 @@ func (a *Applier) endsWait(e *log.Entry) bool {
 	}
 	orders, _ := tick.ReadOrders(e.Batches[0].Batch) // noteCut reports invalid orders
 	return orders.Waited
+}
+
+// findPreviousTime returns the time of the last append that was applied, also by an earlier run. It is zero if the log does not know it.
+func (a *Applier) findPreviousTime() time.Time {
+	if l, ok := a.o.Log.(tick.DatedLog); ok && a.lastTime.IsZero() {
+		a.lastTime, _ = l.TimeOf(a.pos)
+	}
+	return a.lastTime
+}
+
+// appendAbandoned appends, for the first append after a restore, the end of all Kafka transactions. The log has no marker for them.
+func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append {
+	if a.forks == nil {
+		a.forks = append([]log.Fork{}, a.o.Log.History().Forks...)
+	}
+	if !slices.ContainsFunc(a.forks, func(f log.Fork) bool { return f.At.After+1 == e.Position.Sequence }) {
+		return parts
+	}
+	for _, rel := range a.o.Catalog.Current().Relations() {
+		if rel.Kind == catalog.Stream && rel.Options["watermark"] != "" {
+			parts = append(parts, ivm.Append{Relation: rel.ID, Partition: ivm.Everywhere, Txn: ivm.TxnsAbandoned})
+		}
+	}
+	return parts
 }
 
 // appendTxnEvents appends what an append does to the Kafka transactions in streams with a watermark.

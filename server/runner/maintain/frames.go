@@ -246,7 +246,8 @@ func (s *scheduler) complete(t *step) (unused []held) {
 	if t.frame.moment.Shared && t.wrote {
 		k.took = [2]time.Duration{k.took[1], time.Since(t.began)}
 	}
-	s.mu.plan.SetTimed(k.place, t.timed)
+	s.mu.plan.SetTimed(k.place, t.timed && t.quiet == 0)
+	s.mu.alarms.set(k, t.frame.moment.Now, t.quiet)
 	s.mu.plan.Finish(t.ticks)
 	if t.version != nil {
 		t.announce()

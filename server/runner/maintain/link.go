@@ -99,7 +99,7 @@ const (
 // It returns nil for any other start.
 func (o *options) findRestoredCuts(from log.Position) (cuts []log.Position) {
 	forks := o.Log.History().Forks
-	l, dated := o.Log.(datedLog)
+	l, dated := o.Log.(tick.DatedLog)
 	if len(forks) == 0 || !forks[len(forks)-1].Resumed.IsZero() || !dated {
 		return nil
 	}

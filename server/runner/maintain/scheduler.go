@@ -44,6 +44,7 @@ type scheduler struct {
 		sync.Mutex
 		plan *schedule.Schedule[*task]
 		frames
+		alarms alarms
 		// byID has the task of each view in the newest catalog.
 		byID map[delta.RelationID]*task
 		// states has the State of each view after its last step. A version shares the map while statesShared is set.

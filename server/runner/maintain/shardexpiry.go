@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -14,7 +15,7 @@ const expirySteps = 32
 // expirableInShards is columnar.Store.Expirable for all shards. The leader does not have the rows of other shards, so it judges those by the
 // times of the log's appends.
 func (c *source) expirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
-	l, dated := c.o.Log.(datedLog)
+	l, dated := c.o.Log.(tick.DatedLog)
 	if c.o.Shard.Whole() || !dated || !c.catalog.Sharded(rel) {
 		return c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
 	}

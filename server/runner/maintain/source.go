@@ -335,6 +335,11 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	for id := range t.Orders.Expire { // a view without an incremental form sees the expiration
 		changed = append(changed, id)
 	}
+	for _, a := range t.Moment.Appends {
+		if a.Txn != 0 {
+			changed = append(changed, a.Relation)
+		}
+	}
 	var unused []held
 	defer func() { release(unused...) }()
 	s.mu.Lock()
@@ -348,6 +353,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 			wanted = append(wanted, k)
 		}
 	}
+	wanted = s.mu.alarms.appendDue(wanted, &t.Moment)
 	s.advance(f, changed, wanted)
 	if v != nil {
 		previous, err := s.addVersion(v, f.past)

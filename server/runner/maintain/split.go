@@ -145,7 +145,7 @@ func (c *source) split(ctx context.Context, t *tick.Tick) (err error) {
 	if from.tables, err = newest.AsOf(c.pos); err != nil {
 		return err
 	}
-	if from.now, err = o.Log.(datedLog).TimeOf(c.pos); err != nil {
+	if from.now, err = o.Log.(tick.DatedLog).TimeOf(c.pos); err != nil {
 		return err
 	}
 	tasks := *o.scheduler.tasks.Load()

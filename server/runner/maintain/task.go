@@ -166,6 +166,8 @@ type step struct {
 	outcome               *outcome
 	state                 *version.State
 	wrote, timed, isSaved bool
+	// quiet is for how long a timed view needs only the ticks that concern it.
+	quiet time.Duration
 }
 
 // relation returns the id that the view has after the step, or had before it is dropped.
@@ -405,6 +407,9 @@ func (k *task) conclude(t *step) error {
 	}
 	k.unreported = false
 	t.timed, t.state = k.isTimed() || !k.o.replayEnd.Less(t.To), k.describeState(o, t.frame.moment.Now)
+	if v := k.v; v.isRunning() && !v.rel.Staged() && !v.showsSeenTimes() && k.o.replayEnd.Less(t.To) {
+		t.quiet = v.program.Quiet(t.frame.moment.Now)
+	}
 	if t.version == nil {
 		return nil
 	}
@@ -448,13 +453,17 @@ func (k *task) describeOutcome(t *step) (*outcome, error) {
 	return o, err
 }
 
+// showsSeenTimes reports whether other shards read how far the view's time has come.
+func (v *view) showsSeenTimes() bool { return v.rel.SharedTime || v.rel.Final && v.rel.Spread != nil }
+
 // describeState returns the view's State, which is the same object for as long as it does not change.
 func (k *task) describeState(o *outcome, now time.Time) *version.State {
 	v, state := k.v, version.State{Changed: k.changed, Broken: o.broken, Readable: o.readable}
 	timed := false
 	if v.isRunning() {
 		state.Watermarks, state.Exported = v.program.InputWatermarks(), v.program.Exported()
-		if timed = v.rel.SharedTime || v.rel.Final && v.rel.Spread != nil; timed {
+		timed = v.showsSeenTimes()
+		if timed {
 			state.Closing = v.program.SeenTimes(now)
 		}
 	}

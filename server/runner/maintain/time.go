@@ -97,17 +97,65 @@ func (s *scheduler) needsEmptyTick(now time.Time) bool {
 		}
 		return nil
 	}
-	for place := range s.mu.plan.Timed() {
-		k := place.Value
+	isDue := func(k *task) bool {
 		if !isIdle(k) {
-			continue
+			return false
 		}
-		if v := k.v; k.unreported || k.isRetryDue(now) ||
-			v.broken == nil && (!v.synced && !v.rel.Staged() || v.program.Restless && !time.Now().Before(k.rested) || v.program.Due(now, running)) {
+		v := k.v
+		return k.unreported || k.isRetryDue(now) ||
+			v.broken == nil && (!v.synced && !v.rel.Staged() || v.program.Restless && !time.Now().Before(k.rested) || v.program.Due(now, running))
+	}
+	for place := range s.mu.plan.Timed() {
+		if isDue(place.Value) {
+			return true
+		}
+	}
+	for k := range s.mu.alarms.until {
+		if isDue(k) {
 			return true
 		}
 	}
 	return false
+}
+
+// alarms has the views that the passing of time concerns, but not yet. The scheduler's mutex guards it.
+type alarms struct {
+	// until is the time of the log up to which a view needs no tick. None is before earliest.
+	until    map[*task]time.Time
+	earliest time.Time
+}
+
+// set replaces the alarm of a task. Without a quiet time it has none.
+func (a *alarms) set(k *task, now time.Time, quiet time.Duration) {
+	if quiet == 0 {
+		delete(a.until, k)
+		return
+	}
+	if a.until == nil {
+		a.until = map[*task]time.Time{}
+	}
+	until := now.Add(quiet)
+	a.until[k] = until
+	if until.Before(a.earliest) {
+		a.earliest = until
+	}
+}
+
+// appendDue removes the alarms that a tick sets off, and appends their tasks.
+func (a *alarms) appendDue(due []*task, m *ivm.Moment) []*task {
+	if len(a.until) == 0 || !m.Waited && !m.Now.After(a.earliest) {
+		return due
+	}
+	a.earliest = m.Now.Add(time.Hour)
+	for k, until := range a.until {
+		if m.Waited || m.Now.After(until) {
+			due = append(due, k)
+			delete(a.until, k)
+		} else if until.Before(a.earliest) {
+			a.earliest = until
+		}
+	}
+	return due
 }
 
 // holdsExpiry reports whether a view has yet to be computed from the rows of streams, now or in a replay.

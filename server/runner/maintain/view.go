@@ -160,7 +160,7 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 		return false
 	}
 	v.worked /= 2          // as settle does
-	if v.program.Timed() { // its state has the time
+	if v.program.Clocked() {
 		v.edition++
 	}
 	return true

@@ -360,7 +360,7 @@ func (c *source) publishStored() error {
 		return err
 	}
 	c.moment.Shared = found && !m.Local || o.Frozen && c.pos == o.Log.End()
-	if l, ok := o.Log.(datedLog); ok {
+	if l, ok := o.Log.(tick.DatedLog); ok {
 		c.moment.Now, _ = l.TimeOf(c.pos) // an empty log has no time
 	}
 	s.mu.newest.moment.Now = c.moment.Now
@@ -377,9 +377,4 @@ func (c *source) publishStored() error {
 		return errors.Join(err, tables.Close())
 	}
 	return c.publish(s.mu.last)
-}
-
-// datedLog is a log that knows the time of each append.
-type datedLog interface {
-	TimeOf(log.Position) (time.Time, error)
 }
