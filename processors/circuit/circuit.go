@@ -45,11 +45,8 @@ type node struct {
 	firstRow int
 	// needsWhole says that an operator after the node must get a tick in one step, and reachesState that an operator after it has state.
 	needsWhole, reachesState bool
-	// forks says that the node, or an operator after it, has several readers.
-	forks bool
-	// reachesJoin says that an operator after the node joins. retractsIntoJoin says that the node's retractions can insert rows into such a join,
-	// as through an outer join or an aggregate. If all retractions came first, that join would multiply rows that exist neither before nor after the tick.
-	reachesJoin, retractsIntoJoin bool
+	// comesFirst says that the node computes an input which an operator takes before its others: see takesRightFirst.
+	comesFirst bool
 	// stepping is set during the operator's Step, when its state cannot be evicted.
 	stepping bool
 	// hasRight is set once a piece has brought the operator the right input of the running step: see takesRightFirst.
@@ -86,22 +83,21 @@ func (g *Graph) Add(operator processors.Operator, label string, inputs ...Wire) 
 type Circuit struct {
 	variant string
 
-	nodes    []node
-	order    []int // in which the nodes are stepped
-	output   Wire
-	view     delta.RelationID
-	schema   *arrow.Schema
-	plan     uint64
-	position delta.Position
-	broken   error
-	merge    *op.Consolidator
-	step     op.Reporting
-	memory   limit.Bytes // of all nodes
-	disk     Disk
-	filling  bool
-	sizes    Sizes
-	// rightInputs is the number of nodes at the start of order that compute the inputs which operators take first.
-	rightInputs int
+	nodes       []node
+	order       []int // in which the nodes are stepped
+	output      Wire
+	view        delta.RelationID
+	schema      *arrow.Schema
+	plan        uint64
+	position    delta.Position
+	broken      error
+	merge       *op.Consolidator
+	step        op.Reporting
+	memory      limit.Bytes // of all nodes
+	disk        Disk
+	filling     bool
+	sizes       Sizes
+	accumulated accumulation
 }
 
 // New opens the circuit of a view: what stands on the output wire, whose columns are schema.
@@ -159,6 +155,7 @@ func (c *Circuit) Memory() limit.Bytes { return c.memory }
 
 // Discard frees the state. The circuit returns reason from then on.
 func (c *Circuit) Discard(reason error) {
+	c.accumulated.close()
 	c.nodes, c.merge, c.memory, c.broken = nil, nil, 0, reason
 }
 

@@ -4,6 +4,9 @@
 // the graph has no cycle. A wire may feed several nodes. Circuit runs the nodes in their order, once a tick, consolidates
 // what the last one gives, and counts positions.
 //
+// A large change passes through the circuit in pieces (step.go). An operator that multiplies rows waits for the net change of its
+// inputs (netchange.go).
+//
 // A new circuit gets its state from Fill, which reads the inputs in pieces, after Inherit has copied what an older circuit has of it.
 //
 // A checkpoint is the version of the format, a hash of the plan, the Position, and each stateful operator's section, all

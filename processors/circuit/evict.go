@@ -13,6 +13,8 @@ import (
 type Disk struct {
 	// Open returns the Backing, the same one at each call. It is not called while all state fits.
 	Open func() (state.Backing, error)
+	// NewTally returns a place for the changes that wait within a step. If it is nil, they stay in memory.
+	NewTally func() Tally
 	// Least is the smallest amount of state that is worth an eviction, and Large the size from which a group stays in memory.
 	Least, Large limit.Bytes
 	// Evicting, when set, is called before an eviction, and its result after it.

@@ -52,6 +52,18 @@ func (c *Circuit) endStep() {
 	}
 }
 
+// findOrigin returns the node whose rows reach a wire through maps and filters alone.
+func (c *Circuit) findOrigin(w Wire) Wire {
+	for {
+		switch c.nodes[w].operator.(type) {
+		case *op.Map, *op.Filter:
+			w = c.nodes[w].inputs[0]
+		default:
+			return w
+		}
+	}
+}
+
 // trace follows a row of a wire's current batch back through maps and filters.
 func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
 	for ; ; w = c.nodes[w].inputs[0] {

@@ -5,15 +5,11 @@ import (
 	"context"
 	"slices"
 
-	"github.com/apache/arrow/go/v17/arrow"
-	"github.com/apache/arrow/go/v17/arrow/array"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
-	"github.com/miracledb/miracledb/processors/state"
 )
 
 // Source yields all rows of a relation in pieces that have the given columns (nil: all). yield borrows them.
@@ -32,7 +28,7 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 	}()
 	c.filling = true
 	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), wanted: c.wanted(), done: make([]bool, len(c.nodes)),
-		held: map[Wire]*sum{}, waiting: map[Wire]*pieces{}, paces: map[inputOf]int{}}
+		held: map[Wire]*accumulator{}, waiting: map[Wire]*pieces{}, paces: map[inputOf]int{}}
 	c.beginStep(ctx)
 	defer c.endStep()
 	for _, n := range c.nodes { // a wire with several readers could bring events to a lookup before its table
@@ -79,7 +75,7 @@ type filler struct {
 	meter        processors.Meter
 	wanted, done []bool
 	// held is the output of operators that is not final yet.
-	held    map[Wire]*sum
+	held    map[Wire]*accumulator
 	waiting map[Wire]*pieces
 	// paces has how many rows of an input the next step of a join or an expansion takes.
 	paces map[inputOf]int
@@ -122,7 +118,7 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 	}
 	if held := f.held[w]; held != nil {
 		delete(f.held, w)
-		return held.each(push)
+		return held.each(0, 0, push)
 	}
 	return nil
 }
@@ -224,11 +220,11 @@ func (f *filler) pass(ctx context.Context, w Wire, out processors.Batch) error {
 		return f.push(ctx, w, out)
 	}
 	if f.held[w] == nil {
-		codec, err := state.NewCodec(out.Rows.Schema(), 0)
+		held, err := newAccumulator(out.Rows.Schema())
 		if err != nil {
 			return err
 		}
-		f.held[w] = &sum{schema: out.Rows.Schema(), codec: codec}
+		f.held[w] = held
 	}
 	f.held[w].add(out)
 	return f.keep(w)
@@ -239,7 +235,7 @@ func (f *filler) keep(w Wire) error {
 	f.measure(&f.nodes[w])
 	var between limit.Bytes
 	for _, s := range f.held {
-		between += limit.Bytes(s.rows.Memory()) + limit.Bytes(8*cap(s.weights))
+		between += s.memory()
 	}
 	for _, p := range f.waiting {
 		between += limit.Bytes(p.bytes)
@@ -260,60 +256,10 @@ func (f *filler) keep(w Wire) error {
 // final reports whether the input that an operator still awaits cannot retract its output.
 func (f *filler) final(w Wire) bool {
 	n := &f.nodes[w]
-	_, stateful := n.operator.(processors.Stateful)
-	m, _ := n.operator.(processors.Monotone)
 	for k, in := range n.inputs {
-		if stateful && !f.done[in] && (m == nil || !m.Monotone(k)) {
+		if !f.done[in] && n.reverses(k) {
 			return false
 		}
 	}
 	return true
-}
-
-// sumRows is how many rows a sum encodes or decodes at a time.
-const sumRows = 4096
-
-// sum adds up batches.
-type sum struct {
-	schema  *arrow.Schema
-	codec   *state.Codec
-	rows    state.Table
-	weights []int64 // by row
-	encoded state.Rows
-}
-
-func (s *sum) add(b processors.Batch) {
-	for from := 0; from < b.Len(); from += sumRows {
-		ids := make([]uint32, min(sumRows, b.Len()-from))
-		s.codec.Encode(b.Rows.Columns(), from, from+len(ids), &s.encoded)
-		s.rows.Upsert(&s.encoded, ids)
-		s.weights = append(s.weights, make([]int64, max(0, s.rows.IDs()-len(s.weights)))...)
-		for i, id := range ids {
-			s.weights[id] += b.Weight(from + i)
-		}
-		for _, id := range ids {
-			if s.weights[id] == 0 && s.rows.Has(id) {
-				s.rows.Delete(id)
-			}
-		}
-	}
-}
-
-func (s *sum) each(yield func(processors.Batch) error) error {
-	for from := 0; from < len(s.weights); from += sumRows {
-		var ids []uint32
-		var b processors.Batch
-		for i, w := range s.weights[from:min(from+sumRows, len(s.weights))] {
-			if w != 0 {
-				ids, b.Weights = append(ids, uint32(from+i)), append(b.Weights, w)
-			}
-		}
-		b.Rows = array.NewRecord(s.schema, s.codec.Decode(len(ids), func(i int) []byte { return s.rows.Key(ids[i]) }), int64(len(ids)))
-		err := yield(b)
-		b.Release()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -15,14 +15,10 @@ func (c *Circuit) planPieces() {
 		n := &c.nodes[i]
 		n.needsWhole = n.needsWhole || places[i] <= follows[i]
 		_, stateful := n.operator.(processors.Stateful)
-		monotone, _ := n.kind().(processors.Monotone)
 		for k, w := range n.inputs {
 			in := &c.nodes[w]
 			in.needsWhole = in.needsWhole || n.needsWhole || !acceptsPieces(n.operator, k)
 			in.reachesState = in.reachesState || n.reachesState || stateful
-			in.forks = in.forks || n.forks || in.readers > 1
-			in.reachesJoin = in.reachesJoin || n.reachesJoin || n.joins()
-			in.retractsIntoJoin = in.retractsIntoJoin || n.retractsIntoJoin || n.reachesJoin && stateful && (monotone == nil || !monotone.Monotone(k))
 			if follows[w] = max(follows[w], follows[i]); k == 0 && takesRightFirst(n.operator) {
 				follows[w] = max(follows[w], places[n.inputs[1]])
 			}
@@ -49,7 +45,9 @@ func (c *Circuit) orderNodes() []int {
 			add(n.inputs[1])
 		}
 	}
-	c.rightInputs = len(c.order)
+	for _, i := range c.order {
+		c.nodes[i].comesFirst = true
+	}
 	for i := range c.nodes {
 		add(Wire(i))
 	}
@@ -80,15 +78,6 @@ func acceptsPieces(o processors.Operator, input int) bool {
 func (n *node) multiplies() bool {
 	switch n.kind().(type) {
 	case *op.Join, *op.ExpiringJoin, *op.Lookup, *op.Expand:
-		return true
-	}
-	return false
-}
-
-// reduces reports whether the node's operator makes few rows of many, which every piece of its input may replace.
-func (n *node) reduces() bool {
-	switch n.kind().(type) {
-	case *op.Aggregate, *op.Buckets, *op.TopK, *op.Multiplicity, *op.Regroup:
 		return true
 	}
 	return false

@@ -15,7 +15,8 @@ import (
 const consolidationBytes = 64
 
 // stepper is one run of Step. It steps each operator once, in order. A large input or a large output of a join is instead pushed through
-// its readers piece by piece, as if each piece were a tick. Rows and faults that exist only between two pieces cancel out in the result.
+// its readers piece by piece, as if each piece were a tick. Rows and faults that exist only between two pieces cancel out in the result,
+// and before they reach a join: see netchange.go.
 type stepper struct {
 	*Circuit
 	to       delta.Position
@@ -24,10 +25,6 @@ type stepper struct {
 	overflow processors.Overflow
 	// wires are those of the tick itself, as opposed to those of a piece.
 	wires []processors.Batch
-	// withheld are the outputs that withhold has not passed on yet, by node.
-	withheld map[int]processors.Batch
-	// pushed are the inputs that pushRetracting has read.
-	pushed []int
 	// outputs is the result so far, and held its footprint. compacted is the footprint that was left when it was last consolidated.
 	outputs         []processors.Batch
 	held, compacted int
@@ -57,6 +54,9 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 		result, err = s.takeOutput()
 		return cmp.Or(err, c.partitionLarge())
 	})
+	if c.broken != nil || !c.accumulated.incomplete {
+		c.accumulated.close()
+	}
 	if c.broken != nil {
 		return delta.Delta{}, c.broken
 	}
@@ -71,17 +71,12 @@ func (s *stepper) run(ctx context.Context, wires []processors.Batch, whole bool,
 	defer release(wires)
 	sizes := make([]int, len(s.nodes)) // of the wires
 	left := make([]int, len(s.nodes))  // readers that have not read the wire yet
-	for place, i := range s.order {
-		if whole && place == s.rightInputs {
-			if err := s.pushRetracting(ctx, laps); err != nil {
-				return err
-			}
-		}
+	for _, i := range s.order {
 		n := &s.nodes[i]
 		left[i] = n.readers
 		changed := slices.ContainsFunc(n.inputs, func(w Wire) bool { return wires[w].Len() > 0 })
 		switch {
-		case !whole && !changed, slices.Contains(s.pushed, i):
+		case !whole && !changed:
 			continue
 		case n.operator == nil:
 			wires[i], err = s.readInput(ctx, i, laps)
@@ -148,15 +143,10 @@ func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.
 	if size >= all.Len() {
 		return n.input(all)
 	}
-	start := 0
-	if inserted := slices.IndexFunc(all.Weights, func(w int64) bool { return w > 0 }); n.retractsIntoJoin && inserted > 1 {
-		start = inserted // the change of a view begins with all its retractions, which now come last
-	}
-	for done := 0; ; {
-		from := (start + done) % all.Len()
-		count := min(size, all.Len()-from, all.Len()-done)
-		b, err := n.input(all.Slice(from, from+count))
-		if done += count; err != nil || done == all.Len() {
+	for from := 0; ; from += size {
+		to := min(from+size, all.Len())
+		b, err := n.input(all.Slice(from, to))
+		if err != nil || to == all.Len() {
 			return b, err
 		}
 		err = s.push(ctx, i, b, laps)
@@ -178,78 +168,62 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 		}
 		n.hasRight = !whole
 	}
-	if _, joins := n.kind().(*op.Join); joins && n.attached && s.takesPieces(n) {
-		for side := range in {
-			if in[side].Len() > op.FirstSlice && in[1-side].Len() == 0 {
-				return processors.Batch{}, s.stepEvictedJoin(ctx, i, in, side)
-			}
+	if s.accumulates(i, whole) {
+		err := s.accumulate(i, in)
+		if err != nil || !whole || s.accumulated.incomplete && !n.comesFirst {
+			return processors.Batch{}, err
+		}
+		return processors.Batch{}, s.drain(ctx, i)
+	}
+	for side := range in {
+		if s.readsEvicted(n, in[side]) && in[1-side].Len() == 0 {
+			return processors.Batch{}, s.stepSide(ctx, i, in, side)
 		}
 	}
 	out, _, err := s.stepOnce(ctx, i, in, whole)
-	if err != nil || !n.reachesJoin || !n.reduces() || whole && s.withheld[i].Len() == 0 {
-		return out, err
-	}
-	return s.withhold(ctx, i, out, whole)
+	return out, err
 }
 
-// withhold sums the outputs of a node over the pieces of a step, and returns the sum at the step's end or once it fills a piece. A join
-// would otherwise replace all partners of a total for each piece. withhold releases out.
-func (s *stepper) withhold(ctx context.Context, i int, out processors.Batch, whole bool) (processors.Batch, error) {
-	parts := []processors.Batch{s.withheld[i], out}
-	delete(s.withheld, i)
-	all, err := op.Union{}.Step(ctx, s.to, parts)
-	if release(parts); err != nil || all.Len() == 0 {
-		return all, err
-	}
-	defer all.Release()
-	sums, err := op.NewConsolidator(all.Rows.Schema())
-	if err != nil {
-		return processors.Batch{}, err
-	}
-	sum := sums.Consolidate(all)
-	if whole || sum.Len() == 0 || sum.Footprint() >= int(s.sizes.Piece) {
-		return sum, nil
-	}
-	if s.withheld == nil {
-		s.withheld = map[int]processors.Batch{}
-	}
-	s.withheld[i] = sum
-	return processors.Batch{}, nil
+// readsEvicted reports whether the node is a join that may read more partners of some rows from disk than fit into memory.
+func (s *stepper) readsEvicted(n *node, rows processors.Batch) bool {
+	_, joins := n.kind().(*op.Join)
+	return joins && n.attached && s.takesPieces(n) && rows.Len() > op.FirstSlice
 }
 
-// stepEvictedJoin takes the change of one side of a join in slices and pushes their output, so that the partners that one slice has read
-// back can be evicted before the next. Insertions come first: then an update leaves no row without a partner in between.
-func (s *stepper) stepEvictedJoin(ctx context.Context, i int, in []processors.Batch, side int) error {
+// stepSide steps a node with the change of one input, and pushes its output. A join with evicted state takes that change in slices, so that
+// the partners which one slice has read back can be evicted before the next.
+func (s *stepper) stepSide(ctx context.Context, i int, in []processors.Batch, side int) error {
 	n, all := &s.nodes[i], in[side]
-	var inserted, retracted []int32
-	for row := range all.Len() {
-		if all.Weight(row) > 0 {
-			inserted = append(inserted, int32(row))
-		} else {
-			retracted = append(retracted, int32(row))
-		}
+	size := all.Len()
+	if s.readsEvicted(n, all) {
+		size = op.FirstSlice
 	}
-	for _, rows := range [][]int32{inserted, retracted} {
-		for size := op.FirstSlice; len(rows) > 0; {
-			taken, before, count := s.meter.Taken()-s.held, n.memory, min(size, len(rows))
-			in[side] = op.Select(all, rows[:count])
-			out, pushed, err := s.stepOnce(ctx, i, in, false)
-			if in[side].Release(); err != nil {
-				return err
-			}
-			_, after := n.operator.(processors.Stateful).Size()
-			rows, size = rows[count:], op.NextSlice(count, max(int(after-before), pushed+out.Footprint()), int(s.sizes.Piece))
-			err = s.account(i, out.Bytes())
-			if s.meter.Reset(max(taken+s.held, 0)); err == nil {
-				err = s.push(ctx, i, out, &laps{})
-			}
-			if out.Release(); err != nil {
-				return err
-			}
+	for from := 0; from < all.Len(); {
+		taken, before, count := s.meter.Taken()-s.kept(), n.memory, min(size, all.Len()-from)
+		in[side] = all.Slice(from, from+count)
+		out, pushed, err := s.stepOnce(ctx, i, in, false)
+		if in[side].Release(); err != nil {
+			return err
+		}
+		grown := 0
+		if stateful, ok := n.operator.(processors.Stateful); ok {
+			_, after := stateful.Size()
+			grown = int(after - before)
+		}
+		from, size = from+count, op.NextSlice(count, max(grown, pushed+out.Footprint()), int(s.sizes.Piece))
+		err = s.account(i, out.Bytes())
+		if s.meter.Reset(max(taken+s.kept(), 0)); err == nil {
+			err = s.push(ctx, i, out, &laps{})
+		}
+		if out.Release(); err != nil {
+			return err
 		}
 	}
 	return nil
 }
+
+// kept is the working memory that outlasts a piece.
+func (s *stepper) kept() int { return s.held + s.accumulated.bytes }
 
 // stepOnce calls an operator's Step, and also returns the footprint of the output that has been pushed already.
 func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch, whole bool) (out processors.Batch, pushed int, err error) {
@@ -260,7 +234,7 @@ func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch, wh
 			return s.push(ctx, i, b, &laps{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch
 		}})
 	}
-	taken := s.meter.Taken() - s.held
+	taken := s.meter.Taken() - s.kept()
 	n.stepping = true
 	if w, waits := n.operator.(op.Waiting); waits && !whole {
 		out, err = w.StepPiece(own, s.to, in)
@@ -268,26 +242,26 @@ func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch, wh
 		out, err = n.operator.Step(own, s.to, in)
 	}
 	n.stepping = false
-	s.meter.Reset(max(taken+s.held, 0))
+	s.meter.Reset(max(taken+s.kept(), 0))
 	return out, pushed, err
 }
 
-// push passes a piece of a node's output through the rest of the circuit. Afterwards only the result so far is working memory.
+// push passes a piece of a node's output through the rest of the circuit. Afterwards only what is kept is working memory.
 func (s *stepper) push(ctx context.Context, i int, piece processors.Batch, laps *laps) error {
-	wires, taken := make([]processors.Batch, len(s.nodes)), s.meter.Taken()-s.held
+	wires, taken := make([]processors.Batch, len(s.nodes)), s.meter.Taken()-s.kept()
 	wires[i] = piece.Retain()
 	s.nodes[i].rows += int64(piece.Len())
 	if err := s.run(ctx, wires, false, laps); err != nil {
 		return err
 	}
-	s.meter.Reset(max(taken+s.held, 0))
+	s.meter.Reset(max(taken+s.kept(), 0))
 	if err := s.fitState(); err != nil {
 		return err
 	}
 	if err := s.compactOutput(); err != nil {
 		return err
 	}
-	s.meter.Reset(max(taken+s.held, 0))
+	s.meter.Reset(max(taken+s.kept(), 0))
 	return s.meter.Take(0)
 }
 

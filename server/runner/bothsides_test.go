@@ -42,6 +42,35 @@ func TestChangeOfBothSidesOfAJoinStopsNoView(t *testing.T) {
 	}
 }
 
+// Both sides of each join are computed. Their keys change places, so the join is empty before and after, but not in between.
+func TestExchangedKeysOfComputedSidesStopNoView(t *testing.T) {
+	for name, spill := range map[string]node.Spill{"pieces": {Circuit: circuit.Sizes{Piece: 50_000}}, "parts": {Tick: 500, Circuit: circuit.Sizes{Piece: 20_000}}} {
+		t.Run(name, func(t *testing.T) {
+			c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, Spill: spill}))
+			nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, k int); CREATE TABLE u (id int PRIMARY KEY, k int); CREATE TABLE w (id int PRIMARY KEY)",
+				"INSERT INTO t SELECT generate_series(1, 2000), 1; INSERT INTO u SELECT id, 2 FROM t; INSERT INTO w SELECT id FROM t")
+			sides := []string{"(SELECT id, max(k) AS k FROM %s GROUP BY id)", "(SELECT id, k FROM w LEFT JOIN %s USING (id))", "(SELECT DISTINCT id, k FROM %s)",
+				"(SELECT DISTINCT ON (id) id, k FROM %s ORDER BY id, k)", "(SELECT id, sum(k) OVER (PARTITION BY id) AS k FROM %s)"}
+			for i, side := range sides {
+				nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS SELECT a.id, b.id AS other, repeat('x', 2000 + (a.id + b.id) %% 2) FROM %s a JOIN %s b USING (k)",
+					i, fmt.Sprintf(side, "t"), fmt.Sprintf(side, "u")))
+			}
+			nodetest.Exec(t, c, "UPDATE t SET k = 3 - k; UPDATE u SET k = 3 - k", "UPDATE t SET k = 3 - k WHERE id = 1")
+			for i := range sides {
+				answers(t, c, fmt.Sprint("SELECT count(*) FROM v", i), "2000")
+			}
+		})
+	}
+}
+
+// The sum is large between two pieces, and 3 after the step.
+func TestTableFunctionSeesNoPartialSum(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, Spill: node.Spill{Circuit: circuit.Sizes{Piece: 2000}}}))
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, n int)", "CREATE MATERIALIZED VIEW v AS SELECT repeat('x', 2000) || generate_series(1, sum(n)) FROM t",
+		"INSERT INTO t SELECT i, CASE WHEN i = 0 THEN 3 WHEN i <= 1000 THEN 20000 ELSE -20000 END FROM generate_series(0, 2000) i")
+	answers(t, c, "SELECT count(*) FROM v", "3")
+}
+
 // Each change fits into a piece, but the rows that the first join makes of it do not.
 func TestChangeOfBothSidesOfALaterJoinStopsNoView(t *testing.T) {
 	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))

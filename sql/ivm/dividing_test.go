@@ -39,7 +39,8 @@ func (s *memorySplicer) Splice(saved processors.Saved) error {
 }
 
 // stepped takes a tick with some workers, and returns the change of the view's rows and faults, and how often it has overflowed.
-func stepped(t *testing.T, p *Program, tk tick, number, workerCount int) (change bag, overflows int) {
+// inParts gives each table's change a step of its own.
+func stepped(t *testing.T, p *Program, tk tick, number, workerCount int, inParts bool) (change bag, overflows int) {
 	change, schema := bag{}, outputSchema(p)
 	add := func(b processors.Batch) {
 		for i := range b.Len() {
@@ -59,11 +60,22 @@ func stepped(t *testing.T, p *Program, tk tick, number, workerCount int) (change
 	for _, rel := range []*catalog.Relation{tableL, tableR} {
 		inputs[rel.ID] = delta.Delta{Rows: record(rel, tk.rows[rel.ID]), Weights: tk.weights[rel.ID]}
 	}
-	out, err := p.Circuit.Step(ctx, inputs, delta.Position{Epoch: 1, Sequence: uint64(number + 1)})
-	if err != nil {
-		t.Fatal(err, errs.StackOf(err))
+	step := func(inputs map[delta.RelationID]delta.Delta, to int) {
+		out, err := p.Circuit.Step(ctx, inputs, delta.Position{Epoch: 1, Sequence: uint64(to)})
+		if err != nil {
+			t.Fatal(err, errs.StackOf(err))
+		}
+		add(batchOf(out))
 	}
-	add(batchOf(out))
+	if inParts {
+		p.BeginParts(func(delta.RelationID) circuit.Change { return circuit.Transient })
+		for _, id := range []delta.RelationID{tableR.ID, tableL.ID} {
+			step(map[delta.RelationID]delta.Delta{id: inputs[id]}, number)
+			delete(inputs, id)
+		}
+		p.EndParts()
+	}
+	step(inputs, number+1)
 	maps.DeleteFunc(change, func(_ string, weight int64) bool { return weight == 0 })
 	return change, overflows
 }
@@ -99,8 +111,8 @@ func (d *divided) compare(t *testing.T, n plan.Node, seed uint64, inherits bool)
 				return processors.InTurn(len(operators), func(k int) error { return operators[k].SaveImages(t.Context(), saved) })
 			})
 		}
-		got, overflows := stepped(t, p, tk, i, 1+3*((i+int(seed))%2))
-		want, _ := stepped(t, whole, tk, i, 1)
+		got, overflows := stepped(t, p, tk, i, 1+3*((i+int(seed))%2), i%3 == 1)
+		want, _ := stepped(t, whole, tk, i, 1, false)
 		if err := saving.Wait(); err != nil || !maps.Equal(got, want) {
 			t.Fatalf("seed %d, tick %d: %v\n%v\nwant\n%v\n%s", seed, i, err, got, want, Explain(p))
 		}

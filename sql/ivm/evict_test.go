@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/lsm"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/state"
@@ -43,6 +44,9 @@ func (e *evicting) use(p *Program, files ...string) {
 		return
 	}
 	d := circuit.Disk{Always: e.rng.IntN(2) == 0, Large: []limit.Bytes{40, limit.MiB, limit.MiB}[e.rng.IntN(3)]}
+	space, err := spill.Open(spill.Options{FS: vfs.NewMem(), Dir: "spill"})
+	e.must(err)
+	d.NewTally = func() circuit.Tally { return space.NewTally() }
 	d.Open = func() (_ state.Backing, err error) {
 		if e.stores[p] == nil {
 			e.stores[p], err = lsm.OpenMap(e.fs, fmt.Sprint("store", e.rng.Int()), 0, files...)

@@ -23,18 +23,13 @@ func (p *Program) DependsOnOrder() bool {
 	return p.AppendOnly || t.watermarks != nil || t.sequenced || len(t.lookingUp) > 0
 }
 
-// ChangesMeet reports whether the changes of some of the view's inputs reach both sides of a join.
-func (p *Program) ChangesMeet(changes func(delta.RelationID) bool) bool {
-	return p.time.arrivals == nil && p.graph.ChangesMeet(changes)
+// BeginParts is circuit.Circuit.BeginParts.
+func (p *Program) BeginParts(changeOf func(delta.RelationID) circuit.Change) {
+	p.graph.BeginParts(changeOf)
 }
 
-// Joins reports whether the view's circuit has a join of any kind.
-func (p *Program) Joins() bool { return p.graph.Joins() }
-
-// ReadsColumn reports whether the view's circuit needs a column of an input.
-func (p *Program) ReadsColumn(relation delta.RelationID, column int) bool {
-	return p.graph.ReadsColumn(relation, column)
-}
+// EndParts is circuit.Circuit.EndParts.
+func (p *Program) EndParts() { p.graph.EndParts() }
 
 // Partitioned returns the operators whose state can be saved while the view runs.
 func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned() }

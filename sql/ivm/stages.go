@@ -24,9 +24,6 @@ const (
 // watermarksOf names the watermarks of a view.
 func watermarksOf(view delta.RelationID) delta.RelationID { return view | watermarksBit }
 
-// IsAuxiliary reports whether an input of a circuit is no relation of the catalog, such as the watermarks of a view.
-func IsAuxiliary(input delta.RelationID) bool { return input >= arrivedBit }
-
 // lateOf names the rows that arrive behind the watermark of a relation.
 func lateOf(stream delta.RelationID) delta.RelationID { return stream | lateBit }
 

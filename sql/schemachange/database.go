@@ -28,6 +28,8 @@ type Options struct {
 	Publisher Publisher
 	// StageIndex begins the entries of a table's new index. rel is the definition that has the index. It may be nil.
 	StageIndex func(rel *catalog.Relation, x *catalog.Index) StagedIndex
+	// Room returns how much may be written before the disk counts as full.
+	Room func() limit.Bytes
 	// Access stores the roles, and Roles returns the committed ones.
 	Access *access.Store
 	Roles  func() *auth.Roles

@@ -3,9 +3,13 @@ package schemachange
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -38,6 +42,10 @@ const (
 	fewChangedRows = 1000
 	catchUpRounds  = 8
 )
+
+const rowsPerDiskCheck = 1024
+
+var errNoRoom = errs.SQL(codes.DiskFull, "the disk is full: it has no room for the entries of the index")
 
 // stage begins the entries of a new index. It returns nil if they cannot be made from the committed rows and definitions.
 func (s *Changer) stage(rel *catalog.Relation, x *catalog.Index) StagedIndex {
@@ -74,7 +82,7 @@ func (d *definer) buildIndex(st *plan.CreateIndex, rel *catalog.Relation, x *cat
 	if !s.session.Tx().Changed(rel.ID) {
 		staged = s.stage(rel, x)
 	}
-	check := checkerOf(rel, x, computed)
+	check := s.db.checkerOf(rel, x, computed)
 	if staged != nil {
 		// An acknowledged write may have corrected the rows that would fail.
 		if err := cmp.Or(s.db.o.Sequencer.Current(ctx, rel.ID), s.db.o.Sequencer.AwaitAcknowledged(ctx, rel)); err != nil {
@@ -120,8 +128,14 @@ func (d *definer) excludeWriters(st *plan.CreateIndex) error {
 }
 
 // checkerOf returns the check of StagedIndex.CatchUp. computed says that the index has expressions.
-func checkerOf(rel *catalog.Relation, x *catalog.Index, computed bool) func(row.Row, bool) error {
+func (d *Database) checkerOf(rel *catalog.Relation, x *catalog.Index, computed bool) func(row.Row, bool) error {
+	checked := 0
 	return func(r row.Row, isDuplicate bool) error {
+		// On a full disk the writes of all tables would wait for the entries.
+		if checked%rowsPerDiskCheck == 0 && d.o.Room() < 0 {
+			return errNoRoom
+		}
+		checked++
 		if computed {
 			if err := write.TryIndexes(rel, plan.ProgramOf(rel), r); err != nil {
 				return err
@@ -135,7 +149,7 @@ func checkerOf(rel *catalog.Relation, x *catalog.Index, computed bool) func(row.
 }
 
 // StageIndexes precedes a commit. It stages the new indexes that their statements have not, such as those of constraints, and hands all over
-// to the caller. An index that fails here is filled when its definition is applied, so only the end of ctx is an error.
+// to the caller. An index that fails here is filled when its definition is applied, so the only errors are the end of ctx and a full disk.
 func (s *Changer) StageIndexes(ctx context.Context, defined []*catalog.Record) (StagedIndexes, error) {
 	known := map[delta.RelationID]bool{}
 	for _, r := range defined {
@@ -155,8 +169,11 @@ func (s *Changer) StageIndexes(ctx context.Context, defined []*catalog.Record) (
 			if staged == nil {
 				staged = s.stage(r.Relation, x)
 			}
-			if staged != nil && catchUp(ctx, staged, checkerOf(r.Relation, x, false)) != nil && ctx.Err() != nil {
-				return nil, context.Cause(ctx)
+			if staged == nil {
+				continue
+			}
+			if err := catchUp(ctx, staged, s.db.checkerOf(r.Relation, x, false)); err != nil && (ctx.Err() != nil || errors.Is(err, errNoRoom)) {
+				return nil, err
 			}
 		}
 	}

@@ -155,7 +155,7 @@ func New(o Options) *Database {
 	d.everybody.store = access.NewStore(o.Log)
 	d.definitions = schemachange.New(schemachange.Options{Log: o.Log, Catalog: o.Catalog, Temporary: o.Temporary, Versions: o.Versions, Sequencer: o.Sequencer,
 		Clock: o.Clock, Circuits: o.Circuits, Publisher: o.Publisher, Access: d.everybody.store, Roles: d.everybody.current, Guard: d.Guard(),
-		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction, StageIndex: o.StageIndex})
+		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction, StageIndex: o.StageIndex, Room: d.room})
 	return d
 }
 

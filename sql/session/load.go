@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -298,6 +299,14 @@ func (d *Database) awaitStores(ctx context.Context, wait func(context.Context) e
 		return wait(ctx)
 	}
 	return d.o.Disk.AwaitStores(ctx, wait)
+}
+
+// room is Disk.Room for a database that may have no Disk.
+func (d *Database) room() limit.Bytes {
+	if d.o.Disk == nil {
+		return math.MaxInt64
+	}
+	return d.o.Disk.Room()
 }
 
 // truncateCost is about how many times its own size a table takes to delete row by row: undo records, tombstones, the transaction's file.

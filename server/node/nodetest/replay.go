@@ -53,6 +53,9 @@ func (s *Server) CheckReplay(t testing.TB) {
 		return
 	}
 	for _, rel := range snap.Relations() {
+		if rel.AppendOnly && rel.Retention > 0 { // as of a stream, the log does not say when its rows expire
+			continue
+		}
 		if want, ok := live[rel.ID]; ok && replayed[rel.ID] != want && s.replayable(snap, rel) {
 			t.Errorf("%s %s.%s at %v: the server has %v, a replay of its log gives %v", rel.Kind, rel.Schema, rel.Name, at, want, replayed[rel.ID])
 		}

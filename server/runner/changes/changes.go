@@ -59,6 +59,8 @@ type Chunk struct {
 	Tick schedule.Tick
 	// Part says that the change has several chunks.
 	Part bool
+	// Retracts says that some of the relation's rows have a negative weight.
+	Retracts bool
 	// Rows counts the relation's rows, Appends the appends that have brought them, and Bytes is their size in memory.
 	Rows, Appends int
 	Bytes         int64
@@ -78,10 +80,11 @@ func New(o Options) *Buffer {
 	return b
 }
 
-// Add appends a chunk to a relation's changes, and sets its Rows and Bytes. The Buffer keeps the deltas, which nobody may release or change.
+// Add appends a chunk to a relation's changes, and sets its Rows, Retracts and Bytes. The Buffer keeps the deltas, which nobody may release or change.
 // Readers must not ask for a tick before its last chunk has been added.
 func (b *Buffer) Add(relation delta.RelationID, c Chunk, deltas Deltas) error {
 	c.relation, c.Rows = relation, deltas[relation].Len()
+	c.Retracts = slices.ContainsFunc(deltas[relation].Weights, func(w int64) bool { return w < 0 })
 	for _, d := range deltas {
 		if d.Rows == nil {
 			continue

@@ -343,7 +343,7 @@ func (b *backfill) keepResult() error {
 	d := v.out
 	v.out = delta.Delta{}
 	defer d.Release()
-	if err := v.o.splitIntoPieces(b.ctx, d, b.keep); err != nil {
+	if err := b.keepChange(d); err != nil {
 		return err
 	}
 	if !v.settle() && v.program.Evictable() > 0 {
@@ -355,6 +355,24 @@ func (b *backfill) keepResult() error {
 		return v.o.Memory.Exhausted("the view's state", v.account.State())
 	}
 	return nil
+}
+
+// keepChange is keep for the result of a step, together with what has overflowed during that step.
+func (b *backfill) keepChange(d delta.Delta) error {
+	v := b.view
+	if b.replaces || v.pending == nil {
+		return v.o.splitIntoPieces(b.ctx, d, b.keep)
+	}
+	overflowed := v.pending
+	v.pending = nil
+	defer overflowed.close()
+	if err := overflowed.add(d, 1); err != nil {
+		return err
+	}
+	return overflowed.emitPieces(func(piece delta.Delta, _ bool) error {
+		defer piece.Release()
+		return b.keep(piece)
+	})
 }
 
 // keep stores a change of the view's result: in view.pending for a replacement, and otherwise as staged rows in the

@@ -38,7 +38,7 @@ func (o *options) circuitSizes() circuit.Sizes {
 // withOverflow lets a step move a change that is too large for memory to v.pending. That is emitted at the end of the tick, in pieces, so
 // the readers of the view must not depend on where steps end.
 func (v *view) withOverflow(ctx context.Context) context.Context {
-	if v.beside || v.hasOrderedReader {
+	if v.hasOrderedReader {
 		return ctx
 	}
 	size, held := limit.Bytes(0), 2*v.o.circuitPiece()

@@ -26,6 +26,7 @@ func (o *options) storeMemory() limit.Bytes { return min(o.Memory.Limit()/storeS
 func (v *view) useDisk(files ...string) error {
 	o, pool := v.o, v.o.Memory.Limit()
 	d := circuit.Disk{Least: pool / leastShare, Large: pool / largeShare, Evicting: func() func() { return v.watched.pause() }}
+	d.NewTally = func() circuit.Tally { return o.Tally() }
 	if o.EvictAlways {
 		d.Least, d.Always = 0, true
 	}

@@ -56,7 +56,7 @@ func (v *view) noteFault(f processors.Fault) error {
 // had.
 func (v *view) writeFaults(b *heap.Batch) (unknown bool, err error) {
 	if v.faults.all {
-		err = removeFaults(v.o.Views, b, v.rel.ID, func(key []byte) bool { return key[0] != byte(version.IndexFault) })
+		err = removeFaults(b, v.rel.ID, func(key []byte) bool { return key[0] != byte(version.IndexFault) })
 	}
 	negative := 0
 	// Write retractions before insertions: when a fault's message has changed, the details that are written last are
@@ -78,20 +78,32 @@ func (v *view) writeFaults(b *heap.Batch) (unknown bool, err error) {
 	return negative > 0, err
 }
 
-// removeFaults removes the faults of a view whose keys the filter accepts. It sees only faults from before the batch.
-func removeFaults(store *heap.Store, b *heap.Batch, view delta.RelationID, which func(key []byte) bool) (err error) {
-	it := store.Scan(version.FaultsOf(view), nil, nil, false)
-	defer func() { err = errors.Join(err, it.Err(), it.Close()) }()
-	for it.Next() {
-		if !which(it.Key()) {
-			continue
+// removeFaults removes the faults of a view whose keys the filter accepts.
+func removeFaults(b *heap.Batch, view delta.RelationID, which func(key []byte) bool) error {
+	const atOnce = 4096 // the batch must not be written while it is scanned
+	for from := []byte{}; from != nil; {
+		var found []heap.Edit
+		it := b.Scan(version.FaultsOf(view), from, nil, false)
+		for from = nil; it.Next(); {
+			if len(found) == atOnce {
+				from = bytes.Clone(it.Key())
+				break
+			}
+			if which(it.Key()) {
+				found = append(found, heap.Edit{Key: bytes.Clone(it.Key()), Row: bytes.Clone(it.Value())})
+			}
 		}
-		weight, details, err := heap.SplitWeight(it.Value())
-		if err == nil {
-			_, _, err = b.AddWeight(version.FaultsOf(view), bytes.Clone(it.Key()), details, -weight)
-		}
-		if err != nil {
+		if err := errors.Join(it.Err(), it.Close()); err != nil {
 			return err
+		}
+		for _, fault := range found {
+			weight, details, err := heap.SplitWeight(fault.Row)
+			if err == nil {
+				_, _, err = b.AddWeight(version.FaultsOf(view), fault.Key, details, -weight)
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil

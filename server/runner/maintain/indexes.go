@@ -65,7 +65,7 @@ func (k *task) dropIndex(b *heap.Batch, view *catalog.Relation, x *catalog.Index
 		return err
 	}
 	prefix := version.FaultKey(version.IndexFault, uint32(x.ID), [16]byte{})[:5]
-	return removeFaults(k.o.Views, b, view.ID, func(key []byte) bool { return bytes.HasPrefix(key, prefix) })
+	return removeFaults(b, view.ID, func(key []byte) bool { return bytes.HasPrefix(key, prefix) })
 }
 
 func (k *task) buildIndexes(ctx context.Context, b *heap.Batch, view *catalog.Relation, indexes []*catalog.Index) error {

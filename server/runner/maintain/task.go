@@ -154,6 +154,10 @@ type step struct {
 	isRead, hasWritten bool
 	began              time.Time
 
+	// reprieve is the same in all parts of the step, so that buckets of a tier expire in the first.
+	reprieve    time.Time
+	hasReprieve bool
+
 	// output is the part of the view's change that is not in the changes.Buffer yet.
 	output changes.Deltas
 	filled *filled

@@ -141,8 +141,8 @@ func TestMemberCrashesAtADefinition(t *testing.T) {
 	}
 }
 
-// A follower fills a new view before its definition arrives, and forgets it if the statement fails.
-func TestMemberFillsAlongside(t *testing.T) {
+// The leader fills a new view before its definition, and a follower after it. A statement that fails leaves nothing on the follower.
+func TestMemberComputesANewView(t *testing.T) {
 	t.Parallel()
 	p := startWithShadow(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t SELECT generate_series(1, 100)")
 	p.cut()
@@ -150,10 +150,6 @@ func TestMemberFillsAlongside(t *testing.T) {
 		return slices.ContainsFunc(p.shadow.runner.Status(), func(s version.Status) bool { return s.Backfilling })
 	}
 	nodetest.Exec(t, p.conn, "CREATE MATERIALIZED VIEW m AS SELECT id FROM t")
-	created := p.Catalog.Created(p.relation("m"))
-	if p.shadow.reach(t, log.Position{Epoch: created.Epoch, Sequence: created.Sequence - 1}); !filling() {
-		t.Error("the follower does not fill the view before its definition")
-	}
 	at := p.cut()
 	sameDigests(t, p.Runner, p.shadow.runner, at)
 	sameChanges(t, seeded(1), p.Bus, p.shadow.bus, p.relation("m"), log.Position{}, at)

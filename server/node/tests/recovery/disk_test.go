@@ -268,16 +268,16 @@ func TestFullDiskDuringIndexFillAndSpill(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE big (id int PRIMARY KEY, v text)", "CREATE TABLE events (n int) WITH (append_only)", load, "CHECKPOINT", "BEGIN")
 	awaitBallast(t, s)
 	empty := disk.fill(t, 0)
-	fixture.WantOutcomes(t, c, "UPDATE big SET v = v || '!'", "53100", "ROLLBACK", "")
+	fixture.WantOutcomes(t, c, "UPDATE big SET v = v || '!'", "53100", "ROLLBACK", "", "BEGIN", "", "CREATE INDEX ON big (v)", "53100", "ROLLBACK", "")
 	empty()
 	until(t, "writes go on", func() bool { return fixture.Outcome(t, c, "UPDATE big SET v = 'y' WHERE id = 1") == "" })
 
-	// The log's reserve leaves room for the commit, and none for the entries.
+	// The log's reserve leaves room for the commit, and none for the entries. Beside a new type, they are written after the commit.
 	empty = disk.fill(t, 18*limit.MiB)
 	defer empty()
 	outcome := make(chan error, 1)
 	go func() {
-		_, err := c.Exec(t.Context(), "CREATE INDEX ON big ((v || encode(sha512(v::bytea), 'hex') || encode(sha384(v::bytea), 'hex')))")
+		_, err := c.Exec(t.Context(), "CREATE TYPE e AS ENUM (); CREATE INDEX ON big ((v || encode(sha512(v::bytea), 'hex') || encode(sha384(v::bytea), 'hex')))")
 		outcome <- err
 	}()
 	nodetest.Eventually(t, other, "SELECT count(*) FROM pg_stat_progress_create_index", "1")

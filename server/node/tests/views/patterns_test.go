@@ -38,6 +38,7 @@ func TestRunawayPatternStopsOnlyItsView(t *testing.T) {
 		"CREATE MATERIALIZED VIEW runaway AS SELECT * FROM t MATCH_RECOGNIZE (ORDER BY id MEASURES id AS last PATTERN ((A | B)+ C) DEFINE C AS id < A.id)",
 		"INSERT INTO t SELECT generate_series(1, 60)")
 	fixture.WantRows(t, c, "TABLE total", "60")
+	nodetest.Refused(t, c, "TABLE runaway", "55000")
 	if got := nodetest.Text(t, c, "SELECT state, error FROM miracledb_views WHERE name = 'runaway'"); !strings.HasPrefix(got, "stopped|") || !strings.Contains(got, "backtracks too much") {
 		t.Errorf("the view is %s", got)
 	}

@@ -1,0 +1,132 @@
+package circuit
+
+import (
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// Tally sums weights by entry, on disk if they are many.
+type Tally interface {
+	// Add borrows the entry.
+	Add(entry []byte, weight int64) error
+	// Each lends the entries whose sum is not zero.
+	Each(func(entry []byte, sum int64) error) error
+	Close()
+}
+
+const (
+	// accumulatedRows is how many rows an accumulator encodes or decodes at a time.
+	accumulatedRows = 4096
+	// chunkRowBytes is about what a row of a chunk takes beside its values.
+	chunkRowBytes = 16
+)
+
+// accumulator adds up batches, so that only their net change is left.
+type accumulator struct {
+	schema *arrow.Schema
+	codec  *state.Codec
+	// The sum is that of rows, whose ids index weights, and of spilled, which may be nil.
+	rows    state.Table
+	weights []int64
+	spilled Tally
+	encoded state.Rows
+}
+
+func newAccumulator(schema *arrow.Schema) (*accumulator, error) {
+	codec, err := state.NewCodec(schema, 0)
+	return &accumulator{schema: schema, codec: codec}, err
+}
+
+func (a *accumulator) add(b processors.Batch) {
+	for from := 0; from < b.Len(); from += accumulatedRows {
+		ids := make([]uint32, min(accumulatedRows, b.Len()-from))
+		a.codec.Encode(b.Rows.Columns(), from, from+len(ids), &a.encoded)
+		a.rows.Upsert(&a.encoded, ids)
+		a.weights = append(a.weights, make([]int64, max(0, a.rows.IDs()-len(a.weights)))...)
+		for i, id := range ids {
+			a.weights[id] += b.Weight(from + i)
+		}
+		for _, id := range ids {
+			if a.weights[id] == 0 && a.rows.Has(id) {
+				a.rows.Delete(id)
+			}
+		}
+	}
+}
+
+func (a *accumulator) memory() limit.Bytes {
+	return limit.Bytes(a.rows.Memory()) + limit.Bytes(8*cap(a.weights))
+}
+
+func (a *accumulator) eachInMemory(fn func(row []byte, weight int64) error) error {
+	for id, weight := range a.weights {
+		if weight == 0 {
+			continue
+		}
+		if err := fn(a.rows.Key(uint32(id)), weight); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// spill moves the rows in memory to a Tally, which open returns.
+func (a *accumulator) spill(open func() Tally) error {
+	if a.spilled == nil {
+		a.spilled = open()
+	}
+	err := a.eachInMemory(a.spilled.Add)
+	a.rows, a.weights = state.Table{}, nil
+	return err
+}
+
+// each lends the rows whose weights have a sign to yield, or for the sign 0 all rows. A chunk has about size bytes, unless size is 0.
+// The rows of an accumulator that has never spilled or lost a row are in the order of their arrival.
+func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.Batch) error) error {
+	var values []byte
+	var ends []int
+	var weights []int64
+	flush := func() error {
+		rows := make([][]byte, len(ends))
+		start := 0
+		for i, end := range ends {
+			rows[i], start = values[start:end], end
+		}
+		b := processors.Batch{Rows: array.NewRecord(a.schema, a.codec.DecodeRows(rows), int64(len(rows))), Weights: weights}
+		defer b.Release()
+		values, ends, weights = nil, ends[:0], nil
+		return yield(b)
+	}
+	take := func(row []byte, weight int64) error {
+		if weight*sign < 0 {
+			return nil
+		}
+		values = append(values, row...)
+		ends, weights = append(ends, len(values)), append(weights, weight)
+		if size == 0 && len(ends) < accumulatedRows || len(values)+chunkRowBytes*len(ends) < int(size) {
+			return nil
+		}
+		return flush()
+	}
+	var err error
+	if a.spilled == nil {
+		err = a.eachInMemory(take)
+	} else if err = a.spill(nil); err == nil {
+		err = a.spilled.Each(take)
+	}
+	if err != nil || len(ends) == 0 {
+		return err
+	}
+	return flush()
+}
+
+// close frees the accumulator, which may be nil.
+func (a *accumulator) close() {
+	if a != nil && a.spilled != nil {
+		a.spilled.Close()
+	}
+}

@@ -1,0 +1,194 @@
+package circuit
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// Between the pieces of a large change, an operator passes through states that exist neither before nor after the step. That costs little
+// unless an operator multiplies rows: the new rows of one side of a join may have far more partners among the old rows of the other than the
+// join ever has. Such an operator therefore accumulates its inputs until they are complete, and then takes their net change in chunks. Each
+// pair that it forms existed before the step, or exists after it.
+
+// Change says what the rows on a wire may do in a step. Each kind includes the kinds before it.
+type Change uint8
+
+const (
+	// Unchanged means that the wire has no rows.
+	Unchanged Change = iota
+	// Inserts means that all weights are positive.
+	Inserts
+	// Retracts means that rows may leave too.
+	Retracts
+	// Transient means that rows may come and go which the wire has at no Position.
+	Transient
+)
+
+// accumulation is the inputs that wait during one change, which may span several steps.
+type accumulation struct {
+	// waits is nil until the first piece. It says which nodes accumulate their inputs.
+	waits []bool
+	// inputs has, by node, an accumulator for each input that has had rows. bytes is their memory.
+	inputs map[int][]*accumulator
+	bytes  int
+	// incomplete is set while further steps belong to the change.
+	incomplete bool
+}
+
+func (a *accumulation) close() {
+	for _, inputs := range a.inputs {
+		closeAll(inputs)
+	}
+	*a = accumulation{}
+}
+
+func closeAll(list []*accumulator) {
+	for _, a := range list {
+		a.close()
+	}
+}
+
+// BeginParts says that the following steps are parts of one change, up to the first step after EndParts. changeOf describes the whole change
+// of each input. The results of those steps add up to the view's change, and the last may have most of it.
+func (c *Circuit) BeginParts(changeOf func(delta.RelationID) Change) {
+	c.accumulated.waits, c.accumulated.incomplete = c.findWaiting(changeOf), true
+}
+
+// EndParts says that the next step is the last part.
+func (c *Circuit) EndParts() { c.accumulated.incomplete = false }
+
+// findWaiting returns, for each node, whether it must accumulate its inputs.
+func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
+	changes, waits := make([]Change, len(c.nodes)), make([]bool, len(c.nodes))
+	for i := range c.nodes {
+		n := &c.nodes[i]
+		if n.operator == nil {
+			changes[i] = changeOf(n.relation)
+			continue
+		}
+		sides, reverses := 0, false
+		for k, w := range n.inputs {
+			if changes[w] != Unchanged {
+				sides++
+				changes[i], reverses = max(changes[i], changes[w]), reverses || n.reverses(k)
+			}
+		}
+		switch n.kind().(type) {
+		case *op.Join, *op.Regroup:
+			waits[i] = len(n.inputs) > 1 && (changes[i] == Transient || changes[i] == Retracts && (sides > 1 || reverses))
+		case *op.Expand: // An accumulated row has lost the key by which its fault would be named.
+			waits[i] = changes[i] == Transient && c.nodes[c.findOrigin(n.inputs[0])].operator != nil
+		}
+		waits[i] = waits[i] && !n.needsWhole
+		if reverses {
+			changes[i] = Transient
+		} else if waits[i] {
+			changes[i] = min(changes[i], Retracts)
+		}
+	}
+	return waits
+}
+
+// reverses reports whether an insertion into an input of the node can retract rows of its output.
+func (n *node) reverses(input int) bool {
+	_, stateful := n.operator.(processors.Stateful)
+	monotone, _ := n.kind().(processors.Monotone)
+	return stateful && (monotone == nil || !monotone.Monotone(input))
+}
+
+// accumulates reports whether the rows that reach a node must wait. A node that gets a whole step at once orders the changes itself.
+func (s *stepper) accumulates(i int, whole bool) bool {
+	a := &s.accumulated
+	if whole {
+		return a.inputs[i] != nil || a.incomplete && a.waits[i] && s.step.Sink != nil
+	}
+	if a.waits == nil {
+		a.waits = s.findWaiting(s.describeInput)
+	}
+	return a.waits[i]
+}
+
+func (s *stepper) describeInput(id delta.RelationID) Change {
+	switch d := s.inputs[id]; {
+	case d.Len() == 0:
+		return Unchanged
+	case op.Retracts(processors.Batch{Rows: d.Rows, Weights: d.Weights}):
+		return Retracts
+	}
+	return Inserts
+}
+
+// accumulate adds rows to those that wait for a node.
+func (s *stepper) accumulate(i int, in []processors.Batch) (err error) {
+	all := &s.accumulated
+	for k, b := range in {
+		if b.Len() == 0 {
+			continue
+		}
+		if all.inputs == nil {
+			all.inputs = map[int][]*accumulator{}
+		}
+		if all.inputs[i] == nil {
+			all.inputs[i] = make([]*accumulator, len(in))
+		}
+		a := all.inputs[i][k]
+		if a == nil {
+			if a, err = newAccumulator(b.Rows.Schema()); err != nil {
+				return err
+			}
+			all.inputs[i][k] = a
+			all.bytes += int(a.memory())
+		}
+		before := a.memory()
+		a.add(b)
+		if s.disk.NewTally != nil && a.memory() > s.sizes.Piece {
+			err = a.spill(s.disk.NewTally)
+		}
+		all.bytes += int(a.memory() - before)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// drain gives a node the net change that has accumulated, and pushes its output. While the last input that changes takes its turn, the others
+// have only the rows that stay.
+func (s *stepper) drain(ctx context.Context, i int) error {
+	inputs := s.accumulated.inputs[i]
+	delete(s.accumulated.inputs, i)
+	defer closeAll(inputs)
+	type turn struct {
+		input int
+		sign  int64
+	}
+	var turns []turn
+	freed := 0
+	for k, a := range slices.Backward(inputs) {
+		if a == nil {
+			continue
+		}
+		freed += int(a.memory())
+		if turns == nil && s.nodes[i].reverses(k) { // so an update leaves no row of an outer join without a partner in between
+			turns = []turn{{k, 1}, {k, -1}}
+		} else {
+			turns = slices.Concat([]turn{{k, -1}}, turns, []turn{{k, 1}})
+		}
+	}
+	for _, t := range turns {
+		err := inputs[t.input].each(t.sign, s.sizes.Piece, func(chunk processors.Batch) error {
+			in := make([]processors.Batch, len(inputs))
+			in[t.input] = chunk
+			return s.stepSide(ctx, i, in, t.input)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	s.accumulated.bytes -= freed
+	return nil
+}
