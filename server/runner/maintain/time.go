@@ -28,6 +28,8 @@ type timekeeping struct {
 	// expiring are the streams and append-only views with a retention, and expired is the log's time when their rows were last looked at.
 	expiring []*catalog.Relation
 	expired  time.Time
+	// wasHeld says that a view has kept the last expiration from being done.
+	wasHeld bool
 	// arrival is frame.arrival of the current tick, or the last one.
 	arrival int64
 }
@@ -73,8 +75,8 @@ func (c *source) beat(ctx context.Context) {
 	switch {
 	case c.o.term.Load() != nil:
 		c.cuts.wanted = c.cuts.wanted || time.Since(c.cuts.applied) >= idleCutEvery || c.idle(now) && (s.needsEmptyTick(now) || len(c.expirable(now)) > 0)
-	case c.o.MayFollow() || c.o.WithoutViews || !c.idle(now):
-	case s.needsEmptyTick(now) || !s.holdsExpiry() && len(c.expirations(now)) > 0:
+	case c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End():
+	case c.idle(now) && s.needsEmptyTick(now), (c.idle(now) || c.time.wasHeld) && !s.holdsExpiry() && len(c.expirations(now)) > 0:
 		c.time.expired = time.Time{}
 		_ = c.o.MarkTime(ctx) // a log that refuses appends has reported why, and the next beat tries again
 	}
@@ -183,7 +185,11 @@ func (c *source) expirations(now time.Time) (changes []columnar.RelationChange) 
 // dueExpirations are the expirations of the current tick.
 func (c *source) dueExpirations() []columnar.RelationChange {
 	now := c.moment.Now
-	if c.o.Replicated || now.Sub(c.time.expired) < beatEvery || c.o.WithoutViews || c.o.scheduler.holdsExpiry() {
+	if c.o.Replicated || now.Sub(c.time.expired) < beatEvery || c.o.WithoutViews {
+		return nil
+	}
+	c.time.wasHeld = c.o.scheduler.holdsExpiry()
+	if c.time.wasHeld {
 		return nil
 	}
 	c.time.expired = now
