@@ -1125,7 +1125,7 @@ components:
         name:
           type: string
         own_lag_ms:
-          description: how long a step of the view takes, which is its part of lag_ms
+          description: how long a step of the view takes
           format: double
           type: number
         rate:

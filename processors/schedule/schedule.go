@@ -4,6 +4,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/miracledb/miracledb/internal/delta"
 )
@@ -43,7 +44,12 @@ type Task[T any] struct {
 	inputs       []*edge[T]
 	holders      []*edge[T]
 	blocked      []*Task[T]
+	// merged are the steps that have passed a preferred end, in their order.
+	merged []span
 }
+
+// span is the ticks in (from, to].
+type span struct{ from, to Tick }
 
 // Awake reports whether the task has steps to take or to finish.
 func (t *Task[T]) Awake() bool { return t.awake }
@@ -62,6 +68,10 @@ type Step[T any] struct {
 type Options[T any] struct {
 	// StopAfter returns the first stop after a tick that is not the newest.
 	StopAfter func(Tick) Tick
+	// PreferredAfter returns the first preferred end after a tick, if there is one. No tick becomes one once a step has passed it.
+	PreferredAfter func(Tick) (Tick, bool)
+	// Merges reports whether a task passes the preferred ends.
+	Merges func(T) bool
 	// IsHeavy reports whether a step is expected to be slow.
 	IsHeavy func(Step[T]) bool
 }
@@ -142,6 +152,9 @@ func (s *Schedule[T]) SetTimed(t *Task[T], timed bool) {
 
 // Timed yields the tasks that every tick wakes.
 func (s *Schedule[T]) Timed() iter.Seq[*Task[T]] { return keys(s.timed) }
+
+// IsIdle reports whether no task is awake.
+func (s *Schedule[T]) IsIdle() bool { return len(s.awake) == 0 }
 
 // Awake yields the tasks that are awake, in no order.
 func (s *Schedule[T]) Awake() iter.Seq[*Task[T]] { return keys(s.awake) }
@@ -256,7 +269,36 @@ func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 	if i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) {
 		end = min(end, s.boundaries[i])
 	}
-	return end
+	// A holder may be unable to stop at a preferred end, and would never let the task go on from there.
+	if s.o.Merges(t.Value) || len(t.holders) > 0 {
+		return end
+	}
+	for after := t.at; ; {
+		preferred, ok := s.o.PreferredAfter(after)
+		if !ok || preferred >= end {
+			return end
+		}
+		passedUntil := t.findMerged(preferred)
+		if passedUntil == 0 {
+			return preferred
+		}
+		after = passedUntil - 1
+	}
+}
+
+// findMerged returns the end of a step in which one of the task's inputs has passed a tick, or 0.
+func (t *Task[T]) findMerged(tick Tick) Tick {
+	for _, e := range t.inputs {
+		if e.Producer == nil {
+			continue
+		}
+		merged := e.Producer.merged
+		i := sort.Search(len(merged), func(i int) bool { return merged[i].to > tick })
+		if i < len(merged) && merged[i].from < tick {
+			return merged[i].to
+		}
+	}
+	return 0
 }
 
 // findObstacle returns a task that must go on before a step can begin, or nil.
@@ -293,6 +335,12 @@ func (s *Schedule[T]) FindCause(t *Task[T]) *Task[T] {
 // Finish ends a step.
 func (s *Schedule[T]) Finish(step Step[T]) {
 	t := step.Task
+	for len(t.merged) > 0 && t.merged[0].to <= s.passed {
+		t.merged = t.merged[1:]
+	}
+	if preferred, ok := s.o.PreferredAfter(step.From); ok && preferred < step.To {
+		t.merged = append(t.merged, span{step.From, step.To})
+	}
 	t.at, t.busy = step.To, false
 	s.settle(t)
 }

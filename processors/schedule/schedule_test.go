@@ -21,11 +21,15 @@ type world struct {
 	// holds counts the holders of each stop. heavy are the tasks whose steps are heavy.
 	holds map[Tick]int
 	heavy map[string]bool
+	// preferred are the preferred ends, and merging the tasks that pass them.
+	preferred []Tick
+	merging   map[string]bool
 }
 
 func newWorld() *world {
-	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, heavy: map[string]bool{}}
-	w.Schedule = New(Options[string]{StopAfter: w.stopAfter, IsHeavy: func(s Step[string]) bool { return w.heavy[s.Task.Value] }})
+	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, heavy: map[string]bool{}, merging: map[string]bool{}}
+	w.Schedule = New(Options[string]{StopAfter: w.stopAfter, PreferredAfter: w.preferredAfter, Merges: func(name string) bool { return w.merging[name] },
+		IsHeavy: func(s Step[string]) bool { return w.heavy[s.Task.Value] }})
 	return w
 }
 
@@ -36,6 +40,14 @@ func (w *world) stopAfter(after Tick) Tick {
 		}
 	}
 	return w.Newest()
+}
+
+func (w *world) preferredAfter(after Tick) (Tick, bool) {
+	i, _ := slices.BinarySearch(w.preferred, after+1)
+	if i == len(w.preferred) {
+		return 0, false
+	}
+	return w.preferred[i], true
 }
 
 func idOf(name string) delta.RelationID { return delta.RelationID(name[0]) }
@@ -94,6 +106,10 @@ func (w *world) run(verb string, words []string) (out []string) {
 		out = w.tick(words)
 	case "boundary":
 		w.EndGroup()
+	case "prefer":
+		w.preferred = append(w.preferred, w.Newest())
+	case "merge":
+		w.merging[words[0]] = true
 	case "hold":
 		w.holds[number]++
 	case "release":
@@ -208,6 +224,10 @@ func TestRandomSchedules(t *testing.T) {
 					w.EndGroup()
 					boundaries = append(boundaries, w.Newest())
 				}
+				if r.IntN(2) == 0 {
+					w.run("prefer", nil)
+				}
+				w.merging[names[r.IntN(len(names))]] = r.IntN(3) == 0
 				for _, name := range w.tick(names[r.IntN(2):][:1]) {
 					shown[name] = w.Newest() - 1
 					w.holds[shown[name]]++

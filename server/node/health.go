@@ -185,15 +185,16 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 	if n.Runner.Recovering() {
 		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "the views are recovering",
 			Hint: "Producers, consumers and tables are served. Each stream and view can be read once it has caught up with the log."})
-		return
-	}
-	h.FreshAt = new(httpapi.FreshnessOf(ctx, n.Log, n.Runner.Complete()).FreshAt)
-	if late := time.Since(httpapi.FreshnessOf(ctx, n.Log, n.Runner.Published()).FreshAt); late > lateViews {
-		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "tables and views are " + late.Round(time.Second).String() + " behind the log"})
+	} else {
+		h.FreshAt = new(httpapi.FreshnessOf(ctx, n.Log, n.Runner.Complete()).FreshAt)
+		if late := time.Since(httpapi.FreshnessOf(ctx, n.Log, n.Runner.Published()).FreshAt); late > lateViews {
+			h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "tables and views are " + late.Round(time.Second).String() + " behind the log"})
+		}
 	}
 	for _, s := range n.Runner.Status() {
 		if v.Sees(s.Relation) {
 			version.Inspect(n.Versions, s.Relation, func(at *version.Version) { h.Alarms = append(h.Alarms, viewAlarms(at, &s, v)...) })
+			h.Alarms = append(h.Alarms, lagAlarms(&s, v)...)
 		}
 	}
 }
@@ -211,10 +212,15 @@ func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer) (alarm
 			alarms = append(alarms, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q: %s", rel.Name, w.Text), Hint: w.Hint})
 		}
 	}
+	return alarms
+}
+
+// lagAlarms names a view that is far behind.
+func lagAlarms(s *version.Status, v httpapi.Viewer) []httpapi.Alarm {
 	if s.Lag <= lateViews {
-		return alarms
+		return nil
 	}
-	late := httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q is %v behind the log", rel.Name, s.Lag.Round(time.Second)),
+	late := httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q is %v behind the log", s.Relation.Name, s.Lag.Round(time.Second)),
 		Hint: "Its readers wait for it. EXPLAIN shows which of its operators takes the time."}
 	if s.WaitsFor != nil {
 		late.Hint = "It waits for another view."
@@ -222,7 +228,7 @@ func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer) (alarm
 	if s.WaitsFor != nil && v.Sees(s.WaitsFor) {
 		late.Hint = fmt.Sprintf("It waits for view %q.", s.WaitsFor.Name)
 	}
-	return append(alarms, late)
+	return []httpapi.Alarm{late}
 }
 
 // shardAlarms names the sharded streams whose topics have got more partitions.

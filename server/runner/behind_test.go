@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
@@ -273,4 +275,63 @@ func TestHistoryHoldsNameTheirReaders(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT holder, keeps FROM miracledb_history_holds WHERE relation IS NULL ORDER BY 1, 2", "--history|undo records\nviews|log\nviews|undo records")
 	nodetest.Exec(t, c, "SET ROLE nobody")
 	nodetest.Expect(t, c, "SELECT count(*) FROM miracledb_history_holds", "0")
+}
+
+// holdChain creates the views slow over t and above over slow, and returns while a step of slow waits for open.
+func holdChain(t *testing.T, c *pgx.Conn) (open func()) {
+	table(t, c, 1)
+	condition, open := gate(t, 2)
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW slow AS SELECT id, v FROM t WHERE "+condition, "CREATE MATERIALIZED VIEW above AS SELECT max(v) FROM slow",
+		"INSERT INTO t VALUES (2, 0, 0)")
+	return open
+}
+
+func TestViewThatWasBehindHasEveryCommit(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	open := holdChain(t, c)
+	var positions []string
+	for v := range 50 {
+		nodetest.Exec(t, c, fmt.Sprint("UPDATE t SET v = 10 + ", v, " WHERE id = 1"), "SELECT FROM t")
+		positions = append(positions, s.Log.End().String())
+	}
+	open()
+	for v, at := range positions {
+		nodetest.Exec(t, c, "SET miracledb.as_of = '"+at+"'")
+		nodetest.Expect(t, c, "SELECT max(v), (TABLE above) FROM t", fmt.Sprintf("%d|%[1]d", 10+v))
+	}
+}
+
+func TestSessionWaitsForWhatItHasSeen(t *testing.T) {
+	for _, read := range []string{"BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t; COMMIT", "SELECT FROM changes('t', snapshot => true, follow => false)",
+		"BEGIN; SELECT FROM t FOR UPDATE", "BEGIN; LOCK TABLE t IN SHARE MODE"} {
+		s := nodetest.Start(t)
+		c := s.Connect(t)
+		open := holdChain(t, s.Connect(t))
+		nodetest.Expect(t, c, "SELECT count(*) FROM slow", "1")
+		nodetest.Exec(t, c, read)
+		waits(t, c, "TABLE slow")
+		open()
+	}
+}
+
+// The new type makes the server compute the views again. That is no reason to cancel the step for which a reader waits.
+func TestAlteredInputFailsNoReaderOfASlowView(t *testing.T) {
+	s := nodetest.Start(t)
+	c, reader := s.Connect(t), s.Connect(t)
+	open := holdChain(t, c)
+	nodetest.Exec(t, reader, "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT FROM pg_class LIMIT 1")
+	feed := background(s.Connect(t), "SET miracledb.read = latest; SELECT FROM changes('above', snapshot => true, follow => false)")
+	altered := background(c, "ALTER TABLE t ALTER k TYPE bigint")
+	time.Sleep(1500 * time.Millisecond)
+	nodetest.Expect(t, s.Connect(t), "SELECT count(*) FROM miracledb_views WHERE state = 'stopped'", "0")
+	open()
+	if err := <-feed; err != nil && strings.Contains(err.Error(), "has stopped") {
+		t.Error(err)
+	}
+	nodetest.Exec(t, reader, "ROLLBACK")
+	if err := <-altered; err != nil {
+		t.Fatal(err)
+	}
+	answers(t, c, "TABLE above", "1")
 }

@@ -65,6 +65,7 @@ func TestSlowViewDelaysNoOtherRelation(t *testing.T) {
 				"CREATE INDEX ON good (n)", "CREATE UNIQUE INDEX ON good (k)", "CREATE TABLE big (id int PRIMARY KEY)",
 				"CREATE MATERIALIZED VIEW size AS SELECT count(*) FROM big", "CREATE ROLE nobody", readsIndependent)
 			subscriber := nodetest.Subscribe(t, s.HTTP, "good")
+			early := s.Connect(t)
 			open := holdSlowView(t, c, "UPDATE t SET v = 10 * v")
 			answers(t, c, "TABLE total", "60")
 			then := s.Log.End()
@@ -77,7 +78,7 @@ func TestSlowViewDelaysNoOtherRelation(t *testing.T) {
 			}
 			answers(t, c, "SELECT name, waits_for FROM miracledb_views WHERE lag > '100 ms' ORDER BY 1", "above|slow\nslow|")
 			answers(t, other, "SET miracledb.read = independent; TABLE size", "99")
-			answers(t, s.Connect(t), "SELECT count FROM slow", "0") // a session that has seen nothing newer need not wait
+			answers(t, early, "SELECT count FROM slow", "0") // a session that has seen nothing newer need not wait
 			fails(t, c, "TABLE ratios", "division by zero")
 			subscriber.Await(t, s.HTTP)
 			nodetest.Exec(t, other, "ALTER TABLE t ADD w int", "CREATE MATERIALIZED VIEW late AS SELECT max(n) FROM good", "CREATE INDEX ON late (max)")

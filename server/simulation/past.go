@@ -62,6 +62,9 @@ func (r *run) undo(Operation) error {
 	if r.marked.name == "" {
 		return nil
 	}
+	if err := r.joinBackground(); err != nil { // An undo that has waited for a new index must be repeated.
+		return err
+	}
 	sql := fmt.Sprintf("SELECT undo_table('accounts', '%s')", r.marked.position)
 	_, err := r.client.query(r.leader(), sql)
 	r.trace.printf("%v: %s", outcomeOfSQL(err), sql)

@@ -112,6 +112,13 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 		return at, errs.SQL(snapshotTooOld, "this server was restored from a backup or reset, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
 			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or restore to the moment itself.")
 	}
+	catchingUp := func() error {
+		return errs.SQL(snapshotTooOld, "this server was catching up, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
+			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or run the view's query on its tables.")
+	}
+	if at != asked && s.isPassedCommit(v, asked) {
+		return at, catchingUp()
+	}
 	if _, shared := s.o.Log.(log.SharedLog); at != asked && (shared || !v.Replicated) { // replays and followers catch up in long ticks
 		first, _ := s.TimeOf(at)
 		last, _ := s.TimeOf(asked) // the asked state has lasted until the next append
@@ -119,8 +126,7 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 			last, _ = s.TimeOf(before(asked))
 		}
 		if last.Sub(first) > longestTick {
-			return at, errs.SQL(snapshotTooOld, "this server was catching up, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
-				WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or run the view's query on its tables.")
+			return at, catchingUp()
 		}
 	}
 	if stopped != nil {
@@ -131,6 +137,20 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 		return at, e.WithHint("Run the view's query on its tables.")
 	}
 	return at, nil
+}
+
+// isPassedCommit reports whether a Position, which a view has passed, is that of a commit that the user has named and that other views have.
+// An earlier state would look like a lost commit.
+func (s *Reader) isPassedCommit(v *version.Version, at log.Position) bool {
+	position, _, _ := strings.Cut(s.session.Modes().AsOf, "~")
+	if _, err := delta.ParsePosition(position); err != nil {
+		return false
+	}
+	if mark, _, err := v.LastMark(at); err != nil || mark != at {
+		return false
+	}
+	entries, err := s.o.Log.ReadFrom(s.session.Context(), before(at), 1)
+	return err == nil && len(entries) > 0 && entries[0].Txn != 0
 }
 
 // findKnown returns the last mark up to a Position at which all views among some relations have ended a step, and a view that was not

@@ -119,7 +119,9 @@ func (s *Reader) Spill() exec.Spill {
 // durable when the statement began. What the statement was planned against may be newer than either.
 func (s *Reader) wanted(withViews bool) log.Position {
 	at := s.seen
-	if end := s.o.Log.End(); (!withViews || s.session.Modes().Latest) && at.Less(end) {
+	// A transaction must not find an earlier state of the rows that it has locked.
+	isLatest := !withViews || s.session.Modes().Latest || s.session.Tx() != nil && s.session.Tx().LocksRows()
+	if end := s.o.Log.End(); isLatest && at.Less(end) {
 		at = end
 	}
 	if p := s.o.Catalog.Current().Position(); at.Less(p) {

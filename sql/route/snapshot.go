@@ -29,6 +29,7 @@ func (s *Reader) pin(ctx context.Context) error {
 		return err
 	}
 	s.pinned = h
+	s.Saw(h.Value.At)
 	s.session.Tx().SetSnapshot(h.Value.At, h.Value.Tables)
 	return nil
 }
@@ -81,6 +82,7 @@ func (s *Reader) ImportSnapshot(id string) error {
 			WithDetail("A snapshot lasts as long as the transaction that exported it.")
 	}
 	s.pinned = e.Retain()
+	s.Saw(e.Value.At)
 	s.session.Tx().SetSnapshot(e.Value.At, e.Value.Tables)
 	s.holdEverywhere(e)
 	return nil

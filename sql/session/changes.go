@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/exec"
@@ -26,6 +27,8 @@ type Changes interface {
 	Next(ctx context.Context) ([]row.Row, error)
 	// Advance takes in what was committed meanwhile. With wait it returns only after a further commit.
 	Advance(ctx context.Context, wait bool) error
+	// Position is the one up to which Next gives the changes.
+	Position() log.Position
 	Close()
 }
 
@@ -102,6 +105,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 		case err != nil:
 			return nil, version.Disclose(err, c.s.db.readsAll(c.role))
 		case len(rows) > 0:
+			c.s.reader.Saw(c.changes.Position())
 			c.sign(rows)
 			return rows, c.s.db.MayFollow(c.role, c.rel) // a right can be revoked while the statement runs
 		case !c.follow:

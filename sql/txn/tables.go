@@ -148,6 +148,13 @@ func (tx *Tx) ExcludesWriters(rel delta.RelationID) bool {
 	return tx.strong[rel]&conflicts[RowExclusive] != 0
 }
 
+// LocksRows reports whether the transaction has locked rows or a whole table, so as to act on their newest state.
+func (tx *Tx) LocksRows() bool {
+	tx.tables.Lock()
+	defer tx.tables.Unlock()
+	return len(tx.strong) > 0 || slices.ContainsFunc(tx.tables.list, func(l tableLock) bool { return l.mode == RowShare })
+}
+
 // publish puts the locks of a relation that tx has noted by itself where those who wait find them.
 func (t *lockTable) publish(tx *Tx, rel delta.RelationID) {
 	tx.tables.Lock()

@@ -23,11 +23,12 @@ func (a *Applier) endsTick(e *log.Entry) bool {
 
 // spanOf passes the rules of Cut on to the views, for the tick of some appends.
 func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
-	s.Open, s.Closes = true, t.Moment.Shared
+	s.Open, s.Closes, s.Commits = true, t.Moment.Shared, len(t.Edits) > 0
 	for i := range entries {
 		e := &entries[i]
 		s.Open, s.Closes = s.Open && !a.standsAlone(e), s.Closes || a.endsTick(e)
 		s.Events, s.Tables = s.Events || writes(e, a.temporal.events), s.Tables || writes(e, a.temporal.tables)
+		s.Commits = s.Commits || e.Txn != 0
 		s.Until = a.arrivesBy(e, s.Until)
 	}
 	return s

@@ -54,6 +54,8 @@ type frame struct {
 	// records counts those of all ticks so far. merged is Tick.Merged.
 	records int64
 	merged  bool
+	// commits is tick.Span.Commits.
+	commits bool
 	// version is nil if the relations cannot be read at the tick, and is no hold. past says that some store is ahead of it.
 	version held
 	past    bool
@@ -70,8 +72,9 @@ type pin struct {
 // frames has the frames at which a step can end.
 type frames struct {
 	newest *frame
-	// stops are the frames whose versions were open when last looked at. Both lists are in their order.
-	stops, boundaries []*frame
+	// stops are the frames whose versions were open when last looked at. commits are the preferred ends: see catchup.go.
+	// All three lists are in their order.
+	stops, boundaries, commits []*frame
 	// last is a hold on the newest version, and candidate one on the result of findStop.
 	last, candidate held
 	// pins last until all tasks have passed their ticks.
@@ -131,6 +134,9 @@ func (k *task) pin(f *frame, newest held) {
 
 // advance adds a frame, and wakes the tasks that it concerns.
 func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task) {
+	if s.mu.newest.commits || f.commits {
+		s.keepApart(s.mu.newest)
+	}
 	places := make([]*schedule.Task[*task], len(wanted))
 	for i, k := range wanted {
 		places[i] = k.place
@@ -188,14 +194,19 @@ func (s *scheduler) setState(id delta.RelationID, state *version.State) {
 	}
 }
 
+// findEnd returns the frame at which a step ends.
+func (s *scheduler) findEnd(ticks schedule.Step[*task]) *frame {
+	for _, list := range [][]*frame{s.mu.stops, s.mu.boundaries, s.mu.commits} {
+		if i, ok := findFrame(list, ticks.To); ok {
+			return list[i]
+		}
+	}
+	return s.mu.newest
+}
+
 // prepare describes a step for its task.
 func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
-	k, end := ticks.Task.Value, s.mu.newest
-	if i, ok := findFrame(s.mu.stops, ticks.To); ok {
-		end = s.mu.stops[i]
-	} else if i, ok := findFrame(s.mu.boundaries, ticks.To); ok {
-		end = s.mu.boundaries[i]
-	}
+	k, end := ticks.Task.Value, s.findEnd(ticks)
 	t := &k.step
 	*t = step{task: k, ticks: ticks, frame: end, From: k.from.at, To: end.at, Catalog: end.catalog, inputs: t.inputs[:0],
 		Records: end.records - k.from.records, hasWritten: k.wroteAt >= ticks.To}
@@ -246,6 +257,7 @@ func (s *scheduler) complete(t *step) (unused []held) {
 	if t.frame.moment.Shared && t.wrote {
 		k.took = [2]time.Duration{k.took[1], time.Since(t.began)}
 	}
+	k.catchingUp.noteStep(time.Now(), s.mu.plan.Newest()-t.ticks.To)
 	s.mu.plan.SetTimed(k.place, t.timed && t.quiet == 0)
 	s.mu.alarms.set(k, t.frame.moment.Now, t.quiet)
 	s.mu.plan.Finish(t.ticks)
@@ -273,6 +285,9 @@ func (s *scheduler) forgetPassed() (unused []held) {
 	passed, _ := findFrame(s.mu.boundaries, complete+1)
 	clear(s.mu.boundaries[:passed])
 	s.mu.boundaries = s.mu.boundaries[passed:]
+	passed, _ = findFrame(s.mu.commits, complete+1)
+	clear(s.mu.commits[:passed])
+	s.mu.commits = s.mu.commits[passed:]
 	s.mu.pins = slices.DeleteFunc(s.mu.pins, func(p pin) bool {
 		if p.until <= complete {
 			unused = append(unused, p.held)

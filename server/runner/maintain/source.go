@@ -324,7 +324,7 @@ func (c *source) passOn(t *tick.Tick) error {
 // addFrame hands a tick to the tasks. It returns a hold on its version, or nil if it has none.
 func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err error) {
 	o, s := c.o, c.o.scheduler
-	f := &frame{at: t.To, catalog: t.Catalog, moment: t.Moment, orders: t.Orders, expirations: c.pending.expirations, merged: t.Merged,
+	f := &frame{at: t.To, catalog: t.Catalog, moment: t.Moment, orders: t.Orders, expirations: c.pending.expirations, merged: t.Merged, commits: t.Span.Commits,
 		past: !c.isReadable(t), arrival: c.time.arrival}
 	f.moment.Appends = nil
 	v, err := c.newVersion(t, len(defined) > 0)

@@ -75,8 +75,9 @@ type scheduled struct {
 	// wroteAt is the tick that was newest when the task last finished a write. Later versions have that write in their own snapshots.
 	wroteAt schedule.Tick
 	// wasSlow describes the last step, and took has the durations of the last two steps to a shared cut.
-	wasSlow bool
-	took    [2]time.Duration
+	wasSlow    bool
+	took       [2]time.Duration
+	catchingUp catchingUp
 	// rested is the time from which the clock alone may cause the next step of a view that is recomputed whole.
 	rested time.Time
 }

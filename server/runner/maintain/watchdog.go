@@ -2,6 +2,7 @@ package maintain
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,9 +40,16 @@ type watchdog struct {
 		slow map[*watchedStep]struct{}
 		// newest holds the last catalog record of each materialized view and of each dropped relation. read is the
 		// offset up to which the catalog's topic has been read.
-		newest map[delta.RelationID]*catalog.Record
+		newest map[delta.RelationID]laterRecord
 		read   int64
 	}
+}
+
+// laterRecord is a record of the catalog. isConsequence says that it follows from a change of the view's inputs, or from an erasure. Nobody
+// has then given up the view, and its readers would fail if a step were canceled.
+type laterRecord struct {
+	*catalog.Record
+	isConsequence bool
 }
 
 // watchedStep is one running piece of a view's work.
@@ -59,7 +67,7 @@ type watchedStep struct {
 func newWatchdog(l log.Log) *watchdog {
 	w := &watchdog{log: l}
 	w.mu.slow = map[*watchedStep]struct{}{}
-	w.mu.newest = map[delta.RelationID]*catalog.Record{}
+	w.mu.newest = map[delta.RelationID]laterRecord{}
 	return w
 }
 
@@ -101,7 +109,7 @@ func (s *watchedStep) check() {
 	defer s.w.mu.Unlock()
 	switch {
 	case s.ended:
-	case s.w.isSupersededLocked(s.rel):
+	case s.w.isSupersededLocked(s.rel) && (!s.w.mu.newest[s.rel.ID].isConsequence || time.Since(s.began) > taskPatience):
 		s.cancel(errSuperseded)
 	default:
 		s.w.mu.slow[s] = struct{}{}
@@ -120,7 +128,7 @@ func (w *watchdog) isSuperseded(rel *catalog.Relation) bool {
 func (w *watchdog) isSupersededLocked(rel *catalog.Relation) bool {
 	_ = w.readCatalog() // the applier meets the same error and reports it
 	r := w.mu.newest[rel.ID]
-	return r != nil && r.Version > rel.Version && (r.Dropped || !r.Relation.SameRows(rel))
+	return r.Record != nil && r.Version > rel.Version && (r.Dropped || !r.Relation.SameRows(rel))
 }
 
 // readCatalog reads the records that were added to the catalog's topic since the last call.
@@ -129,13 +137,22 @@ func (w *watchdog) readCatalog() error {
 	for reader.Next(context.Background()) {
 		for _, r := range reader.Records {
 			if r.Dropped && r.Type == nil || r.Relation != nil && r.Relation.Kind == catalog.MaterializedView {
-				w.mu.newest[r.ID] = r
+				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records)}
 			}
 		}
 		last := reader.Batch()
 		w.mu.read = last.LastOffset() + 1
 	}
 	return reader.Err()
+}
+
+// isConsequence returns laterRecord.isConsequence, given the records of the same commit.
+func isConsequence(r *catalog.Record, all []*catalog.Record) bool {
+	changesInputs := slices.ContainsFunc(all, func(other *catalog.Record) bool {
+		return other.Erasure != nil || !other.Dropped && (other.Type != nil || other.Relation != nil && other.Relation.Kind != catalog.MaterializedView && other.Relation.Kind != catalog.Rejected)
+	})
+	isKept := !r.Dropped || slices.ContainsFunc(all, func(other *catalog.Record) bool { return other.Relation != nil && other.Relation.Replaces == r.ID })
+	return changesInputs && isKept
 }
 
 // findStalled returns a view that counts accepts and whose current step has run for at least

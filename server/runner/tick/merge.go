@@ -18,6 +18,8 @@ type Span struct {
 	Open, Closes bool
 	// Events and Tables say that the tick has rows for that side of a temporal join, which must not see a later change of its table.
 	Events, Tables bool
+	// Commits says that the tick has more than produced events. A view merges such ticks only if it must.
+	Commits bool
 	// Until is the latest time of an append that may share the tick; zero: any.
 	Until time.Time
 }
