@@ -107,6 +107,19 @@ func (s *Schedule[T]) EndGroup() {
 	}
 }
 
+// DropBoundary lets later steps pass a boundary, and reports whether it has. It keeps one that a task has reached and not left, because a
+// held task would wait there for ever. The caller must keep those at which steps that are running will end.
+func (s *Schedule[T]) DropBoundary(at Tick) bool {
+	i, found := slices.BinarySearch(s.boundaries, at)
+	for t := range s.awake {
+		found = found && t.at != at
+	}
+	if found {
+		s.boundaries = slices.Delete(s.boundaries, i, i+1)
+	}
+	return found
+}
+
 // SetInputs gives a task other inputs from the next tick on. The newest tick must be a boundary.
 func (s *Schedule[T]) SetInputs(t *Task[T], inputs []Input[T]) {
 	for _, e := range t.inputs {

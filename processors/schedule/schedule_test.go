@@ -232,6 +232,12 @@ func TestRandomSchedules(t *testing.T) {
 					shown[name] = w.Newest() - 1
 					w.holds[shown[name]]++
 				}
+			case r.IntN(8) == 0 && len(boundaries) > 0:
+				i := r.IntN(len(boundaries))
+				isTarget := slices.ContainsFunc(running, func(name string) bool { return w.running[name].To == boundaries[i] })
+				if !isTarget && boundaries[i] > 0 && boundaries[i] < w.Newest() && w.DropBoundary(boundaries[i]) {
+					boundaries = slices.Delete(boundaries, i, i+1)
+				}
 			case len(running) > 0:
 				finish(running[r.IntN(len(running))])
 			}

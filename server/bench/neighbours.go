@@ -55,7 +55,7 @@ var loads = []load{
 	{"replacement", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, note FROM big"},
 		[]string{"CREATE OR REPLACE MATERIALIZED VIEW heavy AS SELECT id, upper(note) AS note FROM big"}},
 	// The slow view reads the view that the probes read.
-	{"reader", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, rank() OVER (ORDER BY id + last % 2) FROM big, (SELECT max(last) AS last FROM last_readings) l"},
+	{"reader", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, rank() OVER (ORDER BY id + last % 2) FROM big, (SELECT max(last) AS last FROM last_readings) l WHERE id % 10 = 0"},
 		[]string{readHeavy, readHeavy}},
 }
 

@@ -137,3 +137,14 @@ func (b *Batch) writeSorted(w *sortedFiles) error {
 	}
 	return err
 }
+
+// Fullness returns the batch's size as a share of the largest size that is cheap to commit. A larger batch goes on on disk, or is too large
+// for a memtable, so that Pebble sorts and flushes it alone.
+func (b *Batch) Fullness() float64 {
+	const entryBytes = 200 // what Pebble reserves in a memtable beside key and value
+	if b.spilled != nil {
+		return 1
+	}
+	o := &b.store.opts
+	return max(float64(b.b.Len()+b.framedBytes)/float64(o.Batch), float64(b.b.Len()+entryBytes*int(b.b.Count()))/float64(o.MemTable/2))
+}

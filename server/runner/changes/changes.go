@@ -50,8 +50,8 @@ type Buffer struct {
 // queue has the chunks of one relation, in their order.
 type queue struct {
 	chunks []*Chunk
-	// joined is the result of the last Join, which the relation's other readers usually need too.
-	joined *joined
+	// joined has the results of the last Joins, which the relation's other readers usually need too.
+	joined []*joined
 }
 
 // Chunk is the change of a relation in one tick, or a part of it.
@@ -186,6 +186,7 @@ func (b *Buffer) Trim(consumed func(delta.RelationID) schedule.Tick) {
 	defer b.mu.Unlock()
 	for id, q := range b.mu.queues {
 		n := q.after(consumed(id))
+		q.joined = slices.DeleteFunc(q.joined, func(j *joined) bool { return n > 0 && j.first.Tick <= q.chunks[n-1].Tick })
 		b.free(q.chunks[:n])
 		if q.chunks = q.chunks[n:]; len(q.chunks) == 0 {
 			delete(b.mu.queues, id)

@@ -16,6 +16,9 @@ import (
 // parallelRows is the number of rows from which the columns of a record are joined side by side.
 const parallelRows = 4096
 
+// keptJoins is how many results of Join are kept for a relation. Its readers are seldom all in the same step.
+const keptJoins = 3
+
 // Joined is the deltas of consecutive chunks as one change. Its readers must not release or change them.
 type Joined struct {
 	Deltas Deltas
@@ -39,11 +42,15 @@ func (b *Buffer) Join(chunks []*Chunk) (*Joined, error) {
 	first, last := chunks[0], chunks[len(chunks)-1]
 	b.mu.Lock()
 	q := b.mu.queues[first.relation]
-	j := q.joined
-	if j == nil || j.first != first || j.last != last {
-		j = &joined{first, last, sync.OnceValues(func() (*Joined, error) { return b.join(chunks) })}
-		q.joined = j
+	i := slices.IndexFunc(q.joined, func(j *joined) bool { return j.first == first && j.last == last })
+	if i < 0 {
+		if len(q.joined) == keptJoins {
+			q.joined = slices.Delete(q.joined, 0, 1)
+		}
+		i = len(q.joined)
+		q.joined = append(q.joined, &joined{first, last, sync.OnceValues(func() (*Joined, error) { return b.join(chunks) })})
 	}
+	j := q.joined[i]
 	b.mu.Unlock()
 	return j.result()
 }

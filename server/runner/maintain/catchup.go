@@ -10,7 +10,8 @@ import (
 // A view that is behind takes each commit in a step of its own, so that its subscribers and miracledb.as_of see every state. It merges them
 // only when it would not catch up otherwise.
 const (
-	// A view is judged after trialSteps steps, or after trialTime and two steps. It must promise to catch up within longestCatchUp.
+	// After its first step a view is judged by trialSteps steps, or by those of trialTime.
+	// It must promise to catch up within longestCatchUp.
 	trialSteps     = 32
 	trialTime      = time.Second
 	longestCatchUp = 5 * time.Second
@@ -37,7 +38,7 @@ func (c *catchingUp) noteStep(now time.Time, backlog schedule.Tick) {
 	if !c.since.IsZero() {
 		c.steps++
 		elapsed := now.Sub(c.since)
-		if c.isTooSlow || c.steps < trialSteps && (elapsed < trialTime || c.steps < 2) {
+		if c.isTooSlow || c.steps < trialSteps && elapsed < trialTime {
 			return
 		}
 		gained := float64(c.backlog) - float64(backlog)

@@ -56,6 +56,9 @@ type frame struct {
 	merged  bool
 	// commits is tick.Span.Commits.
 	commits bool
+	// group has the ticks since the last boundary. isProvisional says that the frame is a boundary only because the next tick did not fit.
+	group         group
+	isProvisional bool
 	// version is nil if the relations cannot be read at the tick, and is no hold. past says that some store is ahead of it.
 	version held
 	past    bool
@@ -88,6 +91,7 @@ func findFrame(list []*frame, number schedule.Tick) (int, bool) {
 // findStop is schedule.Options.StopAfter. It holds the version, which could otherwise close before the step begins.
 func (s *scheduler) findStop(after schedule.Tick) schedule.Tick {
 	s.releaseCandidate()
+	s.widenGroup(after)
 	i, _ := findFrame(s.mu.stops, after+1)
 	for _, f := range s.mu.stops[i:] {
 		if f.version.TryRetain() {
@@ -103,10 +107,16 @@ func (s *scheduler) releaseCandidate() {
 	s.mu.candidate = nil
 }
 
-// endGroup makes the newest frame a boundary. The caller holds the mutex, as for all methods in this file.
+// endsGroup reports whether the newest frame is a boundary. The caller holds the mutex, as for all methods in this file.
+func (s *scheduler) endsGroup() bool {
+	n := len(s.mu.boundaries)
+	return n > 0 && s.mu.boundaries[n-1] == s.mu.newest
+}
+
+// endGroup makes the newest frame a boundary.
 func (s *scheduler) endGroup() {
 	f := s.mu.newest
-	if n := len(s.mu.boundaries); n > 0 && s.mu.boundaries[n-1] == f {
+	if s.endsGroup() {
 		return
 	}
 	s.pinForQueries(false)

@@ -2,9 +2,13 @@ package maintain
 
 import (
 	"math"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/exec"
 )
 
@@ -63,6 +67,44 @@ func (m *merging) countSmall(more bool) {
 func (m *merging) note(pool *limit.Pool, work limit.Bytes, records int64) {
 	if pool != nil && work > 0 && records > 0 {
 		m.records.Store(min(m.limit(), int64(pool.Size/mergedShare)/max(int64(work)/records, 1)))
+	}
+}
+
+// noteBatch lowers the limit if necessary, given the heap.Batch.Fullness of a step. A batch that overflows is written twice.
+func (m *merging) noteBatch(fullness float64, records int64) {
+	const bestFullness = 0.8
+	if fullness > bestFullness/2 {
+		m.records.Store(min(m.limit(), int64(float64(records)*bestFullness/fullness)))
+	}
+}
+
+// group describes consecutive ticks that a view may take as one.
+type group struct {
+	span           tick.Span
+	records, bytes int64
+}
+
+// extend adds the following ticks, which end at a time, if the applier could have merged their appends. It reports whether it has.
+func (g *group) extend(o *options, next group, now time.Time) bool {
+	if g.records+next.records > o.merging.limit() || g.bytes+next.bytes > o.queueBytes()/2 || !g.span.Extend(next.span, now) {
+		return false
+	}
+	g.records, g.bytes = g.records+next.records, g.bytes+next.bytes
+	return true
+}
+
+// widenGroup joins the group after a tick with the following ones, as far as the limit has grown while they waited. The caller holds the mutex.
+func (s *scheduler) widenGroup(after schedule.Tick) {
+	i, _ := findFrame(s.mu.boundaries, after+1)
+	for i+1 < len(s.mu.boundaries) && s.mu.boundaries[i].isProvisional {
+		end, next := s.mu.boundaries[i], s.mu.boundaries[i+1]
+		both := end.group
+		isTarget := func(t *step) bool { return t.frame == end }
+		if !both.extend(s.o, next.group, next.moment.Now) || slices.ContainsFunc(s.mu.running, isTarget) || !s.mu.plan.DropBoundary(end.number) {
+			return
+		}
+		next.group = both
+		s.mu.boundaries = slices.Delete(s.mu.boundaries, i, i+1)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,6 +30,9 @@ import (
 
 // checkpointPause is how many times the duration of a checkpoint must pass before a number of records causes the next checkpoint.
 const checkpointPause = 10
+
+// farBehind is a number of records: see gainsFromImages.
+const farBehind = 200_000
 
 // checkpoints is what the source knows of the checkpoints.
 type checkpoints struct {
@@ -206,15 +210,21 @@ func (c *source) beginCheckpoint() error {
 	s.mu.images, s.mu.operators = map[*ivm.Program]*pieceWriter{}, map[*op.Partitioned]*pieceWriter{}
 	s.mu.copied = map[delta.RelationID]int64{}
 	k.saving, k.requests = s, nil
-	partitioned := false
-	for _, task := range *c.o.scheduler.tasks.Load() {
-		partitioned = partitioned || task.memory.partitioned.Load()
-	}
-	if partitioned && k.at != c.pos {
+	if k.at != c.pos && c.o.scheduler.gainsFromImages() {
 		s.done, _ = c.visit(s.nameOperators)
 		return nil
 	}
 	return c.cutCheckpoint(s)
+}
+
+// gainsFromImages reports whether a view with partitioned state is near the newest tick. One that is far behind would have to add all its
+// steps up to the cut to its images, and its readers wait anyway.
+func (s *scheduler) gainsFromImages() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(*s.tasks.Load(), func(k *task) bool {
+		return k.memory.partitioned.Load() && (!k.place.Awake() || s.mu.newest.records-k.from.records <= farBehind)
+	})
 }
 
 // visit has each view call do when it reaches the source's Position. The channel is closed when all have.

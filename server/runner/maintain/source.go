@@ -58,12 +58,6 @@ type pendingFrame struct {
 	expirations []columnar.RelationChange
 }
 
-// group describes the ticks since the last boundary, which a view may take as one.
-type group struct {
-	span           tick.Span
-	records, bytes int64
-}
-
 func newSource(o *options, start log.Position) *source {
 	c := &source{o: o, pos: start, catalog: o.Catalog.Current(), decoders: map[delta.RelationID]*tableDecoder{}}
 	c.checkpoints = checkpoints{at: start, trimmed: map[delta.RelationID]int64{}, isOwed: o.Rebuild != tick.FromLog}
@@ -194,8 +188,12 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	}
 	var wanted, defined []*task
 	s.mu.Lock()
-	if !c.extendGroup(t, size) {
-		s.endGroup()
+	if next := (group{t.Span, t.Records, size}); !c.o.replayEnd.Less(t.To) || !c.group.extend(c.o, next, t.Moment.Now) {
+		c.group = next
+		if !s.endsGroup() {
+			s.endGroup()
+			s.mu.newest.isProvisional = true
+		}
 	}
 	c.pending = pendingFrame{number: s.mu.plan.Newest() + 1}
 	if len(t.Changed) > 0 {
@@ -231,18 +229,6 @@ func (c *source) noteDefinitions(t *tick.Tick) {
 		}
 	}
 	c.listExpiring()
-}
-
-// extendGroup reports whether a tick of some bytes may be merged with the ticks before it, as the applier could have merged their appends.
-func (c *source) extendGroup(t *tick.Tick, bytes int64) bool {
-	g := &c.group
-	fits := g.records+t.Records <= c.o.merging.limit() && g.bytes+bytes <= c.o.queueBytes()/2
-	if fits && c.o.replayEnd.Less(t.To) && g.span.Extend(t.Span, t.Moment.Now) {
-		g.records, g.bytes = g.records+t.Records, g.bytes+bytes
-		return true
-	}
-	*g = group{t.Span, t.Records, bytes}
-	return false
 }
 
 // advanceHeap moves the heap of views to the end of a tick, which no view has taken yet. Its mark says that views may be read there.
@@ -324,7 +310,7 @@ func (c *source) passOn(t *tick.Tick) error {
 // addFrame hands a tick to the tasks. It returns a hold on its version, or nil if it has none.
 func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err error) {
 	o, s := c.o, c.o.scheduler
-	f := &frame{at: t.To, catalog: t.Catalog, moment: t.Moment, orders: t.Orders, expirations: c.pending.expirations, merged: t.Merged, commits: t.Span.Commits,
+	f := &frame{at: t.To, catalog: t.Catalog, moment: t.Moment, orders: t.Orders, expirations: c.pending.expirations, merged: t.Merged, commits: t.Span.Commits, group: c.group,
 		past: !c.isReadable(t), arrival: c.time.arrival}
 	f.moment.Appends = nil
 	v, err := c.newVersion(t, len(defined) > 0)

@@ -272,6 +272,9 @@ func (k *task) advance(ctx context.Context, t *step) (err error) {
 		return err
 	}
 	t.wrote = true
+	if t.isMerged() {
+		k.o.merging.noteBatch(b.Fullness(), t.Records)
+	}
 	return b.Commit()
 }
 

@@ -29,7 +29,7 @@ func (s *Span) Extend(next Span, now time.Time) bool {
 	if !s.Open || s.Closes || !next.Open || s.Events && next.Tables || !s.Until.IsZero() && now.After(s.Until) {
 		return false
 	}
-	s.Closes, s.Events = next.Closes, s.Events || next.Events
+	s.Closes, s.Events, s.Tables = next.Closes, s.Events || next.Events, s.Tables || next.Tables
 	if s.Until.IsZero() || !next.Until.IsZero() && next.Until.Before(s.Until) {
 		s.Until = next.Until
 	}
