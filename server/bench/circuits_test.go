@@ -65,3 +65,15 @@ func TestViewsBesideAnotherProgram(t *testing.T) {
 		}
 	}
 }
+
+func TestNeighbours(t *testing.T) {
+	r, err := bench.Neighbours(t.Context(), bench.NeighboursOptions{Rows: 20_000, Cases: []string{"update", "table-index"}})
+	if err != nil || len(r.Cases) != 2 {
+		t.Fatal(r, err)
+	}
+	for _, c := range r.Cases {
+		if c.P50 <= 0 || c.Longest < c.P99 {
+			t.Errorf("%s: %+v", c.Name, c.Figures)
+		}
+	}
+}
