@@ -5,9 +5,9 @@ import (
 	"context"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -17,7 +17,7 @@ func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.
 	if err := cmp.Or(f.o.Catalog.Incomplete(rel), (&reader{o: &f.o, rel: rel}).running(v), Restarted(v, rel, after)); err != nil {
 		return err
 	}
-	of, ok := v.Columnar.Relation(rel.ID)
+	of, ok := v.Columns(rel.ID)
 	if !ok {
 		return nil // it has had no rows
 	}
@@ -32,4 +32,4 @@ func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.
 }
 
 // Tally returns an empty tally, with which a reader sorts more rows than fit into memory.
-func (f *Feed) Tally() *heap.Tally { return f.o.Tally() }
+func (f *Feed) Tally() *spill.Tally { return f.o.Tally() }

@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
@@ -70,12 +71,16 @@ type Node struct {
 	Schemas    *schemas.Store
 	Bus        *bus.Bus
 	publisher  *publish.Publisher
+	holders    views.Holders
 	purger     *purger
 	backups    backupState
 	archive    archiveState
 
-	present     atomic.Pointer[term]
+	present atomic.Pointer[term]
+	// waitMarked is when markWait last appended an event.
+	waitMarked  atomic.Pointer[time.Time]
 	temporaries *temporary.Store
+	spill       *spill.Space
 
 	gate         *access.Gate
 	audited      chan access.Event
@@ -217,7 +222,20 @@ func (n *Node) openTLS() (err error) {
 	return err
 }
 
+// openSpill empties the directory of temporary data, and the one in which earlier releases kept large transactions.
+func (n *Node) openSpill() (err error) {
+	if err := n.dir.fs.RemoveAll(n.dir.dir("transactions")); err != nil {
+		return err
+	}
+	buffer := n.budget.viewRows(heap.Options{Batch: n.config.Spill.Batch}).Batch
+	n.spill, err = spill.Open(spill.Options{FS: n.dir.fs, Dir: n.dir.dir("spill"), Memory: n.budget.temporary(), Buffer: buffer, Room: n.disk.Room})
+	return err
+}
+
 func (n *Node) openStores(ctx context.Context) (err error) {
+	if err := n.openSpill(); err != nil {
+		return err
+	}
 	if err := n.findStartSpace(); err != nil { // a clone or a restore may have taken the space
 		return err
 	}
@@ -280,7 +298,7 @@ func (n *Node) openSQL() (err error) {
 	if err := n.openChanges(); err != nil {
 		return err
 	}
-	if n.temporaries, err = temporary.Open(n.dir.fs, n.dir.dir("temporary"), n.fatal); err != nil {
+	if n.temporaries, err = temporary.Open(n.dir.fs, n.dir.dir("temporary"), n.spill, n.fatal); err != nil {
 		return err
 	}
 	n.onClose(n.temporaries.Close)
@@ -290,11 +308,11 @@ func (n *Node) openSQL() (err error) {
 	if n.traits.failsOver {
 		markTime = nil // a leader's runner gets the term's handle
 	}
-	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.sharedTicks, LocalLog: !n.traits.externalLog,
-		EvictAlways: n.config.Spill.State, Frozen: n.traits.frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.fs, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
+	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.sharedTicks,
+		ChangeMemory: n.config.Spill.Changes, BeforeStep: n.config.BeforeStep, EvictAlways: n.config.Spill.State, Frozen: n.traits.frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.fs, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
-		Cuts: n.publisher.Cuts(), Keep: n.publisher.Keep, Memory: n.budget.views, WithoutViews: n.config.WithoutViews,
+		Cuts: n.publisher.Cuts(), Holders: &n.holders, Memory: n.budget.views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
 		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.meta.Shard, Split: n.dir.meta.Split,
 		OlderMembers: n.hasOlderMembers, CheckpointRecords: n.config.Spill.Checkpoint, Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {
@@ -312,7 +330,11 @@ func (n *Node) openSQL() (err error) {
 }
 
 func (n *Node) markTime(ctx context.Context) error {
-	_, err := n.term().database.MarkTime(ctx, "tick")
+	t, key := n.term(), "tick"
+	if log.Recovering(t.ready) != nil {
+		key = catalog.WaitKey
+	}
+	_, err := t.database.MarkTime(ctx, key)
 	return err
 }
 

@@ -19,9 +19,11 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/pgwire"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/temporary"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // How long clients get to take their last answers when a term ends.
@@ -120,12 +122,16 @@ func (n *Node) openTerm() *term {
 	if n.traits.externalLog {
 		hurry = nil // the cluster's clients write to tables past the sequencer
 	}
-	t.sequencer = txn.New(txn.Options{Log: t.log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, FS: n.dir.fs, Dir: n.dir.dir("transactions"), Spill: n.config.Spill.Transaction,
+	t.sequencer = txn.New(txn.Options{Log: t.log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, Space: n.spill, Spill: n.config.Spill.Transaction,
 		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
 	o := session.Options{Log: t.log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
+		HistoryHolds: n.historyHolds,
+		StageIndex: func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex {
+			return n.Runner.StageIndex(rel, x)
+		},
 		Publisher: n.publisher, Purges: n.purger, Storage: n.storage, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads, Shard: n.config.Shard, Shards: n.shards, Frozen: n.traits.frozen || n.sandbox,
-		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, SpillFS: n.dir.fs, SpillDir: n.dir.dir("spill"),
+		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, Spill: n.spill,
 		Features: n.dir.dir("features"), Audit: n.auditStatement, Slow: n.logSlow, Settings: n.config.TextModels.addTo(n.config.LLM.settings()), MaxSessions: maxSessions(), Meter: n.metrics.sql}
 	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {
 		o.Settings["ssl"] = "on"
@@ -226,13 +232,16 @@ func (n *Node) parting(t *term) time.Duration {
 
 // startTerm waits for the tables to have the log, and does what a leader owes before its first client.
 func (n *Node) startTerm(ctx context.Context, t *term) error {
-	steps := []func(context.Context) error{func(ctx context.Context) error { return n.Runner.WaitApplied(ctx, n.Log.End()) }}
-	if t.leads {
-		steps = append(steps, t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures, n.purger.awaitRestored, n.prepareFeeds)
+	if err := n.Runner.WaitApplied(ctx, n.Log.End()); err != nil {
+		return err
 	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return err
+	if t.leads {
+		defer n.beginWait(ctx)()
+		steps := []func(context.Context) error{t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures, n.purger.awaitRestored, n.prepareFeeds}
+		for _, step := range steps {
+			if err := step(ctx); err != nil {
+				return err
+			}
 		}
 	}
 	return n.mode.beginTerm(ctx, t)

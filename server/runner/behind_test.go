@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
@@ -21,6 +23,7 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // produce appends one batch for each list of values to the first partition of a topic.
@@ -67,16 +70,16 @@ func events(from, n int) (values []string) {
 	return values
 }
 
-// viewsOfEvents loads events into views, and returns their rows and the number of appends at which a tick has ended. With behind, the views
-// take nothing until all is applied, so the ticks are shed and merged. Otherwise each append is a tick.
+// viewsOfEvents loads events into views, and returns their rows and the number of appends at which a view has ended a step. With behind, the
+// views take nothing until all is applied, so they merge the ticks. Otherwise each append is a tick.
 func viewsOfEvents(t *testing.T, behind bool, spill node.Spill) (rows []string, ticks int) {
-	s := nodetest.StartWith(t, node.Config{Spill: spill})
-	c := latest(t, s)
-	held, open := gate(t, 0)
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{Spill: spill, BeforeStep: slow.wait})
+	c, open := latest(t, s), slow.open
 	nodetest.Exec(t, c, createEvents, "CREATE TABLE p (k int PRIMARY KEY, price int)", "INSERT INTO p SELECT i, i FROM generate_series(0, 7) i")
 	plain := []string{"SELECT id % 5000 AS g, count(*), count(DISTINCT site) AS sites FROM e GROUP BY 1", "SELECT site, sum(price) FROM e LEFT JOIN p USING (k) GROUP BY 1",
 		"SELECT k, sum(id) FROM e WHERE site = 's1' GROUP BY k", "SELECT id FROM e WHERE k > 6 AND site IN ('s1', 's2', '')", "SELECT count(*) FROM e WHERE k = 0",
-		"SELECT max(id) FROM e WHERE k IN (0, 3)", "SELECT k FROM p WHERE price = 3", "SELECT k FROM p WHERE price = 4", "SELECT count(*) FROM e WHERE " + held}
+		"SELECT max(id) FROM e WHERE k IN (0, 3)", "SELECT k FROM p WHERE price = 3", "SELECT k FROM p WHERE price = 4"}
 	views := []string{"WITH (emit = 'on_window_close') AS SELECT time_bucket('5 seconds', ts), k, sum(id) FROM e GROUP BY 1, 2", "AS SELECT id FROM late_rows(e)",
 		"AS SELECT sum(price) FROM e JOIN lookup(p) p ON p.k = e.k", "AS SELECT id, ts FROM e WHERE k = 1",
 		"WITH (emit = 'on_window_close') AS SELECT time_bucket('3 seconds', ts), sum(id) FROM v3 GROUP BY 1"}
@@ -85,6 +88,9 @@ func viewsOfEvents(t *testing.T, behind bool, spill node.Spill) (rows []string, 
 	}
 	for i, view := range views {
 		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d %s", i, view))
+	}
+	for _, rel := range s.Catalog.Current().Relations() {
+		slow.hold(rel.ID)
 	}
 	var ends []log.Position
 	id := 0
@@ -99,19 +105,21 @@ func viewsOfEvents(t *testing.T, behind bool, spill node.Spill) (rows []string, 
 		}
 		if !behind {
 			open()
-			nodetest.Exec(t, c, "TABLE v2")
+			nodetest.Exec(t, c, "TABLE v2; TABLE v0")
 		}
 	}
 	open()
 	answers(t, c, "SELECT count(DISTINCT id), (SELECT count(*) FROM e__rejected) FROM e", fmt.Sprint(id-id/1000, "|", id/1000))
-	for i, query := range plain[:len(plain)-1] {
+	for i, query := range plain {
 		equals(t, c, fmt.Sprint("v", len(views)-len(plain)+i), query)
 	}
 	for i := range views {
 		rows = append(rows, nodetest.Text(t, c, fmt.Sprintf("SELECT count(*), md5(string_agg(v::text, '' ORDER BY v::text)) FROM v%d v", i)))
 	}
+	first, _ := s.Catalog.Current().In(catalog.DatabaseID).Lookup("public", "v0")
 	for _, end := range ends {
-		if _, found, _ := s.Views.Marked(end); found {
+		mark, found, _ := s.Views.Marked(end)
+		if unknown, _ := s.Views.FindUnknown(first.ID, end, mark); found && unknown == nil {
 			ticks++
 		}
 	}
@@ -129,8 +137,8 @@ func TestMergedTicksEqualSingleTicks(t *testing.T) {
 	}
 }
 
-// The views are more than their memory behind, and cannot move.
-func TestTablesAreServedWhileViewsRecover(t *testing.T) {
+// One view is more than its memory behind, and cannot move.
+func TestOthersAreServedWhileAViewRecovers(t *testing.T) {
 	if nodetest.OverKafka() {
 		t.Skip("only a single node serves early")
 	}
@@ -162,7 +170,9 @@ func TestTablesAreServedWhileViewsRecover(t *testing.T) {
 	fails(t, c, "TABLE v", "57014")
 	c = latest(t, s)
 	answers(t, c, "SELECT count(DISTINCT v) FROM t", "19991")
-	for path, want := range map[string]string{"/metrics": "miracledb_", "/v1/health": "recovering", "/v1/schema": "recovering", "/v1/pipeline": "recovering"} {
+	equals(t, c, "m", sums)
+	answers(t, c, "SELECT count(*) FROM e", "50001")
+	for path, want := range map[string]string{"/metrics": "miracledb_", "/v1/health": "recovering", "/v1/schema": "relations", "/v1/pipeline": "lag_ms"} {
 		answer, err := (&http.Client{Timeout: time.Minute}).Get("http://" + s.HTTP + path)
 		if err != nil {
 			t.Fatal(err)
@@ -178,10 +188,10 @@ func TestTablesAreServedWhileViewsRecover(t *testing.T) {
 	equals(t, c, "m", sums)
 }
 
-// The records of shed ticks have left the log's memory, and their topics lose them before the views read them again.
-func TestShedTicksOutliveTheirTopics(t *testing.T) {
+// The topics lose their records before a slow view has taken them.
+func TestChangesOutliveTheirTopics(t *testing.T) {
 	if nodetest.OverKafka() {
-		t.Skip("only a single node sheds ticks")
+		t.Skip("the test cleans the built-in log")
 	}
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, Log: broker.Options{SegmentSize: limit.MiB, CleanInterval: 20 * time.Millisecond}})
 	c, l := latest(t, s), s.Log.(*broker.Broker)
@@ -215,11 +225,16 @@ func TestProducersWaitForViews(t *testing.T) {
 	s := nodetest.StartWith(t, node.Config{MaxViewLag: time.Second})
 	c := latest(t, s)
 	held, open := gate(t, 0)
-	nodetest.Exec(t, c, createEvents, "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM e WHERE "+held)
+	nodetest.Exec(t, c, createEvents, "CREATE TABLE unread (id int) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM e WHERE "+held)
 	_, first := produce(t.Context(), s, "e", events(0, 2000))
 	impatient, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	_, second := produce(impatient, s, "e", events(2000, 10))
+	for range 3 {
+		if _, err := produce(t.Context(), s, "unread", events(0, 2000)); err != nil {
+			t.Fatal("a producer of another stream:", err)
+		}
+	}
 	open()
 	if _, third := produce(t.Context(), s, "e", events(2000, 10)); first != nil || !errors.Is(second, context.DeadlineExceeded) || third != nil {
 		t.Fatal(first, second, third)
@@ -242,4 +257,81 @@ func TestLargeWritesDoNotKeepOutTheDropOfASlowView(t *testing.T) {
 	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW v")
 	open()
 	answers(t, latest(t, s), "SELECT count(*) FROM t", "3000")
+}
+
+func TestHistoryHoldsNameTheirReaders(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	table(t, c, 10)
+	condition, open := gate(t, 11)
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW slow AS SELECT id FROM t WHERE "+condition, "CREATE TABLE e (n int) WITH (append_only, retention = '1 day')",
+		"CREATE PUBLICATION rows FOR TABLE t WITH (topic = 'rows', enabled = false)", "CREATE PUBLICATION events FOR TABLE e WITH (topic = 'events', enabled = false)",
+		"CREATE ROLE nobody", "INSERT INTO t VALUES (11, 0, 0)")
+	const holds = "SELECT holder, name, keeps, relation, since <= now() FROM miracledb_history_holds WHERE relation IS NOT NULL ORDER BY 1, 2, 3"
+	const published = "publications|events|expiring rows|e|t\npublications|events|log|e|t\npublications|rows|undo records|t|t"
+	nodetest.Eventually(t, c, holds, published+"\nviews||changes|slow|t")
+	open()
+	nodetest.Eventually(t, c, holds, published)
+	nodetest.Expect(t, c, "SELECT holder, keeps FROM miracledb_history_holds WHERE relation IS NULL ORDER BY 1, 2", "--history|undo records\nviews|log\nviews|undo records")
+	nodetest.Exec(t, c, "SET ROLE nobody")
+	nodetest.Expect(t, c, "SELECT count(*) FROM miracledb_history_holds", "0")
+}
+
+// holdChain creates the views slow over t and above over slow, and returns while a step of slow waits for open.
+func holdChain(t *testing.T, c *pgx.Conn) (open func()) {
+	table(t, c, 1)
+	condition, open := gate(t, 2)
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW slow AS SELECT id, v FROM t WHERE "+condition, "CREATE MATERIALIZED VIEW above AS SELECT max(v) FROM slow",
+		"INSERT INTO t VALUES (2, 0, 0)")
+	return open
+}
+
+func TestViewThatWasBehindHasEveryCommit(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	open := holdChain(t, c)
+	var positions []string
+	for v := range 50 {
+		nodetest.Exec(t, c, fmt.Sprint("UPDATE t SET v = 10 + ", v, " WHERE id = 1"), "SELECT FROM t")
+		positions = append(positions, s.Log.End().String())
+	}
+	open()
+	for v, at := range positions {
+		nodetest.Exec(t, c, "SET miracledb.as_of = '"+at+"'")
+		nodetest.Expect(t, c, "SELECT max(v), (TABLE above) FROM t", fmt.Sprintf("%d|%[1]d", 10+v))
+	}
+}
+
+func TestSessionWaitsForWhatItHasSeen(t *testing.T) {
+	for _, read := range []string{"BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t; COMMIT", "SELECT FROM changes('t', snapshot => true, follow => false)",
+		"BEGIN; SELECT FROM t FOR UPDATE", "BEGIN; LOCK TABLE t IN SHARE MODE"} {
+		s := nodetest.Start(t)
+		c := s.Connect(t)
+		open := holdChain(t, s.Connect(t))
+		nodetest.Expect(t, c, "SELECT count(*) FROM slow", "1")
+		nodetest.Exec(t, c, read)
+		waits(t, c, "TABLE slow")
+		open()
+	}
+}
+
+// The new type makes the server compute the views again. That is no reason to cancel the step for which a reader waits.
+func TestAlteredInputFailsNoReaderOfASlowView(t *testing.T) {
+	s := nodetest.Start(t)
+	c, reader := s.Connect(t), s.Connect(t)
+	open := holdChain(t, c)
+	nodetest.Exec(t, reader, "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT FROM pg_class LIMIT 1")
+	feed := background(s.Connect(t), "SET miracledb.read = latest; SELECT FROM changes('above', snapshot => true, follow => false)")
+	altered := background(c, "ALTER TABLE t ALTER k TYPE bigint")
+	time.Sleep(1500 * time.Millisecond)
+	nodetest.Expect(t, s.Connect(t), "SELECT count(*) FROM miracledb_views WHERE state = 'stopped'", "0")
+	open()
+	if err := <-feed; err != nil && strings.Contains(err.Error(), "has stopped") {
+		t.Error(err)
+	}
+	nodetest.Exec(t, reader, "ROLLBACK")
+	if err := <-altered; err != nil {
+		t.Fatal(err)
+	}
+	answers(t, c, "TABLE above", "1")
 }

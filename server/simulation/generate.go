@@ -37,7 +37,7 @@ type step struct {
 func Generate(seed uint64, withOpen bool) History {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0x5eed)), withOpen: withOpen}
 	options := g.some(slices.Sorted(maps.Keys(sizes)), 25)
-	options = append(options, g.some([]string{"archive", "tier", "policy-function"}, 35)...)
+	options = append(options, g.some([]string{"archive", "tier", "policy-function", "slow-views"}, 35)...)
 	options = append(options, g.some([]string{"cluster"}, 12)...)
 	g.add("setup partitions=%d %s", 1+g.IntN(3), strings.Join(options, " "))
 	g.changes = append(g.some(slices.Sorted(maps.Keys(changes)), 60), "put", "click", "event")
@@ -71,7 +71,7 @@ var optionalSteps = []step{
 	{2, func(g *generator) { g.add("drop %s", g.view()) }},
 	{3, func(g *generator) { g.add("create %s variant=%d %s", g.view(), g.IntN(4), g.maybe("background")) }},
 	{2, func(g *generator) {
-		g.add("index %s %s", g.oneOf(g.view(), g.view(), "accounts"), g.maybe("background"))
+		g.add("index %s %s %s", g.oneOf(g.view(), g.view(), "accounts"), g.maybe("background"), g.maybe("concurrently"))
 	}},
 	{2, func(g *generator) { g.add("add-column %s", g.oneOf("accounts", "clicks", "ledger")) }},
 	{4, func(g *generator) { g.add("publish %s", g.relation()) }},
@@ -88,6 +88,7 @@ var optionalSteps = []step{
 	{4, (*generator).interrupt},
 	{2, (*generator).fill},
 	{2, (*generator).slow},
+	{3, func(g *generator) { g.add("kafka-overtaken click(%d,1,1) click(%d,7,12)", g.IntN(keys), g.IntN(keys)) }},
 	{3, func(g *generator) { g.add("cut %s %s", g.member(), g.maybe("deaf")) }},
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -28,6 +29,18 @@ func takesVariables(n *pg.Node) bool {
 	return false
 }
 
+// limitedForInto adds LIMIT 2 to a sorted query of which INTO uses no more rows, so that the planner reads few. The steps of a sealed query
+// are counted, and must stay as they are.
+func (a *analyzer) limitedForInto(n *pg.Node) *pg.Node {
+	sel := n.GetSelectStmt()
+	if a.variables == nil || !a.variables.Into || a.o.sealed || len(sel.GetSortClause()) == 0 || sel.LimitCount != nil {
+		return n
+	}
+	limited := proto.CloneOf(n)
+	limited.GetSelectStmt().LimitCount, limited.GetSelectStmt().LimitOption = pg.MakeAConstIntNode(2, -1), pg.LimitOption_LIMIT_OPTION_COUNT
+	return limited
+}
+
 // columnOrVariable resolves a name that may be a variable of a routine (PostgreSQL 43.11.1).
 func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32, in place) (expr.Expr, error) {
 	if a.variables == nil {
@@ -37,7 +50,11 @@ func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32, in plac
 	if v == nil {
 		return a.column(s, names, loc)
 	}
-	value, missing := a.fieldOfVariable(a.collatedVariable(v), names[len(names)-len(fields)-1], fields)
+	variable, err := a.collatedVariable(v)
+	if err != nil {
+		return nil, err
+	}
+	value, missing := a.fieldOfVariable(variable, names[len(names)-len(fields)-1], fields)
 	if missing == nil && a.variables.Conflict == plpgsql.UseVariable {
 		return value, nil
 	}
@@ -57,12 +74,16 @@ func (a *analyzer) columnOrVariable(s *scope, names []string, loc int32, in plac
 		WithDetail("It could refer to either a PL/pgSQL variable or a table column.")
 }
 
-// collatedVariable gives a variable the collation of the call's arguments (PostgreSQL 43.3.6).
-func (a *analyzer) collatedVariable(v *expr.Param) expr.Expr {
-	if !expr.Collatable(v.Typ) {
-		return a.withCollation(v, "")
+// collatedVariable gives a variable its own collation, or else that of the call's arguments (PostgreSQL 43.3.6).
+func (a *analyzer) collatedVariable(v *expr.Param) (expr.Expr, error) {
+	if declared := a.variables.DeclaredCollation(v); declared != nil {
+		name, err := a.collation(declared, -1, v.Typ)
+		return a.withCollation(v, name), err
 	}
-	return a.withCollation(v, a.variables.Collation)
+	if !expr.Collatable(v.Typ) {
+		return a.withCollation(v, ""), nil
+	}
+	return a.withCollation(v, a.variables.Collation), nil
 }
 
 func (a *analyzer) fieldOfVariable(e expr.Expr, variable string, fields []string) (expr.Expr, error) {

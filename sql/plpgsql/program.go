@@ -45,11 +45,13 @@ var TriggerVars = []Var{{Name: "new"}, {Name: "old"}, {Name: "tg_name", Builtin:
 
 // Var is a variable. Its type is Builtin, Type or that of Like. With none of them, the call provides it.
 type Var struct {
-	Name              string
-	Line              int
-	Builtin           row.OID
-	Type              *pg.TypeName
-	Like              *Target
+	Name    string
+	Line    int
+	Builtin row.OID
+	Type    *pg.TypeName
+	Like    *Target
+	// Collation is the name after COLLATE, or nil.
+	Collation         []*pg.Node
 	Constant, NotNull bool
 	// ZeroBased is set for an array whose first subscript is 0.
 	ZeroBased bool
@@ -84,6 +86,8 @@ type SQL struct {
 	ID        int
 	Statement *parse.Statement
 	Names     *Names
+	// Into says that the statement has INTO, which takes its first row and at most asks whether there is a second.
+	Into bool
 }
 
 // Target is a variable, or a part of it, that is assigned to.

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
@@ -51,10 +51,9 @@ type Options struct {
 	MergedQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
 	// Frozen says that the log never grows.
 	Frozen bool
-	// QueryMemory is what the row executor holds for one statement before it spills to SpillDir.
+	// QueryMemory is what the row executor holds for one statement before it uses Spill.
 	QueryMemory limit.Bytes
-	SpillFS     vfs.FS
-	SpillDir    string
+	Spill       *spill.Space
 	// Memory is what all statements share, or nil for no limit.
 	Memory *limit.Pool
 	// Shards is nil outside a sharded cluster. Standby says that another node writes the log.
@@ -68,8 +67,6 @@ type Circuits interface {
 	Explain(id delta.RelationID) (text string, ok bool)
 	// Mirror has a view kept as columns, from the newest version on.
 	Mirror(ctx context.Context, id delta.RelationID) error
-	// AcquireFor returns a version at or after a Position that has some tables and views, without waiting for other views.
-	AcquireFor(ctx context.Context, at log.Position, relations []*catalog.Relation) (Version, error)
 }
 
 // Version is a held version of all stores.
@@ -80,7 +77,6 @@ type Stores struct {
 	o          Options
 	images     images
 	statistics *statistics.Cache
-	spilled    atomic.Int64 // bytes in SpillDir
 	// applied is a Position that the tables' heap is known to have. It spares queries the runner's mutex.
 	applied atomic.Pointer[log.Position]
 	sharded atomic.Pointer[shardedStreams]
@@ -111,9 +107,9 @@ func (d *Stores) Estimate(rel *catalog.Relation) int64 {
 	case rel.Kind == catalog.MaterializedView && !rel.AppendOnly:
 		return d.o.Views.Stats(rel.ID).Rows
 	case rel.OnlyAdds():
-		if h, ok := d.o.Versions.Newest(); ok {
+		if h, ok := d.o.Versions.NewestWith(rel.ID); ok {
 			defer func() { _ = h.Release() }()
-			if r, ok := h.Value.Columnar.Relation(rel.ID); ok {
+			if r, ok := h.Value.Columns(rel.ID); ok {
 				return r.Rows
 			}
 		}
@@ -129,9 +125,9 @@ func (d *Stores) Size(rel *catalog.Relation) int64 {
 	case rel.Kind == catalog.MaterializedView && !rel.AppendOnly:
 		return d.o.Views.Stats(rel.ID).Bytes
 	case rel.OnlyAdds():
-		if h, ok := d.o.Versions.Newest(); ok {
+		if h, ok := d.o.Versions.NewestWith(rel.ID); ok {
 			defer func() { _ = h.Release() }()
-			if r, ok := h.Value.Columnar.Relation(rel.ID); ok {
+			if r, ok := h.Value.Columns(rel.ID); ok {
 				n := d.o.Views.Stats(rel.ID).Bytes // the copy for the indexes of a view
 				for _, seg := range r.Segments {
 					n += seg.Bytes

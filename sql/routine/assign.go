@@ -7,6 +7,8 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/plpgsql"
 )
 
@@ -23,11 +25,43 @@ func (f *frame) assignExpression(t plpgsql.Target, q *plpgsql.SQL) error {
 			return nil
 		}
 	}
+	// The steps of a call without a session decide which records are rejected, so such a call keeps the cost of a copy.
+	if c.appended != nil && c.appendsTo == t.Slot && len(t.Path) == 0 && f.stack.MaxSteps == 0 && f.growsInPlace(t.Slot) {
+		return f.appendElement(c)
+	}
 	v, from, err := f.compute(c)
 	if err != nil {
 		return err
 	}
 	return f.assign(t, v, from)
+}
+
+// compileAppend compiles the element of an expression without effects that appends it to a variable, and returns that variable's slot.
+func compileAppend(e expr.Expr) (element expr.Evaluator, slot int) {
+	call, ok := e.(*expr.Call)
+	if !ok || call.Func.Routine != nil || call.Func.Name != "||" && call.Func.Name != "array_append" || len(call.Args) != 2 || plan.Volatile(e) {
+		return nil, 0
+	}
+	array, ok := call.Args[0].(*expr.Param)
+	if !ok || !row.IsArray(array.Typ.OID) || call.Args[1].Type().OID != array.Typ.Element().OID || call.Args[1].Type().OID == row.Record {
+		return nil, 0
+	}
+	element, _ = expr.Compile(call.Args[1]) // Compiling the whole expression reports the error.
+	return element, array.N - 1
+}
+
+// growsInPlace reports whether a variable is an array of at most one dimension that no domain checks as a whole.
+func (f *frame) growsInPlace(slot int) bool {
+	return row.IsArray(f.vars[slot].OID) && f.vars[slot].Check == nil && !nested(f.ctx.Params[slot])
+}
+
+// appendElement is a := a || x without a copy of the array.
+func (f *frame) appendElement(c *compiled) error {
+	value, err := c.appended(&f.ctx, nil)
+	if err != nil {
+		return err
+	}
+	return f.storeElement(c.appendsTo, len(f.ctx.Params[c.appendsTo].List()), value, c.typ.Element())
 }
 
 // assign assigns a value of any type to a variable or a part of it.
@@ -36,7 +70,7 @@ func (f *frame) assign(t plpgsql.Target, value row.Value, from row.Type) error {
 		return f.set(t.Slot, value, from)
 	}
 	v, whole := &f.vars[t.Slot], f.ctx.Params[t.Slot]
-	if len(t.Path) == 1 && t.Path[0].Index != nil && row.IsArray(v.OID) && v.Check == nil && !nested(whole) {
+	if len(t.Path) == 1 && t.Path[0].Index != nil && f.growsInPlace(t.Slot) {
 		return f.setElement(t.Slot, t.Path[0].Index, value, from)
 	}
 	whole, err := assignment{f, f.program.Vars[t.Slot].Name, value, from}.into(whole, v.Type.Type, t.Path)
@@ -72,23 +106,24 @@ func nested(array row.Value) bool {
 
 // index computes a subscript of an array of n elements, counted from 0.
 func (f *frame) index(q *plpgsql.SQL, n int) (int, error) {
-	i, err := f.required(q, row.Int4, "array subscript in assignment")
+	i, err := f.evaluateAs(q, row.Int4)
 	if err != nil {
 		return 0, err
 	}
-	if i.Int() < 1 || n == 0 && i.Int() > 1 {
-		return 0, errs.SQL(codes.FeatureNotSupported, "arrays with a lower bound other than 1 are not supported").WithHint("Assign to element 1 first.")
-	}
-	return int(i.Int()) - 1, f.ctx.Fits(max(0, i.Int()-int64(n)) * row.ValueBytes)
+	return expr.AssignedIndex(&f.ctx, i, n)
 }
 
 // setElement assigns to an element of an array of one dimension, in place if nothing else refers to the array.
 func (f *frame) setElement(slot int, subscript *plpgsql.SQL, value row.Value, from row.Type) error {
-	v, list := &f.vars[slot], f.ctx.Params[slot].List()
-	i, err := f.index(subscript, len(list))
+	i, err := f.index(subscript, len(f.ctx.Params[slot].List()))
 	if err != nil {
 		return err
 	}
+	return f.storeElement(slot, i, value, from)
+}
+
+func (f *frame) storeElement(slot, i int, value row.Value, from row.Type) (err error) {
+	v, list := &f.vars[slot], f.ctx.Params[slot].List()
 	if value, err = f.convert(value, from, v.Element()); err != nil {
 		return err
 	}
@@ -134,7 +169,7 @@ func (a assignment) into(whole row.Value, t row.Type, path []plpgsql.Step) (row.
 		values[i], err = a.into(values[i], part, path[1:])
 		return row.NewRecord(values), err
 	case t.OID == row.JSONB:
-		return row.Null, errs.SQL(codes.FeatureNotSupported, "assignment to a subscript of jsonb is not supported").WithHint("Use jsonb_set.")
+		return a.intoJSON(whole, path)
 	case !row.IsArray(t.OID):
 		return row.Null, errs.SQL(codes.DatatypeMismatch, "cannot subscript type %s because it does not support subscripting", t)
 	}
@@ -156,4 +191,35 @@ func (a assignment) into(whole row.Value, t row.Type, path []plpgsql.Step) (row.
 		err = errs.SQL(arraySubscriptError, "array subscript out of range")
 	}
 	return row.NewList(list), err
+}
+
+// intoJSON is into for jsonb.
+func (a assignment) intoJSON(whole row.Value, path []plpgsql.Step) (row.Value, error) {
+	if a.stack.MaxSteps > 0 { // Earlier releases rejected the records that came here, and a replay must reject them too.
+		return row.Null, errs.SQL(codes.FeatureNotSupported, "assignment to a subscript of jsonb is not supported").WithHint("Use jsonb_set.")
+	}
+	subscripts := make([]row.Value, len(path))
+	for i, step := range path {
+		if step.Index == nil {
+			return row.Null, errs.SQL(codes.DatatypeMismatch, "cannot assign to field %q of column %q because its type jsonb is not a composite type", step.Field, a.variable)
+		}
+		v, t, err := a.evaluate(step.Index)
+		switch {
+		case err != nil:
+		case t.OID != row.Unknown && expr.CanCast(t.OID, row.Int4, expr.Implicit):
+			subscripts[i] = v
+		case expr.CanCast(t.OID, row.Text, expr.Implicit):
+			subscripts[i], err = a.convert(v, t, row.T(row.Text))
+		default:
+			err = errs.SQL(codes.DatatypeMismatch, "subscript type %s is not supported", expr.BaseName(t))
+		}
+		if err != nil {
+			return row.Null, err
+		}
+	}
+	value, err := a.convert(a.value, a.from, row.T(row.JSONB))
+	if err != nil {
+		return row.Null, err
+	}
+	return expr.AssignJSON(&a.ctx, whole, subscripts, value)
 }

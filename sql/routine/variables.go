@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
+	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -30,6 +31,8 @@ type Variables struct {
 	// Collation is that of the variables of text types. Resolved says that the statement calls routines only by their stored names.
 	Collation string
 	Resolved  bool
+	// Into is plpgsql.SQL.Into.
+	Into bool
 	// Owner is the role that owns the routine.
 	Owner uint32
 	// names and declared are nil for dynamic SQL, which has only $1 and so on.
@@ -43,7 +46,7 @@ type Variables struct {
 
 // Variables returns what a statement of the body sees of the parameters.
 func (fn *Function) Variables(p *plpgsql.Program, q *plpgsql.SQL) *Variables {
-	v := &Variables{Conflict: p.Conflict, Collation: fn.Collation, Resolved: fn.Def.StandardBody != "", Owner: fn.Def.OwnerID(), names: q.Names, declared: p.Vars}
+	v := &Variables{Conflict: p.Conflict, Collation: fn.Collation, Resolved: fn.Def.StandardBody != "", Owner: fn.Def.OwnerID(), Into: q.Into, names: q.Names, declared: p.Vars}
 	for _, t := range fn.Params {
 		v.types = append(v.types, t.Type)
 	}
@@ -80,6 +83,18 @@ func (v *Variables) Table(name string) *expr.Param {
 func (v *Variables) ZeroBased(e expr.Expr) bool {
 	p, ok := e.(*expr.Param)
 	return ok && v != nil && p.N <= len(v.declared) && v.declared[p.N-1].ZeroBased
+}
+
+// DeclaredCollation returns the name after COLLATE in the declaration of a variable, or of the one whose type it has. It may be nil.
+func (v *Variables) DeclaredCollation(p *expr.Param) []*pg.Node {
+	if p.N > len(v.declared) {
+		return nil
+	}
+	d := v.declared[p.N-1]
+	for d.Collation == nil && d.Like != nil && d.Like.Path == nil {
+		d = v.declared[d.Like.Slot]
+	}
+	return d.Collation
 }
 
 func (v *Variables) param(slot int) *expr.Param {

@@ -47,9 +47,7 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		if err := followable(s.snapshot(), rel); err != nil {
 			return nil, false, err
 		}
-		if s.db.upgraded() {
-			rel.Semantics = catalog.StreamSemantics
-		}
+		rel.Semantics, rel.Producing = s.chooseSemantics(rel), s.findProducing(ctx, rel)
 		if err := d.distribute(ctx, rel, c.Query); err != nil {
 			return nil, false, err
 		}
@@ -96,6 +94,19 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		return nil, false, err
 	}
 	return rel, true, d.joinPublications(rel)
+}
+
+// chooseSemantics returns the version of the rules for a new definition of a materialized view. Version 6 concerns only final views. A
+// replacement of one does not change its rules from version 4, because the same query would then count as another one.
+func (s *Changer) chooseSemantics(view *catalog.Relation) catalog.Semantics {
+	if !s.db.upgraded() {
+		return catalog.ReleasedSemantics
+	}
+	old, replaces := s.snapshot().Lookup(view.Schema, view.Name)
+	if !view.Final || !s.db.current() || replaces && old.Final && old.Semantics == catalog.StreamSemantics {
+		return catalog.StreamSemantics
+	}
+	return catalog.WatermarkSemantics
 }
 
 // number gives ids to a relation's constraints and indexes that have none.
@@ -231,12 +242,10 @@ func checkReplaced(old, rel *catalog.Relation) error {
 	return nil
 }
 
-// lockIndexed takes the table lock of CREATE INDEX.
+// lockIndexed takes the first table lock of CREATE INDEX.
 func (d *definer) lockIndexed(st *plan.CreateIndex) error {
 	if st.Concurrently {
-		if err := d.awaitWriters(st.Table); err != nil {
-			return err
-		}
+		return d.awaitWriters(st.Table)
 	}
 	return d.lockTable(st.Table, txn.Share)
 }
@@ -285,23 +294,16 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 			return err
 		}
 	}
-	if view {
+	if !view {
+		err = d.buildIndex(st, next, &x, computed)
+	} else if err = d.excludeWriters(st); err == nil {
 		err = s.checkViewIndex(ctx, next, &x)
-	} else if computed || x.Unique {
-		if err = d.freeze(rel.ID); err == nil && computed {
-			err = s.checkComputed(ctx, next)
-		}
 	}
 	if err != nil {
 		return err
 	}
 	if !x.Stored() && !(x.Inverted && slices.ContainsFunc(x.Columns, func(place int) bool { return rows.HasTerms(next.TypeOf(place)) })) {
 		s.notice(codes.SuccessfulCompletion, "index %q is a definition only: queries read the table", x.Name)
-	}
-	if x.Unique && !view {
-		if err := s.checkUnique(ctx, next, &x); err != nil {
-			return err
-		}
 	}
 	return d.add(&catalog.Record{ID: rel.ID, Relation: next, Topic: s.topicOf(rel)})
 }

@@ -70,6 +70,9 @@ func (d *definer) keepsEvents(r *catalog.Record) error {
 	if rel == nil || rel.Events == nil {
 		return nil
 	}
+	if rel.Options[catalog.ReusedIDOption] != "" && !d.s.db.current() {
+		return notUpgraded("the parameter " + catalog.ReusedIDOption)
+	}
 	refuse := func(what string) *errs.Error {
 		return errs.SQL(codes.FeatureNotSupported, "keyed stream %q cannot %s", rel.Name, what)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
@@ -58,8 +58,12 @@ type Options struct {
 	Circuits Circuits
 	// Storage lists what uses the disk. It may be nil.
 	Storage func() []pgcatalog.Stored
+	// HistoryHolds lists who still needs history. It may be nil.
+	HistoryHolds func() []pgcatalog.HistoryHold
 	// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 	Filling func() (relation, index delta.RelationID, rows, done int64, ok bool)
+	// StageIndex begins the entries of a table's new index. rel is the definition that has the index. It may be nil.
+	StageIndex func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex
 	// Publisher runs the publications.
 	Publisher Publisher
 	// Changes opens a call of changes() whose rows have these columns. since is a token; "": from now on, with snapshot after the rows that exist.
@@ -67,10 +71,9 @@ type Options struct {
 	// MaxTransaction bounds the rows that a transaction changes, in bytes of keys and values; 0: an eighth of the
 	// machine's memory.
 	MaxTransaction limit.Bytes
-	// QueryMemory is what the row executor holds for one statement before it spills to SpillDir: see exec.Options.
+	// QueryMemory is what the row executor holds for one statement before it uses Spill: see exec.Options.
 	QueryMemory limit.Bytes
-	SpillFS     vfs.FS
-	SpillDir    string
+	Spill       *spill.Space
 	// Memory is what all statements share; nil: there is no such limit.
 	Memory *limit.Pool
 	// Settings are values of fixed settings, in lower case, that the server was started with.
@@ -145,14 +148,14 @@ func New(o Options) *Database {
 	d := &Database{o: o, plans: newPlanCache(), writes: writes, started: o.Clock.Now()}
 	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
 		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
-		QueryMemory: o.QueryMemory, SpillFS: o.SpillFS, SpillDir: o.SpillDir, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,
+		QueryMemory: o.QueryMemory, Spill: o.Spill, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,
 		MergedQuery: schemachange.MergedQuery, Frozen: o.Frozen, AwaitStores: d.awaitStores})
 	d.statistics.reset(pgcatalog.StatementKey{}, d.started)
 	d.mu.sessions = map[int32]*Session{}
 	d.everybody.store = access.NewStore(o.Log)
 	d.definitions = schemachange.New(schemachange.Options{Log: o.Log, Catalog: o.Catalog, Temporary: o.Temporary, Versions: o.Versions, Sequencer: o.Sequencer,
 		Clock: o.Clock, Circuits: o.Circuits, Publisher: o.Publisher, Access: d.everybody.store, Roles: d.everybody.current, Guard: d.Guard(),
-		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction})
+		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction, StageIndex: o.StageIndex, Room: d.room})
 	return d
 }
 

@@ -161,7 +161,7 @@ func (s *Session) ready() *readied {
 		}
 		s.readied = readied{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
 			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"),
-			Latest: s.settings.Value("miracledb.read") != "session", Independent: s.settings.Value("miracledb.read") == "independent"}}
+			Latest: s.settings.Value("miracledb.read") != "session"}}
 		s.readied.slow = s.settings.Milliseconds("log_min_duration_statement")
 		s.readied.statementTimeout, s.readied.lockTimeout = s.settings.Milliseconds("statement_timeout"), s.settings.Milliseconds("lock_timeout")
 		s.readied.idleTimeout, s.readied.idleInTxTimeout = s.settings.Milliseconds("idle_session_timeout"), s.settings.Milliseconds("idle_in_transaction_session_timeout")
@@ -308,6 +308,11 @@ func (s *Session) commit(ctx context.Context) error {
 	awaited := slices.DeleteFunc(slices.Clone(defined), s.onlyGrantsOrComments)
 	filled, err := s.backfill(ctx, defined)
 	defer filled.release()
+	var indexes schemachange.StagedIndexes
+	if err == nil && len(defined) > 0 {
+		indexes, err = s.stageIndexes(ctx, defined)
+		defer indexes.Release()
+	}
 	if err != nil {
 		s.endTx(false)
 		return err
@@ -341,6 +346,9 @@ func (s *Session) commit(ctx context.Context) error {
 		return err
 	}
 	s.reader.Saw(pos)
+	if len(indexes) > 0 {
+		_ = s.db.o.WaitApplied(ctx, pos) // else the applier fills the indexes itself
+	}
 	defer s.awaitStages(ctx, defined, pos)
 	return s.awaitDefined(ctx, awaited, pos)
 }

@@ -23,9 +23,13 @@ const (
 var (
 	metaFormat   = []byte{spaceMeta, 'f'}
 	metaPosition = []byte{spaceMeta, 'p'}
+	metaNewest   = []byte{spaceMeta, 'n'} // the Position, if not all relations have reached it: see ahead.go
+	metaAhead    = []byte{spaceMeta, 'a'} // + relation -> its own Position
 	metaFloor    = []byte{spaceMeta, 'u'}
 	metaStats    = []byte{spaceMeta, 's'} // + relation -> rows, bytes
 	metaFill     = []byte{spaceMeta, 'i'} // + index -> the last row that it has, while it is filled
+	// metaStagedIndex + index says that the index has entries but no definition yet.
+	metaStagedIndex = []byte{spaceMeta, 'x'}
 )
 
 // formatVersion is the first byte of the format record.

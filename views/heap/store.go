@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/lsm"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/views"
 )
@@ -36,6 +37,8 @@ type Options struct {
 	Block limit.Bytes
 	// Batch is how much a batch gathers in memory before it goes on on disk; 0: 32 MiB.
 	Batch limit.Bytes
+	// Spill takes what outgrows a batch; nil: a space of the store's own, in Dir.
+	Spill *spill.Space
 	// WriteHeavy says that writes far outnumber reads by key. The store then compacts less often, and a read may visit more files.
 	WriteHeavy bool
 	// VerifyOld makes Batch.Write read the old rows that it is told, and fail if they differ. It is for tests.
@@ -76,7 +79,7 @@ func (o *Options) defaults() {
 	}
 }
 
-// Store is an open heap. One goroutine uses Begin and its Batch; everything else may be called from any.
+// Store is an open heap. One goroutine uses Begin and its Batch; everything else, BeginFor included, may be called from any.
 type Store struct {
 	opts  Options
 	db    *lsm.DB
@@ -92,6 +95,9 @@ type Store struct {
 	mu struct {
 		sync.RWMutex
 		position delta.Position
+		// complete is the Position that all relations have reached, and ahead has the Positions of those that BeginFor has written.
+		complete delta.Position
+		ahead    map[delta.RelationID]delta.Position
 		stats    map[delta.RelationID]Stats
 		written  map[delta.RelationID]int64
 		// changed is the Position of each relation's newest undo record since opened, the Position at Open.
@@ -102,10 +108,11 @@ type Store struct {
 		failed        error // of a commit: the state in memory is no longer known to be that on disk
 	}
 
-	// What the applier alone touches.
+	// buffers has the *undoBuffers that no batch uses.
+	buffers sync.Pool
+
+	// files.committing guards the rest.
 	undoRelations map[delta.RelationID]struct{} // have undo records above floor
-	undoBuffer    []byte                        // see writeUndo
-	undoFrames    []byte                        // see putUndo
 	undoWritten   int                           // since the last removal
 	undoLeft      delta.Position                // up to which that may have left records; zero: it has not
 }
@@ -116,7 +123,8 @@ func Open(opts Options) (*Store, error) {
 	opts.defaults()
 	s := &Store{opts: opts, undoRelations: map[delta.RelationID]struct{}{}}
 	s.mu.stats, s.mu.written = map[delta.RelationID]Stats{}, map[delta.RelationID]int64{}
-	s.mu.changed = map[delta.RelationID]delta.Position{}
+	s.mu.changed, s.mu.ahead = map[delta.RelationID]delta.Position{}, map[delta.RelationID]delta.Position{}
+	s.buffers.New = func() any { return new(undoBuffers) }
 	s.rows.limit = int(opts.Rows / cacheShards)
 	o := s.pebbleOptions()
 	s.cache = newBlockCache(&opts)
@@ -126,7 +134,7 @@ func Open(opts Options) (*Store, error) {
 		s.cache.Unref()
 		return nil, wrap("open "+opts.Dir, err)
 	}
-	if err := errors.Join(opts.FS.RemoveAll(s.scratchDir()), opts.FS.RemoveAll(s.historyDir())); err != nil { // of what the last run did not finish
+	if err := s.clearScratch(); err != nil {
 		return nil, errors.Join(wrap("open "+opts.Dir, err), db.Close())
 	}
 	s.db = db
@@ -141,7 +149,20 @@ func Open(opts Options) (*Store, error) {
 	return s, nil
 }
 
-// scratchDir is where a batch goes on that has outgrown memory.
+// clearScratch removes what the last run did not finish, and opens the store's own space if it needs one.
+func (s *Store) clearScratch() (err error) {
+	fs := s.opts.FS
+	if err := fs.RemoveAll(s.scratchDir()); err != nil {
+		return err
+	}
+	own, err := spill.Open(spill.Options{FS: fs, Dir: fs.PathJoin(s.opts.Dir, "history")}) // Earlier releases left files under that name.
+	if s.opts.Spill == nil {
+		s.opts.Spill = own
+	}
+	return err
+}
+
+// scratchDir has the sorted files in which a large batch enters the store.
 func (s *Store) scratchDir() string { return s.opts.FS.PathJoin(s.opts.Dir, "scratch") }
 
 func (s *Store) pebbleOptions() *pebble.Options {
@@ -188,7 +209,7 @@ func (s *Store) load() error {
 	if len(format) != 1 || format[0] != formatVersion {
 		return errs.New(errs.Corrupt, "heap: %s has format %x, this program reads %d", s.opts.Dir, format, formatVersion)
 	}
-	for key, p := range map[string]*delta.Position{string(metaPosition): &s.mu.position, string(metaFloor): &s.mu.floor} {
+	for key, p := range map[string]*delta.Position{string(metaPosition): &s.mu.complete, string(metaNewest): &s.mu.position, string(metaFloor): &s.mu.floor} {
 		b, found, err := s.get(nil, []byte(key))
 		if err != nil {
 			return err
@@ -199,7 +220,11 @@ func (s *Store) load() error {
 			}
 		}
 	}
+	s.mu.position = later(s.mu.position, s.mu.complete)
 	s.mu.wanted, s.mu.opened = s.mu.floor, s.mu.position
+	if err := s.loadAhead(); err != nil {
+		return err
+	}
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaStats, UpperBound: []byte{spaceMeta, 's' + 1}})
 	if err != nil {
 		return wrap("open", err)
@@ -252,7 +277,7 @@ func (s *Store) Position() delta.Position {
 	return s.mu.position
 }
 
-// DurablePosition is the Position the store would open at after a power cut now.
+// DurablePosition is the Position that all relations would have after a power cut now.
 func (s *Store) DurablePosition() delta.Position {
 	it, err := s.db.NewIter(&pebble.IterOptions{
 		LowerBound: metaPosition, UpperBound: []byte{spaceMeta, 'p' + 1}, OnlyReadGuaranteedDurable: true,

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -24,6 +24,9 @@ func (a *Applier) fill(rel *catalog.Relation, x *catalog.Index) error {
 	p := &filling{relation: rel.ID, index: x.ID, rows: a.o.Tables.Stats(rel.ID).Rows}
 	if x.Unique && p.rows > 0 {
 		a.newUnique = append(a.newUnique, newUnique{rel: rel, index: x})
+	}
+	if adopted, err := a.adoptStaged(rel, x); adopted || err != nil {
+		return err
 	}
 	a.filling.Store(p)
 	defer a.filling.Store(nil)
@@ -42,7 +45,7 @@ func (a *Applier) fill(rel *catalog.Relation, x *catalog.Index) error {
 type newUnique struct {
 	rel     *catalog.Relation
 	index   *catalog.Index
-	vacated *heap.Tally // the keys of the rows that give up their values; nil: none does
+	vacated *spill.Tally // the keys of the rows that give up their values; nil: none does
 }
 
 // noteVacated notes that a row gives up its value in a unique index.
@@ -70,7 +73,7 @@ func (a *Applier) endFills(err error) error {
 		if err == nil {
 			err = a.restoreEntries(u)
 		}
-		err = cmp.Or(err, u.vacated.Close())
+		u.vacated.Close()
 	}
 	a.newUnique = nil
 	return err
@@ -113,9 +116,9 @@ func (a *Applier) restoreEntry(u newUnique, key, encoded []byte) error {
 
 // Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 func (a *Applier) Filling() (relation, index delta.RelationID, rows, done int64, ok bool) {
-	f := a.filling.Load()
+	f := cmp.Or(a.filling.Load(), a.staged.findFilling())
 	if f == nil {
 		return 0, 0, 0, 0, false
 	}
-	return f.relation, f.index, f.rows, f.done.Load(), true
+	return f.relation, f.index, f.rows, min(f.done.Load(), f.rows), true
 }

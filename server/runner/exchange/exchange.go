@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/dist"
@@ -47,7 +48,7 @@ type Options struct {
 	// Shards is nil on a node that is no member of a sharded cluster.
 	Shards *dist.Cluster
 	Feed   *feed.Feed
-	Tally  func() *heap.Tally
+	Tally  func() *spill.Tally
 	Clock  clock.Clock
 	// Failed is told why a round has failed, or nil after one that has not.
 	Failed func(error)
@@ -101,7 +102,7 @@ func Run(ctx context.Context, o Options) error {
 func (e *exchange) awaitNews(ctx context.Context) {
 	for ctx.Err() == nil && !e.pausedViewIsUsed() {
 		patient, cancel := context.WithTimeout(ctx, clockEvery)
-		held, err := e.Versions.AcquireShared(patient, log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1})
+		held, err := e.Versions.AcquireFor(patient, views.Need{At: log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}, Shared: true})
 		timedOut := patient.Err() != nil
 		cancel()
 		if err == nil {

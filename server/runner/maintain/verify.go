@@ -6,7 +6,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -34,12 +33,12 @@ func (r *Views) Verify(ctx context.Context, at *version.Version, rel *catalog.Re
 			return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps what expires from %q", rel.Name, in.Name)
 		}
 	}
-	v.program.PinWatermarks(at.Watermarks[rel.ID])
+	v.program.PinWatermarks(at.View(rel.ID).Watermarks)
 	if err := v.compare(ctx, readingOf(at)); err != nil {
 		return 0, 0, err
 	}
-	unequal := r.o.StatementTally()
-	defer func() { _ = unequal.Close() }() // the next start removes any files that remain
+	unequal := r.o.Spill.NewTally()
+	defer unequal.Close()
 	err = v.pending.forEach(func(_ []byte, one row.Row, weight int64) error {
 		return unequal.Add(row.EncodeRow(nil, normalize(one, v.schema, floatDigits)), weight)
 	})
@@ -51,24 +50,6 @@ func (r *Views) Verify(ctx context.Context, at *version.Version, rel *catalog.Re
 		return nil
 	})
 	return missing, extra, err
-}
-
-// inputWatermarks is version.Version.Watermarks.
-func (mt *maintainer) inputWatermarks() map[delta.RelationID][]int64 {
-	all := map[delta.RelationID][]int64{}
-	for _, v := range mt.views {
-		if !v.synced || v.broken != nil {
-			continue
-		}
-		watermarks := v.program.InputWatermarks()
-		if len(v.early) > 0 {
-			watermarks = v.early[0].watermarks
-		}
-		if watermarks != nil {
-			all[v.rel.ID] = watermarks
-		}
-	}
-	return all
 }
 
 // floatDigits is the number of significant digits in which two floating-point results must agree.

@@ -2,8 +2,11 @@ package maintain
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -19,9 +22,11 @@ const (
 	watchEvery = 200 * time.Millisecond
 	// replacePatience is how long the backfill of a replacement waits behind a step of the view that it replaces.
 	replacePatience = 5 * time.Second
-	// taskPatience is how long a task such as a backup waits behind one step.
+	// taskPatience is how long a request such as a backup waits behind one step.
 	taskPatience = 30 * time.Second
 )
+
+var errBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took more than %v to compute, and writes were waiting for it", taskPatience)
 
 // errSuperseded stops a view whose rows nobody will read again.
 var errSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
@@ -35,16 +40,23 @@ type watchdog struct {
 		slow map[*watchedStep]struct{}
 		// newest holds the last catalog record of each materialized view and of each dropped relation. read is the
 		// offset up to which the catalog's topic has been read.
-		newest map[delta.RelationID]*catalog.Record
+		newest map[delta.RelationID]laterRecord
 		read   int64
 	}
+}
+
+// laterRecord is a record of the catalog. isConsequence says that it follows from a change of the view's inputs, or from an erasure. Nobody
+// has then given up the view, and its readers would fail if a step were canceled.
+type laterRecord struct {
+	*catalog.Record
+	isConsequence bool
 }
 
 // watchedStep is one running piece of a view's work.
 type watchedStep struct {
 	w   *watchdog
 	rel *catalog.Relation
-	// blocks is set while the view maintainer waits for the step.
+	// blocks is set while readers of the view wait for the step.
 	blocks bool
 	began  time.Time
 	cancel context.CancelCauseFunc
@@ -55,7 +67,7 @@ type watchedStep struct {
 func newWatchdog(l log.Log) *watchdog {
 	w := &watchdog{log: l}
 	w.mu.slow = map[*watchedStep]struct{}{}
-	w.mu.newest = map[delta.RelationID]*catalog.Record{}
+	w.mu.newest = map[delta.RelationID]laterRecord{}
 	return w
 }
 
@@ -97,7 +109,7 @@ func (s *watchedStep) check() {
 	defer s.w.mu.Unlock()
 	switch {
 	case s.ended:
-	case s.w.isSupersededLocked(s.rel):
+	case s.w.isSupersededLocked(s.rel) && (!s.w.mu.newest[s.rel.ID].isConsequence || time.Since(s.began) > taskPatience):
 		s.cancel(errSuperseded)
 	default:
 		s.w.mu.slow[s] = struct{}{}
@@ -116,7 +128,7 @@ func (w *watchdog) isSuperseded(rel *catalog.Relation) bool {
 func (w *watchdog) isSupersededLocked(rel *catalog.Relation) bool {
 	_ = w.readCatalog() // the applier meets the same error and reports it
 	r := w.mu.newest[rel.ID]
-	return r != nil && r.Version > rel.Version && (r.Dropped || !r.Relation.SameRows(rel))
+	return r.Record != nil && r.Version > rel.Version && (r.Dropped || !r.Relation.SameRows(rel))
 }
 
 // readCatalog reads the records that were added to the catalog's topic since the last call.
@@ -125,7 +137,7 @@ func (w *watchdog) readCatalog() error {
 	for reader.Next(context.Background()) {
 		for _, r := range reader.Records {
 			if r.Dropped && r.Type == nil || r.Relation != nil && r.Relation.Kind == catalog.MaterializedView {
-				w.mu.newest[r.ID] = r
+				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records)}
 			}
 		}
 		last := reader.Batch()
@@ -134,7 +146,16 @@ func (w *watchdog) readCatalog() error {
 	return reader.Err()
 }
 
-// findStalled returns a view that counts accepts and whose current step has blocked the view maintainer for at least
+// isConsequence returns laterRecord.isConsequence, given the records of the same commit.
+func isConsequence(r *catalog.Record, all []*catalog.Record) bool {
+	changesInputs := slices.ContainsFunc(all, func(other *catalog.Record) bool {
+		return other.Erasure != nil || !other.Dropped && (other.Type != nil || other.Relation != nil && other.Relation.Kind != catalog.MaterializedView && other.Relation.Kind != catalog.Rejected)
+	})
+	isKept := !r.Dropped || slices.ContainsFunc(all, func(other *catalog.Record) bool { return other.Relation != nil && other.Relation.Replaces == r.ID })
+	return changesInputs && isKept
+}
+
+// findStalled returns a view that counts accepts and whose current step has run for at least
 // patience. It returns nil if there is none.
 func (w *watchdog) findStalled(patience time.Duration, counts func(*catalog.Relation) bool) *catalog.Relation {
 	w.mu.Lock()
@@ -149,7 +170,7 @@ func (w *watchdog) findStalled(patience time.Duration, counts func(*catalog.Rela
 
 func everyView(*catalog.Relation) bool { return true }
 
-// interrupt cancels the steps that have blocked the view maintainer for at least patience.
+// interrupt cancels the steps that have run for at least patience.
 func (w *watchdog) interrupt(patience time.Duration, cause error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -160,7 +181,7 @@ func (w *watchdog) interrupt(patience time.Duration, cause error) {
 	}
 }
 
-// stallError ends a wait for the view maintainer when a slow step blocks it.
+// stallError ends a wait for the views when a slow step blocks it.
 type stallError struct{ err *errs.Error }
 
 func (e stallError) Error() string { return e.err.Error() }
@@ -193,9 +214,14 @@ func (w *watchdog) waitUnlessStalled(ctx context.Context, patience time.Duration
 	return err
 }
 
-// doUnlessStalled is like do, for a task that needs all stores at one Position, such as a backup. It fails when one
-// view's step has blocked the view maintainer for taskPatience, and when the server runs without views.
-func (r *Views) doUnlessStalled(ctx context.Context, task func(running context.Context) error) error {
+// doLevelUnlessStalled is doLevel with the limits of unlessStalled.
+func (r *Views) doLevelUnlessStalled(ctx context.Context, request func() error) error {
+	return r.unlessStalled(ctx, func(ctx context.Context) error { return r.doLevel(ctx, request) })
+}
+
+// unlessStalled calls wait, which needs all views at one Position, as a backup does. It fails when one view's step has run for
+// taskPatience, and when the server runs without views.
+func (r *Views) unlessStalled(ctx context.Context, wait func(context.Context) error) error {
 	if r.o.WithoutViews {
 		return errs.New(errs.Unavailable, "the server runs with --without-views, so its views are behind its tables").WithHint("Start it without that flag first.")
 	}
@@ -209,7 +235,7 @@ func (r *Views) doUnlessStalled(ctx context.Context, task func(running context.C
 			return context.Cause(ctx)
 		}
 	}
-	return r.o.watch.waitUnlessStalled(ctx, taskPatience, everyView, func(ctx context.Context) error { return r.do(ctx, task) })
+	return r.o.watch.waitUnlessStalled(ctx, taskPatience, everyView, wait)
 }
 
 // Try calls wait, which may wait for the views, on behalf of a transaction that replaces the view old. Only that

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // cutHeader is the header in which a record of catalog.TimeTopic has its Orders: docs/internals/format/cut.md.
@@ -19,15 +20,12 @@ type Orders struct {
 	Expire map[delta.RelationID]int64 `json:"expire,omitempty"`
 	// Check asks the members to keep their version of the cut for a comparison.
 	Check bool `json:"check,omitempty"`
-	// Backfill is the catalog.Record of a materialized view that is about to be committed, and Old the view whose state it may reuse.
-	Backfill json.RawMessage  `json:"backfill,omitempty"`
-	Old      delta.RelationID `json:"old,omitempty"`
-	// Abandon is a view whose announced backfill has ended.
-	Abandon delta.RelationID `json:"abandon,omitempty"`
 	// Announcements move the watermarks of views over sharded streams.
 	Announcements []ivm.Announcement `json:"announcements,omitempty"`
 	// Start is set for the first cut of a leader. It is the key of the record.
 	Start bool `json:"-"`
+	// Waited is ivm.Moment.Waited. It follows from the key too.
+	Waited bool `json:"-"`
 }
 
 // Batch returns the record batch of a cut.
@@ -45,6 +43,7 @@ func (o *Orders) Batch(now time.Time) ([]byte, error) {
 func ReadOrders(batches []byte) (o Orders, err error) {
 	err = new(record.Iterator).Each(batches, func(_ int32, r record.Record) error {
 		o.Start = string(r.Key) == "start"
+		o.Waited = o.Start || string(r.Key) == catalog.WaitKey
 		for _, h := range r.Headers {
 			if string(h.Key) == cutHeader && json.Unmarshal(h.Value, &o) != nil {
 				return errs.New(errs.Corrupt, "the orders of a shared cut are invalid")

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/circuit"
@@ -33,6 +35,7 @@ type Options struct {
 	Mirrors  *columnar.Store // columns of the views that the analytical engine reads
 	Versions *views.Latest[*version.Version]
 	Clock    clock.Clock
+	Spill    *spill.Space // of tallies
 
 	// Codec gives a record codec of one version of a table or stream, for the caller alone.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
@@ -43,8 +46,6 @@ type Options struct {
 	// Replicated says that other members apply the same log and must give the same answers. The runner then appends only through the handle
 	// that Lead gives it.
 	Replicated bool
-	// LocalLog says that the log is cheap to read twice, so that waiting ticks may shed the rows of streams.
-	LocalLog bool
 	// Frozen says that a Replicated log never grows, and ends at the same Position on all members. Its end then counts as a shared cut.
 	Frozen bool
 	// Shard is the node's, and Split says from which larger shard its stores have come.
@@ -73,22 +74,24 @@ type Options struct {
 	CheckpointRecords  int64
 	// Window is how long undo records are kept for subscriptions and as-of; 0: 1 h.
 	Window time.Duration
-	// Keep lowers the Position down to which undo records are kept, for readers that are further behind. It is first called by Open, so that it
-	// can pin the log before that is cleaned. It may be nil.
-	Keep func(floor log.Position) log.Position
-	// Cuts are Positions from which such readers go on: a replay ends a tick at each.
+	// Holders has the other readers that need history. The runner adds its own holds, and removes what nobody needs.
+	Holders *views.Holders
+	// Cuts are Positions from which those readers go on: a replay ends a tick at each.
 	Cuts []log.Position
 
 	// Memory is what the state and the steps of all views share; nil: there is no limit.
 	Memory *limit.Pool
 	// EvictAlways moves all state of views to disk after every step. It is for tests.
 	EvictAlways bool
+	// ChangeMemory is how much of the changes that wait for views stays in memory; 0: as suits Memory.
+	ChangeMemory limit.Bytes
+	// BeforeStep, unless it is nil, is called before each step of a view. It lets tests make a view slow.
+	BeforeStep func(context.Context, delta.RelationID)
 	// Sizes say when circuits divide their work; zero: as suits Memory.
 	Sizes circuit.Sizes
 	// OlderMembers reports whether checkpoints must stay readable for a release that knows no partitioned operators. It may be nil.
 	OlderMembers func() bool
-	// RecoveryPatience is how long a start keeps the tables waiting for the views. If it is not 0, the applier may also pass a backlog of
-	// produced events when somebody waits for the tables: see maintain.Views.Send. The log must then be cheap to read twice.
+	// RecoveryPatience is how long a start keeps the tables waiting for the views; 0: until they have recovered.
 	RecoveryPatience time.Duration
 	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see maintain/repair.go.
 	WithoutViews bool
@@ -137,18 +140,18 @@ func (o *Options) ReportDelay(err error) {
 // retryAfter is how long what failed for want of descriptors or space waits.
 const retryAfter = time.Second
 
-// ScratchName is the folder beside the checkpoints for differences that outgrow memory. A start empties it.
+// ScratchName is the folder beside the checkpoints for evicted state and unfinished checkpoints. A start empties it.
 const ScratchName = "scratch"
 
 // Tally returns a tally for work that must not fail on a full disk. The tally waits for space until the runner stops.
-func (o *Options) Tally() *heap.Tally {
-	return o.Views.NewTally(o.ScratchDir(), func(write func() error) error { return o.Patient(o.Stopping, vfs.Scarce, write) })
-}
-
-// StatementTally returns a tally for a statement's own work, which fails on a full disk.
-func (o *Options) StatementTally() *heap.Tally {
-	return o.Views.NewTally(o.ScratchDir(), func(write func() error) error { return write() })
+func (o *Options) Tally() *spill.Tally {
+	return o.Spill.With(spill.Terms{Retry: func(write func() error) error { return o.Patient(o.Stopping, vfs.Scarce, write) }}).NewTally()
 }
 
 // ScratchDir returns a new name in the scratch folder.
 func (o *Options) ScratchDir() string { return o.FS.PathJoin(o.Dir, ScratchName, rand.Text()) }
+
+// DatedLog is a log that knows the time of each append.
+type DatedLog interface {
+	TimeOf(log.Position) (time.Time, error)
+}

@@ -1,0 +1,78 @@
+package apply
+
+import (
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Watermarks need two facts beside the rows of a stream. Each follows from one append alone.
+
+// endsWait returns the ivm.Moment.Waited of an append.
+func (a *Applier) endsWait(e *log.Entry) bool {
+	if a.timeTopic.IsZero() {
+		topic, _ := a.o.Log.Topic(catalog.TimeTopic)
+		a.timeTopic = topic.ID
+	}
+	if len(e.Batches) != 1 || e.Batches[0].Partition.Topic != a.timeTopic {
+		return false
+	}
+	orders, _ := tick.ReadOrders(e.Batches[0].Batch) // noteCut reports invalid orders
+	return orders.Waited
+}
+
+// findPreviousTime returns the time of the last append that was applied, also by an earlier run. It is zero if the log does not know it.
+func (a *Applier) findPreviousTime() time.Time {
+	if l, ok := a.o.Log.(tick.DatedLog); ok && a.lastTime.IsZero() {
+		a.lastTime, _ = l.TimeOf(a.pos)
+	}
+	return a.lastTime
+}
+
+// appendAbandoned appends, for the first append after a restore, the end of all Kafka transactions. The log has no marker for them.
+func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append {
+	if a.forks == nil {
+		a.forks = append([]log.Fork{}, a.o.Log.History().Forks...)
+	}
+	if !slices.ContainsFunc(a.forks, func(f log.Fork) bool { return f.At.After+1 == e.Position.Sequence }) {
+		return parts
+	}
+	for _, rel := range a.o.Catalog.Current().Relations() {
+		if rel.Kind == catalog.Stream && rel.Options["watermark"] != "" {
+			parts = append(parts, ivm.Append{Relation: rel.ID, Partition: ivm.Everywhere, Txn: ivm.TxnsAbandoned})
+		}
+	}
+	return parts
+}
+
+// appendTxnEvents appends what an append does to the Kafka transactions in streams with a watermark.
+func appendTxnEvents(parts []ivm.Append, snap *catalog.Snapshot, e *log.Entry) []ivm.Append {
+	if len(e.Effective()) == len(e.Batches) {
+		return parts
+	}
+	for _, pb := range e.Batches {
+		rel, ok := snap.ByTopic(pb.Partition.Topic)
+		if !ok || rel.Options["watermark"] == "" {
+			continue
+		}
+		for b, err := range record.Batches(pb.Batch) {
+			if err != nil || !b.Transactional() {
+				break
+			}
+			event := ivm.TxnWrites
+			if b.Control() {
+				event = ivm.TxnAborts
+			}
+			if slices.ContainsFunc(e.Commits, func(r log.TxnRange) bool { return r.Partition == pb.Partition && r.Producer == b.ProducerID }) {
+				event = ivm.TxnCommits
+			}
+			parts = append(parts, ivm.Append{Relation: rel.ID, Partition: pb.Partition.Index, Txn: event, Producer: b.ProducerID})
+		}
+	}
+	return parts
+}
