@@ -159,7 +159,7 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 	if !v.program.Skip(m, to) {
 		return false
 	}
-	v.worked /= 2          // as settle does
+	v.worked /= 2 // as settle does
 	if v.program.Clocked() {
 		v.edition++
 	}
