@@ -2,7 +2,9 @@ package websocket_test
 
 import (
 	"bufio"
+	"errors"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -47,6 +49,37 @@ func TestResumeAfterCrash(t *testing.T) {
 	again := subscribeAt(t, p.HTTP, "relation=v&from="+last)
 	nodetest.Exec(t, p.Connect(t), "INSERT INTO t VALUES (4)")
 	again.want(`change delete {"n":"3"} null`, `change insert null {"n":"4"}`)
+}
+
+// A crash may leave the tables with the last append and the views without it.
+func TestResumeWhenViewsWereBehindTables(t *testing.T) {
+	dir, earlier := t.TempDir(), t.TempDir()
+	s := nodetest.StartWith(t, node.Config{Data: dir})
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) n FROM t")
+	s.Stop(t)
+	stores := []string{"views", "circuits", "columnar"}
+	for _, store := range stores {
+		if err := os.CopyFS(filepath.Join(earlier, store), os.DirFS(filepath.Join(dir, store))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s = nodetest.StartWith(t, node.Config{Data: dir})
+	view := subscribe(t, s, "relation=v")
+	view.next()
+	nodetest.Exec(t, s.Connect(t), "INSERT INTO t VALUES (1)")
+	view.want(`change delete {"n":"0"} null`, `change insert null {"n":"1"}`)
+	s.Stop(t)
+	for _, store := range stores {
+		path := filepath.Join(dir, store)
+		if err := errors.Join(os.RemoveAll(path), os.Rename(filepath.Join(earlier, store), path)); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	s = nodetest.StartWith(t, node.Config{Data: dir})
+	again := subscribe(t, s, "relation=v&from="+view.last.Token)
+	nodetest.Exec(t, s.Connect(t), "INSERT INTO t VALUES (2)")
+	again.want(`change delete {"n":"1"} null`, `change insert null {"n":"2"}`)
 }
 
 // A browser that connects again asks with the URL that it began with, and says what it had last: it goes on there.

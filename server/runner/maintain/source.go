@@ -244,7 +244,8 @@ func (c *source) advanceHeap(t *tick.Tick) error {
 	s.mu.Lock()
 	b.SetComplete(s.findComplete())
 	s.mu.Unlock()
-	if o.Replicated || c.isReadable(t) {
+	// A view that cannot be computed at the tick records that itself. A rebuild from the tables has ticks that lack changes.
+	if o.Replicated || o.Rebuild == tick.FromLog || c.isReadable(t) {
 		if err := b.Mark(heap.Mark{Local: o.Replicated && !t.Moment.Shared}); err != nil {
 			b.Discard()
 			return err
