@@ -22,6 +22,7 @@ import (
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 const tripSchema = `{"type":"record","name":"R","fields":[{"name":"km","type":"int"}]}`
@@ -62,7 +63,7 @@ func TestReleasedRecordsKeepTheirMeaning(t *testing.T) {
 			s.expect("SELECT id FROM account ORDER BY id", "1\n2")
 			s.expect("SELECT * FROM totals", "4|112")
 			for _, rel := range s.Catalog.Current().Relations() {
-				if rel.Name == "notes" && (rel.Mapping != 3 || rel.Version != 2 || rel.Database == 0) {
+				if rel.Name == "notes" && (rel.Mapping != catalog.CurrentMapping || rel.Version != 2 || rel.Database == 0) {
 					t.Errorf("the table of another database is %+v", rel)
 				}
 			}
