@@ -1,12 +1,14 @@
 package runner_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -15,11 +17,14 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/runner/maintain"
 )
 
 // wide is 1,024 characters that depend on a number.
@@ -292,5 +297,44 @@ func TestDamagedEvictedState(t *testing.T) {
 			c = latest(t, s)
 		}
 		equals(t, c, "v", query)
+	}
+}
+
+func TestDamagedManifestIsReported(t *testing.T) {
+	s := nodetest.Start(t)
+	nodetest.Exec(t, latest(t, s), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t", "INSERT INTO t VALUES (1)")
+	s.Stop(t)
+	dir := filepath.Join(s.Data, "circuits")
+	paths, _ := filepath.Glob(filepath.Join(dir, "*", "manifest.json"))
+	if len(paths) != 1 {
+		t.Fatalf("the manifests are %v", paths)
+	}
+	whole, err := os.ReadFile(paths[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	check := func(text []byte) (isDamaged, isUsed bool) {
+		if err := os.WriteFile(paths[0], text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		isUsed, err := maintain.HasCheckpoint(vfs.Default, dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return errs.Is(maintain.CheckpointDamage(vfs.Default, dir), errs.Corrupt), isUsed
+	}
+	for bit := range 8 * len(whole) {
+		flipped := slices.Clone(whole)
+		flipped[bit/8] ^= 1 << (bit % 8)
+		if isDamaged, isUsed := check(flipped); !isDamaged || isUsed {
+			t.Fatalf("%q is reported: %v, and used: %v", flipped, isDamaged, isUsed)
+		}
+	}
+	released := whole[:bytes.IndexByte(whole, '\n')+1]
+	if isDamaged, isUsed := check(released); isDamaged || !isUsed {
+		t.Errorf("a manifest without a checksum is reported: %v, and used: %v", isDamaged, isUsed)
+	}
+	if isDamaged, isUsed := check(bytes.Replace(released, []byte(`"epoch":1`), []byte(`"epoch":3`), 1)); !isDamaged || isUsed {
+		t.Errorf("a manifest of another position is reported: %v, and used: %v", isDamaged, isUsed)
 	}
 }

@@ -2,10 +2,13 @@ package maintain
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"syscall"
 
 	"github.com/zeebo/xxh3"
 
@@ -43,13 +46,51 @@ func (m *manifest) folder() string { return fmt.Sprintf("%d-%d", m.Epoch, m.Sequ
 // write completes the checkpoint in dir.
 func (m *manifest) write(fs vfs.FS, dir string) error {
 	path := fs.PathJoin(dir, manifestName)
-	if _, err := writeSummed(fs, path+".new", func(w io.Writer) error { return json.NewEncoder(w).Encode(m) }); err != nil {
+	text, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	_, err = writeSummed(fs, path+".new", func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "%s\n%s", text, sumLine(text))
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	if err := fs.Rename(path+".new", path); err != nil {
 		return err
 	}
 	return errors.Join(vfs.SyncDir(fs, dir), vfs.SyncDir(fs, fs.PathDir(dir)))
+}
+
+// sumLine returns the second line of a manifest, given the first.
+func sumLine(text []byte) string { return fmt.Sprintf("%016x\n", xxh3.Hash(text)) }
+
+// readManifest returns the manifest of a folder, or nil if the folder is no complete checkpoint. Damage is a Corrupt error.
+func readManifest(fs vfs.FS, dir string) (*manifest, error) {
+	path := fs.PathJoin(dir, manifestName)
+	f, err := fs.Open(path)
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	all, err := io.ReadAll(f)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return nil, err
+	}
+	m := &manifest{}
+	text, sum, _ := bytes.Cut(all, []byte("\n"))
+	if len(sum) > 0 && string(sum) != sumLine(text) { // released versions wrote no checksum
+		return nil, errs.New(errs.Corrupt, "checkpoint %s: its checksum does not match", path)
+	}
+	if err := json.Unmarshal(text, m); err != nil {
+		return nil, errs.New(errs.Corrupt, "checkpoint %s: %w", path, err)
+	}
+	if m.Version != manifestVersion || m.folder() != fs.PathBase(dir) {
+		return nil, errs.New(errs.Corrupt, "checkpoint %s: it has version %d and position %v", path, m.Version, m.position())
+	}
+	return m, nil
 }
 
 func (o *options) removeOthers(keep string) error {
@@ -87,16 +128,11 @@ func findNewestManifest(fs vfs.FS, dir string) (*manifest, string, error) {
 	var where string
 	for _, n := range names {
 		path := fs.PathJoin(dir, n)
-		f, err := fs.Open(fs.PathJoin(path, manifestName))
-		if err != nil {
-			continue // not finished, or not a checkpoint
+		m, err := readManifest(fs, path)
+		if err != nil && !errs.Is(err, errs.Corrupt) { // CheckpointDamage reports that, and the circuits are computed from their inputs
+			return nil, "", err
 		}
-		m := &manifest{}
-		err = json.NewDecoder(bufio.NewReader(f)).Decode(m)
-		if err = errors.Join(err, f.Close()); err != nil || m.Version != manifestVersion {
-			continue // the manifest is unusable, so the circuits are computed from their inputs
-		}
-		if best == nil || best.position().Less(m.position()) {
+		if m != nil && (best == nil || best.position().Less(m.position())) {
 			best, where = m, path
 		}
 	}

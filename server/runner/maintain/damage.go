@@ -1,7 +1,6 @@
 package maintain
 
 import (
-	"encoding/json"
 	"errors"
 	"io"
 	stdfs "io/fs"
@@ -31,15 +30,12 @@ func CheckpointAt(fs vfs.FS, dir string) (log.Position, error) {
 func CheckpointDamage(fs vfs.FS, dir string) error {
 	folders, _ := fs.List(dir) // Open reports what cannot be listed
 	for _, folder := range folders {
-		path := fs.PathJoin(dir, folder, manifestName)
-		f, err := fs.Open(path)
-		if err != nil {
-			continue
+		m, err := readManifest(fs, fs.PathJoin(dir, folder))
+		if errs.Is(err, errs.Corrupt) {
+			return err
 		}
-		var m manifest
-		err = json.NewDecoder(f).Decode(&m)
-		if _ = f.Close(); err != nil {
-			return errs.New(errs.Corrupt, "checkpoint %s: %w", path, err)
+		if m == nil {
+			continue
 		}
 		for name, sum := range m.Files {
 			err := readSaved(fs, fs.PathJoin(dir, folder, name), sum, func(s savedState) (err error) {
