@@ -35,6 +35,25 @@ type Map struct {
 // OpenMap creates a Map in dir, which belongs to it. The Map takes about the given memory. It begins with the files of a checkpoint, if there
 // are any, and does not change them.
 func OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
+	return openMap(fs, dir, memory, nil, checkpoint)
+}
+
+// Cache is a cache of blocks that several Maps share.
+type Cache struct{ blocks *pebble.Cache }
+
+// NewCache returns an empty Cache.
+func NewCache(size limit.Bytes) *Cache { return &Cache{pebble.NewCache(int64(size))} }
+
+// Close frees the Cache once its Maps are closed.
+func (c *Cache) Close() { c.blocks.Unref() }
+
+// OpenMap is the package's OpenMap for a Map that is read by key, and written in long ascending runs. The Map's own memory holds only its
+// writes. A read of a missing key is cheap as long as the Cache holds the Bloom filters, which take 10 bits for each key.
+func (c *Cache) OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
+	return openMap(fs, dir, memory, c, checkpoint)
+}
+
+func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoint []string) (*Map, error) {
 	m := &Map{fs: fs, dir: dir, memTable: max(int(memory/3), 256<<10)}
 	err := cmp.Or(fs.RemoveAll(dir), fs.MkdirAll(dir, 0o700))
 	for _, path := range checkpoint {
@@ -45,7 +64,7 @@ func OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*
 		}
 	}
 	if err == nil {
-		m.db, err = Open(dir, Options{Pebble: m.pebbleOptions(len(checkpoint) > 0)})
+		m.db, err = Open(dir, Options{Pebble: m.pebbleOptions(len(checkpoint) > 0, shared)})
 	}
 	if err != nil {
 		_ = fs.RemoveAll(dir) // a start removes what stays
@@ -55,7 +74,7 @@ func OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*
 	return m, nil
 }
 
-func (m *Map) pebbleOptions(exists bool) *pebble.Options {
+func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 	o := &pebble.Options{
 		FS: m.fs, ErrorIfNotExists: exists, Merger: SumMerger, CacheSize: int64(3 * m.memTable), MemTableSize: uint64(m.memTable),
 		// Pebble's stalls cannot be interrupted, so Commit waits for flushes itself.
@@ -63,6 +82,11 @@ func (m *Map) pebbleOptions(exists bool) *pebble.Options {
 		LBaseMaxBytes: BaseLevel(limit.Bytes(m.memTable)), MaxOpenFiles: 200,
 	}
 	o.TargetFileSizes[0] = 8 << 20
+	if shared != nil {
+		// An ascending run fills many memtables, but only one sublevel. A merge therefore has that much more to move.
+		const runMemTables = 16
+		o.Cache, o.LBaseMaxBytes = shared.blocks, runMemTables*o.LBaseMaxBytes
+	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 	}

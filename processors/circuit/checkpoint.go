@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/binary"
 	"io"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 
@@ -18,6 +19,8 @@ import (
 const (
 	magic         = "MIRACLEC"
 	formatVersion = 1
+	// withEvicted is the version of a circuit with state on disk. A release that reads only formatVersion would overlook some of that state.
+	withEvicted = 2
 )
 
 // hash is the plan's: every label and wire, and the view's columns.
@@ -47,7 +50,11 @@ func (c *Circuit) Checkpoint(w io.Writer) error {
 	if c.broken != nil {
 		return c.broken
 	}
-	if _, err := io.WriteString(w, magic+string(rune(formatVersion))); err != nil {
+	version := byte(formatVersion)
+	if slices.ContainsFunc(c.nodes, func(n node) bool { return n.attached }) {
+		version = withEvicted
+	}
+	if _, err := w.Write(append([]byte(magic), version)); err != nil {
 		return err
 	}
 	head := state.NewWriter(w)
@@ -73,8 +80,8 @@ func (c *Circuit) Restore(in io.Reader) error {
 	if _, err := io.ReadFull(r, start); err != nil || string(start[:len(magic)]) != magic {
 		return errs.New(errs.Corrupt, "not a circuit checkpoint")
 	}
-	if v := start[len(magic)]; v != formatVersion {
-		return errs.New(errs.Conflict, "a circuit's checkpoint of format %d, want %d", v, formatVersion)
+	if v := start[len(magic)]; v != formatVersion && v != withEvicted {
+		return errs.New(errs.Conflict, "a circuit's checkpoint of format %d, want at most %d", v, withEvicted)
 	}
 	head := state.NewReader(r)
 	plan := uint64(head.Int())

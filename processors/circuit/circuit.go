@@ -40,6 +40,7 @@ type node struct {
 	inherited bool        // its state comes from another circuit
 	memory    limit.Bytes // of its state, when that was last measured
 	attached  bool        // it may have state on disk
+	read      int         // the bytes that it has read from disk
 	resident  limit.Bytes // what stayed in memory at the last eviction
 	// firstRow is where the running step's rows begin in the batch of its input: see stepPaced.
 	firstRow int

@@ -15,7 +15,7 @@ type Disk struct {
 	Open func() (state.Backing, error)
 	// NewTally returns a place for the changes that wait within a step. If it is nil, they stay in memory.
 	NewTally func() Tally
-	// Least is the smallest amount of state that is worth an eviction, and Large the size from which a group stays in memory.
+	// Least is the smallest amount of state that is worth an eviction, and Large the size from which the state of one key is read in parts.
 	Least, Large limit.Bytes
 	// Evicting, when set, is called before an eviction, and its result after it.
 	Evicting func() (done func())
@@ -26,21 +26,19 @@ type Disk struct {
 // UseDisk lets the circuit evict state. With evicted, which follows a Restore, the Backing has the rest of the checkpoint's state.
 func (c *Circuit) UseDisk(d Disk, evicted bool) error {
 	c.disk = d
-	for i := range c.nodes {
-		if e := c.nodes[i].evictor(); e != nil && evicted {
-			if err := c.attach(i); err != nil {
-				return err
+	return errs.Guard(func() (err error) {
+		for i := 0; i < len(c.nodes) && evicted && err == nil; i++ {
+			if c.nodes[i].evictor() != nil {
+				err = c.attach(i)
 			}
 		}
-	}
-	return nil
+		return err
+	})
 }
 
 func (n *node) evictor() op.Evictor {
-	if e, ok := n.operator.(op.Evictor); ok && e.Evicts() {
-		return e
-	}
-	return nil
+	e, _ := n.operator.(op.Evictor)
+	return e
 }
 
 func (c *Circuit) attach(i int) error {
@@ -49,11 +47,16 @@ func (c *Circuit) attach(i int) error {
 		return nil
 	}
 	backing, err := c.disk.Open()
-	if err == nil {
-		n.evictor().Attach(state.NewCold(backing, i, func(bytes int) error { return c.step.Meter.Take(bytes) }))
-		n.attached = true
+	if err != nil {
+		return err
 	}
-	return err
+	take := func(bytes int) error {
+		n.read += bytes
+		return c.step.Meter.Take(bytes)
+	}
+	n.evictor().Attach(op.NewDisk(state.NewCold(backing, i, int(min(c.disk.Large, math.MaxInt32)), take)))
+	n.attached = true
+	return nil
 }
 
 // evictable is about how much memory an eviction of a node frees. What stayed last time is encoded again, so the node must have outgrown it.
@@ -113,7 +116,7 @@ func (c *Circuit) evict(i int) error {
 		defer c.disk.Evicting()()
 	}
 	n := &c.nodes[i]
-	n.evictor().Evict(int(min(c.disk.Large, math.MaxInt32)))
+	n.evictor().Evict()
 	c.measure(n)
 	n.resident = n.memory
 	return nil

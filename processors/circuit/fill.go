@@ -3,6 +3,7 @@ package circuit
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -28,7 +29,8 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 	}()
 	c.filling = true
 	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), wanted: c.wanted(), done: make([]bool, len(c.nodes)),
-		held: map[Wire]*accumulator{}, waiting: map[Wire]*pieces{}, paces: map[inputOf]int{}}
+		divided: make([]bool, len(c.nodes)), held: map[Wire]*accumulator{}, waiting: map[Wire]*pieces{}, paces: map[inputOf]int{}}
+	defer func() { closeAll(slices.Collect(maps.Values(f.held))) }()
 	c.beginStep(ctx)
 	defer c.endStep()
 	for _, n := range c.nodes { // a wire with several readers could bring events to a lookup before its table
@@ -74,10 +76,12 @@ type filler struct {
 	yield        func(processors.Batch) error
 	meter        processors.Meter
 	wanted, done []bool
+	// divided marks the operators that take even their last input in slices, so that none of their output is final.
+	divided []bool
 	// held is the output of operators that is not final yet.
 	held    map[Wire]*accumulator
 	waiting map[Wire]*pieces
-	// paces has how many rows of an input the next step of a join or an expansion takes.
+	// paces has how many rows of an input the next step takes: see stepPaced.
 	paces map[inputOf]int
 }
 
@@ -118,6 +122,7 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 	}
 	if held := f.held[w]; held != nil {
 		delete(f.held, w)
+		defer held.close()
 		return held.each(0, 0, push)
 	}
 	return nil
@@ -152,23 +157,11 @@ func (f *filler) push(ctx context.Context, w Wire, b processors.Batch) error {
 // feed gives an operator one piece of input.
 func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error {
 	operator := f.nodes[w].operator
-	if l, ok := operator.(processors.Loader); ok {
-		taken, laps := f.meter.Taken(), startLaps(ctx)
-		if err := l.Load(in); err != nil {
-			return err
-		}
-		laps.charge(&f.nodes[w])
-		f.meter.Reset(taken)
-		return f.keep(w)
-	}
-	switch operator.(type) {
-	case *op.Join, *op.Expand:
-		return f.stepPaced(ctx, w, in)
-	}
 	s, stateful := operator.(processors.Stateful)
-	if _, monotone := operator.(processors.Monotone); !stateful || monotone {
-		_, err := f.step(ctx, w, in)
-		return err
+	_, loads := operator.(processors.Loader)
+	monotone, _ := operator.(processors.Monotone)
+	if !stateful || loads || f.nodes[w].multiplies() || monotone != nil && monotone.Monotone(0) {
+		return f.stepPaced(ctx, w, in)
 	}
 	// A step of this operator may cost as much as its whole state. It gets no fewer rows at once than it holds, so the total stays linear.
 	if f.waiting[w] == nil {
@@ -192,16 +185,32 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 			b.Release()
 		}
 	}
-	_, err := f.step(ctx, w, in)
-	return err
+	if !f.nodes[w].attached {
+		_, err := f.step(ctx, w, in)
+		return err
+	}
+	f.divided[w] = true
+	for k, b := range slices.Backward(in) {
+		one := make([]processors.Batch, len(in))
+		one[k] = b
+		if err := f.stepPaced(ctx, w, one); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // step runs an operator, and returns the size of its output in bytes.
-func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (int, error) {
+func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int, err error) {
 	taken := f.meter.Taken()
 	defer f.meter.Reset(taken)
 	laps := startLaps(ctx)
-	out, err := f.nodes[w].operator.Step(ctx, f.at, in)
+	var out processors.Batch
+	if l, ok := f.nodes[w].operator.(processors.Loader); ok {
+		err = l.Load(in)
+	} else {
+		out, err = f.nodes[w].operator.Step(ctx, f.at, in)
+	}
 	laps.charge(&f.nodes[w])
 	if err != nil {
 		return 0, err
@@ -216,7 +225,7 @@ func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (int, 
 
 // pass gives an operator's output to its readers, or holds it until it is final.
 func (f *filler) pass(ctx context.Context, w Wire, out processors.Batch) error {
-	if out.Len() == 0 || f.held[w] == nil && f.final(w) {
+	if out.Len() == 0 || f.held[w] == nil && f.final(w) && !f.divided[w] {
 		return f.push(ctx, w, out)
 	}
 	if f.held[w] == nil {
@@ -233,21 +242,41 @@ func (f *filler) pass(ctx context.Context, w Wire, out processors.Batch) error {
 // keep counts the state after an operator has taken input, together with the rows that wait between operators. It evicts what does not fit.
 func (f *filler) keep(w Wire) error {
 	f.measure(&f.nodes[w])
-	var between limit.Bytes
+	err := f.meter.Keep(f.memory + f.between())
+	if err == nil && !f.disk.Always {
+		return nil
+	}
+	for _, held := range f.held {
+		if f.disk.NewTally != nil && held.memory() > f.sizes.Piece {
+			if err := held.spill(f.disk.NewTally); err != nil {
+				return err
+			}
+		}
+	}
+	return f.FitState(f.meter, f.between())
+}
+
+// between is the memory of the rows that wait between operators.
+func (f *filler) between() (size limit.Bytes) {
 	for _, s := range f.held {
-		between += s.memory()
+		size += s.memory()
 	}
 	for _, p := range f.waiting {
-		between += limit.Bytes(p.bytes)
+		size += limit.Bytes(p.bytes)
 	}
-	err := f.meter.Keep(f.memory + between)
-	if (err != nil || f.disk.Always) && f.Evictable() > 0 {
-		if err = f.Evict(); err != nil {
+	return size
+}
+
+// FitState counts the state of a circuit that is being filled, together with other bytes. It evicts what does not fit.
+func (c *Circuit) FitState(meter processors.Meter, other limit.Bytes) error {
+	err := meter.Keep(c.memory + other)
+	if (err != nil || c.disk.Always) && c.Evictable() > 0 {
+		if err = c.Evict(); err != nil {
 			return err
 		}
-		err = f.meter.Keep(f.memory + between)
+		err = meter.Keep(c.memory + other)
 	}
-	if err != nil && f.MayExceed(between) {
+	if err != nil && c.MayExceed(other) {
 		return nil
 	}
 	return err

@@ -180,11 +180,7 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 		}
 	}
 	for _, t := range turns {
-		err := inputs[t.input].each(t.sign, s.sizes.Piece, func(chunk processors.Batch) error {
-			in := make([]processors.Batch, len(inputs))
-			in[t.input] = chunk
-			return s.stepSide(ctx, i, in, t.input)
-		})
+		err := inputs[t.input].each(t.sign, s.sizes.Piece, func(chunk processors.Batch) error { return s.stepSide(ctx, i, t.input, chunk) })
 		if err != nil {
 			return err
 		}

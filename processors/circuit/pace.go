@@ -1,13 +1,15 @@
 package circuit
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
 )
 
-// pacedBytes is about how much output one step of a join or an expansion has during a fill.
+// pacedBytes is about how much one step of an operator puts out or reads from disk during a fill.
 const pacedBytes = 4 << 20
 
 // inputOf names one input of an operator.
@@ -16,25 +18,41 @@ type inputOf struct {
 	input int
 }
 
-// stepPaced feeds a piece to an operator that may make many rows of one. The first step takes one row. Each further step takes up to
-// twice as many, as long as the output stays near pacedBytes. In a self-join both inputs have the piece.
+// stepPaced feeds a piece to an operator. One that may make many rows of one, or reads from disk, takes one row first. Each further step
+// takes more, as long as it stays near pacedBytes. In a self-join both inputs have the piece.
 func (f *filler) stepPaced(ctx context.Context, w Wire, in []processors.Batch) error {
 	k := slices.IndexFunc(in, func(b processors.Batch) bool { return b.Len() > 0 })
-	if k < 0 {
+	node := &f.nodes[w]
+	if k < 0 || !node.attached && !node.multiplies() {
 		_, err := f.step(ctx, w, in)
 		return err
 	}
 	input := inputOf{w, k}
 	for from := 0; from < in[k].Len(); {
-		n := min(max(f.paces[input], 1), in[k].Len()-from)
-		bytes, err := f.stepRows(ctx, w, in, from, from+n)
+		f.paces[input] = max(f.paces[input], 1)
+		n := min(f.paces[input], in[k].Len()-from)
+		read := node.read
+		output, err := f.stepRows(ctx, w, in, from, from+n)
 		if err != nil {
 			return err
 		}
-		f.paces[input] = min(max(f.paces[input], 2*n), n*pacedBytes/max(bytes, 1))
+		next := node.nextSlice(n, node.read-read, output, min(pacedBytes, cmp.Or(int(f.sizes.Piece), pacedBytes)))
+		if n == f.paces[input] || next < 2*n { // the rest of a piece shows no limit
+			f.paces[input] = next
+		}
 		from += n
 	}
 	return nil
+}
+
+// nextSlice returns how many rows the node should take after some rows for which it has read and put out so many bytes.
+func (n *node) nextSlice(rows, read, output, wanted int) int {
+	if n.multiplies() {
+		return op.NextSlice(rows, max(read, output), wanted)
+	}
+	// The rows of other operators differ less in their cost, and the disk serves many keys at once better.
+	const boldness = 4
+	return op.NextSlice(boldness*rows, boldness*read, wanted)
 }
 
 // stepRows is step for rows [from, to) of the inputs that have rows.

@@ -83,20 +83,15 @@ func (n *node) multiplies() bool {
 	return false
 }
 
-// HoldsFanOut reports whether a step keeps all rows that a join or a table function makes, because they wait for a watermark. With
-// output, the same holds for rows that reach the circuit's output.
-func (c *Circuit) HoldsFanOut(output bool) bool {
+// FansOut reports whether the rows that a join or a table function makes reach the circuit's output.
+func (c *Circuit) FansOut() bool {
 	multiplied := make([]bool, len(c.nodes))
 	for i := range c.nodes {
 		multiplied[i] = c.nodes[i].multiplies() || slices.ContainsFunc(c.nodes[i].inputs, func(w Wire) bool { return multiplied[w] })
 		switch c.nodes[i].kind().(type) {
 		case *op.Aggregate, *op.Buckets, *op.Closing:
 			multiplied[i] = false
-		case *op.Sequence, *op.Sessions:
-			if multiplied[i] {
-				return true
-			}
 		}
 	}
-	return output && multiplied[c.output]
+	return multiplied[c.output]
 }

@@ -3,6 +3,7 @@ package circuit
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -168,67 +169,112 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 		}
 		n.hasRight = !whole
 	}
-	if s.accumulates(i, whole) {
+	out, err := s.feed(ctx, i, in, whole)
+	if w, waits := n.operator.(op.Waiting); waits && whole && err == nil {
+		return s.releaseDue(ctx, i, w, out)
+	}
+	return out, err
+}
+
+// feed gives a node its input, and returns the output that it has not pushed.
+func (s *stepper) feed(ctx context.Context, i int, in []processors.Batch, whole bool) (processors.Batch, error) {
+	n, rows, sides := &s.nodes[i], 0, 0
+	for _, b := range in {
+		rows, sides = rows+b.Len(), sides+min(b.Len(), 1)
+	}
+	divides := s.readsEvicted(n) && (rows > op.FirstSlice || sides > 1)
+	if s.accumulates(i, whole) || divides && sides > 1 && s.accumulates(i, false) {
 		err := s.accumulate(i, in)
 		if err != nil || !whole || s.accumulated.incomplete && !n.comesFirst {
 			return processors.Batch{}, err
 		}
 		return processors.Batch{}, s.drain(ctx, i)
 	}
-	for side := range in {
-		if s.readsEvicted(n, in[side]) && in[1-side].Len() == 0 {
-			return processors.Batch{}, s.stepSide(ctx, i, in, side)
+	if !divides {
+		out, _, err := s.stepOnce(ctx, i, in)
+		return out, err
+	}
+	for side, b := range slices.Backward(in) {
+		if err := s.stepSide(ctx, i, side, b); err != nil {
+			return processors.Batch{}, err
 		}
 	}
-	out, _, err := s.stepOnce(ctx, i, in, whole)
-	return out, err
+	return processors.Batch{}, nil
 }
 
-// readsEvicted reports whether the node is a join that may read more partners of some rows from disk than fit into memory.
-func (s *stepper) readsEvicted(n *node, rows processors.Batch) bool {
-	_, joins := n.kind().(*op.Join)
-	return joins && n.attached && s.takesPieces(n) && rows.Len() > op.FirstSlice
-}
+// readsEvicted reports whether a node takes its input in slices, so that what one slice has read from disk can be evicted before the next.
+func (s *stepper) readsEvicted(n *node) bool { return n.attached && s.takesPieces(n) }
 
-// stepSide steps a node with the change of one input, and pushes its output. A join with evicted state takes that change in slices, so that
-// the partners which one slice has read back can be evicted before the next.
-func (s *stepper) stepSide(ctx context.Context, i int, in []processors.Batch, side int) error {
-	n, all := &s.nodes[i], in[side]
-	size := all.Len()
-	if s.readsEvicted(n, all) {
+// stepSide steps a node with the change of one input, and pushes its output.
+func (s *stepper) stepSide(ctx context.Context, i, side int, all processors.Batch) error {
+	n, size := &s.nodes[i], all.Len()
+	if s.readsEvicted(n) {
 		size = op.FirstSlice
 	}
+	in := make([]processors.Batch, len(n.inputs))
 	for from := 0; from < all.Len(); {
-		taken, before, count := s.meter.Taken()-s.kept(), n.memory, min(size, all.Len()-from)
+		read, count := n.read, min(size, all.Len()-from)
 		in[side] = all.Slice(from, from+count)
-		out, pushed, err := s.stepOnce(ctx, i, in, false)
+		out, pushed, err := s.stepOnce(ctx, i, in)
 		if in[side].Release(); err != nil {
 			return err
 		}
-		grown := 0
-		if stateful, ok := n.operator.(processors.Stateful); ok {
-			_, after := stateful.Size()
-			grown = int(after - before)
-		}
-		from, size = from+count, op.NextSlice(count, max(grown, pushed+out.Footprint()), int(s.sizes.Piece))
-		err = s.account(i, out.Bytes())
-		if s.meter.Reset(max(taken+s.kept(), 0)); err == nil {
-			err = s.push(ctx, i, out, &laps{})
-		}
-		if out.Release(); err != nil {
+		from, size = from+count, n.nextSlice(count, n.read-read, pushed+out.Footprint(), int(s.sizes.Piece))
+		if err := s.passOn(ctx, i, out); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// passOn takes over a part of a node's output, and pushes it. The node's state may be evicted first.
+func (s *stepper) passOn(ctx context.Context, i int, out processors.Batch) error {
+	defer out.Release()
+	taken := s.meter.Taken()
+	err := s.account(i, out.Bytes())
+	if s.meter.Reset(taken); err != nil {
+		return err
+	}
+	return s.push(ctx, i, out, &laps{})
+}
+
+// releaseDue lets a node do the work that its watermark makes due. first is the output of its input, which it takes over. It returns the
+// output that it has not pushed.
+func (s *stepper) releaseDue(ctx context.Context, i int, w op.Waiting, first processors.Batch) (processors.Batch, error) {
+	n, outputs := &s.nodes[i], []processors.Batch{first}
+	defer func() { release(outputs) }()
+	for {
+		taken := s.meter.Taken()
+		n.stepping = true
+		out, more, err := w.Release(ctx, cmp.Or(int(s.sizes.Piece), math.MaxInt32))
+		n.stepping = false
+		s.meter.Reset(taken)
+		outputs = append(outputs, out)
+		if err != nil {
+			return processors.Batch{}, err
+		}
+		if !more {
+			return op.Union{}.Step(ctx, s.to, outputs)
+		}
+		if !s.takesPieces(n) {
+			err = s.account(i, out.Bytes())
+		}
+		for ; s.takesPieces(n) && len(outputs) > 0 && err == nil; outputs = outputs[1:] {
+			err = s.passOn(ctx, i, outputs[0])
+		}
+		if err != nil {
+			return processors.Batch{}, err
+		}
+	}
+}
+
 // kept is the working memory that outlasts a piece.
 func (s *stepper) kept() int { return s.held + s.accumulated.bytes }
 
 // stepOnce calls an operator's Step, and also returns the footprint of the output that has been pushed already.
-func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch, whole bool) (out processors.Batch, pushed int, err error) {
+func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch) (out processors.Batch, pushed int, err error) {
 	n, own := &s.nodes[i], ctx
-	if n.multiplies() && s.takesPieces(n) {
+	if _, filters := n.operator.(*op.Threshold); (filters || n.multiplies()) && s.takesPieces(n) {
 		own = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(s.sizes.Piece), Take: func(b processors.Batch) error {
 			pushed += b.Footprint()
 			return s.push(ctx, i, b, &laps{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch
@@ -236,11 +282,7 @@ func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch, wh
 	}
 	taken := s.meter.Taken() - s.kept()
 	n.stepping = true
-	if w, waits := n.operator.(op.Waiting); waits && !whole {
-		out, err = w.StepPiece(own, s.to, in)
-	} else {
-		out, err = n.operator.Step(own, s.to, in)
-	}
+	out, err = n.operator.Step(own, s.to, in)
 	n.stepping = false
 	s.meter.Reset(max(taken+s.kept(), 0))
 	return out, pushed, err

@@ -47,7 +47,7 @@ type Aggregate struct {
 	distinct []*distinctSet
 	bytes    state.Arena
 	started  bool
-	cold     coldGroups
+	store    store
 
 	spellings spellings
 	respelled map[uint32][]byte // during emit: what groups showed before
@@ -74,6 +74,7 @@ func placeOf(word uint64) place { return place{state.Ref(word >> 32), uint32(wor
 // NewAggregate makes an Aggregate over input columns of schema.
 func NewAggregate(schema *arrow.Schema, spec AggregateSpec) (*Aggregate, error) {
 	a := &Aggregate{spec: spec, input: schema, stride: 1}
+	a.store.of = a
 	var err error
 	if a.keyCodec, err = state.NewKeyCodec(pick(schema, spec.Keys), 0); err != nil {
 		return nil, err
@@ -217,7 +218,7 @@ func (a *Aggregate) resolve(rec arrow.Record, from, n int, weights []int64) {
 		}
 	} else {
 		a.keyCodec.Encode(columns(rec, a.spec.Keys), from, from+n, &a.keys)
-		a.cold.fetch(&a.keys, a.ids)
+		a.store.fetch(&a.keys, a.ids)
 		a.groups.Upsert(&a.keys, a.ids)
 	}
 	if a.extendGroups(); a.showCodec == nil || rec == nil {
@@ -327,7 +328,7 @@ func keepWhereSet(weights []int64, of arrow.ArrayData, buffer, from int) {
 
 // Size implements processors.Stateful.
 func (a *Aggregate) Size() (int, limit.Bytes) {
-	m := a.groups.Memory() + a.bytes.Memory() + a.spellings.bytes + int64(cap(a.words))*8 + int64(cap(a.shown)+cap(a.emitted))*8 + int64(cap(a.touchedIn))*4
+	m := a.groups.Memory() + a.store.memory() + a.bytes.Memory() + a.spellings.bytes + int64(cap(a.words))*8 + int64(cap(a.shown)+cap(a.emitted))*8 + int64(cap(a.touchedIn))*4
 	for i, acc := range a.accs {
 		if h, ok := acc.(heavy); ok {
 			m += h.set().Memory()
@@ -403,6 +404,7 @@ func (a *Aggregate) Restore(in io.Reader) error {
 		}
 	}
 	a.touchedIn, a.tick = make([]uint32, n), 0
+	a.store.restored()
 	for i := range a.slabs { // a window may close before any row comes
 		a.slabs[i].words, a.slabs[i].stride = a.words, a.stride
 	}

@@ -8,12 +8,17 @@
 //	TopK                     the first rows of each group in an order: LIMIT, DISTINCT ON, row_number() <= k
 //	AsOf                     each left row with the next right row of its key in an order
 //	Regroup                  any function of a group, run again for the groups, or the parts of them, that a tick touches
+//	Closing, Sessions        windows and sessions that a watermark closes
+//	Sequence                 a state machine over each partition's rows, in the order of their times
+//	Threshold                a filter that compares rows with the clock
 //	Constant                 rows that are there from the first tick on
 //	Recompute                a whole query again each tick, and the difference
 //
 // An operator gets its input as it is, with weights not added up, and returns a batch in which it has added up what it could
 // cheaply. Rows of a table that are inserted and deleted within one tick may come in any order: weights may be below zero
 // in between, at the end of a tick never.
+//
+// An operator with groups keeps them in a store (store.go), which moves them between memory and disk and finds those that are due (timers.go).
 //
 // What an operator cannot compute, because an expression fails on it, is left out and reported as a fault (faults.go).
 //

@@ -6,24 +6,14 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// The parts of an operator's evicted state. A join has one for each side, and an aggregate one more for each call with DISTINCT.
-const (
-	groupsPart = iota
-	groupsByTimePart
-	firstDistinctPart
-)
-
-// Evicts implements Evictor.
-func (j *Join) Evicts() bool { return true }
-
 // Attach implements Evictor.
-func (j *Join) Attach(cold state.Cold) {
-	j.left.rows.Attach(cold.Part(0))
-	j.right.rows.Attach(cold.Part(1))
+func (j *Join) Attach(d Disk) {
+	j.left.rows.Attach(d.Part(0))
+	j.right.rows.Attach(d.Part(1))
 }
 
 // Evict implements Evictor.
-func (j *Join) Evict(int) {
+func (j *Join) Evict() {
 	for _, s := range []*side{&j.left, &j.right} {
 		if s.rows.Memory() > 0 { // the left side of a Lookup has neither rows nor a place for them
 			s.rows.Evict()
@@ -32,33 +22,30 @@ func (j *Join) Evict(int) {
 	}
 }
 
-// Evicts implements Evictor. A sweep reads all rows, and the watermark bounds them.
-func (j *ExpiringJoin) Evicts() bool { return false }
-
-// Evicts implements Evictor.
-func (a *Aggregate) Evicts() bool { return true }
-
 // Attach implements Evictor.
-func (a *Aggregate) Attach(cold state.Cold) { a.attach(cold, groupsPart) }
-
-func (a *Aggregate) attach(cold state.Cold, part int) {
-	a.cold.Cold, a.cold.of = cold.Part(part), a
-	for i, d := range a.distinct {
-		if d != nil {
-			d.cold = cold.Part(firstDistinctPart + i)
+func (a *Aggregate) Attach(d Disk) {
+	a.store.attach(d)
+	for i, acc := range a.accs {
+		if h, ok := acc.(heavy); ok {
+			h.set().Attach(d.pages)
+		}
+		if a.distinct[i] != nil {
+			a.distinct[i].cold = d.Part(firstDistinctPart + i)
 		}
 	}
 }
 
 // Evict implements Evictor.
-func (a *Aggregate) Evict(large int) {
+func (a *Aggregate) Evict() {
 	for _, d := range a.distinct {
 		if d != nil {
 			d.evict(&a.groups)
 		}
 	}
 	if len(a.spec.Keys) > 0 {
-		a.cold.evict(large)
+		a.store.evict()
+	} else {
+		a.store.shrink()
 	}
 }
 
@@ -72,7 +59,7 @@ func (a *Aggregate) appendGroup(dst []byte, g uint32) []byte {
 	for i, acc := range a.accs {
 		switch own := words[a.slabs[i].at:]; acc := acc.(type) {
 		case heavy:
-			dst = appendSet(dst, acc.set(), uint32(own[0]))
+			dst = acc.set().AppendSet(dst, uint32(own[0]))
 		case floatSum:
 			if own[0] == wideSum {
 				dst = appendPlace(dst, &a.bytes, placeOf(uint64(own[1])))
@@ -113,15 +100,17 @@ func (a *Aggregate) clearGroups() {
 	a.extendGroups()
 	for _, acc := range a.accs {
 		if h, ok := acc.(heavy); ok {
-			*h.set() = state.Ordered{}
+			h.set().Reset()
 		}
 	}
 }
 
 // evict moves each value to disk by itself, so a group may have more of them than memory holds.
 func (d *distinctSet) evict(groups *state.Table) {
-	for v := range uint32(d.values.IDs()) {
-		if d.values.Has(v) && d.counts[v] != 0 {
+	values := d.values.Used()
+	d.values.SortIDs(values)
+	for _, v := range values {
+		if d.counts[v] != 0 {
 			key := d.values.Key(v)
 			d.cold.Add(groups.Key(binary.LittleEndian.Uint32(key)), key[groupPrefix:], d.counts[v], 0)
 		}
@@ -143,26 +132,24 @@ func (d *distinctSet) fetch(groups *state.Table) {
 	d.cold.Commit()
 }
 
-// Attach implements Evictor. Groups are stored by their time, so that those which expire are found without reading the others.
-func (b *Buckets) Attach(cold state.Cold) {
-	b.attach(cold, groupsByTimePart)
-	b.cold.times, b.fetched = b.timesOf, Before
+// forgetGone removes the values in memory whose groups are gone.
+func (d *distinctSet) forgetGone(groups *state.Table) {
+	for _, v := range d.values.Used() {
+		if !groups.Has(binary.LittleEndian.Uint32(d.values.Key(v))) {
+			d.counts[v] = 0
+			d.values.Delete(v)
+		}
+	}
 }
-
-// Evict implements Evictor.
-func (b *Buckets) Evict(large int) {
-	b.index, b.fetched = nil, Before
-	b.Aggregate.Evict(large)
-}
-
-// Evicts implements Evictor.
-func (m *Multiplicity) Evicts() bool { return true }
 
 // Attach implements Evictor.
-func (m *Multiplicity) Attach(cold state.Cold) { m.cold.Cold, m.cold.of = cold.Part(groupsPart), m }
+func (m *Multiplicity) Attach(d Disk) {
+	m.store.of = m
+	m.store.attach(d)
+}
 
 // Evict implements Evictor.
-func (m *Multiplicity) Evict(large int) { m.cold.evict(large) }
+func (m *Multiplicity) Evict() { m.store.evict() }
 
 func (m *Multiplicity) table() *state.Table { return &m.rows }
 
@@ -192,23 +179,22 @@ func (m *Multiplicity) clearGroups() {
 	m.counts, m.shown, m.touchedIn, m.touched = nil, nil, nil, nil
 }
 
-// Evicts implements Evictor.
-func (s *sortedGroups) Evicts() bool { return true }
-
-// Evicts implements Evictor. The ends of sessions are indexed in memory.
-func (s *Sessions) Evicts() bool { return false }
-
 // Attach implements Evictor.
-func (s *sortedGroups) Attach(cold state.Cold) { s.cold.Cold, s.cold.of = cold.Part(groupsPart), s }
+func (s *sortedGroups) Attach(d Disk) {
+	s.store.attach(d)
+	for _, in := range s.inputs {
+		in.rows.Attach(d.pages)
+	}
+}
 
 // Evict implements Evictor.
-func (s *sortedGroups) Evict(large int) { s.cold.evict(large) }
+func (s *sortedGroups) Evict() { s.store.evict() }
 
 func (s *sortedGroups) table() *state.Table { return &s.groups }
 
 func (s *sortedGroups) appendGroup(dst []byte, g uint32) []byte {
 	for _, in := range s.inputs {
-		dst = appendSet(dst, &in.rows, in.roots[g])
+		dst = in.rows.AppendSet(dst, in.roots[g])
 	}
 	return binary.AppendVarint(dst, b2i(s.failing[g]))
 }
@@ -230,12 +216,10 @@ func (s *sortedGroups) readGroup(g uint32, r *record) {
 func (s *sortedGroups) clearGroups() {
 	s.groups, s.slots, s.failing = state.Table{}, nil, nil
 	for _, in := range s.inputs {
-		in.roots, in.rows = nil, state.Ordered{}
+		in.roots = nil
+		in.rows.Reset()
 	}
 }
-
-// Attach implements Evictor.
-func (t *TopK) Attach(cold state.Cold) { t.cold.Cold, t.cold.of = cold.Part(groupsPart), t }
 
 func (t *TopK) appendGroup(dst []byte, g uint32) []byte {
 	return appendPlace(t.sortedGroups.appendGroup(dst, g), &t.bytes, t.emitted[g])

@@ -5,8 +5,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/apache/arrow/go/v17/arrow"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 )
@@ -24,7 +22,35 @@ type Expiry struct {
 	// A sweep has left kept rows, half of them before middle.
 	kept   int
 	middle int64
+	// evicted has the times of the rows on disk. Their sweep is spread over the steps, which earn it credit, in rows. It has reached cursor,
+	// and surviving has the times of the rows before that, and of those that were evicted since it began.
+	evicted, surviving timeRange
+	cursor             []byte
+	credit             int
 }
+
+const (
+	// sweptPerRow is how many evicted rows are examined for each new row. It bounds the share of expired rows on disk.
+	sweptPerRow = 3
+	// leastSwept is the credit that is worth a read.
+	leastSwept = 1024
+)
+
+// timeRange bounds some times. The zero timeRange has none.
+type timeRange struct {
+	oldest, newest int64
+	some           bool
+}
+
+func (r *timeRange) add(t int64) {
+	if !r.some {
+		*r = timeRange{t, t, true}
+	}
+	r.oldest, r.newest = min(r.oldest, t), max(r.newest, t)
+}
+
+// isBefore reports whether there are times, and all are before t.
+func (r *timeRange) isBefore(t int64) bool { return r.some && r.newest < t }
 
 // limit is the least own time of a row that may still find a partner at a watermark.
 func (x *Expiry) limit(watermark int64) int64 {
@@ -43,11 +69,26 @@ type ExpiringJoin struct {
 	Expiry [2]*Expiry
 }
 
-// StepPiece implements Waiting.
-func (j *ExpiringJoin) StepPiece(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
+func (j *ExpiringJoin) side(input int) *side { return []*side{&j.left, &j.right}[input] }
+
+// eachSide yields the sides that forget rows, each with its Expiry.
+func (j *ExpiringJoin) eachSide(yield func(*Expiry, *side) bool) {
+	for i, x := range j.Expiry {
+		if x != nil && !yield(x, j.side(i)) {
+			return
+		}
+	}
+}
+
+// Step implements processors.Operator.
+func (j *ExpiringJoin) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
 	punctual := slices.Clone(in)
 	for i, x := range j.Expiry {
-		if other := in[1-i]; x != nil && other.Len() > 0 {
+		if x == nil {
+			continue
+		}
+		x.credit += sweptPerRow * in[i].Len()
+		if other := in[1-i]; other.Len() > 0 {
 			open, times := x.Open(x.Watermark.Old), other.Rows.Column(x.Other)
 			punctual[1-i] = Where(other, func(k int) bool { return TimeAt(times, k) >= open })
 			defer punctual[1-i].Release()
@@ -56,39 +97,47 @@ func (j *ExpiringJoin) StepPiece(ctx context.Context, to delta.Position, in []pr
 	return j.Join.Step(ctx, to, punctual)
 }
 
-// Step implements processors.Operator.
-func (j *ExpiringJoin) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
-	out, err := j.StepPiece(ctx, to, in)
-	for i, s := range []*side{&j.left, &j.right} {
-		if x := j.Expiry[i]; x != nil && err == nil && j.Due(i, x.Watermark.New) {
-			x.sweep(s)
+// Release implements Waiting. It only frees state.
+func (j *ExpiringJoin) Release(ctx context.Context, _ int) (_ processors.Batch, more bool, _ error) {
+	for x, s := range j.eachSide {
+		limit := x.limit(x.Watermark.New)
+		if x.isWorthSweeping(s, limit) {
+			x.sweep(s, limit)
+		}
+		if !x.evicted.some || x.evicted.oldest >= limit {
+			x.credit = 0
+		} else if x.credit >= leastSwept || x.evicted.isBefore(limit) {
+			x.sweepEvicted(s, limit)
+			more = true
 		}
 	}
-	return out, err
+	return processors.Batch{}, more, context.Cause(ctx)
 }
 
-// Due reports whether a Step would sweep a side when the other side has a watermark. A sweep reads all rows, so it waits until they
-// have grown by half, or half of them can go.
+// Due reports whether a Release would sweep a side when the other side has a watermark.
 func (j *ExpiringJoin) Due(input int, watermark int64) bool {
-	x, rows := j.Expiry[input], []*side{&j.left, &j.right}[input].rows.Len()
+	x := j.Expiry[input]
 	limit := x.limit(watermark)
+	return x.isWorthSweeping(j.side(input), limit) || x.evicted.isBefore(limit)
+}
+
+// isWorthSweeping reports whether the rows in memory have grown by half, or half of them can go. A sweep reads them all.
+func (x *Expiry) isWorthSweeping(s *side, limit int64) bool {
+	rows := s.rows.Len()
 	return limit != Before && (rows > x.kept+x.kept/2 || rows > 0 && limit > x.middle)
 }
 
-func (x *Expiry) sweep(s *side) {
-	limit := x.limit(x.Watermark.New)
-	var left []int64
+// sweep removes the rows in memory before a time, and returns the times of the others in order.
+func (x *Expiry) sweep(s *side, limit int64) (left []int64) {
 	_ = inChunks(s.rows.Entries(), func(e uint32) bool { return s.rows.Weight(e) != 0 }, func(entries []uint32) error {
-		rec, column := s.decode(entries, x.Own)
-		times := rec.Column(column)
-		for i, e := range entries {
-			if t := TimeAt(times, i); t < limit || times.IsNull(i) {
-				s.rows.Drop(e)
+		key, row := func(i int) []byte { return s.rows.Key(entries[i]) }, func(i int) []byte { return s.rows.Row(entries[i]) }
+		for i, t := range x.timesOf(s, len(entries), key, row) {
+			if t < limit {
+				s.rows.Drop(entries[i])
 			} else {
 				left = append(left, t)
 			}
 		}
-		rec.Release()
 		return nil
 	})
 	s.rows.Sweep()
@@ -96,15 +145,63 @@ func (x *Expiry) sweep(s *side) {
 		slices.Sort(left)
 		x.middle = left[(x.kept-1)/2]
 	}
+	return left
 }
 
-// decode returns the keys or the rows of entries, whichever has a column of the input, and the place of that column there.
-func (s *side) decode(entries []uint32, column int) (arrow.Record, int) {
-	codec, bytes, at := s.keyCodec, s.rows.Key, slices.Index(s.keys, column)
-	if at < 0 {
-		codec, bytes, at = s.rowCodec, s.rows.Row, slices.Index(s.cols, column)
+// sweepEvicted examines the next rows on disk, and removes those before a time.
+func (x *Expiry) sweepEvicted(s *side, limit int64) {
+	x.cursor = s.rows.FilterEvicted(x.cursor, leastSwept, func(keys, rows [][]byte) []bool {
+		keep := make([]bool, len(keys))
+		for i, t := range x.timesOf(s, len(keys), func(i int) []byte { return keys[i] }, func(i int) []byte { return rows[i] }) {
+			if keep[i] = t >= limit; keep[i] {
+				x.surviving.add(t)
+			}
+		}
+		x.credit = max(x.credit-len(keys), 0)
+		return keep
+	})
+	if x.cursor == nil {
+		x.evicted, x.surviving = x.surviving, timeRange{}
 	}
-	return newRecord(codec.Schema(), codec.Decode(len(entries), func(i int) []byte { return bytes(entries[i]) }), len(entries)), at
+}
+
+// timesOf returns the times of n entries of a side, given their keys and rows. A null matches nothing, and is Before.
+func (x *Expiry) timesOf(s *side, n int, key, row func(i int) []byte) []int64 {
+	codec, bytes, at := s.keyCodec, key, slices.Index(s.keys, x.Own)
+	if at < 0 {
+		codec, bytes, at = s.rowCodec, row, slices.Index(s.cols, x.Own)
+	}
+	cols := codec.Decode(n, bytes)
+	defer releaseColumns(cols)
+	times := make([]int64, n)
+	for i := range times {
+		if times[i] = TimeAt(cols[at], i); cols[at].IsNull(i) {
+			times[i] = Before
+		}
+	}
+	return times
+}
+
+// Attach implements Evictor.
+func (j *ExpiringJoin) Attach(d Disk) {
+	j.Join.Attach(d)
+	for x, s := range j.eachSide {
+		x.evicted = timeRange{Before, Never, s.rows.HasEvicted()}
+	}
+}
+
+// Evict implements Evictor. More rows of the running step may follow, so it sweeps by the old watermark.
+func (j *ExpiringJoin) Evict() {
+	for x, s := range j.eachSide {
+		for _, t := range x.sweep(s, x.limit(x.Watermark.Old)) {
+			x.evicted.add(t)
+			if x.cursor != nil {
+				x.surviving.add(t)
+			}
+		}
+		x.kept = 0
+	}
+	j.Join.Evict()
 }
 
 // Replays implements processors.Replayer.
@@ -112,10 +209,8 @@ func (j *ExpiringJoin) Replays() bool { return false }
 
 // Restore implements processors.Stateful.
 func (j *ExpiringJoin) Restore(r io.Reader) error {
-	for _, x := range j.Expiry {
-		if x != nil {
-			x.kept = 0
-		}
+	for x := range j.eachSide {
+		x.kept = 0
 	}
 	return j.Join.Restore(r)
 }

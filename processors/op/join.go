@@ -96,6 +96,7 @@ type side struct {
 	preserved bool
 	// transient says that the side keeps no rows.
 	transient bool
+	isRight   bool
 
 	// The entries whose degree changed in this tick, and what it was.
 	touchedIn []uint32
@@ -109,7 +110,7 @@ type side struct {
 
 // NewJoin makes a Join of inputs with the given columns.
 func NewJoin(left, right *arrow.Schema, spec JoinSpec) (*Join, error) {
-	j := &Join{spec: spec}
+	j := &Join{spec: spec, right: side{isRight: true}}
 	err := j.left.init(left, spec.LeftKeys, spec.LeftColumns)
 	if err == nil {
 		err = j.right.init(right, spec.RightKeys, spec.RightColumns)
@@ -240,12 +241,22 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 	}
 	s.keyCodec.Encode(columns(b.Rows, s.keys), 0, n, &s.keyRows)
 	s.ids = extend(s.ids[:0], n)
-	other.rows.Lookup(&s.keyRows, s.ids)
+	var large [][]byte
+	if s.transient { // the pairs of a large key would come out of order
+		other.rows.Lookup(&s.keyRows, s.ids)
+	} else {
+		large = other.rows.Probe(&s.keyRows, s.ids)
+	}
 	j.gained = extend(j.gained[:0], n)
 	clear(j.gained)
 	s.rowCodec.Encode(columns(b.Rows, s.cols), 0, n, &s.encoded)
 	if err := j.match(s, other, b); err != nil {
 		return err
+	}
+	for _, key := range large {
+		if err := j.matchEvicted(s, other, b, key); err != nil {
+			return err
+		}
 	}
 	if !s.transient {
 		s.rows.Update(&s.keyRows, &s.encoded, b.Weights, s.ids)
@@ -331,6 +342,19 @@ func (j *Join) match(s, other *side, b processors.Batch) error {
 	return j.flush(s, other, b)
 }
 
+// matchEvicted is match for a key whose entries on the other side stay on disk.
+func (j *Join) matchEvicted(s, other *side, b processors.Batch, key []byte) error {
+	return other.rows.EachBlock(key, func(block *state.Arrangement) error {
+		part := &side{rowCodec: other.rowCodec, rows: *block, preserved: other.preserved, isRight: other.isRight}
+		part.begin()
+		part.rows.Lookup(&s.keyRows, s.ids)
+		if err := j.match(s, part, b); err != nil {
+			return err
+		}
+		return j.transitions(part)
+	})
+}
+
 // flush checks the condition on the pending pairs, counts degrees and puts the pairs out.
 func (j *Join) flush(s, other *side, b processors.Batch) error {
 	n := len(j.entries)
@@ -393,7 +417,7 @@ func (j *Join) pairs(s, other *side, b processors.Batch) arrow.Record {
 	n := len(j.entries)
 	changing := columnsOf(b.Rows, s.cols, j.takes)
 	arranged := other.rowCodec.Decode(n, func(i int) []byte { return other.rows.Row(j.entries[i]) })
-	if s == &j.left {
+	if !s.isRight {
 		return newRecord(j.pairSchema, append(changing, arranged...), n)
 	}
 	return newRecord(j.pairSchema, append(arranged, changing...), n)
@@ -436,21 +460,21 @@ func (j *Join) transitions(s *side) error {
 func (j *Join) alone(s *side, cols []arrow.Array, weights []int64, n int) error {
 	if !j.pairless() {
 		other := &j.right
-		if s == &j.right {
+		if s.isRight {
 			other = &j.left
 		}
 		nulls := make([]arrow.Array, len(other.cols))
 		for i, f := range other.schema.Fields() {
 			nulls[i] = allNull(f.Type, n)
 		}
-		if s == &j.left {
+		if !s.isRight {
 			cols = append(cols, nulls...)
 		} else {
 			cols = append(nulls, cols...)
 		}
 	}
 	b := processors.Batch{Rows: newRecord(j.outSchema, cols, n), Weights: append([]int64(nil), weights...)}
-	if s == &j.right && j.holdsUnpaired {
+	if s.isRight && j.holdsUnpaired {
 		j.unpaired = append(j.unpaired, b)
 		return gather(j.meter, b)
 	}

@@ -54,7 +54,7 @@ type Multiplicity struct {
 	bytes  state.Arena
 
 	spellings spellings
-	cold      coldGroups
+	store     store
 
 	touchedIn []uint32
 	tick      uint32
@@ -100,7 +100,7 @@ func (m *Multiplicity) add(input int, b processors.Batch, from, n int) {
 	m.keyCodec.Encode(columns(b.Rows, m.spec.Keys), from, from+n, &m.keys)
 	m.showCodec.Encode(columns(b.Rows, m.spec.Show), from, from+n, &m.shows)
 	m.ids = extend(m.ids[:0], n)
-	m.cold.fetch(&m.keys, m.ids)
+	m.store.fetch(&m.keys, m.ids)
 	m.rows.Upsert(&m.keys, m.ids)
 	m.extendRows()
 	stride := m.spec.Inputs + 1

@@ -140,7 +140,7 @@ func (a *Aggregate) scatter(to *Partitioned) {
 		if d == nil {
 			continue
 		}
-		for _, v := range allGroups(&d.values) {
+		for _, v := range d.values.Used() {
 			g := binary.LittleEndian.Uint32(value.Set(d.values.Key(v)).Data)
 			binary.LittleEndian.PutUint32(value.Data, ids[g])
 			value.Hash()
@@ -158,7 +158,7 @@ func scatterGroups(from grouped, to *Partitioned) (ids []uint32) {
 	var key state.Rows
 	var group []byte
 	var r record
-	for _, g := range allGroups(from.table()) {
+	for _, g := range from.table().Used() {
 		target := to.partitions[partitionOf(key.Set(from.table().Key(g)).Hashes[0])].operator.(grouped)
 		target.table().Upsert(&key, ids[g:g+1])
 		group = from.appendGroup(group[:0], g)
@@ -287,23 +287,20 @@ func (p *Partitioned) Replay(yield func(processors.Batch) error) error {
 	})
 }
 
-// Evicts implements Evictor.
-func (p *Partitioned) Evicts() bool { return true }
-
 // Attach implements Evictor. The partitions have different keys, so they share one place on disk.
-func (p *Partitioned) Attach(cold state.Cold) {
+func (p *Partitioned) Attach(d Disk) {
 	p.sequential = true
 	_ = p.each(func(part *partition) error {
-		part.operator.Attach(cold)
+		part.operator.Attach(d)
 		part.saved = savedPartition{unrepeatable: true}
 		return nil
 	})
 }
 
 // Evict implements Evictor.
-func (p *Partitioned) Evict(large int) {
+func (p *Partitioned) Evict() {
 	_ = p.each(func(part *partition) error {
-		part.operator.Evict(large)
+		part.operator.Evict()
 		return nil
 	})
 }

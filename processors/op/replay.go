@@ -44,7 +44,7 @@ func (a *Aggregate) Replays() bool { return true }
 
 // Replay implements processors.Replayer. It forgets what was put out for some groups, and puts them out again.
 func (a *Aggregate) Replay(yield func(processors.Batch) error) error {
-	return a.cold.replay(&a.groups, func(groups []uint32, first bool) error {
+	return a.store.replay(&a.groups, func(groups []uint32, first bool) error {
 		for _, g := range groups {
 			if e := a.emitted[g]; first && e.ref != 0 {
 				a.bytes.Remove(e.ref, int(e.length))
@@ -68,7 +68,7 @@ func (m *Multiplicity) Replays() bool { return true }
 
 // Replay implements processors.Replayer.
 func (m *Multiplicity) Replay(yield func(processors.Batch) error) error {
-	return m.cold.replay(&m.rows, func(ids []uint32, first bool) error {
+	return m.store.replay(&m.rows, func(ids []uint32, first bool) error {
 		for _, id := range ids {
 			if first {
 				m.countsOf(id)[m.spec.Inputs] = 0

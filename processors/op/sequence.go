@@ -1,7 +1,6 @@
 package op
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -69,9 +68,11 @@ type Sequence struct {
 	sortedGroups
 	spec        SequenceSpec
 	rows, notes *sortedRows
-	// due has the time that the watermark must pass for each partition's next turn. It is nil until it is built from the state.
-	due      *timeIndex
+	// due has the time that the watermark must pass for each partition's next turn.
+	due      *timers
 	arrivals uint64
+	// span is the event time that the last part of a large release has covered, or 0.
+	span uint64
 }
 
 // note is what a Sequence remembers of a partition's last turn. Rows before the time through were released.
@@ -87,38 +88,20 @@ func NewSequence(spec SequenceSpec) (*Sequence, error) {
 		return nil, err
 	}
 	s.rows, s.notes = s.inputs[0], s.inputs[1]
+	s.due = s.store.addTimers(timers{ofGroup: s.nextTurn, byKey: true})
 	return s, nil
 }
 
-// Step implements processors.Operator.
-func (s *Sequence) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	s.take(in[0])
-	defer s.settle(true)
-	due := s.due.between(Before, s.spec.Watermark.New)
-	if len(due) == 0 {
-		return processors.Batch{}, nil
-	}
-	slices.SortFunc(due, func(a, b uint32) int { return bytes.Compare(s.groups.Key(a), s.groups.Key(b)) })
-	return s.release(ctx, due)
-}
-
-// StepPiece implements Waiting.
-func (s *Sequence) StepPiece(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	s.take(in[0])
-	s.settle(true)
-	return processors.Batch{}, nil
-}
-
-// take adds a change to the waiting rows.
-func (s *Sequence) take(b processors.Batch) {
-	s.buildIndex()
-	ordered := s.admit(b)
+// Step implements processors.Operator. It adds a change to the waiting rows.
+func (s *Sequence) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	ordered := s.admit(in[0])
 	defer ordered.Release()
 	s.stage([]processors.Batch{ordered})
 	for slot, g := range s.touched {
 		s.rows.apply(g, s.rows.changes(slot))
-		s.schedule(g)
 	}
+	s.settle(true)
+	return processors.Batch{}, nil
 }
 
 // admit returns the rows that are not late. Their order column begins with their time.
@@ -148,11 +131,52 @@ func (s *Sequence) admit(b processors.Batch) processors.Batch {
 	return processors.Batch{Rows: array.NewRecord(b.Rows.Schema(), cols, int64(b.Len())), Weights: b.Weights}
 }
 
-// release gives each of the partitions a turn.
-func (s *Sequence) release(ctx context.Context, partitions []uint32) (processors.Batch, error) {
-	watermark, turns, ends := s.spec.Watermark.New, make([]Turn, len(partitions)), make([]int, len(partitions))
-	var entries, encoded [][]byte
-	size := 0
+// round is the turns that one call of the Machine takes.
+type round struct {
+	partitions []uint32
+	turns      []Turn
+	watermark  int64
+	// entries has the rows of all turns. Those of turn i end at ends[i].
+	entries [][]byte
+	ends    []int
+	// seen and fresh are the sizes of the rows that were kept, and of those that are released.
+	seen, fresh int
+}
+
+// Release implements Waiting. It takes a large rise of the watermark in several smaller ones.
+func (s *Sequence) Release(ctx context.Context, size int) (_ processors.Batch, more bool, _ error) {
+	due, until, more := s.due.first(s.spec.Watermark.New, size)
+	if len(due) == 0 {
+		s.span = 0
+		return processors.Batch{}, more, nil
+	}
+	defer s.settle(true)
+	earliest, watermark := s.due.index.times[due[0]], until
+	if s.span > 0 && uint64(until-earliest)/2 > s.span {
+		watermark = earliest + int64(2*s.span)
+	}
+	s.groups.SortIDs(due)
+	for {
+		due = s.due.keepBefore(due, watermark)
+		r, whole := s.gather(due, watermark, size, watermark == earliest+1)
+		if !whole {
+			watermark = max(r.medianTime(), earliest+1)
+			continue
+		}
+		s.span = 0
+		if watermark < until {
+			s.span = uint64(watermark - earliest)
+		}
+		out, err := s.run(ctx, r)
+		return out, more || watermark < until || len(r.partitions) < len(due), err
+	}
+}
+
+// gather collects the rows of partitions below a watermark. Beyond size bytes it gives up, or with isLeast leaves out the remaining partitions.
+// The Machine reads the kept rows in each round, so a round may release as much as they take.
+func (s *Sequence) gather(partitions []uint32, watermark int64, size int, isLeast bool) (r *round, whole bool) {
+	r = &round{watermark: watermark}
+	isFull := func() bool { return r.fresh > max(size, r.seen) }
 	for i, g := range partitions {
 		last := s.noteOf(g)
 		turn := Turn{Carry: last.carry, Wake: Never}
@@ -163,27 +187,50 @@ func (s *Sequence) release(ctx context.Context, partitions []uint32) (processors
 				return false
 			}
 			for range count {
-				entries, encoded, turn.Times = append(entries, entry), append(encoded, rowOf(entry)), append(turn.Times, t)
-				size += len(entry) + cutRowBytes
+				r.entries, turn.Times = append(r.entries, entry), append(turn.Times, t)
 			}
-			if t < last.through {
-				turn.Seen = len(turn.Times)
+			if rowBytes := int(count) * (len(entry) + cutRowBytes); t < last.through {
+				turn.Seen, r.seen = len(turn.Times), r.seen+rowBytes
+			} else {
+				r.fresh += rowBytes
 			}
-			return true
+			return isLeast || !isFull()
 		})
-		turns[i], ends[i] = turn, len(entries)
+		r.partitions, r.turns, r.ends = partitions[:i+1], append(r.turns, turn), append(r.ends, len(r.entries))
+		if isFull() {
+			return r, isLeast
+		}
 	}
-	if err := processors.MeterOf(ctx).Take(size); err != nil {
+	return r, true
+}
+
+// medianTime returns the median of the times of the released rows.
+func (r *round) medianTime() int64 {
+	var times []int64
+	for _, turn := range r.turns {
+		times = append(times, turn.Times[turn.Seen:]...)
+	}
+	slices.Sort(times)
+	return times[len(times)/2]
+}
+
+// run gives each partition of a round its turn.
+func (s *Sequence) run(ctx context.Context, r *round) (processors.Batch, error) {
+	turns, encoded := r.turns, make([][]byte, len(r.entries))
+	for i, entry := range r.entries {
+		encoded[i] = rowOf(entry)
+	}
+	if err := processors.MeterOf(ctx).Take(r.seen + r.fresh); err != nil {
 		return processors.Batch{}, err
 	}
-	rows := Groups{decodeRows(s.rows.rowCodec, encoded), ends}
+	rows := Groups{decodeRows(s.rows.rowCodec, encoded), r.ends}
 	defer rows.Rows.Release()
-	out, times, err := s.spec.Machine(ctx, rows, turns, watermark)
+	out, times, err := s.spec.Machine(ctx, rows, turns, r.watermark)
 	if err != nil {
 		return processors.Batch{}, err
 	}
 	defer out.Release()
-	for i, g := range partitions {
+	for i, g := range r.partitions {
 		if err := s.checkTurn(g, &turns[i], rows, i); err != nil {
 			return processors.Batch{}, err
 		}
@@ -192,7 +239,7 @@ func (s *Sequence) release(ctx context.Context, partitions []uint32) (processors
 				return processors.Batch{}, err
 			}
 		}
-		s.endTurn(g, &turns[i], entries[rows.start(i):ends[i]])
+		s.endTurn(g, &turns[i], r.entries[rows.start(i):r.ends[i]], r.watermark)
 	}
 	return inTimeOrder(out, times), nil
 }
@@ -212,7 +259,7 @@ func (s *Sequence) checkTurn(g uint32, turn *Turn, rows Groups, i int) error {
 }
 
 // endTurn stores what the Machine keeps of a partition.
-func (s *Sequence) endTurn(g uint32, turn *Turn, released [][]byte) {
+func (s *Sequence) endTurn(g uint32, turn *Turn, released [][]byte, watermark int64) {
 	for _, entry := range released[:turn.Drop] {
 		s.rows.roots[g] = s.rows.rows.Add(s.rows.roots[g], entry, -1)
 	}
@@ -226,13 +273,10 @@ func (s *Sequence) endTurn(g uint32, turn *Turn, released [][]byte) {
 	s.notes.rows.Clear(s.notes.roots[g])
 	s.notes.roots[g] = 0
 	if kept > 0 || turn.Carry != nil {
-		entry := append(appendTime(appendTime(nil, s.spec.Watermark.New), turn.Wake), turn.Carry...)
+		entry := append(appendTime(appendTime(nil, watermark), turn.Wake), turn.Carry...)
 		s.notes.roots[g] = s.notes.rows.Add(0, entry, 1)
 	}
-	s.schedule(g)
-	if s.slots = extend(s.slots, s.groups.IDs()); s.slots[g] == 0 {
-		s.touched = append(s.touched, g) // settle removes the partition if it is empty
-	}
+	s.touch(g)
 }
 
 func (s *Sequence) noteOf(g uint32) note {
@@ -247,29 +291,16 @@ func (s *Sequence) noteOf(g uint32) note {
 	return n
 }
 
-// schedule finds the time of a partition's next turn: that of its first waiting row, or the time that its Machine has asked for.
-func (s *Sequence) schedule(g uint32) {
+// nextTurn returns the time of a partition's next turn: that of its first waiting row, or the time that its Machine has asked for.
+func (s *Sequence) nextTurn(g uint32) int64 {
 	last := s.noteOf(g)
-	next := last.wake
+	next := max(last.wake, last.through)
 	var from [8]byte
 	s.rows.rows.AscendFrom(s.rows.roots[g], appendTime(from[:0], last.through), func(n uint32, _ int64) bool {
 		next = min(next, timeOf(s.rows.entry(n)))
 		return false
 	})
-	if next == Never {
-		s.due.remove(g)
-	} else {
-		s.due.set(g, next)
-	}
-}
-
-func (s *Sequence) buildIndex() {
-	if s.due == nil {
-		s.due = &timeIndex{}
-		for _, g := range allGroups(&s.groups) {
-			s.schedule(g)
-		}
-	}
+	return next
 }
 
 // inTimeOrder sorts rows by their times, and keeps the order of rows with equal times.
@@ -289,15 +320,10 @@ func inTimeOrder(rec arrow.Record, times []int64) processors.Batch {
 }
 
 // Due reports whether a watermark may give a partition a turn.
-func (s *Sequence) Due(watermark int64) bool {
-	return s.due == nil || len(s.due.between(Before, watermark)) > 0
-}
+func (s *Sequence) Due(watermark int64) bool { return s.due.has(Before, watermark) }
 
 // Monotone implements processors.Monotone.
 func (s *Sequence) Monotone(int) bool { return true }
-
-// Evicts implements Evictor. The state stays in memory, where the watermark can find the partitions that are due.
-func (s *Sequence) Evicts() bool { return false }
 
 // Checkpoint implements processors.Stateful.
 func (s *Sequence) Checkpoint(out io.Writer) error {
@@ -312,7 +338,7 @@ func (s *Sequence) Checkpoint(out io.Writer) error {
 // Restore implements processors.Stateful.
 func (s *Sequence) Restore(in io.Reader) error {
 	r := state.NewReader(in)
-	s.arrivals, s.due = r.Uint(math.MaxUint64), nil
+	s.arrivals = r.Uint(math.MaxUint64)
 	if err := r.Close(); err != nil {
 		return err
 	}

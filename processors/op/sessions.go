@@ -3,7 +3,6 @@ package op
 import (
 	"bytes"
 	"context"
-	"io"
 	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -34,8 +33,8 @@ type Sessions struct {
 	spec         SessionsSpec
 	schema       *arrow.Schema
 	rows, starts *sortedRows
-	// ends has, with a watermark, the last time of each group's first session.
-	ends *timeIndex
+	// ends has the last time of each group's first session. It is nil without a watermark.
+	ends *timers
 
 	out        [][]byte
 	outStarts  []arrow.Timestamp
@@ -51,37 +50,21 @@ func NewSessions(schema *arrow.Schema, spec SessionsSpec) (*Sessions, error) {
 		return nil, err
 	}
 	s.rows, s.starts = s.inputs[0], s.inputs[1]
+	if spec.Watermark != nil {
+		s.ends = s.store.addTimers(timers{ofGroup: s.firstEnd})
+	}
 	return s, nil
 }
 
 // Schema is the output's columns.
 func (s *Sessions) Schema() *arrow.Schema { return s.schema }
 
-// Restore implements processors.Stateful.
-func (s *Sessions) Restore(r io.Reader) error {
-	s.ends = nil
-	return s.sortedGroups.Restore(r)
-}
+// Monotone implements processors.Monotone.
+func (s *Sessions) Monotone(int) bool { return s.ends != nil }
 
 // Step implements processors.Operator.
 func (s *Sessions) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	if s.take(in[0]); s.spec.Watermark != nil {
-		s.close()
-	}
-	defer s.settle(true)
-	return s.batch(), nil
-}
-
-// StepPiece implements Waiting.
-func (s *Sessions) StepPiece(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	s.take(in[0])
-	defer s.settle(true)
-	return s.batch(), nil
-}
-
-// take applies a change to the rows and sessions of its groups.
-func (s *Sessions) take(b processors.Batch) {
-	ordered := s.withOrder(b)
+	ordered := s.withOrder(in[0])
 	defer ordered.Release()
 	s.stage([]processors.Batch{ordered})
 	for slot, g := range s.touched {
@@ -91,9 +74,8 @@ func (s *Sessions) take(b processors.Batch) {
 			s.hold(g, s.rows.changes(slot))
 		}
 	}
-	if s.spec.Watermark != nil {
-		s.noteEnds()
-	}
+	defer s.settle(true)
+	return s.batch(), nil
 }
 
 func (s *Sessions) withOrder(b processors.Batch) processors.Batch {
@@ -213,42 +195,56 @@ func (s *Sessions) hold(g uint32, changes []change) {
 	s.apply(g, slices.DeleteFunc(changes, func(c change) bool { return timeOf(c.entry) < open }))
 }
 
-// noteEnds brings ends up to date with the touched groups.
-func (s *Sessions) noteEnds() {
-	changed := s.touched
+// Release implements Waiting. It puts out and removes the sessions that have ended at the watermark.
+func (s *Sessions) Release(_ context.Context, size int) (_ processors.Batch, more bool, _ error) {
 	if s.ends == nil {
-		s.ends, changed = &timeIndex{}, allGroups(&s.groups)
+		return processors.Batch{}, false, nil
 	}
-	for _, g := range changed {
-		s.noteEnd(g)
-	}
-}
-
-// close puts out and removes the sessions that have ended at the watermark.
-func (s *Sessions) close() {
 	open := s.open(s.spec.Watermark.New)
-	for _, g := range s.ends.between(Before, open) {
-		for s.ends.has(g) && s.ends.times[g] < open {
-			start := s.from(s.starts, g, Before)
-			for _, r := range s.within(g, start, s.ends.times[g]+1) {
-				s.put(r.entry, start, r.weight)
-				s.rows.apply(g, []change{{entry: r.entry, weight: -r.weight}})
-			}
-			s.starts.apply(g, []change{{entry: appendTime(nil, start), weight: -1}})
-			s.noteEnd(g)
-		}
-		if s.slots = extend(s.slots, s.groups.IDs()); s.slots[g] == 0 {
-			s.touched = append(s.touched, g) // settle removes the group if it is empty
+	groups, _, more := s.ends.first(open, size)
+	for i := 0; i < len(groups) && size > 0; i++ {
+		g := groups[i]
+		s.touch(g)
+		for end := s.firstEnd(g); end < open && size > 0; end = s.firstEnd(g) {
+			size = s.close(g, end, size)
 		}
 	}
+	defer s.settle(true)
+	return s.batch(), more || size <= 0, nil
 }
 
-func (s *Sessions) noteEnd(g uint32) {
-	if first := s.from(s.starts, g, Before); first == Never {
-		s.ends.remove(g)
-	} else {
-		s.ends.set(g, s.before(s.rows, g, s.from(s.starts, g, first+1)))
+// close puts out and removes about size bytes of a group's first session, whose last time is end. It returns what is left of size.
+func (s *Sessions) close(g uint32, end int64, size int) int {
+	var rows []change
+	whole := true
+	s.rows.rows.Ascend(s.rows.roots[g], func(n uint32, count int64) bool {
+		entry := s.rows.entry(n)
+		if timeOf(entry) > end {
+			return false
+		}
+		if whole = size > 0; whole {
+			rows, size = append(rows, change{entry: entry, weight: -count}), size-len(entry)-cutRowBytes
+		}
+		return whole
+	})
+	start := s.from(s.starts, g, Before)
+	for _, r := range rows {
+		s.put(r.entry, start, -r.weight)
 	}
+	s.rows.apply(g, rows)
+	if whole {
+		s.starts.apply(g, []change{{entry: appendTime(nil, start), weight: -1}})
+	}
+	return size
+}
+
+// firstEnd returns the last time of a group's first session, or Never.
+func (s *Sessions) firstEnd(g uint32) int64 {
+	first := s.from(s.starts, g, Before)
+	if first == Never {
+		return Never
+	}
+	return s.before(s.rows, g, s.from(s.starts, g, first+1))
 }
 
 func (s *Sessions) put(entry []byte, start, weight int64) {
@@ -276,5 +272,5 @@ func (s *Sessions) open(watermark int64) int64 {
 
 // Due reports whether a watermark may close a session.
 func (s *Sessions) Due(watermark int64) bool {
-	return s.ends == nil || len(s.ends.between(Before, s.open(watermark))) > 0
+	return s.ends.has(Before, s.open(watermark))
 }

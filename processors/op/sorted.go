@@ -35,7 +35,7 @@ type sortedGroups struct {
 	slots   []uint32 // by group: its index in touched plus 1, or 0
 	// failing are the groups of a Regroup with a margin on which its function fails. A checkpoint has them behind the first roots.
 	failing map[uint32]bool
-	cold    coldGroups
+	store   store
 
 	keys, encoded state.Rows
 	ids           []uint32
@@ -65,6 +65,7 @@ func orderOf(entry []byte) []byte { return entry[:binary.BigEndian.Uint32(entry[
 func rowOf(entry []byte) []byte { return entry[len(orderOf(entry)) : len(entry)-4] }
 
 func (s *sortedGroups) init(inputs ...SortedInput) (err error) {
+	s.store.of = s
 	for _, in := range inputs {
 		r := &sortedRows{SortedInput: in}
 		if r.keyCodec, err = state.NewKeyCodec(pick(in.Schema, in.Keys), 0); err != nil {
@@ -106,15 +107,11 @@ func (s *sortedGroups) stageChunk(r *sortedRows, b processors.Batch, from, to in
 	r.keyCodec.Encode(columns(b.Rows, r.Keys), from, to, &s.keys)
 	r.rowCodec.Encode(columns(b.Rows, r.Columns), from, to, &s.encoded)
 	s.ids = extend(s.ids[:0], to-from)
-	s.cold.fetch(&s.keys, s.ids)
+	s.store.fetch(&s.keys, s.ids)
 	s.groups.Upsert(&s.keys, s.ids)
-	s.slots = extend(s.slots, s.groups.IDs())
 	orders := b.Rows.Column(r.Order)
 	for i, g := range s.ids {
-		if s.slots[g] == 0 {
-			s.touched = append(s.touched, g)
-			s.slots[g] = uint32(len(s.touched))
-		}
+		s.touch(g)
 		order, row := stringAt(orders, from+i), s.encoded.Row(i)
 		entry := append(append(r.scratch.take(len(order)+len(row)+4), order...), row...)
 		r.arrived = append(r.arrived, change{binary.BigEndian.AppendUint32(entry, uint32(len(order))), b.Weight(from + i), s.slots[g] - 1})
@@ -148,7 +145,16 @@ func (r *sortedRows) entry(node uint32) []byte {
 	return r.rows.AppendKey(r.scratch.take(r.rows.KeyLen(node)), node)
 }
 
-// settle ends a tick. With sweep it forgets the groups that have no rows.
+// touch makes settle look at a group that has changed without a staged row.
+func (s *sortedGroups) touch(g uint32) {
+	s.slots = extend(s.slots, s.groups.IDs())
+	if s.slots[g] == 0 {
+		s.touched = append(s.touched, g)
+		s.slots[g] = uint32(len(s.touched))
+	}
+}
+
+// settle ends a tick, and updates the timers. With sweep it forgets the groups that have no rows.
 func (s *sortedGroups) settle(sweep bool) {
 	for _, g := range s.touched {
 		s.slots[g] = 0
@@ -156,6 +162,7 @@ func (s *sortedGroups) settle(sweep bool) {
 			s.groups.Delete(g)
 		}
 	}
+	s.store.schedule(s.touched)
 	s.touched = s.touched[:0]
 	for _, r := range s.inputs {
 		r.arrived = r.arrived[:0]
@@ -167,7 +174,7 @@ func (s *sortedGroups) settle(sweep bool) {
 
 // Size implements processors.Stateful.
 func (s *sortedGroups) Size() (int, limit.Bytes) {
-	entries, memory := 0, s.groups.Memory()+int64(cap(s.slots))*4
+	entries, memory := 0, s.groups.Memory()+s.store.memory()+int64(cap(s.slots))*4
 	for _, r := range s.inputs {
 		entries, memory = entries+r.rows.Len(), memory+r.rows.Memory()+int64(cap(r.roots))*4
 	}
@@ -208,6 +215,7 @@ func (s *sortedGroups) Restore(in io.Reader) error {
 
 // restored checks what was read, and drops what a failed tick has staged.
 func (s *sortedGroups) restored(r *state.Reader) {
+	s.store.restored()
 	s.settle(false)
 	for _, input := range s.inputs {
 		if len(input.roots) != s.groups.IDs() || slices.ContainsFunc(input.roots, func(root uint32) bool { return !input.rows.Valid(root) }) {

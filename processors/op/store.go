@@ -11,23 +11,44 @@ import (
 // Evictor is an operator that can move its state to disk. A step reads back the keys that it touches.
 type Evictor interface {
 	processors.Stateful
-	// Evicts reports whether this operator can.
-	Evicts() bool
 	// Attach tells the operator where its evicted state is. It comes before the first Evict, and after a Restore of state that was evicted in part.
-	Attach(cold state.Cold)
-	// Evict moves the state to disk, between steps. A group of more than large bytes stays, since each change would read it whole.
-	Evict(large int)
+	Attach(d Disk)
+	// Evict moves the state to disk, between steps.
+	Evict()
 }
 
 var (
 	_ Evictor = (*Join)(nil)
+	_ Evictor = (*ExpiringJoin)(nil)
 	_ Evictor = (*Aggregate)(nil)
-	_ Evictor = (*Buckets)(nil)
+	_ Evictor = (*Closing)(nil)
 	_ Evictor = (*Multiplicity)(nil)
 	_ Evictor = (*TopK)(nil)
 	_ Evictor = (*Regroup)(nil)
 	_ Evictor = (*AsOf)(nil)
+	_ Evictor = (*Sessions)(nil)
+	_ Evictor = (*Sequence)(nil)
+	_ Evictor = (*Threshold)(nil)
 )
+
+// The parts of an operator's evicted state. A join has one for each side, and an aggregate one more for each call with DISTINCT.
+const (
+	groupsPart = iota
+	groupsByTimePart
+	firstDistinctPart
+
+	pagesPart       = 0xf000
+	firstTimersPart = pagesPart + 1
+)
+
+// Disk is the evicted state of one operator.
+type Disk struct {
+	state.Cold
+	pages *state.Pages
+}
+
+// NewDisk opens the evicted state of an operator.
+func NewDisk(c state.Cold) Disk { return Disk{c, state.NewPages(c.Part(pagesPart))} }
 
 // grouped is an operator whose state is a record for each key of a Table: docs/internals/format/circuit.md.
 type grouped interface {
@@ -40,12 +61,11 @@ type grouped interface {
 	clearGroups()
 }
 
-// coldGroups is the evicted groups of an operator.
-type coldGroups struct {
+// store keeps the groups of an operator in memory or on disk, and finds those that are due.
+type store struct {
 	state.Cold
-	of grouped
-	// times, when set, returns a time for each key. Groups are then stored in its order.
-	times func(keys [][]byte) []int64
+	of     grouped
+	timers []*timers
 	// evictions counts how often the ids of groups have become invalid.
 	evictions int
 
@@ -55,28 +75,73 @@ type coldGroups struct {
 // timeBytes is the length of what appendTime appends.
 const timeBytes = 8
 
+// isByTime reports whether a group is stored under its time, followed by its key. Its record is then its first timer too.
+func (c *store) isByTime() bool { return len(c.timers) > 0 && c.timers[0].ofKeys != nil }
+
+func (c *store) attach(d Disk) {
+	c.Cold = d.Part(groupsPart)
+	if c.isByTime() {
+		c.Cold = d.Part(groupsByTimePart)
+	}
+	for i, t := range c.timers {
+		t.cold = &c.Cold
+		if i > 0 || !c.isByTime() {
+			t.cold = new(d.Part(firstTimersPart + i))
+		}
+		if t.cold.Used() {
+			t.next = appendTime(nil, Before)
+		}
+	}
+}
+
 // stored returns the keys under which groups are on disk.
-func (c *coldGroups) stored(keys [][]byte) [][]byte {
-	if c.times == nil || len(keys) == 0 {
+func (c *store) stored(keys [][]byte) [][]byte {
+	if !c.isByTime() {
 		return keys
 	}
-	out := make([][]byte, len(keys))
-	for i, t := range c.times(keys) {
-		out[i] = append(appendTime(nil, t), keys[i]...)
-	}
-	return out
+	return withTimes(c.timers[0].ofKeys(keys), keys)
 }
 
 // keyOf is the inverse of stored.
-func (c *coldGroups) keyOf(stored []byte) []byte {
-	if c.times == nil {
+func (c *store) keyOf(stored []byte) []byte {
+	if !c.isByTime() {
 		return stored
 	}
 	return stored[timeBytes:]
 }
 
+func (c *store) keysOf(groups []uint32) [][]byte {
+	keys := make([][]byte, len(groups))
+	for i, g := range groups {
+		keys[i] = c.of.table().Key(g)
+	}
+	return keys
+}
+
+// schedule updates the timers of groups that may have come, changed or gone.
+func (c *store) schedule(groups []uint32) {
+	for _, t := range c.timers {
+		t.update(groups)
+	}
+}
+
+// restored follows a Restore of the groups.
+func (c *store) restored() {
+	for _, t := range c.timers {
+		t.index = nil
+	}
+}
+
+// memory is what the timers take.
+func (c *store) memory() (bytes int64) {
+	for _, t := range c.timers {
+		bytes += t.index.memory()
+	}
+	return bytes
+}
+
 // fetch moves the evicted groups among keys into memory. It overwrites ids.
-func (c *coldGroups) fetch(keys *state.Rows, ids []uint32) {
+func (c *store) fetch(keys *state.Rows, ids []uint32) {
 	if !c.Used() {
 		return
 	}
@@ -87,45 +152,89 @@ func (c *coldGroups) fetch(keys *state.Rows, ids []uint32) {
 			missing = append(missing, keys.Row(i))
 		}
 	}
-	c.Take(c.stored(missing), func(key, b []byte) { c.install(c.keyOf(key), b) })
+	c.take(missing, nil)
 }
 
-func (c *coldGroups) install(key, b []byte) uint32 {
+// take moves the groups of some keys into memory, and returns their size. The timers of taken, which may be nil, are gone already.
+func (c *store) take(keys [][]byte, taken *timers) (bytes int) {
+	var groups []uint32
+	c.Take(c.stored(keys), func(key, b []byte) {
+		groups, bytes = append(groups, c.install(c.keyOf(key), b)), bytes+len(key)+len(b)
+	})
+	c.noteTaken(groups, taken)
+	return bytes
+}
+
+// noteTaken moves the timers of groups into memory, where the groups have just come.
+func (c *store) noteTaken(groups []uint32, taken *timers) {
+	for _, t := range c.timers {
+		if t != taken && t.cold != &c.Cold {
+			t.remove(groups)
+		}
+	}
+	c.Commit()
+	c.schedule(groups)
+}
+
+func (c *store) install(key, b []byte) uint32 {
 	var id [1]uint32
 	c.of.table().Upsert(c.one.Set(key), id[:])
 	c.of.readGroup(id[0], &record{b})
 	return id[0]
 }
 
-func (c *coldGroups) evict(large int) {
-	t := c.of.table()
-	var kept [][2][]byte
-	var b []byte
-	_ = inChunks(t.IDs(), t.Has, func(groups []uint32) error {
-		keys := make([][]byte, len(groups))
-		for i, g := range groups {
-			keys[i] = t.Key(g)
+// evict moves all groups to disk. It writes in the order of the keys, which the Backing takes with far less searching and merging.
+func (c *store) evict() {
+	table := c.of.table()
+	groups := table.Used()
+	table.SortIDs(groups)
+	var record []byte
+	put := func(g uint32, key []byte) {
+		record = c.of.appendGroup(record[:0], g)
+		c.Put(key, record)
+	}
+	for _, t := range c.timers {
+		if t.cold == &c.Cold {
+			continue
 		}
-		for i, key := range c.stored(keys) {
-			if b = c.of.appendGroup(b[:0], groups[i]); len(b) > large {
-				kept = append(kept, [2][]byte{slices.Clone(keys[i]), slices.Clone(b)})
-			} else {
-				c.Put(key, b)
+		t.eachInOrder(groups, func(_ uint32, key []byte) {
+			if timeOf(key) != Never {
+				t.cold.Put(key, nil)
 			}
+		})
+	}
+	if c.isByTime() {
+		c.timers[0].eachInOrder(groups, put)
+	} else {
+		for _, g := range groups {
+			put(g, table.Key(g))
 		}
-		return nil
-	})
+	}
+	c.clear()
+}
+
+// shrink evicts the pages of an operator's only group, and keeps the rest of the group in memory.
+func (c *store) shrink() {
+	if c.of.table().Len() == 0 {
+		return
+	}
+	key, b := slices.Clone(c.of.table().Key(0)), c.of.appendGroup(nil, 0)
+	c.clear()
+	c.install(key, b)
+}
+
+func (c *store) clear() {
 	c.Commit()
 	c.of.clearGroups()
 	c.evictions++
-	for _, k := range kept {
-		c.install(k[0], k[1])
+	for _, t := range c.timers {
+		t.index = &timeIndex{}
 	}
 }
 
 // replay calls emit for all groups, in memory or not, in chunks. emit may cause an eviction, so a group may come several times: first is
 // set in one of them at most, before the others.
-func (c *coldGroups) replay(t *state.Table, emit func(groups []uint32, first bool) error) (err error) {
+func (c *store) replay(t *state.Table, emit func(groups []uint32, first bool) error) (err error) {
 	for from, first := 0, true; from < t.IDs(); {
 		var groups []uint32
 		for ; from < t.IDs() && len(groups) < chunkRows; from++ {
@@ -204,18 +313,8 @@ func (r *record) place(arena *state.Arena) place {
 	return place{arena.Add(r.next(n)), uint32(n)}
 }
 
-// appendSet appends the counts and strings of a multiset, and a zero.
-func appendSet(dst []byte, o *state.Ordered, root uint32) []byte {
-	o.Each(root, func(n uint32, count int64) {
-		dst = o.AppendKey(binary.AppendVarint(binary.AppendVarint(dst, count), int64(o.KeyLen(n))), n)
-	})
-	return append(dst, 0)
-}
-
 func (r *record) set(o *state.Ordered) (root uint32) {
-	for count := r.int(); count != 0; count = r.int() {
-		root = o.Add(root, r.bytes(), count)
-	}
+	root, r.rest = o.ReadSet(r.rest)
 	return root
 }
 

@@ -35,6 +35,7 @@ type Threshold struct {
 	cut   []byte
 	rows  state.Ordered // entries as those of sortedRows
 	root  uint32
+	disk  Disk
 
 	encoded state.Rows
 	entry   []byte
@@ -53,14 +54,14 @@ func (t *Threshold) Schema() *arrow.Schema { return t.codec.Schema() }
 func (t *Threshold) Monotone(input int) bool { return input == 0 }
 
 // Step implements processors.Operator.
-func (t *Threshold) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	var out weightedRows
 	for i := range in[1].Len() {
 		cut, err := t.spec.Cut(TimeAt(in[1].Rows.Column(0), i))
 		if t.takes(err) {
 			err = t.report(processors.Fault{Whole: true, Weight: in[1].Weight(i)}, nil, err)
 		} else if err == nil && in[1].Weight(i) > 0 {
-			t.move(cut, &out)
+			err = t.move(ctx, cut, &out)
 		}
 		if err != nil {
 			return processors.Batch{}, err
@@ -87,10 +88,12 @@ func (t *Threshold) Step(_ context.Context, _ delta.Position, in []processors.Ba
 type weightedRows struct {
 	rows    [][]byte
 	weights []int64
+	bytes   int
 }
 
 func (w *weightedRows) add(row []byte, weight int64) {
 	w.rows, w.weights = append(w.rows, row), append(w.weights, weight)
+	w.bytes += len(row) + cutRowBytes
 }
 
 func (w *weightedRows) batch(codec *state.Codec) processors.Batch {
@@ -100,41 +103,76 @@ func (w *weightedRows) batch(codec *state.Codec) processors.Batch {
 	return processors.Batch{Rows: decodeRows(codec, w.rows), Weights: w.weights}
 }
 
-// crossed returns the rows between the current cut and another.
-func (t *Threshold) crossed(cut []byte) (rows []change) {
-	from, to := t.cut, cut
-	if bytes.Compare(from, to) > 0 {
-		from, to = to, from
+// between returns the current cut and another in their order.
+func (t *Threshold) between(cut []byte) (from, to []byte) {
+	if bytes.Compare(t.cut, cut) > 0 {
+		return cut, t.cut
 	}
-	t.rows.AscendFrom(t.root, from, func(n uint32, count int64) bool {
-		entry := t.rows.AppendKey(nil, n)
-		if bytes.Compare(orderOf(entry), to) >= 0 {
-			return false
-		}
-		rows = append(rows, change{entry: entry, weight: count})
-		return true
-	})
-	return rows
+	return t.cut, cut
 }
 
-func (t *Threshold) move(cut []byte, out *weightedRows) {
+// move puts out the rows between the current cut and a new one. They overflow if they are many.
+func (t *Threshold) move(ctx context.Context, cut []byte, out *weightedRows) error {
 	sign := int64(-1)
 	if up := bytes.Compare(cut, t.cut) > 0; up == t.spec.Below {
 		sign = 1
 	}
-	for _, c := range t.crossed(cut) {
-		out.add(rowOf(c.entry), sign*c.weight)
-		if t.spec.Rising {
-			t.root = t.rows.Add(t.root, c.entry, -c.weight)
-		}
-	}
+	from, to := t.between(cut)
 	t.cut = cut
+	overflow, meter := processors.OverflowOf(ctx), processors.MeterOf(ctx)
+	isFull := func() bool { return overflow.Take != nil && out.bytes >= overflow.Bytes }
+	for {
+		taken := meter.Taken()
+		var crossed []change
+		t.rows.AscendFrom(t.root, from, func(n uint32, count int64) bool {
+			entry := t.rows.AppendKey(nil, n)
+			if bytes.Compare(orderOf(entry), to) >= 0 {
+				return false
+			}
+			crossed = append(crossed, change{entry: entry, weight: count})
+			out.add(rowOf(entry), sign*count)
+			return !isFull()
+		})
+		if t.spec.Rising {
+			for _, c := range crossed {
+				t.root = t.rows.Add(t.root, c.entry, -c.weight)
+			}
+			meter.Reset(taken) // the pages that were read are free again
+		}
+		if !isFull() {
+			return nil
+		}
+		if err := lend(out.batch(t.codec), overflow.Take); err != nil {
+			return err
+		}
+		*out = weightedRows{}
+		from = append(crossed[len(crossed)-1].entry, 0)
+	}
 }
 
-// Due reports whether a Step with the clock at now would put something out, or fail.
+// Due reports whether a Step with the clock at now may put something out, or fail.
 func (t *Threshold) Due(now int64) bool {
 	cut, err := t.spec.Cut(now)
-	return err != nil || len(t.crossed(cut)) > 0
+	if err != nil || bytes.Equal(cut, t.cut) {
+		return err != nil
+	}
+	from, to := t.between(cut)
+	first, known := t.rows.Peek(t.root, from)
+	return !known || first != nil && bytes.Compare(orderOf(first), to) < 0
+}
+
+// Attach implements Evictor.
+func (t *Threshold) Attach(d Disk) {
+	t.disk = d
+	t.rows.Attach(d.pages)
+}
+
+// Evict implements Evictor.
+func (t *Threshold) Evict() {
+	kept := t.rows.AppendSet(nil, t.root)
+	t.disk.Commit()
+	t.rows.Reset()
+	t.root, _ = t.rows.ReadSet(kept)
 }
 
 // Size implements processors.Stateful.

@@ -1,8 +1,11 @@
 package op
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -33,54 +36,199 @@ func appendTime(dst []byte, t int64) []byte {
 }
 func timeOf(b []byte) int64 { return int64(binary.BigEndian.Uint64(b) ^ 1<<63) }
 
-// timeIndex orders groups by a time. It is not part of a checkpoint: its owner builds it again.
-type timeIndex struct {
-	entries state.Ordered // time, group
-	root    uint32
-	times   []int64 // by group
-	listed  []bool
-	key     [12]byte
+// timers orders the groups of a store by the time at which each is due. Each evicted group has a key on disk: its time, then its own key.
+type timers struct {
+	store *store
+	// One of ofKeys and ofGroup is set. A group whose time is Never is never due.
+	ofKeys  func(keys [][]byte) []int64
+	ofGroup func(g uint32) int64
+	// byKey says that groups with the same time must come in the order of their keys.
+	byKey bool
+	// index has the groups in memory. It is nil until it is needed.
+	index *timeIndex
+	// cold has no key below next.
+	cold *state.Cold
+	next []byte
 }
 
-func (x *timeIndex) has(g uint32) bool { return int(g) < len(x.listed) && x.listed[g] }
-
-func (x *timeIndex) set(g uint32, t int64) {
-	x.remove(g)
-	x.times, x.listed = extend(x.times, int(g)+1), extend(x.listed, int(g)+1)
-	x.times[g], x.listed[g] = t, true
-	x.add(g, 1)
+// addTimers completes t, and makes the store maintain it.
+func (c *store) addTimers(t timers) *timers {
+	t.store, t.next = c, appendTime(nil, Never)
+	c.timers = append(c.timers, &t)
+	return &t
 }
 
-func (x *timeIndex) remove(g uint32) {
-	if x.has(g) {
-		x.listed[g] = false
-		x.add(g, -1)
+func withTimes(times []int64, keys [][]byte) [][]byte {
+	out := make([][]byte, len(keys))
+	var block scratch
+	for i, key := range keys {
+		out[i] = append(appendTime(block.take(timeBytes+len(key)), times[i]), key...)
+	}
+	return out
+}
+
+func (t *timers) timesOf(groups []uint32) []int64 {
+	if t.ofKeys != nil {
+		return t.ofKeys(t.store.keysOf(groups))
+	}
+	times := make([]int64, len(groups))
+	for i, g := range groups {
+		times[i] = t.ofGroup(g)
+	}
+	return times
+}
+
+// update brings the index up to date for groups that may have come, changed or gone.
+func (t *timers) update(groups []uint32) {
+	if t.index == nil {
+		return
+	}
+	var changed []uint32
+	for _, g := range groups {
+		if !t.store.of.table().Has(g) {
+			t.index.remove(g)
+		} else if t.ofKeys == nil || !t.index.has(g) {
+			changed = append(changed, g)
+		}
+	}
+	for i, time := range t.timesOf(changed) {
+		t.index.set(changed[i], time)
 	}
 }
 
-func (x *timeIndex) add(g uint32, weight int64) {
-	x.root = x.entries.Add(x.root, binary.BigEndian.AppendUint32(appendTime(x.key[:0], x.times[g]), g), weight)
+// remove deletes the timers on disk of groups that are in memory.
+func (t *timers) remove(groups []uint32) {
+	for _, key := range withTimes(t.timesOf(groups), t.store.keysOf(groups)) {
+		if timeOf(key) != Never {
+			t.cold.Delete(key)
+		}
+	}
 }
 
-// between returns the groups whose time is in [from, to).
-func (x *timeIndex) between(from, to int64) (groups []uint32) {
-	x.entries.AscendFrom(x.root, appendTime(nil, from), func(n uint32, _ int64) bool {
-		key := x.entries.AppendKey(x.key[:0], n)
-		if timeOf(key) >= to {
-			return false
+// eachInOrder calls fn with each group in memory, and with its key on disk, in the order of those keys. It takes all groups in the order of
+// their own keys.
+func (t *timers) eachInOrder(groups []uint32, fn func(g uint32, key []byte)) {
+	type entry struct {
+		time  int64
+		place int
+	}
+	t.buildIndex()
+	entries := make([]entry, len(groups))
+	for i, g := range groups {
+		entries[i] = entry{t.index.times[g], i}
+	}
+	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.time, b.time), a.place-b.place) })
+	var key []byte
+	for _, e := range entries {
+		g := groups[e.place]
+		key = append(appendTime(key[:0], e.time), t.store.of.table().Key(g)...)
+		if bytes.Compare(key, t.next) < 0 {
+			t.next = slices.Clone(key)
 		}
-		groups = append(groups, binary.BigEndian.Uint32(key[8:]))
+		fn(g, key)
+	}
+}
+
+// loadedKeys is how many timers are read before their groups, whose size is not known until then.
+const loadedKeys = 256
+
+// load moves the evicted groups from a key up to a time into memory, until they have a size. It returns the key of the next.
+func (t *timers) load(from []byte, to int64, size int) []byte {
+	for c := t.store; size > 0 && timeOf(from) < to; {
+		var groups []uint32
+		var keys [][]byte
+		from = t.cold.TakeRange(from, appendTime(nil, to), func(key, record []byte) bool {
+			size -= dueGroupBytes + len(record)
+			if t.cold == &c.Cold {
+				groups = append(groups, c.install(key[timeBytes:], record))
+			} else {
+				keys = append(keys, slices.Clone(key[timeBytes:]))
+			}
+			return size > 0 && len(keys) < loadedKeys
+		})
+		c.noteTaken(groups, t)
+		size -= c.take(keys, t)
+		if from == nil {
+			from = appendTime(nil, Never)
+		}
+	}
+	return from
+}
+
+func (t *timers) buildIndex() {
+	if t.index == nil {
+		t.index = &timeIndex{}
+		for groups := range slices.Chunk(t.store.of.table().Used(), chunkRows) {
+			t.update(groups)
+		}
+	}
+}
+
+// inMemory returns the first of the groups in memory that are due in [from, to).
+func (t *timers) inMemory(from, to int64, most int) []uint32 {
+	t.buildIndex()
+	return t.index.between(from, to, most)
+}
+
+// between returns the groups that are due in [from, to), and moves them into memory.
+func (t *timers) between(from, to int64) []uint32 {
+	if from <= timeOf(t.next) {
+		t.next = t.load(t.next, to, math.MaxInt)
+	} else {
+		t.load(appendTime(nil, from), to, math.MaxInt)
+	}
+	return t.inMemory(from, to, math.MaxInt)
+}
+
+// has reports whether a group may be due in [from, to). It moves nothing into memory, so it may be called between steps.
+func (t *timers) has(from, to int64) bool {
+	if t.index == nil && t.ofKeys == nil { // ofGroup may read pages
 		return true
-	})
-	return groups
+	}
+	if len(t.inMemory(from, to, 1)) > 0 {
+		return true
+	}
+	from = max(from, timeOf(t.next))
+	return from < to && t.cold.Any(appendTime(nil, from), appendTime(nil, to))
 }
 
-// allGroups lists the ids that are in use.
-func allGroups(t *state.Table) (groups []uint32) {
-	for g := range uint32(t.IDs()) {
-		if t.Has(g) {
-			groups = append(groups, g)
-		}
+// dueGroupBytes is about what the turn of a group takes beside its state.
+const dueGroupBytes = 128
+
+// first returns the earliest groups that are due before a time, for about size bytes of work, and moves them into memory. Each is due before
+// until, and no other group is due before until - 1. more says that further groups may be due before the time.
+func (t *timers) first(before int64, size int) (groups []uint32, until int64, more bool) {
+	most := max(size/dueGroupBytes, 1)
+	groups = t.inMemory(Before, min(before, timeOf(t.next)), most+1)
+	if len(groups) <= most && timeOf(t.next) < before {
+		t.next = t.load(t.next, before, size)
+		groups = t.inMemory(Before, min(before, timeOf(t.next)), most+1)
 	}
-	return groups
+	until = min(before, timeOf(t.next))
+	if len(groups) > most {
+		until = t.index.times[groups[most]]
+		groups = t.keepBefore(groups, until)
+	}
+	if len(groups) > 0 || until == before {
+		return groups, until, until < before
+	}
+	return t.firstAt(until, most), until + 1, true
+}
+
+// keepBefore removes the groups that are not due before a time.
+func (t *timers) keepBefore(groups []uint32, time int64) []uint32 {
+	return slices.DeleteFunc(groups, func(g uint32) bool { return t.index.times[g] >= time })
+}
+
+// firstAt returns the first of the many groups that are due at the earliest time.
+func (t *timers) firstAt(time int64, most int) []uint32 {
+	if !t.byKey {
+		return t.inMemory(time, time+1, most)
+	}
+	table, groups := t.store.of.table(), t.inMemory(time, time+1, math.MaxInt)
+	if timeOf(t.next) == time {
+		groups = slices.DeleteFunc(groups, func(g uint32) bool { return bytes.Compare(table.Key(g), t.next[timeBytes:]) >= 0 })
+	}
+	table.SortIDs(groups)
+	return groups[:min(most, len(groups))]
 }

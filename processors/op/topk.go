@@ -107,7 +107,9 @@ func NewTopK(schema *arrow.Schema, spec TopKSpec) (*TopK, error) {
 		fields = append(fields, arrow.Field{Name: "rank", Type: arrow.PrimitiveTypes.Int64})
 	}
 	t := &TopK{spec: spec, schema: arrow.NewSchema(fields, nil)}
-	return t, t.init(SortedInput{Schema: schema, Keys: spec.Keys, Order: spec.Order, Columns: spec.Show})
+	err := t.init(SortedInput{Schema: schema, Keys: spec.Keys, Order: spec.Order, Columns: spec.Show})
+	t.store.of = t
+	return t, err
 }
 
 // Schema is the output's columns.
@@ -129,7 +131,7 @@ func (t *TopK) Step(_ context.Context, _ delta.Position, batches []processors.Ba
 			in.rows.Ascend(in.roots[g], func(n uint32, count int64) bool { return t.now.add(&t.spec, in.entry(n), count) })
 		}
 		if t.diff() {
-			t.store(g)
+			t.remember(g)
 		}
 	}
 	out := t.batch()
@@ -172,8 +174,8 @@ func (t *TopK) load(g uint32) {
 	}
 }
 
-// store keeps now as what was put out for a group.
-func (t *TopK) store(g uint32) {
+// remember keeps now as what was put out for a group.
+func (t *TopK) remember(g uint32) {
 	if e := t.emitted[g]; e.ref != 0 {
 		t.bytes.Remove(e.ref, int(e.length))
 	}

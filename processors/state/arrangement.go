@@ -1,6 +1,9 @@
 package state
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"math"
+)
 
 // RowPrefix is the length of an arranged row's prefix: the id of its key.
 const RowPrefix = 4
@@ -23,7 +26,8 @@ type Arrangement struct {
 	keyIDs []uint32
 
 	cold    Cold
-	fetched Table // the keys that have nothing in cold
+	fetched Table // the keys that have nothing in cold, unless they are large
+	large   map[string]bool
 }
 
 const (
@@ -34,7 +38,7 @@ const (
 // Lookup gives the key ids of keys, None for those without a row. All their entries are in memory afterwards.
 func (a *Arrangement) Lookup(keys *Rows, ids []uint32) {
 	if a.cold.Used() {
-		a.fetch(keys, ids)
+		a.fetch(keys, ids, math.MaxInt)
 	}
 	a.keys.Lookup(keys, ids)
 }

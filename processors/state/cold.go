@@ -32,15 +32,17 @@ type Backing interface {
 type Cold struct {
 	backing Backing
 	// take counts the bytes that come into memory, and fails when they do not fit.
-	take   func(bytes int) error
+	take func(bytes int) error
+	// large is the size from which the state of one key is not read at once.
+	large  int
 	prefix []byte
 	used   bool
 	key    []byte
 }
 
 // NewCold returns the evicted state of the operator with an index in its circuit.
-func NewCold(b Backing, operator int, take func(bytes int) error) Cold {
-	return Cold{backing: b, take: take, prefix: binary.BigEndian.AppendUint32(nil, uint32(operator))}
+func NewCold(b Backing, operator, large int, take func(bytes int) error) Cold {
+	return Cold{backing: b, take: take, large: large, prefix: binary.BigEndian.AppendUint32(nil, uint32(operator))}
 }
 
 // Part returns one of the operator's structures.
@@ -69,10 +71,11 @@ func endsTick(err error) error {
 	return &limited
 }
 
+// entryOverhead is about what a record or a counter takes in memory beside its bytes.
+const entryOverhead = 64
+
 func (c *Cold) count(bytes int) {
-	// An entry takes this much in memory beside its bytes.
-	const overhead = 64
-	if err := c.take(bytes + overhead); err != nil {
+	if err := c.take(bytes + entryOverhead); err != nil {
 		panic(endsTick(err))
 	}
 }
@@ -94,6 +97,9 @@ func (c *Cold) Put(key, record []byte) {
 	c.used = true
 	must(c.backing.Put(c.full(key), record))
 }
+
+// Delete removes a record. Commit must follow.
+func (c *Cold) Delete(key []byte) { must(c.backing.Delete(c.full(key))) }
 
 // Add evicts the change of a key's counter, which has two sums. Commit must follow before the same counter changes again.
 func (c *Cold) Add(key, name []byte, a, b int64) {
@@ -132,15 +138,23 @@ func (c *Cold) Take(keys [][]byte, yield func(key, record []byte)) {
 	c.Commit()
 }
 
-// TakeRange removes and yields the records in [from, to).
-func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte)) {
-	must(c.backing.Scan(c.bounds(from, to), func(_ int, key, record []byte) bool {
-		c.count(len(key) + len(record))
-		must(c.backing.Delete(key))
-		yield(key[len(c.prefix):], record)
+// TakeRange removes and yields the first records in [from, to), until yield returns false. It returns the key that follows them, in the
+// range or not, or nil if there is none.
+func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte) bool) (next []byte) {
+	more := true
+	must(c.backing.Scan(c.bounds(from, nil), func(_ int, full, record []byte) bool {
+		key := full[len(c.prefix):]
+		if !more || bytes.Compare(key, to) >= 0 {
+			next = slices.Clone(key)
+			return false
+		}
+		c.count(len(full) + len(record))
+		must(c.backing.Delete(full))
+		more = yield(key, record)
 		return true
 	}))
 	c.Commit()
+	return next
 }
 
 // TakeCounter removes one counter and returns its first sum. Commit must follow.
@@ -149,32 +163,47 @@ func (c *Cold) TakeCounter(key, name []byte) int64 {
 	if must(err); value == nil {
 		return 0
 	}
-	a, _ := c.takeSums(c.key, value)
+	c.count(len(c.key))
+	must(c.backing.Delete(c.key))
+	a, _ := sumsOf(value)
 	return a
 }
 
-// TakeCounters removes and yields all counters of different keys.
-func (c *Cold) TakeCounters(keys [][]byte, yield func(key, name []byte, a, b int64)) {
+// counterOf is a counter that scanCounters lends.
+type counterOf struct {
+	// full is the Backing's key.
+	full, key, name []byte
+	a, b            int64
+}
+
+// rangesOf returns the ranges of the Backing that have the counters of different keys, in ascending order.
+func (c *Cold) rangesOf(keys ...[]byte) [][2][]byte {
 	ranges := make([][2][]byte, len(keys))
 	for i, key := range keys {
 		from := slices.Clone(c.counter(key, nil))
 		ranges[i] = [2][]byte{from, after(from)}
 	}
 	slices.SortFunc(ranges, func(a, b [2][]byte) int { return bytes.Compare(a[0], b[0]) })
-	must(c.backing.Scan(ranges, func(i int, full, value []byte) bool {
-		end := len(ranges[i][0])
-		length, _ := binary.Uvarint(full[len(c.prefix):])
-		a, b := c.takeSums(full, value)
-		yield(full[end-int(length):end], full[end:], a, b)
-		return true
-	}))
-	c.Commit()
+	return ranges
 }
 
-func (c *Cold) takeSums(full, value []byte) (a, b int64) {
-	c.count(len(full))
-	must(c.backing.Delete(full))
-	return sumsOf(value)
+// scanCounters yields the counters in some ranges, each with the index of its range, until yield returns false.
+func (c *Cold) scanCounters(ranges [][2][]byte, yield func(int, counterOf) bool) {
+	must(c.backing.Scan(ranges, func(i int, full, value []byte) bool {
+		length, n := binary.Uvarint(full[len(c.prefix):])
+		rest := full[len(c.prefix)+n:]
+		a, b := sumsOf(value)
+		return yield(i, counterOf{full, rest[:length], rest[length:], a, b})
+	}))
+}
+
+// DropCounters removes all counters of different keys.
+func (c *Cold) DropCounters(keys [][]byte) {
+	c.scanCounters(c.rangesOf(keys...), func(_ int, one counterOf) bool {
+		must(c.backing.Delete(one.full))
+		return true
+	})
+	c.Commit()
 }
 
 // Keys yields the keys of the records that exist now, until yield returns false. yield may take and put records.

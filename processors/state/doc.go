@@ -6,6 +6,7 @@
 //	Arrangement  a multimap from key to weighted rows, with a degree per row: the two sides of a join
 //	Ordered      many small ordered multisets: extremes under retraction, top-k
 //	Cold         what a structure has evicted to disk, through a Backing that the runner supplies
+//	Pages        the evicted parts of large ordered multisets
 //	Writer, Reader  the checkpoint form of all of these, with a checksum per section
 //
 // Values that belong to a key are the owner's own slices, indexed by the key's id. Ids are reused after Delete, so owners

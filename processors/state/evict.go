@@ -8,41 +8,45 @@ import (
 
 // An Arrangement evicts each entry as a counter of its key: its weight, and its weight times its degree. An Update therefore reads nothing
 // from disk: the entry in memory is then a change of the one there. The two have one degree, because a join changes the degrees of a key
-// only after a Lookup has moved all its entries into memory.
+// only while all its entries are in one place.
 
 // Attach tells the Arrangement where its evicted entries are.
 func (a *Arrangement) Attach(c Cold) { a.cold = c }
 
 // Evict moves all entries to disk and frees their memory. The Arrangement must have been swept.
 func (a *Arrangement) Evict() {
-	type entry struct {
-		row            []byte
-		weight, degree int64
-	}
-	var entries []entry
-	for key := range uint32(a.keys.IDs()) {
-		if !a.keys.Has(key) {
-			continue
-		}
-		for e := a.First(key); e != None; {
-			for entries = entries[:0]; e != None && len(entries) < sortedEntries; e = a.Next(e) {
-				entries = append(entries, entry{a.Row(e)[RowPrefix:], a.weights[e], a.degrees[e]})
-			}
-			slices.SortFunc(entries, func(x, y entry) int { return bytes.Compare(x.row, y.row) })
-			for _, one := range entries {
-				a.cold.Add(a.keys.Key(key), one.row, one.weight, one.weight*one.degree)
-			}
-		}
+	var entries []uint32
+	keys := a.keys.Used()
+	a.keys.SortIDs(keys)
+	for _, key := range keys {
+		entries = a.write(key, entries)
 	}
 	a.cold.Commit()
 	*a = Arrangement{cold: a.cold}
 }
 
+// write adds the entries of a key id to those on disk. It takes and returns a buffer.
+func (a *Arrangement) write(key uint32, entries []uint32) []uint32 {
+	for e := a.First(key); e != None; {
+		for entries = entries[:0]; e != None && len(entries) < sortedEntries; e = a.Next(e) {
+			if a.weights[e] != 0 {
+				entries = append(entries, e)
+			}
+		}
+		slices.SortFunc(entries, func(x, y uint32) int { return bytes.Compare(a.Row(x), a.Row(y)) })
+		for _, one := range entries {
+			a.cold.Add(a.keys.Key(key), a.Row(one)[RowPrefix:], a.weights[one], a.weights[one]*a.degrees[one])
+		}
+	}
+	return entries
+}
+
 // sortedEntries is how many entries of a key are evicted in order, which the Backing takes with far less searching.
 const sortedEntries = 1 << 16
 
-// fetch moves the evicted entries of keys into memory. It overwrites ids.
-func (a *Arrangement) fetch(keys *Rows, ids []uint32) {
+// fetch moves the evicted entries of keys into memory. A key with more than most bytes of them is noted as large instead.
+// It overwrites ids.
+func (a *Arrangement) fetch(keys *Rows, ids []uint32, most int) {
 	known := uint32(a.fetched.IDs())
 	a.fetched.Upsert(keys, ids)
 	var missing [][]byte
@@ -51,15 +55,142 @@ func (a *Arrangement) fetch(keys *Rows, ids []uint32) {
 			missing = append(missing, keys.Row(i))
 		}
 	}
-	if len(missing) == 0 {
+	in := loader{to: a}
+	for ranges := a.cold.rangesOf(missing...); len(ranges) > 0; {
+		current, size, done := -1, 0, len(ranges)
+		a.cold.scanCounters(ranges, func(i int, c counterOf) bool {
+			if i != current {
+				current, size = i, 0
+			}
+			size += len(c.full) + entryOverhead
+			if size > most {
+				a.noteLarge(c.key)
+				done = i + 1
+				return false
+			}
+			a.cold.count(len(c.full))
+			must(a.cold.backing.Delete(c.full))
+			in.add(c)
+			return true
+		})
+		ranges = ranges[done:]
+	}
+	a.cold.Commit()
+}
+
+func (a *Arrangement) noteLarge(key []byte) {
+	if a.large == nil {
+		a.large = map[string]bool{}
+	}
+	a.large[string(key)] = true
+}
+
+// loader adds evicted entries to an Arrangement.
+type loader struct {
+	to       *Arrangement
+	key, row Rows
+	buffer   []byte
+}
+
+func (l *loader) add(c counterOf) {
+	if c.a == 0 {
 		return
 	}
-	var oneKey, oneRow Rows
 	var entry [1]uint32
-	var row []byte
-	a.cold.TakeCounters(missing, func(key, values []byte, weight, product int64) {
-		row = append(binary.LittleEndian.AppendUint32(row[:0], 0), values...)
-		a.Update(oneKey.Set(key), oneRow.Set(row), []int64{weight}, entry[:])
-		a.degrees[entry[0]] = product / weight
+	l.buffer = appendPrefixed(l.buffer[:0], c.name)
+	l.to.Update(l.key.Set(c.key), l.row.Set(l.buffer), []int64{c.a}, entry[:])
+	l.to.degrees[entry[0]] = c.b / c.a
+}
+
+func appendPrefixed(dst, row []byte) []byte {
+	return append(binary.LittleEndian.AppendUint32(dst, 0), row...)
+}
+
+// Probe is Lookup, except for keys with too many evicted entries to read at once. It gives those None, and returns each of them for EachBlock.
+func (a *Arrangement) Probe(keys *Rows, ids []uint32) (large [][]byte) {
+	if a.cold.Used() {
+		a.fetch(keys, ids, a.cold.large)
+	}
+	a.keys.Lookup(keys, ids)
+	if len(a.large) == 0 {
+		return nil
+	}
+	seen := map[string]bool{}
+	for i, id := range ids[:keys.Len()] {
+		key := keys.Row(i)
+		if !a.large[string(key)] {
+			continue
+		}
+		ids[i] = None
+		if seen[string(key)] {
+			continue
+		}
+		seen[string(key)], large = true, append(large, key)
+		if id == None {
+			continue
+		}
+		a.write(id, nil)
+		for e := a.First(id); e != None; e = a.Next(e) {
+			a.Drop(e)
+		}
+	}
+	a.cold.Commit()
+	return large
+}
+
+// EachBlock lends the entries of a key that Probe has returned, some at a time. fn may change their degrees.
+func (a *Arrangement) EachBlock(key []byte, fn func(block *Arrangement) error) (err error) {
+	in, size := loader{to: &Arrangement{}}, 0
+	flush := func() {
+		block := in.to
+		before := slices.Clone(block.degrees)
+		err = fn(block)
+		for e, was := range before {
+			if change := block.degrees[e] - was; change != 0 {
+				a.cold.Add(key, block.Row(uint32(e))[RowPrefix:], 0, block.weights[e]*change)
+			}
+		}
+		in.to, size = &Arrangement{}, 0
+	}
+	a.cold.scanCounters(a.cold.rangesOf(key), func(_ int, c counterOf) bool {
+		in.add(c)
+		size += len(c.full) + entryOverhead
+		if size >= a.cold.large {
+			flush()
+		}
+		return err == nil
 	})
+	if err == nil && size > 0 {
+		flush()
+	}
+	a.cold.Commit()
+	return err
+}
+
+// HasEvicted reports whether entries may be on disk.
+func (a *Arrangement) HasEvicted() bool { return a.cold.Used() }
+
+// FilterEvicted shows keep the keys and rows of up to most evicted entries, and removes those for which its result is false. It begins at
+// a cursor, or at the first entry for nil. It returns the next cursor, or nil at the end.
+func (a *Arrangement) FilterEvicted(cursor []byte, most int, keep func(keys, rows [][]byte) []bool) (next []byte) {
+	var stored, keys, rows [][]byte
+	size := 0
+	a.cold.scanCounters(a.cold.bounds(cursor, nil), func(_ int, c counterOf) bool {
+		if len(stored) == most || size > a.cold.large {
+			next = slices.Clone(c.full[len(a.cold.prefix):])
+			return false
+		}
+		both := appendPrefixed(append(make([]byte, 0, len(c.full)+RowPrefix+len(c.name)), c.full...), c.name)
+		keyEnd := len(c.full) - len(c.name)
+		stored, keys, rows = append(stored, both[:len(c.full)]), append(keys, both[keyEnd-len(c.key):keyEnd]), append(rows, both[len(c.full):])
+		size += len(both)
+		return true
+	})
+	for i, kept := range keep(keys, rows) {
+		if !kept {
+			must(a.cold.backing.Delete(stored[i]))
+		}
+	}
+	a.cold.Commit()
+	return next
 }

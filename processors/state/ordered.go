@@ -10,12 +10,13 @@ import (
 // ready.
 //
 // Each multiset is a treap whose priorities are a hash of the node's index: expected depth is logarithmic, and the same calls give the same
-// tree. A string's first eight bytes are stored in its node, so numbers need no arena.
+// tree. A string's first eight bytes are stored in its node, so numbers need no arena. Parts of a multiset may be on disk: see paging.go.
 type Ordered struct {
 	nodes []node // 0 is unused
 	free  []uint32
 	arena Arena
 	live  int
+	pages *Pages // nil until something may be evicted
 }
 
 type node struct {
@@ -45,6 +46,7 @@ func priority(n uint32) uint32 {
 // Add adds w to key's count in the multiset at root and gives the new root. A count may be negative for the time between
 // two rows of one tick; at zero the key is gone.
 func (o *Ordered) Add(root uint32, key []byte, w int64) uint32 {
+	o.openAround(root, key)
 	prefix := prefixOf(key)
 	for n := root; n != 0; {
 		c := o.compare(prefix, key, n)
@@ -54,6 +56,9 @@ func (o *Ordered) Add(root uint32, key []byte, w int64) uint32 {
 		case c > 0:
 			n = o.nodes[n].right
 		default:
+			for o.isStub(n) {
+				o.open(n)
+			}
 			o.nodes[n].count += w
 			if o.nodes[n].count == 0 {
 				return o.remove(root, prefix, key)
@@ -65,6 +70,19 @@ func (o *Ordered) Add(root uint32, key []byte, w int64) uint32 {
 		return root
 	}
 	return o.insert(root, o.newNode(prefix, key, w), prefix, key)
+}
+
+// Count returns the count of a key in the multiset at root.
+func (o *Ordered) Count(root uint32, key []byte) int64 {
+	o.openAround(root, key)
+	_, n := o.seek(root, key)
+	if n == 0 || o.compare(prefixOf(key), key, n) != 0 {
+		return 0
+	}
+	for o.isStub(n) {
+		o.open(n)
+	}
+	return o.nodes[n].count
 }
 
 // compare orders the key against node n's.
@@ -177,6 +195,9 @@ func (o *Ordered) Clear(root uint32) {
 	if root == 0 {
 		return
 	}
+	if o.isStub(root) {
+		o.pages.drop(o.nodes[root].count)
+	}
 	l, r := o.nodes[root].left, o.nodes[root].right
 	o.drop(root)
 	o.Clear(l)
@@ -223,11 +244,13 @@ func (o *Ordered) AppendKey(dst []byte, n uint32) []byte {
 
 // Ascend calls f for the nodes of positive count in order until it gives false.
 func (o *Ordered) Ascend(t uint32, f func(n uint32, count int64) bool) bool {
-	if t == 0 {
-		return true
-	}
-	if !o.Ascend(o.nodes[t].left, f) {
-		return false
+	return t == 0 || o.Ascend(o.nodes[t].left, f) && o.ascendAt(t, f)
+}
+
+// ascendAt visits a node and its right subtree.
+func (o *Ordered) ascendAt(t uint32, f func(n uint32, count int64) bool) bool {
+	for o.isStub(t) {
+		o.open(t)
 	}
 	if c := o.nodes[t].count; c > 0 && !f(t, c) {
 		return false
@@ -235,40 +258,46 @@ func (o *Ordered) Ascend(t uint32, f func(n uint32, count int64) bool) bool {
 	return o.Ascend(o.nodes[t].right, f)
 }
 
-// Each calls f for all nodes in order, those of negative count too.
-func (o *Ordered) Each(t uint32, f func(n uint32, count int64)) {
-	for ; t != 0; t = o.nodes[t].right {
-		o.Each(o.nodes[t].left, f)
-		f(t, o.nodes[t].count)
-	}
+// AscendFrom is Ascend over the keys at or above key.
+func (o *Ordered) AscendFrom(root uint32, key []byte, f func(n uint32, count int64) bool) bool {
+	o.openAround(root, key)
+	return o.ascendFrom(root, key, f)
 }
 
-// AscendFrom is Ascend over the keys at or above key.
-func (o *Ordered) AscendFrom(t uint32, key []byte, f func(n uint32, count int64) bool) bool {
+func (o *Ordered) ascendFrom(t uint32, key []byte, f func(n uint32, count int64) bool) bool {
 	for prefix := prefixOf(key); t != 0; t = o.nodes[t].right {
-		if x := &o.nodes[t]; o.compare(prefix, key, t) <= 0 {
-			return o.AscendFrom(x.left, key, f) && (x.count <= 0 || f(t, x.count)) && o.Ascend(x.right, f)
+		if o.compare(prefix, key, t) <= 0 {
+			return o.ascendFrom(o.nodes[t].left, key, f) && o.ascendAt(t, f)
 		}
 	}
 	return true
 }
 
 // DescendBelow calls f for the nodes of positive count below key, the greatest first, until it gives false.
-func (o *Ordered) DescendBelow(t uint32, key []byte, f func(n uint32, count int64) bool) bool {
+func (o *Ordered) DescendBelow(root uint32, key []byte, f func(n uint32, count int64) bool) bool {
+	o.openAround(root, key)
+	return o.descendBelow(root, key, f)
+}
+
+func (o *Ordered) descendBelow(t uint32, key []byte, f func(n uint32, count int64) bool) bool {
 	for prefix := prefixOf(key); t != 0; t = o.nodes[t].left {
-		if x := &o.nodes[t]; o.compare(prefix, key, t) > 0 {
-			return o.DescendBelow(x.right, key, f) && (x.count <= 0 || f(t, x.count)) && o.descend(x.left, f)
+		if o.compare(prefix, key, t) > 0 {
+			return o.descendBelow(o.nodes[t].right, key, f) && o.descendAt(t, f)
 		}
 	}
 	return true
 }
 
 func (o *Ordered) descend(t uint32, f func(n uint32, count int64) bool) bool {
-	if t == 0 {
-		return true
-	}
-	if !o.descend(o.nodes[t].right, f) {
-		return false
+	return t == 0 || o.descend(o.nodes[t].right, f) && o.descendAt(t, f)
+}
+
+// descendAt visits a node and its left subtree.
+func (o *Ordered) descendAt(t uint32, f func(n uint32, count int64) bool) bool {
+	for o.isStub(t) {
+		if !o.descend(o.open(t), f) {
+			return false
+		}
 	}
 	if c := o.nodes[t].count; c > 0 && !f(t, c) {
 		return false
@@ -276,7 +305,7 @@ func (o *Ordered) descend(t uint32, f func(n uint32, count int64) bool) bool {
 	return o.descend(o.nodes[t].left, f)
 }
 
-// Len is the number of keys in all multisets.
+// Len is the number of keys that all multisets have in memory.
 func (o *Ordered) Len() int { return o.live }
 
 // Memory is the bytes that the multisets take.
@@ -300,7 +329,7 @@ func (o *Ordered) Checkpoint(w *Writer) {
 
 // Restore reads what Checkpoint wrote. A root from the same checkpoint must pass Valid.
 func (o *Ordered) Restore(r *Reader) {
-	*o = Ordered{live: int(r.Uint(maxIDs))}
+	*o = Ordered{live: int(r.Uint(maxIDs)), pages: o.pages}
 	n := int(r.Uint(maxIDs))
 	for range n {
 		x := node{prefix: uint64(r.Int()), count: r.Int()}
@@ -313,10 +342,8 @@ func (o *Ordered) Restore(r *Reader) {
 	}
 	o.free = ReadWords[uint32](r, maxIDs)
 	o.arena.Restore(r)
-	// Every node has at most one parent and no node is its own ancestor: with one parent each and a priority below the
-	// parent's there is no cycle.
 	parents := make([]bool, len(o.nodes))
-	for i, x := range o.nodes {
+	for _, x := range o.nodes {
 		if x.length > prefixSize && !o.arena.Valid(x.rest, int(x.length)-prefixSize) {
 			r.fail("a key of an ordered multiset is outside its arena")
 			return
@@ -324,13 +351,24 @@ func (o *Ordered) Restore(r *Reader) {
 		for _, c := range []uint32{x.left, x.right} {
 			switch {
 			case c == 0:
-			case int(c) >= len(o.nodes), parents[c], priority(c) > priority(uint32(i)), c == uint32(i):
+			case int(c) >= len(o.nodes), parents[c]:
 				r.fail("an ordered multiset is not a tree")
 				return
 			default:
 				parents[c] = true
 			}
 		}
+	}
+	// Each node has at most one parent, so the nodes that no root reaches are those in or below a cycle.
+	reached := 0
+	for root := 1; root < len(o.nodes); root++ {
+		if !parents[root] {
+			o.each(uint32(root), func(uint32) { reached++ })
+		}
+	}
+	if reached < len(o.nodes)-1 {
+		r.fail("an ordered multiset is not a tree")
+		return
 	}
 	for _, id := range o.free {
 		if id == 0 || int(id) >= len(o.nodes) || o.nodes[id] != (node{}) {

@@ -1,8 +1,11 @@
 package state
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 // None is the id of a key that is not in a Table.
@@ -59,6 +62,39 @@ func (t *Table) holds(id uint32, key []byte) bool {
 // Has reports whether id is in use.
 func (t *Table) Has(id uint32) bool {
 	return int(id) < t.IDs() && t.entries[int(id)<<entryBits+entrySize-1] != 0
+}
+
+// SortIDs sorts ids by their keys.
+func (t *Table) SortIDs(ids []uint32) {
+	// Most comparisons end at the first bytes, which need no access to the table here.
+	type sortKey struct {
+		prefix uint64
+		id     uint32
+	}
+	keys := make([]sortKey, len(ids))
+	for i, id := range ids {
+		keys[i] = sortKey{prefixOf(t.Key(id)), id}
+	}
+	slices.SortFunc(keys, func(a, b sortKey) int {
+		if a.prefix != b.prefix {
+			return cmp.Compare(a.prefix, b.prefix)
+		}
+		return bytes.Compare(t.Key(a.id), t.Key(b.id))
+	})
+	for i, k := range keys {
+		ids[i] = k.id
+	}
+}
+
+// Used lists the ids that are in use.
+func (t *Table) Used() []uint32 {
+	ids := make([]uint32, 0, t.Len())
+	for id := range uint32(t.IDs()) {
+		if t.Has(id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // Memory is the bytes that the Table takes.

@@ -212,9 +212,7 @@ func (g *generator) crash() {
 }
 
 func (g *generator) fill() {
-	if g.withOpen || !g.history[0].has("evicted-state") { // A full disk stops a view whose state is on disk.
-		g.add("fill %s free=%s", g.member(), g.oneOf("0", "2000", "50000", "3000000"))
-	}
+	g.add("fill %s free=%s", g.member(), g.oneOf("0", "2000", "50000", "3000000"))
 }
 
 func (g *generator) slow() {

@@ -56,7 +56,7 @@ func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 func (c *compiler) closing(n *plan.Aggregate, a *op.Aggregate) (*op.Closing, error) {
 	w := c.time.watermarks
 	if c.derived.overWholeSessions(n) { // the rows of a session come together, when it has closed
-		all := &op.Window{Buckets: op.Buckets{Aggregate: a, Time: len(n.Groups) - 1}, Watermark: &w.watermark, Open: func(int64) int64 { return op.Never }}
+		all := &op.Window{Buckets: op.NewBuckets(a, len(n.Groups)-1), Watermark: &w.watermark, Open: func(int64) int64 { return op.Never }}
 		return &op.Closing{Windows: []*op.Window{all}, KeepLate: true}, nil
 	}
 	if !c.derived.streams {
@@ -74,7 +74,7 @@ func (c *compiler) closing(n *plan.Aggregate, a *op.Aggregate) (*op.Closing, err
 		if err != nil {
 			return nil, err
 		}
-		window := &op.Window{Buckets: op.Buckets{Aggregate: a, Time: key}, Watermark: &g.Watermark, Open: unchanged}
+		window := &op.Window{Buckets: op.NewBuckets(a, key), Watermark: &g.Watermark, Open: unchanged}
 		closing.Windows, seen[name] = append(closing.Windows, window), true
 		w.awaitSources(g, map[*gauge]bool{})
 		w.wakesAt(g, window.Due)

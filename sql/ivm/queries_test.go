@@ -23,7 +23,7 @@ func planOfQuery(t *testing.T, query string) plan.Node {
 	return planOver(t, query, tableL, tableR, streamS)
 }
 
-func planOver(t *testing.T, query string, relations ...*catalog.Relation) plan.Node {
+func planOver(t testing.TB, query string, relations ...*catalog.Relation) plan.Node {
 	t.Helper()
 	var rels []*catalog.Relation
 	for _, r := range relations {

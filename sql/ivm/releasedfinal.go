@@ -58,7 +58,7 @@ func (c *closer) releasedClosing(n *plan.Aggregate, a *op.Aggregate) (*op.Closin
 		if err != nil {
 			return nil, err
 		}
-		window := &op.Window{Buckets: op.Buckets{Aggregate: a, Time: key}, Watermark: watermark, Open: open}
+		window := &op.Window{Buckets: op.NewBuckets(a, key), Watermark: watermark, Open: open}
 		closing.Windows, seen[line.windows()] = append(closing.Windows, window), true
 		c.wakes(window.Due)
 		key, line = windowKey(n, func(_ int, t *timeline) bool { return t.relation.ID == stream && t.watermarked() && !seen[t.windows()] })

@@ -15,6 +15,7 @@ func (p *Program) SetSizes(s circuit.Sizes) {
 		s.Partition = 0
 	}
 	p.graph.SetSizes(s)
+	p.time.piece = s.Piece
 }
 
 // DependsOnOrder reports whether the order of the rows within a tick matters to the view.
@@ -37,12 +38,28 @@ func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned()
 // HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make. overflows says that the steps
 // get a processors.Overflow.
 func (p *Program) HoldsFanOut(overflows bool) bool {
-	return p.graph.HoldsFanOut(!overflows || p.time.holdsOutput())
+	return (!overflows || p.time.holdsOutput()) && p.graph.FansOut()
 }
 
-// holdsOutput reports whether the output of the graph must not overflow, because it is not yet the output of the view.
+// holdsOutput reports whether the output of the graph must not overflow, because the view's output follows only from all of it.
 func (t *timed) holdsOutput() bool {
-	return t.tier != nil || t.history != nil || t.own != nil || t.watermarks != nil && t.watermarks.shared
+	return t.tier != nil || t.history != nil && t.history.shape != finalRows || t.watermarks != nil && t.watermarks.shared
+}
+
+// graphOverflow returns the Overflow for the graph's output, given that for the view's.
+func (t *timed) graphOverflow(view processors.Overflow) processors.Overflow {
+	if view.Take == nil || t.holdsOutput() {
+		return processors.Overflow{}
+	}
+	return processors.Overflow{Bytes: view.Bytes, Take: func(b processors.Batch) error {
+		b, err := t.history.continued(b.Retain(), nil)
+		b = t.owned(b)
+		defer b.Release()
+		if err != nil || b.Len() == 0 {
+			return err
+		}
+		return view.Take(b)
+	}}
 }
 
 // gatheredOutput holds the results of the graph's steps in one tick, and lets them overflow in their order.

@@ -70,7 +70,7 @@ func tierOf(n plan.Node) *tier {
 
 // operator makes the tier's Aggregate one whose buckets can expire.
 func (t *tier) operator(a *op.Aggregate, appendOnly bool, zone *time.Location) (_ processors.Operator, err error) {
-	t.buckets, t.appendOnly = &op.Buckets{Aggregate: a, Time: t.key}, appendOnly
+	t.buckets, t.appendOnly = op.NewBuckets(a, t.key), appendOnly
 	t.forgets = !slices.ContainsFunc(t.node.Calls, func(c plan.AggregateCall) bool { return c.Distinct })
 	t.open, err = risingFunction(t.line.least, zone)
 	return t.buckets, err

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
@@ -83,6 +84,8 @@ type timed struct {
 	zone      *time.Location // Options.Zone
 	// meter is that of the running step, for the functions that the compiler has put into operators.
 	meter processors.Meter
+	// piece is circuit.Sizes.Piece.
+	piece limit.Bytes
 
 	// volatile says that the view runs a query whose result may change without its inputs.
 	volatile bool
@@ -151,9 +154,7 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 	if t.meter = processors.MeterOf(ctx); !t.clocked && t.watermarks == nil && len(t.kept) == 0 && t.history == nil && t.own == nil {
 		return t.Circuit.Step(ctx, deltas, to)
 	}
-	if t.holdsOutput() {
-		ctx = processors.WithOverflow(ctx, processors.Overflow{})
-	}
+	ctx = processors.WithOverflow(ctx, t.graphOverflow(processors.OverflowOf(ctx)))
 	if t.watermarks != nil {
 		ctx = t.watermarks.output.begin(ctx)
 	}
@@ -239,7 +240,7 @@ func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source
 	if t.history != nil {
 		yield = t.history.beyond(yield)
 	}
-	byTime := t.program.FillsByTime() && !t.moment.Ahead && !slices.ContainsFunc(t.Nodes(), func(n circuit.Node) bool { return n.Inherited })
+	byTime := t.canFillByTime()
 	err := t.Fill(ctx, at, func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if id&lateBit != 0 || byTime && t.watermarks.follows(id) {
 			return nil
@@ -251,6 +252,9 @@ func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source
 	}, yield)
 	if err != nil || t.watermarks == nil {
 		return err
+	}
+	if t.program.AppendOnly && t.piece > 0 {
+		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(t.piece), Take: yield})
 	}
 	if byTime {
 		err = t.fillByTime(ctx, at, read, yield)

@@ -16,12 +16,19 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// An ordinary fill holds the watermark back until all stored rows are in, because none of them may be late. A state machine behind the
-// watermark would then keep the whole history. A fill by time gives the graph its streams piece by piece instead, and moves each watermark
+// An ordinary fill holds the watermark back until all stored rows are in, because none of them may be late. The operators behind the
+// watermark then keep the whole history, most of it on disk. A fill by time gives the graph its streams piece by piece instead, and moves each watermark
 // up to the earliest time among the rows that are still to come.
 
-// FillsByTime reports whether the view needs much less memory if it is filled at the Position of its definition, and not ahead of it.
+// FillsByTime reports whether the view keeps far fewer rows if it is filled at the Position of its definition, and not ahead of it.
 func (p *Program) FillsByTime() bool { return p.time.sequenced && p.AppendOnly }
+
+// canFillByTime reports whether the watermarks may move during the fill. They must follow from the stored rows alone.
+func (t *timed) canFillByTime() bool {
+	closesAlone := t.program.AppendOnly && t.closer != nil && !t.closer.shared && t.arrivals == nil && t.own == nil
+	isInherited := func(n circuit.Node) bool { return n.Inherited }
+	return (closesAlone || t.program.FillsByTime()) && !t.moment.Ahead && !slices.ContainsFunc(t.Nodes(), isInherited)
+}
 
 // blockRows is the number of stored rows for which a fill by time remembers one earliest time.
 const blockRows = 1024
@@ -149,7 +156,7 @@ func (t *timed) stepStored(ctx context.Context, at delta.Position, in *storedRow
 		return err
 	}
 	defer out.Release()
-	if err := t.meter.Keep(t.Memory()); err != nil || out.Len() == 0 {
+	if err := t.FitState(t.meter, t.history.memory()); err != nil || out.Len() == 0 {
 		return err
 	}
 	return yield(batchOf(out))

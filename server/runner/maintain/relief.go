@@ -51,7 +51,7 @@ func (k *task) fitState(isHeavy bool) {
 	for pool != nil && pool.Used() > pool.Size/2 && (isHeavy || s.hasMostEvictable(k)) && s.needsRoom() && s.evictLargest(k) {
 	}
 	for pool != nil && pool.Used() > pool.MaxState() {
-		var all limit.Bytes // backfills are not counted, because they check their own memory
+		all := k.o.storeCache.size() // backfills are not counted, because they check their own memory
 		for _, other := range *s.tasks.Load() {
 			all += limit.Bytes(other.memory.state.Load())
 		}

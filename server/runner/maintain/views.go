@@ -25,6 +25,7 @@ type options struct {
 	// replayEnd is the log's end at Open, and tablesAt the Position that the heap of tables had then. together is the highest Position of
 	// any other store. The relations cannot be queried as of an earlier tick, because one store may already hold rows of later ticks.
 	replayEnd, tablesAt, together log.Position
+	storeCache                    storeCache
 	repaired                      bool // a start without views happened after the newest checkpoint
 
 	scheduler *scheduler

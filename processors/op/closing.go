@@ -1,0 +1,101 @@
+package op
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors"
+)
+
+// Watermark is how far event time has come before a step of a circuit, and how far after it. The circuit's owner sets it.
+type Watermark struct{ Old, New int64 }
+
+// Waiting is an operator that follows a Watermark. Its Step judges late rows by the old watermark, and leaves the new one to Release.
+type Waiting interface {
+	processors.Operator
+	// Release follows the last Step of a circuit's step. It does about size bytes of the work that the new watermark makes due, and is
+	// called again for as long as it reports that more is left.
+	Release(ctx context.Context, size int) (out processors.Batch, more bool, err error)
+}
+
+// Closing is an aggregate by window that puts out each group once, when the watermark has closed its window, and then forgets it.
+type Closing struct {
+	// Windows has an entry for each key that is a window, all of one Aggregate. A group closes with the first of its windows.
+	Windows []*Window
+	// KeepLate makes rows of closed windows a group of their own, which is put out at once. Otherwise they are dropped.
+	KeepLate bool
+}
+
+// Window is a key of a Closing.
+type Window struct {
+	*Buckets
+	Watermark *Watermark
+	// Open gives the time of the earliest window that is open at a watermark.
+	Open func(watermark int64) int64
+}
+
+// Step implements processors.Operator.
+func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	b, rows := c.Windows[0], in[0]
+	for _, w := range c.Windows {
+		if all, open := rows, w.Open(w.Watermark.Old); !c.KeepLate {
+			rows = Where(all, func(i int) bool { return TimeAt(all.Rows.Column(w.spec.Keys[w.time]), i) >= open })
+			defer rows.Release()
+		}
+	}
+	if err := b.Load([]processors.Batch{rows}); err != nil {
+		return processors.Batch{}, err
+	}
+	b.store.schedule(b.touched)
+	return processors.Batch{}, nil
+}
+
+// Release implements Waiting.
+func (c *Closing) Release(_ context.Context, size int) (out processors.Batch, more bool, err error) {
+	var closed []uint32
+	for _, w := range c.Windows {
+		groups, _, left := w.timers.first(w.Open(w.Watermark.New), size)
+		closed, more = append(closed, groups...), more || left
+	}
+	if len(closed) == 0 {
+		return out, more, nil
+	}
+	b := c.Windows[0]
+	times := b.timers.index.times // a final view is a stream, so earlier windows come first
+	slices.SortFunc(closed, func(x, y uint32) int { return cmp.Or(cmp.Compare(times[x], times[y]), cmp.Compare(x, y)) })
+	closed = slices.Compact(closed)
+	b.touched = slices.Clone(closed)
+	if out, err = b.emit(); err != nil {
+		return out, false, err
+	}
+	b.forget(closed)
+	return out, more, nil
+}
+
+// Due reports whether a watermark would close a window.
+func (w *Window) Due(watermark int64) bool { return w.Has(Before, w.Open(watermark)) }
+
+// Monotone implements processors.Monotone.
+func (c *Closing) Monotone(int) bool { return true }
+
+// Faults implements Fallible.
+func (c *Closing) Faults() *Faults { return c.Windows[0].Faults() }
+
+// Attach implements Evictor.
+func (c *Closing) Attach(d Disk) { c.Windows[0].Attach(d) }
+
+// Evict implements Evictor.
+func (c *Closing) Evict() { c.Windows[0].Evict() }
+
+// Checkpoint implements processors.Stateful.
+func (c *Closing) Checkpoint(w io.Writer) error { return c.Windows[0].Checkpoint(w) }
+
+// Restore implements processors.Stateful.
+func (c *Closing) Restore(r io.Reader) error { return c.Windows[0].Restore(r) }
+
+// Size implements processors.Stateful.
+func (c *Closing) Size() (int, limit.Bytes) { return c.Windows[0].Size() }

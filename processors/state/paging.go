@@ -1,0 +1,237 @@
+package state
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// A multiset that is too large for one record is evicted in pages. A page is a run of its entries. A stub stands for the page among the
+// entries that remain: it has the page's first key, and a count that no entry has. Runs of stubs become pages in turn, so the pages form a tree.
+// A search or a traversal that meets a stub moves its page back into memory.
+
+const (
+	// stubsBelow is above the count of every stub, which is math.MinInt64 plus the page's id.
+	stubsBelow = math.MinInt64 / 2
+	// The id of a page is a serial number, followed by levelBits bits with its height in the tree.
+	levelBits = 6
+	// A page has at least pageEntries entries if its run has, because its stub repeats one of them.
+	pageEntries = 8
+	pageBytes   = 1 << 10
+	// recordPages is the size, in pages, up to which a multiset is evicted whole.
+	recordPages = 16
+	// nodeBytes is about what an entry takes in memory beside its key.
+	nodeBytes = 40
+)
+
+// Pages has the pages of all multisets of one operator.
+type Pages struct {
+	cold   Cold
+	serial uint64
+	bytes  int
+}
+
+// NewPages returns the pages in a part of an operator's evicted state.
+func NewPages(c Cold) *Pages {
+	p := &Pages{cold: c, bytes: min(pageBytes, max(c.large/recordPages, 1))}
+	c.Keys(func(key []byte) bool {
+		p.serial = ^binary.BigEndian.Uint64(key) >> levelBits
+		return false
+	})
+	return p
+}
+
+// pageKey inverts the id, so that the first key tells the last serial number.
+func pageKey(stub int64) []byte {
+	return binary.BigEndian.AppendUint64(nil, ^uint64(stub-math.MinInt64))
+}
+
+// levelOf returns the height of the page that an entry stands for, or 0 if the entry is no stub.
+func levelOf(count int64) int {
+	if count >= stubsBelow {
+		return 0
+	}
+	return int(count & (1<<levelBits - 1))
+}
+
+// take removes the page of a stub.
+func (p *Pages) take(stub int64) []byte {
+	key := p.cold.full(pageKey(stub))
+	page, err := p.cold.backing.Get(key)
+	if err == nil && page == nil {
+		err = errs.New(errs.Unavailable, "a page is missing")
+	}
+	must(err)
+	must(p.cold.backing.Delete(key))
+	return page
+}
+
+// drop removes the page of a stub, and the pages below it.
+func (p *Pages) drop(stub int64) {
+	for page := p.take(stub); len(page) > 0; {
+		var count int64
+		count, _, page = cutEntry(page)
+		if count < stubsBelow {
+			p.drop(count)
+		}
+	}
+}
+
+func appendEntryHead(dst []byte, count int64, length int) []byte {
+	return binary.AppendVarint(binary.AppendVarint(dst, count), int64(length))
+}
+
+// cutEntry reads the first of some encoded entries.
+func cutEntry(entries []byte) (count int64, key, rest []byte) {
+	count, n := binary.Varint(entries)
+	length, m := binary.Varint(entries[n:])
+	entries = entries[n+m:]
+	return count, entries[:length], entries[length:]
+}
+
+// pack returns encoded entries in which pages of a level have replaced all runs of lower entries, and how many entries are left.
+func (p *Pages) pack(entries []byte, level int) (packed []byte, left int) {
+	var ends []int // of the entries of a run that begins at start
+	start := 0
+	endRun := func() {
+		for len(ends) > 0 {
+			n, _ := slices.BinarySearch(ends, start+p.bytes)
+			n = max(n, pageEntries)
+			// A full page with a remainder would divide again at each insertion.
+			if 2*n > len(ends) {
+				n = len(ends)
+			}
+			packed = p.appendPage(packed, entries[start:ends[n-1]], n, level)
+			start, ends = ends[n-1], ends[n:]
+			left++
+		}
+	}
+	for rest := entries; len(rest) > 0; {
+		var count int64
+		count, _, rest = cutEntry(rest)
+		end := len(entries) - len(rest)
+		if levelOf(count) < level {
+			ends = append(ends, end)
+			continue
+		}
+		endRun()
+		ends = append(ends, end)
+		endRun()
+	}
+	endRun()
+	return packed, left
+}
+
+// appendPage writes n entries as a page, and appends its stub. A single entry stands for itself.
+func (p *Pages) appendPage(dst, entries []byte, n, level int) []byte {
+	if n == 1 {
+		return append(dst, entries...)
+	}
+	p.serial++
+	stub := math.MinInt64 + int64(p.serial<<levelBits) + int64(level)
+	p.cold.Put(pageKey(stub), entries)
+	_, first, _ := cutEntry(entries)
+	return append(appendEntryHead(dst, stub, len(first)), first...)
+}
+
+// Attach tells the multisets where their pages are.
+func (o *Ordered) Attach(p *Pages) { o.pages = p }
+
+// Reset frees all multisets. Their pages stay, so each multiset must have been saved by AppendSet.
+func (o *Ordered) Reset() { *o = Ordered{pages: o.pages} }
+
+// AppendSet appends the counts and keys of a multiset, and a zero. After Attach it writes most of a large multiset to pages. A Commit and
+// a Reset must then follow.
+func (o *Ordered) AppendSet(dst []byte, root uint32) []byte {
+	start, count := len(dst), 0
+	o.each(root, func(n uint32) {
+		dst = o.AppendKey(appendEntryHead(dst, o.nodes[n].count, o.KeyLen(n)), n)
+		count++
+	})
+	for level := 1; o.pages != nil && count > 1 && len(dst)-start > recordPages*o.pages.bytes; level++ {
+		var packed []byte
+		packed, count = o.pages.pack(dst[start:], level)
+		dst = append(dst[:start], packed...)
+	}
+	return append(dst, 0)
+}
+
+// each calls f for all nodes in order, and reads no page.
+func (o *Ordered) each(t uint32, f func(n uint32)) {
+	for ; t != 0; t = o.nodes[t].right {
+		o.each(o.nodes[t].left, f)
+		f(t)
+	}
+}
+
+// ReadSet adds the multiset that AppendSet has written at the start of b.
+func (o *Ordered) ReadSet(b []byte) (root uint32, rest []byte) {
+	root, rest = o.readEntries(b)
+	return root, rest[1:]
+}
+
+// readEntries makes a tree of the entries up to a zero or the end.
+func (o *Ordered) readEntries(entries []byte) (root uint32, rest []byte) {
+	for rest = entries; len(rest) > 0 && rest[0] != 0; {
+		var count int64
+		var key []byte
+		count, key, rest = cutEntry(rest)
+		root = o.merge(root, o.newNode(prefixOf(key), key, count))
+	}
+	return root, rest
+}
+
+func (o *Ordered) isStub(n uint32) bool { return o.nodes[n].count < stubsBelow && o.pages != nil }
+
+// open makes a stub the first entry of its page, which may be a stub again, and returns the tree of the other entries. That tree becomes a
+// leaf in the place after the stub. No other node moves, so the roots and the traversals in progress stay valid.
+func (o *Ordered) open(stub uint32) (others uint32) {
+	page, before := o.pages.take(o.nodes[stub].count), o.live
+	count, _, rest := cutEntry(page)
+	o.nodes[stub].count = count
+	others, _ = o.readEntries(rest)
+	link := &o.nodes[stub].right
+	for *link != 0 {
+		link = &o.nodes[*link].left
+	}
+	*link = others
+	o.pages.cold.count(len(page) + nodeBytes*(o.live-before))
+	return others
+}
+
+// seek returns the nodes around a key: the last below it, unless the key has a node itself, and the first that is not below it.
+func (o *Ordered) seek(t uint32, key []byte) (below, next uint32) {
+	for prefix := prefixOf(key); t != 0; {
+		switch c := o.compare(prefix, key, t); {
+		case c < 0:
+			next, t = t, o.nodes[t].left
+		case c > 0:
+			below, t = t, o.nodes[t].right
+		default:
+			return 0, t
+		}
+	}
+	return below, next
+}
+
+// openAround opens the pages that may have entries on both sides of a key.
+func (o *Ordered) openAround(root uint32, key []byte) {
+	for o.pages != nil {
+		below, _ := o.seek(root, key)
+		if below == 0 || !o.isStub(below) {
+			return
+		}
+		o.open(below)
+	}
+}
+
+// Peek returns the least key at or above from, or nil. It reads no page, and known is false if it would have to.
+func (o *Ordered) Peek(root uint32, from []byte) (key []byte, known bool) {
+	below, next := o.seek(root, from)
+	if next != 0 {
+		key = o.AppendKey(nil, next)
+	}
+	return key, below == 0 || !o.isStub(below)
+}

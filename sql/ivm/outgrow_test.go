@@ -1,0 +1,223 @@
+package ivm
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/lsm"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/state"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// largeStates are queries whose state grows with the events, until a last event comes days later. The column k is a key that few events
+// share, and v has one value.
+var largeStates = []struct {
+	name, sql string
+	// ends says that no state is left after the last event.
+	ends bool
+}{
+	{"groups", "select k, count(*) from s group by k", false},
+	{"windows", "final: select k, window_start, count(*) from tumble(s, ts, '1 day') group by 1, 2", true},
+	{"distinct", "final: select window_start, count(distinct k), max(k) from tumble(s, ts, '1 day') group by 1", true},
+	{"sessions", "final: select k, window_start, window_end, count(*) from session(s, ts, '1 day', k) group by 1, 2, 3", true},
+	{"one-session", "final: select v, window_start, window_end, count(*), max(k) from session(s, ts, '1 day', v) group by 1, 2, 3", true},
+	{"interval-join", "final: select a.id, b.id from s a left join s b on a.k = b.k and b.ts between a.ts + interval '1 ms' and a.ts + interval '1 day'", true},
+	{"deduplicate", "final: select id from deduplicate(s, ts, '1 day', k)", true},
+	{"pattern", "final: select * from s match_recognize (partition by k order by ts measures b.id as id pattern (a b) within interval '1' day define b as id > a.id)", true},
+	{"one-partition", "late: select id, lag(k) over (order by ts) from s", false},
+	{"now", "select id, k from s where ts > now() at time zone 'UTC' - interval '1 day'", true},
+	{"one-customer", "select s.id, s.k, l.k from s left join l on l.id = s.v", false},
+	{"max", "select max(k), min(k) from r", false},
+}
+
+// boundedView runs a query under a limit on its memory, as a server does. It sums up the hashes of its rows.
+type boundedView struct {
+	tb      testing.TB
+	p       *Program
+	timing  catalog.Timing
+	account limit.Account
+	store   *lsm.Map
+	steps   uint64
+	rows    int64
+	sum     uint64
+}
+
+func newBoundedView(tb testing.TB, sql string, memory limit.Bytes) *boundedView {
+	v := &boundedView{tb: tb, account: limit.Account{Pool: &limit.Pool{Name: "the views", Size: memory}}}
+	stream := *streamS
+	stream.Partitions, stream.Mapping, stream.Options = 1, catalog.CurrentMapping, map[string]string{"event_time": "ts", "watermark": "1 second"}
+	sql, waits := strings.CutPrefix(sql, "late: ")
+	if waits {
+		stream.Options["watermark"] = "1 day"
+	}
+	sql, v.timing.Final = strings.CutPrefix(sql, "final: ")
+	v.timing.Final = v.timing.Final || waits
+	var err error
+	v.p, err = Compile(tb.Context(), planOver(tb, sql, tableL, tableR, &stream), Options{View: 50, Final: v.timing.Final, Semantics: catalog.WatermarkSemantics})
+	v.must(err)
+	space, err := spill.Open(spill.Options{FS: vfs.Default, Dir: tb.TempDir()})
+	v.must(err)
+	v.p.SetSizes(circuit.Sizes{Piece: memory / 64})
+	disk := circuit.Disk{Least: memory / 16, Large: memory / 256, NewTally: func() circuit.Tally { return space.NewTally() }}
+	disk.Open = func() (_ state.Backing, err error) {
+		if v.store == nil {
+			cache := lsm.NewCache(max(memory/6, 2*limit.MiB))
+			defer cache.Close()
+			v.store, err = cache.OpenMap(vfs.Default, tb.TempDir(), memory/32)
+			tb.Cleanup(func() { v.must(v.store.Close()) })
+		}
+		return v.store, err
+	}
+	v.must(v.p.UseDisk(disk, false))
+	return v
+}
+
+func (v *boundedView) must(err error) {
+	v.tb.Helper()
+	if err != nil {
+		v.tb.Fatal(err)
+	}
+}
+
+func (v *boundedView) add(b processors.Batch) error {
+	var encoded []byte
+	schema := outputSchema(v.p)
+	for i := range b.Len() {
+		encoded = row.EncodeRow(encoded[:0], row.RowAt(b.Rows, i, schema, nil))
+		v.rows, v.sum = v.rows+b.Weight(i), v.sum+uint64(b.Weight(i))*xxh3.Hash(encoded)
+	}
+	return nil
+}
+
+// step gives the view rows of those relations that it reads, all with one weight.
+func (v *boundedView) step(now time.Time, rows []row.Row, weight int64, relations ...*catalog.Relation) {
+	inputs := map[delta.RelationID]delta.Delta{}
+	for _, rel := range relations {
+		if !slices.Contains(v.p.Circuit.Inputs(), rel.ID) {
+			continue
+		}
+		d := delta.Delta{Relation: rel.ID, Rows: record(rel, rows)}
+		for i := 0; i < len(rows) && weight != 1; i++ {
+			d.Weights = append(d.Weights, weight)
+		}
+		inputs[rel.ID] = d
+	}
+	size := v.account.Pool.Size
+	ctx := processors.WithAccount(v.tb.Context(), &v.account)
+	ctx = processors.WithFaults(ctx, func(f processors.Fault) error { return f.Err })
+	ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(size / 32), Take: v.add})
+	v.p.At(Moment{Now: now}, v.timing)
+	v.steps++
+	out, err := v.p.Circuit.Step(ctx, inputs, delta.Position{Epoch: 1, Sequence: v.steps})
+	v.must(err)
+	v.must(v.add(batchOf(out)))
+	if v.p.Memory() > size/3 {
+		v.must(v.p.Evict())
+	}
+	v.account.SetWork(0)
+	if !v.account.SetState(v.p.Memory()) {
+		v.tb.Fatalf("%v of state stay in memory", v.p.Memory())
+	}
+}
+
+func eventAt(id int64, at time.Time) row.Row {
+	key := id
+	if id%10 == 9 { // every tenth event has the key of an earlier one
+		key = id/20*10 + id%9
+	}
+	r := make(row.Row, len(streamS.Columns))
+	hash := xxh3.Hash128(binary.BigEndian.AppendUint64(nil, uint64(key))).Bytes()
+	r[0], r[1], r[2], r[6] = row.NewInt(id), row.NewText(hex.EncodeToString(hash[:])), row.NewInt(1), row.NewTimestamp(at.UnixMicro())
+	return r
+}
+
+// run gives the view some events, changes the one row that all of them refer to, and lets days pass. It returns the results on the way.
+func (v *boundedView) run(events int64) (results []string) {
+	const perStep = 2000
+	start := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+	now := start.Add(time.Hour)
+	note := func() { results = append(results, fmt.Sprint(v.rows, " rows, sum ", v.sum)) }
+	var rows []row.Row
+	for id := range events {
+		if rows = append(rows, eventAt(id, start.Add(time.Duration(id)*time.Millisecond))); len(rows) == perStep {
+			v.step(now, rows, 1, streamS, tableR)
+			rows = rows[:0]
+		}
+	}
+	note()
+	for _, weight := range []int64{1, -1} {
+		v.step(now, []row.Row{eventAt(1, start)}, weight, tableL)
+		note()
+	}
+	rows = rows[:0]
+	for id := range min(perStep, events/perStep*perStep) {
+		rows = append(rows, eventAt(id, start.Add(time.Duration(id)*time.Millisecond)))
+	}
+	v.step(now, rows, -1, tableR)
+	later := start.Add(100 * time.Hour)
+	v.step(later, []row.Row{eventAt(events, later)}, 1, streamS)
+	note()
+	return results
+}
+
+func (v *boundedView) countEvicted() (keys int) {
+	v.must(v.store.Commit())
+	v.must(v.store.Range([]byte{0}, []byte{0xff}, false, func(_, _ []byte) bool {
+		keys++
+		return true
+	}))
+	return keys
+}
+
+func TestStateOutgrowsMemory(t *testing.T) {
+	const events, memory = 40_000, 2 * limit.MiB
+	for _, c := range largeStates {
+		t.Run(c.name, func(t *testing.T) {
+			small, large := newBoundedView(t, c.sql, memory), newBoundedView(t, c.sql, limit.GiB)
+			got, want := small.run(events), large.run(events)
+			if fmt.Sprint(got) != fmt.Sprint(want) || large.rows == 0 {
+				t.Errorf("the results are %q, and with enough memory %q", got, want)
+			}
+			if small.store == nil || large.store != nil {
+				t.Fatalf("the disk is used with little memory: %v, and with enough: %v", small.store != nil, large.store != nil)
+			}
+			// The last event may have been evicted.
+			if left := small.countEvicted(); c.ends && left > 2 {
+				t.Errorf("%d keys are left on disk", left)
+			}
+		})
+	}
+}
+
+// BenchmarkLargeState reports the CPU time for each event, with enough memory and with a small part of that. Run it with -benchtime 1000000x.
+func BenchmarkLargeState(b *testing.B) {
+	cpu := func() time.Duration {
+		var usage syscall.Rusage
+		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	for _, c := range largeStates {
+		for _, memory := range []limit.Bytes{4 * limit.GiB, 32 * limit.MiB} {
+			b.Run(fmt.Sprint(c.name, "/", memory), func(b *testing.B) {
+				before := cpu()
+				newBoundedView(b, c.sql, memory).run(int64(b.N))
+				b.ReportMetric(float64(cpu()-before)/float64(b.N), "cpu-ns/event")
+			})
+		}
+	}
+}
