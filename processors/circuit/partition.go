@@ -18,11 +18,12 @@ type Sizes struct {
 
 // SetSizes applies to the following steps.
 func (c *Circuit) SetSizes(s Sizes) {
-	// A Regroup computes its whole group again for each piece, so its circuit divides only what could hardly fit into memory.
+	// These operators may compute a whole group again for each piece, so their circuit divides only what could hardly fit into memory.
 	const regroupFactor = 8
 	c.sizes = s
 	for i := range c.nodes {
-		if _, regroups := c.nodes[i].operator.(*op.Regroup); regroups {
+		switch c.nodes[i].operator.(type) {
+		case *op.Regroup, *op.Running:
 			c.sizes.Piece = regroupFactor * s.Piece
 		}
 	}

@@ -17,7 +17,7 @@ func (c *Circuit) planPieces() {
 		_, stateful := n.operator.(processors.Stateful)
 		for k, w := range n.inputs {
 			in := &c.nodes[w]
-			in.needsWhole = in.needsWhole || n.needsWhole || !acceptsPieces(n.operator, k)
+			in.needsWhole = in.needsWhole || n.needsWhole || !acceptsPieces(n.operator)
 			in.reachesState = in.reachesState || n.reachesState || stateful
 			if follows[w] = max(follows[w], follows[i]); k == 0 && takesRightFirst(n.operator) {
 				follows[w] = max(follows[w], places[n.inputs[1]])
@@ -63,13 +63,12 @@ func takesRightFirst(o processors.Operator) bool {
 	return false
 }
 
-// acceptsPieces reports whether an operator gives the same result when the change of an input comes in pieces.
-func acceptsPieces(o processors.Operator, input int) bool {
+// acceptsPieces reports whether an operator gives the same result when a change comes in pieces.
+func acceptsPieces(o processors.Operator) bool {
 	switch o.(type) {
-	case *op.Map, *op.Filter, op.Union, *op.Expand, *op.Join, *op.Lookup, *op.Aggregate, *op.Buckets, *op.Multiplicity, *op.TopK, *op.Regroup, *op.AsOf, op.Waiting:
+	case *op.Map, *op.Filter, op.Union, *op.Expand, *op.Join, *op.Lookup, *op.Aggregate, *op.Buckets, *op.Multiplicity, *op.TopK, *op.Regroup, *op.Running,
+		*op.AsOf, op.Waiting:
 		return true
-	case *op.Threshold:
-		return input == 0
 	}
 	return false
 }
@@ -81,6 +80,15 @@ func (n *node) multiplies() bool {
 		return true
 	}
 	return false
+}
+
+// overflows reports whether the node's operator can pass its output on during its step.
+func (n *node) overflows() bool {
+	switch n.operator.(type) {
+	case *op.Threshold, *op.Running:
+		return true
+	}
+	return n.multiplies()
 }
 
 // FansOut reports whether the rows that a join or a table function makes reach the circuit's output.

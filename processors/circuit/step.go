@@ -274,7 +274,7 @@ func (s *stepper) kept() int { return s.held + s.accumulated.bytes }
 // stepOnce calls an operator's Step, and also returns the footprint of the output that has been pushed already.
 func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch) (out processors.Batch, pushed int, err error) {
 	n, own := &s.nodes[i], ctx
-	if _, filters := n.operator.(*op.Threshold); (filters || n.multiplies()) && s.takesPieces(n) {
+	if n.overflows() && s.takesPieces(n) {
 		own = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(s.sizes.Piece), Take: func(b processors.Batch) error {
 			pushed += b.Footprint()
 			return s.push(ctx, i, b, &laps{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch

@@ -71,8 +71,9 @@ type Call struct {
 	AppendOnly bool
 	Fold       FoldFunc
 	Sum        *Sum
-	// Resume, when set, takes the place of Fold.
+	// Resume or Ranked, when set, takes the place of Fold.
 	Resume ResumeFunc
+	Ranked *Ranked
 	// Elements, when set, gives what a Fold keeps of value i of a column of any type, with counts.
 	Elements func(col arrow.Array, i int, add func(element []byte, count int64)) error
 	// Check, when set, fails for the values of a binary column on which Elements would. No call takes such a row.
@@ -158,6 +159,9 @@ func newAccumulator(c *Call, arg arrow.DataType) (accumulator, arrow.DataType, e
 	case Additive:
 		return &additive{c.Sum, c.Result.Type}, c.Result.Type, nil
 	case Fold:
+		if c.Ranked != nil {
+			return &rankedFold{fold: fold{typ: c.Result.Type}, Ranked: c.Ranked}, c.Result.Type, nil
+		}
 		if c.Resume != nil {
 			return &resumingFold{fold: fold{typ: c.Result.Type}, resume: c.Resume}, c.Result.Type, nil
 		}

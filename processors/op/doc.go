@@ -8,9 +8,10 @@
 //	TopK                     the first rows of each group in an order: LIMIT, DISTINCT ON, row_number() <= k
 //	AsOf                     each left row with the next right row of its key in an order
 //	Regroup                  any function of a group, run again for the groups, or the parts of them, that a tick touches
+//	Running                  a function of all earlier rows of a group: running totals, ranks
 //	Closing, Sessions        windows and sessions that a watermark closes
 //	Sequence                 a state machine over each partition's rows, in the order of their times
-//	Threshold                a filter that compares rows with the clock
+//	Threshold                a filter that compares rows with the clock, or with a subquery
 //	Constant                 rows that are there from the first tick on
 //	Recompute                a whole query again each tick, and the difference
 //

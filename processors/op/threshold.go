@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"math"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -22,12 +23,15 @@ type ThresholdSpec struct {
 	// Cut gives the place in that order at a time. The rows at or above it pass, or with Below the others.
 	Cut   func(now int64) ([]byte, error)
 	Below bool
+	// CutOf takes the place of Cut if the second input is no clock. It gives the place at that input's row, and None is the place without one.
+	CutOf func(rec arrow.Record, i int) []byte
+	None  []byte
 	// Rising promises that the cut never moves down, so the rows below it are not kept.
 	Rising bool
 }
 
-// Threshold is a filter that compares rows with the time. Its second input is the clock, one row with a timestamp. When the clock
-// moves, a tick costs the rows that the cut moves over.
+// Threshold is a filter that compares rows with a limit. Its second input has at most one row: the clock, or the result of a subquery.
+// When that changes, a step costs the rows that the cut moves over.
 type Threshold struct {
 	faults
 	spec  ThresholdSpec
@@ -36,15 +40,25 @@ type Threshold struct {
 	rows  state.Ordered // entries as those of sortedRows
 	root  uint32
 	disk  Disk
+	// limits has the weights of the cuts that the second input has brought since the cut last moved.
+	limits map[string]int64
+	// moving is what the cut has yet to move over, or nil.
+	moving *crossing
 
 	encoded state.Rows
 	entry   []byte
 }
 
+// crossing is the rows between two cuts, which are put out with a sign. Those before the entry next have been.
+type crossing struct {
+	from, to, next []byte
+	sign           int64
+}
+
 // NewThreshold makes a Threshold over input columns of schema.
 func NewThreshold(schema *arrow.Schema, spec ThresholdSpec) (*Threshold, error) {
 	codec, err := state.NewCodec(pick(schema, spec.Columns), 0)
-	return &Threshold{spec: spec, codec: codec}, err
+	return &Threshold{spec: spec, codec: codec, cut: spec.None, limits: map[string]int64{}}, err
 }
 
 // Schema is the output's columns.
@@ -55,17 +69,22 @@ func (t *Threshold) Monotone(input int) bool { return input == 0 }
 
 // Step implements processors.Operator.
 func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	if err := t.noteLimits(in[1]); err != nil {
+		return processors.Batch{}, err
+	}
+	if t.spec.CutOf != nil && in[0].Len() == 0 && in[1].Len() > 0 { // a later piece may take this limit back
+		return processors.Batch{}, nil
+	}
 	var out weightedRows
-	for i := range in[1].Len() {
-		cut, err := t.spec.Cut(TimeAt(in[1].Rows.Column(0), i))
-		if t.takes(err) {
-			err = t.report(processors.Fault{Whole: true, Weight: in[1].Weight(i)}, nil, err)
-		} else if err == nil && in[1].Weight(i) > 0 {
-			err = t.move(ctx, cut, &out)
-		}
-		if err != nil {
+	size, overflow := math.MaxInt, processors.OverflowOf(ctx)
+	if overflow.Take != nil {
+		size = overflow.Bytes
+	}
+	for t.move(processors.MeterOf(ctx), &out, size) {
+		if err := lend(out.batch(t.codec), overflow.Take); err != nil {
 			return processors.Batch{}, err
 		}
+		out = weightedRows{}
 	}
 	if b := in[0]; b.Len() > 0 {
 		t.codec.Encode(columns(b.Rows, t.spec.Columns), 0, b.Len(), &t.encoded)
@@ -82,6 +101,33 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 		}
 	}
 	return out.batch(t.codec), nil
+}
+
+// Release implements Waiting. It moves the cut of a step that has brought no rows.
+func (t *Threshold) Release(ctx context.Context, size int) (_ processors.Batch, more bool, _ error) {
+	var out weightedRows
+	more = t.move(processors.MeterOf(ctx), &out, size)
+	return out.batch(t.codec), more, nil
+}
+
+// noteLimits takes a change of the second input. While the limit at a time fails, the cut stays where it was.
+func (t *Threshold) noteLimits(b processors.Batch) error {
+	for i := range b.Len() {
+		if t.spec.CutOf != nil {
+			t.limits[string(t.spec.CutOf(b.Rows, i))] += b.Weight(i)
+			continue
+		}
+		cut, err := t.spec.Cut(TimeAt(b.Rows.Column(0), i))
+		if t.takes(err) {
+			err = t.report(processors.Fault{Whole: true, Weight: b.Weight(i)}, nil, err)
+		} else if err == nil && b.Weight(i) > 0 {
+			t.limits[string(cut)]++
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // weightedRows gathers the encoded rows of an output.
@@ -111,43 +157,62 @@ func (t *Threshold) between(cut []byte) (from, to []byte) {
 	return t.cut, cut
 }
 
-// move puts out the rows between the current cut and a new one. They overflow if they are many.
-func (t *Threshold) move(ctx context.Context, cut []byte, out *weightedRows) error {
-	sign := int64(-1)
+// beginMove gives the cut the place that the limits add up to.
+func (t *Threshold) beginMove() {
+	cut := t.cut
+	for limit, weight := range t.limits {
+		if weight > 0 {
+			cut = []byte(limit)
+			break
+		}
+		if weight < 0 {
+			cut = t.spec.None
+		}
+	}
+	clear(t.limits)
+	t.moving = &crossing{sign: -1}
 	if up := bytes.Compare(cut, t.cut) > 0; up == t.spec.Below {
-		sign = 1
+		t.moving.sign = 1
 	}
-	from, to := t.between(cut)
-	t.cut = cut
-	overflow, meter := processors.OverflowOf(ctx), processors.MeterOf(ctx)
-	isFull := func() bool { return overflow.Take != nil && out.bytes >= overflow.Bytes }
-	for {
-		taken := meter.Taken()
-		var crossed []change
-		t.rows.AscendFrom(t.root, from, func(n uint32, count int64) bool {
-			entry := t.rows.AppendKey(nil, n)
-			if bytes.Compare(orderOf(entry), to) >= 0 {
-				return false
-			}
-			crossed = append(crossed, change{entry: entry, weight: count})
-			out.add(rowOf(entry), sign*count)
-			return !isFull()
-		})
-		if t.spec.Rising {
-			for _, c := range crossed {
-				t.root = t.rows.Add(t.root, c.entry, -c.weight)
-			}
-			meter.Reset(taken) // the pages that were read are free again
-		}
-		if !isFull() {
-			return nil
-		}
-		if err := lend(out.batch(t.codec), overflow.Take); err != nil {
-			return err
-		}
-		*out = weightedRows{}
-		from = append(crossed[len(crossed)-1].entry, 0)
+	t.moving.from, t.moving.to = t.between(cut)
+	t.cut, t.moving.next = cut, t.moving.from
+}
+
+// move puts out about size bytes of the rows that the cut moves over, and reports whether more may follow.
+func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (more bool) {
+	if len(t.limits) > 0 {
+		t.beginMove()
 	}
+	m, taken := t.moving, meter.Taken()
+	if m == nil {
+		return false
+	}
+	var crossed []change
+	t.rows.AscendFrom(t.root, m.next, func(n uint32, count int64) bool {
+		entry := t.rows.AppendKey(nil, n)
+		if bytes.Compare(orderOf(entry), m.to) >= 0 {
+			return false
+		}
+		if bytes.Compare(orderOf(entry), m.from) < 0 { // the bytes of its row have put it behind a cut that is longer than its order
+			return true
+		}
+		crossed = append(crossed, change{entry: entry, weight: count})
+		out.add(rowOf(entry), m.sign*count)
+		more = out.bytes >= size
+		return !more
+	})
+	if t.spec.Rising {
+		for _, c := range crossed {
+			t.root = t.rows.Add(t.root, c.entry, -c.weight)
+		}
+		meter.Reset(taken) // the pages that were read are free again
+	}
+	if more {
+		m.next = append(crossed[len(crossed)-1].entry, 0)
+	} else {
+		t.moving = nil
+	}
+	return more
 }
 
 // Due reports whether a Step with the clock at now may put something out, or fail.

@@ -50,7 +50,8 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	if err != nil {
 		return err
 	}
-	e := &elements{codec: codec, args: args, order: places[0], skipNulls: !c.Func.NullsToo()}
+	call.Ranked = g.byRank(c, codec, types, direct)
+	e := &elements{codec: codec, args: args, order: places[0], skipNulls: !c.Func.NullsToo() || call.Ranked != nil}
 	in = g.widen(e, fmt.Sprintf("elements of %v by %s", args, &order))
 	call.Distinct = false // the fold itself leaves repetitions out
 	call.Kind, call.Arg = op.Fold, len(in.types)-1
@@ -63,6 +64,9 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	}
 	call.Result = row.ArrowField(row.Column{Type: c.Typ})
 	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, direct, describeTypes(types), c.Distinct, c.Typ.StoredName()))
+	if call.Ranked != nil {
+		g.folds = append(g.folds, "; by rank")
+	}
 	g.results = append(g.results, result{[]int{g.add(call)}, only})
 	return nil
 }

@@ -96,6 +96,9 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
 	if c.derived.waitsForPartners(n) {
 		return c.waitingJoin(n, need)
 	}
+	if t := c.derived.comparisonOf(n, need); t != nil {
+		return c.comparison(n, t, need)
+	}
 	return c.hashJoin(n, need)
 }
 

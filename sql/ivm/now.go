@@ -129,7 +129,7 @@ func byTime(cond expr.Expr, zoned bool) expr.Expr {
 	return &expr.Call{Func: expr.Lookup(test.Func.Name, row.TimestampTZ, row.TimestampTZ), Args: []expr.Expr{then, age.Args[1]}, Typ: test.Typ}
 }
 
-// threshold is the condition "value test limit", of a value of each row and a limit that depends on the time alone.
+// threshold is the condition "value test limit", of a value of each row and a limit that all rows share.
 type threshold struct {
 	value, limit expr.Expr
 	test         string
@@ -215,30 +215,44 @@ func (t *threshold) cut(zone *time.Location) (func(int64) ([]byte, error), error
 	limit, err := expr.Compile(t.limit)
 	return func(now int64) ([]byte, error) {
 		v, err := limit(expr.InZone(zone), row.Row{row.NewTimestamp(now)})
-		switch {
-		case err != nil || v.IsNull() && t.test[0] == '<': // no row passes a NULL limit
+		if err != nil {
 			return nil, err
-		case v.IsNull():
-			return []byte{0xff}, nil
 		}
-		key := row.AppendKey([]byte{1}, t.limit.Type(), v, false)
-		if t.test == ">" || t.test == "<=" {
-			key = append(key, 0) // equal values are below the cut
-		}
-		return key, nil
+		return t.cutAt(v), nil
 	}, err
 }
 
-func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*stream, error) {
-	s, err := c.compile(&plan.Filter{Input: n.Left, Cond: &expr.IsNull{Arg: t.value, Negated: true}}, columnsOf(need, t.value))
+// cutAt returns the place of a limit among the keys of keyColumn.
+func (t *threshold) cutAt(limit row.Value) []byte {
+	switch {
+	case limit.IsNull() && t.test[0] == '<': // no row passes a NULL limit
+		return nil
+	case limit.IsNull():
+		return []byte{0xff}
+	}
+	key := row.AppendKey([]byte{1}, t.limit.Type(), limit, false)
+	if t.test == ">" || t.test == "<=" {
+		key = append(key, 0) // equal values are below the cut
+	}
+	return key
+}
+
+// thresholdInput compiles the left side of a join, in the order of the values that the threshold compares.
+func (c *compiler) thresholdInput(n *plan.Join, t *threshold, need map[int]bool) (s *stream, spec op.ThresholdSpec, err error) {
+	s, err = c.compile(&plan.Filter{Input: n.Left, Cond: &expr.IsNull{Arg: t.value, Negated: true}}, columnsOf(need, t.value))
 	if err != nil {
-		return nil, err
+		return nil, spec, err
 	}
 	s, in, err := c.sorted(s, nil, []plan.SortKey{{Expr: t.value}}, sortedColumns(need))
+	return s, op.ThresholdSpec{Order: in.Order, Columns: in.Columns, Below: t.test[0] == '<'}, err
+}
+
+func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*stream, error) {
+	s, spec, err := c.thresholdInput(n, t, need)
 	if err != nil {
 		return nil, err
 	}
-	spec := op.ThresholdSpec{Order: in.Order, Columns: in.Columns, Below: t.test[0] == '<', Rising: t.rises()}
+	spec.Rising = t.rises()
 	if spec.Cut, err = t.cut(c.time.zone); err != nil {
 		return nil, err
 	}

@@ -42,6 +42,9 @@ var largeStates = []struct {
 	{"one-partition", "late: select id, lag(k) over (order by ts) from s", false},
 	{"now", "select id, k from s where ts > now() at time zone 'UTC' - interval '1 day'", true},
 	{"one-customer", "select s.id, s.k, l.k from s left join l on l.id = s.v", false},
+	{"running", "select id, k, sum(v) over (order by id) from s", false},
+	{"median", "select percentile_disc(0.5) within group (order by k) from r", false},
+	{"above-average", "select id, k from r where id > (select avg(id) from r)", false},
 	{"max", "select max(k), min(k) from r", false},
 }
 
@@ -185,7 +188,7 @@ func (v *boundedView) countEvicted() (keys int) {
 }
 
 func TestStateOutgrowsMemory(t *testing.T) {
-	const events, memory = 40_000, 2 * limit.MiB
+	const events, memory = 20_000, limit.MiB
 	for _, c := range largeStates {
 		t.Run(c.name, func(t *testing.T) {
 			small, large := newBoundedView(t, c.sql, memory), newBoundedView(t, c.sql, limit.GiB)

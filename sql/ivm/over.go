@@ -60,6 +60,9 @@ func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
+	if functions := c.derived.runningFunctions(part.Calls); functions != nil {
+		return out, c.running(out, functions, in, p, s)
+	}
 	spec := op.RegroupSpec{Inputs: []op.SortedInput{in}, F: p.run, Output: out.schema, Margin: margin(part.Calls)}
 	if span, others := splitRangeFrames(part.Calls); span != nil && margin(others) != op.WholeGroup && c.derived.streams {
 		spec.Margin, spec.Near = margin(others), span.near

@@ -46,14 +46,17 @@ type deriver struct {
 	// isolates is set from catalog.WatermarkSemantics on. A row that fails behind the watermark then costs no other row, and an as-of join
 	// waits no longer than its tolerance.
 	isolates bool
+	// keepsOrder is set from that version on too. Running window functions, percentiles and comparisons with a subquery then keep ordered
+	// state. The plan of an older view stays, because its checkpoint may have rows that have expired.
+	keepsOrder bool
 	// onlyWarns is set when nothing but the warnings is used.
 	onlyWarns bool
 }
 
 func newDeriver(o Options) *deriver {
 	return &deriver{final: o.Final, streams: o.Semantics >= catalog.StreamSemantics, zoned: o.Zone != nil,
-		isolates: o.Semantics >= catalog.WatermarkSemantics,
-		known:    map[plan.Node]*properties{}, lowered: map[plan.Node]plan.Node{}}
+		isolates: o.Semantics >= catalog.WatermarkSemantics, keepsOrder: o.Semantics >= catalog.WatermarkSemantics,
+		known: map[plan.Node]*properties{}, lowered: map[plan.Node]plan.Node{}}
 }
 
 // waits reports whether operators may wait for the frontiers of their inputs.

@@ -15,7 +15,7 @@ var rewordings = func() (list []rewording) {
 	for _, r := range [][2]string{
 		{`^((?:late rows: )?scan .*?)#\d+( .*)?$`, "$1"},
 		{`^expand each row: .*`, "expand each row"},
-		{`^(recompute (?:affected groups|the frames|\d+ rows around changes)|as-of join) by (` + columnList + `).*`, "$1 by $2"},
+		{`^(recompute (?:affected groups|the frames|\d+ rows around changes)|as-of join|running [^:]*?) by (` + columnList + `).*`, "$1 by $2"},
 		{`^(in time order of \$\d+ by ` + columnList + `: [^;]*);.*`, "$1"},
 		{`^recompute [A-Z].*`, "recompute the whole query"},
 		{`^elements of .*`, "collect the arguments of an aggregate"},

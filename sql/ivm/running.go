@@ -45,15 +45,18 @@ func runningOf(call *plan.WindowCall) *running {
 		r.steps = []step{nextRank, counting(1, everyRow)}
 		return r
 	}
-	frame := call.Frame
-	if frame.Start.Kind != plan.UnboundedPreceding || frame.End.Kind != plan.CurrentRow || frame.Exclude != plan.ExcludeNoOthers {
+	if !readsAllEarlier(call.Frame) {
 		return nil
 	}
-	r.byPeers = frame.Mode != plan.Rows
+	r.byPeers = call.Frame.Mode != plan.Rows
 	if !r.defineAggregate() {
 		return nil
 	}
 	return r
+}
+
+func readsAllEarlier(frame plan.Frame) bool {
+	return frame.Start.Kind == plan.UnboundedPreceding && frame.End.Kind == plan.CurrentRow && frame.Exclude == plan.ExcludeNoOthers
 }
 
 // defineAggregate sets the steps of an aggregate, and reports whether it has any.

@@ -47,3 +47,5 @@ final: select id, sum(v * 3e307::float8) over (partition by k order by ts), lag(
 final: select * from s match_recognize (partition by k order by ts measures high.id as id, 12 / first(low.v) as part pattern (low+ high) define low as 12 / (v - 1) <> 6, high as v >= 3)
 final: select * from s match_recognize (order by ts measures match_number() as number, sum(12 / v) as parts all rows per match pattern (a b+) define b as 12 / prev(v - 2) > 12 / (v - prev(v)))
 final: select a.id, x.id from s a left join lateral (select id from s b where b.k = a.k and b.ts > a.ts and b.ts <= a.ts + interval '2 seconds' order by b.ts limit 1) x on true
+select id, sum(v * 3e307::float8) over (order by id), rank() over (order by v), row_number() over (partition by b order by v, id) from s
+select id from l where v >= (select avg(v) from r having count(*) <> 3)

@@ -1,0 +1,124 @@
+package op
+
+import (
+	"bytes"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/memory"
+)
+
+// Ranked is a fold that reads only a few values of a group, by their ranks, as a percentile does.
+type Ranked struct {
+	// Cursors is the number of places in the order that it reads.
+	Cursors int
+	// Result appends one value to b, for a group of n values. at moves a cursor to a rank, counted from 0, and lends the value there.
+	Result func(b array.Builder, n int64, at func(cursor int, rank int64) []byte) error
+}
+
+// rankedFold keeps each cursor where it was, so a change costs the values that the cursor moves over.
+//
+// A group's words are its multiset's root, the number of its values, and for each cursor the number of values before it. A cursor is one more
+// key of the multiset: progressTag, its index, and the key of its value. A cursor without one is before all values.
+type rankedFold struct {
+	fold
+	*Ranked
+	key     []byte
+	cursors [][]byte
+}
+
+const (
+	totalWord = 1 + iota
+	firstCursorWord
+	// cursorHead is the length of what precedes the value's key in that of a cursor.
+	cursorHead = 2
+)
+
+func (f *rankedFold) words() int { return firstCursorWord + f.Cursors }
+
+// readCursors sets f.cursors to the keys of a group's cursors. One that is missing is empty.
+func (f *rankedFold) readCursors(root uint32) {
+	f.cursors = extend(f.cursors, f.Cursors)
+	for i := range f.cursors {
+		f.cursors[i] = f.cursors[i][:0]
+	}
+	f.values.Ascend(root, func(n uint32, _ int64) bool {
+		if f.key = f.values.AppendKey(f.key[:0], n); f.key[0] != progressTag {
+			return false
+		}
+		f.cursors[f.key[1]] = append(f.cursors[f.key[1]], f.key...)
+		return int(f.key[1]) < f.Cursors-1
+	})
+}
+
+func (f *rankedFold) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+	read := -1
+	for i, g := range groups {
+		words, w := s.of(g), int64(1)
+		if weights != nil {
+			w = weights[i]
+		}
+		if w == 0 {
+			continue
+		}
+		if read != int(g) {
+			f.readCursors(uint32(words[0]))
+			read = int(g)
+		}
+		f.key = append(append(f.key[:0], valueTag), stringAt(col, from+i)...)
+		for k, cursor := range f.cursors {
+			if len(cursor) > 0 && bytes.Compare(f.key, cursor[cursorHead:]) < 0 {
+				words[firstCursorWord+k] += w
+			}
+		}
+		words[0] = int64(f.values.Add(uint32(words[0]), f.key, w))
+		words[totalWord] += w
+	}
+	return nil
+}
+
+func (f *rankedFold) result(s *slab, groups []uint32) (arrow.Array, error) {
+	b := array.NewBuilder(memory.DefaultAllocator, f.typ)
+	defer b.Release()
+	for _, g := range groups {
+		words := s.of(g)
+		f.readCursors(uint32(words[0]))
+		if err := f.Result(b, words[totalWord], func(cursor int, rank int64) []byte { return f.move(words, cursor, rank) }); err != nil {
+			return nil, err
+		}
+	}
+	return b.NewArray(), nil
+}
+
+// move moves a cursor to the value with a rank, and returns that value.
+func (f *rankedFold) move(words []int64, cursor int, rank int64) []byte {
+	root, before, old := uint32(words[0]), &words[firstCursorWord+cursor], f.cursors[cursor]
+	from := []byte{valueTag}
+	if len(old) > 0 {
+		from = old[cursorHead:]
+	}
+	var found uint32
+	if rank >= *before {
+		f.values.AscendFrom(root, from, func(n uint32, count int64) bool {
+			if found = n; *before+count > rank {
+				return false
+			}
+			*before += count
+			return true
+		})
+	} else {
+		f.values.DescendBelow(root, from, func(n uint32, count int64) bool {
+			found, *before = n, *before-count
+			return *before > rank
+		})
+	}
+	f.key = f.values.AppendKey(append(f.key[:0], progressTag, byte(cursor)), found)
+	if !bytes.Equal(f.key, old) {
+		if len(old) > 0 {
+			root = f.values.Add(root, old, -1)
+		}
+		words[0] = int64(f.values.Add(root, f.key, 1))
+		f.cursors[cursor] = append(old[:0], f.key...)
+	}
+	return f.key[cursorHead+1:]
+}

@@ -1,0 +1,291 @@
+package op
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+)
+
+// RunningSpec describes a Running.
+type RunningSpec struct {
+	Input  SortedInput
+	F      RunningFunc
+	Output *arrow.Schema
+	// ByPeers says that rows which are equal in the order must be computed together.
+	ByPeers bool
+}
+
+// RunningFunc computes one result for each row, from that row and a carry that sums up the rows before it. It must be pure.
+// It returns the rows on which it has failed, in their order. They have no result, and leave no trace in the carry.
+type RunningFunc func(ctx context.Context, runs *Runs) (arrow.Record, []RowFault, error)
+
+// Runs is the input of a RunningFunc: consecutive rows of some groups, in blocks.
+type Runs struct {
+	Rows arrow.Record
+	// Peers says of each row whether it must be computed together with the row before it.
+	Peers  []bool
+	Blocks []Block
+}
+
+// Block is the rows up to End. The function replaces Carry, which is nil at the start of a group, by the carry after the block.
+type Block struct {
+	End   int
+	Carry []byte
+	// Continues says that the block begins with the carry of the block before it.
+	Continues bool
+}
+
+// Running follows a function of all earlier rows of a group, such as a running total or a rank. It keeps a mark with the carry for every
+// few rows. A change is computed from the mark before it, as the rows were and as they are, until both carries agree or the group ends.
+type Running struct {
+	faults
+	sortedGroups
+	spec RunningSpec
+	// A mark is the position of its block, a zero, the carry before the block, and the length of the position in 4 bytes.
+	rows, marks *sortedRows
+	sums        *Consolidator
+
+	old, now runs
+	sweeps   []*sweep
+}
+
+const (
+	// blockRows is the least number of rows between two marks, when they are set.
+	blockRows = 16
+	// lastRoundChanges bounds the changes of a round at the end of a group, where any number of them may be.
+	lastRoundChanges = 512
+)
+
+// NewRunning makes a Running.
+func NewRunning(spec RunningSpec) (r *Running, err error) {
+	r = &Running{spec: spec}
+	if err := r.init(spec.Input, SortedInput{Schema: spec.Input.Schema}); err != nil {
+		return nil, err
+	}
+	r.rows, r.marks = r.inputs[0], r.inputs[1]
+	r.sums, err = NewConsolidator(spec.Output)
+	return r, err
+}
+
+// sweep is the work on one group in a step. Each round takes the rows from one mark to a later one.
+type sweep struct {
+	g       uint32
+	changes []change
+	// from and to are the positions of the round; nil is the start and the end of the group. blocks is how many blocks the next round takes,
+	// or 0 if it must look for the next change.
+	from, to []byte
+	blocks   int
+	// before and after are the old and the new carry at from.
+	before, after []byte
+	// The round has the block oldBlock of the old rows, and new blocks from firstBlock on, which begin at the positions starts.
+	oldBlock, firstBlock int
+	starts               [][]byte
+}
+
+// runs are Runs before they are decoded.
+type runs struct {
+	Runs
+	rows  [][]byte
+	bytes int
+}
+
+// Step implements processors.Operator.
+func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	r.stage(in)
+	defer r.settle(true)
+	var waiting []*sweep
+	for slot, g := range r.touched {
+		if changes := r.rows.changes(slot); len(changes) > 0 {
+			waiting = append(waiting, &sweep{g: g, changes: changes})
+		}
+	}
+	var out []processors.Batch
+	defer func() { releaseAll(out) }()
+	overflow, meter, held := processors.OverflowOf(ctx), processors.MeterOf(ctx), 0
+	for len(waiting) > 0 {
+		r.old, r.now, r.sweeps = runs{}, runs{}, r.sweeps[:0]
+		taken := meter.Taken()
+		for len(waiting) > 0 && len(r.now.rows) < chunkRows && r.now.bytes < chunkBytes {
+			if err := r.begin(waiting[0], meter); err != nil {
+				return processors.Batch{}, err
+			}
+			r.sweeps, waiting = append(r.sweeps, waiting[0]), waiting[1:]
+		}
+		b, err := r.compute(ctx)
+		if err != nil {
+			return processors.Batch{}, err
+		}
+		for _, s := range r.sweeps {
+			if r.end(s) {
+				waiting = append(waiting, s)
+			}
+		}
+		meter.Reset(taken)
+		out, held = append(out, b), held+b.Footprint()
+		if overflow.Take == nil {
+			err = gather(meter, b)
+		}
+		for ; overflow.Take != nil && held >= overflow.Bytes && len(out) > 0 && err == nil; out = out[1:] {
+			err = lend(out[0], overflow.Take)
+		}
+		if err != nil {
+			return processors.Batch{}, err
+		}
+		if len(out) == 0 {
+			held = 0
+		}
+	}
+	r.old, r.now = runs{}, runs{}
+	return concat(out)
+}
+
+// positionOf returns the bytes by which an entry is compared with marks.
+func (r *Running) positionOf(entry []byte) []byte {
+	if r.spec.ByPeers {
+		return orderOf(entry)
+	}
+	return entry
+}
+
+func carryOf(mark []byte) []byte { return rowOf(mark)[1:] }
+
+// findStart makes a sweep begin at the last mark before its next change.
+func (r *Running) findStart(s *sweep) {
+	s.from, s.before, s.blocks = nil, nil, 1
+	behind := append(slices.Clip(r.positionOf(s.changes[0].entry)), 1)
+	r.marks.rows.DescendBelow(r.marks.roots[s.g], behind, func(n uint32, _ int64) bool {
+		mark := r.marks.entry(n)
+		s.from, s.before = orderOf(mark), carryOf(mark)
+		return false
+	})
+	s.after = s.before
+}
+
+// removeMarks removes the marks of a round, and finds its end.
+func (r *Running) removeMarks(s *sweep) {
+	var passed []change
+	count := s.blocks
+	if s.from == nil { // the first block has no mark
+		count--
+	}
+	s.to = nil
+	r.marks.rows.AscendFrom(r.marks.roots[s.g], s.from, func(n uint32, _ int64) bool {
+		mark := r.marks.entry(n)
+		if len(passed) == count {
+			s.to = orderOf(mark)
+			return false
+		}
+		passed = append(passed, change{entry: mark, weight: -1})
+		return true
+	})
+	r.marks.apply(s.g, passed)
+}
+
+func (s *sweep) covers(entry []byte) bool { return s.to == nil || bytes.Compare(entry, s.to) < 0 }
+
+// begin applies the changes of a sweep's next round, and adds the round's rows to the old and the new runs.
+func (r *Running) begin(s *sweep, meter processors.Meter) error {
+	if s.blocks == 0 {
+		r.findStart(s)
+	}
+	r.removeMarks(s)
+	s.oldBlock, s.firstBlock = len(r.old.Blocks), len(r.now.Blocks)
+	if _, err := r.collect(s, &r.old, s.before, math.MaxInt, meter); err != nil {
+		return err
+	}
+	covered, most := 0, len(s.changes)
+	if s.to == nil { // the next round finds the marks that this one sets
+		most = min(most, lastRoundChanges)
+	}
+	for covered < most && s.covers(s.changes[covered].entry) {
+		covered++
+	}
+	r.rows.apply(s.g, s.changes[:covered])
+	s.changes = s.changes[covered:]
+	var err error
+	s.starts, err = r.collect(s, &r.now, s.after, blockRows, meter)
+	return err
+}
+
+// collect adds the rows of a round to runs, in blocks of at least size rows. It returns the position of each block that has rows.
+func (r *Running) collect(s *sweep, to *runs, carry []byte, size int, meter processors.Meter) (starts [][]byte, err error) {
+	to.Blocks = append(to.Blocks, Block{End: len(to.rows), Carry: carry})
+	first := len(to.rows)
+	var last []byte
+	r.rows.rows.AscendFrom(r.rows.roots[s.g], s.from, func(n uint32, count int64) bool {
+		entry := r.rows.entry(n)
+		if !s.covers(entry) {
+			return false
+		}
+		rowBytes := int(min(count, math.MaxInt32)) * (len(entry) + cutRowBytes)
+		if err = meter.Take(rowBytes); err != nil {
+			return false
+		}
+		position := r.positionOf(entry)
+		isPeer := bytes.Equal(position, last)
+		if last == nil {
+			starts = append(starts, s.from)
+		} else if !isPeer && len(to.rows)-first >= size {
+			starts, first, to.Blocks = append(starts, position), len(to.rows), append(to.Blocks, Block{Continues: true})
+		}
+		for i := range count {
+			to.rows, to.Peers = append(to.rows, rowOf(entry)), append(to.Peers, isPeer || i > 0 && r.spec.ByPeers)
+		}
+		to.bytes, last = to.bytes+rowBytes, position
+		to.Blocks[len(to.Blocks)-1].End = len(to.rows)
+		return true
+	})
+	return starts, err
+}
+
+// compute returns the new results of the rounds minus the old results.
+func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
+	var results [2]processors.Batch
+	defer releaseAll(results[:])
+	for i, side := range []*runs{&r.old, &r.now} {
+		weight := int64(2*i - 1)
+		side.Rows = decodeRows(r.rows.rowCodec, side.rows)
+		defer side.Rows.Release()
+		rec, faults, err := r.spec.F(ctx, &side.Runs)
+		if err != nil {
+			return processors.Batch{}, err
+		}
+		results[i] = processors.Batch{Rows: rec, Weights: slices.Repeat([]int64{weight}, int(rec.NumRows()))}
+		for _, f := range faults {
+			if err := r.reportRow(side.Rows, f.Row, weight, false, f.Err); err != nil {
+				return processors.Batch{}, err
+			}
+		}
+	}
+	both, err := Union{}.Step(ctx, delta.Position{}, results[:])
+	defer both.Release()
+	return r.sums.Consolidate(both), err
+}
+
+// end sets the marks of a round, and reports whether the sweep needs another round.
+func (r *Running) end(s *sweep) bool {
+	blocks := r.now.Blocks[s.firstBlock:]
+	for i, position := range s.starts {
+		// A short last block stays with the one before it, or a group that grows at its end would get a mark for each row.
+		isShort := i > 0 && i == len(s.starts)-1 && blocks[i].End-blocks[i-1].End < blockRows
+		if position != nil && !isShort {
+			mark := binary.BigEndian.AppendUint32(slices.Concat(position, []byte{0}, s.after), uint32(len(position)))
+			r.marks.apply(s.g, []change{{entry: mark, weight: 1}})
+		}
+		s.after = blocks[i].Carry
+	}
+	s.from, s.before = s.to, r.old.Blocks[s.oldBlock].Carry
+	if s.to != nil && !bytes.Equal(s.before, s.after) {
+		s.blocks = min(2*s.blocks, chunkRows/blockRows)
+		return true
+	}
+	s.blocks = 0
+	return len(s.changes) > 0
+}

@@ -1,0 +1,87 @@
+package ivm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// comparisonOf reads a join that only compares each left row with the one row of an uncorrelated subquery; nil for any other join.
+func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
+	width := len(n.Left.Columns())
+	call, isCall := n.Cond.(*expr.Call)
+	_, shown := sidesOf(need, width)
+	isFilter := (n.Kind == plan.Inner || n.Kind == plan.Semi) && len(n.LeftKeys) == 0 && len(shown) == 0
+	if !d.keepsOrder || d.final || !isFilter || !isCall || mirrored[call.Func.Name] == "" || call.Func.Routine != nil || !hasOneRow(n.Right) || temporal(n) {
+		return nil
+	}
+	t := &threshold{call.Args[0], call.Args[1], call.Func.Name}
+	if _, right := sidesOf(columnsOf(nil, t.value), width); len(right) > 0 {
+		t = &threshold{t.limit, t.value, mirrored[t.test]}
+	}
+	_, right := sidesOf(columnsOf(nil, t.value), width)
+	left, _ := sidesOf(columnsOf(nil, t.limit), width)
+	typ, comparable := keyType(t.value.Type(), t.limit.Type())
+	if len(right) > 0 || len(left) > 0 || !comparable || !hasDistances(typ) || has(t.limit, mayFail) {
+		return nil
+	}
+	t.value, t.limit = widened(t.value, typ), widened(shift(t.limit, -width), typ)
+	if t.value.Type().OID != t.limit.Type().OID {
+		return nil
+	}
+	return t
+}
+
+// hasOneRow reports whether a plan has at most one row, because it aggregates without groups.
+func hasOneRow(n plan.Node) bool {
+	switch n := n.(type) {
+	case *plan.Project, *plan.Filter:
+		return hasOneRow(n.Inputs()[0])
+	case *plan.Aggregate:
+		return len(n.Groups) == 0 && n.Sets == nil
+	}
+	return false
+}
+
+// mayFail reports whether an operation can fail on ordinary values. A query computes its limit only if it has a row to compare.
+func mayFail(e expr.Expr) bool {
+	switch e := e.(type) {
+	case *expr.Column, *expr.Const, *expr.Coalesce:
+		return false
+	case *expr.Cast:
+		return e.Context != expr.Implicit
+	case *expr.Call:
+		return e.Func.Routine != nil || !slices.Contains([]string{"+", "-", "*"}, e.Func.Name)
+	}
+	return true
+}
+
+// comparison compiles such a join as a filter whose limit moves.
+func (c *compiler) comparison(n *plan.Join, t *threshold, need map[int]bool) (*stream, error) {
+	s, spec, err := c.thresholdInput(n, t, need)
+	if err != nil {
+		return nil, err
+	}
+	typ := t.limit.Type()
+	limit, err := c.compile(&plan.Project{Output: plan.Output{Cols: []plan.Column{{Type: typ}}}, Input: n.Right, Exprs: []expr.Expr{t.limit}}, map[int]bool{0: true})
+	if err != nil {
+		return nil, err
+	}
+	spec.None = t.cutAt(row.Null)
+	spec.CutOf = func(rec arrow.Record, i int) []byte { return t.cutAt(row.PeekArrow(rec.Column(limit.at[0]), i, typ)) }
+	filter, err := op.NewThreshold(s.schema, spec)
+	if err != nil {
+		return nil, err
+	}
+	out := &stream{at: map[int]int{}, schema: filter.Schema()}
+	out.carry(s, sortedColumns(need), 0)
+	label := fmt.Sprintf("compare with a subquery: $%d %s its $%d keep %v", spec.Order, t.test, limit.at[0], spec.Columns)
+	out.wire = c.graph.Add(filter, label, s.wire, limit.wire)
+	return out, nil
+}

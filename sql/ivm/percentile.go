@@ -1,0 +1,50 @@
+package ivm
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/processors/state"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// mostFractions bounds the cursors of one percentile, since each change is compared with all of them.
+const mostFractions = 32
+
+// byRank returns how an exact percentile reads the few elements that it needs; nil for any other aggregate. types are those of the
+// fraction and the value.
+func (g *grouping) byRank(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value) *op.Ranked {
+	reads := map[string]int{"percentile_cont": 2, "percentile_disc": 1}[c.Func.Name] // for each fraction
+	if !g.c.derived.keepsOrder || reads == 0 || c.Func.Routine != nil || c.Distinct || g.c.derived.closes(g.node) {
+		return nil
+	}
+	cursors := 1
+	if direct[0].Kind() == row.KindList {
+		cursors = min(max(len(direct[0].List()), 1), mostFractions)
+	}
+	return &op.Ranked{Cursors: cursors, Result: func(b array.Builder, n int64, at func(int, int64) []byte) error {
+		env, acc, calls := g.c.time.exprContext(), c.Func.NewAccumulator(types, c.Typ), 0
+		if n > 0 {
+			if err := acc.Add(env, []row.Value{direct[0], row.Null}); err != nil {
+				return err
+			}
+		}
+		v, err := acc.(expr.Collector).ResultOf(env, int(n), func(rank, _ int) row.Value {
+			element := at(calls/reads%cursors, int64(rank))
+			calls++
+			end := len(element) - 4
+			col := codec.DecodeRows([][]byte{slices.Clone(element[binary.BigEndian.Uint32(element[end:]):end])})[0]
+			defer col.Release()
+			return row.FromArrow(col, 0, types[1])
+		})
+		if err == nil {
+			row.Append(b, c.Typ, v)
+		}
+		return err
+	}}
+}

@@ -1,0 +1,232 @@
+package ivm
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// runningWindow is the op.RunningFunc of the calls over one window, if each needs only a few values of the rows before it.
+type runningWindow struct {
+	functions []*running
+	// in has the columns of the plan's input, and room for the results.
+	in         subplanInput
+	carryWidth int
+	sub        *subplan
+	time       *timed
+	// rows and values are the buffers of read.
+	rows   []row.Row
+	values []row.Value
+}
+
+// runningFunctions returns nil unless all calls are running functions, and reading a few rows around a change does not suffice for them.
+func (d *deriver) runningFunctions(calls []plan.WindowCall) (functions []*running) {
+	if !d.keepsOrder || len(calls[0].OrderBy) == 0 && calls[0].Func.Name != "row_number" || margin(calls) != op.WholeGroup {
+		return nil
+	}
+	for i := range calls {
+		r := runningOf(&calls[i])
+		if r == nil {
+			r = runningLag(&calls[i])
+		}
+		if r == nil {
+			r = runningRoutine(&calls[i])
+		}
+		if r == nil {
+			return nil
+		}
+		functions = append(functions, r)
+	}
+	return functions
+}
+
+// longestLag is the greatest offset of a lag whose values go into the carry.
+const longestLag = 16
+
+// runningLag keeps the last values, the oldest first, and how many of them there are.
+func runningLag(call *plan.WindowCall) *running {
+	if call.Func.Name != "lag" || call.IgnoreNulls {
+		return nil
+	}
+	offset, ok := distance(shiftOf(call))
+	missing, last := row.Null, int(-offset)
+	if len(call.Args) > 2 {
+		given, isConstant := call.Args[2].(*expr.Const)
+		if !isConstant {
+			return nil
+		}
+		missing = given.Value
+	}
+	if !ok || last < 1 || last > longestLag {
+		return nil
+	}
+	r := &running{call: *call}
+	for i := range last {
+		r.steps = append(r.steps, func(_ *expr.Ctx, state row.Row, _ row.Value, _ bool) (row.Value, error) { return state[i+1], nil })
+	}
+	r.steps = append(r.steps,
+		func(_ *expr.Ctx, _ row.Row, arg row.Value, _ bool) (row.Value, error) { return arg, nil },
+		func(_ *expr.Ctx, state row.Row, _ row.Value, _ bool) (row.Value, error) {
+			return row.NewInt(min(countIn(state[last+1]), int64(last)) + 1), nil
+		})
+	r.result = func(_ *expr.Ctx, state row.Row) (row.Value, error) {
+		if countIn(state[last+1]) <= int64(last) {
+			return missing, nil
+		}
+		return state[0], nil
+	}
+	return r
+}
+
+// runningRoutine keeps the encoded state of a user's aggregate.
+func runningRoutine(call *plan.WindowCall) *running {
+	if call.Func.Routine == nil || call.Func.Kind != expr.AggregateFunc || !readsAllEarlier(call.Frame) {
+		return nil
+	}
+	resume := func(stored row.Value) (expr.Resumable, error) {
+		acc := call.Func.Aggregate().(expr.Resumable)
+		if stored.IsNull() {
+			return acc, nil
+		}
+		state, _, err := row.DecodeRow([]byte(stored.Str()), nil, nil)
+		if err == nil {
+			acc.Resume(state)
+		}
+		return acc, err
+	}
+	r := &running{call: *call, byPeers: call.Frame.Mode != plan.Rows}
+	r.call.Args = []expr.Expr{&expr.Record{Fields: call.Args, Typ: row.T(row.Record)}}
+	r.steps = []step{func(env *expr.Ctx, state row.Row, args row.Value, _ bool) (row.Value, error) {
+		acc, err := resume(state[0])
+		if err == nil {
+			err = acc.Add(env, args.List())
+		}
+		return row.NewBytes(row.EncodeRow(nil, acc.State())), err
+	}}
+	r.result = func(env *expr.Ctx, state row.Row) (row.Value, error) {
+		acc, err := resume(state[0])
+		if err != nil {
+			return row.Null, err
+		}
+		return acc.Result(env)
+	}
+	return r
+}
+
+// running adds the operator for running functions, whose results follow the columns of the subplan's input.
+func (c *compiler) running(out *stream, functions []*running, in op.SortedInput, p *subplan, from *stream) error {
+	width := len(p.inputs[0].types)
+	w := &runningWindow{functions: functions, in: *p.inputs[0], sub: p, time: c.time}
+	spec := op.RunningSpec{Input: in, F: w.run, Output: out.schema}
+	var names []string
+	for i, r := range functions {
+		if err := r.compile(width+i, w.carryWidth); err != nil {
+			return err
+		}
+		name := r.call.Func.Name
+		w.in.types, w.carryWidth, names = append(slices.Clip(w.in.types), r.call.Typ), w.carryWidth+len(r.steps), append(names, name)
+		spec.ByPeers = spec.ByPeers || r.byPeers || name == "rank" || name == "dense_rank"
+	}
+	operator, err := op.NewRunning(spec)
+	if err != nil {
+		return err
+	}
+	label := fmt.Sprintf("running %s %s: %s", strings.Join(names, ", "), describeInputs(in), p.label)
+	out.wire = c.addFallible(operator, label, p.inputs[0].naming, from.wire)
+	return nil
+}
+
+func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record, faults []op.RowFault, err error) {
+	meter := processors.MeterOf(ctx)
+	defer func() { w.rows, w.values = nil, nil }()
+	b := row.NewBuilder(nil, w.sub.output)
+	defer b.Release()
+	env := w.time.exprContext()
+	carry, shown, next := make(row.Row, w.carryWidth), make(row.Row, len(w.sub.shown)), 0
+	for i := range runs.Blocks {
+		block := &runs.Blocks[i]
+		if !block.Continues {
+			clear(carry)
+		}
+		if len(block.Carry) > 0 {
+			if _, _, err := row.DecodeRow(block.Carry, carry, nil); err != nil {
+				return nil, nil, err
+			}
+		}
+		for next < block.End {
+			first := next
+			for next++; next < block.End && runs.Peers[next]; {
+				next++
+			}
+			peers, err := w.read(meter, runs.Rows, first, next)
+			if err != nil {
+				return nil, nil, err
+			}
+			good, err := w.addPeers(env, carry, peers, func(i int, cause error) { faults = append(faults, op.RowFault{Row: first + i, Err: cause}) })
+			for k := 0; k < len(good) && err == nil; k++ {
+				for at, column := range w.sub.shown {
+					shown[at] = good[k][column]
+				}
+				b.AppendRow(shown)
+				err = meter.Take(int(shown.Bytes()))
+			}
+			if err != nil {
+				return nil, nil, err
+			}
+		}
+		block.Carry = row.EncodeRow(nil, carry)
+	}
+	return b.NewRecord(), faults, nil
+}
+
+// read returns rows [from, to) of a record. They are valid until the next call.
+func (w *runningWindow) read(meter processors.Meter, rec arrow.Record, from, to int) ([]row.Row, error) {
+	width := len(w.in.types)
+	if size := (to - from) * width; size > len(w.values) {
+		if err := meter.Take((size - len(w.values)) * row.ValueBytes); err != nil {
+			return nil, err
+		}
+		w.values = make([]row.Value, size)
+	}
+	w.rows = w.rows[:0]
+	for i := from; i < to; i++ {
+		r := row.Row(w.values[(i-from)*width:][:width])
+		for k, column := range w.in.read {
+			r[column] = row.PeekArrow(rec.Column(k), i, w.in.types[column])
+		}
+		w.rows = append(w.rows, r)
+	}
+	return w.rows, nil
+}
+
+// addPeers computes rows that are equal in the order, and returns those that have not failed.
+func (w *runningWindow) addPeers(env *expr.Ctx, carry row.Row, peers []row.Row, failed func(i int, cause error)) ([]row.Row, error) {
+	var buffer [8]row.Value
+	before := append(buffer[:0], carry...)
+	var places []int
+	for k := 0; k < len(w.functions) && len(peers) > 0; k++ {
+		bad, err := w.functions[k].add(env, carry, peers)
+		if err == nil {
+			continue
+		}
+		if processors.DataError(stopOnRunaway(err)) == nil {
+			return nil, stopOnRunaway(err)
+		}
+		if places == nil {
+			places = indexes(len(peers))
+		}
+		failed(places[bad], err)
+		copy(carry, before)
+		peers, places, k = slices.Delete(peers, bad, bad+1), slices.Delete(places, bad, bad+1), -1
+	}
+	return peers, nil
+}
