@@ -48,6 +48,8 @@ type node struct {
 	needsWhole, reachesState bool
 	// comesFirst says that the node computes an input which an operator takes before its others: see takesRightFirst.
 	comesFirst bool
+	// loop is the end of the loop that the node belongs to, or 0: see loop.go.
+	loop Wire
 	// stepping is set during the operator's Step, when its state cannot be evicted.
 	stepping bool
 	// hasRight is set once a piece has brought the operator the right input of the running step: see takesRightFirst.
@@ -98,6 +100,7 @@ type Circuit struct {
 	disk        Disk
 	filling     bool
 	sizes       Sizes
+	outputPiece limit.Bytes // the Piece that SetSizes was given
 	accumulated accumulation
 }
 

@@ -31,6 +31,7 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), wanted: c.wanted(), done: make([]bool, len(c.nodes)),
 		divided: make([]bool, len(c.nodes)), held: map[Wire]*accumulator{}, waiting: map[Wire]*pieces{}, paces: map[inputOf]int{}}
 	defer func() { closeAll(slices.Collect(maps.Values(f.held))) }()
+	defer c.accumulated.close()
 	c.beginStep(ctx)
 	defer c.endStep()
 	for _, n := range c.nodes { // a wire with several readers could bring events to a lookup before its table
@@ -113,6 +114,9 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 			return err
 		}
 	}
+	if _, ends := n.operator.(loopEnd); ends {
+		return f.fillLoop(ctx, w)
+	}
 	if _, loaded := n.operator.(processors.Loader); loaded || n.inherited {
 		taken := f.meter.Taken()
 		return cmp.Or(n.operator.(processors.Replayer).Replay(func(b processors.Batch) error {
@@ -157,6 +161,9 @@ func (f *filler) push(ctx context.Context, w Wire, b processors.Batch) error {
 // feed gives an operator one piece of input.
 func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error {
 	operator := f.nodes[w].operator
+	if _, ends := operator.(loopEnd); ends {
+		return f.feedEnd(ctx, w, in)
+	}
 	s, stateful := operator.(processors.Stateful)
 	_, loads := operator.(processors.Loader)
 	monotone, _ := operator.(processors.Monotone)

@@ -70,6 +70,10 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 			changes[i] = changeOf(n.relation)
 			continue
 		}
+		if n.loop != 0 { // a loop orders its changes itself, and passes on their net change
+			changes[i] = Retracts
+			continue
+		}
 		sides, reverses := 0, false
 		for k, w := range n.inputs {
 			if changes[w] != Unchanged {
@@ -123,8 +127,8 @@ func (s *stepper) describeInput(id delta.RelationID) Change {
 }
 
 // accumulate adds rows to those that wait for a node.
-func (s *stepper) accumulate(i int, in []processors.Batch) (err error) {
-	all := &s.accumulated
+func (c *Circuit) accumulate(i int, in []processors.Batch) (err error) {
+	all := &c.accumulated
 	for k, b := range in {
 		if b.Len() == 0 {
 			continue
@@ -145,8 +149,8 @@ func (s *stepper) accumulate(i int, in []processors.Batch) (err error) {
 		}
 		before := a.memory()
 		a.add(b)
-		if s.disk.NewTally != nil && a.memory() > s.sizes.Piece {
-			err = a.spill(s.disk.NewTally)
+		if c.disk.NewTally != nil && c.sizes.Piece > 0 && a.memory() > c.sizes.Piece {
+			err = a.spill(c.disk.NewTally)
 		}
 		all.bytes += int(a.memory() - before)
 		if err != nil {

@@ -20,7 +20,7 @@ type Sizes struct {
 func (c *Circuit) SetSizes(s Sizes) {
 	// These operators may compute a whole group again for each piece, so their circuit divides only what could hardly fit into memory.
 	const regroupFactor = 8
-	c.sizes = s
+	c.sizes, c.outputPiece = s, s.Piece
 	for i := range c.nodes {
 		switch c.nodes[i].operator.(type) {
 		case *op.Regroup, *op.Running:

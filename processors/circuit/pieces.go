@@ -67,7 +67,7 @@ func takesRightFirst(o processors.Operator) bool {
 func acceptsPieces(o processors.Operator) bool {
 	switch o.(type) {
 	case *op.Map, *op.Filter, op.Union, *op.Expand, *op.Join, *op.Lookup, *op.Aggregate, *op.Buckets, *op.Multiplicity, *op.TopK, *op.Regroup, *op.Running,
-		*op.AsOf, op.Waiting:
+		*op.AsOf, op.Waiting, loopEnd:
 		return true
 	}
 	return false

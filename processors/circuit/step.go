@@ -169,6 +169,15 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 		}
 		n.hasRight = !whole
 	}
+	if n.loop != 0 {
+		steps, err := s.feedLoop(i, in)
+		if err == nil && whole && n.loop == Wire(i) && (!s.accumulated.incomplete || n.comesFirst) {
+			return s.runLoop(ctx, n.loop)
+		}
+		if err != nil || !steps {
+			return processors.Batch{}, err
+		}
+	}
 	out, err := s.feed(ctx, i, in, whole)
 	if w, waits := n.operator.(op.Waiting); waits && whole && err == nil {
 		return s.releaseDue(ctx, i, w, out)
@@ -211,7 +220,7 @@ func (s *stepper) stepSide(ctx context.Context, i, side int, all processors.Batc
 	if s.readsEvicted(n) {
 		size = op.FirstSlice
 	}
-	in := make([]processors.Batch, len(n.inputs))
+	in := make([]processors.Batch, max(len(n.inputs), side+1)) // the head of a loop has no wires
 	for from := 0; from < all.Len(); {
 		read, count := n.read, min(size, all.Len()-from)
 		in[side] = all.Slice(from, from+count)
@@ -323,7 +332,7 @@ func (s *stepper) fitState() error {
 
 // compactOutput consolidates the result so far whenever it has doubled, and lets it overflow if it stays large.
 func (s *stepper) compactOutput() error {
-	if s.held < 2*max(s.compacted, int(s.sizes.Piece)) {
+	if s.held < 2*max(s.compacted, int(s.outputPiece)) {
 		return nil
 	}
 	b, err := s.takeOutput()

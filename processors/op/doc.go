@@ -9,6 +9,7 @@
 //	AsOf                     each left row with the next right row of its key in an order
 //	Regroup                  any function of a group, run again for the groups, or the parts of them, that a tick touches
 //	Running                  a function of all earlier rows of a group: running totals, ranks
+//	Derivations              the rows of a recursive UNION, each once
 //	Closing, Sessions        windows and sessions that a watermark closes
 //	Sequence                 a state machine over each partition's rows, in the order of their times
 //	Threshold                a filter that compares rows with the clock, or with a subquery

@@ -101,6 +101,11 @@ func (j *Join) Monotone(input int) bool {
 	return j.Replays() || input == 0 && (j.spec.Kind == Left || j.spec.Kind == Anti)
 }
 
+// IsLinear reports whether the output is the sum of the outputs for each row of the one input that is marked, and grows with the other input.
+func (j *Join) IsLinear(left, right bool) bool {
+	return left != right && (j.spec.Kind == Inner || j.spec.Kind == Semi && left)
+}
+
 // Replays implements processors.Replayer. Outer and anti joins put out rows with a null key, which they do not keep.
 func (j *Join) Replays() bool { return j.spec.Kind == Inner || j.spec.Kind == Semi }
 

@@ -29,6 +29,8 @@ var (
 	_ Evictor = (*Sessions)(nil)
 	_ Evictor = (*Sequence)(nil)
 	_ Evictor = (*Threshold)(nil)
+	_ Evictor = (*Running)(nil)
+	_ Evictor = (*Derivations)(nil)
 )
 
 // The parts of an operator's evicted state. A join has one for each side, and an aggregate one more for each call with DISTINCT.

@@ -105,20 +105,21 @@ func TestBadBackfillFailsItsStatement(t *testing.T) {
 
 // The small view grows last, and the large one stops.
 func TestLargestStateStops(t *testing.T) {
+	const kept = "SELECT id || repeat('x', 4000) AS wide, random() < 2 FROM " // the result of a recomputed view cannot move to disk
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
 	c := beside(t, s)
 	nodetest.Exec(t, c, "CREATE TABLE u (id int PRIMARY KEY)",
-		"CREATE MATERIALIZED VIEW bad AS SELECT length(max(id || repeat('x', 4000))) FROM t",
-		"CREATE MATERIALIZED VIEW smaller AS SELECT length(max(id || repeat('x', 4000))) FROM u")
+		"CREATE MATERIALIZED VIEW bad AS "+kept+"t",
+		"CREATE MATERIALIZED VIEW smaller AS "+kept+"u")
 	for i := 1; i <= 12; i++ {
-		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t SELECT i, 0, 0 FROM generate_series(%d, %[1]d + 499) i", i*500), "TABLE bad")
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t SELECT i, 0, 0 FROM generate_series(%d, %[1]d + 499) i", i*500), "SELECT FROM bad")
 	}
 	for i := 1; i <= 7; i++ {
-		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO u SELECT generate_series(%d, %[1]d + 499)", i*500), "TABLE smaller")
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO u SELECT generate_series(%d, %[1]d + 499)", i*500), "SELECT FROM smaller")
 	}
 	stoppedAlone(t, s, c, "the view's state")
-	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW smaller", "CREATE OR REPLACE MATERIALIZED VIEW bad AS SELECT length(max(id || repeat('x', 4000))) FROM t")
-	answers(t, c, "TABLE bad", "4003")
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW smaller", "CREATE OR REPLACE MATERIALIZED VIEW bad AS "+kept+"t")
+	answers(t, c, "SELECT max(length(wide)) FROM bad", "4004")
 }
 
 // endless compares 10^10 pairs in one step, in constant memory.

@@ -61,7 +61,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 		return c.setOperation(n)
 	case *plan.With:
 		for _, b := range n.Bindings {
-			if b.Recursive != nil {
+			if b.Recursive != nil && (!c.derived.keepsOrder || c.derived.final) {
 				return nil, unsupported("recursion")
 			}
 			if b.Modify != nil || b.Query == nil {
@@ -256,8 +256,11 @@ func (c *compiler) cte(n *plan.CTEScan) (*stream, error) {
 	if s := c.bindings[n.Binding]; s != nil {
 		return s, nil
 	}
-	if n.Binding.Query == nil || n.Binding.Recursive != nil {
+	if n.Binding.Query == nil {
 		return nil, unsupported("WITH %s", n.Binding.Name)
+	}
+	if n.Binding.Recursive != nil {
+		return c.recursion(n.Binding)
 	}
 	s, err := c.compile(n.Binding.Query, allColumns(n.Binding.Query))
 	if err == nil {

@@ -198,7 +198,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	}
 	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
 	c.time.watermarks.view, c.time.watermarks.shared, c.time.watermarks.producing = o.View, o.SharedTime, o.Producing
-	c.graph.Variant, c.released = o.variant(), o.released
+	c.graph.Variant, c.released, c.stopsEarly = o.variant(), o.released, hasUnsortedLimit(node)
 	if node = inOnePass(pushFunctions(node)); o.Final {
 		c.time.closer = c.time.watermarks
 	} else {

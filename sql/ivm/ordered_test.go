@@ -21,6 +21,15 @@ var orderedQueries = map[string][]string{
 		"select id, row_number() over w, lag(k) over w, lag(v, 3, -1) over w, first_value(c) over w, last_value(v) over w from l window w as (order by ts, id)",
 		"select id, max(v) over (order by id), dense_rank() over (partition by k order by f) from s",
 	},
+	"recursion": {
+		"with recursive x (n) as (select v from s where id % 7 = 0 union select (l.id % 11)::int from x join l on l.v = x.n where b) select * from x",
+		"with recursive x (a, z) as (select v, id % 9 from r where id % 3 = 0 union select a, l.id % 9 from x, l where l.v = z and l.id % 4 = 0) select a, count(*) from x group by a",
+		"with recursive x (id, depth, path) as (select id, 1, array[id] from l where id < 40 union all " +
+			"select l.id, depth + 1, path || l.id from x join l on l.id / 2 = x.id and l.id > x.id) select x.*, r.k from x left join r on r.v = depth and r.id % 9 = 0",
+		"with recursive x (n, d) as (select v, 0 from s where id % 9 = 0 union all select r.v, x.d + 1 from x join r on r.id % 23 = x.n where x.d < 2) select * from x",
+		"with recursive x (n) as (select 1 union select n + g from x, generate_series(1, 2) g where n in (select v from l where id % 5 = 0)) select * from x a, x b where a.n < b.n",
+		"with recursive x (k, n) as (select k, v from l where id % 6 = 0 union select m.k, m.n from x join (select k, count(*)::int % 5 n, min(v) v from r group by k) m on m.v = x.n) table x",
+	},
 	"by rank": {
 		"select percentile_cont(0.5) within group (order by f), percentile_disc(0.9) within group (order by k desc) from l",
 		"select b, percentile_cont(array[0, 0.25, null, 1]) within group (order by v desc), percentile_cont(0.3) within group (order by iv) from l group by b",

@@ -45,6 +45,7 @@ var largeStates = []struct {
 	{"running", "select id, k, sum(v) over (order by id) from s", false},
 	{"median", "select percentile_disc(0.5) within group (order by k) from r", false},
 	{"above-average", "select id, k from r where id > (select avg(id) from r)", false},
+	{"recursion", "with recursive x as (select id, k from r where id < 2 or id = 2500 union select r.id, r.k from x join r on r.id / 2 = x.id) select * from x", false},
 	{"max", "select max(k), min(k) from r", false},
 }
 

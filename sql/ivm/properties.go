@@ -46,8 +46,8 @@ type deriver struct {
 	// isolates is set from catalog.WatermarkSemantics on. A row that fails behind the watermark then costs no other row, and an as-of join
 	// waits no longer than its tolerance.
 	isolates bool
-	// keepsOrder is set from that version on too. Running window functions, percentiles and comparisons with a subquery then keep ordered
-	// state. The plan of an older view stays, because its checkpoint may have rows that have expired.
+	// keepsOrder is set from that version on too. Running window functions, percentiles, comparisons with a subquery and recursions are then
+	// incremental. The plan of an older view stays, because its checkpoint may have rows that have expired.
 	keepsOrder bool
 	// onlyWarns is set when nothing but the warnings is used.
 	onlyWarns bool

@@ -33,6 +33,8 @@ type stream struct {
 
 // compiler compiles one plan.
 type compiler struct {
+	// stopsEarly says that the query has a LIMIT without an order.
+	stopsEarly       bool
 	ctx              context.Context
 	depth, operators int
 

@@ -49,3 +49,5 @@ final: select * from s match_recognize (order by ts measures match_number() as n
 final: select a.id, x.id from s a left join lateral (select id from s b where b.k = a.k and b.ts > a.ts and b.ts <= a.ts + interval '2 seconds' order by b.ts limit 1) x on true
 select id, sum(v * 3e307::float8) over (order by id), rank() over (order by v), row_number() over (partition by b order by v, id) from s
 select id from l where v >= (select avg(v) from r having count(*) <> 3)
+with recursive x (n) as (select v from s where id % 5 = 0 union select (l.id % 7)::int from x join l on l.v = x.n and 12 / l.v > 1) select n from x
+with recursive x (id, depth) as (select id, 1 from l where id < 9 union all select r.id, depth + 1 from x join r on r.id / 3 = x.id and r.id > x.id) select * from x

@@ -1,0 +1,223 @@
+package circuit
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// A loop computes a recursive query. Its head puts out the rows of the result, its body derives further rows from each of them, and its end
+// returns those to the head until there are no more.
+//
+// A step deletes and rederives. The changes from outside the loop wait until they are complete. Their retractions then go round until nothing
+// is left that depends on them, and only then their insertions. Otherwise the rows of a cycle could keep each other alive.
+
+// The inputs of a loop's end, and of its head.
+const (
+	baseRows = iota
+	derivedRows
+	resultRows
+)
+
+// loopEnd is the operator of a loop's end. The circuit does its work.
+type loopEnd struct{ op.Union }
+
+// Head adds the head of a loop: op.Union for UNION ALL, or an op.Derivations.
+func (g *Graph) Head(operator processors.Operator, label string) Wire {
+	return g.Add(operator, label)
+}
+
+// EndLoop completes a loop, and returns its result. derived is computed from the head, and base is not. It reports false if the body may
+// lose a row when its inputs gain one, or if it does not derive from each row by itself.
+func (g *Graph) EndLoop(head, base, derived Wire, label string) (Wire, bool) {
+	end := g.Add(loopEnd{}, label, base, derived, head)
+	g.nodes[head].loop, g.nodes[end].loop = end, end
+	isInside := func(w Wire) bool { return g.nodes[w].loop == end }
+	for w := head + 1; w < end; w++ {
+		n := &g.nodes[w]
+		if !slices.ContainsFunc(n.inputs, isInside) {
+			continue
+		}
+		switch o := n.operator.(type) {
+		case *op.Map, *op.Filter, *op.Expand, op.Union:
+		case *op.Join:
+			if !o.IsLinear(isInside(n.inputs[0]), isInside(n.inputs[1])) {
+				return end, false
+			}
+		default:
+			return end, false
+		}
+		n.loop = end
+	}
+	return end, isInside(derived)
+}
+
+// isOutside reports whether an input of a node in a loop does not depend on that loop.
+func (c *Circuit) isOutside(n *node, input int) bool { return c.nodes[n.inputs[input]].loop != n.loop }
+
+func (c *Circuit) headOf(end Wire) Wire { return c.nodes[end].inputs[resultRows] }
+
+// takeWaiting removes the rows that wait at an input of a node. The result may be nil, and the caller closes it.
+func (c *Circuit) takeWaiting(w Wire, input int) *accumulator {
+	inputs := c.accumulated.inputs[int(w)]
+	if inputs == nil || inputs[input] == nil {
+		return nil
+	}
+	a := inputs[input]
+	inputs[input], c.accumulated.bytes = nil, c.accumulated.bytes-int(a.memory())
+	return a
+}
+
+// The bounds on the work of a loop in one step. Hierarchies are wide and chains are thin, but a recursion that does not end is both deep and large.
+const (
+	maxIterations  = 1_000_000
+	freeIterations = 100
+	maxDeepRows    = 20_000_000
+	maxDeepBytes   = 256 * limit.MiB
+	// maxWeight keeps the counts of a recursion that branches far from an overflow.
+	maxWeight = 1 << 40
+)
+
+// iterate gives the head of a loop the derived rows, until no more come.
+func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch) error) error {
+	var deepRows, deepBytes int
+	for iteration := 1; ; iteration++ {
+		frontier := c.takeWaiting(end, derivedRows)
+		if frontier == nil {
+			return nil
+		}
+		err := frontier.each(0, c.sizes.Piece, func(b processors.Batch) error {
+			if iteration > freeIterations {
+				deepRows, deepBytes = deepRows+b.Len(), deepBytes+b.Bytes()
+			}
+			isHeavy := slices.ContainsFunc(b.Weights, func(w int64) bool { return max(w, -w) > maxWeight })
+			if iteration > maxIterations || deepRows > maxDeepRows || deepBytes > int(maxDeepBytes) || isHeavy {
+				return errs.New(errs.Limit, "%w", errs.SQL(codes.StatementTooComplex, "a recursion has not ended after %d iterations", iteration).
+					WithHint("If the rows form a cycle, use UNION or a CYCLE clause, or bound the depth."))
+			}
+			return feedHead(derivedRows, b)
+		})
+		if frontier.close(); err != nil {
+			return err
+		}
+	}
+}
+
+// feedLoop is feed for a node of a loop. It keeps what must wait, and leaves the rest in the inputs. It reports whether anything is left to do.
+func (s *stepper) feedLoop(i int, in []processors.Batch) (steps bool, err error) {
+	n, waiting := &s.nodes[i], make([]processors.Batch, len(in))
+	for k := range in {
+		if n.loop == Wire(i) || s.isOutside(n, k) {
+			waiting[k], in[k] = in[k], processors.Batch{}
+		}
+		steps = steps || in[k].Len() > 0
+	}
+	return steps, s.accumulate(i, waiting)
+}
+
+// runLoop takes the changes that wait for a loop, and returns the change of its result that it has not pushed.
+func (s *stepper) runLoop(ctx context.Context, end Wire) (processors.Batch, error) {
+	type outside struct {
+		node, input int
+		rows        *accumulator
+	}
+	head := int(s.headOf(end))
+	changes := []outside{{head, baseRows, s.takeWaiting(end, baseRows)}}
+	for i := head + 1; i < int(end); i++ {
+		for k := 0; k < len(s.nodes[i].inputs) && s.nodes[i].loop == end; k++ {
+			changes = append(changes, outside{i, k, s.takeWaiting(Wire(i), k)})
+		}
+	}
+	changes = slices.DeleteFunc(changes, func(c outside) bool { return c.rows == nil })
+	for _, c := range changes {
+		defer c.rows.close()
+	}
+	feedHead := func(input int, b processors.Batch) error { return s.stepSide(ctx, head, input, b) }
+	for _, sign := range []int64{-1, 1} {
+		for _, c := range changes {
+			if err := c.rows.each(sign, s.sizes.Piece, func(b processors.Batch) error { return s.stepSide(ctx, c.node, c.input, b) }); err != nil {
+				return processors.Batch{}, err
+			}
+		}
+		err := s.iterate(end, feedHead)
+		if err == nil && sign < 0 {
+			err = s.rederive(end, feedHead)
+		}
+		if err != nil {
+			return processors.Batch{}, err
+		}
+	}
+	return s.passResult(ctx, end)
+}
+
+// rederive shows the head of a loop the rows that it has retracted, so that it puts out again those that still have a derivation.
+func (s *stepper) rederive(end Wire, feedHead func(input int, b processors.Batch) error) error {
+	if _, counts := s.nodes[s.headOf(end)].operator.(*op.Derivations); !counts {
+		return nil
+	}
+	gone := s.takeWaiting(end, resultRows)
+	if gone == nil {
+		return nil
+	}
+	defer gone.close()
+	return gone.each(0, s.sizes.Piece, func(b processors.Batch) error {
+		if err := s.accumulate(int(end), []processors.Batch{resultRows: b}); err != nil {
+			return err
+		}
+		return feedHead(resultRows, b)
+	})
+}
+
+// passResult passes on the net change of a loop's result, the retractions first.
+func (s *stepper) passResult(ctx context.Context, end Wire) (processors.Batch, error) {
+	result := s.takeWaiting(end, resultRows)
+	if result == nil {
+		return processors.Batch{}, nil
+	}
+	defer result.close()
+	var kept []processors.Batch
+	defer func() { release(kept) }()
+	for _, sign := range []int64{-1, 1} {
+		err := result.each(sign, s.sizes.Piece, func(b processors.Batch) error {
+			if result.spilled != nil && s.takesPieces(&s.nodes[end]) {
+				return s.push(ctx, int(end), b, &laps{})
+			}
+			kept = append(kept, b.Retain())
+			return nil
+		})
+		if err != nil {
+			return processors.Batch{}, err
+		}
+	}
+	return op.Union{}.Step(ctx, s.to, kept)
+}
+
+// feedEnd is feed for the end of a loop. A fill only inserts, so each row of the head is final.
+func (f *filler) feedEnd(ctx context.Context, end Wire, in []processors.Batch) error {
+	if err := f.accumulate(int(end), []processors.Batch{in[baseRows], in[derivedRows], {}}); err != nil {
+		return err
+	}
+	return f.push(ctx, end, in[resultRows])
+}
+
+// fillLoop runs a loop whose inputs are complete.
+func (f *filler) fillLoop(ctx context.Context, end Wire) error {
+	feedHead := func(input int, b processors.Batch) error {
+		in := make([]processors.Batch, input+1)
+		in[input] = b
+		return f.stepPaced(ctx, f.headOf(end), in)
+	}
+	if base := f.takeWaiting(end, baseRows); base != nil {
+		defer base.close()
+		if err := base.each(0, f.sizes.Piece, func(b processors.Batch) error { return feedHead(baseRows, b) }); err != nil {
+			return err
+		}
+	}
+	return f.iterate(end, feedHead)
+}

@@ -1,0 +1,139 @@
+package op
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// Derivations is the head of a recursive UNION, over rows that are in normal form. It puts out each row once.
+//
+// The first input has the rows of the non-recursive term, and the second the derived rows. A row that loses a derivation is retracted, since
+// its other derivations may depend on itself. Once all that depends on it is gone too, it comes on the third input, and is put out again if a
+// derivation is left.
+type Derivations struct {
+	codec *state.Codec
+	rows  state.Table
+	// words has derivationWords words for each row: its counts in the two inputs, and 1 while it is put out.
+	words []int64
+	store store
+
+	encoded state.Rows
+	ids     []uint32
+}
+
+const (
+	shownWord       = 2
+	derivationWords = 3
+)
+
+// NewDerivations makes a Derivations of rows with a schema.
+func NewDerivations(schema *arrow.Schema) (*Derivations, error) {
+	codec, err := state.NewCodec(schema, 0)
+	d := &Derivations{codec: codec}
+	d.store.of = d
+	return d, err
+}
+
+func (d *Derivations) wordsOf(id uint32) []int64 {
+	return d.words[int(id)*derivationWords:][:derivationWords]
+}
+
+// Step implements processors.Operator.
+func (d *Derivations) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	var out []processors.Batch
+	defer func() { releaseAll(out) }()
+	for input, b := range in {
+		for from := 0; from < b.Len(); from += chunkRows {
+			chunk := b.Slice(from, min(from+chunkRows, b.Len()))
+			out = append(out, d.take(input, chunk))
+			chunk.Release()
+		}
+	}
+	return Union{}.Step(context.Background(), delta.Position{}, out)
+}
+
+func (d *Derivations) take(input int, b processors.Batch) processors.Batch {
+	d.codec.Encode(b.Rows.Columns(), 0, b.Len(), &d.encoded)
+	d.ids = extend(d.ids[:0], b.Len())
+	d.store.fetch(&d.encoded, d.ids)
+	d.rows.Upsert(&d.encoded, d.ids)
+	d.words = extend(d.words, d.rows.IDs()*derivationWords)
+	var out weightedRows
+	for i, id := range d.ids {
+		words, weight := d.wordsOf(id), int64(0)
+		if input < shownWord {
+			weight = b.Weight(i)
+			words[input] += weight
+		}
+		shown := b2i(words[0] > 0 || words[1] > 0 && weight >= 0)
+		if shown != words[shownWord] {
+			out.add(d.encoded.Row(i), shown-words[shownWord])
+			words[shownWord] = shown
+		}
+	}
+	for _, id := range d.ids {
+		if [derivationWords]int64(d.wordsOf(id)) == [derivationWords]int64{} && d.rows.Has(id) {
+			d.rows.Delete(id)
+		}
+	}
+	return out.batch(d.codec)
+}
+
+// Monotone implements processors.Monotone.
+func (d *Derivations) Monotone(int) bool { return true }
+
+// Attach implements Evictor.
+func (d *Derivations) Attach(disk Disk) { d.store.attach(disk) }
+
+// Evict implements Evictor.
+func (d *Derivations) Evict() { d.store.evict() }
+
+func (d *Derivations) table() *state.Table { return &d.rows }
+
+func (d *Derivations) appendGroup(dst []byte, id uint32) []byte {
+	for _, w := range d.wordsOf(id) {
+		dst = binary.AppendVarint(dst, w)
+	}
+	return dst
+}
+
+func (d *Derivations) readGroup(id uint32, r *record) {
+	d.words = extend(d.words, d.rows.IDs()*derivationWords)
+	for i := range derivationWords {
+		d.wordsOf(id)[i] = r.int()
+	}
+}
+
+func (d *Derivations) clearGroups() { d.rows, d.words = state.Table{}, nil }
+
+// Size implements processors.Stateful.
+func (d *Derivations) Size() (int, limit.Bytes) {
+	return d.rows.Len(), limit.Bytes(d.rows.Memory() + int64(cap(d.words))*8)
+}
+
+// Checkpoint implements processors.Stateful.
+func (d *Derivations) Checkpoint(out io.Writer) error {
+	w := state.NewWriter(out)
+	d.rows.Checkpoint(w)
+	state.WriteWords(w, d.words)
+	return w.Close()
+}
+
+// Restore implements processors.Stateful.
+func (d *Derivations) Restore(in io.Reader) error {
+	r := state.NewReader(in)
+	d.rows.Restore(r)
+	d.words = state.ReadWords[int64](r, maxWords)
+	if len(d.words) != d.rows.IDs()*derivationWords {
+		r.Fail("a recursion's rows have no counts")
+	}
+	return r.Close()
+}

@@ -1,0 +1,89 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// checkRecursion refuses a recursive query that a loop must not compute. A loop computes all its rows, whereas a query can stop reading one
+// that has no end.
+func (c *compiler) checkRecursion(b *plan.Binding) error {
+	joins := false
+	visitNodes(b.Recursive, func(n plan.Node) {
+		s, ok := n.(*plan.Scan)
+		joins = joins || ok && s.Relation != clock
+	})
+	switch {
+	case !joins:
+		return unsupported("a recursion whose step reads no relation")
+	case c.stopsEarly:
+		return unsupported("a recursion under LIMIT")
+	case !b.UnionAll && slices.ContainsFunc(b.Cols, func(c plan.Column) bool { return !exact(c.Type) }):
+		return unsupported("a recursive UNION of values that are equal in several spellings")
+	}
+	return nil
+}
+
+// hasUnsortedLimit reports whether a plan may stop reading an input before its end.
+func hasUnsortedLimit(node plan.Node) (found bool) {
+	visitNodes(node, func(n plan.Node) {
+		if l, ok := n.(*plan.Limit); ok {
+			_, order := sortedInput(l.Input)
+			found = found || len(order) == 0
+		}
+	})
+	return found
+}
+
+// recursion compiles a recursive query as a loop.
+func (c *compiler) recursion(b *plan.Binding) (*stream, error) {
+	if err := c.checkRecursion(b); err != nil {
+		return nil, err
+	}
+	base, err := c.term(b.Query, b.Cols)
+	if err != nil {
+		return nil, err
+	}
+	rows := &stream{at: map[int]int{}, types: base.types, schema: base.schema}
+	for i := range b.Cols {
+		rows.at[i] = i
+	}
+	var head processors.Operator = op.Union{}
+	label := "rows of the recursion"
+	if !b.UnionAll {
+		label = "distinct " + label
+		if head, err = op.NewDerivations(base.schema); err != nil {
+			return nil, err
+		}
+	}
+	rows.wire = c.graph.Head(head, label)
+	c.bindings[b] = rows
+	derived, err := c.term(b.Recursive, b.Cols)
+	if err != nil {
+		return nil, err
+	}
+	result, isLinear := *rows, false
+	result.wire, isLinear = c.graph.EndLoop(rows.wire, base.wire, derived.wire, "recursion")
+	if !isLinear || !derived.schema.Equal(base.schema) {
+		return nil, unsupported("a recursion whose step does more than join, filter and compute its rows")
+	}
+	c.bindings[b] = &result
+	return &result, nil
+}
+
+// term compiles one term of a recursive query, with the columns of that query.
+func (c *compiler) term(n plan.Node, cols []plan.Column) (*stream, error) {
+	s, err := c.compile(n, allColumns(n))
+	if err != nil {
+		return nil, err
+	}
+	exprs, names := make([]expr.Expr, len(cols)), make([]string, len(cols))
+	for i, col := range cols {
+		exprs[i], names[i] = retyped(s.column(s.at[i]), col.Type), col.Name
+	}
+	return c.project(s, exprs, names)
+}
