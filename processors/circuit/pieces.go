@@ -97,7 +97,7 @@ func (c *Circuit) FansOut() bool {
 	for i := range c.nodes {
 		multiplied[i] = c.nodes[i].multiplies() || slices.ContainsFunc(c.nodes[i].inputs, func(w Wire) bool { return multiplied[w] })
 		switch c.nodes[i].kind().(type) {
-		case *op.Aggregate, *op.Buckets, *op.Closing:
+		case *op.Aggregate, *op.Buckets, *op.Closing, *op.Folding:
 			multiplied[i] = false
 		}
 	}

@@ -171,7 +171,7 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 	}
 	if n.loop != 0 {
 		steps, err := s.feedLoop(i, in)
-		if err == nil && whole && n.loop == Wire(i) && (!s.accumulated.incomplete || n.comesFirst) {
+		if err == nil && whole && n.loop == Wire(i) && !s.awaitsParts(n) {
 			return s.runLoop(ctx, n.loop)
 		}
 		if err != nil || !steps {
@@ -179,10 +179,16 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 		}
 	}
 	out, err := s.feed(ctx, i, in, whole)
-	if w, waits := n.operator.(op.Waiting); waits && whole && err == nil {
+	if w, waits := n.operator.(op.Waiting); waits && whole && err == nil && !s.awaitsParts(n) {
 		return s.releaseDue(ctx, i, w, out)
 	}
 	return out, err
+}
+
+// awaitsParts reports whether a node computes its output only in the last part of a change. Watermarks move in each part.
+func (s *stepper) awaitsParts(n *node) bool {
+	_, folds := n.operator.(*op.Folding)
+	return (folds || n.loop != 0) && s.accumulated.incomplete && !n.comesFirst
 }
 
 // feed gives a node its input, and returns the output that it has not pushed.
@@ -247,7 +253,7 @@ func (s *stepper) passOn(ctx context.Context, i int, out processors.Batch) error
 	return s.push(ctx, i, out, &laps{})
 }
 
-// releaseDue lets a node do the work that its watermark makes due. first is the output of its input, which it takes over. It returns the
+// releaseDue lets a node do the work that has waited for all its input. first is the output of its input, which it takes over. It returns the
 // output that it has not pushed.
 func (s *stepper) releaseDue(ctx context.Context, i int, w op.Waiting, first processors.Batch) (processors.Batch, error) {
 	n, outputs := &s.nodes[i], []processors.Batch{first}

@@ -139,13 +139,16 @@ func (a *Aggregate) Step(_ context.Context, _ delta.Position, in []processors.Ba
 	if err := a.Load(in); err != nil {
 		return processors.Batch{}, err
 	}
-	out, err := a.emit()
+	defer a.sweepDistinct()
+	return a.emit()
+}
+
+func (a *Aggregate) sweepDistinct() {
 	for _, d := range a.distinct {
 		if d != nil {
 			d.sweep()
 		}
 	}
-	return out, err
 }
 
 // Load implements processors.Loader.
@@ -172,6 +175,7 @@ func (a *Aggregate) Load(in []processors.Batch) error {
 			return err
 		}
 	}
+	a.store.schedule(a.touched)
 	return nil
 }
 

@@ -14,10 +14,11 @@ import (
 // Watermark is how far event time has come before a step of a circuit, and how far after it. The circuit's owner sets it.
 type Watermark struct{ Old, New int64 }
 
-// Waiting is an operator that follows a Watermark. Its Step judges late rows by the old watermark, and leaves the new one to Release.
+// Waiting is an operator with work that must wait for all its input. One that follows a Watermark judges late rows by the old one in Step,
+// and leaves the new one to Release.
 type Waiting interface {
 	processors.Operator
-	// Release follows the last Step of a circuit's step. It does about size bytes of the work that the new watermark makes due, and is
+	// Release follows the last Step of a circuit's step. It does about size bytes of the work that is due, and is
 	// called again for as long as it reports that more is left.
 	Release(ctx context.Context, size int) (out processors.Batch, more bool, err error)
 }
@@ -47,11 +48,7 @@ func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batc
 			defer rows.Release()
 		}
 	}
-	if err := b.Load([]processors.Batch{rows}); err != nil {
-		return processors.Batch{}, err
-	}
-	b.store.schedule(b.touched)
-	return processors.Batch{}, nil
+	return processors.Batch{}, b.Load([]processors.Batch{rows})
 }
 
 // Release implements Waiting.

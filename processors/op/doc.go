@@ -4,6 +4,7 @@
 //	Expand                   no state: any number of rows for each row
 //	Join                     inner, left, right, full, semi and anti; equal keys and a condition
 //	Aggregate                counts, sums, extremes, folds per group; DISTINCT and FILTER
+//	Folding                  an Aggregate that computes a group once for all pieces of a change
 //	Multiplicity             DISTINCT, UNION, INTERSECT, EXCEPT: a function of how often a row occurs in each input
 //	TopK                     the first rows of each group in an order: LIMIT, DISTINCT ON, row_number() <= k
 //	AsOf                     each left row with the next right row of its key in an order

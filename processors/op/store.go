@@ -222,7 +222,7 @@ func (c *store) shrink() {
 	}
 	key, b := slices.Clone(c.of.table().Key(0)), c.of.appendGroup(nil, 0)
 	c.clear()
-	c.install(key, b)
+	c.schedule([]uint32{c.install(key, b)})
 }
 
 func (c *store) clear() {

@@ -126,12 +126,18 @@ func (g *grouping) wire(a *op.Aggregate, label string) (s *stream, err error) {
 	case g.c.derived.closes(g.node):
 		operator, err = g.c.closing(g.node, a)
 		label += onClose
+	case g.c.derived.keepsOrder && slices.ContainsFunc(g.calls, readsWholeGroup):
+		operator = op.NewFolding(a)
 	case t.closer != nil && !g.c.derived.streams && hasReleasedWindow(g.node): // its streams are in the checkpoint, although it closes nothing
 		_, line := windowKey(g.node, isWatermarked)
 		t.closer.follow(line)
 	}
 	s.wire = g.c.graph.Add(operator, label, g.in.wire)
 	return s, err
+}
+
+func readsWholeGroup(c op.Call) bool {
+	return c.Kind == op.Fold && c.Ranked == nil && c.Elements == nil
 }
 
 // finish computes the plan's columns: groups (null when not in the set), calls, and the grouping mask.

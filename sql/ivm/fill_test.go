@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -46,6 +47,6 @@ func refill(t *testing.T, p, old *Program, inherit bool, rows func(delta.Relatio
 		return nil
 	})
 	if err != nil || got.String() != want.String() {
-		t.Fatalf("filled: %v\n%v\nwant\n%v\n%s", err, got, want, Explain(p))
+		t.Fatalf("filled: %v\n%v\nwant\n%v\n%s%s", err, got, want, Explain(p), errs.StackOf(err))
 	}
 }

@@ -162,6 +162,9 @@ func (c *compiler) sortedSide(n plan.Node, kept map[int]bool, keys []expr.Expr, 
 	return c.sorted(s, places, order, sortedColumns(kept))
 }
 
+// OneGroup is in a Program.Reason after each part that is computed from all its rows for each change.
+const OneGroup = " (all rows are one group)"
+
 // regroup wires out to a Regroup, and notes for the view's class what is recomputed by whole groups.
 func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *subplan, wires ...circuit.Wire) error {
 	r, err := op.NewRegroup(spec)
@@ -175,7 +178,7 @@ func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *sub
 	if spec.Margin == op.WholeGroup {
 		label = "recompute affected groups"
 		if len(spec.Inputs[0].Keys) == 0 {
-			what += " (all rows are one group)"
+			what += OneGroup
 		}
 		if !slices.Contains(c.regrouped, what) {
 			c.regrouped = append(c.regrouped, what)

@@ -30,6 +30,10 @@ var orderedQueries = map[string][]string{
 		"with recursive x (n) as (select 1 union select n + g from x, generate_series(1, 2) g where n in (select v from l where id % 5 = 0)) select * from x a, x b where a.n < b.n",
 		"with recursive x (k, n) as (select k, v from l where id % 6 = 0 union select m.k, m.n from x join (select k, count(*)::int % 5 n, min(v) v from r group by k) m on m.v = x.n) table x",
 	},
+	"fold": {
+		"select v, string_agg(k, ',' order by id), count(distinct k), max(f) from l group by v",
+		"select array_agg(id order by ts, id), mode() within group (order by v) from l",
+	},
 	"by rank": {
 		"select percentile_cont(0.5) within group (order by f), percentile_disc(0.9) within group (order by k desc) from l",
 		"select b, percentile_cont(array[0, 0.25, null, 1]) within group (order by v desc), percentile_cont(0.3) within group (order by iv) from l group by b",

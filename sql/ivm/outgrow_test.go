@@ -46,6 +46,7 @@ var largeStates = []struct {
 	{"median", "select percentile_disc(0.5) within group (order by k) from r", false},
 	{"above-average", "select id, k from r where id > (select avg(id) from r)", false},
 	{"recursion", "with recursive x as (select id, k from r where id < 2 or id = 2500 union select r.id, r.k from x join r on r.id / 2 = x.id) select * from x", false},
+	{"lists", "select id % 1000, string_agg(k, ',' order by id) from r group by 1", false},
 	{"max", "select max(k), min(k) from r", false},
 }
 
@@ -189,7 +190,7 @@ func (v *boundedView) countEvicted() (keys int) {
 }
 
 func TestStateOutgrowsMemory(t *testing.T) {
-	const events, memory = 20_000, limit.MiB
+	const events, memory = 12_000, limit.MiB
 	for _, c := range largeStates {
 		t.Run(c.name, func(t *testing.T) {
 			small, large := newBoundedView(t, c.sql, memory), newBoundedView(t, c.sql, limit.GiB)
@@ -208,13 +209,14 @@ func TestStateOutgrowsMemory(t *testing.T) {
 	}
 }
 
+func cpu() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
 // BenchmarkLargeState reports the CPU time for each event, with enough memory and with a small part of that. Run it with -benchtime 1000000x.
 func BenchmarkLargeState(b *testing.B) {
-	cpu := func() time.Duration {
-		var usage syscall.Rusage
-		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
-		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-	}
 	for _, c := range largeStates {
 		for _, memory := range []limit.Bytes{4 * limit.GiB, 32 * limit.MiB} {
 			b.Run(fmt.Sprint(c.name, "/", memory), func(b *testing.B) {

@@ -3,6 +3,7 @@ package schemachange
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -33,7 +34,8 @@ func (s *Changer) ExplainView(ctx context.Context, c *plan.CreateRelation) (stri
 	return ivm.ExplainNew(p), nil
 }
 
-// WarnOfUnboundedState sends a warning for each part of a new materialized view whose state grows without bound.
+// WarnOfUnboundedState sends a warning for each part of a new materialized view whose state grows without bound,
+// and if the cost of a change does.
 func (s *Changer) WarnOfUnboundedState(ctx context.Context, c *plan.CreateRelation) {
 	p, err := s.compileNewView(ctx, c)
 	if err != nil {
@@ -41,6 +43,9 @@ func (s *Changer) WarnOfUnboundedState(ctx context.Context, c *plan.CreateRelati
 	}
 	if v := c.Relation; p.AppendOnly && p.Interleaved && !v.Final && slices.ContainsFunc(s.snapshot().WithSources(v), func(r *catalog.Relation) bool { return r.Events != nil }) {
 		s.warn(codes.Warning, "materialized view %q may emit the events of a key in another order than that of their revisions", v.Name)
+	}
+	if p.Class == ivm.Recompute || strings.Contains(p.Reason, ivm.OneGroup) {
+		s.warn(codes.Warning, "each change under materialized view %q costs all its rows, because of %s", c.Relation.Name, p.Reason)
 	}
 	for _, warning := range p.Unbounded {
 		if warning == p.NotFinal {

@@ -1,0 +1,75 @@
+package op
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// Folding is an Aggregate whose results cost their whole groups. It computes each group once, after the last piece of a change.
+type Folding struct {
+	*Aggregate
+	// isStale marks the groups that have changed since they were put out. They are due at the time 0.
+	isStale []bool
+	stale   *timers
+}
+
+// NewFolding makes a Folding of an Aggregate that has not stepped.
+func NewFolding(a *Aggregate) *Folding {
+	f := &Folding{Aggregate: a}
+	a.store.of = f
+	f.stale = a.store.addTimers(timers{ofGroup: func(g uint32) int64 {
+		if int(g) < len(f.isStale) && f.isStale[g] {
+			return 0
+		}
+		return Never
+	}})
+	return f
+}
+
+func (f *Folding) mark(g uint32, isStale bool) {
+	f.isStale = state.Extend(f.isStale, int(g)+1)
+	f.isStale[g] = isStale
+}
+
+// Step implements processors.Operator.
+func (f *Folding) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	err := f.Load(in)
+	for _, g := range f.touched {
+		f.mark(g, true)
+	}
+	f.store.schedule(f.touched)
+	f.sweepDistinct()
+	return processors.Batch{}, err
+}
+
+// Release implements Waiting.
+func (f *Folding) Release(_ context.Context, size int) (out processors.Batch, more bool, err error) {
+	groups, _, more := f.stale.first(1, size)
+	f.touched = slices.Clone(groups)
+	if len(groups) > 0 {
+		out, err = f.emit()
+	}
+	for _, g := range groups {
+		f.mark(g, false)
+	}
+	f.store.schedule(groups)
+	return out, more, err
+}
+
+func (f *Folding) appendGroup(dst []byte, g uint32) []byte {
+	return append(f.Aggregate.appendGroup(dst, g), byte(b2i(f.stale.ofGroup(g) == 0)))
+}
+
+func (f *Folding) readGroup(g uint32, r *record) {
+	f.Aggregate.readGroup(g, r)
+	f.mark(g, r.next(1)[0] == 1)
+}
+
+func (f *Folding) clearGroups() {
+	f.Aggregate.clearGroups()
+	f.isStale = nil
+}

@@ -1,0 +1,58 @@
+package ivm
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// costQueries has a query for each row of docs/reference/view-costs.md, except those of final views. A new last row changes few results.
+var costQueries = [][2]string{
+	{"expand", "select id, g from r, generate_series(1, 2) g"},
+	{"join", "select a.id, b.v from r a join r b on a.id = b.id + 1"},
+	{"aggregate", "select id % 100, sum(v), max(id) from r group by 1"},
+	{"percentile", "select percentile_cont(0.5) within group (order by id) from r"},
+	{"fold", "select length(string_agg(k, ',' order by id)) from r"},
+	{"comparison", "select id from r where id > (select avg(id) from r)"},
+	{"other-subquery", "select id from r where id = (select max(id) from r) % 7 + v"},
+	{"top", "select id from r order by id desc limit 10"},
+	{"rows-frame", "select id, lag(k) over (order by id) from r"},
+	{"range-frame", "select id, sum(v) over (order by id range 5 preceding) from r"},
+	{"as-of", "select a.id, x.id from r a left join lateral (select id from r b where b.v = a.v and b.ts < a.ts order by b.ts desc limit 1) x on true"},
+	{"running-total", "select id, sum(v) over (partition by id % 2 order by id) from r"},
+	{"row-number", "select id, row_number() over (order by id) from r"},
+	{"other-window", "select id, ntile(2) over (order by id) from r"},
+	{"pattern", "select * from r match_recognize (order by id measures b.id as id pattern (a b) define b as id % 9 = 0)"},
+	{"recursion", "with recursive x as (select id from r where id = 1 union select r.id from x join r on r.id / 4 = x.id) select * from x"},
+	{"lateral", "select a.id, (select count(*) from r b where b.id / 10 = a.id / 10 and b.id < a.id) from r a"},
+}
+
+// BenchmarkOneChange reports the CPU time for one new row, at two sizes.
+func BenchmarkOneChange(b *testing.B) {
+	start := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, c := range costQueries {
+		for _, size := range []int64{10_000, 100_000} {
+			b.Run(fmt.Sprint(c[0], "/", size), func(b *testing.B) {
+				v, id := newBoundedView(b, c[1], 4*limit.GiB), int64(0)
+				add := func(count int64) {
+					rows := make([]row.Row, count)
+					for i := range rows {
+						id++
+						rows[i] = eventAt(id, start.Add(time.Duration(id)*time.Millisecond))
+					}
+					v.step(start, rows, 1, tableR)
+				}
+				add(size)
+				add(1)
+				before := cpu()
+				for b.Loop() {
+					add(1)
+				}
+				b.ReportMetric(float64(cpu()-before)/float64(b.N), "cpu-ns/change")
+			})
+		}
+	}
+}
