@@ -119,7 +119,8 @@ func (l *ledger) commit(ctx context.Context, through log.Log, out *output, made 
 	if err != nil {
 		return err
 	}
-	ticket, err := through.Submit(ctx, log.Append{Batches: batches})
+	// Progress without records lets history go, which a full disk needs most.
+	ticket, err := through.Submit(ctx, log.Append{Batches: batches, Reserve: len(batches) == 1})
 	if err != nil {
 		return err
 	}

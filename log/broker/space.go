@@ -62,7 +62,7 @@ func (s *space) look() {
 	var e *errs.Error
 	if free < reserve {
 		e = errs.New(errs.Unavailable, "the disk is full: %v are free, and %v are reserved for the stores", free, reserve).
-			WithHint("Free space on the volume of %s, or DROP or TRUNCATE a table; no restart is needed.", s.opts.Dir)
+			WithHint("Free space on the volume of %s, DROP or TRUNCATE a table, or shorten a retention; no restart is needed.", s.opts.Dir)
 		e.State = codes.DiskFull
 	}
 	if before := s.short.Swap(e); (before == nil) != (e == nil) && s.changed != nil {
@@ -84,8 +84,10 @@ func roomError(dir, format string, err error) *errs.Error {
 		return errs.New(errs.Unavailable, "out of file descriptors: "+format, err).
 			WithHint("Raise the limit (ulimit -n) or close other files; no restart is needed.")
 	}
-	return errs.New(errs.Unavailable, "the disk is full: "+format, err).
+	e := errs.New(errs.Unavailable, "the disk is full: "+format, err).
 		WithHint("Free space on the volume of %s; no restart is needed.", dir)
+	e.State = codes.DiskFull
+	return e
 }
 
 // reserve is a fiftieth of the disk, at least 64 MiB and at most 1 GiB.

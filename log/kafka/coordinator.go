@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"sync"
 	"time"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -228,7 +230,7 @@ func (c *coordinator) expect() (group.Token, chan any) {
 func (c *coordinator) commit(ctx context.Context, in group.Commit) []group.Code {
 	topic, err := internalTopic(ctx, c.log, c.catalog, log.OffsetsTopic)
 	if err != nil {
-		return everywhere(len(in.Offsets), group.Code(kerr.CoordinatorNotAvailable.Code))
+		return everywhere(len(in.Offsets), commitCode(err))
 	}
 	reply, store, ticket, err := c.submit(ctx, topic, in)
 	if ticket == nil && err == nil {
@@ -239,7 +241,7 @@ func (c *coordinator) commit(ctx context.Context, in group.Commit) []group.Code 
 	}
 	done := group.Stored{Store: store}
 	if err != nil {
-		done.Code = group.Code(kerr.CoordinatorNotAvailable.Code)
+		done.Code = commitCode(err)
 	} else {
 		done.At = ticket.Offsets[0]
 	}
@@ -247,6 +249,14 @@ func (c *coordinator) commit(ctx context.Context, in group.Commit) []group.Code 
 	defer c.mu.Unlock()
 	c.deliver(c.mu.machine.Step(c.clock.Now(), done))
 	return (<-reply).(group.CommitReply).Codes
+}
+
+// commitCode is the code of a commit that could not be stored. Its answer has no message, so only the code can name a full disk.
+func commitCode(err error) group.Code {
+	if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.DiskFull {
+		return group.Code(kerr.KafkaStorageError.Code)
+	}
+	return group.Code(kerr.CoordinatorNotAvailable.Code)
 }
 
 // submit steps the machine and hands its records to the log under the same lock: the order of the records is the order of
@@ -305,7 +315,7 @@ func (c *coordinator) submitTombstones(ctx context.Context, topic log.Topic, nam
 	if err != nil {
 		return nil, nil, err
 	}
-	ticket, err := c.log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}})
+	ticket, err := c.log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}, Reserve: true})
 	return gone, ticket, err
 }
 

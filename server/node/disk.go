@@ -211,7 +211,7 @@ func (d *disk) alarms(v httpapi.Viewer, raise func(severity, message, hint strin
 		raise("error", fmt.Sprintf("the log is damaged in partition %d of topic %q: %v", one.Partition, one.Topic, one.Err), d.remedy(broker.Remedy))
 	}
 	if d.Room() < 0 {
-		raise("error", "the disk is full: writes are refused", "Free some space, or DROP or TRUNCATE a table; no restart is needed.")
+		raise("error", "the disk is full: writes are refused", "Free some space, DROP or TRUNCATE a table, or shorten a retention; no restart is needed.")
 	}
 }
 

@@ -329,12 +329,16 @@ func (n *Node) openSQL() (err error) {
 	return nil
 }
 
-func (n *Node) markTime(ctx context.Context) error {
+func (n *Node) markTime(ctx context.Context, freesSpace bool) error {
 	t, key := n.term(), "tick"
 	if log.Recovering(t.ready) != nil {
 		key = catalog.WaitKey
 	}
-	_, err := t.database.MarkTime(ctx, key)
+	mark := t.database.MarkTime
+	if freesSpace {
+		mark = t.database.MarkTimeInReserve
+	}
+	_, err := mark(ctx, key)
 	return err
 }
 

@@ -119,14 +119,14 @@ func (p *purger) awaitRestored(ctx context.Context) error {
 
 // round purges each part of the erasures that it has yet to complete.
 func (p *purger) round(ctx context.Context, all []*catalog.Erasure) error {
-	_ = p.markTime(ctx) // also if the round fails at once: an append lets publications store their places
+	_ = p.markTime(ctx, false) // also if the round fails at once: an append lets publications store their places
 	ctx, stop := context.WithCancel(ctx)
 	var ticking sync.WaitGroup
 	defer ticking.Wait()
 	defer stop()
 	ticking.Go(func() { // only an append replaces the newest version, which holds old files, and makes the journal begin a file
 		for clock.Sleep(ctx, purgeEvery) {
-			_ = p.markTime(ctx) // a follower gets the leader's cuts
+			_ = p.markTime(ctx, false) // a follower gets the leader's cuts
 		}
 	})
 	journal := func(ctx context.Context, _ []*catalog.Erasure) error { return p.Log.(purgeableLog).PurgeJournal(ctx) }

@@ -22,7 +22,7 @@ func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[d
 	var opened Node // for its closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
 	o := runner.Options{Replicated: n.Runner.Replicated(), FS: n.dir.fs, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: newCatalog(), LargeTick: n.config.Spill.Tick,
-		Versions: &views.Latest[*version.Version]{}, Spill: n.spill, Codec: n.codec, Compile: n.compile, Memory: n.config.budget().views, MarkTime: func(context.Context) error { return nil }}
+		Versions: &views.Latest[*version.Version]{}, Spill: n.spill, Codec: n.codec, Compile: n.compile, Memory: n.config.budget().views, MarkTime: func(context.Context, bool) error { return nil }}
 	for name, store := range map[string]**heap.Store{"tables": &o.Tables, "views": &o.Views} {
 		if *store, err = heap.Open(heap.Options{FS: n.dir.fs, Dir: filepath.Join(dir, name), Spill: n.spill, Fatal: n.fatal}); err != nil {
 			return nil, err

@@ -39,6 +39,8 @@ type definer struct {
 	doomed []delta.RelationID
 	// retargeting is set while routines get the new OID of a row type, which does not change what they do.
 	retargeting bool
+	// emptying is set while tables get empty successors, over which their views are computed again.
+	emptying bool
 }
 
 // define starts the records of a statement about single objects, shared or temporary.
@@ -120,6 +122,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.keepsRoutines(r); err != nil {
 			return err
 		}
+		d.noteSpace(r)
 		r.Version = d.s.snapshot().Version(r.ID) + 1
 		next, err := d.s.snapshot().With(r)
 		if err != nil {

@@ -20,7 +20,6 @@ func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
 	if err != nil {
 		return err
 	}
-	s.session.Tx().UseReserve()
 	for _, name := range st.Missing {
 		s.notice(codes.SuccessfulCompletion, "%s %q does not exist, skipping", strings.ToLower(st.What), name)
 	}
@@ -152,7 +151,6 @@ func (d *definer) dropRelation(ctx context.Context, rel *catalog.Relation) error
 	if _, ok := s.snapshot().ByID(rel.ID); !ok {
 		return nil // gone with another one
 	}
-	s.session.Tx().UseReserve()
 	if err := d.keepsSubscriptions(rel); err != nil {
 		return err
 	}

@@ -2,13 +2,65 @@ package schemachange
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
 )
+
+// noteSpace tells the transaction what a record does to the disk. That decides whether it can commit while the disk is full, whichever
+// statement has made the record.
+func (d *definer) noteSpace(r *catalog.Record) {
+	old, _ := d.s.snapshot().ByID(r.ID)
+	switch tx := d.s.session.Tx(); {
+	case r.Dropped, r.Topic != nil && d.changesTopic(r.Topic):
+		tx.UseReserve()
+	case r.Relation == nil:
+	case fillsStore(old, r.Relation) && !d.emptying:
+		tx.NeedSpace()
+	case old != nil && keepsLess(old, r.Relation):
+		tx.UseReserve()
+	}
+}
+
+// changesTopic reports whether a record drops a topic, or gives it other settings. Many of them decide what the topic keeps.
+func (d *definer) changesTopic(next *log.TopicRecord) bool {
+	id, _ := catalog.ParseTopicID(next.ID) // no topic has the zero id
+	old, exists := d.s.db.o.Log.TopicByID(id)
+	return next.Dropped || exists && !maps.Equal(old.Config, next.Config)
+}
+
+// fillsStore reports whether a definition computes a view or an index from stored rows. old is nil for a new relation.
+func fillsStore(old, next *catalog.Relation) bool {
+	if old == nil {
+		return next.Kind == catalog.MaterializedView || next.Starts != nil
+	}
+	return next.Kind == catalog.MaterializedView && !next.SameRows(old) || hasOtherIndex(next, old)
+}
+
+// keepsLess reports whether a definition has a shorter retention, or lacks an index or a column.
+func keepsLess(old, next *catalog.Relation) bool {
+	if next.Retention > 0 && (old.Retention == 0 || next.Retention < old.Retention) {
+		return true
+	}
+	for i := range min(len(old.Columns), len(next.Columns)) {
+		if next.Columns[i].Dropped && !old.Columns[i].Dropped {
+			return true
+		}
+	}
+	return hasOtherIndex(old, next)
+}
+
+// hasOtherIndex reports whether a definition has an index that another lacks.
+func hasOtherIndex(rel, other *catalog.Relation) bool {
+	return slices.ContainsFunc(rel.Indexes, func(x catalog.Index) bool {
+		return !slices.ContainsFunc(other.Indexes, func(y catalog.Index) bool { return x.ID == y.ID })
+	})
+}
 
 // ReplaceByEmpty is TRUNCATE that writes no records: each table gets an empty successor over a new topic of the same name, so its space is freed as
 // by DROP TABLE.
@@ -17,6 +69,7 @@ func (s *Changer) ReplaceByEmpty(ctx context.Context, tables []*catalog.Relation
 	if err != nil {
 		return err
 	}
+	d.emptying = true
 	for _, rel := range tables {
 		if err := d.freeze(rel.ID); err != nil {
 			return err
@@ -35,7 +88,6 @@ func (s *Changer) ReplaceByEmpty(ctx context.Context, tables []*catalog.Relation
 		}
 		s.warn(codes.Warning, "the disk has no room to delete the rows of %q one by one: its topic %q begins again at offset 0, without deletes", old.Name, old.TopicName)
 	}
-	s.session.Tx().UseReserve()
 	return nil
 }
 

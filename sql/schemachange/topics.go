@@ -113,7 +113,6 @@ func (s *Changer) AlterTopic(ctx context.Context, topic log.Topic, change func(*
 	record := &log.TopicRecord{ID: t.ID.String(), Name: t.Name, Partitions: t.Partitions, Config: t.Config}
 	next := clone(rel)
 	followTopic(next, t.Config)
-	s.session.Tx().UseReserve() // a shorter retention frees space
 	if err := def.add(&catalog.Record{ID: rel.ID, Relation: next, Topic: record}); err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ func (d *Database) Start(ctx context.Context) error {
 	if err := s.changer.UpgradeIndexes(ctx); err != nil {
 		return err
 	}
-	ticket, err := d.MarkTime(ctx, "start")
+	ticket, err := d.MarkTimeInReserve(ctx, "start") // a server on a full disk must start, for a DROP
 	if err == nil {
 		err = ticket.Wait(ctx)
 	}
@@ -62,6 +62,15 @@ func (d *Database) Start(ctx context.Context) error {
 
 // MarkTime submits an event with the time to catalog.TimeTopic.
 func (d *Database) MarkTime(ctx context.Context, key string) (*log.Ticket, error) {
+	return d.markTime(ctx, key, false)
+}
+
+// MarkTimeInReserve is MarkTime for an event that leads to free space. A full disk does not refuse it.
+func (d *Database) MarkTimeInReserve(ctx context.Context, key string) (*log.Ticket, error) {
+	return d.markTime(ctx, key, true)
+}
+
+func (d *Database) markTime(ctx context.Context, key string, reserve bool) (*log.Ticket, error) {
 	t, _ := d.o.Log.Topic(catalog.TimeTopic)
 	now := d.o.Clock.Now()
 	var b record.Builder
@@ -70,6 +79,5 @@ func (d *Database) MarkTime(ctx context.Context, key string) (*log.Ticket, error
 	if err != nil {
 		return nil, err
 	}
-	return d.o.Log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: t.ID}, Batch: batch}},
-		Reserve: key == "start"}) // a server on a full disk must start, for a DROP
+	return d.o.Log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: t.ID}, Batch: batch}}, Reserve: reserve})
 }

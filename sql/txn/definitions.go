@@ -125,11 +125,16 @@ func (tx *Tx) stampDefinitions(at log.Position) {
 	}
 }
 
-// UseReserve notes that the transaction frees space. Unless it also writes rows, it can commit on a full disk.
+// UseReserve notes that the transaction frees space. Unless it also writes rows or needs space, it can commit on a full disk.
 func (tx *Tx) UseReserve() { tx.reserve = true }
 
+// NeedSpace notes that the stores write much for the transaction's definitions. On a full disk its commit would block all later ones.
+func (tx *Tx) NeedSpace() { tx.needsSpace = true }
+
 // UsesReserve reports whether the commit is let through on a full disk.
-func (tx *Tx) UsesReserve() bool { return tx.reserve && tx.Count() == 0 && len(tx.records) > 0 }
+func (tx *Tx) UsesReserve() bool {
+	return tx.reserve && !tx.needsSpace && tx.Count() == 0 && len(tx.records) > 0
+}
 
 // Records are the catalog records noted so far.
 func (tx *Tx) Records() []*catalog.Record { return tx.records }

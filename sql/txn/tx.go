@@ -45,6 +45,7 @@ type Tx struct {
 	columns    *columnLoad   // if it is not nil, there are no changes
 	temporary  bool          // some are of temporary tables: those go to no disk but their own
 	reserve    bool          // see UseReserve
+	needsSpace bool          // see NeedSpace
 	early      bool          // the commit does not wait for the heap
 	bases      []*log.Ticket // see buildsOn
 	broken     error         // of the disk: it cannot go on

@@ -76,10 +76,16 @@ func (c *source) beat(ctx context.Context) {
 	case c.o.term.Load() != nil:
 		c.cuts.wanted = c.cuts.wanted || time.Since(c.cuts.applied) >= idleCutEvery || c.idle(now) && (s.needsEmptyTick(now) || len(c.expirable(now)) > 0)
 	case c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End():
-	case c.idle(now) && s.needsEmptyTick(now), (c.idle(now) || c.time.wasHeld) && !s.holdsExpiry() && len(c.expirations(now)) > 0:
-		c.time.expired = time.Time{}
-		_ = c.o.MarkTime(ctx) // a log that refuses appends has reported why, and the next beat tries again
+	case (c.idle(now) || c.time.wasHeld) && !s.holdsExpiry() && len(c.expirations(now)) > 0:
+		c.markTime(ctx, true)
+	case c.idle(now) && s.needsEmptyTick(now):
+		c.markTime(ctx, false)
 	}
+}
+
+func (c *source) markTime(ctx context.Context, freesSpace bool) {
+	c.time.expired = time.Time{}
+	_ = c.o.MarkTime(ctx, freesSpace) // a log that refuses appends has reported why, and the next beat tries again
 }
 
 // idle reports whether the log's time has stood still for a beat.

@@ -52,7 +52,8 @@ type Options struct {
 	Shard log.Shard
 	Split log.Split
 	// MarkTime submits an event that carries the time into a log that is not Replicated, and does not wait for it; nil: another node writes the log.
-	MarkTime func(context.Context) error
+	// An event that frees space is appended on a full disk too.
+	MarkTime func(ctx context.Context, freesSpace bool) error
 
 	// Applied is told the Position of the tables' heap after each tick.
 	Applied func(log.Position)
