@@ -126,7 +126,7 @@ func (n *Node) openTerm() *term {
 		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
 	o := session.Options{Log: t.log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
-		HistoryHolds: n.historyHolds,
+		HistoryHolds: n.historyHolds, HistoryStart: n.Runner.HistoryStart,
 		StageIndex: func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex {
 			return n.Runner.StageIndex(rel, x)
 		},

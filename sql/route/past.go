@@ -38,13 +38,24 @@ const longestTick = time.Second
 
 // Moment reads a time in the session's zone, or a Position. name is the setting or function that was given it.
 func (s *Reader) Moment(ctx context.Context, name, text string) (log.Position, error) {
+	return s.momentSince(ctx, name, text, time.Time{})
+}
+
+// momentSince is Moment that fails with 72000 for a moment before start, unless that is zero.
+func (s *Reader) momentSince(ctx context.Context, name, text string, start time.Time) (log.Position, error) {
 	position, _, _ := strings.Cut(text, "~") // a subscriber's token may have a mark after its Position
 	if p, err := delta.ParsePosition(position); err == nil {
 		reached, err := version.Reached(ctx, s.o.Log, p)
 		if err == nil && !reached {
 			err = errs.SQL(codes.InvalidParameterValue, "%s: position %s is in the future", name, text)
 		}
-		return p, cmp.Or(err, version.RefuseUndone(s.o.Log, p))
+		if err = cmp.Or(err, version.RefuseUndone(s.o.Log, p)); err != nil || start.IsZero() {
+			return p, err
+		}
+		if first, err := s.o.Log.PositionAt(start); err == nil && p.Less(first) { // without an answer, the stores decide
+			return p, s.beforeHistory(start)
+		}
+		return p, nil
 	}
 	format := s.session.Format()
 	format.Now = s.o.Clock.Now().UnixMicro()
@@ -56,6 +67,9 @@ func (s *Reader) Moment(ctx context.Context, name, text string) (log.Position, e
 	at := time.UnixMicro(v.Int())
 	if at.After(s.o.Clock.Now().Add(time.Second)) {
 		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "%s: %s is in the future", name, text)
+	}
+	if !start.IsZero() && at.Before(start) {
+		return log.Position{}, s.beforeHistory(start)
 	}
 	end := s.o.Log.End()
 	p, err := s.o.Log.PositionAt(at)
@@ -72,7 +86,11 @@ func (s *Reader) Moment(ctx context.Context, name, text string) (log.Position, e
 
 // past gives the version that a statement reads in the past.
 func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
-	at, err := s.Moment(ctx, "miracledb.as_of", s.session.Modes().AsOf)
+	var start time.Time
+	if s.o.HistoryStart != nil {
+		start = s.o.HistoryStart()
+	}
+	at, err := s.momentSince(ctx, "miracledb.as_of", s.session.Modes().AsOf, start)
 	if err != nil {
 		return nil, err
 	}
@@ -180,8 +198,6 @@ func (s *Reader) tooEarly(at log.Position, cause error) error {
 	if !errs.Is(cause, errs.NotFound) {
 		return cause
 	}
-	e := errs.SQL(snapshotTooOld, "the past is not kept as far back as miracledb.as_of = %q", s.session.Modes().AsOf).
-		WithHint("Restore a backup to read older data. The server's --history sets how much is kept.")
 	floor := s.o.Tables.UndoFloor()
 	if f := s.o.Views.UndoFloor(); floor.Less(f) {
 		floor = f
@@ -189,10 +205,18 @@ func (s *Reader) tooEarly(at log.Position, cause error) error {
 	if floor.Less(at) {
 		floor = at
 	}
-	if t, ok := s.TimeOf(floor); ok {
-		return e.WithDetail("The earliest is %s.", t.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
+	earliest, _ := s.TimeOf(floor)
+	return s.beforeHistory(earliest)
+}
+
+// beforeHistory is the error of a moment before the earliest that can be read, which is zero if it is unknown.
+func (s *Reader) beforeHistory(earliest time.Time) error {
+	e := errs.SQL(snapshotTooOld, "the past is not kept as far back as miracledb.as_of = %q", s.session.Modes().AsOf).
+		WithHint("Restore a backup to read older data. The server's --history sets how much is kept.")
+	if earliest.IsZero() {
+		return e
 	}
-	return e
+	return e.WithDetail("The earliest is %s.", earliest.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
 }
 
 // TimeOf is when the first append after a Position was made.

@@ -49,6 +49,8 @@ type Options struct {
 	ViewQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
 	// MergedQuery returns the query of a view with two stages over the scans of its parts.
 	MergedQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
+	// HistoryStart returns the oldest moment that miracledb.as_of may name; zero: any that the stores have. It may be nil.
+	HistoryStart func() time.Time
 	// Frozen says that the log never grows.
 	Frozen bool
 	// QueryMemory is what the row executor holds for one statement before it uses Spill.

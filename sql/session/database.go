@@ -60,6 +60,8 @@ type Options struct {
 	Storage func() []pgcatalog.Stored
 	// HistoryHolds lists who still needs history. It may be nil.
 	HistoryHolds func() []pgcatalog.HistoryHold
+	// HistoryStart returns the oldest moment that miracledb.as_of may name; zero: any that the stores have. It may be nil.
+	HistoryStart func() time.Time
 	// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 	Filling func() (relation, index delta.RelationID, rows, done int64, ok bool)
 	// StageIndex begins the entries of a table's new index. rel is the definition that has the index. It may be nil.
@@ -149,7 +151,7 @@ func New(o Options) *Database {
 	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
 		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
 		QueryMemory: o.QueryMemory, Spill: o.Spill, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,
-		MergedQuery: schemachange.MergedQuery, Frozen: o.Frozen, AwaitStores: d.awaitStores})
+		MergedQuery: schemachange.MergedQuery, Frozen: o.Frozen, AwaitStores: d.awaitStores, HistoryStart: o.HistoryStart})
 	d.statistics.reset(pgcatalog.StatementKey{}, d.started)
 	d.mu.sessions = map[int32]*Session{}
 	d.everybody.store = access.NewStore(o.Log)

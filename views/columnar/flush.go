@@ -446,7 +446,17 @@ func (s *Store) install(jobs []*job, m *manifest, old []*counted) {
 		c.obsolete.Store(true)
 		c.release()
 	}
+	if slices.ContainsFunc(jobs, (*job).dropsExpired) {
+		s.retired.Add(1)
+	}
 }
+
+func (j *job) dropsExpired() bool {
+	return !j.r.keyed && slices.ContainsFunc(j.sources, func(c source) bool { return c.living() < c.rows })
+}
+
+// Retired counts the flushes that have replaced files with expired rows. Such a file stays until every earlier Snapshot is closed.
+func (s *Store) Retired() uint64 { return s.retired.Load() }
 
 // installRelation gives the files that the manifest names no more. Rows that died since the cut are marked where they
 // stand now.

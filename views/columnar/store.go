@@ -82,7 +82,8 @@ func (o *Options) defaults() {
 
 // Store is an open column store. One goroutine calls Apply; everything else may be called from any.
 type Store struct {
-	damage atomic.Pointer[error] // see Damage
+	damage  atomic.Pointer[error] // see Damage
+	retired atomic.Uint64         // see Retired
 
 	opts Options
 	fs   vfs.FS

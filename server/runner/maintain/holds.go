@@ -7,7 +7,9 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // These are the names among the holders of history. The log stores the pin of the views under its name.
@@ -20,25 +22,41 @@ const (
 type past struct {
 	mu struct {
 		sync.Mutex
-		// replay is where the next start begins. marks say which Position was current when.
-		replay log.Position
-		marks  []mark
+		// replay is where the next start begins, and window was current when --history begins.
+		replay, window log.Position
 	}
 }
 
-type mark struct {
-	at  time.Time
-	pos log.Position
+// HistoryStart returns the oldest moment that --history covers. It is zero while nothing expires by age.
+func (r *Views) HistoryStart() time.Time {
+	o := r.o
+	now := o.Clock.Now()
+	if o.Frozen || (catalog.Timing{Retention: o.Window}).Reprieved(o.Log.History().Reprieve(), now) {
+		return time.Time{}
+	}
+	return now.Add(-o.Window)
 }
 
-// note adds a mark, and forgets those that are not needed for a window of time.
-func (p *past) note(now time.Time, pos log.Position, window time.Duration) {
+// moveWindow gives up the undo records from before a moment. The log knows the times of appends, so a restart does not shorten the history.
+func (c *source) moveWindow(start time.Time) {
+	if start.IsZero() {
+		return
+	}
+	window, err := c.o.Log.PositionAt(start)
+	if err != nil {
+		return // the floor stays until the next try
+	}
+	p := &c.checkpoints.past
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mu.marks = append(p.mu.marks, mark{now, pos})
-	for len(p.mu.marks) > 1 && now.Sub(p.mu.marks[1].at) >= window {
-		p.mu.marks = p.mu.marks[1:]
-	}
+	p.mu.window = window
+	p.mu.Unlock()
+	c.raiseUndoFloor()
+}
+
+func (c *source) raiseUndoFloor() {
+	floor, _ := c.o.Holders.Floor(views.UndoRecords, 0)
+	c.o.Tables.SetUndoFloor(floor)
+	c.o.Views.SetUndoFloor(floor)
 }
 
 func (p *past) listReplay(delta.RelationID) []views.HistoryHold {
@@ -50,10 +68,7 @@ func (p *past) listReplay(delta.RelationID) []views.HistoryHold {
 func (p *past) listWindow(delta.RelationID) []views.HistoryHold {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.mu.marks) == 0 {
-		return []views.HistoryHold{{}}
-	}
-	return []views.HistoryHold{{After: p.mu.marks[0].pos}}
+	return []views.HistoryHold{{After: p.mu.window}}
 }
 
 func (c *source) registerHolds() {
@@ -83,9 +98,7 @@ func (c *source) retainFrom(p log.Position) error {
 	past.mu.Lock()
 	past.mu.replay = p
 	past.mu.Unlock()
-	floor, _ := o.Holders.Floor(views.UndoRecords, 0)
-	o.Tables.SetUndoFloor(floor)
-	o.Views.SetUndoFloor(floor)
+	c.raiseUndoFloor()
 	holds := o.Holders.Find(views.LogRecords, 0)
 	var failed error
 	for _, name := range o.Holders.Names(views.LogRecords) {
@@ -100,4 +113,31 @@ func (c *source) retainFrom(p log.Position) error {
 		}
 	}
 	return failed
+}
+
+// leftovers is what only another tick frees, although nobody needs it any more.
+type leftovers struct {
+	// retired is columnar.Store.Retired before the newest version, which keeps the files that it names.
+	retired uint64
+	// undo is the last tick whose undo records no later tick has found below the floor; zero: none. The heaps remove them with a write.
+	undo log.Position
+}
+
+// noteLeftovers comes before a tick gets its version.
+func (c *source) noteLeftovers(t *tick.Tick) {
+	c.leftovers.retired = c.o.Columnar.Retired()
+	if len(t.Edits)+len(t.Large)+len(t.Deltas) > 0 {
+		c.leftovers.undo = t.To
+	} else if c.isUndoLeft() {
+		c.leftovers.undo = log.Position{}
+	}
+}
+
+func (c *source) isUndoLeft() bool {
+	return !c.leftovers.undo.IsZero() && !c.o.Tables.UndoFloor().Less(c.leftovers.undo)
+}
+
+// hasLeftovers reports whether a tick without rows would free disk space.
+func (c *source) hasLeftovers() bool {
+	return c.leftovers.retired != c.o.Columnar.Retired() || c.isUndoLeft()
 }

@@ -44,6 +44,7 @@ type source struct {
 	time        timekeeping
 	cuts        cutting
 	checkpoints checkpoints
+	leftovers   leftovers
 	// checks are the versions that are kept for DigestsAt, oldest first.
 	checks []check
 	// closed are the tasks that have a view after the last step, at which isClosed is set.
@@ -137,7 +138,7 @@ func (r *Views) follow(ctx context.Context) error {
 			c.endChecks(maxChecks)
 		case <-cut.C:
 		case <-timer.C:
-			c.checkpoints.past.note(r.o.Clock.Now(), c.pos, r.o.Window)
+			c.moveWindow(r.HistoryStart())
 			c.checkpoints.isWanted = true
 		case <-ctx.Done():
 			return nil
@@ -207,6 +208,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	if err := c.applyChanges(ctx, t); err != nil {
 		return err
 	}
+	c.noteLeftovers(t)
 	made, err := c.addFrame(t, wanted, defined)
 	if err != nil {
 		return err
@@ -337,6 +339,11 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	}
 	for _, e := range f.expirations {
 		if k := s.mu.byID[e.Relation]; k != nil {
+			wanted = append(wanted, k)
+		}
+	}
+	for id := range t.Orders.Faults {
+		if k := s.mu.byID[id]; k != nil {
 			wanted = append(wanted, k)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// The time of a view is the commit time of the last append. When nothing is appended and the time alone would change a view or
-// expire rows, the source has an event appended that carries the current time.
+// The time of a view is the commit time of the last append. When nothing is appended and the time alone would change a view,
+// expire rows or free their files, the source has an event appended that carries the current time.
 const (
 	// beatEvery is how often the source checks whether such an event is needed.
 	beatEvery = 200 * time.Millisecond
@@ -76,7 +76,7 @@ func (c *source) beat(ctx context.Context) {
 	case c.o.term.Load() != nil:
 		c.cuts.wanted = c.cuts.wanted || time.Since(c.cuts.applied) >= idleCutEvery || c.idle(now) && (s.needsEmptyTick(now) || len(c.expirable(now)) > 0)
 	case c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End():
-	case (c.idle(now) || c.time.wasHeld) && !s.holdsExpiry() && len(c.expirations(now)) > 0:
+	case (c.idle(now) || c.time.wasHeld) && !s.holdsExpiry() && len(c.expirations(now)) > 0, c.idle(now) && c.hasLeftovers():
 		c.markTime(ctx, true)
 	case c.idle(now) && s.needsEmptyTick(now):
 		c.markTime(ctx, false)
