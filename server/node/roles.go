@@ -287,6 +287,7 @@ func (n *Node) serveClients(t *term, parts *group) error {
 			return n.publisher.Lead(ctx, n.publishingTerm(t))
 		}))
 		parts.run("exchange", func(ctx context.Context) error { return n.runExchange(ctx, t) })
+		parts.run("expiry of failures", func(ctx context.Context) error { return n.expireFailures(ctx, t) })
 		parts.run("archive", n.unlessPaused(n.runArchive))
 		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
 	}

@@ -253,6 +253,9 @@ func (s *source) stale(k, _, _ int) change {
 func (s *source) reading(v, _, _ int) change {
 	id, now := s.next(), time.Now()
 	c := insert("readings", id, row{"id": id, "v": strconv.Itoa(v), "ts": formatTime(now)}, "id", "v", "ts")
+	if v == 0 { // this record is rejected, and expires too
+		c.records = append(c.records, message{topic: "readings", value: []byte(`{"id": "no number"}`)})
+	}
 	store, minute := c.effect, formatTime(now.Truncate(time.Minute))
 	c.effect = func(w *world) {
 		store(w)

@@ -214,9 +214,10 @@ func (in *inspection) checkIndex(relation string) error {
 	return nil
 }
 
-// checkExpiry waits until the readings are gone that are well beyond their retention.
+// checkExpiry waits until the readings and their rejected records are gone that are well beyond their retention.
 func (in *inspection) checkExpiry() error {
-	query := fmt.Sprintf("SELECT id FROM readings WHERE ts < '%s'", formatTime(time.Now().Add(-2*retention)))
+	query := fmt.Sprintf("SELECT id FROM readings WHERE ts < '%s' UNION ALL SELECT _offset FROM readings__rejected WHERE _timestamp < '%s'",
+		formatTime(time.Now().Add(-2*retention)), formatTime(time.Now().Add(-4*retention)))
 	return eventually(func() error {
 		old, err := in.client.rows(in.at, query)
 		if len(old) > 0 {

@@ -1,5 +1,7 @@
 package catalog
 
+import "time"
+
 // The values of a materialized view's option on_fault.
 const (
 	// FailOnFault, the default, makes reads fail while the view has a fault.
@@ -10,3 +12,22 @@ const (
 
 // SkipsFaults reports whether a materialized view sets failing rows aside.
 func (r *Relation) SkipsFaults() bool { return r.Options["on_fault"] == SkipOnFault }
+
+// FaultRetention returns how long a view keeps a fault that it has set aside: the longest retention of its streams. It is 0 if the faults
+// stay, because a stream keeps its events, or because the view follows the changes of a table, by which a fault may be corrected.
+func (s *Snapshot) FaultRetention(view *Relation) (longest time.Duration) {
+	if view.Kind != MaterializedView || !view.SkipsFaults() {
+		return 0
+	}
+	looksUp := view.AppendOnly || view.Final || view.Temporal
+	for _, in := range s.WithSources(view) {
+		switch {
+		case in.Kind == View, in.Kind == MaterializedView, in.Kind == Table && looksUp:
+		case in.Kind == Stream && in.Retention > 0:
+			longest = max(longest, in.Retention)
+		default:
+			return 0
+		}
+	}
+	return longest
+}

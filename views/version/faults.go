@@ -47,6 +47,8 @@ type Fault struct {
 	// Row describes a row of Relation or, where that is 0, a row that the view has computed from any of its inputs.
 	Row      string
 	Relation delta.RelationID
+	// Seen is when an expiration has first found the fault, in Unix microseconds; 0: none has.
+	Seen int64
 }
 
 // messageBytes is how much of a message is stored. It may quote a value of any size.
@@ -54,7 +56,28 @@ const messageBytes = 1000
 
 // AppendDetails appends what is stored of a fault beside its key and count.
 func (f *Fault) AppendDetails(dst []byte) []byte {
-	return row.EncodeRow(dst, row.Row{row.NewText(f.State), row.NewText(rows.Clip(f.Message, messageBytes)), row.NewText(f.Row), row.NewInt(int64(f.Relation))})
+	details := row.Row{row.NewText(f.State), row.NewText(rows.Clip(f.Message, messageBytes)), row.NewText(f.Row), row.NewInt(int64(f.Relation))}
+	if f.Seen != 0 {
+		details = append(details, row.NewInt(f.Seen))
+	}
+	return row.EncodeRow(dst, details)
+}
+
+// DecodeFault reads an entry of FaultsOf a view.
+func DecodeFault(view delta.RelationID, key, value []byte) (Fault, error) {
+	count, details, err := heap.SplitWeight(value)
+	if err != nil {
+		return Fault{}, err
+	}
+	r, n, err := row.DecodeRow(append([]byte(nil), details...), make(row.Row, 5), nil)
+	if err != nil || n < 4 || len(key) != FaultKeySize {
+		return Fault{}, errs.New(errs.Corrupt, "a fault of view %d is damaged", view)
+	}
+	f := Fault{Class: FaultClass(key[0]), Count: count, State: r[0].Str(), Message: r[1].Str(), Row: r[2].Str(), Relation: delta.RelationID(r[3].Int())}
+	if n > 4 {
+		f.Seen = r[4].Int()
+	}
+	return f, nil
 }
 
 // Faults returns the first faults of a view, those of the operators nearest to its inputs first.
@@ -62,15 +85,11 @@ func Faults(from heap.Reader, view delta.RelationID, most int) (list []Fault, er
 	it := from.Scan(FaultsOf(view), nil, nil, false)
 	defer func() { err = errors.Join(err, it.Err(), it.Close()) }()
 	for len(list) < most && it.Next() {
-		count, details, err := heap.SplitWeight(it.Value())
+		f, err := DecodeFault(view, it.Key(), it.Value())
 		if err != nil {
 			return nil, err
 		}
-		r, n, err := row.DecodeRow(append([]byte(nil), details...), make(row.Row, 4), nil)
-		if err != nil || n < 4 || len(it.Key()) != FaultKeySize {
-			return nil, errs.New(errs.Corrupt, "a fault of view %d is damaged", view)
-		}
-		list = append(list, Fault{Class: FaultClass(it.Key()[0]), Count: count, State: r[0].Str(), Message: r[1].Str(), Row: r[2].Str(), Relation: delta.RelationID(r[3].Int())})
+		list = append(list, f)
 	}
 	return list, nil
 }

@@ -311,6 +311,10 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 		}
 	}
 	a.at, a.judged = e.Position, e.Txn != 0
+	if orders := a.ordersOf(e); orders.ExpiresFailures() {
+		t.Orders.Faults = orders.Faults
+		return a.expireRejected(orders.Rejected)
+	}
 	bulk := a.large && a.judged && len(e.Commits) > 0
 	if bulk {
 		t.Bulk = *e

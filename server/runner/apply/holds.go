@@ -14,17 +14,7 @@ import (
 // Watermarks need two facts beside the rows of a stream. Each follows from one append alone.
 
 // endsWait returns the ivm.Moment.Waited of an append.
-func (a *Applier) endsWait(e *log.Entry) bool {
-	if a.timeTopic.IsZero() {
-		topic, _ := a.o.Log.Topic(catalog.TimeTopic)
-		a.timeTopic = topic.ID
-	}
-	if len(e.Batches) != 1 || e.Batches[0].Partition.Topic != a.timeTopic {
-		return false
-	}
-	orders, _ := tick.ReadOrders(e.Batches[0].Batch) // noteCut reports invalid orders
-	return orders.Waited
-}
+func (a *Applier) endsWait(e *log.Entry) bool { return a.ordersOf(e).Waited }
 
 // findPreviousTime returns the time of the last append that was applied, also by an earlier run. It is zero if the log does not know it.
 func (a *Applier) findPreviousTime() time.Time {

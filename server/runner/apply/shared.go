@@ -87,6 +87,18 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	return err
 }
 
+// ordersOf returns the orders of an append to catalog.TimeTopic, and none for any other append.
+func (a *Applier) ordersOf(e *log.Entry) (orders tick.Orders) {
+	if a.timeTopic.IsZero() {
+		topic, _ := a.o.Log.Topic(catalog.TimeTopic)
+		a.timeTopic = topic.ID
+	}
+	if len(e.Batches) == 1 && e.Batches[0].Partition.Topic == a.timeTopic {
+		orders, _ = tick.ReadOrders(e.Batches[0].Batch) // noteCut reports invalid orders
+	}
+	return orders
+}
+
 func hasPartials(snap *catalog.Snapshot) bool {
 	_, ok := snap.Partials()
 	return ok

@@ -13,7 +13,8 @@ func definesRelations(e *log.Entry) bool {
 
 // standsAlone reports whether an append must be a tick of its own.
 func (a *Applier) standsAlone(e *log.Entry) bool {
-	return definesRelations(e) || a.isLarge(e) || writes(e, a.temporal.merged) || a.endsWait(e)
+	orders := a.ordersOf(e)
+	return definesRelations(e) || a.isLarge(e) || writes(e, a.temporal.merged) || orders.Waited || orders.ExpiresFailures()
 }
 
 // endsTick reports whether no later append may share the tick of an append.

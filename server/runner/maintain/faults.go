@@ -66,7 +66,11 @@ func (v *view) writeFaults(b *heap.Batch) (unknown bool, err error) {
 			if weight*sign < 0 {
 				return nil
 			}
-			before, now, err := b.AddWeight(version.FaultsOf(v.rel.ID), entry[:version.FaultKeySize], entry[version.FaultKeySize+4:], weight)
+			key, details := entry[:version.FaultKeySize], entry[version.FaultKeySize+4:]
+			before, now, err := b.AddWeight(version.FaultsOf(v.rel.ID), key, details, weight)
+			if err == nil && now < 0 && v.readsExpiring() { // the fault has expired
+				_, now, err = b.AddWeight(version.FaultsOf(v.rel.ID), key, details, -now)
+			}
 			if before >= 0 && now < 0 {
 				negative++
 			} else if before < 0 && now >= 0 {
@@ -78,8 +82,22 @@ func (v *view) writeFaults(b *heap.Batch) (unknown bool, err error) {
 	return negative > 0, err
 }
 
+// readsExpiring reports whether a stream behind the view has, or had, a retention.
+func (v *view) readsExpiring() bool {
+	expires := func(in *catalog.Relation) bool { return in.Kind == catalog.Stream && in.Expires() }
+	return slices.ContainsFunc(v.task.catalog.WithSources(v.rel), expires)
+}
+
 // removeFaults removes the faults of a view whose keys the filter accepts.
 func removeFaults(b *heap.Batch, view delta.RelationID, which func(key []byte) bool) error {
+	return visitFaults(b, view, which, func(key []byte, f version.Fault) error {
+		_, _, err := b.AddWeight(version.FaultsOf(view), key, nil, -f.Count)
+		return err
+	})
+}
+
+// visitFaults calls visit, which may write the batch, for the faults of a view whose keys the filter accepts.
+func visitFaults(b *heap.Batch, view delta.RelationID, which func(key []byte) bool, visit func(key []byte, f version.Fault) error) error {
 	const atOnce = 4096 // the batch must not be written while it is scanned
 	for from := []byte{}; from != nil; {
 		var found []heap.Edit
@@ -96,10 +114,10 @@ func removeFaults(b *heap.Batch, view delta.RelationID, which func(key []byte) b
 		if err := errors.Join(it.Err(), it.Close()); err != nil {
 			return err
 		}
-		for _, fault := range found {
-			weight, details, err := heap.SplitWeight(fault.Row)
+		for _, entry := range found {
+			f, err := version.DecodeFault(view, entry.Key, entry.Row)
 			if err == nil {
-				_, _, err = b.AddWeight(version.FaultsOf(view), fault.Key, details, -weight)
+				err = visit(entry.Key, f)
 			}
 			if err != nil {
 				return err
@@ -107,6 +125,30 @@ func removeFaults(b *heap.Batch, view delta.RelationID, which func(key []byte) b
 		}
 	}
 	return nil
+}
+
+// expireFaults carries out tick.Orders.Faults. A fault ages from the first order that finds it, because the steps in which the members of a
+// cluster meet it end at different times.
+func (k *task) expireFaults(t *step, b *heap.Batch) error {
+	id := k.v.rel.ID
+	until, ordered := t.frame.orders.Faults[id]
+	if !ordered || !k.v.rel.SkipsFaults() {
+		return nil
+	}
+	t.hasNewFaults = true
+	isSetAside := func(key []byte) bool { return key[0] == byte(version.RowFault) }
+	return visitFaults(b, id, isSetAside, func(key []byte, f version.Fault) error {
+		if f.Seen > until {
+			return nil
+		}
+		_, _, err := b.AddWeight(version.FaultsOf(id), key, nil, -f.Count)
+		if err != nil || f.Seen != 0 {
+			return err
+		}
+		f.Seen = t.frame.moment.Now.UnixMicro()
+		_, _, err = b.AddWeight(version.FaultsOf(id), key, f.AppendDetails(nil), f.Count)
+		return err
+	})
 }
 
 // hasFaults reports whether the heap has faults of a view.

@@ -76,8 +76,11 @@ func (k *task) removeBefore(ctx context.Context, rel *catalog.Relation, before i
 	return st.write(b, rel.ID)
 }
 
-// expire applies the expirations of a step to an append-only view.
+// expire applies the expirations of a step: those of a view's faults, and of the rows of an append-only view.
 func (k *task) expire(ctx context.Context, t *step, b *heap.Batch) error {
+	if err := k.expireFaults(t, b); err != nil {
+		return err
+	}
 	rel := k.v.rel
 	for _, c := range t.frame.expirations {
 		if c.Relation != rel.ID || rel.Retention == 0 {

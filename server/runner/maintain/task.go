@@ -189,9 +189,9 @@ func (t *step) relation() delta.RelationID {
 // isReadable reports whether all relations can be read as of the end of the step, with their indexes.
 func (t *step) isReadable() bool { return t.version != nil && !t.frame.past }
 
-// expires reports whether the step expires rows of a view.
+// expires reports whether the step expires rows or faults of a view.
 func (t *step) expires(v *view) bool {
-	return slices.ContainsFunc(t.frame.expirations, func(c columnar.RelationChange) bool { return c.Relation == v.rel.ID })
+	return t.frame.orders.Faults[v.rel.ID] != 0 || slices.ContainsFunc(t.frame.expirations, func(c columnar.RelationChange) bool { return c.Relation == v.rel.ID })
 }
 
 // isMerged reports whether several appends may have brought the step's rows.

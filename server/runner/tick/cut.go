@@ -22,11 +22,18 @@ type Orders struct {
 	Check bool `json:"check,omitempty"`
 	// Announcements move the watermarks of views over sharded streams.
 	Announcements []ivm.Announcement `json:"announcements,omitempty"`
+	// Rejected has, for some streams, the offset in each partition below which rejected records expire.
+	Rejected map[delta.RelationID]map[int32]int64 `json:"rejected,omitempty"`
+	// Faults has, for some views, the instant in Unix microseconds up to which the faults expire that they have set aside.
+	Faults map[delta.RelationID]int64 `json:"faults,omitempty"`
 	// Start is set for the first cut of a leader. It is the key of the record.
 	Start bool `json:"-"`
 	// Waited is ivm.Moment.Waited. It follows from the key too.
 	Waited bool `json:"-"`
 }
+
+// ExpiresFailures reports whether the orders expire rejected records or faults. They do so outside a cluster too.
+func (o *Orders) ExpiresFailures() bool { return len(o.Rejected)+len(o.Faults) > 0 }
 
 // Batch returns the record batch of a cut.
 func (o *Orders) Batch(now time.Time) ([]byte, error) {

@@ -1,0 +1,65 @@
+package apply
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// One order removes at most so many rejected records of a stream, and stops after so many bytes, because a tick holds them in memory. The writer repeats
+// its order for the rest. Both numbers decide what a replay stores, so they never change.
+const (
+	mostExpired      = 20_000
+	mostExpiredBytes = 8 << 20
+)
+
+// expireRejected carries out tick.Orders.Rejected.
+func (a *Applier) expireRejected(streams map[delta.RelationID]map[int32]int64) error {
+	for id, ends := range streams {
+		rejected, ok := a.o.Catalog.Current().RejectedOf(id)
+		if !ok {
+			continue
+		}
+		if a.batch == nil {
+			a.touched[rejected.ID] = rejected
+			continue
+		}
+		var found Expiring
+		for _, partition := range slices.Sorted(maps.Keys(ends)) {
+			if err := found.Add(a.batch, rejected, partition, ends[partition]); err != nil {
+				return err
+			}
+		}
+		for _, key := range found.Keys {
+			if err := a.row(&ingest.RecordChange{Relation: rejected, Key: key}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Expiring collects the rejected records of a stream that one order removes.
+type Expiring struct {
+	Keys  [][]byte
+	bytes int
+}
+
+// IsFull reports whether the order removes no further record.
+func (x *Expiring) IsFull() bool { return len(x.Keys) >= mostExpired || x.bytes >= mostExpiredBytes }
+
+// Add adds the records of a partition below an offset.
+func (x *Expiring) Add(from heap.Reader, rejected *catalog.Relation, partition int32, end int64) error {
+	it := from.Scan(rejected.ID, rejectedKey(rejected, partition, 0), rejectedKey(rejected, partition, end), false)
+	for !x.IsFull() && it.Next() {
+		x.Keys = append(x.Keys, bytes.Clone(it.Key()))
+		x.bytes += len(it.Value())
+	}
+	return errors.Join(it.Err(), it.Close())
+}
