@@ -84,6 +84,9 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 			c.broker.requestCheckpoint()
 		}
 	}()
+	if !compacted {
+		c.sealForRetention(ctx)
+	}
 	leader := c.broker.leading()
 	if leader == nil {
 		return nil // a follower applies the leader's moves
@@ -111,6 +114,25 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 			return p == nil || p.start >= move.start
 		}), nil
 	})
+}
+
+// shortestSegment keeps a very short retention from creating many files.
+const shortestSegment = time.Minute
+
+// sealForRetention closes the segments that are as old as their topic's retention. A segment expires as a whole, so one that keeps taking
+// records would keep the expired ones until it is full.
+func (c *cleaner) sealForRetention(ctx context.Context) {
+	for _, t := range c.broker.Topics() {
+		retention := t.Number("retention.ms")
+		if deletes, _ := t.Cleanup(); !deletes || retention < 0 || retention >= t.Number("segment.ms") {
+			continue
+		}
+		for i := range t.Partitions {
+			if store := c.broker.durable.store(log.Partition{Topic: t.ID, Index: i}); store != nil {
+				_ = c.seal(ctx, store, max(retention, shortestSegment.Milliseconds())) // the next round tries again
+			}
+		}
+	}
 }
 
 // newStart returns the offset below which a partition's segments have expired by their records' own times; -1: none has.

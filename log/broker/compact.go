@@ -76,7 +76,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if !known || rows == nil && t.ID == log.CatalogTopicID { // the keys of the catalog do not say which records replace others
 		return nil
 	}
-	if err := c.seal(ctx, t, store); err != nil {
+	if err := c.seal(ctx, store, min(t.Number("segment.ms"), t.Number("max.compaction.lag.ms"))); err != nil {
 		return err
 	}
 	r := round{topic: t, store: store, partition: p, now: c.clock.Now(), room: c.broker.opts.roundKeys, rested: time.Now()}
@@ -159,16 +159,15 @@ func (c *cleaner) compacted(t *log.Topic) bool {
 	return ok && compact
 }
 
-// seal closes the last segment when it is older than segment.ms or max.compaction.lag.ms allow: without appends nobody
-// else would.
-func (c *cleaner) seal(ctx context.Context, t *log.Topic, store *segment.Store) error {
+// seal closes the last segment when it has reached an age in milliseconds: without appends nobody else would.
+func (c *cleaner) seal(ctx context.Context, store *segment.Store, longest int64) error {
 	infos, _ := store.Segments()
 	if len(infos) == 0 {
 		return nil
 	}
 	last := infos[len(infos)-1]
 	age := c.clock.Now().UnixMilli() - last.Created/1e6
-	if last.Closed || last.Size == 0 || last.Created == 0 || age < min(t.Number("segment.ms"), t.Number("max.compaction.lag.ms")) {
+	if last.Closed || last.Size == 0 || last.Created == 0 || age < longest {
 		return nil
 	}
 	return c.broker.flusher.do(ctx, func() error {
