@@ -12,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/routine"
@@ -31,8 +32,8 @@ type Reach struct {
 	Functions, Types map[[2]string]bool
 	// Catches says that a body has an exception handler, and so can tell which labels an enum lacks.
 	Catches bool
-	// Recent names something in the reach that the first releases with routines cannot compute, or is "".
-	Recent string
+	// Need is what a member of a cluster needs to compute the reach.
+	Need Need
 
 	ignoresMarks bool
 	builtins     map[*catalog.Routine][]*expr.Func
@@ -165,7 +166,7 @@ func (x *Reach) add(caller, r *catalog.Routine) {
 	}
 	x.Callees[r] = nil
 	if r.Volatility != "immutable" {
-		x.Recent = "a function that is not marked IMMUTABLE"
+		x.Need.Raise(Need{log.LevelOwnSettings, "a function that is not marked IMMUTABLE"})
 	}
 	switch {
 	case r.Volatility != "immutable" && !x.ignoresMarks:
@@ -211,7 +212,7 @@ func (x *Reach) addBody(r *catalog.Routine) {
 	}
 	for _, v := range p.Vars {
 		if v.Collation != nil {
-			x.Recent = "COLLATE on a variable"
+			x.Need.Raise(Need{log.LevelOwnSettings, "COLLATE on a variable"})
 		}
 		if v.Type != nil {
 			x.addTypeName(r, v.Type)
@@ -269,7 +270,7 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 	}
 	_, found := BuiltinType(names)
 	if len(names) == 1 || names[0] == "pg_catalog" || expr.InExtension(name) && len(x.in.Overloads(names[0], name)) == 0 {
-		x.Recent = cmp.Or(x.Recent, laterCall(fc))
+		x.Need.Raise(needOfCall(fc))
 		fromJSON, _ := expr.RecordFromJSON(name, nil)
 		found = found || expr.HasFunction(name) || fromJSON != nil
 		for _, f := range expr.Overloads(name) {
@@ -296,30 +297,6 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 	if !found {
 		x.refuse(r, "calls %s(), which is not in its search path", name)
 	}
-}
-
-// laterCall returns the name of a call of a built-in function that the first releases with routines cannot resolve, or "".
-func laterCall(fc *pg.FuncCall) string {
-	names, name := parse.Names(fc.Funcname), parse.LastName(fc.Funcname)
-	_, stored := catalog.QualifiedRoutine(names[0])
-	if !stored && (expr.CameAfterRoutines(name) || builtinName(fc) == "" && expr.InExtension(name)) {
-		return strings.Join(names, ".")
-	}
-	return ""
-}
-
-// LaterCall returns the first such name in a stored text, or "".
-func LaterCall(stored string) (found string) {
-	list, err := parse.Parse("SELECT (" + stored + "\n)")
-	if err != nil {
-		return ""
-	}
-	parse.Walk(list[0].Tree.ProtoReflect(), func(m protoreflect.Message) {
-		if fc, ok := m.Interface().(*pg.FuncCall); ok {
-			found = cmp.Or(found, laterCall(fc))
-		}
-	})
-	return found
 }
 
 // isHidden reports whether a routine along a path takes every call that would fit a built-in function.

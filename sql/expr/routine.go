@@ -87,11 +87,6 @@ var laterFuncs = []def{
 	{"int2send(int2) bytea", 0, sendInteger(2)},
 }
 
-// CameAfterRoutines reports whether the first releases with routines lack a function of this name.
-func CameAfterRoutines(name string) bool {
-	return slices.ContainsFunc(laterFuncs, func(d def) bool { return strings.HasPrefix(d.sig, name+"(") })
-}
-
 func oidVectorTypes(ctx *Ctx, args []row.Value) (row.Value, error) {
 	var names []string
 	for _, oid := range args[0].List() {
@@ -110,13 +105,11 @@ func sendInteger(bytes int) unaryFunc {
 	}
 }
 
-var operatorNames = map[string]bool{}
-
 // nameOperators makes some operators callable by the names of their functions in pg_proc, which is how CREATE AGGREGATE refers to them.
 func nameOperators() {
 	alias := func(name, operator string, t row.OID) {
 		f := *Lookup(operator, t, t)
-		f.Name, operatorNames[name] = name, true
+		f.Name = name
 		byName[name] = append(byName[name], &f)
 	}
 	for _, t := range []string{"int2", "int4", "int8", "float4", "float8"} {
@@ -137,17 +130,6 @@ type Meter interface{ Computed(bytes int64) error }
 
 // MeteredBytes is the least size that a Meter is told.
 const MeteredBytes = 4096
-
-// CameWithRoutines reports whether the releases without routines lack a function or operator of this name.
-func CameWithRoutines(name string) bool {
-	added := 0
-	for _, d := range slices.Concat(routineFuncs, bitFuncs, xid8Funcs, pathFuncs) {
-		if strings.HasPrefix(d.sig, name+"(") {
-			added++
-		}
-	}
-	return added > 0 && added == len(byName[name]) || operatorNames[name]
-}
 
 // OverNoRows returns the result of a user's aggregate without input.
 func OverNoRows(aggregate *Func, result row.Type) Expr {

@@ -40,9 +40,6 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 	if err := d.lockParents(rel); err != nil {
 		return nil, false, err
 	}
-	if err := s.checkMembersReadQuery(c.Query); err != nil {
-		return nil, false, err
-	}
 	if rel.Kind == catalog.MaterializedView {
 		if err := followable(s.snapshot(), rel); err != nil {
 			return nil, false, err

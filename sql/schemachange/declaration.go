@@ -284,24 +284,15 @@ func (s *Changer) RaiseMappings(ctx context.Context) error {
 	return nil
 }
 
-// checkMetadata keeps the columns and formats that an earlier release would read differently out of a cluster that still has such a member.
+// checkMetadata keeps the columns that an earlier release would read differently out of a cluster that still has such a member.
 func (d *definer) checkMetadata(r *catalog.Record) error {
-	if err := d.checkTypes(r); err != nil {
-		return err
-	}
 	rel := r.Relation
 	if rel == nil || r.Dropped || rel.Kind != catalog.Stream || d.s.db.upgraded() {
 		return nil
 	}
 	before, _ := d.s.snapshot().ByID(r.ID)
-	if rel.Options[catalog.SystemColumnsOption] == "true" && (before == nil || before.SystemColumns() == nil) {
-		return notUpgraded(catalog.SystemColumnsOption)
-	}
 	if ingest.MetadataOf(before) != nil {
 		return nil // all members had this release when it was defined
-	}
-	if format := formatOf(rel); (format == "text" || format == "csv") && (before == nil || formatOf(before) != format) {
-		return notUpgraded("format " + format)
 	}
 	for i, c := range rel.Columns {
 		switch source := mapping.SourceOf(c.Options); {
@@ -314,8 +305,4 @@ func (d *definer) checkMetadata(r *catalog.Record) error {
 		}
 	}
 	return nil
-}
-
-func notUpgraded(what string) error {
-	return errs.SQL(codes.FeatureNotSupported, "%s is not supported until all members of the cluster are upgraded", what)
 }

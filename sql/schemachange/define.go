@@ -94,6 +94,9 @@ func (d *definer) id() delta.RelationID {
 // add notes records with the transaction and shows them to its later statements.
 func (d *definer) add(rs ...*catalog.Record) error {
 	for _, r := range rs {
+		if err := d.checkLevel(r); err != nil {
+			return err
+		}
 		if err := d.keepsReferred(r.Relation); err != nil {
 			return err
 		}

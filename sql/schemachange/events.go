@@ -23,8 +23,6 @@ func (d *definer) completeStream(rel *catalog.Relation) error {
 	case keyed && d.s.db.shared():
 		return errs.SQL(codes.FeatureNotSupported, "a keyed stream is not supported with --brokers").
 			WithDetail("Producers write to the Kafka cluster directly, so the server cannot number or refuse their events.")
-	case keyed && !d.s.db.upgraded():
-		return notUpgraded("a keyed stream")
 	case !keyed && (rel.Options[catalog.SystemColumnsOption] == "false" || !d.s.db.upgraded()):
 		if rel.Options[catalog.ShardKeyOption] == catalog.SystemPartition && rel.ColumnIndex(catalog.SystemPartition) < 0 {
 			rel.Columns = append(slices.Clip(rel.Columns), catalog.PlaceColumns[0])
@@ -69,9 +67,6 @@ func (d *definer) keepsEvents(r *catalog.Record) error {
 	}
 	if rel == nil || rel.Events == nil {
 		return nil
-	}
-	if rel.Options[catalog.ReusedIDOption] != "" && !d.s.db.current() {
-		return notUpgraded("the parameter " + catalog.ReusedIDOption)
 	}
 	refuse := func(what string) *errs.Error {
 		return errs.SQL(codes.FeatureNotSupported, "keyed stream %q cannot %s", rel.Name, what)

@@ -6,8 +6,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -49,39 +47,4 @@ func (s *Changer) WarnOfUnboundedState(ctx context.Context, c *plan.CreateRelati
 			s.warn(codes.Warning, "the state of materialized view %q grows without bound: %s", c.Relation.Name, warning)
 		}
 	}
-}
-
-// checkMembersReadQuery refuses a view whose query a member of the cluster with an earlier release could not parse or bind.
-func (s *Changer) checkMembersReadQuery(query plan.Node) error {
-	if query == nil || s.db.upgraded() {
-		return nil
-	}
-	what := ""
-	plan.EachNode(query, func(n plan.Node) {
-		switch n := n.(type) {
-		case *plan.Match:
-			what = "MATCH_RECOGNIZE"
-		case *plan.Window:
-			if n.Calls[0].Func == expr.StartsSpan {
-				what = "deduplicate()"
-			}
-		case *plan.Scan:
-			if n.Late {
-				what = "late_rows()"
-			} else if n.Lookup && n.Relation.Kind != catalog.Table {
-				what = "lookup() of a view"
-			}
-		}
-	})
-	plan.WalkAll(query, func(e expr.Expr, _ int) {
-		if call := expr.CallOf(e, "encrypt", "decrypt", "encrypt_iv", "decrypt_iv"); call != nil {
-			what = call.Func.Name + "()"
-		} else if expr.CallOf(e, expr.CumulateEnds.Name) != nil {
-			what = "cumulate()"
-		}
-	})
-	if what == "" {
-		return nil
-	}
-	return errs.SQL(codes.FeatureNotSupported, "a view cannot use %s until all members of the cluster are upgraded", what)
 }

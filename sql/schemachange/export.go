@@ -31,9 +31,6 @@ func (d *definer) defineExport(p *catalog.Publication, given map[string]string) 
 		}
 		return nil
 	}
-	if given["partition_by"] != "" && !d.s.db.upgraded() {
-		return notUpgraded("partition_by")
-	}
 	plain := &catalog.Publication{}
 	for _, name := range slices.Sorted(maps.Keys(p.Options)) {
 		if name != "format" && name != "enabled" && name != "publish_via_partition_root" && !slices.Contains(exportOptions, name) && p.Option(name) != plain.Option(name) {

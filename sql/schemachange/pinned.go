@@ -45,15 +45,6 @@ func reaches(x *bind.Reach, r *catalog.Routine) bool {
 
 // keepsRoutines locks and checks what a record has to do with routines and composite types.
 func (d *definer) keepsRoutines(r *catalog.Record) error {
-	if !catalog.IsTemporary(r.ID) && !d.s.db.upgraded() {
-		if what := newKind(r); what != "" {
-			return errs.SQL(codes.FeatureNotSupported, "cannot create %s while a member of the cluster runs an earlier release", what).WithHint("Upgrade all members first.")
-		}
-	}
-	if what := d.laterKind(r); what != "" {
-		return errs.SQL(codes.FeatureNotSupported, "cannot create a definition that uses %s while a member of the cluster runs an earlier release", what).
-			WithHint("Upgrade all members first.")
-	}
 	if err := d.lockCalled(r); err != nil || d.retargeting {
 		return err
 	}
@@ -68,60 +59,6 @@ func (d *definer) keepsRoutines(r *catalog.Record) error {
 	default:
 		return d.unpinned(d.describeRoutine(r.Routine), func(x *bind.Reach) bool { return reaches(x, old) || reaches(x, r.Routine) })
 	}
-}
-
-// newKind names what a record defines that earlier releases cannot read, or returns "".
-func newKind(r *catalog.Record) string {
-	var types []row.Type
-	var texts []bind.Text
-	switch {
-	case r.Routine != nil:
-		return "a function"
-	case r.Relation != nil && len(r.Relation.Triggers) > 0:
-		return "a trigger"
-	case r.Type != nil && r.Type.IsComposite():
-		return "a composite type"
-	case r.Type != nil && r.Type.Domain != nil:
-		types = append(types, r.Type.Domain.Base)
-		_, texts = bind.DomainTexts(r.Type, catalog.Enums{})
-	case r.Relation != nil:
-		_, texts = bind.Texts(r.Relation)
-		for i := range r.Relation.Columns {
-			types = append(types, r.Relation.Columns[i].Type)
-		}
-	}
-	for _, t := range types {
-		if slices.Contains(bind.RecentTypes, cmp.Or(row.ElementOf(t.OID), t.OID)) {
-			return "a column of type " + t.String()
-		}
-	}
-	for _, t := range texts {
-		if name := bind.RecentName(*t.SQL); name != "" && !r.Dropped {
-			return "a definition that uses " + name
-		}
-	}
-	return ""
-}
-
-// laterKind names what the texts of a record need that a member of the cluster cannot compute, or returns "".
-func (d *definer) laterKind(r *catalog.Record) (what string) {
-	if catalog.IsTemporary(r.ID) || r.Dropped || d.s.db.current() {
-		return ""
-	}
-	var texts []bind.Text
-	snap := d.s.snapshot()
-	if r.Relation != nil {
-		_, texts = bind.Texts(r.Relation)
-	} else if r.Type != nil && r.Type.Domain != nil {
-		_, texts = bind.DomainTexts(r.Type, snap.Enums())
-	}
-	for _, t := range texts {
-		what = cmp.Or(what, bind.LaterCall(*t.SQL))
-		for _, x := range pinnedBy(snap, t) {
-			what = cmp.Or(what, x.Recent)
-		}
-	}
-	return what
 }
 
 // checksCallRoutines reports whether a check of a relation or a domain calls a routine, which need not be marked as immutable.

@@ -130,8 +130,8 @@ func (d *definer) defineRecords(p *catalog.Publication, st *plan.DefinePublicati
 	format, placeholders := p.Option("format"), strings.Count(p.Option("topic"), catalog.TopicPlaceholder)
 	views := slices.ContainsFunc(st.Add, func(r *catalog.Relation) bool { return r.Kind == catalog.View })
 	switch {
-	case !d.s.db.upgraded() && (p.NamesColumns() || views || len(st.Selections) > 0 || format == "protobuf" || st.Options["on_fault"] != ""):
-		return notUpgraded("a publication with a plain view, a row filter, a column list, Protobuf, on_fault or an option that names a column")
+	case views && !d.s.db.upgraded():
+		return notUpgraded("a publication with a plain view")
 	case routes && placeholders != 1 || !routes && placeholders > 0:
 		return errs.SQL(codes.InvalidParameterValue, "parameter %q and one %s in parameter \"topic\" need each other", catalog.TopicColumn, catalog.TopicPlaceholder).
 			WithHint("For example: topic = 'events.%s', %s = 'kind'.", catalog.TopicPlaceholder, catalog.TopicColumn)

@@ -2,14 +2,11 @@ package schemachange
 
 import (
 	"context"
-	"encoding/json"
-	"regexp"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -58,21 +55,6 @@ func Unreplicable(snap *catalog.Snapshot) map[*catalog.Relation]error {
 		}
 	}
 	return reasons
-}
-
-// namesLSN matches an encoded definition whose SQL has the type pg_lsn, or one of its functions.
-var namesLSN = regexp.MustCompile(`(?i)\bpg_(lsn|wal_lsn_diff|(current|last)_wal_\w*lsn|last_xact_replay_timestamp)\b`)
-
-// checkTypes keeps the type pg_lsn out of a cluster that still has a member without it.
-func (d *definer) checkTypes(r *catalog.Record) error {
-	if r.Dropped || d.s.db.upgraded() {
-		return nil
-	}
-	isLSN := func(c catalog.Column) bool { return c.Type.OID == row.LSN || c.Type.OID == row.ArrayOf(row.LSN) }
-	if encoded, _ := json.Marshal(r); namesLSN.Match(encoded) || r.Relation != nil && slices.ContainsFunc(r.Relation.Columns, isLSN) {
-		return notUpgraded("the type pg_lsn")
-	}
-	return nil
 }
 
 // restartEverywhere makes the replacement of a view that has stopped on the leader a new computation on all members, even with the same query.
