@@ -1,9 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 )
 
@@ -25,8 +29,41 @@ func (q *planner) addErasures(p *plan) {
 		}
 		maps.Copy(p.history.Properties, log.ListErasures(p.history.Properties, log.Erasures(known)))
 	}
-	if slices.ContainsFunc(log.Erasures(p.history.Properties), func(e log.Erased) bool { return e.Time > p.time.UnixNano() }) {
-		p.warnings = append(p.warnings, "keys were erased after the target: the first start erases them again, with the rows that cascade from them, "+
-			"except from a table that got its declaration or its primary key after the target")
-	}
 }
+
+// leaveOutErasures takes the erasures that the options name off the restored list, and warns of those that the first start repeats.
+func (q *planner) leaveOutErasures(p *plan) error {
+	all := log.Erasures(p.history.Properties)
+	isLater := func(e log.Erased) bool { return e.Time > p.time.UnixNano() }
+	for _, at := range slices.CompactFunc(slices.SortedFunc(slices.Values(q.WithoutErasures), time.Time.Compare), time.Time.Equal) {
+		before := len(all)
+		all = slices.DeleteFunc(all, func(e log.Erased) bool { return isLater(e) && time.Unix(0, e.Time).UnixMicro() == at.UnixMicro() })
+		if len(all) == before {
+			return errs.New(errs.NotFound, "no key was erased at %s, after the target", at.Format(time.RFC3339Nano)).
+				WithHint("Give the time that erasure_status() or --dry-run shows, and a target before it.")
+		}
+		p.warnings = append(p.warnings, "the erasure of "+at.Format(time.RFC3339Nano)+" is left out: its key comes back")
+	}
+	if len(q.WithoutErasures) > 0 {
+		maps.DeleteFunc(p.history.Properties, func(name string, value []byte) bool { return log.Erasures(map[string][]byte{name: value}) != nil })
+		maps.Copy(p.history.Properties, log.ListErasures(nil, all))
+	}
+	var times []string
+	for _, e := range slices.SortedFunc(slices.Values(all), func(a, b log.Erased) int { return cmp.Compare(a.Time, b.Time) }) {
+		if isLater(e) {
+			times = append(times, time.Unix(0, e.Time).UTC().Format(time.RFC3339Nano))
+		}
+	}
+	if times = slices.Compact(times); len(times) > mostListedErasures {
+		times = append(times[:mostListedErasures], "later")
+	}
+	if len(times) > 0 {
+		p.warnings = append(p.warnings, "keys were erased after the target: the first start erases them again, with the rows that cascade from them, "+
+			"except from a table that got its declaration or its primary key after the target. "+
+			"--without-erasure leaves out one that was a mistake; their times are "+strings.Join(times, ", "))
+	}
+	return nil
+}
+
+// mostListedErasures bounds the times in a warning.
+const mostListedErasures = 10

@@ -36,6 +36,8 @@ type RestoreOptions struct {
 	AllowIncomplete bool
 	// WithoutHistory leaves out the records of tables and the undo records that the snapshot has applied. Check and Finish must handle Result.Omitted.
 	WithoutHistory bool
+	// WithoutErasures are the times, to the microsecond, of erasures after the target that the copy does not repeat.
+	WithoutErasures []time.Time
 	// Paused asks for a copy that reaches out to no other system. It is for Finish.
 	Paused bool
 	// Check, when set, may refuse the restored log before it gets its place.

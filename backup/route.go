@@ -44,6 +44,9 @@ func (q *planner) route(ctx context.Context, p *plan, force bool) error {
 	}
 	p.incomplete, p.warnings, p.history = len(lacks) > 0, append(p.warnings, lacks...), x.History.Until(until)
 	q.addErasures(p)
+	if err := q.leaveOutErasures(p); err != nil {
+		return err
+	}
 	if x.History.Unrecorded.Later(until) {
 		p.warnings = append(p.warnings, "roles, passwords and ACLs are newer than the target: the release that wrote the log kept no history of them")
 	}

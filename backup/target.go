@@ -71,11 +71,8 @@ func ParseTarget(offset, timestamp string, latest bool) (Target, error) {
 		return Target{Latest: true}, nil
 	}
 	if timestamp != "" {
-		t, err := time.Parse(time.RFC3339, timestamp)
-		if err != nil {
-			return Target{}, errs.New(errs.Invalid, "invalid RFC 3339 time %.80q", timestamp).WithHint("Write it like 2026-11-22T10:00:00Z or 2026-11-22T11:00:00.5+01:00.")
-		}
-		return Target{Time: t}, nil
+		t, err := ParseTime(timestamp)
+		return Target{Time: t}, err
 	}
 	var target Target
 	for part := range strings.SplitSeq(offset, ",") {
@@ -86,6 +83,17 @@ func ParseTarget(offset, timestamp string, latest bool) (Target, error) {
 		target.Offsets = append(target.Offsets, one)
 	}
 	return target, nil
+}
+
+// ParseTime reads a time in RFC 3339, or as psql prints it. A time without a zone is refused, because a wrong guess would cost hours of data.
+func ParseTime(text string) (time.Time, error) {
+	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05Z07:00", "2006-01-02 15:04:05Z07"} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, nil
+		}
+	}
+	return time.Time{}, errs.New(errs.Invalid, "invalid RFC 3339 time %.80q", text).
+		WithHint("Write it with a zone, like 2026-11-22T10:00:00Z, 2026-11-22T11:00:00.5+01:00 or '2026-11-22 11:00:00+01'.")
 }
 
 // ParseTargetOrPoint is ParseTarget with a fourth form, the name of a restore point.

@@ -2,7 +2,9 @@ package http
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -38,8 +40,23 @@ type ClusterMember struct {
 	Age          *float64      `json:"age" doc:"seconds since its tables last had every commit; null: not known"`
 	Lag          *float64      `json:"lag" doc:"age in seconds of the oldest commit that its tables lack; null if unknown"`
 	Version      string        `json:"version"`
+	Level        int           `json:"level,omitempty" doc:"the newest kind of entries and definitions that its release reads"`
 	Shard        string        `json:"shard" doc:"its part of each sharded stream; 1/1: everything"`
 	StoppedViews []string      `json:"stopped_views,omitempty"`
+}
+
+// UpgradeEndsWithout returns the warning for the removal of the last member with the oldest release. ends is false for any other member.
+func (s ClusterStatus) UpgradeEndsWithout(id uint64) (warning Alarm, ends bool) {
+	i := slices.IndexFunc(s.Members, func(m ClusterMember) bool { return m.ID == id })
+	if i < 0 || len(s.Members) == 1 || s.Members[i].Level == 0 {
+		return Alarm{}, false
+	}
+	last := s.Members[i]
+	if slices.ContainsFunc(s.Members, func(m ClusterMember) bool { return m.ID != id && m.Level <= last.Level }) {
+		return Alarm{}, false
+	}
+	return Alarm{Severity: "warning", Message: fmt.Sprintf("the removal of member %d ends the upgrade: no member can run its release, %s, afterwards", id, last.Version),
+		Hint: "To keep the way back, let a node with that release join before the removal."}, true
 }
 
 // ClusterCheck is the comparison of all relations between the members, at one position.
@@ -125,7 +142,15 @@ func registerCluster(api huma.API, o Options) {
 	}
 	huma.Register(api, huma.Operation{OperationID: "cluster-remove", Method: http.MethodDelete, Path: "/v1/cluster/members/{id}", Summary: "Remove a member permanently"},
 		func(ctx context.Context, in *member) (*status, error) {
-			return answer(ctx, func(ctx context.Context) error { return o.Cluster.Remove(ctx, in.ID) })
+			var before ClusterStatus
+			after, err := answer(ctx, func(ctx context.Context) error {
+				before, _ = o.Cluster.Status(ctx) // the removal reports the same error
+				return o.Cluster.Remove(ctx, in.ID)
+			})
+			if warning, ends := before.UpgradeEndsWithout(in.ID); ends && err == nil {
+				after.Body.Warnings = append(after.Body.Warnings, warning)
+			}
+			return after, err
 		})
 	type check struct{ Body ClusterCheck }
 	huma.Register(api, huma.Operation{OperationID: "cluster-check", Method: http.MethodPost, Path: "/v1/cluster/check", Summary: "Compare all relations between the members",

@@ -364,6 +364,10 @@ components:
           type:
             - number
             - "null"
+        level:
+          description: the newest kind of entries and definitions that its release reads
+          format: int64
+          type: integer
         position:
           description: "what its tables have applied; empty: not known"
           type: string

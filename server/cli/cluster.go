@@ -193,7 +193,14 @@ used again, and its machine can return only with an empty directory and --join. 
 		Example: "  miracledb cluster remove 3",
 	}, func(cmd *cobra.Command, server string, args []string) error {
 		id := memberID(args)
+		var before httpapi.ClusterStatus
+		if _, err := askPatiently(cmd.Context(), server, http.MethodGet, "", nil, &before); err != nil {
+			return err
+		}
 		s, err := changeCluster(cmd.Context(), server, http.MethodDelete, fmt.Sprint("/members/", id), nil, func(_, _ httpapi.ClusterStatus) bool { return false })
+		if warning, ends := before.UpgradeEndsWithout(id); ends && err == nil {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning.Message)
+		}
 		return tellChange(cmd, s, err, "member %d is removed", id)
 	})
 }

@@ -17,6 +17,7 @@ func newRestore() *cobra.Command {
 	var o backup.RestoreOptions
 	var offset, timestamp, point, table, into string
 	var latest bool
+	var erasures []string
 	cmd := &cobra.Command{
 		Use:   "restore",
 		Short: "Build a data directory from a backup, as of any offset, time or restore point",
@@ -38,6 +39,13 @@ snapshot at or before the target, and replays the rest. A target for which the r
 			}
 			if o.Target, err = backup.ParseTargetOrPoint(offset, timestamp, point, latest); err != nil {
 				return wrongUsage(err)
+			}
+			for _, text := range erasures {
+				at, err := backup.ParseTime(text)
+				if err != nil {
+					return wrongUsage(err)
+				}
+				o.WithoutErasures = append(o.WithoutErasures, at)
 			}
 			if o.Store, err = openRepository(cmd); err != nil {
 				return err
@@ -71,6 +79,7 @@ snapshot at or before the target, and replays the rest. A target for which the r
 	cmd.Flags().BoolVar(&o.Paused, "paused", false, "for a rehearsal: the copy runs no subscriptions, publications or webhooks")
 	cmd.Flags().BoolVar(&o.WithoutHistory, "without-history", false,
 		"restore faster by omitting the earlier records of tables' topics and the history for miracledb.as_of; the rows are the same")
+	cmd.Flags().StringArrayVar(&erasures, "without-erasure", nil, "do not repeat the mistaken erasure of this time, which erasure_status() shows; may be repeated")
 	cmd.Flags().BoolVar(&o.AllowIncomplete, "allow-incomplete", false, "restore what is left of a target whose records the repository lacks")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be restored, and restore nothing")
 	addRepoFlag(cmd)

@@ -27,6 +27,10 @@ const FormatVersion = 1
 // shardedFormat is that of a directory with a shard, which a release without shards must not open.
 const shardedFormat = 2
 
+// currentFormat is that of a directory that this release has written with all it knows, and which no earlier release may open. From 3 on, a
+// format is a log.Level.
+const currentFormat = log.Level
+
 // metaName is the file of a data directory that says what it is.
 const metaName = "miracledb.json"
 
@@ -51,6 +55,8 @@ type meta struct {
 	Restored origin `json:"restored,omitzero"`
 	// Source is what a restored shard needs for --brokers-resume.
 	Source snapshotSource `json:"source,omitzero"`
+	// WithoutErasures are the times of the erasures that a restore has left out, until a server has reported them.
+	WithoutErasures []time.Time `json:"without_erasures,omitempty"`
 	// FormerClusters are the ids of the Raft clusters that the directory has left by a reset.
 	FormerClusters []string `json:"former_clusters,omitempty"`
 	// Rebuilding is set while stores that were empty or restored catch up with a Kafka cluster. Lacks has what they have missed, by topic id.
@@ -159,11 +165,21 @@ func (d *dataDir) readMeta() error {
 	if err := json.Unmarshal(b, &d.meta); err != nil {
 		return errs.New(errs.Corrupt, "%s: %w", file, err)
 	}
-	if d.meta.Format > shardedFormat {
-		return errs.New(errs.Unsupported, "%s has format %d, this program reads up to %d", d.path, d.meta.Format, shardedFormat).
+	if d.meta.Format > currentFormat {
+		return errs.New(errs.Unsupported, "%s has format %d, this program reads up to %d", d.path, d.meta.Format, currentFormat).
 			WithHint("Start a newer miracledb.")
 	}
 	return nil
+}
+
+// raiseFormat keeps earlier releases out of the directory. Until its cluster has this level, a member may go back to its earlier release.
+// From then on its journal refuses that release too.
+func (d *dataDir) raiseFormat(clusterLevel int) error {
+	if clusterLevel < currentFormat || d.meta.Format == currentFormat {
+		return nil
+	}
+	d.meta.Format = currentFormat
+	return d.writeMeta()
 }
 
 // follows says which log the stores of the directory follow. Errors: Invalid (they follow another one).

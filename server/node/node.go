@@ -246,6 +246,9 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err := n.mode.openLog(ctx); err != nil {
 		return err
 	}
+	if err := n.dir.raiseFormat(log.LevelOf(n.Log)); err != nil {
+		return err
+	}
 	n.Log.RefuseUntil(n.recovered)
 	n.gate = access.NewGate(access.NewStore(termWriter{n.Log, n}), n.config.Trust)
 	n.gate.SetLimits(n.config.Limits)

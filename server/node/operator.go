@@ -70,7 +70,7 @@ func (o raftOperator) Status(ctx context.Context) (httpapi.ClusterStatus, error)
 	s, err := o.raft.Status(ctx)
 	out := httpapi.ClusterStatus{Leader: s.Leader, Term: s.Term, Self: s.Self, Warnings: []httpapi.Alarm{}}
 	for _, m := range s.Members {
-		member := httpapi.ClusterMember{ID: m.ID, Role: m.Role, Reachable: m.Reachable, Addresses: m.Addresses, Version: m.Version, Shard: "1/1", StoppedViews: stoppedViews(m)}
+		member := httpapi.ClusterMember{ID: m.ID, Role: m.Role, Reachable: m.Reachable, Addresses: m.Addresses, Version: m.Version, Level: m.Level, Shard: "1/1", StoppedViews: stoppedViews(m)}
 		if m.Heard {
 			member.Position, member.Lag = m.Report.Position.String(), new(m.Lag.Round(time.Millisecond).Seconds())
 		}
@@ -84,6 +84,11 @@ func (o raftOperator) Status(ctx context.Context) (httpapi.ClusterStatus, error)
 		raise("error", "the cluster has no leader that this member knows, so it accepts no writes", raft.MajorityHint)
 	}
 	memberWarnings(s, raise)
+	for _, m := range out.Members {
+		if warning, ends := out.UpgradeEndsWithout(m.ID); ends && !m.Reachable { // its other warning advises the removal
+			out.Warnings = append(out.Warnings, warning)
+		}
+	}
 	return out, err
 }
 

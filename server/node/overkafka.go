@@ -242,8 +242,9 @@ func (k *overKafka) takeShard() error {
 		return errs.New(errs.Invalid, "the data directory %s holds all rows of the sharded streams, and cannot become shard %v", k.dir.path, shard).
 			WithHint("Start it with --shard 1/1, or choose a new directory with --data.")
 	}
-	if k.dir.meta.Shard, k.dir.meta.Format = shard, FormatVersion; !shard.IsZero() {
-		k.dir.meta.Format = shardedFormat
+	k.dir.meta.Shard = shard
+	if !shard.IsZero() {
+		k.dir.meta.Format = max(k.dir.meta.Format, shardedFormat)
 	}
 	return k.dir.writeMeta()
 }

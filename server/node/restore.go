@@ -43,7 +43,7 @@ func forServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 		return nil
 	}
 	o.Finish = func(folder string, r *backup.Result) error {
-		d, m := dataDir{fs: vfs.OrDefault(o.FS), path: folder}, meta{Format: FormatVersion, ClusterID: r.ClusterID, Shard: r.Shard}
+		d, m := dataDir{fs: vfs.OrDefault(o.FS), path: folder}, meta{Format: FormatVersion, ClusterID: r.ClusterID, Shard: r.Shard, WithoutErasures: o.WithoutErasures}
 		if !r.Shard.IsZero() {
 			m.Format = shardedFormat
 		}
@@ -51,6 +51,7 @@ func forServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 			if err := d.readMeta(); err != nil {
 				return err
 			}
+			m.Format = max(m.Format, d.meta.Format)
 			if m.Lost, m.Split = d.meta.Lost, d.meta.Split; o.Target.Latest && r.Omitted == nil {
 				m.Restored = d.meta.origin
 			}
@@ -73,6 +74,20 @@ func forServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 		return errors.Join(err, vfs.Replace(d.fs, d.dir(metaName), append(b, '\n')))
 	}
 	return o
+}
+
+// reportLeftOutErasures records in the server's log and in the audit log that a restore has brought erased keys back.
+func (n *Node) reportLeftOutErasures(context.Context) error {
+	if len(n.dir.meta.WithoutErasures) == 0 {
+		return nil
+	}
+	for _, at := range n.dir.meta.WithoutErasures {
+		detail := "the restore has left out the erasure of " + at.UTC().Format(time.RFC3339Nano)
+		n.slog.Warn(detail)
+		n.auditStatement("erasure", "", "", detail)
+	}
+	n.dir.meta.WithoutErasures = nil
+	return n.dir.writeMeta()
 }
 
 // unlessPaused returns run, or on a paused copy a function that only waits.

@@ -237,7 +237,8 @@ func (n *Node) startTerm(ctx context.Context, t *term) error {
 	}
 	if t.leads {
 		defer n.beginWait(ctx)()
-		steps := []func(context.Context) error{t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures, n.purger.awaitRestored, n.prepareFeeds}
+		steps := []func(context.Context) error{t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures, n.purger.awaitRestored, n.prepareFeeds,
+			n.reportLeftOutErasures}
 		for _, step := range steps {
 			if err := step(ctx); err != nil {
 				return err

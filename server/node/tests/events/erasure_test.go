@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -12,6 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
@@ -115,6 +119,37 @@ func TestRestoreAndUndoEraseAgain(t *testing.T) {
 		awaitErasure(t, c, nodetest.Text(t, c, "SELECT greatest(erasures('e')->0->>'id', erasures('people')->0->>'id')"))
 		restored.Stop(t)
 		wantErased(t, dir)
+	}
+}
+
+func TestRestoreLeavesOutAMistakenErasure(t *testing.T) {
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE people (name text PRIMARY KEY)", "INSERT INTO people VALUES ('meant'), ('mistaken'), ('other')")
+	repo, before := fixture.NewRepo(t), time.Now()
+	fixture.BackUp(t, s, repo)
+	nodetest.Exec(t, c, "SELECT erase_key('people', 'meant')")
+	id := nodetest.Text(t, c, "SELECT erase_key('people', 'mistaken')")
+	mistake, err := backup.ParseTime(nodetest.Text(t, c, "SELECT erasure_status("+id+")->>'time'"))
+	fixture.MustSucceed(t, err)
+	nodetest.Until(t, "the log lists the erasures", func() bool { return len(log.Erasures(s.Log.Properties().Values)) == 2 })
+	fixture.BackUp(t, s, repo)
+
+	o := backup.RestoreOptions{Store: repo, Data: filepath.Join(t.TempDir(), "copy"), Target: backup.Target{Latest: true}, WithoutErasures: []time.Time{mistake}}
+	if _, err := node.Restore(t.Context(), o); !errs.Is(err, errs.NotFound) {
+		t.Fatalf("a target after the erasure: %v", err)
+	}
+	o.Target = backup.Target{Time: before}
+	_, err = node.Restore(t.Context(), o)
+	fixture.MustSucceed(t, err)
+	for range 2 {
+		restored := nodetest.StartOn(t, o.Data)
+		c = restored.Connect(t)
+		nodetest.Expect(t, c, "SELECT string_agg(name, ' ' ORDER BY name) FROM people", "mistaken other")
+		nodetest.Until(t, "one entry in the audit log", func() bool {
+			count, _ := nodetest.TextErr(t.Context(), c, "SELECT count(*) FROM __audit WHERE _value LIKE '%has left out the erasure%'")
+			return count == "1"
+		})
+		restored.Stop(t)
 	}
 }
 

@@ -27,7 +27,8 @@ const moduleRoot = "../../../.."
 
 // withClusters has the releases whose clusters upgrade one member at a time, each with the definitions that it cannot read.
 var withClusters = map[string][]string{"2ea9ec983659": newDefinitions, "d78e690ce503": {
-	"CREATE TABLE strict (k text, id text) WITH (append_only, key = 'k', event_id = 'id', on_reused_id = 'refuse')"}}
+	"CREATE TABLE strict (k text, id text) WITH (append_only, key = 'k', event_id = 'id', on_reused_id = 'refuse')",
+	"CREATE INDEX ON inserted (int2send(id::int2))"}}
 
 // buildRelease returns the program of a commit: the one that MIRACLEDB_RELEASED_COMMIT names, or else a build from the Git history.
 func buildRelease(t *testing.T, commit string) string {
@@ -200,6 +201,7 @@ func upgradeCluster(t *testing.T, released string, unreadables []string) {
 // newDefinitions are refused until every member can read them.
 var newDefinitions = []string{
 	"CREATE TABLE marks (at pg_lsn)",
+	"CREATE TABLE secrets (s text); CREATE INDEX ON secrets (encrypt(s::bytea, 'k', 'aes'))",
 	"CREATE VIEW mark AS SELECT pg_current_wal_lsn()::text",
 	"CREATE FUNCTION one() RETURNS int RETURN 1",
 	"CREATE AGGREGATE product(numeric) (SFUNC = numeric_mul, STYPE = numeric)",
@@ -233,5 +235,21 @@ func checkRows(t *testing.T, m *member, writers []*writer) {
 		for leader := 1; leader <= 3; leader++ {
 			nodetest.Eventually(t, c, fmt.Sprintf("SELECT * FROM t%d_%d WHERE v > 0", stage, leader), "2|1")
 		}
+	}
+}
+
+func TestReleaseRefusesAnUpgradedDirectory(t *testing.T) {
+	for commit := range withClusters {
+		t.Run(commit, func(t *testing.T) {
+			released, s := buildRelease(t, commit), nodetest.Start(t)
+			s.Stop(t)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			const free = "127.0.0.1:0"
+			out, _ := exec.CommandContext(ctx, released, "serve", "--data", s.Data, "--pg", free, "--kafka", free, "--http", free).CombinedOutput()
+			if !strings.Contains(string(out), "Start a newer miracledb") {
+				t.Errorf("the release says: %s", out)
+			}
+		})
 	}
 }
