@@ -267,6 +267,9 @@ func newBackupList() *cobra.Command {
 			if whole == nil && damage != nil {
 				return damage
 			}
+			if len(whole) == 0 {
+				return errs.New(errs.NotFound, "the repository has no backup").WithHint("Check --repo, or run `miracledb backup create`.")
+			}
 			return errors.Join(tellBackups(cmd, whole), damage)
 		},
 	}

@@ -110,7 +110,7 @@ func parseWithClauses(sql string) (*pg.ParseResult, map[int32]*Recognize, error)
 	if len(clauses) == 0 {
 		tree, err := pg.Parse(sql)
 		if err != nil {
-			return nil, nil, syntaxError(err)
+			return nil, nil, withDialectHint(sql, syntaxError(err))
 		}
 		return tree, nil, nil
 	}

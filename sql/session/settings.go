@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -84,7 +85,11 @@ func (s *Session) show(st *plan.Show) (*result, error) {
 	}
 	v, ok := s.Setting(name)
 	if !ok {
-		return nil, errs.SQL(codes.UndefinedObject, "unrecognized configuration parameter %q", st.Name)
+		e := errs.SQL(codes.UndefinedObject, "unrecognized configuration parameter %q", st.Name)
+		if slices.Contains([]string{"tables", "streams", "views", "topics", "sources"}, name) { // as other databases list them
+			return nil, e.WithHint(`List the relations with \d in psql, or query information_schema.tables and miracledb_views.`)
+		}
+		return nil, e
 	}
 	return texts("SHOW", []string{name}, [][]string{{v}}), nil
 }
