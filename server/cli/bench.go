@@ -18,7 +18,7 @@ import (
 func newBench() *cobra.Command {
 	return parent("bench", "Run a benchmark against a comparable system", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchRestore(),
 		newBenchShards(), newBenchTimeseries(), newBenchTPCC(), newBenchTPCH(), newBenchEvents(), newBenchProduce(),
-		newBenchNeighbours(), newBenchNexmark(), newBenchState(), newBenchTPCHViews(), newBenchViews())
+		newBenchNeighbours(), newBenchNexmark(), newBenchSoak(), newBenchState(), newBenchTPCHViews(), newBenchViews())
 }
 
 func newBenchFlights() *cobra.Command {
@@ -103,6 +103,21 @@ topic of many partitions. Seconds are from the start of the process until it is 
 	cmd.Flags().Int32Var(&o.Partitions, "partitions", 0, "partitions of the topic (default 10000)")
 	addProfilerFlag(cmd, &o.Pprof)
 	return asBench(cmd, &o, &o.Progress, bench.Recovery)
+}
+
+func newBenchSoak() *cobra.Command {
+	var o bench.SoakOptions
+	cmd := &cobra.Command{
+		Use:   "soak",
+		Short: "A constant load with short retentions, under which nothing may grow",
+		Long: `soak writes 424 events a second to a stream and two tables with six views, and creates and drops relations. It kills the
+server three times in the first quarter, and once at the end. Each quarter shows its average memory and disk space.
+The exit status is 1 if a result is wrong, if the last start is slower than the first ones, or if memory, disk space, open files,
+goroutines or the cost of an event are more than 5% higher in the last quarter than in the third. The stores need about an hour to settle.`,
+		Example: "  miracledb bench soak\n  miracledb bench soak --duration 24h --json",
+	}
+	cmd.Flags().DurationVar(&o.Duration, "duration", 0, "length of the load (default 2h)")
+	return asBench(cmd, &o, &o.Progress, bench.Soak)
 }
 
 func addProfilerFlag(cmd *cobra.Command, address *string) {

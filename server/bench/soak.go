@@ -1,0 +1,183 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
+
+// SoakOptions say how long a soak runs.
+type SoakOptions struct {
+	// Duration is that of the load; 0: two hours.
+	Duration time.Duration
+	Progress Progress
+}
+
+// Validate returns the fault of the options.
+func (o SoakOptions) Validate() error {
+	if o.Duration != 0 && o.Duration < shortestSoak {
+		return errs.New(errs.Invalid, "--duration must be at least %v", shortestSoak)
+	}
+	return nil
+}
+
+const (
+	shortestSoak = 20 * time.Second
+	// soakKills is how often the server is killed in the first quarter. It then runs undisturbed, because a restart would hide a leak.
+	soakKills = 3
+	// allowedGrowth is by how much a figure of the last quarter may exceed that of the third.
+	allowedGrowth = 0.05
+)
+
+// soakFigures are the averages of one quarter of a soak.
+type soakFigures struct {
+	memory, disk, files, goroutines float64
+	cpu, written                    float64
+}
+
+// growthLimits name the figures that must not grow. A growth below slack is noise, such as one more journal file or a busy machine.
+var growthLimits = []struct {
+	name  string
+	of    func(soakFigures) float64
+	slack float64
+}{
+	{"memory in MiB", func(f soakFigures) float64 { return f.memory }, 16},
+	{"disk in MiB", func(f soakFigures) float64 { return f.disk }, 4},
+	{"open files", func(f soakFigures) float64 { return f.files }, 4},
+	{"goroutines", func(f soakFigures) float64 { return f.goroutines }, 4},
+	{"CPU microseconds per event", func(f soakFigures) float64 { return f.cpu }, 20},
+	{"bytes written per event", func(f soakFigures) float64 { return f.written }, 50},
+}
+
+// checkGrowth returns an error if a figure has grown by more than allowedGrowth and more than its slack.
+func checkGrowth(before, after, slack float64) error {
+	if after-before > max(before*allowedGrowth, slack) {
+		return fmt.Errorf("it has grown from %.1f to %.1f", before, after)
+	}
+	return nil
+}
+
+// Soak runs a constant load with short retentions, and checks that the results are right and that nothing grows.
+func Soak(ctx context.Context, o SoakOptions) (*Result, error) {
+	r := &Result{Bench: "soak"}
+	s := &server{flags: []string{"--memory", "512MiB", "--history", "1m", "--table-log-retention", "1m"}}
+	err := s.runFresh(ctx, func(s *server, _ *pgx.Conn) error {
+		load, err := newSoakLoad(ctx, s)
+		if err != nil {
+			return err
+		}
+		defer load.close(ctx)
+		return runSoak(ctx, o, load, r)
+	})
+	return r, err
+}
+
+func runSoak(ctx context.Context, o SoakOptions, load *soakLoad, r *Result) error {
+	var quarters [4]soakFigures
+	var firstStart time.Duration
+	seconds := int(cmp.Or(o.Duration, 2*time.Hour).Seconds()) / len(quarters)
+	for q := range quarters {
+		parts := 1
+		if q == 0 {
+			parts = soakKills
+		}
+		for part := range parts {
+			var err error
+			quarters[q], err = load.measure(ctx, seconds/parts, func(done int) {
+				if o.Progress != nil {
+					o.Progress("soaking", int64(q*seconds+part*seconds/parts+done), int64(len(quarters)*seconds))
+				}
+			})
+			if err != nil {
+				return err
+			}
+			if q == 0 {
+				took, err := load.crash(ctx)
+				if err != nil {
+					return err
+				}
+				firstStart = max(firstStart, took)
+			}
+			r.checkCase("the results equal the model", fmt.Sprint("quarter ", q+1), load.check(ctx))
+		}
+		f := quarters[q]
+		r.Cases = append(r.Cases, Case{Name: fmt.Sprintf("quarter %d, %.0f open files, %.0f goroutines", q+1, f.files, f.goroutines),
+			Figures: Figures{PeakRSS: round(f.memory), MiB: round(f.disk), CPUPerEvent: round(f.cpu), BytesPerEvent: round(f.written)}})
+	}
+	for _, limit := range growthLimits {
+		r.check("no growth of "+limit.name, checkGrowth(limit.of(quarters[2]), limit.of(quarters[3]), limit.slack))
+	}
+	lastStart, err := load.crash(ctx)
+	if err != nil {
+		return err
+	}
+	r.checkCase("the results equal the model", "after the last kill", load.check(ctx))
+	r.check("no growth of seconds per start", checkGrowth(firstStart.Seconds(), lastStart.Seconds(), 1)) // a replay covers up to one checkpoint's interval
+	return nil
+}
+
+// measure runs the load for some seconds, and samples the server after each.
+func (l *soakLoad) measure(ctx context.Context, seconds int, progress func(done int)) (f soakFigures, err error) {
+	s := l.server
+	cpu, written := s.cpu(), s.written()
+	for done := range seconds {
+		if err := l.runSecond(ctx); err != nil {
+			return f, err
+		}
+		metrics, err := s.readMetrics()
+		if err != nil {
+			return f, err
+		}
+		n := float64(seconds)
+		f.memory += float64(residentTree(s.cmd.Process.Pid)) / (1 << 20) / n
+		f.disk += float64(bytesBelow(s.dir)) / (1 << 20) / n
+		f.files += metrics["process_open_fds"] / n
+		f.goroutines += metrics["go_goroutines"] / n
+		progress(done + 1)
+	}
+	events := float64(seconds * soakEventsPerSecond)
+	f.cpu, f.written = float64((s.cpu()-cpu).Microseconds())/events, float64(s.written()-written)/events
+	return f, nil
+}
+
+// readMetrics returns the server's metrics that have no labels.
+func (s *server) readMetrics() (map[string]float64, error) {
+	answer, err := http.Get("http://" + s.http + "/metrics")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = answer.Body.Close() }()
+	text, err := io.ReadAll(answer.Body)
+	metrics := map[string]float64{}
+	for line := range strings.Lines(string(text)) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), " "); ok {
+			metrics[name], _ = strconv.ParseFloat(value, 64) // a comment has no number
+		}
+	}
+	if err == nil && metrics["go_goroutines"] == 0 {
+		err = errs.New(errs.Unavailable, "the server answers for its metrics with %s", answer.Status)
+	}
+	return metrics, err
+}
+
+// bytesBelow returns the size of the files in a directory that a running server may be removing.
+func bytesBelow(dir string) (total int64) {
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() {
+			total += info.Size()
+		}
+		return nil
+	})
+	return total
+}
