@@ -17,12 +17,11 @@ import (
 func (d *definer) noteSpace(r *catalog.Record) {
 	old, _ := d.s.snapshot().ByID(r.ID)
 	switch tx := d.s.session.Tx(); {
-	case r.Dropped, r.Topic != nil && d.changesTopic(r.Topic):
+	case r.Dropped:
 		tx.UseReserve()
-	case r.Relation == nil:
-	case fillsStore(old, r.Relation) && !d.emptying:
+	case r.Relation != nil && fillsStore(old, r.Relation) && !d.emptying:
 		tx.NeedSpace()
-	case old != nil && keepsLess(old, r.Relation):
+	case r.Topic != nil && d.changesTopic(r.Topic), r.Relation != nil && old != nil && keepsLess(old, r.Relation):
 		tx.UseReserve()
 	}
 }
@@ -34,10 +33,10 @@ func (d *definer) changesTopic(next *log.TopicRecord) bool {
 	return next.Dropped || exists && !maps.Equal(old.Config, next.Config)
 }
 
-// fillsStore reports whether a definition computes a view or an index from stored rows. old is nil for a new relation.
+// fillsStore reports whether a definition computes a view, an index or a relation over a topic from what is stored. old is nil for a new relation.
 func fillsStore(old, next *catalog.Relation) bool {
 	if old == nil {
-		return next.Kind == catalog.MaterializedView || next.Starts != nil
+		return next.Kind == catalog.MaterializedView || next.Kind != catalog.Raw && next.Starts != nil
 	}
 	return next.Kind == catalog.MaterializedView && !next.SameRows(old) || hasOtherIndex(next, old)
 }

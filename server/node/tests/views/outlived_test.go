@@ -24,8 +24,8 @@ func TestRejectedRecordsExpireWithTheirStream(t *testing.T) {
 		"CREATE TABLE backfilled (n int) WITH (append_only, retention = '1 hour')", "CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM s__rejected")
 	_, err := s.Database().CreateTopic(t.Context(), "declared", 1, nil)
 	fixture.MustSucceed(t, err)
-	producer := fixture.NewProducer(t, s.Kafka)
-	produce := func(topic, value string, count int, ahead time.Duration) { // the topic goes by the timestamps, and the stream does not
+	producer := fixture.NewProducer(t, s.Kafka, kgo.RecordDeliveryTimeout(0)) // it would count from the timestamps
+	produce := func(topic, value string, count int, ahead time.Duration) {    // the topic goes by the timestamps, and the stream does not
 		records := make([]*kgo.Record, count)
 		for i := range records {
 			records[i] = &kgo.Record{Topic: topic, Key: fmt.Append(nil, i), Value: []byte(value), Timestamp: now.Now().Add(ahead)}
