@@ -123,7 +123,7 @@ func runSoak(ctx context.Context, o SoakOptions, load *soakLoad, r *Result) erro
 		return err
 	}
 	r.checkCase("the results equal the model", "after the last kill", load.check(ctx))
-	r.check("no growth of seconds per start", checkGrowth(firstStart.Seconds(), lastStart.Seconds(), 1)) // a replay covers up to one checkpoint's interval
+	r.check("no growth of CPU seconds per start", checkGrowth(firstStart.Seconds(), lastStart.Seconds(), 1)) // a replay covers up to one checkpoint's interval
 	return nil
 }
 
