@@ -246,6 +246,9 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err := n.mode.openLog(ctx); err != nil {
 		return err
 	}
+	if err := n.dir.raiseFormat(log.LevelOf(n.Log)); err != nil {
+		return err
+	}
 	n.Log.RefuseUntil(n.recovered)
 	n.gate = access.NewGate(access.NewStore(termWriter{n.Log, n}), n.config.Trust)
 	n.gate.SetLimits(n.config.Limits)
@@ -329,12 +332,16 @@ func (n *Node) openSQL() (err error) {
 	return nil
 }
 
-func (n *Node) markTime(ctx context.Context) error {
+func (n *Node) markTime(ctx context.Context, freesSpace bool) error {
 	t, key := n.term(), "tick"
 	if log.Recovering(t.ready) != nil {
 		key = catalog.WaitKey
 	}
-	_, err := t.database.MarkTime(ctx, key)
+	mark := t.database.MarkTime
+	if freesSpace {
+		mark = t.database.MarkTimeInReserve
+	}
+	_, err := mark(ctx, key)
 	return err
 }
 

@@ -126,7 +126,7 @@ func (n *Node) openTerm() *term {
 		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
 	o := session.Options{Log: t.log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
-		HistoryHolds: n.historyHolds,
+		HistoryHolds: n.historyHolds, HistoryStart: n.Runner.HistoryStart,
 		StageIndex: func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex {
 			return n.Runner.StageIndex(rel, x)
 		},
@@ -237,7 +237,8 @@ func (n *Node) startTerm(ctx context.Context, t *term) error {
 	}
 	if t.leads {
 		defer n.beginWait(ctx)()
-		steps := []func(context.Context) error{t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures, n.purger.awaitRestored, n.prepareFeeds}
+		steps := []func(context.Context) error{t.database.Start, t.sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures, n.purger.awaitRestored, n.prepareFeeds,
+			n.reportLeftOutErasures}
 		for _, step := range steps {
 			if err := step(ctx); err != nil {
 				return err
@@ -287,6 +288,7 @@ func (n *Node) serveClients(t *term, parts *group) error {
 			return n.publisher.Lead(ctx, n.publishingTerm(t))
 		}))
 		parts.run("exchange", func(ctx context.Context) error { return n.runExchange(ctx, t) })
+		parts.run("expiry of failures", func(ctx context.Context) error { return n.expireFailures(ctx, t) })
 		parts.run("archive", n.unlessPaused(n.runArchive))
 		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
 	}

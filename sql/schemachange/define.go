@@ -39,6 +39,8 @@ type definer struct {
 	doomed []delta.RelationID
 	// retargeting is set while routines get the new OID of a row type, which does not change what they do.
 	retargeting bool
+	// emptying is set while tables get empty successors, over which their views are computed again.
+	emptying bool
 }
 
 // define starts the records of a statement about single objects, shared or temporary.
@@ -92,6 +94,9 @@ func (d *definer) id() delta.RelationID {
 // add notes records with the transaction and shows them to its later statements.
 func (d *definer) add(rs ...*catalog.Record) error {
 	for _, r := range rs {
+		if err := d.checkLevel(r); err != nil {
+			return err
+		}
 		if err := d.keepsReferred(r.Relation); err != nil {
 			return err
 		}
@@ -120,6 +125,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.keepsRoutines(r); err != nil {
 			return err
 		}
+		d.noteSpace(r)
 		r.Version = d.s.snapshot().Version(r.ID) + 1
 		next, err := d.s.snapshot().With(r)
 		if err != nil {
