@@ -123,6 +123,7 @@ type heapIterator struct {
 	ended  bool
 	size   int
 	out    []row.Row
+	bytes  int // of the stored rows behind out
 	// covered says that the index entries have all wanted columns.
 	covered bool
 	// blank is every row of a scan that wants no column.
@@ -130,8 +131,8 @@ type heapIterator struct {
 }
 
 func (h *heapIterator) Next() ([]row.Row, error) {
-	h.out = h.out[:0]
-	for len(h.out) < h.size && !h.ended {
+	h.out, h.bytes = h.out[:0], 0
+	for len(h.out) < h.size && h.bytes < batchBytes && !h.ended {
 		found, ok, err := h.rows.next()
 		if h.ended = !ok; h.ended {
 			return h.out, err
@@ -183,6 +184,7 @@ func (h *heapIterator) read(found hit) (row.Row, int64, error) {
 	if h.blank != nil {
 		return h.blank, times, nil
 	}
+	h.bytes += len(value)
 	r, err := rows.DecodeWanted(rel, value, h.q.Columns)
 	return r, times, err
 }

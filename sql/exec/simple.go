@@ -152,8 +152,8 @@ func (op *projectOp) open(x *execution) (cursor, error) {
 	return &projectCursor{op: op, x: x, in: in}, err
 }
 
-// batchBytes is after what size a batch of computed rows ends: they may be much larger than the rows that they are of.
-const batchBytes = 8 << 20
+// batchBytes is the size after which a batch of rows ends. A client that reads slowly keeps a batch in memory.
+const batchBytes = 128 << 10
 
 type projectCursor struct {
 	op   *projectOp

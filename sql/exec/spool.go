@@ -199,16 +199,20 @@ type Spool struct {
 	failed error // of Add: rows are missing from then on
 }
 
-// NewSpool makes a Spool that writes the rows beyond memory to disk.
-func NewSpool(memory limit.Bytes, disk Spill) *Spool {
-	return &Spool{rows: newSpool(&shared{ctx: context.Background(), budget: int64(memory), spill: disk})}
+// NewSpool returns a Spool that writes the rows beyond memory to disk, and all further rows once the pool is busy. pool may be nil.
+func NewSpool(memory limit.Bytes, pool *limit.Pool, disk Spill) *Spool {
+	return &Spool{rows: newSpool(&shared{ctx: context.Background(), budget: int64(memory), account: limit.Account{Pool: pool}, spill: disk})}
 }
 
 // Add keeps r. Errors: 53100 and 53400 beyond the bounds on disk.
 func (s *Spool) Add(r row.Row) error {
-	if s.failed == nil {
-		s.failed = s.rows.add(r)
+	if s.failed != nil {
+		return s.failed
 	}
+	if of := s.rows.mem.s; of.canSpill() && of.account.Pool.Busy() {
+		of.budget = min(of.budget, batchBytes)
+	}
+	s.failed = s.rows.add(r)
 	return s.failed
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -242,34 +241,6 @@ func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 	}
 	return s.acquire(ctx, r.views, r.relations...)
 }
-
-// Rows are the rows of a running query. Closing them releases what it reads.
-type Rows struct {
-	rows    exec.Rows
-	src     *source
-	engine  string
-	at      log.Position
-	profile *exec.Profile // nil unless the query runs for EXPLAIN ANALYZE
-	// ahead says that first and firstErr are the result of the next call of Next.
-	ahead    bool
-	first    []row.Row
-	firstErr error
-}
-
-// Next returns the next batch, which is valid until the next call, or io.EOF.
-func (r *Rows) Next(context.Context) ([]row.Row, error) {
-	if r.ahead {
-		r.ahead = false
-		return r.first, r.firstErr
-	}
-	return r.rows.Next()
-}
-
-// Answered returns the name of the executor, and the Position of the version that it reads. That is zero for the newest rows of tables.
-func (r *Rows) Answered() (engine string, at log.Position) { return r.engine, r.at }
-
-// Close ends the query.
-func (r *Rows) Close() error { return errors.Join(r.rows.Close(), r.src.close()) }
 
 // Get reads one row by its primary key, as the transaction sees it.
 func (s *Frame) Get(ctx context.Context, rel *catalog.Relation, key []row.Value) (r row.Row, found bool, err error) {

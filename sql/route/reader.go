@@ -73,10 +73,15 @@ type Reader struct {
 	places expr.RowPlaces
 	// newIndexes are the indexes that the transaction has created and used.
 	newIndexes []newIndex
+	results    openResults
 }
 
 // Reader returns the Reader of a new session.
-func (d *Stores) Reader(s Session) *Reader { return &Reader{Stores: d, session: s} }
+func (d *Stores) Reader(s Session) *Reader {
+	r := &Reader{Stores: d, session: s}
+	r.results.mu.memory.Pool = d.o.Memory
+	return r
+}
 
 // Fix makes all later queries read one version, those of functions too. The caller holds it meanwhile, and plans against its catalog.
 func (s *Reader) Fix(v Version) { s.fixed = v }

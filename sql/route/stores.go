@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,6 +78,8 @@ type Stores struct {
 	o          Options
 	images     images
 	statistics *statistics.Cache
+	// filling has an entry for each scan that is copying a row group to a file. More of them than cores would only take more memory.
+	filling chan struct{}
 	// applied is a Position that the tables' heap is known to have. It spares queries the runner's mutex.
 	applied atomic.Pointer[log.Position]
 	sharded atomic.Pointer[shardedStreams]
@@ -88,7 +91,9 @@ type Stores struct {
 }
 
 // New returns the Stores of a server.
-func New(o Options) *Stores { return &Stores{o: o, statistics: statistics.NewCache(o.Catalog)} }
+func New(o Options) *Stores {
+	return &Stores{o: o, statistics: statistics.NewCache(o.Catalog), filling: make(chan struct{}, runtime.GOMAXPROCS(0))}
+}
 
 // Forget frees what is cached of a dropped temporary table.
 func (d *Stores) Forget(table delta.RelationID) {

@@ -1,16 +1,22 @@
 package route
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
+	"iter"
 	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -20,9 +26,9 @@ func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator
 		return nil, errs.New(errs.Internal, "stream %q is read without a version", q.Relation.Name)
 	}
 	if s.past() {
-		return s.pastStream(ctx, q.Relation, newColumnIterator(ctx, s.held.Retain(), q.Relation, nil))
+		return s.pastStream(ctx, q.Relation, s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, nil))
 	}
-	it := newColumnIterator(ctx, s.held.Retain(), q.Relation, q.Columns)
+	it := s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, q.Columns)
 	if s.own.Changed(q.Relation.ID) {
 		return &chained{first: &ownRows{changes: s.own.Read(q.Relation.ID)}, second: it}, nil
 	}
@@ -38,7 +44,7 @@ func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(
 	if err != nil {
 		return err
 	}
-	it := newColumnIterator(ctx, held, rel, nil)
+	it := s.newColumnIterator(ctx, held, rel, nil)
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for {
 		batch, err := it.Next()
@@ -53,96 +59,236 @@ func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(
 	}
 }
 
-// columnIterator turns the columnar store's records into rows. The store pushes; a goroutine stands between, ended by
-// Close.
+const (
+	// scanBatchBytes is the size of rows at which a batch of a stream's scan ends.
+	scanBatchBytes = 64 << 10
+	// leastSpill is how much a scan writes to its file at least, because it must open the segment again afterwards.
+	leastSpill = 1 << 20
+	// decodedFactor estimates the memory of a row group from the size of its segment, until the scan has decoded the group.
+	decodedFactor = 4
+)
+
+// columnIterator turns the column store's records into rows. The store decodes a whole row group at a time, and a client may leave a scan
+// open for as long as it likes. So the group counts towards the memory of all queries. A scan that begins while that memory is busy keeps
+// the group's rows in a temporary file instead.
 type columnIterator struct {
-	records chan arrow.Record
-	failed  chan error
-	cancel  context.CancelFunc
-	schema  *row.Schema
-	columns []int
+	reader  *Reader
+	held    Version // nil after the end
 	rel     *catalog.Relation
-	width   int // of stored rows: the definition may be newer than the snapshot
-	ended   bool
+	stored  *columnar.Relation
+	types   []row.Type // of stored rows: the definition may be newer than the snapshot
+	columns []int
+	memory  limit.Account
+
+	next  func() ([]row.Row, bool)
+	stop  func()
+	yield func([]row.Row) bool
+	err   error
+	batch []row.Row
+	bytes int64 // of batch
 }
 
-func newColumnIterator(ctx context.Context, held Version, rel *catalog.Relation, columns []int) *columnIterator {
-	ctx, cancel := context.WithCancel(ctx)
-	schema := rel.RowSchema()
-	r, ok := held.Value.Columns(rel.ID)
-	if ok && r.Schema.NumFields() < len(schema.Columns) {
-		schema = &row.Schema{Columns: schema.Columns[:r.Schema.NumFields()]}
-		columns = slices.DeleteFunc(slices.Clone(columns), func(i int) bool { return i >= len(schema.Columns) })
-	}
-	c := &columnIterator{records: make(chan arrow.Record, 2), failed: make(chan error, 1), cancel: cancel, schema: schema,
-		columns: columns, rel: rel, width: len(schema.Columns)}
-	if columns != nil {
-		c.schema = &row.Schema{}
-		for _, i := range columns {
-			c.schema.Columns = append(c.schema.Columns, schema.Columns[i])
+var (
+	errClosed = errors.New("the scan is closed")
+	errFilled = errors.New("the file has enough rows")
+)
+
+func (s *Reader) newColumnIterator(ctx context.Context, held Version, rel *catalog.Relation, columns []int) *columnIterator {
+	c := &columnIterator{reader: s, held: held, rel: rel, columns: []int{}, memory: limit.Account{Pool: s.o.Memory}}
+	stored, ok := held.Value.Columns(rel.ID)
+	for i, column := range rel.RowSchema().Columns {
+		if ok && i >= stored.Schema.NumFields() {
+			break
+		}
+		c.types = append(c.types, column.Type)
+		if columns == nil || slices.Contains(columns, i) {
+			c.columns = append(c.columns, i)
 		}
 	}
-	go func() {
-		defer close(c.records)
+	c.next, c.stop = iter.Pull(func(yield func([]row.Row) bool) {
 		if !ok {
-			c.failed <- held.Release()
-			return
+			return // It has had no rows.
 		}
-		err := r.ReadInOrder(ctx, columns, func(rec arrow.Record) error {
-			rec.Retain()
-			select {
-			case c.records <- rec:
-				return nil
-			case <-ctx.Done():
-				rec.Release()
-				return ctx.Err()
-			}
-		})
-		c.failed <- errors.Join(err, held.Release())
-	}()
+		c.stored, c.yield = stored, yield
+		c.err = c.scan(ctx)
+		if c.err == nil {
+			c.err = c.flush()
+		}
+	})
 	return c
 }
 
-func (c *columnIterator) Next() (_ []row.Row, err error) {
-	for rec := range c.records {
-		n := int(rec.NumRows())
-		if n == 0 {
-			rec.Release()
-			continue
-		}
-		out := make([]row.Row, n)
-		for i := 0; i < n && err == nil; i++ {
-			r := row.RowAt(rec, i, c.schema, nil)
-			if c.columns != nil {
-				wide := make(row.Row, c.width)
-				for j, col := range c.columns {
-					wide[col] = r[j]
-				}
-				r = wide
+func (c *columnIterator) scan(ctx context.Context) error {
+	pool := c.memory.Pool
+	if len(c.stored.Segments) > 0 && pool.Busy() && c.reader.o.Spill != nil {
+		return c.scanThroughFile(ctx)
+	}
+	largest := int64(0)
+	for _, g := range c.stored.Segments {
+		largest = max(largest, g.Bytes)
+	}
+	c.memory.SetWork(min(limit.Bytes(decodedFactor*largest), pool.Limit()/16)) // Scans that begin together must see each other.
+	if c.stored.InOrder() {
+		return c.stored.Read(ctx, c.columns, func(rec arrow.Record) error {
+			err := c.hold(rec)
+			for i := 0; i < int(rec.NumRows()) && err == nil; i++ {
+				err = c.add(c.rowAt(rec, i, true))
 			}
-			out[i], err = rows.Widen(c.rel, r)
+			return err
+		})
+	}
+	var current arrow.Record
+	return c.stored.VisitFrom(ctx, 0, func(_ columnar.Origin, rec arrow.Record, i int) error {
+		if rec != current {
+			current = rec
+			if err := c.hold(rec); err != nil {
+				return err
+			}
 		}
-		rec.Release()
-		return out, err
-	}
-	if c.ended {
-		return nil, nil
-	}
-	c.ended = true
-	return nil, <-c.failed
+		return c.add(c.rowAt(rec, i, false))
+	})
 }
 
-// Close ends the reading goroutine and waits for it.
-func (c *columnIterator) Close() error {
-	c.cancel()
-	for rec := range c.records {
-		rec.Release()
+// hold counts the record that the scan reads. It fails only when scans have taken far more than they seemed to need when they began.
+func (c *columnIterator) hold(rec arrow.Record) error {
+	size := limit.Bytes(0)
+	for _, column := range rec.Columns() {
+		size += sizeOf(column.Data())
 	}
-	if !c.ended {
-		c.ended = true
-		if err := <-c.failed; err != nil && !errors.Is(err, context.Canceled) {
+	c.memory.SetWork(size)
+	if size > sparedResults && overdrawn(c.memory.Pool, size) {
+		return c.memory.Pool.Exhausted("the scan of a stream", size)
+	}
+	return nil
+}
+
+func sizeOf(data arrow.ArrayData) (size limit.Bytes) {
+	for _, buffer := range data.Buffers() {
+		if buffer != nil {
+			size += limit.Bytes(buffer.Cap())
+		}
+	}
+	for _, child := range data.Children() {
+		size += sizeOf(child)
+	}
+	return size
+}
+
+// scanThroughFile holds a row group only while it copies the group to a file, and never while it waits for its reader.
+func (c *columnIterator) scanThroughFile(ctx context.Context) error {
+	file := c.reader.o.Spill.NewFile("scan")
+	defer file.Close()
+	var data []byte
+	for read, more := int64(0), true; more; {
+		file.Truncate(0)
+		blocks, err := c.fill(ctx, file, read)
+		more = err == errFilled
+		if err != nil && !more {
 			return err
+		}
+		for _, block := range blocks {
+			if data, err = file.Read(block, data); err != nil {
+				return err
+			}
+			for rest := data; len(rest) > 0; read++ {
+				end := 4 + binary.LittleEndian.Uint32(rest)
+				r, _, err := row.DecodeRow(rest[4:end], make(row.Row, len(c.types)), nil)
+				if err == nil {
+					err = c.add(r)
+				}
+				if err != nil {
+					return err
+				}
+				rest = rest[end:]
+			}
 		}
 	}
 	return nil
+}
+
+// fill writes the rows that follow the first skip rows to a file, each after its length. It returns errFilled if more rows follow.
+func (c *columnIterator) fill(ctx context.Context, file *spill.File, skip int64) (blocks []spill.Block, err error) {
+	select {
+	case c.reader.filling <- struct{}{}:
+		defer func() { <-c.reader.filling }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	var data []byte
+	endBlock := func() error {
+		block, err := file.Append(data)
+		blocks, data = append(blocks, block), data[:0]
+		return err
+	}
+	var current arrow.Record
+	err = c.stored.VisitFrom(ctx, skip, func(_ columnar.Origin, rec arrow.Record, i int) error {
+		if rec != current && file.Size() >= leastSpill {
+			return errFilled
+		}
+		current = rec
+		start := len(data)
+		data = row.EncodeRow(append(data, 0, 0, 0, 0), c.rowAt(rec, i, false))
+		binary.LittleEndian.PutUint32(data[start:], uint32(len(data)-start-4))
+		if len(data) < scanBatchBytes/2 {
+			return nil
+		}
+		return endBlock()
+	})
+	if len(data) > 0 && (err == nil || err == errFilled) {
+		err = cmp.Or(endBlock(), err)
+	}
+	return blocks, err
+}
+
+// rowAt returns the wanted columns of a stored row. narrow says that the record has no others.
+func (c *columnIterator) rowAt(rec arrow.Record, i int, narrow bool) row.Row {
+	r := make(row.Row, len(c.types))
+	for place, column := range c.columns {
+		if !narrow {
+			place = column
+		}
+		r[column] = row.FromArrow(rec.Column(place), i, c.types[column])
+	}
+	return r
+}
+
+func (c *columnIterator) add(stored row.Row) error {
+	r, err := rows.Widen(c.rel, stored)
+	if err != nil {
+		return err
+	}
+	c.batch = append(c.batch, r)
+	c.bytes += r.Bytes()
+	if c.bytes < scanBatchBytes {
+		return nil
+	}
+	return c.flush()
+}
+
+func (c *columnIterator) flush() error {
+	batch := c.batch
+	c.batch, c.bytes = make([]row.Row, 0, len(batch)), 0
+	if len(batch) > 0 && !c.yield(batch) {
+		return errClosed
+	}
+	return nil
+}
+
+func (c *columnIterator) Next() ([]row.Row, error) {
+	if batch, ok := c.next(); ok {
+		return batch, nil
+	}
+	failure := c.err
+	return nil, errors.Join(failure, c.Close())
+}
+
+func (c *columnIterator) Close() error {
+	if c.held == nil {
+		return nil
+	}
+	c.stop()
+	c.memory.Close()
+	held := c.held
+	c.held, c.err = nil, nil
+	return held.Release()
 }

@@ -75,7 +75,7 @@ func (s *frame) declare(ctx context.Context, st *plan.DeclareCursor, source stri
 	if plan.Follows(st.Query) {
 		c.rows = newEndlessRows(s.Session, rows)
 	} else if !st.NoScroll {
-		c.kept = exec.NewSpool(cursorMemory, s.reader.Spill())
+		c.kept = exec.NewSpool(cursorMemory, s.db.o.Memory, s.reader.Spill())
 	}
 	s.cursors[st.Name] = c
 	return nil
@@ -379,7 +379,7 @@ func (s *Session) holdCursors(ctx context.Context) error {
 			continue
 		}
 		if c.kept == nil { // it goes forward only
-			c.kept, c.first = exec.NewSpool(cursorMemory, s.reader.Spill()), c.read
+			c.kept, c.first = exec.NewSpool(cursorMemory, s.db.o.Memory, s.reader.Spill()), c.read
 		}
 		for {
 			r, err := c.next(ctx)

@@ -86,7 +86,7 @@ func (l *loopRows) hold(ctx context.Context, s *Session) error {
 	if l.held != nil {
 		return nil
 	}
-	l.held = exec.NewSpool(cursorMemory, s.reader.Spill())
+	l.held = exec.NewSpool(cursorMemory, nil, s.reader.Spill())
 	return drain(ctx, l.query, func(r row.Row) error {
 		l.count++
 		return l.held.Add(slices.Clone(r))

@@ -43,7 +43,7 @@ func (q *triggerQueue) push(s *Session, t queuedTrigger) error {
 		return nil
 	}
 	if q.rest == nil {
-		q.rest = exec.NewSpool(cursorMemory, s.reader.Spill())
+		q.rest = exec.NewSpool(cursorMemory, nil, s.reader.Spill())
 	}
 	q.spooled++
 	return q.rest.Add(row.Row{row.NewInt(int64(t.before)), row.NewInt(int64(t.event)), row.NewInt(int64(t.trigger)), row.NewInt(t.conclusion), t.old, t.next})

@@ -38,7 +38,7 @@ func (r *Relation) Living(ctx context.Context, after, through delta.Position, fn
 		return nil
 	}
 	after.Sequence++
-	return r.visit(ctx, after, through, fn)
+	return r.visit(ctx, after, through, 0, fn)
 }
 
 // RowsAt visits the living rows that a relation without keys had at a Position, in the order of their Origins. Rows without a Position come first.
@@ -47,7 +47,12 @@ func (r *Relation) RowsAt(ctx context.Context, at delta.Position, fn Visitor) er
 	if at.Less(r.History.Unplaced) {
 		return errs.New(errs.NotFound, "history thinned: the rows at position %v are not known, only those from %v on", at, r.History.Unplaced)
 	}
-	return r.visit(ctx, delta.Position{}, at, fn)
+	return r.visit(ctx, delta.Position{}, at, 0, fn)
+}
+
+// VisitFrom visits the living rows of a relation without keys in the order of their Origins. It leaves out the first skip rows, and does not decode them.
+func (r *Relation) VisitFrom(ctx context.Context, skip int64, fn Visitor) error {
+	return r.visit(ctx, delta.Position{}, unheld, skip, fn)
 }
 
 // tailRows are the rows of a tail in a snapshot.
@@ -72,7 +77,7 @@ type cursor struct {
 }
 
 // visit merges the runs in [from, through] of all segments and tails: a flush that folds segments does not keep their order.
-func (r *Relation) visit(ctx context.Context, from, through delta.Position, fn Visitor) error {
+func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip int64, fn Visitor) error {
 	waiting := cursors(r, from, through)
 	var open []*cursor
 	defer func() {
@@ -105,7 +110,7 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, fn V
 		if next.at.IsZero() {
 			next.skip, unplaced = unplaced, unplaced+int64(next.rows)
 		}
-		if err := c.visit(ctx, r, next, fn); err != nil {
+		if err := c.visit(ctx, r, next, &skip, fn); err != nil {
 			return err
 		}
 		if c.runs = c.runs[1:]; len(c.runs) == 0 {
@@ -136,10 +141,18 @@ func cursors(r *Relation, from, through delta.Position) (list []*cursor) {
 	return list
 }
 
-func (c *cursor) visit(ctx context.Context, r *Relation, of run, fn Visitor) error {
+func (c *cursor) visit(ctx context.Context, r *Relation, of run, skip *int64, fn Visitor) error {
+	if c.dead == nil && *skip >= int64(of.rows) {
+		*skip -= int64(of.rows)
+		return nil
+	}
 	for i := range of.rows {
 		row := int64(of.first + i)
 		if c.dead != nil && c.dead.Contains(uint32(row)) {
+			continue
+		}
+		if *skip > 0 {
+			*skip--
 			continue
 		}
 		if c.rec == nil || row < c.first || row >= c.first+c.rec.NumRows() {

@@ -116,15 +116,20 @@ func emptyRecord(schema *arrow.Schema) arrow.Record {
 	return b.NewRecord()
 }
 
-// ReadInOrder is Read for a relation without keys, in the order of the rows' appends. A flush may have moved rows behind later rows.
-func (r *Relation) ReadInOrder(ctx context.Context, columns []int, fn func(rec arrow.Record) error) error {
+// InOrder reports whether Read has the rows in the order of their appends. A flush may have moved rows behind later rows.
+func (r *Relation) InOrder() bool {
 	ordered, last := true, delta.Position{}
 	for _, g := range r.Segments {
 		if file := g.segment.appends; file != nil {
 			ordered, last = ordered && !file.Moved && !file.First.Less(last), file.Last
 		}
 	}
-	if ordered {
+	return ordered
+}
+
+// ReadInOrder is Read for a relation without keys, in the order of the rows' appends.
+func (r *Relation) ReadInOrder(ctx context.Context, columns []int, fn func(rec arrow.Record) error) error {
+	if r.InOrder() {
 		return r.Read(ctx, columns, fn)
 	}
 	if columns == nil {
@@ -146,7 +151,7 @@ func (r *Relation) ReadInOrder(ctx context.Context, columns []int, fn func(rec a
 		}
 		return fn(rec)
 	}
-	err := r.visit(ctx, delta.Position{}, unheld, func(_ Origin, rec arrow.Record, i int) (err error) {
+	err := r.VisitFrom(ctx, 0, func(_ Origin, rec arrow.Record, i int) (err error) {
 		if rec != current || i != to {
 			err = flush()
 			current, from = rec, i

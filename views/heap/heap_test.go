@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/views/heap"
@@ -119,7 +121,7 @@ func step(t testing.TB, r *rand.Rand, b *heap.Batch, m *model, rel delta.Relatio
 func TestModel(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		s := open(t, heap.Options{})
+		s := open(t, heap.Options{Batch: limit.Bytes(seed % 2 * 512)}) // with small batches, differences are sorted on disk
 		m := newModel()
 		seq := uint64(0)
 		for seq < 40 {
@@ -186,6 +188,17 @@ func checkPast(t *testing.T, r *rand.Rand, s *heap.Store, m *model, last uint64)
 			if row, found, err := past.Get(7, []byte(k)); err != nil || !found || string(row) != v {
 				t.Fatalf("as of %d: %s = %q %v %v, want %q", seq, k, row, found, err, v)
 			}
+		}
+		var keys []string
+		err = snap.RowsAt(7, pos, func(key, row []byte) error {
+			if want, had := m.states[seq][string(key)]; !had || string(row) != want {
+				t.Fatalf("rows at %d: %s = %q, want %q", seq, key, row, want)
+			}
+			keys = append(keys, string(key))
+			return nil
+		})
+		if want := slices.Sorted(maps.Keys(m.states[seq])); err != nil || !slices.Equal(keys, want) {
+			t.Fatalf("rows at %d have the keys %q, want %q: %v", seq, keys, want, err)
 		}
 		to := seq + uint64(r.IntN(int(last-seq)+1))
 		got := map[string]string{}

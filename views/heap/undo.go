@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -68,80 +67,6 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 		s.undoLeft = delta.Position{}
 	}
 	return wanted, nil
-}
-
-// Difference is how one key's row differs between two Positions; Old or New is nil where the key is absent.
-type Difference struct {
-	Key, Old, New []byte
-}
-
-// Changes calls fn for each key of rel whose row at to differs from that at from, in key order. Both must be Positions
-// at which an append was applied (Begin, Advance), from not below UndoFloor, to not above Position. The bytes are fn's to keep.
-// Errors: NotFound when the past is no longer kept, Invalid for Positions out of order, and what fn returns.
-func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
-	if s.unchanged(rel, from, to) {
-		return nil
-	}
-	snap, err := s.Snapshot()
-	if err != nil {
-		return err
-	}
-	defer snap.Close()
-	if err := snap.checkRemembered(metaChangesFrom, rel, from); err != nil {
-		return err
-	}
-	return snap.Changes(rel, from, to, fn)
-}
-
-// unchanged reports whether a relation is known to have no change in a range of the kept past.
-func (s *Store) unchanged(rel delta.RelationID, from, to delta.Position) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return !to.Less(from) && !s.mu.position.Less(to) && !from.Less(s.mu.floor) && !from.Less(s.mu.opened) && !from.Less(s.mu.changed[rel])
-}
-
-// Changes is Store.Changes up to the snapshot's Position.
-func (s *Snapshot) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
-	switch {
-	case to.Less(from):
-		return errs.New(errs.Invalid, "heap: changes from %v to %v", from, to)
-	case s.pos.Less(to):
-		return errs.New(errs.Invalid, "heap: changes up to %v, but the store is at %v", to, s.pos)
-	}
-	if err := s.checkKept(from); err != nil {
-		return err
-	}
-	before, err := s.undo(rel, from, to)
-	if err != nil || len(before) == 0 {
-		return err
-	}
-	later := map[string][]byte{}
-	if to.Less(s.pos) {
-		if later, err = s.undo(rel, to, s.pos); err != nil {
-			return err
-		}
-	}
-	keys := make([]string, 0, len(before))
-	for k := range before {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	for _, full := range keys {
-		now, changed := later[full]
-		if !changed {
-			if now, _, err = get(s.s, nil, []byte(full)); err != nil {
-				return err
-			}
-		}
-		old := before[full]
-		if (old == nil) == (now == nil) && bytes.Equal(old, now) {
-			continue
-		}
-		if err := fn(Difference{Key: []byte(full[prefixSize:]), Old: old, New: now}); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // Appends calls fn with each kept append that changed rel and the number of its changed rows, the newest first, until fn returns false.

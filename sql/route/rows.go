@@ -1,0 +1,87 @@
+package route
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/exec"
+)
+
+// Rows are the rows of a running query. Closing them releases what it reads.
+type Rows struct {
+	rows    exec.Rows
+	src     *source
+	engine  string
+	at      log.Position
+	profile *exec.Profile // nil unless the query runs for EXPLAIN ANALYZE
+	// ahead says that first and firstErr are the result of the next call of Next.
+	ahead    bool
+	first    []row.Row
+	firstErr error
+	// held is the size of the last batch. refused says that there was no room for it, so the rows cannot continue.
+	held    limit.Bytes
+	refused error
+}
+
+// Next returns the next batch, which is valid until the next call, or io.EOF.
+func (r *Rows) Next(context.Context) ([]row.Row, error) {
+	if r.ahead {
+		r.ahead = false
+		return r.first, r.firstErr
+	}
+	if r.refused != nil {
+		return nil, r.refused
+	}
+	batch, err := r.rows.Next()
+	size := limit.Bytes(0)
+	for _, one := range batch {
+		size += limit.Bytes(one.Bytes())
+	}
+	r.refused = r.src.s.results.resize(&r.held, size)
+	if r.refused != nil {
+		return nil, r.refused
+	}
+	return batch, err
+}
+
+// Answered returns the name of the executor, and the Position of the version that it reads. That is zero for the newest rows of tables.
+func (r *Rows) Answered() (engine string, at log.Position) { return r.engine, r.at }
+
+// Close ends the query.
+func (r *Rows) Close() error {
+	return errors.Join(r.src.s.results.resize(&r.held, 0), r.rows.Close(), r.src.close())
+}
+
+// sparedResults is what a session's results may hold however short memory is, so that an ordinary statement is never refused.
+const sparedResults = limit.MiB
+
+// overdrawn reports whether others than the holder of some memory have taken well more than a pool. Holders that can spill never do that.
+func overdrawn(pool *limit.Pool, own limit.Bytes) bool {
+	return pool != nil && pool.Used()-own > pool.Size+pool.Size/4
+}
+
+// openResults counts the batches that the cursors and portals of one session hold. A client decides how many of them there are.
+type openResults struct {
+	mu struct {
+		sync.Mutex
+		memory limit.Account
+	}
+}
+
+// resize records the size of one result's batch. It fails with 53200 if open results hold too much.
+func (o *openResults) resize(held *limit.Bytes, size limit.Bytes) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	memory := &o.mu.memory
+	others := memory.Work() - *held
+	*held = size
+	memory.SetWork(others + size)
+	if size > 0 && others+size > sparedResults && overdrawn(memory.Pool, size) {
+		return memory.Pool.Exhausted("keeping the cursors and portals of this session open", others+size)
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package heap
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+// Difference is how one key's row differs between two Positions; Old or New is nil where the key is absent.
+type Difference struct {
+	Key, Old, New []byte
+}
+
+// Changes calls fn for each key of rel whose row at to differs from that at from, in key order. Both must be Positions
+// at which an append was applied (Begin, Advance), from not below UndoFloor, to not above Position. The bytes are fn's to keep.
+// A difference larger than Options.Batch is sorted on disk.
+// Errors: NotFound when the past is no longer kept, Invalid for Positions out of order, and what fn returns.
+func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
+	if s.unchanged(rel, from, to) {
+		return nil
+	}
+	snap, err := s.Snapshot()
+	if err != nil {
+		return err
+	}
+	defer snap.Close()
+	if err := snap.checkRemembered(metaChangesFrom, rel, from); err != nil {
+		return err
+	}
+	return snap.Changes(rel, from, to, fn)
+}
+
+// unchanged reports whether a relation is known to have no change in a range of the kept past.
+func (s *Store) unchanged(rel delta.RelationID, from, to delta.Position) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return !to.Less(from) && !s.mu.position.Less(to) && !from.Less(s.mu.floor) && !from.Less(s.mu.opened) && !from.Less(s.mu.changed[rel])
+}
+
+// Changes is Store.Changes up to the snapshot's Position.
+func (s *Snapshot) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
+	switch {
+	case to.Less(from):
+		return errs.New(errs.Invalid, "heap: changes from %v to %v", from, to)
+	case s.pos.Less(to):
+		return errs.New(errs.Invalid, "heap: changes up to %v, but the store is at %v", to, s.pos)
+	}
+	if err := s.checkKept(from); err != nil {
+		return err
+	}
+	var full []byte
+	return s.eachUndone(rel, from, to, func(key, atFrom, atTo []byte) (err error) {
+		d := Difference{Old: cloneUndone(atFrom)}
+		if len(atTo) > 0 {
+			d.New = cloneUndone(atTo)
+		} else {
+			full = appendKey(full[:0], spaceRow, rel, key)
+			d.New, _, err = get(s.s, nil, full)
+		}
+		if err != nil || (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New) {
+			return err
+		}
+		d.Key = bytes.Clone(key)
+		return fn(d)
+	})
+}
+
+// RowsAt calls fn with each row that rel had at a Position, in key order. Unlike AsOf, it does not keep the later changes in memory.
+// The bytes are valid only during the call. Errors: NotFound when that past is no longer kept, and what fn returns.
+func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, row []byte) error) (err error) {
+	if s.past != nil {
+		return s.past.of.RowsAt(rel, at, fn)
+	}
+	it := s.Scan(rel, nil, nil, false)
+	defer func() { err = errors.Join(err, it.Close()) }()
+	more := it.Next()
+	if at.Less(s.pos) {
+		if err := cmp.Or(s.checkKept(at), s.checkRemembered(metaRowsFrom, rel, at)); err != nil {
+			return err
+		}
+		err = s.eachUndone(rel, at, s.pos, func(key, then, _ []byte) error {
+			for ; more && bytes.Compare(it.Key(), key) < 0; more = it.Next() {
+				if err := fn(it.Key(), it.Value()); err != nil {
+					return err
+				}
+			}
+			if more && bytes.Equal(it.Key(), key) {
+				more = it.Next()
+			}
+			if it.Err() != nil || then[0] == 0 {
+				return it.Err()
+			}
+			return fn(key, then[1:])
+		})
+	}
+	for ; more && err == nil; more = it.Next() {
+		err = fn(it.Key(), it.Value())
+	}
+	return err
+}
+
+// eachUndone calls fn for each key that changed in (from, to], in key order, with its row at both Positions in the form of appendUndoValue.
+// atTo is empty if the key has not changed since. The bytes are valid only during the call.
+func (s *Snapshot) eachUndone(rel delta.RelationID, from, to delta.Position, fn func(key, atFrom, atTo []byte) error) error {
+	store := s.state.store
+	sorted := store.opts.Spill.NewSorter(spill.SorterOptions{Memory: store.opts.Batch, Combine: keepEarliest})
+	defer sorted.Close()
+	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, after(from), nil), UpperBound: appendUndoKey(nil, rel, after(s.pos), nil)})
+	if err != nil {
+		return wrap("read undo", err)
+	}
+	var record, pair []byte
+	diskFull := false
+	err = store.scanUndo(it, func(pos delta.Position, key, old []byte) error {
+		record = appendUndoValue(record[:0], old)
+		switch {
+		case !to.Less(pos):
+			pair = appendPair(pair[:0], record, nil)
+		case pair == nil:
+			return errUnchanged
+		default:
+			pair = appendPair(pair[:0], nil, record)
+		}
+		sorted.Stage(key, pair)
+		if diskFull { // Recovery reads changes too, and must not fail for lack of space.
+			return nil
+		}
+		err := sorted.MakeRoom()
+		diskFull = vfs.Scarce(err)
+		if diskFull {
+			return nil
+		}
+		return err
+	})
+	if err == errUnchanged {
+		err = nil
+	}
+	if err = errors.Join(err, wrap("read undo", it.Close())); err != nil {
+		return err
+	}
+	return sorted.Sorted(nil).Each(func(key, pair []byte) error {
+		atFrom, atTo, _ := cutPair(pair)
+		if len(atFrom) == 0 {
+			return nil
+		}
+		return fn(key, atFrom, atTo)
+	})
+}
+
+var errUnchanged = errors.New("the range has no undo record")
+
+// keepEarliest is the spill.Combiner of eachUndone. The earliest undo record after a Position has the row at that Position.
+func keepEarliest(dst, older, newer []byte) ([]byte, bool) {
+	atFrom, atTo, _ := cutPair(older)
+	if len(atTo) == 0 {
+		_, atTo, _ = cutPair(newer)
+	}
+	return appendPair(dst, atFrom, atTo), true
+}
+
+func appendPair(dst, first, second []byte) []byte {
+	dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(len(first))), uint64(len(second)))
+	return append(append(dst, first...), second...)
+}
+
+// cloneUndone returns a copy of the row in a value of appendUndoValue, or nil if the key was absent.
+func cloneUndone(value []byte) []byte {
+	if value[0] == 0 {
+		return nil
+	}
+	return bytes.Clone(value[1:])
+}
