@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/parametric"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 	"github.com/miracledb/miracledb/views/version"
@@ -31,6 +32,32 @@ func Restarted(v *version.Version, rel *catalog.Relation, at log.Position) error
 		return errs.New(errs.NotFound, "materialized view %q was computed again at position %v, and has other rows", rel.Name, restarted)
 	}
 	return nil
+}
+
+// isViewOfEvents reports whether a relation is an append-only view of a keyed stream.
+func (o *Options) isViewOfEvents(rel *catalog.Relation) bool {
+	return rel.AppendOnly && parametric.CarriesEvents(o.Catalog.Current(), rel)
+}
+
+// viewEvents visits the new rows of a view for a follower of its events. The rows that have replaced earlier rows are new only to a follower
+// that has had none. One that had not got all of the replaced rows cannot continue, because their successors do not have their Positions.
+func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
+	of, ok := v.Columns(r.rel.ID)
+	restarted := restartedAt(v, r.rel)
+	switch {
+	case !ok || !from.Less(restarted):
+	case from.IsZero() && !r.rel.Expires():
+		if err := Restarted(v, r.rel, to); err != nil {
+			return err
+		}
+		return of.RowsAt(ctx, to, r.inserted(fn))
+	case from.IsZero():
+	case from.Less(of.History.Expired):
+		return Restarted(v, r.rel, from)
+	default:
+		from = restarted
+	}
+	return r.appended(ctx, v, from, to, fn)
 }
 
 // viewHistory is history for an append-only view. The rows that have replaced earlier rows are no new events, so it leaves them out.

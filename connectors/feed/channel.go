@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -15,10 +14,8 @@ import (
 )
 
 const (
-	// keptBytes is how much a channel keeps for subscribers that are behind; the newest batch stays however large it is.
+	// keptBytes is how much a channel keeps for subscribers that are behind; the newest change stays however large it is.
 	keptBytes = 8 << 20
-	// allBytes is how much all channels keep together: clients choose how many there are.
-	allBytes = 256 << 20
 	// largeBytes is what a version may change at most to be written once for all: more, and each subscriber reads it in pieces.
 	largeBytes = 4 << 20
 	// checkEvery is how often an idle channel checks its user's privileges: a change of roles publishes no version.
@@ -27,7 +24,7 @@ const (
 
 // channel follows the published versions for all subscribers of one subject. Its goroutine runs while there are any.
 type channel struct {
-	kept   *atomic.Int64 // by all channels
+	share  *share
 	result *result
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -62,7 +59,7 @@ func (f *Feed) enter(ctx context.Context, of *definition) (*channel, error) {
 		return nil, cmp.Or(of.valid(ctx), err)
 	}
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx)) // it outlives the subscriber that has opened it
-	c := &channel{kept: &f.kept, result: result, cancel: cancel, done: make(chan struct{})}
+	c := &channel{share: f.share, result: result, cancel: cancel, done: make(chan struct{})}
 	c.mu.users, c.mu.news, c.mu.head = 1, make(chan struct{}), at
 	if other := f.join(of.subject, c); other != nil {
 		cancel()
@@ -108,7 +105,7 @@ func (f *Feed) leave(c *channel) {
 	if last {
 		c.cancel()
 		<-c.done
-		c.kept.Add(-int64(c.mu.size)) // nobody else has it any more
+		c.share.release(c.mu.ring...) // nobody else has the channel any more
 	}
 }
 
@@ -122,8 +119,13 @@ func (c *channel) stop(err error) {
 
 func (c *channel) run(ctx context.Context) error {
 	at := c.mu.head // nobody else changes it
-	var newest *Batch
-	defer func() { newest.retire() }()
+	var newest []*Batch
+	retire := func() {
+		for _, b := range newest {
+			b.retire()
+		}
+	}
+	defer retire()
 	for {
 		next := at
 		next.Sequence++
@@ -139,23 +141,24 @@ func (c *channel) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b, large, err := c.read(ctx, at, held.Value)
+		batches, large, err := c.read(ctx, at, held.Value)
 		at = held.Value.At
 		if err = errors.Join(err, held.Release()); err != nil {
+			c.share.release(batches...)
 			return err
 		}
-		if b != nil {
-			newest.retire()
-			newest, b.newest = b, true
+		if len(batches) > 0 {
+			retire()
+			newest = batches
 		}
-		c.advance(at, b, large)
+		c.advance(at, batches, large)
 	}
 }
 
-var errLarge = errors.New("too much for one batch")
+var errLarge = errors.New("too much to keep for all subscribers")
 
-// read returns what a version has changed; large is set when that is too much for a batch.
-func (c *channel) read(ctx context.Context, from log.Position, v *version.Version) (_ *Batch, large bool, err error) {
+// read returns what a version has changed, held in the share. large is set when that is too much to keep.
+func (c *channel) read(ctx context.Context, from log.Position, v *version.Version) (batches []*Batch, large bool, err error) {
 	r := c.result
 	if err := cmp.Or(r.valid(ctx), r.running(v)); err != nil {
 		return nil, false, err
@@ -163,33 +166,53 @@ func (c *channel) read(ctx context.Context, from log.Position, v *version.Versio
 	if changed := v.View(r.rel.ID).Changed; !changed.IsZero() && !from.Less(changed) && !r.gathers(v) {
 		return nil, false, nil
 	}
-	w := &writer{span: token{from: from, to: v.At}, mark: r.mark, most: largeBytes, full: func(*Batch) error { return errLarge }}
-	switch err := r.difference(ctx, v, from, v.At, r.rendered(w.row)); {
-	case errors.Is(err, errLarge), errs.Is(err, errs.NotFound): // each subscriber reads it, or finds that it is gone
-		return nil, true, nil
-	case err != nil:
-		return nil, false, err
+	size := 0
+	keep := func(b *Batch) error {
+		size += b.Size()
+		if size > largeBytes || size > smallBytes && c.share.full() {
+			return errLarge
+		}
+		b.newest = true
+		c.share.hold(b)
+		batches = append(batches, b)
+		return nil
 	}
-	b, err := w.end()
-	return b, false, err
+	w := &writer{span: token{from: from, to: v.At}, mark: r.mark, most: c.share.batchBytes, full: keep}
+	var last *Batch
+	if err = r.difference(ctx, v, from, v.At, r.rendered(w.row)); err == nil {
+		last, err = w.end()
+	}
+	if last != nil {
+		err = keep(last)
+	}
+	if err == nil {
+		return batches, false, nil
+	}
+	c.share.release(batches...)
+	if errors.Is(err, errLarge) || errs.Is(err, errs.NotFound) { // each subscriber reads it, or finds that it is gone
+		return nil, true, nil
+	}
+	return nil, false, err
 }
 
 // advance tells the subscribers.
-func (c *channel) advance(to delta.Position, b *Batch, large bool) {
+func (c *channel) advance(to delta.Position, batches []*Batch, large bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.head = to
-	before := c.mu.size
-	defer func() { c.kept.Add(int64(c.mu.size - before)) }()
 	switch {
-	case large, b != nil && c.kept.Load()+int64(len(b.texts)) > allBytes: // a gap in the numbers: who comes to it reads by itself
+	case large: // a gap in the numbers: a subscriber that comes to it reads by itself
+		c.share.release(c.mu.ring...)
 		c.mu.first += uint64(len(c.mu.ring)) + 1
 		c.mu.ring, c.mu.size = nil, 0
-	case b != nil:
-		c.mu.ring = append(c.mu.ring, b)
-		c.mu.size += len(b.texts)
-		for c.mu.size > keptBytes && len(c.mu.ring) > 1 {
-			c.mu.size -= len(c.mu.ring[0].texts)
+	case len(batches) > 0:
+		for _, b := range batches {
+			c.mu.ring = append(c.mu.ring, b)
+			c.mu.size += b.Size()
+		}
+		for len(c.mu.ring) > len(batches) && (c.mu.size > keptBytes || c.mu.size > smallBytes && c.share.busy()) {
+			c.share.release(c.mu.ring[0])
+			c.mu.size -= c.mu.ring[0].Size()
 			c.mu.ring[0] = nil
 			c.mu.ring = c.mu.ring[1:]
 			c.mu.first++
@@ -223,8 +246,8 @@ func (c *channel) place(ctx context.Context, after log.Position) (head log.Posit
 	return c.mu.head, c.mu.first + uint64(len(c.mu.ring)), c.mu.err
 }
 
-// take waits for the batches from a number on, and appends them to into. ok is false when the channel does not hold them. After idle without any it gives none, and where the
-// channel stands.
+// take waits for the batches from a number on, and appends some of them to into. The caller releases them in the share. ok is false when the channel
+// does not hold them. After idle without any it returns none, and where the channel stands.
 func (c *channel) take(ctx context.Context, into []*Batch, next uint64, idle <-chan time.Time) (_ []*Batch, head log.Position, ok bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -233,7 +256,12 @@ func (c *channel) take(ctx context.Context, into []*Batch, next uint64, idle <-c
 		case next < c.mu.first:
 			return nil, head, false, nil
 		case next < c.mu.first+uint64(len(c.mu.ring)):
-			return append(into, c.mu.ring[next-c.mu.first:]...), c.mu.head, true, nil
+			for rest, size := c.mu.ring[next-c.mu.first:], 0; len(rest) > 0 && size < chunkBytes; rest = rest[1:] {
+				into = append(into, rest[0])
+				size += rest[0].Size()
+			}
+			c.share.hold(into...)
+			return into, c.mu.head, true, nil
 		case c.mu.err != nil:
 			return nil, head, false, c.mu.err
 		}

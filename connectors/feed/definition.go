@@ -17,6 +17,8 @@ type subject struct {
 	meaning    string
 	// since is the Position from which on the text has had this meaning. An earlier token is one of other rows.
 	since log.Position
+	// mirror is set if the subscribers keep a copy of a view of events. Unlike its followers, they must be told when its rows are replaced.
+	mirror bool
 }
 
 // definition is one meaning of a user's query. It is safe for concurrent use.
@@ -55,6 +57,7 @@ func (f *Feed) plan(ctx context.Context, request Request) (*result, log.Position
 			return nil, at, err
 		}
 		d := &definition{subject: subject{user: request.User, text: request.Query, meaning: query.Meaning()}, request: request, catalog: f.o.Catalog, query: query}
+		d.mirror = request.Snapshot && f.o.isViewOfEvents(query.Relation())
 		// A plan made while the definition changed, even between two records of one transaction, may be of either.
 		if d.since = d.redefinedAt(); d.since.IsZero() || d.since.Less(before.Position()) || f.o.Catalog.Current() == before {
 			r, err := newResult(ctx, &f.o, d)

@@ -13,7 +13,8 @@
 //     the same span again and leaves those rows out. The tokens of an identity provider's user are signed, because any other token would read the past.
 //
 // Changes are read once for all subscribers of a definition, and encoded once in each protocol's format. A channel (channel.go) follows the published
-// versions and keeps the newest batches. A subscriber that is behind them reads the difference by itself, so a slow one holds no memory.
+// versions and keeps the newest batches. A subscriber that is behind them reads the difference by itself (catchup.go). All batches and
+// reads count towards one share of memory (memory.go).
 //
 // Feed.Changes (changes.go) reads the same stores for connectors/bus: typed rows, and every transaction's change of a row by itself.
 //

@@ -52,13 +52,13 @@ func (w *writer) byAppend(rel *catalog.Relation, next visitor) visitor {
 	}
 }
 
-// readableSince returns the first Position from which a subscriber can resume. since is that of the query's last redefinition, which does not
-// matter for a keyed stream: its subscribers hold no rows that would have to change.
-func (f *Feed) readableSince(rel *catalog.Relation, since log.Position) log.Position {
-	if rel.Events != nil {
-		return f.o.Catalog.Vacated(rel)
+// readableSince returns the first Position from which a subscriber can resume. The query's last redefinition does not matter for events:
+// their followers hold no rows that would have to change.
+func (r *result) readableSince() log.Position {
+	if r.rel.Events != nil || r.followsView {
+		return r.o.Catalog.Vacated(r.rel)
 	}
-	return since
+	return r.since
 }
 
 // eventsOfKey visits the events that one key has got after a Position and up to another, from the heap's copy of the stream. The cost
@@ -68,21 +68,14 @@ func (r *reader) eventsOfKey(ctx context.Context, v *version.Version, key row.Va
 	if err != nil {
 		return err
 	}
-	table, e := r.rel.AsTable(), r.rel.Events
+	e := r.rel.Events
 	first := int64(0) // no wanted event has a lower revision
-	scan := func(backward bool, visit func(event row.Row, sequence uint64) error) (err error) {
-		bound := func(revision int64) []byte { return rows.KeyOf(nil, table, row.Row{key, row.NewInt(revision)}) }
-		it := v.Tables.Scan(table.ID, bound(first), bound(math.MaxInt64), backward)
-		for err == nil && it.Next() {
-			var event row.Row
-			if event, err = rows.Decode(table, it.Value()); err == nil {
-				err = cmp.Or(visit(event, uint64(event[e.Position].Int())), context.Cause(ctx))
-			}
+	scan := func(backward bool, visit func(event row.Row, sequence uint64) error) error {
+		err := r.scanKey(ctx, v, key, first, backward, func(event row.Row) error { return visit(event, uint64(event[e.Position].Int())) })
+		if errors.Is(err, errFound) {
+			return nil
 		}
-		if err == errFound {
-			err = nil
-		}
-		return errors.Join(err, it.Err(), it.Close())
+		return err
 	}
 	if !after.IsZero() {
 		if err := scan(true, func(event row.Row, sequence uint64) error {
@@ -104,6 +97,20 @@ func (r *reader) eventsOfKey(ctx context.Context, v *version.Version, key row.Va
 		}
 		return fn(origin{at: log.Position{Epoch: epochs[0].Epoch, Sequence: sequence}}, nil, event)
 	})
+}
+
+// scanKey visits the events of one key from a revision on.
+func (r *reader) scanKey(ctx context.Context, v *version.Version, key row.Value, first int64, backward bool, visit func(event row.Row) error) (err error) {
+	table := r.rel.AsTable()
+	bound := func(revision int64) []byte { return rows.KeyOf(nil, table, row.Row{key, row.NewInt(revision)}) }
+	it := v.Tables.Scan(table.ID, bound(first), bound(math.MaxInt64), backward)
+	for err == nil && it.Next() {
+		var event row.Row
+		if event, err = rows.Decode(table, it.Value()); err == nil {
+			err = cmp.Or(visit(event), context.Cause(ctx))
+		}
+	}
+	return errors.Join(err, it.Err(), it.Close())
 }
 
 // findEpochs returns a Position in the epoch of after, and the stream's first append in each later epoch. An event has only the sequence of

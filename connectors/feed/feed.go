@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
@@ -68,15 +68,17 @@ type Options struct {
 	Split  log.Split
 	// Frozen says that the log never grows.
 	Frozen bool
+	// Memory is the share of all subscribers. The default is 256 MiB.
+	Memory limit.Bytes
 	// Idle is the longest silence toward a subscriber, because a proxy may close an idle connection. The default is 15 s.
 	Idle time.Duration
 }
 
 // Feed has the channels that are listened to.
 type Feed struct {
-	o    Options
-	kept atomic.Int64 // bytes in all channels
-	mu   struct {
+	o     Options
+	share *share
+	mu    struct {
 		sync.Mutex
 		channels map[subject]*channel
 	}
@@ -88,7 +90,7 @@ func New(o Options) *Feed {
 	if o.Caller == nil {
 		o.Caller = func(string) (sql.Caller, error) { return sql.Caller{SearchPath: []string{"public"}}, nil }
 	}
-	f := &Feed{o: o}
+	f := &Feed{o: o, share: newShare(cmp.Or(o.Memory, 256*limit.MiB))}
 	f.mu.channels = map[subject]*channel{}
 	o.Shards.ServeStream(f.o.shardStream())
 	return f
@@ -113,11 +115,12 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	result, at, err := f.plan(ctx, Request{User: q.User, Claims: q.Claims, Query: text, Params: q.Params})
+	holdsRows := q.Snapshot || strings.HasSuffix(q.From, mirrorMark)
+	result, at, err := f.plan(ctx, Request{User: q.User, Claims: q.Claims, Query: text, Params: q.Params, Snapshot: holdsRows})
 	if err != nil {
 		return nil, err
 	}
-	s := &Subscription{feed: f, request: q, result: result, checked: result.definition, at: token{from: at}}
+	s := &Subscription{feed: f, request: q, result: result, checked: result.definition, opened: at, at: token{from: at}}
 	if rel := result.rel; !rel.OnlyAdds() && rel.Kind != catalog.Raw { // the past of those has no rows that SELECT lacks
 		if s.signer, err = auth.NewSigner(ctx, f.o.Log, q.User, q.Claims, text, q.Params...); err != nil {
 			return nil, err

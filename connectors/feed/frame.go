@@ -1,10 +1,11 @@
 package feed
 
 import (
+	"iter"
 	"sync"
+	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 )
 
@@ -22,6 +23,8 @@ type Frame struct {
 	Sort string
 	// End is set on the last frame of a "snapshot" or a "transaction".
 	End string
+	// CaughtUp is set on the frame after which a subscriber that has given a token has all that was committed before it subscribed.
+	CaughtUp bool
 	// Code is an error's SQLSTATE.
 	Code     string
 	Token    string
@@ -60,6 +63,9 @@ func (f *Frame) AppendJSON(b []byte) []byte {
 	if f.End != "" {
 		b = row.AppendJSONString(append(b, `,"end":`...), f.End)
 	}
+	if f.CaughtUp {
+		b = append(b, `,"caught_up":true`...)
+	}
 	if f.Token != "" {
 		b = row.AppendJSONString(append(b, `,"token":`...), f.Token)
 	}
@@ -76,8 +82,9 @@ type Format struct {
 type Batch struct {
 	texts  []byte
 	frames []piece
-	// to is where a subscriber stands that has seen it; zero: where it stood before.
-	to log.Position
+	// after is where a subscriber stands that has seen it; zero: where it stood before.
+	after   token
+	holders atomic.Int32 // see share.hold
 
 	mu      sync.Mutex
 	encoded map[*Format]*encoding
@@ -108,22 +115,30 @@ func NewBatch(frames ...*Frame) *Batch {
 	return b
 }
 
-// signed returns a copy of the batch for one subscriber, with a signature after each token.
-func (b *Batch) signed(signer *auth.Signer) *Batch {
+// signed yields a copy of the batch for one subscriber, with a signature after each token. The pieces are small, because they are not counted.
+func (b *Batch) signed(signer *auth.Signer) iter.Seq[*Batch] {
 	const afterToken = `"}` // the token is the last field of a frame
-	out, start := &Batch{to: b.to}, 0
-	for _, p := range b.frames {
-		out.texts = append(out.texts, b.texts[start:p.end]...)
-		start = p.end
-		if p.id != "" {
-			token := signer.Sign(p.id)
-			out.texts = append(out.texts[:len(out.texts)-len(afterToken)], token[len(p.id):]+afterToken...)
-			p.id = token
+	return func(yield func(*Batch) bool) {
+		out, start := &Batch{}, 0
+		for _, p := range b.frames {
+			if len(out.texts) >= smallBytes {
+				if !yield(out) {
+					return
+				}
+				out = &Batch{}
+			}
+			out.texts = append(out.texts, b.texts[start:p.end]...)
+			start = p.end
+			if p.id != "" {
+				token := signer.Sign(p.id)
+				out.texts = append(out.texts[:len(out.texts)-len(afterToken)], token[len(p.id):]+afterToken...)
+				p.id = token
+			}
+			p.end = len(out.texts)
+			out.frames = append(out.frames, p)
 		}
-		p.end = len(out.texts)
-		out.frames = append(out.frames, p)
+		yield(out)
 	}
-	return out
 }
 
 // Idle reports whether the batch says only that the subscription lives.

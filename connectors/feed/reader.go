@@ -26,6 +26,8 @@ type reader struct {
 	rel *catalog.Relation
 	// ownShard limits the reader of a sharded relation to this node's rows.
 	ownShard bool
+	// followsView says that the subscribers follow the events of an append-only view, and hold none of its rows.
+	followsView bool
 }
 
 // origin identifies a stored row: in a heap by its key and, in a view without a key, as the n-th of its equal rows; in a stream or raw topic as the
@@ -86,6 +88,9 @@ func (r *reader) known(ctx context.Context, at log.Position) error {
 		return err
 	}
 	replicated, restarted := held.Value.Replicated, Restarted(held.Value, r.rel, at)
+	if r.followsView {
+		restarted = nil // viewEvents decides
+	}
 	ok, unknown, err := r.o.findUnknown(r.rel, at)
 	switch err = errors.Join(err, held.Release(), restarted); {
 	case err != nil || at.IsZero():
@@ -110,6 +115,9 @@ func (r *reader) behindGap(at log.Position) error {
 func (r *reader) difference(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
 	if r.gathers(v) {
 		return r.gather(ctx, shardRequest{Kind: readDifference, From: Place{After: from}, To: to}, fn)
+	}
+	if r.followsView {
+		return r.inSharedOrder(v, func(fn visitor) error { return r.viewEvents(ctx, v, from, to, fn) }, fn)
 	}
 	store := r.store()
 	if store == nil {
@@ -141,7 +149,7 @@ func (r *reader) history(ctx context.Context, v *version.Version, from Place, fn
 }
 
 // rowsAt visits the rows that the relation had at a Position, which is not after the version.
-func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position, fn visitor) (err error) {
+func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position, fn visitor) error {
 	if r.gathers(v) {
 		return r.gather(ctx, shardRequest{Kind: readRows, To: at}, fn)
 	}
@@ -157,19 +165,12 @@ func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position
 	if r.store() == nil {
 		return errs.New(errs.Unsupported, "there is no snapshot of raw topic %q: use from=0/0", r.rel.Name)
 	}
-	snap := r.snapshot(v)
-	if at.Less(snap.Position()) {
-		if snap, err = snap.AsOf(at); err != nil {
+	return r.snapshot(v).RowsAt(r.rel.ID, at, func(key, stored []byte) error {
+		if err := context.Cause(ctx); err != nil {
 			return err
 		}
-	}
-	it := snap.Scan(r.rel.ID, nil, nil, false)
-	for err == nil && it.Next() {
-		if err = context.Cause(ctx); err == nil {
-			err = r.changed(at, heap.Difference{Key: it.Key(), New: it.Value()}, fn)
-		}
-	}
-	return errors.Join(err, it.Err(), it.Close())
+		return r.changed(at, heap.Difference{Key: key, New: stored}, fn)
+	})
 }
 
 // appended visits the new rows of a stream or raw topic.

@@ -37,6 +37,10 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 	if owner != "" {
 		r.mark = MarkSeparator + strconv.FormatUint(xxh3.HashString(owner), 36)
 	}
+	if d.mirror {
+		r.mark += mirrorMark
+	}
+	r.followsView = !d.mirror && o.isViewOfEvents(r.rel)
 	if len(d.query.Key()) == 0 && (r.store() != nil || r.rel.Events != nil) && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) { // a _rowid says nothing about its row
 		r.secret, err = Secret(ctx, o.Log)
 		r.secret = binary.BigEndian.AppendUint64(slices.Clip(r.secret), uint64(r.rel.ID)) // else guesses could be tried in another table

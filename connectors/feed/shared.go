@@ -16,7 +16,7 @@ type encoding struct {
 }
 
 // Shared returns a file in memory with the bytes of Encoded; nil: there is none. Sockets take its pages without a copy, which is most of the
-// cost of a message to many subscribers. Only a channel's newest batch has one, so it may be closed at any time.
+// cost of a message to many subscribers. Only the batches of a channel's newest change have one, so it may be closed at any time.
 func (b *Batch) Shared(f *Format) *os.File {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -30,11 +30,8 @@ func (b *Batch) Shared(f *Format) *os.File {
 	return e.file
 }
 
-// retire closes the files of a batch that has been a channel's newest. b may be nil.
+// retire closes the files of a batch that has been a channel's newest.
 func (b *Batch) retire() {
-	if b == nil {
-		return
-	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.newest = false

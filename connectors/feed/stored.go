@@ -26,6 +26,11 @@ func (s Stored) Rows(ctx context.Context, v *version.Version, yield func(row.Row
 	return s.r.rowsAt(ctx, v, v.At, func(_ origin, _, one row.Row) error { return yield(one, 1) })
 }
 
+// Events yields the events of one key of a keyed stream, in their order.
+func (s Stored) Events(ctx context.Context, v *version.Version, key row.Value, yield func(row.Row) error) error {
+	return s.r.scanKey(ctx, v, key, 0, false, yield)
+}
+
 // Difference yields the weighted rows by which two versions differ. It fails with NotFound when those are not all known, as after rows have expired.
 func (s Stored) Difference(ctx context.Context, from, to *version.Version, yield func(row.Row, int64) error) error {
 	added := int64(0)

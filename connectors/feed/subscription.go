@@ -21,9 +21,11 @@ type Subscription struct {
 	result  *result
 	// checked is the result's definition, and then the channel's equal one: all its subscribers share one check.
 	checked       *definition
-	authenticated time.Time // when the credential was last checked
-	at            token     // what the subscriber has seen
-	sent          string    // the last token that it was sent
+	authenticated time.Time    // when the credential was last checked
+	opened        log.Position // what was committed when it subscribed
+	at            token        // what the subscriber has seen
+	sent          string       // the last token that it was sent
+	caughtUp      bool         // it has been told so
 	signer        *auth.Signer
 	send          func(...*Batch) error
 }
@@ -40,6 +42,7 @@ func (s *Subscription) Run(ctx context.Context, send func(...*Batch) error) erro
 		if refused != nil || next.result.since == s.result.since || !next.followsEvents() {
 			break
 		}
+		next.caughtUp = s.caughtUp
 		s = next
 		err = s.run(ctx, send)
 	}
@@ -58,8 +61,10 @@ func (s *Subscription) run(ctx context.Context, send func(...*Batch) error) erro
 	return s.follow(ctx)
 }
 
-// followsEvents reports whether the subscriber holds a place in a keyed stream and no rows, so that a new definition changes nothing that it has.
-func (s *Subscription) followsEvents() bool { return s.result.rel.Events != nil && !s.request.Snapshot }
+// followsEvents reports whether the subscriber holds a place among events and no rows, so that a new definition changes nothing that it has.
+func (s *Subscription) followsEvents() bool {
+	return s.result.rel.Events != nil && !s.request.Snapshot || s.result.followsView
+}
 
 // reopen plans the query again, for the events after the last that was sent.
 func (s *Subscription) reopen(ctx context.Context) (*Subscription, error) {
@@ -74,8 +79,16 @@ func Resnapshot(relation string, why error, send func(...*Batch) error) error {
 	return errors.Join(send(NewBatch(&Frame{Type: "must_resnapshot", Relation: relation, Message: why.Error()})), why)
 }
 
-// write sends batches unless the subscriber's access or the definition has ended: a snapshot or a backlog can outlast both.
+// write sends batches that admit allows.
 func (s *Subscription) write(ctx context.Context, batches ...*Batch) error {
+	if err := s.admit(ctx, batches); err != nil {
+		return err
+	}
+	return s.deliver(batches)
+}
+
+// admit notes batches as sent, unless the subscriber's access or the definition has ended: a snapshot or a backlog can outlast both.
+func (s *Subscription) admit(ctx context.Context, batches []*Batch) error {
 	if check := s.request.Authenticated; check != nil && time.Since(s.authenticated) >= checkEvery {
 		if err := check(); err != nil {
 			return err
@@ -90,12 +103,21 @@ func (s *Subscription) write(ctx context.Context, batches ...*Batch) error {
 			s.sent = cmp.Or(b.frames[n-1].id, s.sent)
 		}
 	}
-	if s.signer != nil {
-		for i, b := range batches {
-			batches[i] = b.signed(s.signer)
+	return nil
+}
+
+func (s *Subscription) deliver(batches []*Batch) error {
+	if s.signer == nil || len(batches) == 0 {
+		return s.send(batches...)
+	}
+	for _, b := range batches {
+		for piece := range b.signed(s.signer) {
+			if err := s.send(piece); err != nil {
+				return err
+			}
 		}
 	}
-	return s.send(batches...)
+	return nil
 }
 
 // progress reports where the subscriber stands.
@@ -103,26 +125,30 @@ func (s *Subscription) progress() *Frame {
 	return &Frame{Type: "progress", Relation: s.result.rel.Name, Token: s.at.String() + s.result.mark}
 }
 
+// resumes reports whether the subscriber has given a token.
+func (s *Subscription) resumes() bool { return s.request.From != "" && !s.request.Snapshot }
+
 // begin sends the first frame, and the snapshot or the rest of the span that the subscriber's token is in.
 func (s *Subscription) begin(ctx context.Context) error {
-	first, resumed := s.progress(), s.request.From != "" && !s.request.Snapshot
+	first := s.progress()
 	if s.request.Query != "" {
 		first.Columns = s.result.Columns
 	}
-	return s.reading(ctx, s.at.end(), func(v *version.Version) (err error) {
+	err := s.reading(ctx, s.at.end(), func(v *version.Version) error {
 		if s.request.Snapshot {
 			s.at, first.Token = token{from: v.At, snapshot: true}, ""
-		} else if resumed {
-			err = s.resumable(ctx)
+		} else if s.resumes() {
+			return s.resumable(ctx)
 		}
-		if err == nil && (first.Token != "" || first.Columns != nil) {
-			err = s.write(ctx, NewBatch(first))
-		}
-		if err != nil || !s.at.snapshot && s.at.sent == 0 {
-			return err
-		}
-		return s.finish(ctx, v)
+		return nil
 	})
+	if err == nil && (first.Token != "" || first.Columns != nil) {
+		err = s.write(ctx, NewBatch(first))
+	}
+	if err != nil {
+		return err
+	}
+	return s.catchUp(ctx, log.Position{})
 }
 
 // resumable fails with NotFound when the rows that a client has at its token are not known, or are those of another definition.
@@ -140,7 +166,7 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	if mark != r.mark && !oldest.IsZero() && !fromPosition {
 		return errs.New(errs.NotFound, "the token is of another role, query or number of shards")
 	}
-	if !oldest.IsZero() && oldest.Less(s.feed.readableSince(r.rel, r.since)) {
+	if !oldest.IsZero() && oldest.Less(r.readableSince()) {
 		return redefined(r.rel)
 	}
 	return cmp.Or(r.known(ctx, s.at.from), r.known(ctx, s.at.end()))
@@ -158,30 +184,6 @@ func (s *Subscription) reading(ctx context.Context, at log.Position, fn func(*ve
 	return errors.Join(err, held.Release())
 }
 
-// finish sends this subscriber alone the rest of the span that it is in.
-func (s *Subscription) finish(ctx context.Context, v *version.Version) (err error) {
-	r := s.result
-	w := &writer{span: s.at, relation: r.rel.Name, mark: r.mark, most: chunkBytes, full: func(b *Batch) error { return s.write(ctx, b) }}
-	switch key := r.query.EventKey(); {
-	case s.at.snapshot && !key.IsNull():
-		err = r.eventsOfKey(ctx, v, key, log.Position{}, s.at.from, r.rendered(w.row))
-	case s.at.snapshot:
-		err = r.rowsAt(ctx, v, s.at.from, r.rendered(w.row))
-	case !key.IsNull():
-		err = r.eventsOfKey(ctx, v, key, s.at.from, s.at.to, w.byAppend(r.rel, r.rendered(w.row)))
-	default:
-		err = r.difference(ctx, v, s.at.from, s.at.to, w.byAppend(r.rel, r.rendered(w.row)))
-	}
-	if err != nil {
-		return cmp.Or(s.checked.valid(ctx), err) // rows of another definition may be the cause
-	}
-	b, err := w.end()
-	if s.at = (token{from: s.at.end()}); b == nil {
-		return err
-	}
-	return s.write(ctx, b)
-}
-
 // follow sends the channel's batches, and reads by itself what the channel does not hold.
 func (s *Subscription) follow(ctx context.Context) error {
 	c, err := s.feed.enter(ctx, s.result.definition)
@@ -191,10 +193,15 @@ func (s *Subscription) follow(ctx context.Context) error {
 	defer s.feed.leave(c)
 	s.checked = c.result.definition
 	for {
-		head, next, err := c.place(ctx, s.at.from)
-		if err == nil && s.at.from.Less(head) {
-			s.at.to = head
-			err = s.reading(ctx, head, func(v *version.Version) error { return s.finish(ctx, v) })
+		head, next, err := c.place(ctx, later(s.at.end(), s.opened))
+		if err == nil {
+			err = s.catchUp(ctx, head)
+		}
+		if err == nil && s.resumes() && !s.caughtUp {
+			notice := s.progress()
+			notice.CaughtUp = true
+			err = s.write(ctx, NewBatch(notice))
+			s.caughtUp = err == nil
 		}
 		if err == nil {
 			err = s.relay(ctx, c, next)
@@ -217,12 +224,16 @@ func (s *Subscription) relay(ctx context.Context, c *channel, next uint64) error
 		next += uint64(len(batches))
 		switch {
 		case len(batches) > 0:
-			s.at.from = batches[len(batches)-1].to
+			s.at = batches[len(batches)-1].after
+			err = s.write(ctx, batches...)
+			s.feed.share.release(batches...)
 		case s.at.from.Less(head): // others have written: a token that stays young can be resumed
 			s.at.from = head
-			batches = []*Batch{NewBatch(s.progress())}
+			err = s.write(ctx, NewBatch(s.progress()))
+		default:
+			err = s.write(ctx)
 		}
-		if err := s.write(ctx, batches...); err != nil {
+		if err != nil {
 			return err
 		}
 		idle.Reset(s.feed.o.Idle)

@@ -28,6 +28,9 @@ type token struct {
 // sumMask leaves five digits of base 36. The sum guards against accidents only.
 const sumMask = 1<<25 - 1
 
+// inSpan reports whether a snapshot, or the rest of a difference, is still to be sent.
+func (t token) inSpan() bool { return t.snapshot || t.sent > 0 }
+
 // end is where the span ends.
 func (t token) end() log.Position {
 	if t.snapshot || t.to.IsZero() {
@@ -58,6 +61,9 @@ func InSnapshot(token string) bool { return strings.Contains(token, ".s.") }
 
 // MarkSeparator begins the mark that ends a token if its rows are those of one role. Only that role can resume from the token.
 const MarkSeparator = "~"
+
+// mirrorMark ends the tokens of a subscriber that has begun with the snapshot of a view of events.
+const mirrorMark = MarkSeparator + "rows"
 
 func cutMark(text string) (place, mark string) {
 	place, _, _ = strings.Cut(text, MarkSeparator)

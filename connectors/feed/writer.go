@@ -6,9 +6,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// chunkBytes is about how large a batch gets that a subscriber reads by itself.
-const chunkBytes = 256 << 10
-
 // writer puts the frames of one span into batches. It holds the last frame back until it is known whether another follows: the last one marks
 // the span's end.
 type writer struct {
@@ -16,14 +13,17 @@ type writer struct {
 	span     token
 	relation string // named by the progress frame that ends a span without rows
 	mark     string // follows each token
+	// resumed says that the subscriber has got the beginning of a snapshot on another connection.
+	resumed bool
 	// full takes a batch that has grown to most bytes.
-	most int
+	most func() int
 	full func(*Batch) error
 
 	rows    int64
 	sum     uint64
 	batch   *Batch
 	pending Frame // Type is "" when there is none
+	place   token // that of pending
 }
 
 var errDiverged = errs.New(errs.NotFound, "the rows before the token are not the ones that were sent")
@@ -38,10 +38,10 @@ func (w *writer) row(key, before, after []byte, sort string) error {
 		return nil
 	}
 	at := w.span
-	at.sent, at.sum = w.rows, w.sum
+	at.sent, at.sum = w.rows, w.sum&sumMask
 	f := Frame{Type: "change", Token: at.String() + w.mark, Key: key, Before: before, After: after, Sort: sort}
 	switch {
-	case w.span.snapshot && w.span.sent == 0: // the rest of a snapshot comes as inserts: a client may clear its rows when a snapshot begins
+	case w.span.snapshot && !w.resumed: // the rest of a snapshot comes as inserts: a client may clear its rows when a snapshot begins
 		f.Type = "snapshot"
 	case before == nil:
 		f.Op = "insert"
@@ -50,18 +50,19 @@ func (w *writer) row(key, before, after []byte, sort string) error {
 	default:
 		f.Op = "update"
 	}
-	return w.put(f)
+	return w.put(f, at)
 }
 
-func (w *writer) put(f Frame) error {
+func (w *writer) put(f Frame, at token) error {
 	if w.batch == nil {
 		w.batch = &Batch{}
 	}
 	if w.pending.Type != "" {
 		w.batch.Add(&w.pending)
+		w.batch.after = w.place
 	}
-	w.pending = f
-	if len(w.batch.texts) < w.most {
+	w.pending, w.place = f, at
+	if len(w.batch.texts) < w.most() {
 		return nil
 	}
 	b := w.batch
@@ -80,8 +81,8 @@ func (w *writer) end() (*Batch, error) {
 	default:
 		w.batch, w.pending = &Batch{}, Frame{Type: "progress", Relation: w.relation}
 	}
-	w.batch.to, w.pending.End = w.span.end(), "transaction"
-	if w.pending.Token = w.batch.to.String() + w.mark; w.span.snapshot {
+	w.batch.after, w.pending.End = token{from: w.span.end()}, "transaction"
+	if w.pending.Token = w.batch.after.String() + w.mark; w.span.snapshot {
 		w.pending.End = "snapshot"
 	}
 	w.batch.Add(&w.pending)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -74,15 +73,23 @@ func (c *collector) take() delta.Delta {
 	return d
 }
 
-// readDifferences returns the deltas of the relations that differ between two versions.
-func readDifferences(ctx context.Context, f *feed.Feed, relations []*catalog.Relation, from, to *version.Version) (deltas, error) {
+// readDifferences returns the deltas that the group's circuit needs to get from one version to another, and reports whether any relation differs.
+func (g *group) readDifferences(ctx context.Context, from, to *version.Version) (all deltas, differs bool, err error) {
 	if from == to {
-		return nil, nil
+		return nil, false, nil
 	}
-	all := deltas{}
-	for _, rel := range relations {
+	all = deltas{}
+	for _, rel := range g.plan.Relations {
 		c := collector{rel: rel}
-		err := f.Stored(rel).Difference(ctx, from, to, func(r row.Row, weight int64) error {
+		var keys *keySet
+		if g.circuit != nil {
+			keys = g.circuit.keySets[rel.ID]
+		}
+		err := g.hub.o.Feed.Stored(rel).Difference(ctx, from, to, func(r row.Row, weight int64) error {
+			differs = true
+			if keys != nil && !keys.admits(r) {
+				return nil
+			}
 			if c.add(r, weight); c.bytes > maxDifference {
 				return errLarge
 			}
@@ -92,10 +99,10 @@ func readDifferences(ctx context.Context, f *feed.Feed, relations []*catalog.Rel
 			all[rel.ID] = d
 		}
 		if err != nil {
-			return all, err
+			return all, true, err
 		}
 	}
-	return all, nil
+	return all, differs, nil
 }
 
 // circuit computes the results whose arguments it has been given. After an error it must be discarded.
@@ -104,12 +111,13 @@ type circuit struct {
 	program *ivm.Program
 	account limit.Account
 	results map[int64]*result
+	keySets map[delta.RelationID]*keySet
 	faults  int64 // the rows that fail at present
 }
 
 // buildCircuit returns a circuit that has read a version, and has no arguments yet.
 func buildCircuit(ctx context.Context, g *group, v *version.Version) (*circuit, error) {
-	c := &circuit{group: g, account: limit.Account{Pool: g.hub.o.Memory}, results: map[int64]*result{}}
+	c := &circuit{group: g, account: limit.Account{Pool: g.hub.o.Memory}, results: map[int64]*result{}, keySets: newKeySets(g)}
 	err := c.metered(ctx, nil, func(ctx context.Context) (err error) {
 		if c.program, err = ivm.Compile(ctx, g.joined, ivm.Options{Zone: g.plan.Zone, Semantics: catalog.StreamSemantics}); err != nil {
 			return err
@@ -130,8 +138,8 @@ func buildCircuit(ctx context.Context, g *group, v *version.Version) (*circuit, 
 // read yields some columns of all rows of an input, in pieces.
 func (c *circuit) read(ctx context.Context, v *version.Version, id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 	i := slices.IndexFunc(c.group.plan.Relations, func(r *catalog.Relation) bool { return r.ID == id })
-	if i < 0 {
-		return nil // the arguments
+	if i < 0 || c.keySets[id] != nil {
+		return nil // the arguments, or events that come with them
 	}
 	piece := collector{rel: c.group.plan.Relations[i]}
 	flush := func() error {
@@ -210,12 +218,15 @@ func (c *circuit) stepArguments(ctx context.Context, results []*result, weight i
 }
 
 // add computes results from scratch, and follows them from now on. If that causes a fault, it adds none of them.
-func (c *circuit) add(ctx context.Context, results []*result) (added bool, err error) {
+func (c *circuit) add(ctx context.Context, v *version.Version, results []*result) (added bool, err error) {
 	for _, r := range results {
 		c.results[r.id], c.group.touched[r] = r, true
 		r.restart()
 	}
-	if err = c.stepArguments(ctx, results, 1); err == nil && c.faults == 0 {
+	if err = c.readKeys(ctx, v, results); err == nil {
+		err = c.stepArguments(ctx, results, 1)
+	}
+	if err == nil && c.faults == 0 {
 		return true, nil
 	}
 	for _, r := range results {
@@ -232,6 +243,9 @@ func (c *circuit) remove(ctx context.Context, results []*result) error {
 	results = slices.DeleteFunc(slices.Clone(results), func(r *result) bool { return c.results[r.id] == nil })
 	for _, r := range results {
 		delete(c.results, r.id)
+		for _, s := range c.keySets {
+			s.release(r)
+		}
 	}
 	return c.stepArguments(ctx, results, -1)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/sql/parametric"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -43,7 +44,9 @@ const (
 type computation struct {
 	joined  plan.Node // the plan of the circuit; nil if the query has none
 	circuit *circuit  // nil until it is needed, and after it has failed
-	timed   bool      // the result can change while no stored row does
+	// eventKeys has the keyed streams of which the query reads single keys.
+	eventKeys map[delta.RelationID]parametric.EventKeys
+	timed     bool // the result can change while no stored row does
 	// outside are the results whose arguments are not in the circuit, and leaving the dropped ones whose arguments may still be.
 	outside map[*result]bool
 	leaving []*result
@@ -62,7 +65,7 @@ func (g *group) newComputation(arguments row.Row) computation {
 	}
 	c := computation{outside: map[*result]bool{}, timed: p.Untracked || ivm.CallsNow(p.Plan)}
 	if !p.NeedsSession && !samples(p.Plan) {
-		c.joined = query.Join()
+		c.joined, c.eventKeys = query.Join(), p.EventKeys()
 	}
 	return c
 }
@@ -165,9 +168,9 @@ func (g *group) impatiently(ctx context.Context, results []*result, compute func
 
 // follow steps the circuit from one version to the next, and reports whether results may have changed. After a failure all results are outside.
 func (g *group) follow(ctx context.Context, from, to *version.Version) (changed bool) {
-	inputs, err := readDifferences(ctx, g.hub.o.Feed, g.plan.Relations, from, to)
+	inputs, differs, err := g.readDifferences(ctx, from, to)
 	defer release(inputs)
-	if changed = err != nil || len(inputs) > 0 || g.timed && time.Since(g.computed) >= beat; changed {
+	if changed = differs || g.timed && time.Since(g.computed) >= beat; changed {
 		g.computed = time.Now()
 	}
 	c, leaving := g.circuit, g.leaving
@@ -183,7 +186,7 @@ func (g *group) follow(ctx context.Context, from, to *version.Version) (changed 
 	if err == nil && c.faults > 0 {
 		err = c.remove(ctx, g.evictAll())
 	}
-	if err != nil {
+	if err != nil || c.wasteful() {
 		g.discard()
 	}
 	return changed || err != nil
@@ -241,7 +244,7 @@ func (g *group) admit(ctx context.Context, v *version.Version, waiting []*result
 		batches = batches[1:]
 		added := false
 		err = g.impatiently(ctx, batch, func(ctx context.Context) (err error) {
-			added, err = g.circuit.add(ctx, batch)
+			added, err = g.circuit.add(ctx, v, batch)
 			return err
 		})
 		switch {

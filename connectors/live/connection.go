@@ -109,7 +109,16 @@ func (c *Connection) advance(ctx context.Context) error {
 			return err
 		}
 	}
+	defer c.forgetUnsent()
 	return c.send(ctx, at)
+}
+
+func (c *Connection) forgetUnsent() {
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
+	for _, s := range c.subscriptions {
+		s.forgetUnsent()
+	}
 }
 
 func (c *Connection) send(ctx context.Context, at log.Position) (err error) {

@@ -5,8 +5,10 @@
 //	group.go         one query: follows the published versions, and publishes what has changed
 //	compute.go       decides which results the group's circuit computes, and runs the query again for the others
 //	circuit.go       the temporary circuit, which joins the query with a relation of arguments (sql/parametric)
+//	keys.go          gives a circuit only the events of the keys that its results name
 //	result.go        the rows for one set of arguments, and their digest
 //	subscription.go  one subscriber of a result: its snapshot, tokens and frames
+//	unsent.go        bounds the changes that wait for slow subscribers
 //	connection.go    sends several subscriptions at the same Positions
 //
 // A subscriber never sees a circuit's data error, which might quote another subscriber's row. Faults are retracted with their rows, so the group

@@ -41,6 +41,7 @@ type Hub struct {
 		sync.Mutex
 		groups map[groupKey]*group
 		usages map[holder]*usage
+		unsent unsent
 	}
 }
 
@@ -48,6 +49,7 @@ type Hub struct {
 func New(o Options) *Hub {
 	h := &Hub{o: o, resuming: make(chan struct{}, maxResuming)}
 	h.mu.groups, h.mu.usages = map[groupKey]*group{}, map[holder]*usage{}
+	h.mu.unsent.memory.Pool = o.Memory
 	return h
 }
 
@@ -84,6 +86,7 @@ func (h *Hub) leave(s *Subscription) (last bool) {
 	defer h.mu.Unlock()
 	g, u := s.group, s.usage
 	s.end(context.Canceled)
+	s.forgetUnsent()
 	u.hold(-s.bytes)
 	for level := range u.levels {
 		if level.groups[g]--; level.groups[g] == 0 {

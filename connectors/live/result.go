@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
-	"iter"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -65,13 +65,20 @@ func (r *renderer) render(values row.Row) entry {
 	return entry{string(r.Key(values)), string(r.Object(values[:shown])), parametric.SortText(r.plan.Order, values[shown:])}
 }
 
-// change leads from one state of a result to a later one. It is immutable, and shared by the result's subscriptions.
+// change leads from one state of a result to a later one. It is shared by the result's subscriptions.
 type change struct {
 	at             log.Position
 	removed, added []entry
-	digest         uint64 // of the later state
+	parts          []*change // take the place of removed and added, in a change that merges others
+	digest         uint64    // of the later state
 	bytes          limit.Bytes
+	holders        int // see unsent.hold
+	pairing        sync.Once
+	pairs          []pair
 }
+
+// pair is the row of one key before and after a change. The zero entry is no row.
+type pair struct{ before, after entry }
 
 // result is the rows of a query for one set of arguments. The goroutine of its group owns the fields outside shared.
 type result struct {
@@ -161,6 +168,7 @@ func (r *result) snapshot() *change {
 				r.sorted.added = append(r.sorted.added, e.numbered(n))
 			}
 		}
+		r.sorted.bytes = pairBytes / 2 * limit.Bytes(len(r.sorted.added)) // the texts are the result's
 		slices.SortFunc(r.sorted.added, compareEntries)
 	}
 	return r.sorted
@@ -171,35 +179,41 @@ func compareEntries(a, b entry) int {
 	return cmp.Or(strings.Compare(a.sort, b.sort), cmp.Compare(len(a.key), len(b.key)), strings.Compare(a.key, b.key))
 }
 
-// netChanges yields the row before and after some changes, for each key at which the two differ. The zero entry is no row.
-func netChanges(changes []*change) iter.Seq2[entry, entry] {
-	return func(yield func(before, after entry) bool) {
-		if len(changes) == 1 && len(changes[0].removed) == 0 { // a snapshot is not copied for each subscriber
-			for _, e := range changes[0].added {
-				if !yield(entry{}, e) {
-					return
-				}
-			}
-			return
-		}
-		type pair struct{ before, after entry }
-		pairs := map[string]pair{}
-		for _, c := range changes {
-			for _, e := range c.removed {
-				if p, seen := pairs[e.key]; seen {
-					pairs[e.key] = pair{before: p.before}
-				} else {
-					pairs[e.key] = pair{before: e}
-				}
-			}
-			for _, e := range c.added {
-				pairs[e.key] = pair{pairs[e.key].before, e}
-			}
-		}
-		for _, p := range slices.SortedFunc(maps.Values(pairs), func(a, b pair) int { return compareEntries(a.after, b.after) }) {
-			if p.before != p.after && !yield(p.before, p.after) {
+// each yields the row before and after the change, for each key at which the two differ.
+func (c *change) each(yield func(before, after entry) bool) {
+	if c.parts == nil && len(c.removed) == 0 {
+		for _, e := range c.added {
+			if !yield(entry{}, e) {
 				return
 			}
 		}
+		return
+	}
+	c.pairing.Do(func() {
+		pairs := map[string]pair{}
+		c.addTo(pairs)
+		c.pairs = slices.SortedFunc(maps.Values(pairs), func(a, b pair) int { return compareEntries(a.after, b.after) })
+	})
+	for _, p := range c.pairs {
+		if p.before != p.after && !yield(p.before, p.after) {
+			return
+		}
+	}
+}
+
+// addTo applies the change to the pairs of earlier changes.
+func (c *change) addTo(pairs map[string]pair) {
+	for _, part := range c.parts {
+		part.addTo(pairs)
+	}
+	for _, e := range c.removed {
+		if p, seen := pairs[e.key]; seen {
+			pairs[e.key] = pair{before: p.before}
+		} else {
+			pairs[e.key] = pair{before: e}
+		}
+	}
+	for _, e := range c.added {
+		pairs[e.key] = pair{pairs[e.key].before, e}
 	}
 }

@@ -59,9 +59,9 @@ type Subscription struct {
 	notBefore log.Position // what was committed when it began
 
 	// Its connection owns these fields. unsent are the changes of the next message, and digest is that of the subscriber's rows.
-	unsent               []*change
-	digest               uint64
-	begun, wantsSnapshot bool
+	unsent                        []*change
+	digest                        uint64
+	begun, wantsSnapshot, resumes bool
 
 	shared struct {
 		result   *result
@@ -101,7 +101,7 @@ func (h *Hub) open(ctx context.Context, r Request, apart bool) (*Subscription, e
 	if err != nil {
 		return nil, err
 	}
-	s := &Subscription{id: r.ID, user: r.User, query: q, notBefore: h.o.Log.End(), wantsSnapshot: r.Snapshot}
+	s := &Subscription{id: r.ID, user: r.User, query: q, notBefore: h.o.Log.End(), wantsSnapshot: r.Snapshot, resumes: resumes}
 	s.bytes = subscriptionBytes + limit.Bytes(len(r.Query)+len(r.Claims)) + limit.Bytes(q.Arguments.Bytes())
 	for _, value := range r.Params {
 		s.bytes += limit.Bytes(len(value))
@@ -117,7 +117,7 @@ func (h *Hub) open(ctx context.Context, r Request, apart bool) (*Subscription, e
 	present, err := s.await(ctx)
 	if err == nil {
 		if s.digest = present.digest; r.Snapshot || resumes && from.IsZero() {
-			s.unsent = []*change{present}
+			s.beginWith(present)
 		} else if resumes {
 			err = s.resume(ctx, r.From, from, present)
 		}
@@ -170,11 +170,21 @@ func (s *Subscription) resume(ctx context.Context, token string, at log.Position
 	if s.group.runWhole(ctx, past, nil, at) != nil {
 		return errOtherRows
 	}
+	past.bytes = past.growth()
 	if past.commit(at); token != s.token(at, past.digest) {
 		return errOtherRows
 	}
-	s.unsent = []*change{{removed: past.snapshot().added}, present}
+	s.beginWith(&change{removed: past.snapshot().added, bytes: past.bytes}, present)
 	return nil
+}
+
+// beginWith sets the changes of the first message.
+func (s *Subscription) beginWith(changes ...*change) {
+	h := s.group.hub
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	s.unsent = changes
+	h.mu.unsent.hold(changes...)
 }
 
 // token names the rows with a digest, for this role only.
@@ -204,10 +214,11 @@ func (s *Subscription) Close() {
 func (s *Subscription) enqueue(c *change, size limit.Bytes) {
 	switch {
 	case s.shared.snapshot == nil: // it will include the change
-	case s.shared.backlog > maxBacklog+2*size:
+	case s.shared.backlog > maxBacklog+2*size, s.group.hub.mu.unsent.refuses(s.shared.backlog):
 		s.end(errBehind)
 	default:
 		s.shared.queue, s.shared.backlog = append(s.shared.queue, c), s.shared.backlog+c.bytes
+		s.group.hub.mu.unsent.hold(c)
 		signal(s.shared.wake)
 	}
 }
@@ -222,6 +233,7 @@ func (s *Subscription) dequeue(at log.Position) {
 	if s.shared.queue = slices.Delete(s.shared.queue, 0, n); len(s.shared.queue) > 0 {
 		signal(s.shared.wake)
 	}
+	s.merge()
 }
 
 // end detaches the subscription from its result. The caller holds the hub's mutex.
@@ -229,6 +241,7 @@ func (s *Subscription) end(why error) {
 	if s.shared.err != nil {
 		return
 	}
+	s.group.hub.mu.unsent.release(s.shared.queue...)
 	s.shared.err, s.shared.queue = why, nil
 	if r := s.shared.result; r != nil {
 		delete(r.shared.subscriptions, s)
@@ -240,9 +253,11 @@ func (s *Subscription) end(why error) {
 
 // write puts out the frames that bring the subscriber to a Position. With idle it reports the Position even if no row has changed.
 func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) {
-	first, changes, end := !s.begun, s.unsent, "transaction"
-	if s.begun, s.unsent = true, nil; len(changes) > 0 {
-		s.digest = changes[len(changes)-1].digest
+	first, unsent, end := !s.begun, &change{}, "transaction"
+	s.begun = true
+	if len(s.unsent) > 0 {
+		unsent = s.unsent[0] // dequeue has merged them
+		s.digest = unsent.digest
 	} else if !first && !idle {
 		return
 	}
@@ -252,7 +267,7 @@ func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) 
 		}
 	}
 	last := feed.Frame{Type: "progress", ID: s.id}
-	for before, after := range netChanges(changes) {
+	for before, after := range unsent.each {
 		if last.Key != nil {
 			put(&last)
 		}
@@ -272,6 +287,9 @@ func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) 
 		last.End = end
 	}
 	put(&last)
+	if first && s.resumes {
+		put(&feed.Frame{Type: "progress", ID: s.id, Token: last.Token, CaughtUp: true})
+	}
 }
 
 func changeFrame(before, after entry) feed.Frame {

@@ -83,7 +83,7 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 		}
 		if len(batches) > 0 && len(out) < joined {
 			c.buf = append(c.buf[:0], out...)
-			for len(batches) > 0 && len(c.buf) < joined {
+			for len(batches) > 0 && len(c.buf) < joined && batches[0].Size() < joined {
 				c.buf = append(c.buf, batches[0].Encoded(socketFormat)...)
 				batches = batches[1:]
 			}

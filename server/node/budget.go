@@ -61,6 +61,9 @@ func (b budget) columns(o columnar.Options) columnar.Options {
 // kafkaRequests bounds the Kafka requests in memory, and the answers that are not sent yet.
 func (b budget) kafkaRequests() limit.Bytes { return b.share(12, 512*limit.MiB) }
 
+// subscribers bounds the messages that wait for subscribers.
+func (b budget) subscribers() limit.Bytes { return b.share(16, 512*limit.MiB) }
+
 // tickRecord is how much of the budget is needed for each record of a tick that is held in memory whole.
 const tickRecord = 10_000
 

@@ -18,7 +18,7 @@ import (
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live,
 		Shards: n.shards, Frozen: n.traits.frozen, Split: n.dir.meta.Split,
-		Tally:  n.spill.NewTally,
+		Tally: n.spill.NewTally, Memory: n.budget.subscribers(),
 		Caller: func(user string) (sql.Caller, error) { return n.term().database.Caller(user) }})
 	n.openLogins()
 	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}

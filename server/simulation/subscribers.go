@@ -33,6 +33,8 @@ var liveQueries = map[string]subscription{
 		oracle: "SELECT team, count(*) AS n FROM accounts WHERE balance > 10 GROUP BY team"},
 	"leaders": {query: "SELECT id, ticket FROM accounts JOIN members USING (team) ORDER BY balance, id LIMIT 3",
 		oracle: "SELECT id, ticket FROM accounts JOIN members USING (team) ORDER BY balance, id LIMIT 3"},
+	"account": {params: `["k1"]`, query: "SELECT note, _revision FROM ledger WHERE k = $1 ORDER BY _revision DESC LIMIT 3",
+		oracle: "SELECT note, _revision FROM ledger WHERE k = 'k1' ORDER BY _revision DESC LIMIT 3"},
 	"events": {followsEvents: true, query: "SELECT k, note, _revision FROM ledger", oracle: "SELECT k, note, _revision FROM ledger"},
 }
 

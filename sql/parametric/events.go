@@ -1,10 +1,13 @@
 package parametric
 
 import (
+	"maps"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -76,19 +79,92 @@ func withEventOrder(n plan.Node) (_ plan.Node, order []expr.Expr) {
 
 // EventKey returns the only key of a keyed stream that some conjuncts over its rows can accept; NULL: they may accept several.
 func EventKey(stream *catalog.Relation, terms []expr.Expr) row.Value {
+	if key := findKey(stream, terms); key != nil {
+		return expr.FoldedValue(key)
+	}
+	return row.Null
+}
+
+// findKey returns the parameter or constant with which one of some conjuncts equates the key of a keyed stream, or nil.
+func findKey(stream *catalog.Relation, terms []expr.Expr) expr.Expr {
 	for _, term := range terms {
 		call := expr.CallOf(term, "=")
 		for side := 0; call != nil && side < len(call.Args); side++ {
-			operand, other := call.Args[side], call.Args[1-side]
-			if cast, ok := operand.(*expr.Cast); ok && cast.Type().Mod == 0 && shareKeys(cast.Type(), cast.Arg.Type()) {
-				operand = cast.Arg
-			}
-			if c, ok := operand.(*expr.Column); ok && c.Index == stream.Events.Key && shareKeys(c.Typ, other.Type()) {
-				return expr.FoldedValue(other)
+			operand, other := withoutKeyCast(call.Args[side]), withoutKeyCast(call.Args[1-side])
+			c, ok := operand.(*expr.Column)
+			if ok && c.Depth == 0 && c.Index == stream.Events.Key && shareKeys(c.Typ, other.Type()) && (isParam(other) || !expr.FoldedValue(other).IsNull()) {
+				return other
 			}
 		}
 	}
-	return row.Null
+	return nil
+}
+
+// withoutKeyCast removes a cast that leaves a value's key in an index as it is.
+func withoutKeyCast(e expr.Expr) expr.Expr {
+	if cast, ok := e.(*expr.Cast); ok && cast.Type().Mod == 0 && shareKeys(cast.Type(), cast.Arg.Type()) {
+		return cast.Arg
+	}
+	return e
+}
+
+// EventKeys are the parameters and constants that name all keys of a keyed stream whose events a query reads.
+type EventKeys []expr.Expr
+
+// For returns the keys for one set of arguments, without NULLs.
+func (keys EventKeys) For(arguments row.Row) (values []row.Value) {
+	for _, key := range keys {
+		var value row.Value
+		if p, ok := key.(*expr.Param); ok {
+			value = arguments[p.N-1]
+		} else {
+			value = expr.FoldedValue(key)
+		}
+		if !value.IsNull() {
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+// EventKeys returns the keyed streams of which each of the query's scans selects one key. The events of other keys cannot affect its result.
+func (q *Query) EventKeys() map[delta.RelationID]EventKeys {
+	keys, scans := map[delta.RelationID]EventKeys{}, map[delta.RelationID]int{}
+	plan.EachNode(withinPolicies(optimize.Optimize(q.Plan)), func(n plan.Node) {
+		if scan, ok := n.(*plan.Scan); ok {
+			scans[scan.Relation.ID]++
+			return
+		}
+		f, ok := n.(*plan.Filter)
+		if !ok {
+			return
+		}
+		stream, below := filteredStream(f.Input)
+		if stream == nil || findKey(stream, below) != nil { // The lowest condition on the key stands for its scan.
+			return
+		}
+		if key := findKey(stream, expr.Conjuncts(f.Cond)); key != nil {
+			keys[stream.ID] = append(keys[stream.ID], key)
+		}
+	})
+	maps.DeleteFunc(keys, func(id delta.RelationID, of EventKeys) bool { return len(of) != scans[id] })
+	return keys
+}
+
+// filteredStream returns the keyed stream that a plan only filters, or nil, and the conjuncts of those filters.
+func filteredStream(n plan.Node) (stream *catalog.Relation, terms []expr.Expr) {
+	switch n := n.(type) {
+	case *plan.Scan:
+		if n.Relation.Events != nil {
+			return n.Relation, nil
+		}
+	case *plan.Secured:
+		return filteredStream(n.Input)
+	case *plan.Filter:
+		stream, terms = filteredStream(n.Input)
+		return stream, append(terms, expr.Conjuncts(n.Cond)...)
+	}
+	return nil, nil
 }
 
 // shareKeys reports whether equal values of two types have the same key in an index.

@@ -33,15 +33,15 @@ const indexedAllowance = 4
 // maxImage is how many rows a relation may have for the analytical engine to get an image of it.
 const maxImage = 1_000_000
 
-// listsView reports whether a plan returns a row for each row that it reads of a materialized view. Columns would save it no work.
-func listsView(n plan.Node) bool {
+// findListed returns the relation for each of whose rows a plan returns a row, or nil. Columns would save such a plan no work.
+func findListed(n plan.Node) *catalog.Relation {
 	switch n := n.(type) {
 	case *plan.Project, *plan.Limit:
-		return listsView(n.Inputs()[0])
+		return findListed(n.Inputs()[0])
 	case *plan.Scan:
-		return n.Relation.Kind == catalog.MaterializedView
+		return n.Relation
 	}
-	return false
+	return nil
 }
 
 // choice is a route at one moment: which executor, and why.
@@ -90,8 +90,12 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	if !slices.ContainsFunc(r.paths, func(p *physical.Path) bool { return p.Whole() && s.large(p) }) && r.row.Plan().Cost < indexedAllowance*r.engineCost(total, args) && forced != "analytic" {
 		return choice{reason: "keys and indexes lead to few rows"}, nil
 	}
-	if r.single && listsView(r.optimized) && forced != "analytic" {
+	switch rel := findListed(r.optimized); {
+	case rel == nil || forced == "analytic":
+	case r.single && rel.Kind == catalog.MaterializedView:
 		return choice{reason: "the view's rows are returned as they are read"}, nil
+	case rel.Events != nil: // The reload of a dump numbers the events again, and the engine reads files whose rows a flush may have moved.
+		return choice{reason: "each key's events are returned in their order"}, nil
 	}
 	d := s.newDelegation(r, r.correlated, args)
 	t, err := duck.Translate(d.plan, d.context)

@@ -2,6 +2,7 @@ package events_test
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -183,4 +184,25 @@ func TestFollowersKeepTheirPlaceThroughDefinitions(t *testing.T) {
 		}
 	}
 	fixture.AwaitLine(t, mirror, "must_resnapshot")
+}
+
+// pg_dump and its reload use these two statements.
+func TestCopyKeepsRevisionsAndTimes(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	const columns = " (k int, n int, at timestamptz DEFAULT clock_timestamp()) WITH (append_only, key = 'k', partitions = 3)"
+	nodetest.Exec(t, c, "CREATE TABLE dumped"+columns, "CREATE TABLE reloaded"+columns)
+	for _, events := range []int{3, 6000, 3} {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO dumped SELECT i %% 7, -i FROM generate_series(1, %d) i", events), "SELECT count(*) FROM dumped")
+		fixture.MustSucceed(t, s.Columnar.Flush())
+	}
+	if plan := nodetest.Text(t, c, "EXPLAIN TABLE dumped"); !strings.Contains(plan, "in their order") {
+		t.Errorf("the events are read in any order:\n%s", plan)
+	}
+	var dump bytes.Buffer
+	_, err := c.PgConn().CopyTo(t.Context(), &dump, "COPY dumped (k, n, at) TO stdout")
+	fixture.MustSucceed(t, err)
+	_, err = c.PgConn().CopyFrom(t.Context(), &dump, "COPY reloaded (k, n, at) FROM stdin")
+	fixture.MustSucceed(t, err)
+	nodetest.Expect(t, c, "SELECT count(*) FROM (SELECT *, _revision FROM dumped INTERSECT SELECT *, _revision FROM reloaded) equal", "6006")
 }

@@ -1,0 +1,177 @@
+package feed
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// A subscriber reads its snapshot and its backlog by itself. Such a pass holds a turn and a version, and a slow client must not keep those
+// from other subscribers or from an erasure. So the pass ends early, and the next one continues from the last token, as after a reconnection.
+
+const (
+	// patience is how long a pass may wait for its client at least, before it gives way.
+	patience = 100 * time.Millisecond
+	// waitFactor is the multiple of its own work that a pass may wait. The next pass repeats that work up to the token, so the passes must get longer.
+	waitFactor = 4
+)
+
+var errGaveWay = errors.New("the pass has given way")
+
+// catchUp sends the rest of the span that the subscriber is in, and then the changes up to a Position.
+func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
+	for s.at.inSpan() || s.at.from.Less(to) {
+		if !s.at.inSpan() {
+			s.at.to = to
+		}
+		p := &pass{Subscription: s}
+		err := s.reading(ctx, later(s.at.end(), s.feed.lastErasure()), func(v *version.Version) error { return p.run(ctx, v) })
+		if errors.Is(err, errGaveWay) {
+			err = nil
+		}
+		if p.sending != nil {
+			err = cmp.Or(<-p.sending, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lastErasure returns the Position of the newest erasure. Its purge waits for the readers of earlier versions.
+func (f *Feed) lastErasure() log.Position {
+	erasures := f.o.Catalog.Erasures()
+	if len(erasures) == 0 {
+		return log.Position{}
+	}
+	return erasures[len(erasures)-1].At
+}
+
+// pass reads one span from one version.
+type pass struct {
+	*Subscription
+	version log.Position
+	began   time.Time
+	waited  time.Duration // for the client
+	batches []*Batch      // that are not sent yet
+	size    int
+	// sending has the result of a send that was still running when the pass gave way.
+	sending chan error
+}
+
+func (p *pass) run(ctx context.Context, v *version.Version) error {
+	share := p.feed.share
+	if err := share.takeTurn(ctx); err != nil {
+		return err
+	}
+	defer share.endTurn()
+	p.version, p.began = v.At, time.Now()
+	if p.at.snapshot && p.at.sent == 0 {
+		p.at.from = v.At
+	}
+	span := p.at
+	w := &writer{span: span, relation: p.result.rel.Name, mark: p.result.mark, resumed: !p.request.Snapshot, most: share.batchBytes,
+		full: func(b *Batch) error { return p.add(ctx, b) }}
+	if err := p.result.readSpan(ctx, v, w); err != nil {
+		flushed := p.flush(ctx)                           // the events before a failing row are still due
+		return cmp.Or(flushed, p.checked.valid(ctx), err) // rows of another definition may be the cause
+	}
+	b, err := w.end()
+	if err != nil {
+		return err
+	}
+	if b != nil {
+		p.batches = append(p.batches, b)
+	}
+	err = p.flush(ctx)
+	if err == nil || err == errGaveWay {
+		p.at = token{from: span.end()}
+	}
+	return err
+}
+
+// readSpan passes the rows of a writer's span to it.
+func (r *result) readSpan(ctx context.Context, v *version.Version, w *writer) error {
+	switch key, span := r.query.EventKey(), w.span; {
+	case span.snapshot && !key.IsNull():
+		return r.eventsOfKey(ctx, v, key, log.Position{}, span.from, r.rendered(w.row))
+	case span.snapshot:
+		return r.rowsAt(ctx, v, span.from, r.rendered(w.row))
+	case !key.IsNull():
+		return r.eventsOfKey(ctx, v, key, span.from, span.to, w.byAppend(r.rel, r.rendered(w.row)))
+	default:
+		return r.difference(ctx, v, span.from, span.to, w.byAppend(r.rel, r.rendered(w.row)))
+	}
+}
+
+// add gathers small batches, such as those of single events, for one write.
+func (p *pass) add(ctx context.Context, b *Batch) error {
+	p.batches = append(p.batches, b)
+	p.size += b.Size()
+	if p.size < p.feed.share.batchBytes() && !p.delaysErasure(b.after) {
+		return nil
+	}
+	return p.flush(ctx)
+}
+
+// flush sends the gathered batches. It may give way before the client has taken them.
+func (p *pass) flush(ctx context.Context) error {
+	batches, share := p.batches, p.feed.share
+	if len(batches) == 0 {
+		return nil
+	}
+	p.batches, p.size = nil, 0
+	if err := p.admit(ctx, batches); err != nil {
+		return err
+	}
+	p.at = batches[len(batches)-1].after
+	share.hold(batches...)
+	sent := make(chan error, 1)
+	go func() {
+		err := errs.Guard(func() error { return p.deliver(batches) })
+		share.release(batches...)
+		sent <- err
+	}()
+	checks := time.NewTicker(patience)
+	defer checks.Stop()
+	for before, since := p.waited, time.Now(); ; {
+		select {
+		case err := <-sent:
+			p.waited = before + time.Since(since)
+			if err == nil && p.mustGiveWay() {
+				return errGaveWay
+			}
+			return err
+		case <-checks.C:
+			p.waited = before + time.Since(since)
+			if p.mustGiveWay() {
+				p.sending = sent
+				return errGaveWay
+			}
+		}
+	}
+}
+
+func (p *pass) mustGiveWay() bool {
+	worked := time.Since(p.began) - p.waited
+	return p.waited >= max(patience, waitFactor*worked) && (p.feed.share.waiting.Load() > 0 || p.delaysErasure(p.at))
+}
+
+// delaysErasure reports whether an erasure waits for the pass, and the subscriber could continue from a token afterwards. The erasure may remove
+// events of an append that a follower has in part.
+func (p *pass) delaysErasure(at token) bool {
+	return !(p.followsEvents() && at.inSpan()) && p.version.Less(p.feed.lastErasure())
+}
+
+func later(a, b log.Position) log.Position {
+	if a.Less(b) {
+		return b
+	}
+	return a
+}

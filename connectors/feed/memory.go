@@ -1,0 +1,85 @@
+package feed
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/miracledb/miracledb/internal/limit"
+)
+
+const (
+	// chunkBytes is about how large a batch gets.
+	chunkBytes = 256 << 10
+	// smallBytes is the size of a batch that needs no room in the share, because a connection's own buffers are as large.
+	smallBytes = 8 << 10
+	// frameBytes is about what a frame takes beside its text.
+	frameBytes = 64
+	// turnBytes is how much of the share allows one more subscriber to read by itself, and leastTurns is how many always may.
+	turnBytes  = 16 * limit.MiB
+	leastTurns = 4
+)
+
+// share bounds the memory of all subscribers, whose number and speed the clients choose. They hold batches, which are counted until the
+// last holder has sent them, and the buffers of a read of the stores, for which they take turns.
+type share struct {
+	size    int64
+	used    atomic.Int64
+	turns   chan struct{}
+	waiting atomic.Int64 // for a turn
+}
+
+func newShare(size limit.Bytes) *share {
+	return &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns))}
+}
+
+// busy reports whether channels should keep less for the subscribers that are behind.
+func (s *share) busy() bool { return s.used.Load() > s.size/2 }
+
+func (s *share) full() bool { return s.used.Load() >= s.size }
+
+// batchBytes is how large the next batch may get.
+func (s *share) batchBytes() int {
+	if s.full() {
+		return smallBytes
+	}
+	return chunkBytes
+}
+
+// hold counts complete batches. A batch counts once, however many hold it.
+func (s *share) hold(batches ...*Batch) {
+	for _, b := range batches {
+		if b.holders.Add(1) == 1 {
+			s.used.Add(b.memory())
+		}
+	}
+}
+
+func (s *share) release(batches ...*Batch) {
+	for _, b := range batches {
+		if b.holders.Add(-1) == 0 {
+			s.used.Add(-b.memory())
+		}
+	}
+}
+
+// memory is about what the batch takes, with one encoding.
+func (b *Batch) memory() int64 { return int64(cap(b.texts) + len(b.texts) + frameBytes*len(b.frames)) }
+
+// takeTurn waits until the caller may read the stores. It must call endTurn afterwards.
+func (s *share) takeTurn(ctx context.Context) error {
+	select {
+	case s.turns <- struct{}{}:
+		return nil
+	default:
+	}
+	s.waiting.Add(1)
+	defer s.waiting.Add(-1)
+	select {
+	case s.turns <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (s *share) endTurn() { <-s.turns }
