@@ -75,7 +75,7 @@ func (s *script) finish() {
 func installTypeScript(t *testing.T) (project string) {
 	_, tools := testenv.NodeProject(t, "typescript")
 	source, project := t.TempDir(), t.TempDir()
-	run(t, "typescript", "cp", "-r", "package.json", "tsconfig.json", "src", source)
+	run(t, "typescript", "cp", "-r", "package.json", "tsconfig.json", "README.md", "LICENSE", "src", source)
 	fixture.MustSucceed(t, os.Symlink(filepath.Join(tools, "node_modules"), filepath.Join(source, "node_modules")))
 	run(t, source, "npm", "pack", "--offline")
 	packed, _ := filepath.Glob(filepath.Join(source, "*.tgz"))
@@ -93,7 +93,7 @@ func installPython(t *testing.T) (python, project string) {
 	python, project = testenv.PythonVenv(t, testenv.PythonLint...), t.TempDir()
 	run(t, ".", python, "-m", "pip", "wheel", "--no-index", "--no-deps", "--no-build-isolation", "--wheel-dir", project, "./python")
 	run(t, project, python, "-m", "pip", "install", "--no-index", "--no-deps", "--find-links", ".", "--target", ".", "miracledb")
-	run(t, ".", "cp", "testdata/user.py", "testdata/ledger.py", project)
+	run(t, ".", "cp", "testdata/user.py", "testdata/ledger.py", "testdata/bank.py", project)
 	return python, project
 }
 
@@ -103,15 +103,25 @@ func needBrowser(t *testing.T) {
 	t.Setenv("CHROMIUM", testenv.Chromium(t))
 }
 
-var impatient = nodetest.NewVariant("impatient", func(c *node.Config) { c.MaxAge = 3 * time.Second })
+// pagesVariable has the address of the pages that may call the members of a cluster.
+const pagesVariable = "MIRACLEDB_TEST_PAGES"
+
+var impatient = nodetest.NewVariant("impatient", func(c *node.Config) {
+	c.MaxAge, c.HTTPHosts = 3*time.Second, []string{os.Getenv(pagesVariable)}
+})
+
+const createLedger = "CREATE TABLE ledger (account text, id text NOT NULL, amount int) WITH (append_only, key = 'account', event_id = 'id', on_reused_id = 'refuse')"
 
 // The installed clients, and a browser's EventSource, go on after the cluster has been without a leader.
 func TestThroughAFailover(t *testing.T) {
 	needBrowser(t)
 	project := installTypeScript(t)
 	python, pythonProject := installPython(t)
+	pages := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer pages.Close()
+	t.Setenv(pagesVariable, pages.Listener.Addr().String())
 	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{Voters: 3, Variant: impatient})
-	nodetest.Exec(t, cluster.Connect(t), "CREATE TABLE js (n int) WITH (append_only)", "CREATE TABLE py (n int) WITH (append_only)", "CREATE TABLE t AS SELECT 1 AS n")
+	nodetest.Exec(t, cluster.Connect(t), createLedger, "CREATE TABLE js (n int) WITH (append_only)", "CREATE TABLE py (n int) WITH (append_only)", "CREATE TABLE t AS SELECT 1 AS n")
 	leader := cluster.Leader(t)
 	others := cluster.Others(leader)
 	var created struct{ Token string }
@@ -119,12 +129,14 @@ func TestThroughAFailover(t *testing.T) {
 	args := []string{created.Token, "http://" + leader.HTTP, "http://" + others[0].HTTP, "http://" + others[1].HTTP}
 	js, py := start(t, project, append([]string{"node", "user.mjs"}, args...)...), start(t, pythonProject, append([]string{python, "user.py"}, args...)...)
 	browser := start(t, project, "node", "events.mjs", "http://"+others[0].HTTP)
+	run(t, project, "node_modules/.bin/esbuild", "bank.ts", "--bundle", "--format=iife", "--global-name=bank", "--outfile=bank.js")
+	banks := []*script{start(t, project, append([]string{"node", "bank.mjs", pages.URL}, args...)...), start(t, pythonProject, append([]string{python, "bank.py"}, args...)...)}
 	cluster.Isolate(others[0])
 	leader.Kill()
 	browser.awaitLine()
 	cluster.Heal()
 	nodetest.Exec(t, cluster.Connect(t), "UPDATE t SET n = 2")
-	for _, s := range []*script{js, py, browser} {
+	for _, s := range append(banks, js, py, browser) {
 		s.finish()
 	}
 }
@@ -173,7 +185,12 @@ func TestCommandsFollowersAndFaults(t *testing.T) {
 	var created struct{ Token string }
 	fixture.MustSucceed(t, json.Unmarshal([]byte(fixture.MustAsk(t, s.HTTP, "POST", "/v1/tokens", `{"expires": "1h"}`)), &created))
 	url := repeating(t, s.HTTP)
-	t.Run("TypeScript", func(t *testing.T) { run(t, installTypeScript(t), "node", "ledger.mjs", created.Token, url) })
+	t.Run("TypeScript", func(t *testing.T) {
+		project := installTypeScript(t)
+		run(t, project, "ls", "node_modules/@miracledb/client/README.md", "node_modules/@miracledb/client/LICENSE")
+		run(t, project, "node_modules/.bin/tsc", "--strict", "--noEmit", "--skipLibCheck", "--target", "es2022", "--moduleResolution", "node10", "--jsx", "react-jsx", "orders.tsx", "bank.ts")
+		run(t, project, "node", "ledger.mjs", created.Token, url)
+	})
 	t.Run("Python", func(t *testing.T) {
 		python, project := installPython(t)
 		run(t, project, python, "ledger.py", created.Token, url)

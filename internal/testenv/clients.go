@@ -173,6 +173,12 @@ var PythonSQL = []string{"sqlalchemy==2.0.36", "psycopg[binary]==3.2.3", "asyncp
 // PythonLint is the linter and the type checker of Python code, with the packages that the Python client needs and is built with.
 var PythonLint = []string{"ruff==0.14.8", "mypy==1.19.1", "websockets==17.4", "flit_core==4.2.0"}
 
+// PythonGenerator and TypeScriptGenerator write the clients' types from the OpenAPI document.
+var (
+	PythonGenerator     = []string{"datamodel-code-generator==0.117.0"}
+	TypeScriptGenerator = []string{"openapi-typescript@7.13.0", "typescript@5.9.3"}
+)
+
 // PythonKafka is the Python Kafka clients of the client matrix.
 var PythonKafka = []string{"confluent-kafka==2.16.1", "kafka-python==3.0.12", "lz4", "zstandard", "python-snappy"}
 

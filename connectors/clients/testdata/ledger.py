@@ -1,8 +1,11 @@
 """Uses the installed client as an event store, and under faults: ledger.py TOKEN URL. A request with "lose" in its body loses its first answer."""
+import math
 import os
 import sys
 import threading
 import time
+from datetime import datetime
+from importlib.metadata import distribution
 from itertools import islice
 
 import miracledb
@@ -22,6 +25,16 @@ try:
 except miracledb.Error as error:
     assert (error.code, error.current_revision) == ("23505", 2), error
 db.query("INSERT INTO py VALUES ('a', 'x'), ('a', 'y')")
+
+values = db.query("SELECT $1::float8::text AS nan, $2::float8[]::text AS bounds, $3::bytea::text AS bytes", [math.nan, [math.inf, -math.inf], bytearray(b"a")])
+assert values == [{"nan": "NaN", "bounds": "{Infinity,-Infinity}", "bytes": "\\x61"}], values
+try:
+    db.append([{"topic": "py", "key": "a", "value": {}, "timestamp": datetime(2026, 1, 1)}])
+    raise AssertionError("a time without a zone was accepted")
+except miracledb.Error as error:
+    assert "timestamp" in str(error), error
+package = distribution("miracledb")
+assert "Apache License" in package.read_text("licenses/LICENSE") and "import miracledb" in package.read_text("METADATA")
 
 QUERY = "SELECT _revision::int AS revision FROM py WHERE account = $1"
 first = list(islice(db.follow(QUERY, ["a"]), 3))

@@ -2,13 +2,18 @@
 
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing
-from typing import Any
+from typing import cast
 
+from ._api import Answers, AppendOutputBody, ExpectIn, QueryBody, RecordIn
 from ._events import Event, follow_events
 from ._live import Query, follow
 from ._server import Error, Row, Server
 
-__all__ = ["Client", "Error", "Event", "Query", "Row"]
+__all__ = ["Appended", "Client", "Error", "Event", "Expectation", "NewRecord", "Query", "Row"]
+
+NewRecord = RecordIn
+Expectation = ExpectIn
+Appended = AppendOutputBody
 
 
 class Client:
@@ -30,25 +35,30 @@ class Client:
 
     def query(self, sql: str, params: Sequence[object] = ()) -> list[Row]:
         """Run statements as one transaction, and return the rows of the last."""
-        answer = self._server.post("/v1/query", {"sql": sql, "params": params, "max_rows": 100_000, "no_history": True})
-        last = (answer["results"] or [{}])[-1]
-        if last.get("truncated"):
+        body = QueryBody(sql=sql, params=list(params), max_rows=100_000, no_history=True)
+        results = cast(Answers, self._server.post("/v1/query", body))["results"]
+        if not results:
+            return []
+        if results[-1].get("truncated"):
             raise Error("the result exceeds 100,000 rows or 64 MiB", "54000")
-        return list(last.get("rows", ()))
+        return results[-1].get("rows") or []
 
-    def append(self, records: Sequence[Mapping[str, object]], expect: Sequence[Mapping[str, object]] = ()) -> dict[str, Any]:
+    def append(self, records: Sequence[NewRecord | Mapping[str, object]], expect: Sequence[Expectation | Mapping[str, object]] = ()) -> Appended:
         """Append records, all or none, with the fields of POST /v1/append.
 
         An unmet expectation is an Error with status 409, and a conflict of events has the code 23505.
         """
-        return self._server.post("/v1/append", {"records": records, "expect": expect})
+        return cast(Appended, self._server.post("/v1/append", {"records": records, "expect": expect}))
 
-    def follow(self, sql: str, params: Sequence[object] = (), *, after: str | None = None) -> Generator[Event, None, None]:
+    def follow(
+        self, sql: str, params: Sequence[object] = (), *, after: str | None = None, on_caught_up: Callable[[str], object] | None = None
+    ) -> Generator[Event, None, None]:
         """Yield each event of a query over a keyed stream once and in order, and then wait for more. While no server answers, it waits too.
 
         after is the checkpoint of the last event that was handled. Without it, all events are delivered.
+        on_caught_up gets a checkpoint when all events from before the connection have been handled, and so again after a reconnection.
         """
-        return follow_events(self._server, sql, params, after or "0/0")
+        return follow_events(self._server, sql, params, after or "0/0", on_caught_up)
 
     def live(self, sql: str, params: Sequence[object] = ()) -> Generator[list[Row], None, None]:
         """Yield the rows of a query, and again after each change. While no server answers or a view has a fault, it waits."""

@@ -4,7 +4,7 @@ import itertools
 import json
 import random
 import time
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
 from http.client import HTTPException
 from ssl import SSLCertVerificationError
@@ -47,7 +47,17 @@ def check(frame: dict[str, Any]) -> None:
         raise Error("a row of the query has changed, so its rows are not events", "0A000")
 
 
-def follow_events(server: Server, sql: str, params: Sequence[object], token: str) -> Generator[Event, None, None]:
+def follow_events(server: Server, sql: str, params: Sequence[object], token: str, on_caught_up: Callable[[str], object] | None) -> Generator[Event, None, None]:
+    with closing(subscribe(server, sql, params, token)) as messages:
+        for frame in messages:
+            if "after" in frame:
+                yield Event(frame["after"], frame["token"])
+            if on_caught_up and frame.get("caught_up"):
+                on_caught_up(frame["token"])
+
+
+def subscribe(server: Server, sql: str, params: Sequence[object], token: str) -> Generator[dict[str, Any], None, None]:
+    """Yield the messages of a subscription, through all connections."""
     subject = {"query": sql, "params": dumps(params)}
     patience, pause = Patience(server), 0.0
     for url in itertools.cycle(server.urls):
@@ -57,8 +67,7 @@ def follow_events(server: Server, sql: str, params: Sequence[object], token: str
                     check(frame)
                     pause, token = 0.0, frame.get("token", token)
                     patience.reset()
-                    if "after" in frame:
-                        yield Event(frame["after"], token)
+                    yield {**frame, "token": token}
         except (OSError, HTTPException, Error) as error:
             if isinstance(getattr(error, "reason", None), SSLCertVerificationError):
                 raise

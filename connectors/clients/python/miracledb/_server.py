@@ -3,7 +3,8 @@
 import base64
 import json
 import logging
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -14,6 +15,8 @@ from urllib.error import HTTPError
 from urllib.parse import urlsplit
 from urllib.request import Request, getproxies, proxy_bypass, urlopen
 from uuid import UUID, uuid4
+
+from ._api import Problem
 
 Row = dict[str, Any]
 """A row by column name. Values of bigint and numeric are strings."""
@@ -45,8 +48,11 @@ class Error(Exception):
 
 def refusal(status: int, body: bytes) -> Error:
     try:
-        problem = json.loads(body)
-        return Error(problem["detail"], problem.get("code"), problem.get("hint"), status, problem.get("current_revision"))
+        problem: Problem = json.loads(body)
+        reasons = [problem["detail"]]
+        if status == 422:
+            reasons += [f"{field.get('location')}: {field.get('message')}" for field in problem.get("errors") or ()]
+        return Error("; ".join(reasons), problem.get("code"), problem.get("hint"), status, problem.get("current_revision"))
     except (ValueError, KeyError, TypeError):
         return Error(body.decode(errors="replace"), status=status)
 
@@ -65,15 +71,26 @@ def _text(value: object) -> str:
         return value.isoformat()
     if isinstance(value, Decimal | UUID):
         return str(value)
-    if isinstance(value, bytes):
+    if isinstance(value, bytes | bytearray | memoryview):
         return "\\x" + value.hex()
     if isinstance(value, timedelta):
         return f"{value.days} days +{value.seconds}.{value.microseconds:06} seconds"
     raise TypeError(f"a value of type {type(value).__name__} has no JSON form")
 
 
+def _finite(value: object) -> object:
+    """Replace the floats that JSON lacks by their text in PostgreSQL."""
+    if isinstance(value, float) and not math.isfinite(value):
+        return json.dumps(value)
+    if isinstance(value, Mapping):
+        return {key: _finite(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [_finite(item) for item in value]
+    return value
+
+
 def dumps(value: object) -> str:
-    return json.dumps(value, default=_text, allow_nan=False)
+    return json.dumps(_finite(value), default=_text, allow_nan=False)
 
 
 @dataclass(repr=False)

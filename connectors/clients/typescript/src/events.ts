@@ -12,6 +12,8 @@ export interface FollowOptions {
   after?: string | null
   /** Ends the iteration, also while it waits. */
   signal?: AbortSignal
+  /** Called when all events from before the connection have been handled, and so again after a reconnection. */
+  onCaughtUp?: (checkpoint: string) => void
 }
 
 interface Frame {
@@ -19,6 +21,7 @@ interface Frame {
   op?: string
   after?: Row
   token?: string
+  caught_up?: boolean
   code?: string
   message?: string
   hint?: string
@@ -55,7 +58,8 @@ function passes({ status, code = '' }: MiracleError): boolean {
   return status ? status >= 500 || status === 429 : /^(08|28|53|57)/.test(code) // the next request tells whether the credentials still hold
 }
 
-export async function* follow(server: Server, query: string, params: readonly unknown[], from: string, signal: AbortSignal): AsyncGenerator<Event> {
+/** Yields the messages of a subscription, through all connections. */
+async function* messages(server: Server, query: string, params: readonly unknown[], from: string, signal: AbortSignal): AsyncGenerator<Frame & { token: string }> {
   const patience = new Patience(server.options)
   const subject = { query, params: stringify(params) }
   for (let attempt = 0, failures = 0; !signal.aborted; attempt++) {
@@ -69,11 +73,25 @@ export async function* follow(server: Server, query: string, params: readonly un
         failures = 0
         patience.reset()
         from = frame.token ?? from
-        if (frame.after) yield { row: frame.after, checkpoint: from }
+        yield { ...frame, token: from }
       }
     } catch (error) {
       if (error instanceof MiracleError && !passes(error) && !patience.tolerates(error)) throw error
     }
     if (!signal.aborted) await new Promise((resume) => setTimeout(resume, Math.random() * Math.min(100 * 2 ** failures++, longestPauseMs)))
+  }
+}
+
+export async function* follow(
+  server: Server,
+  query: string,
+  params: readonly unknown[],
+  from: string,
+  signal: AbortSignal,
+  onCaughtUp?: FollowOptions['onCaughtUp'],
+): AsyncGenerator<Event> {
+  for await (const frame of messages(server, query, params, from, signal)) {
+    if (frame.after) yield { row: frame.after, checkpoint: frame.token }
+    if (frame.caught_up) onCaughtUp?.(frame.token)
   }
 }

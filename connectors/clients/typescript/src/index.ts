@@ -1,3 +1,4 @@
+import type { components } from './api.js'
 import { follow } from './events.js'
 import type { Event, FollowOptions } from './events.js'
 import { Connection } from './live.js'
@@ -12,42 +13,23 @@ export type { Event, FollowOptions, Live }
 /** A revision or a position. A query returns it as a string. */
 export type Integer = number | bigint | string
 
-export interface NewRecord {
-  topic: string
-  key?: string
-  value: unknown
-  partition?: number
-  headers?: Record<string, string | string[]>
-  timestamp?: Date
+type Schemas = components['schemas']
+type Writable<T> = { -readonly [K in keyof T]: T[K] }
+
+/** A record of POST /v1/append. A Date and a bigint are sent as strings. */
+export interface NewRecord extends Writable<Omit<Schemas['RecordIn'], 'timestamp' | 'expected_revision' | 'expect_no_events'>> {
+  timestamp?: Date | Schemas['RecordIn']['timestamp']
   /** The revision that the event's key must have; 0: it has no events. */
-  expected_revision?: Integer
+  expected_revision?: bigint | Schemas['RecordIn']['expected_revision']
   /** No event with all the tags may have arrived after the position. null is the start of the log. */
-  expect_no_events?: readonly { tags: readonly string[]; after: Integer | null }[]
+  expect_no_events?: readonly (Omit<Schemas['Boundary'], 'after'> & { after: bigint | Schemas['Boundary']['after'] })[]
 }
 
-/** A condition of an append, with the fields of POST /v1/append. */
-export interface Expectation {
-  topic: string
-  key?: string
-  partition?: number
-  last_offset?: number
-  next_offset?: number
-}
+/** A condition of an append. */
+export type Expectation = Writable<Schemas['ExpectIn']>
 
-export interface Appended {
-  position: string
-  time: string
-  records: {
-    topic: string
-    partition: number
-    offset: number
-    /** That of an event. */
-    revision?: number
-    /** The stream had the event's id already. */
-    duplicate?: boolean
-    /** The duplicate has other content than the stored event, and is among the rejected records. */
-    rejected?: boolean
-  }[]
+export interface Appended extends Writable<Omit<Schemas['AppendOutputBody'], 'records'>> {
+  records: Writable<Schemas['PlaceOut']>[]
 }
 
 export class Client {
@@ -62,10 +44,10 @@ export class Client {
 
   /** Runs statements as one transaction, and returns the rows of the last. */
   async query<T = Row>(sql: string, params: readonly unknown[] = []): Promise<T[]> {
-    const body = { sql, params, max_rows: 100_000, no_history: true }
-    const last = (await this.server.post<{ results: { rows?: T[]; truncated?: boolean }[] | null }>('/v1/query', body)).results?.at(-1)
+    const body: Schemas['QueryBody'] = { sql, params, max_rows: 100_000, no_history: true }
+    const last = (await this.server.post<Schemas['Answers']>('/v1/query', body)).results?.at(-1)
     if (last?.truncated) throw new MiracleError('the result exceeds 100,000 rows or 64 MiB', '54000')
-    return last?.rows ?? []
+    return (last?.rows ?? []) as T[]
   }
 
   /** Appends records to topics, all or none. An unmet expectation is an error with status 409, and a conflict of events has the code 23505. */
@@ -82,13 +64,13 @@ export class Client {
   }
 
   /** Yields each event of a query over a keyed stream once and in order, and then waits for more. While no server answers, it waits too. */
-  async *follow<T = Row>(sql: string, params: readonly unknown[] = [], { after, signal }: FollowOptions = {}): AsyncGenerator<Event<T>> {
+  async *follow<T = Row>(sql: string, params: readonly unknown[] = [], { after, signal, onCaughtUp }: FollowOptions = {}): AsyncGenerator<Event<T>> {
     const follower = new AbortController()
     const abort = () => follower.abort()
     this.followers.add(follower)
     signal?.addEventListener('abort', abort)
     try {
-      if (!signal?.aborted) yield* follow(this.server, sql, params, after || '0/0', follower.signal) as AsyncGenerator<Event<T>>
+      if (!signal?.aborted) yield* follow(this.server, sql, params, after || '0/0', follower.signal, onCaughtUp) as AsyncGenerator<Event<T>>
     } finally {
       signal?.removeEventListener('abort', abort)
       this.followers.delete(follower)

@@ -1,3 +1,5 @@
+import type { components } from './api.js'
+
 export interface Options {
   /** The server, such as http://127.0.0.1:8080, or all members of a cluster. */
   url: string | readonly string[]
@@ -73,12 +75,7 @@ export const probeMs = 5000
 export const silenceMs = 45_000
 export const longestPauseMs = 3000
 
-interface Problem {
-  detail?: string
-  code?: string
-  hint?: string
-  current_revision?: number
-}
+type Problem = components['schemas']['Problem']
 
 /** Returns a key that no other request has. It need not be secret, and Node.js 18 has no global crypto. */
 function newKey(): string {
@@ -121,7 +118,8 @@ export class Server {
     if (answer.ok) return answer
     const text = await answer.text()
     const problem: Problem = answer.headers.get('content-type')?.includes('json') ? JSON.parse(text) : {}
-    throw new MiracleError(problem.detail ?? text, problem.code, problem.hint, answer.status, problem.current_revision)
+    const fields = problem.status === 422 ? (problem.errors ?? []).map(({ location, message }) => `${location}: ${message}`) : []
+    throw new MiracleError([problem.detail ?? text, ...fields].join('; '), problem.code, problem.hint, answer.status, problem.current_revision)
   }
 
   async leader(): Promise<string> {
