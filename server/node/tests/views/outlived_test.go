@@ -24,8 +24,10 @@ func TestRejectedRecordsExpireWithTheirStream(t *testing.T) {
 		"CREATE TABLE backfilled (n int) WITH (append_only, retention = '1 hour')", "CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM s__rejected")
 	_, err := s.Database().CreateTopic(t.Context(), "declared", 1, nil)
 	fixture.MustSucceed(t, err)
-	producer := fixture.NewProducer(t, s.Kafka, kgo.RecordDeliveryTimeout(0)) // it would count from the timestamps
-	produce := func(topic, value string, count int, ahead time.Duration) {    // the topic goes by the timestamps, and the stream does not
+	producer, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka)) // the timeout of a fixture's producer would count from the timestamps
+	fixture.MustSucceed(t, err)
+	defer producer.Close()
+	produce := func(topic, value string, count int, ahead time.Duration) { // the topic goes by the timestamps, and the stream does not
 		records := make([]*kgo.Record, count)
 		for i := range records {
 			records[i] = &kgo.Record{Topic: topic, Key: fmt.Append(nil, i), Value: []byte(value), Timestamp: now.Now().Add(ahead)}
