@@ -88,7 +88,7 @@ func TestPastRefuses(t *testing.T) {
 		{early, "SELECT * FROM young", `42P01 relation "young" did not exist at ` + early},
 		{"banana", "SELECT * FROM t", `22023 miracledb.as_of: "banana" is neither a time nor a position`},
 		{"2999-01-01", "SELECT * FROM t", "22023 miracledb.as_of: 2999-01-01 is in the future"},
-		{"1999-01-01", "SELECT * FROM t", `42P01 relation "t" did not exist at 1999-01-01`},
+		{"1999-01-01", "SELECT * FROM t", `72000 the past is not kept as far back as miracledb.as_of = "1999-01-01"`},
 	} {
 		nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%s'", q.at))
 		if got := state(t, c, q.statement); got != q.want {
