@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
@@ -30,11 +31,24 @@ type failureExpiry struct {
 	*Node
 	// visited has the time of each relation's last step.
 	visited map[delta.RelationID]time.Time
+	// expiring are the relations of a catalog whose failures expire, so that other relations cost nothing.
+	of       *catalog.Snapshot
+	expiring []*catalog.Relation
+}
+
+func (x *failureExpiry) listExpiring(snap *catalog.Snapshot) []*catalog.Relation {
+	if x.of != snap {
+		x.of = snap
+		x.expiring = slices.DeleteFunc(snap.WithInternal(), func(r *catalog.Relation) bool {
+			return (r.Kind != catalog.Stream || r.Retention == 0) && snap.FaultRetention(r) == 0
+		})
+	}
+	return x.expiring
 }
 
 // expireFailures runs until ctx ends.
 func (n *Node) expireFailures(ctx context.Context, t *term) error {
-	x := failureExpiry{n, map[delta.RelationID]time.Time{}}
+	x := failureExpiry{Node: n}
 	for clock.Sleep(ctx, outlivedEvery) {
 		if n.config.WithoutViews || log.LevelOf(n.Log) < log.LevelOwnSettings { // an earlier release would ignore the orders
 			continue
@@ -68,7 +82,7 @@ func (x *failureExpiry) order(ctx context.Context, t *term, orders tick.Orders, 
 func (x *failureExpiry) decide(now time.Time) tick.Orders {
 	orders := tick.Orders{Rejected: map[delta.RelationID]map[int32]int64{}, Faults: map[delta.RelationID]int64{}}
 	snap, reprieve, visited := x.Catalog.Current(), x.Log.History().Reprieve(), map[delta.RelationID]time.Time{}
-	for _, rel := range snap.WithInternal() {
+	for _, rel := range x.listExpiring(snap) {
 		timing, step := rel.Timing, min(rel.Retention/outlivedSteps, longestRejectedStep)
 		if rel.Kind != catalog.Stream {
 			timing = catalog.Timing{Retention: snap.FaultRetention(rel)}
