@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
+	sqlstate "github.com/jeroenrinzema/psql-wire/codes"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -253,7 +253,7 @@ func (c *coordinator) commit(ctx context.Context, in group.Commit) []group.Code 
 
 // commitCode is the code of a commit that could not be stored. Its answer has no message, so only the code can name a full disk.
 func commitCode(err error) group.Code {
-	if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.DiskFull {
+	if e, ok := errors.AsType[*errs.Error](err); ok && e.State == sqlstate.DiskFull {
 		return group.Code(kerr.KafkaStorageError.Code)
 	}
 	return group.Code(kerr.CoordinatorNotAvailable.Code)
