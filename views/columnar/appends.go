@@ -39,6 +39,8 @@ type History struct {
 	Unplaced delta.Position `json:"unplaced,omitzero"`
 	// Expired is the last append of which rows have expired.
 	Expired delta.Position `json:"expired,omitzero"`
+	// Thinned is the last tick that ordered rows of a stream to expire. It is zero where that is not recorded.
+	Thinned delta.Position `json:"thinned,omitzero"`
 	// Newest covers the rows that have expired, except some if Untimed.
 	Newest  newestTimes `json:"newest,omitzero"`
 	Untimed bool        `json:"untimed,omitempty"`
@@ -57,6 +59,14 @@ func (h History) NewestExpired(column int) (newest int64, some, complete bool) {
 		newest = math.MinInt64
 	}
 	return newest, h.Newest != nil || h.unknownTimes(), !h.unknownTimes()
+}
+
+// MayHaveExpiredAfter reports whether rows may have expired that the relation had at a Position.
+func (h History) MayHaveExpiredAfter(at delta.Position) bool {
+	if h.Thinned.IsZero() {
+		return h.Newest != nil || h.unknownTimes()
+	}
+	return at.Less(h.Thinned)
 }
 
 // historyOf reads a manifest's entry. One without a History has no runs.

@@ -239,6 +239,9 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 	}
 	defer s.noteChange(r)
 	r.dirty, r.mark = true, c.Mark
+	if c.Expire != 0 {
+		r.history.Thinned = pos
+	}
 	if c.Expire != 0 && s.apply.aligned {
 		r.expire(AlignedExpiry(c.Expire, c.Time), c.Time, unheld)
 	} else if c.Expire != 0 {

@@ -45,9 +45,19 @@ func (k *task) mayDiverge(t *step, from *reading) bool {
 		return false
 	}
 	if v.agreed == t.To { // A column store that is ahead may have expired rows that the other members have read.
-		return from.ahead && v.program.Lacks(from.expiry)
+		return from.ahead && v.program.Lacks(from.expiry) && slices.ContainsFunc(v.inputs, from.hasExpiredSince)
 	}
 	return v.rel.Final || v.rel.KeepsRows || v.rel.AppendOnly && v.rel.Expires() || v.program.Lacks(from.expiry) || v.readsExpiringTier(k.catalog)
+}
+
+// hasExpiredSince reports whether the column store may have lost rows that a relation had at the reading's Position. The heaps are read
+// through their undo records, and so lose none.
+func (r *reading) hasExpiredSince(id delta.RelationID) bool {
+	if rel, ok := r.catalog.ByID(id); !ok || !rel.OnlyAdds() || !rel.Expires() {
+		return false
+	}
+	of, ok := r.columnsOf(id)
+	return !ok || of.History.MayHaveExpiredAfter(r.at)
 }
 
 func (v *view) readsExpiringTier(snap *catalog.Snapshot) bool {
