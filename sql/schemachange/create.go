@@ -93,14 +93,17 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 	return rel, true, d.joinPublications(rel)
 }
 
-// chooseSemantics returns the version of the rules for a new definition of a materialized view. Version 6 concerns only final views. A
-// replacement of one does not change its rules from version 4, because the same query would then count as another one.
+// chooseSemantics returns the version of the rules for a new definition of a materialized view. A replacement keeps
+// version 4 if the view is final or the query is the same, because the same query would otherwise count as another one.
 func (s *Changer) chooseSemantics(view *catalog.Relation) catalog.Semantics {
 	if !s.db.upgraded() {
 		return catalog.ReleasedSemantics
 	}
 	old, replaces := s.snapshot().Lookup(view.Schema, view.Name)
-	if !view.Final || !s.db.current() || replaces && old.Final && old.Semantics == catalog.StreamSemantics {
+	if !s.db.current() {
+		return catalog.StreamSemantics
+	}
+	if replaces && old.Semantics == catalog.StreamSemantics && (old.Final && view.Final || old.Query == view.Query) {
 		return catalog.StreamSemantics
 	}
 	return catalog.WatermarkSemantics
