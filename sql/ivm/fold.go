@@ -63,7 +63,7 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 		}
 	}
 	call.Result = row.ArrowField(row.Column{Type: c.Typ})
-	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, direct, describeTypes(types), c.Distinct, c.Typ.StoredName()))
+	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, describeDirect(direct), describeTypes(types), c.Distinct, c.Typ.StoredName()))
 	if call.Ranked != nil {
 		g.folds = append(g.folds, "; by rank")
 	}
@@ -242,4 +242,17 @@ func addRepeated(ctx *expr.Ctx, acc expr.Accumulator, args []row.Value, count in
 		}
 	}
 	return err
+}
+
+// describeDirect returns the direct arguments of an aggregate as its label has them. The label is part of a checkpoint's identity, so a list
+// must not be printed as its address.
+func describeDirect(direct []row.Value) []any {
+	shown := make([]any, len(direct))
+	for i, v := range direct {
+		shown[i] = v
+		if v.Kind() == row.KindList || v.List() != nil {
+			shown[i] = describeDirect(v.List())
+		}
+	}
+	return shown
 }
