@@ -77,12 +77,16 @@ func (c *Circuit) takeWaiting(w Wire, input int) *accumulator {
 // The bounds on the work of a loop in one step. Hierarchies are wide and chains are thin, but a recursion that does not end is both deep and large.
 const (
 	maxIterations  = 1_000_000
-	freeIterations = 100
+	freeIterations = 20
 	maxDeepRows    = 20_000_000
 	maxDeepBytes   = 256 * limit.MiB
 	// maxWeight keeps the counts of a recursion that branches far from an overflow.
 	maxWeight = 1 << 40
 )
+
+// ErrEndless is the error of a loop that has exceeded one of those bounds.
+var ErrEndless = errs.New(errs.Limit, "%w", errs.SQL(codes.StatementTooComplex, "a recursion has not ended within its limits").
+	WithHint("If the rows form a cycle, use UNION or a CYCLE clause, or bound the depth."))
 
 // iterate gives the head of a loop the derived rows, until no more come.
 func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch) error) error {
@@ -98,8 +102,7 @@ func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch)
 			}
 			isHeavy := slices.ContainsFunc(b.Weights, func(w int64) bool { return max(w, -w) > maxWeight })
 			if iteration > maxIterations || deepRows > maxDeepRows || deepBytes > int(maxDeepBytes) || isHeavy {
-				return errs.New(errs.Limit, "%w", errs.SQL(codes.StatementTooComplex, "a recursion has not ended after %d iterations", iteration).
-					WithHint("If the rows form a cycle, use UNION or a CYCLE clause, or bound the depth."))
+				return ErrEndless
 			}
 			return feedHead(derivedRows, b)
 		})
@@ -138,7 +141,11 @@ func (s *stepper) runLoop(ctx context.Context, end Wire) (processors.Batch, erro
 	for _, c := range changes {
 		defer c.rows.close()
 	}
-	feedHead := func(input int, b processors.Batch) error { return s.stepSide(ctx, head, input, b) }
+	taken := s.meter.Taken() - s.kept()
+	feedHead := func(input int, b processors.Batch) error {
+		s.meter.Reset(max(taken+s.kept(), 0)) // the rows of earlier iterations are gone
+		return s.stepSide(ctx, head, input, b)
+	}
 	for _, sign := range []int64{-1, 1} {
 		for _, c := range changes {
 			if err := c.rows.each(sign, s.sizes.Piece, func(b processors.Batch) error { return s.stepSide(ctx, c.node, c.input, b) }); err != nil {

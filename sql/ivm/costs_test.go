@@ -2,6 +2,7 @@ package ivm
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -54,5 +55,21 @@ func BenchmarkOneChange(b *testing.B) {
 				b.ReportMetric(float64(cpu()-before)/float64(b.N), "cpu-ns/change")
 			})
 		}
+	}
+}
+
+// The working memory of a loop must not grow with its iterations.
+func TestLongChainFitsLittleMemory(t *testing.T) {
+	v := newBoundedView(t, "with recursive x as (select id from r where id = 1 union all select r.id from x join r on r.id = x.id + 1) select id from x", 8*limit.MiB)
+	start, rows := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), make([]row.Row, 30_000)
+	for i := range rows {
+		rows[i] = eventAt(int64(i+1), start)
+	}
+	for chunk := range slices.Chunk(rows[1:], 2000) {
+		v.step(start, chunk, 1, tableR)
+	}
+	v.step(start, rows[:1], 1, tableR)
+	if v.rows != int64(len(rows)) {
+		t.Errorf("the view has %d rows, want %d", v.rows, len(rows))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -67,7 +68,7 @@ func (v *view) readsExpiringTier(snap *catalog.Snapshot) bool {
 	})
 }
 
-// In a replicated database, a view that has stopped for lack of memory or time is tried again after a pause that
+// A view that has stopped for a cause that may pass is tried again after a pause that
 // doubles from firstRetry to lastRetry. The pause is also at least retryShare times as long as the step of the failed
 // attempt, because an attempt takes memory from the other views.
 const (
@@ -81,11 +82,12 @@ type retry struct {
 	backoff clock.Backoff
 }
 
-// retryLater schedules another attempt for a view that has stopped for lack of memory or time on this member. Any other
-// cause stops the view on all members, so a retry would not help.
+// retryLater schedules another attempt for a view that has stopped for lack of memory or time on this member, or whose recursion has met a
+// cycle in the data, which may be deleted again. After any other cause, a retry would not help.
 func (k *task) retryLater(cause error) {
 	v := k.v
-	if !k.o.Replicated || !exec.OutOfMemory(cause) && !errors.Is(cause, errBlocking) || v.rel.Final || v.rel.Temporal {
+	isLocal := k.o.Replicated && (exec.OutOfMemory(cause) || errors.Is(cause, errBlocking))
+	if !isLocal && !errors.Is(cause, circuit.ErrEndless) || v.rel.Final || v.rel.Temporal {
 		return
 	}
 	now := k.o.Clock.Now()
@@ -97,11 +99,11 @@ func (k *task) retryLater(cause error) {
 
 func (k *task) isRetryDue(now time.Time) bool { return k.v.retries && !now.Before(k.retry.at) }
 
-// mustRetry reports whether a member must compute the view again in a step. It must if the view's retry is due, and for a recomputed view
+// mustRetry reports whether the view must be computed again in a step. It must if its retry is due, and on a member for a recomputed view
 // over a stream from which the step expires rows. Such a query would otherwise see the expiration whenever this member next runs it, which
 // may differ between members.
 func (k *task) mustRetry(t *step) bool {
-	return k.isRetryDue(k.o.Clock.Now()) || k.v.isDue(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
+	return k.isRetryDue(k.o.Clock.Now()) || k.o.Replicated && k.v.isDue(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
 }
 
 // expiresInputs reports whether a step may expire rows of a view's inputs.

@@ -161,7 +161,7 @@ func (k *task) adapt(t *step, b *heap.Batch) {
 	v := k.v
 	readable := b != nil && t.isReadable()
 	switch {
-	case k.o.Replicated && readable && k.mustRetry(t):
+	case readable && k.mustRetry(t):
 		k.open(v.rel)
 	case !readable && v.isDue(t.To) && t.readsUnrecorded(v):
 		k.open(v.rel)
@@ -180,7 +180,7 @@ func (k *task) adapt(t *step, b *heap.Batch) {
 
 // isReopenedBy reports whether adapt may empty the circuit.
 func (k *task) isReopenedBy(t *step) bool {
-	return k.o.Replicated && k.mustRetry(t) || t.readsUnrecorded(k.v) || slices.ContainsFunc(t.inputs, func(in input) bool { return in.filledAt(t) != nil })
+	return k.mustRetry(t) || t.readsUnrecorded(k.v) || slices.ContainsFunc(t.inputs, func(in input) bool { return in.filledAt(t) != nil })
 }
 
 // classify updates what depends on the other relations of a catalog.

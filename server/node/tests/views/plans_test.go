@@ -38,3 +38,30 @@ func TestNewViewsKeepOrder(t *testing.T) {
 		s, c = fixture.StartAt(t, dir, now)
 	}
 }
+
+func TestRecursionResumesWithoutItsCycle(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE edges (a int, b int, PRIMARY KEY (a, b))", "INSERT INTO edges VALUES (1, 2), (2, 3)",
+		"CREATE MATERIALIZED VIEW v AS WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT b FROM r JOIN edges ON a = n) TABLE r",
+		"INSERT INTO edges VALUES (1, 1), (2, 1)")
+	nodetest.Eventually(t, c, "SELECT state, error LIKE '%recursion has not ended%' FROM miracledb_views", "stopped|t")
+	nodetest.Exec(t, c, "DELETE FROM edges WHERE b = 1", "INSERT INTO edges VALUES (3, 4)")
+	nodetest.Eventually(t, c, "SELECT state FROM miracledb_views", "live")
+	nodetest.Expect(t, c, "SELECT count(*), sum(n) FROM v", "4|10")
+}
+
+func TestPercentilesOfAnArrayKeepTheirCheckpoint(t *testing.T) {
+	t.Parallel()
+	dir, now := t.TempDir(), clock.NewManual(fixture.NextHour())
+	s, c := fixture.StartAt(t, dir, now)
+	nodetest.Exec(t, c, "CREATE TABLE e (at timestamptz, v int) WITH (append_only, event_time = 'at', watermark = '1 second')",
+		`CREATE MATERIALIZED VIEW v WITH (emit = 'on_window_close') AS
+		SELECT window_start, percentile_disc(ARRAY[0, 1]) WITHIN GROUP (ORDER BY v) AS ends FROM tumble(e, at, '1 minute') GROUP BY 1`,
+		"INSERT INTO e VALUES ('2020-01-01 00:00:10Z', 1), ('2020-01-01 00:01:10Z', 2)", "TABLE v", "INSERT INTO e VALUES ('2020-01-01 00:00:20Z', 100)", "TABLE v")
+	s.Stop(t)
+	_, c = fixture.StartAt(t, dir, now)
+	nodetest.Exec(t, c, "INSERT INTO e VALUES ('2020-01-01 00:01:20Z', 3), ('2020-01-01 00:05:00Z', 4)")
+	nodetest.Expect(t, c, "SELECT ends FROM v ORDER BY window_start", "{1,1}\n{2,3}")
+	nodetest.Expect(t, c, "SELECT late_rows, count(*) FILTER (WHERE warning LIKE '%gap%') FROM miracledb_views GROUP BY 1", "1|0")
+}
