@@ -1,6 +1,7 @@
 package limit
 
 import (
+	"fmt"
 	"math"
 	"sync/atomic"
 
@@ -100,7 +101,7 @@ func (a *Account) report() {
 // Take adds working memory. It fails with 53200 when the account should give way.
 func (a *Account) Take(n Bytes) error {
 	if a.SetWork(a.work + n) {
-		return a.Pool.Exhausted("one step", a.work)
+		return a.Pool.Exhausted(fmt.Sprintf("beside %v of state, one step", Bytes(a.Pool.state.Load())), a.work)
 	}
 	return nil
 }
