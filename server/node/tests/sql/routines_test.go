@@ -41,7 +41,7 @@ func TestNoticesAboutRoutines(t *testing.T) {
 
 func TestMemoryOfCursorsInALoop(t *testing.T) {
 	c := nodetest.StartWith(t, node.Config{Spill: node.Spill{Query: 16 * limit.MiB}}).Connect(t)
-	_, err := c.Exec(t.Context(), `DO $$ DECLARE c refcursor; s text; BEGIN FOR i IN 1..40 LOOP
+	_, err := c.Exec(t.Context(), `DO $$ DECLARE c refcursor; s text; BEGIN FOR i IN 1..300 LOOP
 c := NULL; OPEN c FOR SELECT repeat('x', 10000) || n FROM generate_series(1, 100) n; FETCH c INTO s; END LOOP; END $$`)
 	if err == nil || !strings.Contains(err.Error(), "the rows of open cursors") {
 		t.Fatal(err)
