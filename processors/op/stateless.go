@@ -132,17 +132,17 @@ type Union struct{}
 
 // Step implements processors.Operator.
 func (Union) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	var full []processors.Batch
-	for _, b := range in {
-		if b.Len() > 0 {
-			full = append(full, b)
-		}
-	}
-	return concat(full)
+	return concat(in)
 }
 
 // concat puts batches one behind the other; the result is the caller's, the batches stay whose they were.
-func concat(bs []processors.Batch) (processors.Batch, error) {
+func concat(all []processors.Batch) (processors.Batch, error) {
+	var bs []processors.Batch
+	for _, b := range all {
+		if b.Len() > 0 { // an empty batch may have no record
+			bs = append(bs, b)
+		}
+	}
 	switch len(bs) {
 	case 0:
 		return processors.Batch{}, nil
