@@ -43,7 +43,7 @@ var views = map[string]view{
 	"either":  {query: "SELECT team FROM accounts WHERE id <> $mark EXCEPT ALL SELECT team + $n FROM members"},
 	"reached": {query: "WITH RECURSIVE r (id) AS (SELECT team + $n FROM members UNION SELECT a.id FROM accounts a JOIN r ON a.balance = r.id) SELECT id FROM r WHERE id <> $mark"},
 	"counted": {query: "WITH RECURSIVE r (id, n) AS (SELECT id, $n FROM accounts WHERE id <> $mark UNION ALL SELECT id, n + 1 FROM r WHERE n < 2) SELECT * FROM r"},
-	"medians": {query: "SELECT team, percentile_disc(0.5) WITHIN GROUP (ORDER BY balance + $n), array_agg(id ORDER BY id) AS ids FROM accounts WHERE id <> $mark GROUP BY team"},
+	"medians": {query: "SELECT team, percentile_disc(0.5) WITHIN GROUP (ORDER BY balance + $n), string_agg(id::text, '-' ORDER BY id) AS ids FROM accounts WHERE id <> $mark GROUP BY team"},
 	"rivals": {needs: "by_team",
 		query: "SELECT a.team, b.team AS rival FROM by_team a JOIN (SELECT team, count(*) + $n AS n FROM accounts GROUP BY team) b USING (n) WHERE a.team <> $mark"},
 	"fragile": {query: "SELECT id, 100 / (balance - $n) AS share FROM accounts WHERE id <> $mark"},

@@ -110,7 +110,8 @@ func TestARetentionNamesTheViewsThatItChanges(t *testing.T) {
 			t.Errorf("%s: ALTER says %q, CREATE %q", q, altered, created)
 		}
 	}
-	w := warningsOf(t, s, "CREATE MATERIALIZED VIEW whole AS SELECT count(*) FROM s WHERE random() < 2", "ALTER TABLE s SET (retention = '1 day')")
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW whole AS SELECT count(*) FROM s WHERE random() < 2")
+	w := warningsOf(t, s, "ALTER TABLE s SET (retention = '1 day')")
 	if !strings.Contains(w, `"whole" loses`) || strings.Contains(w, "\n") {
 		t.Error(w)
 	}
