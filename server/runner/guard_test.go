@@ -111,10 +111,10 @@ func TestLargestStateStops(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE u (id int PRIMARY KEY)",
 		"CREATE MATERIALIZED VIEW bad AS "+kept+"t",
 		"CREATE MATERIALIZED VIEW smaller AS "+kept+"u")
-	for i := 1; i <= 12; i++ {
+	for i := 1; i <= 10; i++ {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t SELECT i, 0, 0 FROM generate_series(%d, %[1]d + 499) i", i*500), "SELECT FROM bad")
 	}
-	for i := 1; i <= 7; i++ {
+	for i := 1; i <= 8; i++ {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO u SELECT generate_series(%d, %[1]d + 499)", i*500), "SELECT FROM smaller")
 	}
 	stoppedAlone(t, s, c, "the view's state")

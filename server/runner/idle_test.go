@@ -28,7 +28,8 @@ func allocationsOfWrite(t *testing.T, c *pgx.Conn) (objects, bytes int) {
 }
 
 func TestIdleRelationsCostNothing(t *testing.T) {
-	c := nodetest.Start(t).Connect(t)
+	s := nodetest.Start(t)
+	c := s.Connect(t)
 	table(t, c, 8)
 	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW m AS "+sums, "CREATE TABLE other (id int PRIMARY KEY, k int)", "INSERT INTO other VALUES (1, 1)",
 		"CREATE TABLE events (at timestamptz, k int) WITH (append_only, event_time = 'at', watermark = '1 second')", "INSERT INTO events VALUES (now(), 1)")
@@ -49,6 +50,9 @@ func TestIdleRelationsCostNothing(t *testing.T) {
 			all = append(all, strings.ReplaceAll(definition, "#", fmt.Sprint(i)))
 		}
 		nodetest.Exec(t, c, strings.Join(all, ";"))
+		if err := s.Runner.Checkpoint(t.Context()); err != nil { // the checkpoint after a definition would count as part of the writes
+			t.Fatal(err)
+		}
 		moreObjects, moreBytes := allocationsOfWrite(t, c)
 		t.Logf("%d to %d allocations, %d to %d bytes: %s", objects, moreObjects, bytes, moreBytes, definition)
 		if moreObjects-objects >= 3*each { // a step of a view makes more than ten
