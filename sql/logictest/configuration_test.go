@@ -71,6 +71,31 @@ type analytic struct {
 	direct
 	server *embedded
 	flush  bool
+	// views are the definitions of the materialized views before the last message.
+	views []*catalog.Relation
+}
+
+// prepare waits for the checkpoint that follows a view's definition. It runs in the background, and would move later rows into segments.
+func (e *analytic) prepare(r *run, _ []message) {
+	if e.flush {
+		return
+	}
+	before := e.views
+	e.views = nil
+	for _, rel := range e.server.Catalog.Current().Relations() {
+		if rel.Kind == catalog.MaterializedView {
+			e.views = append(e.views, rel)
+		}
+	}
+	isSame := func(a, b *catalog.Relation) bool { return a.ID == b.ID && a.Version == b.Version }
+	if slices.EqualFunc(before, e.views, isSame) {
+		return
+	}
+	for range 2 { // the definition's own checkpoint may begin after the first
+		if err := e.server.Runner.Checkpoint(r.t.Context()); err != nil {
+			r.t.Fatal(err)
+		}
+	}
 }
 
 func (e *analytic) query(r *run, c *pgconn.PgConn, m message) (answer, string) {
