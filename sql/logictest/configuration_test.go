@@ -68,7 +68,6 @@ func (direct) query(r *run, c *pgconn.PgConn, m message) (answer, string) {
 
 // analytic sends queries to DuckDB.
 type analytic struct {
-	direct
 	server *embedded
 	flush  bool
 	// views are the definitions of the materialized views before the last message.
