@@ -29,7 +29,7 @@ type past struct {
 
 // HistoryStart returns the oldest moment that --history covers. It is zero while nothing expires by age.
 func (r *Views) HistoryStart() time.Time {
-	o := r.o
+	o := &r.o
 	now := o.Clock.Now()
 	if o.Frozen || (catalog.Timing{Retention: o.Window}).Reprieved(o.Log.History().Reprieve(), now) {
 		return time.Time{}
