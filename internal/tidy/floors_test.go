@@ -22,7 +22,7 @@ var rows = [][]string{
 	{"sql", "sql/auth", "sql/parse", "sql/expr", "sql/plan", "sql/optimize", "sql/parametric", "sql/statistics", "sql/physical", "sql/ingest", "sql/exec", "sql/ivm/vector", "sql/ivm", "sql/duck/...", "sql/dist", "sql/plpgsql", "sql/routine", "sql/bind", "sql/bind/ddl", "sql/txn", "sql/txn/txntest", "sql/write", "sql/temporary", "sql/settings", "sql/pgcatalog", "sql/route", "sql/schemachange", "sql/session", "sql/pgwire", "sql/pgwire/programs", "sql/logictest", "sql/isolationtest", "sql/historytest"},
 	{"backup"},
 	{"connectors/...", "features/..."},
-	{"deploy", "server/runner/changes", "server/runner/tick", "server/runner/apply", "server/runner/maintain", "server/runner/exchange", "server/runner", "server/node", "server/node/nodetest", "server/node/tests/...", "server/simulation/machine", "server/simulation", "server/bench/flights", "server/bench", "server/cli"},
+	{"deploy", "server/runner/changes", "server/runner/tick", "server/runner/apply", "server/runner/watchdog", "server/runner/checkpoint", "server/runner/viewstore", "server/runner/inspect", "server/runner/columnwriter", "server/runner/view", "server/runner/maintain", "server/runner/exchange", "server/runner", "server/node", "server/node/nodetest", "server/node/tests/...", "server/simulation/machine", "server/simulation", "server/bench/flights", "server/bench", "server/cli"},
 	{"cmd/..."},
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/inspect"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -25,7 +25,7 @@ type digestCache struct {
 	sync.Mutex
 	at      log.Position
 	catalog *catalog.Snapshot
-	digests map[delta.RelationID]maintain.Digest
+	digests map[delta.RelationID]inspect.Digest
 	ends    map[delta.RelationID]int64 // the sum of the end offsets of a relation's topic
 }
 
@@ -40,7 +40,7 @@ func (n *Node) digests(ctx context.Context, from log.Position) (_ log.Position, 
 	}
 	defer func() { err = errors.Join(err, held.Release()) }()
 	v := held.Value
-	unchanged, ends := map[delta.RelationID]maintain.Digest{}, map[delta.RelationID]int64{}
+	unchanged, ends := map[delta.RelationID]inspect.Digest{}, map[delta.RelationID]int64{}
 	for _, rel := range v.Catalog.Relations() {
 		same := rel.Kind == catalog.MaterializedView && !c.at.Less(v.View(rel.ID).Changed)
 		if (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) && len(rel.ForeignKeys) == 0 && !rel.Expires() { // only its own records change it
@@ -53,7 +53,7 @@ func (n *Node) digests(ctx context.Context, from log.Position) (_ log.Position, 
 			unchanged[rel.ID] = d
 		}
 	}
-	all, err := maintain.UpdateDigests(ctx, v, unchanged)
+	all, err := inspect.UpdateDigests(ctx, v, unchanged)
 	if err != nil {
 		return from, nil, err
 	}
@@ -111,14 +111,14 @@ func (d *dataDir) readDigests(ctx context.Context, l log.Log, at log.Position) (
 		return nil, err
 	}
 	opened.onClose(v.Close)
-	all, err := maintain.Digests(ctx, v)
+	all, err := inspect.Digests(ctx, v)
 	if err != nil || v.At != at {
 		return nil, err
 	}
 	return describeDigests(v, all), nil
 }
 
-func describeDigests(v *version.Version, all map[delta.RelationID]maintain.Digest) (out []backup.Digest) {
+func describeDigests(v *version.Version, all map[delta.RelationID]inspect.Digest) (out []backup.Digest) {
 	known := map[delta.RelationID]bool{}
 	for _, rel := range v.Catalog.Relations() {
 		if d, ok := all[rel.ID]; ok {

@@ -14,7 +14,7 @@ import (
 	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/apply"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -169,7 +169,7 @@ func (k *kafkaShard) storedEverywhere(ctx context.Context) log.Position {
 
 // stored returns the Position up to which this node needs no record any more.
 func (k *kafkaShard) stored() (log.Position, error) {
-	at, err := maintain.CheckpointAt(k.dir.fs, k.dir.dir("circuits"))
+	at, err := checkpoint.FindPosition(k.dir.fs, k.dir.dir("circuits"))
 	k.lacks.Lock()
 	fresh := k.dir.meta.Fresh
 	k.lacks.Unlock()

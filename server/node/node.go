@@ -25,7 +25,7 @@ import (
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/server/runner"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/duck"
@@ -239,7 +239,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err := n.findStartSpace(); err != nil { // a clone or a restore may have taken the space
 		return err
 	}
-	n.disk.circuits = maintain.CheckpointDamage(n.dir.fs, n.dir.dir("circuits"))
+	n.disk.circuits = checkpoint.FindDamage(n.dir.fs, n.dir.dir("circuits"))
 	if err := n.dir.fs.RemoveAll(n.dir.dir(linksFolder)); err != nil {
 		return err
 	}

@@ -9,12 +9,13 @@ import (
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/raft"
+	"github.com/miracledb/miracledb/server/runner/inspect"
 	"github.com/miracledb/miracledb/server/runner/maintain"
 )
 
 func TestCompareDigests(t *testing.T) {
-	table := maintain.Checked{ID: 1, Name: "table public.t", Digest: maintain.Digest{Rows: 2, Hash: "a"}}
-	view := maintain.Checked{ID: 2, Name: "view public.v", Digest: maintain.Digest{Rows: 1, Hash: "b"}}
+	table := maintain.Checked{ID: 1, Name: "table public.t", Digest: inspect.Digest{Rows: 2, Hash: "a"}}
+	view := maintain.Checked{ID: 2, Name: "view public.v", Digest: inspect.Digest{Rows: 1, Hash: "b"}}
 	stopped := func(why string) maintain.Checked { return maintain.Checked{ID: 2, Name: view.Name, Stopped: why} }
 	otherRows, otherFaults := view, view
 	otherRows.Hash, otherFaults.Faults = "c", 1

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/inspect"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
@@ -18,7 +18,7 @@ import (
 
 // Replay applies the node's log up to a Position to empty stores in dir, as a start without stores would, and returns the digests
 // of the result. It changes neither the log nor the node's own stores.
-func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[delta.RelationID]maintain.Digest, err error) {
+func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[delta.RelationID]inspect.Digest, err error) {
 	var opened Node // for its closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
 	o := runner.Options{Replicated: n.Runner.Replicated(), FS: n.dir.fs, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: newCatalog(), LargeTick: n.config.Spill.Tick,
@@ -51,7 +51,7 @@ func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[d
 		return nil, errors.Join(context.Cause(ctx), err)
 	}
 	defer func() { err = errors.Join(err, held.Release()) }()
-	return maintain.Digests(ctx, held.Value)
+	return inspect.Digests(ctx, held.Value)
 }
 
 // logPrefix is a log as a restart at a Position would read it: without attachments. It takes no pins.

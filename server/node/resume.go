@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/external"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -120,7 +120,7 @@ func (n *Node) checkForked() error {
 	}
 	at := l.ForkedAt()
 	if n.dir.has("circuits") && !n.Tables.Position().Less(at) && !n.Views.Position().Less(at) && !n.Columnar.DurablePosition().Less(at) {
-		if saved, err := maintain.CheckpointAt(n.dir.fs, n.dir.dir("circuits")); err != nil || !saved.Less(at) {
+		if saved, err := checkpoint.FindPosition(n.dir.fs, n.dir.dir("circuits")); err != nil || !saved.Less(at) {
 			return err
 		}
 	}

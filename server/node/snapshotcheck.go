@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/commits"
 	"github.com/miracledb/miracledb/log/record"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -21,7 +21,7 @@ import (
 // checkFiles is backup.Image.Check. It skips the indexes of segments and keys, which a server rebuilds when they are damaged.
 func (s *Snapshot) checkFiles(ctx context.Context, copied func(path string) bool) error {
 	in := func(folder string) string { return filepath.Join(s.Dir, folder) }
-	err := errors.Join(columnar.CheckFiles(ctx, s.FS, in("columnar"), copied), maintain.CheckpointDamage(s.FS, in("circuits")))
+	err := errors.Join(columnar.CheckFiles(ctx, s.FS, in("columnar"), copied), checkpoint.FindDamage(s.FS, in("circuits")))
 	if err == nil { // a server outlives damage in the mirrors of views, except in their manifest
 		err = columnar.CheckFiles(ctx, s.FS, in("columnar/views"), func(string) bool { return false })
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/apply"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/exchange"
-	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -246,7 +246,7 @@ func (k *kafkaShard) dropUnfinishedSplit() error {
 	if k.dir.meta.Split.At.IsZero() {
 		return nil
 	}
-	at, err := maintain.CheckpointAt(k.dir.fs, k.dir.dir("circuits"))
+	at, err := checkpoint.FindPosition(k.dir.fs, k.dir.dir("circuits"))
 	switch whole := !slices.ContainsFunc(storeFolders, func(folder string) bool { return !k.dir.has(folder) }); {
 	case whole && (err != nil || k.dir.meta.Split.Until.Less(at)):
 		return err

@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -105,7 +105,7 @@ const fillingColumns = "circuits/filling-columns"
 
 // beginRebuild removes a checkpoint that does not belong to the stores. After a crash it would meet views that lack rows.
 func (n *Node) beginRebuild() error {
-	if saved, _ := maintain.HasCheckpoint(n.dir.fs, n.dir.dir("circuits")); saved && (n.rebuild != tick.FromLog || n.Views.Position().IsZero()) {
+	if saved, _ := checkpoint.Exists(n.dir.fs, n.dir.dir("circuits")); saved && (n.rebuild != tick.FromLog || n.Views.Position().IsZero()) {
 		if err := n.removeStores("circuits"); err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func (n *Node) dropUnfinishedColumns() error {
 	if !n.dir.has(fillingColumns) {
 		return nil
 	}
-	if saved, err := maintain.HasCheckpoint(n.dir.fs, n.dir.dir("circuits")); saved || err != nil {
+	if saved, err := checkpoint.Exists(n.dir.fs, n.dir.dir("circuits")); saved || err != nil {
 		return err
 	}
 	return n.removeStores("columnar")

@@ -24,7 +24,7 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 )
 
 // wide is 1,024 characters that depend on a number.
@@ -317,11 +317,11 @@ func TestDamagedManifestIsReported(t *testing.T) {
 		if err := os.WriteFile(paths[0], text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		isUsed, err := maintain.HasCheckpoint(vfs.Default, dir)
+		isUsed, err := checkpoint.Exists(vfs.Default, dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return errs.Is(maintain.CheckpointDamage(vfs.Default, dir), errs.Corrupt), isUsed
+		return errs.Is(checkpoint.FindDamage(vfs.Default, dir), errs.Corrupt), isUsed
 	}
 	for bit := range 8 * len(whole) {
 		flipped := slices.Clone(whole)

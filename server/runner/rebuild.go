@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/runner/apply"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -26,7 +26,7 @@ var ErrIncompleteLog = errors.New("the log no longer has all records that the ro
 // rebuilt with it: a replay beside stores that have dropped expired rows neither sees those rows nor expires them. Of o it uses FS, Dir, Log,
 // Clock, Tables, Views and Columnar. Errors: ErrIncompleteLog.
 func CheckStores(ctx context.Context, o Options) (together bool, err error) {
-	saved, err := maintain.HasCheckpoint(o.FS, o.Dir)
+	saved, err := checkpoint.Exists(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
@@ -55,7 +55,7 @@ func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 // CheckAges refuses a store that an older copy has replaced, when the log cannot bring it up to date. The log keeps every append after the
 // newest checkpoint, at which every store was durable, so only an older copy can be followed by an append that lacks records. Of o it uses what CheckStores does. Errors: ErrIncompleteLog.
 func CheckAges(ctx context.Context, o Options) error {
-	saved, err := maintain.CheckpointAt(o.FS, o.Dir)
+	saved, err := checkpoint.FindPosition(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/inspect"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -33,7 +33,7 @@ func (s *Server) CheckReplay(t testing.TB) {
 		return
 	}
 	at, snap := held.Value.At, held.Value.Catalog
-	live, err := maintain.Digests(ctx, held.Value)
+	live, err := inspect.Digests(ctx, held.Value)
 	if err := errors.Join(err, held.Release()); err != nil {
 		t.Errorf("reading the server's relations: %v", err)
 		return

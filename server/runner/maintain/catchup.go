@@ -70,4 +70,4 @@ func (s *scheduler) findCommit(after schedule.Tick) (schedule.Tick, bool) {
 }
 
 // merges is schedule.Options.Merges. The query of a recomputed view needs a version, which a commit may not have any more.
-func (k *task) merges() bool { return k.catchingUp.isTooSlow || k.isRecomputed || k.fill != nil }
+func (k *task) merges() bool { return k.catchingUp.isTooSlow || k.isRecomputed || k.Fill != nil }

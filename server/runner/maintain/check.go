@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/inspect"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -32,7 +33,7 @@ type check struct {
 type Checked struct {
 	ID   delta.RelationID `json:"id"`
 	Name string           `json:"name"`
-	Digest
+	inspect.Digest
 	// Faults counts the rows on which a view fails.
 	Faults int64 `json:"faults,omitempty"`
 	// Stopped is the reason why this member no longer maintains the view. A stopped view has no digest.
@@ -76,7 +77,7 @@ func (r *Views) DigestsAt(ctx context.Context, at log.Position) (list []Checked,
 }
 
 func digestRelations(ctx context.Context, v *version.Version) (list []Checked, err error) {
-	digests, err := Digests(ctx, v)
+	digests, err := inspect.Digests(ctx, v)
 	if err != nil {
 		return nil, err
 	}
@@ -104,4 +105,14 @@ func (c *source) endChecks(most int) {
 		_ = c.checks[0].held.Release() // releasing only closes snapshots
 		c.checks = slices.Delete(c.checks, 0, 1)
 	}
+}
+
+// Inspect checks a relation for damage: see inspect.Relation.
+func (r *Views) Inspect(ctx context.Context, at *version.Version, rel *catalog.Relation) ([]version.Finding, error) {
+	return inspect.Relation(ctx, at, rel)
+}
+
+// Verify compares a view with its query: see view.Env.Verify.
+func (r *Views) Verify(ctx context.Context, at *version.Version, rel *catalog.Relation) (missing, extra int64, err error) {
+	return r.o.Verify(ctx, at, rel)
 }

@@ -138,7 +138,7 @@ func (s *scheduler) isFilling(id delta.RelationID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for reader := range s.mu.plan.Readers(id) {
-		if k := reader.Value; k.fill != nil || k.unsaved != 0 {
+		if k := reader.Value; k.Fill != nil || k.unsaved != 0 {
 			return true
 		}
 	}

@@ -9,11 +9,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
-	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views"
-	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -37,31 +34,19 @@ func release(list ...held) {
 	}
 }
 
-// frame is the end of a tick, as the steps that end there need it. The tick's changes are in the changes.Buffer.
+// frame is the end of a tick.
 type frame struct {
-	number  schedule.Tick
-	at      log.Position
-	catalog *catalog.Snapshot
-	// moment has no Appends.
-	moment ivm.Moment
-	orders tick.Orders
-	// arrival is the time, in Unix microseconds, from which the rows that views append in the tick age.
-	arrival int64
-	// expirations are those of append-only views. They make the frame a boundary.
-	expirations []columnar.RelationChange
-	// ordered has the views that a final view or a temporal join reads, directly or not.
-	ordered map[delta.RelationID]bool
-	// records counts those of all ticks so far. merged is Tick.Merged.
+	number schedule.Tick
+	view.Frame
+	// records counts those of all ticks so far.
 	records int64
-	merged  bool
 	// commits is tick.Span.Commits.
 	commits bool
 	// group has the ticks since the last boundary. isProvisional says that the frame is a boundary only because the next tick did not fit.
 	group         group
 	isProvisional bool
-	// version is nil if the relations cannot be read at the tick, and is no hold. past says that some store is ahead of it.
+	// version is nil if the relations cannot be read at the tick, and is no hold.
 	version held
-	past    bool
 	// visit is set for a frame that repeats the Position of the frame before it.
 	visit *visit
 }
@@ -129,7 +114,7 @@ func (s *scheduler) endGroup() {
 func (s *scheduler) pinForQueries(isCut bool) {
 	f := s.mu.newest
 	for place := range s.mu.plan.Awake() {
-		if k := place.Value; (k.isRecomputed || k.uncompiled > 0) && (isCut || f.ordered[k.id]) {
+		if k := place.Value; (k.isRecomputed || k.uncompiled > 0) && (isCut || f.Ordered[k.id]) {
 			k.pin(f, s.mu.last)
 		}
 	}
@@ -153,8 +138,8 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 	}
 	for _, place := range s.mu.plan.Advance(changed, places, func(k *task) delta.RelationID { return k.id }) {
 		k := place.Value
-		k.from, k.behindSince = s.mu.newest, f.moment.Now
-		if s.mu.last != nil && k.fill == nil {
+		k.from, k.behindSince = s.mu.newest, f.Moment.Now
+		if s.mu.last != nil && k.Fill == nil {
 			k.shown = s.mu.last.Retain()
 		}
 	}
@@ -183,7 +168,7 @@ func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, er
 		return nil, err
 	}
 	v.Stores, v.States, s.mu.statesShared = version.StoresOf(rows, columns), s.mu.states, true
-	s.o.mirrors.addIdle(v)
+	s.o.Store.AddIdleMirrors(v)
 	previous, s.mu.last = s.mu.last, s.o.Versions.Prepare(v, maps.Clone(v.Missing))
 	s.mu.newest.version = s.mu.last
 	s.mu.stops = append(slices.DeleteFunc(s.mu.stops, func(f *frame) bool { return !f.version.IsOpen() }), s.mu.newest)
@@ -218,70 +203,71 @@ func (s *scheduler) findEnd(ticks schedule.Step[*task]) *frame {
 func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	k, end := ticks.Task.Value, s.findEnd(ticks)
 	t := &k.step
-	*t = step{task: k, ticks: ticks, frame: end, From: k.from.at, To: end.at, Catalog: end.catalog, inputs: t.inputs[:0],
-		Records: end.records - k.from.records, hasWritten: k.wroteAt >= ticks.To}
+	t.planned, t.end = ticks, end
+	t.Step = view.Step{Ticks: view.Ticks{From: ticks.From, To: ticks.To}, Frame: &end.Frame, From: k.from.At, To: end.At, Inputs: t.Inputs[:0],
+		Records: end.records - k.from.records, IsHeavy: ticks.Heavy, HasWritten: k.wroteAt >= ticks.To}
 	if end.version == s.mu.candidate {
-		t.version, s.mu.candidate = s.mu.candidate, nil
+		t.Version, s.mu.candidate = s.mu.candidate, nil
 	}
 	for in := range s.mu.plan.InputsOf(ticks) {
-		one := input{relation: in.Relation, held: in.Held}
+		one := view.Input{Relation: in.Relation, Held: in.Held}
 		if in.Producer != nil {
-			one.outcome = in.Producer.Value.outcomeAt(ticks.To)
+			one.Outcome = in.Producer.Value.outcomeAt(ticks.To)
 		}
-		t.inputs = append(t.inputs, one)
+		t.Inputs = append(t.Inputs, one)
 	}
 	if len(k.definitions) > 0 && k.definitions[0].tick == ticks.To {
-		t.definition, k.definitions = k.definitions[0], k.definitions[1:]
+		t.Definition, k.definitions = k.definitions[0].Definition, k.definitions[1:]
 	}
-	if k.fill == nil {
-		t.isRead = s.mu.plan.IsRead(t.relation(), ticks.To)
+	if k.Fill == nil {
+		t.IsRead = s.mu.plan.IsRead(k.RelationAfter(&t.Step), ticks.To)
 	}
 	return t
 }
 
 // complete makes the results of a step known. It returns the holds that have ended.
 func (s *scheduler) complete(t *step) (unused []held) {
-	k := t.task
-	if t.outcome != nil {
-		k.addOutcome(t.outcome, s.mu.plan.Passed())
-		if t.outcome.filled != nil && t.isRead && t.version != nil { // its readers may have to be computed there too
-			s.mu.pins = append(s.mu.pins, pin{t.ticks.To, t.version.Retain()})
+	k := t.planned.Task.Value
+	if t.Outcome != nil {
+		k.addOutcome(t.Outcome, s.mu.plan.Passed())
+		if t.Outcome.ConcernsReaders() && t.IsRead && t.Version != nil { // its readers may have to be computed there too
+			s.mu.pins = append(s.mu.pins, pin{t.Ticks.To, t.Version.Retain()})
 		}
 	}
-	if t.wrote {
+	if t.Wrote {
 		k.wroteAt = s.mu.plan.Newest()
 	}
-	if d := t.definition; d != nil && d.before != d.id() {
-		s.setState(d.before, nil)
+	if d := t.Definition; d != nil && d.Before != d.ID() {
+		s.setState(d.Before, nil)
 	}
-	if t.state != nil {
-		s.setState(t.relation(), t.state)
+	if t.State != nil {
+		s.setState(k.RelationAfter(&t.Step), t.State)
 	}
-	if t.isSaved && k.unsaved == t.ticks.To {
+	if t.IsSaved && k.unsaved == t.Ticks.To {
 		s.noteSaved(k)
 	}
-	k.from, k.behindSince, k.wasSlow = t.frame, t.frame.moment.Now, time.Since(t.began) > 2*lightPatience
-	if t.wrote {
+	k.from, k.behindSince, k.wasSlow = t.end, t.Frame.Moment.Now, time.Since(t.began) > 2*lightPatience
+	if t.Wrote {
 		k.rested = time.Now().Add(restlessPause * time.Since(t.began))
 	}
-	if t.frame.moment.Shared && t.wrote {
+	if t.Frame.Moment.Shared && t.Wrote {
 		k.took = [2]time.Duration{k.took[1], time.Since(t.began)}
 	}
-	k.catchingUp.noteStep(time.Now(), s.mu.plan.Newest()-t.ticks.To)
-	s.mu.plan.SetTimed(k.place, t.timed && t.quiet == 0)
-	s.mu.alarms.set(k, t.frame.moment.Now, t.quiet)
-	s.mu.plan.Finish(t.ticks)
-	if t.version != nil {
-		t.announce()
-		unused, k.shown = append(unused, k.shown), t.version
+	k.catchingUp.noteStep(time.Now(), s.mu.plan.Newest()-t.Ticks.To)
+	s.mu.plan.SetTimed(k.place, t.Timed && t.Quiet == 0)
+	s.mu.alarms.set(k, t.Frame.Moment.Now, t.Quiet)
+	s.mu.plan.Finish(t.planned)
+	if t.Version != nil {
+		t.Announce()
+		unused, k.shown = append(unused, k.shown), t.Version
 	}
 	if !k.place.Awake() {
 		unused, k.shown = append(unused, k.shown), nil
 	}
-	for ; len(k.pins) > 0 && (k.pins[0].until <= t.ticks.To || !k.place.Awake()); k.pins = k.pins[1:] {
+	for ; len(k.pins) > 0 && (k.pins[0].until <= t.Ticks.To || !k.place.Awake()); k.pins = k.pins[1:] {
 		unused = append(unused, k.pins[0].held)
 	}
-	k.payVisits(t.ticks.To)
+	k.payVisits(t.Ticks.To)
 	return unused
 }
 
@@ -290,7 +276,7 @@ func (s *scheduler) forgetPassed() (unused []held) {
 	before := s.mu.plan.Passed()
 	complete := s.mu.plan.Complete()
 	if complete > before {
-		s.o.merging.grow()
+		s.o.Merging.Grow()
 	}
 	passed, _ := findFrame(s.mu.boundaries, complete+1)
 	clear(s.mu.boundaries[:passed])
@@ -304,7 +290,7 @@ func (s *scheduler) forgetPassed() (unused []held) {
 		}
 		return p.until <= complete
 	})
-	s.changes.Trim(s.mu.plan.Consumed)
+	s.o.Changes.Trim(s.mu.plan.Consumed)
 	return unused
 }
 
@@ -325,10 +311,10 @@ func (s *scheduler) dropVersions() []held {
 
 // findComplete returns the Position that all views have reached.
 func (s *scheduler) findComplete() log.Position {
-	at := s.mu.newest.at
+	at := s.mu.newest.At
 	for place := range s.mu.plan.Awake() {
-		if k := place.Value; k.fill == nil && k.from.at.Less(at) {
-			at = k.from.at
+		if k := place.Value; k.Fill == nil && k.from.At.Less(at) {
+			at = k.from.At
 		}
 	}
 	return at
@@ -349,7 +335,7 @@ func (s *scheduler) beginVisit(do func(*task)) *visit {
 	s.repeatFrame(v, slices.Collect(maps.Values(s.mu.byID)))
 	v.tick = s.mu.plan.Newest()
 	for place := range s.mu.plan.Awake() { // a view that is dropped must have finished too
-		if k := place.Value; k.fill == nil {
+		if k := place.Value; k.Fill == nil {
 			k.visits = append(k.visits, v)
 			v.left++
 		}
@@ -365,7 +351,8 @@ func (s *scheduler) beginVisit(do func(*task)) *visit {
 func (s *scheduler) repeatFrame(v *visit, wanted []*task) {
 	s.endGroup()
 	before := s.mu.newest
-	s.advance(&frame{at: before.at, catalog: before.catalog, moment: before.moment, ordered: before.ordered, records: before.records, visit: v}, nil, wanted)
+	same := view.Frame{At: before.At, Catalog: before.Catalog, Moment: before.Moment, Ordered: before.Ordered}
+	s.advance(&frame{Frame: same, records: before.records, visit: v}, nil, wanted)
 	s.endGroup()
 }
 

@@ -8,30 +8,11 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // The inputs of the tasks follow from the catalog alone, so they are known before a task has reached and compiled its definition.
-
-// arrivals is the relation under which the changes.Buffer has the order of the appends to streams with a watermark. No object has its id.
-const arrivals delta.RelationID = 1<<28 - 1
-
-// definition is what one tick does to the definition of a task's view.
-type definition struct {
-	tick schedule.Tick
-	// before is the view's id before the tick, or 0 for a new view. after is nil if the view is dropped. It may have another id.
-	before delta.RelationID
-	after  *catalog.Relation
-	// fill is the backfill that was running for after, or nil.
-	fill *backfill
-}
-
-func (d *definition) id() delta.RelationID {
-	if d.after == nil {
-		return 0
-	}
-	return d.after.ID
-}
 
 // redefine adapts the tasks to the definitions of the next tick. It returns the tasks that must take that tick, and those among them whose
 // own definitions change. The caller holds the mutex, as for all methods in this file.
@@ -65,13 +46,18 @@ func (s *scheduler) redefine(t *tick.Tick) (wanted, defined []*task) {
 			k = s.newTask()
 		}
 		delete(dropped, k.id)
-		k.definitions = append(k.definitions, &definition{tick: next, before: k.id, after: rel, fill: s.takeBackfill(rel)})
+		d := pendingDefinition{Definition: &view.Definition{Before: k.id, After: rel}, tick: next, filler: s.takeBackfill(rel)}
+		if d.filler != nil {
+			d.Fill = d.filler.Fill
+		}
+		k.definitions = append(k.definitions, d)
 		k.id, s.mu.byID[id], defined = id, k, append(defined, k)
 		k.uncompiled++
 		k.unsaved, s.mu.unsaved[k] = next, struct{}{}
 	}
 	for id, k := range dropped {
-		k.definitions, defined = append(k.definitions, &definition{tick: next, before: id}), append(defined, k)
+		k.definitions = append(k.definitions, pendingDefinition{Definition: &view.Definition{Before: id}, tick: next})
+		defined = append(defined, k)
 		s.mu.plan.EndWith(k.place, next)
 		s.noteSaved(k)
 	}
@@ -92,9 +78,9 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 		}
 		done[k] = true
 		rel, _ := snap.ByID(k.id)
-		inputs := s.inputsOf(rel, snap, appendDefinitionsRead(nil, rel, snap))
-		if n := len(k.definitions); n > 0 && k.definitions[n-1].tick == from && k.definitions[n-1].fill != nil {
-			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].fill.task.place, Held: true})
+		inputs := s.inputsOf(rel, snap, view.AppendDefinitionsRead(nil, rel, snap))
+		if n := len(k.definitions); n > 0 && k.definitions[n-1].tick == from && k.definitions[n-1].Fill != nil {
+			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].filler.place, Held: true})
 		}
 		s.mu.plan.SetInputs(k.place, inputs)
 	}
@@ -102,7 +88,7 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 
 // inputsOf returns the relations whose changes a view takes, and the views into whose circuits it looks. read are the
 // definitions that its query reads.
-func (s *scheduler) inputsOf(view *catalog.Relation, snap *catalog.Snapshot, read []*catalog.Relation) (inputs []schedule.Input[*task]) {
+func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read []*catalog.Relation) (inputs []schedule.Input[*task]) {
 	add := func(id delta.RelationID, held bool) {
 		in := schedule.Input[*task]{Relation: id}
 		if k := s.mu.byID[id]; k != nil {
@@ -110,17 +96,17 @@ func (s *scheduler) inputsOf(view *catalog.Relation, snap *catalog.Snapshot, rea
 		}
 		if i := slices.IndexFunc(inputs, func(other schedule.Input[*task]) bool { return other.Relation == id }); i >= 0 {
 			inputs[i].Held = inputs[i].Held || in.Held
-		} else if id != view.ID {
+		} else if id != rel.ID {
 			inputs = append(inputs, in)
 		}
 	}
 	direct := slices.Clone(read)
-	for _, id := range view.DependsOn {
+	for _, id := range rel.DependsOn {
 		if in, ok := snap.ByID(id); ok && in.PartOf != 0 {
 			direct = append(direct, in)
 		}
 	}
-	if partials, ok := snap.Partials(); ok && view.Staged() {
+	if partials, ok := snap.Partials(); ok && rel.Staged() {
 		direct = append(direct, partials)
 	}
 	var events []*catalog.Relation
@@ -130,14 +116,14 @@ func (s *scheduler) inputsOf(view *catalog.Relation, snap *catalog.Snapshot, rea
 		}
 		add(in.ID, in.Expires() && !in.AppendOnly) // a coarser tier asks which buckets the finer tier still has
 		if in.Kind == catalog.Stream {
-			add(arrivals, false)
+			add(view.Arrivals, false)
 		}
 		if in.OnlyAdds() {
 			events = append(events, in)
 		}
 	}
 	// A silent stream borrows the time of the view's other streams, which it finds in the circuits between them and the view.
-	for i := 0; i < len(events) && len(events) > 1 && (view.Final || len(view.EventTimes) > 0); i++ {
+	for i := 0; i < len(events) && len(events) > 1 && (rel.Final || len(rel.EventTimes) > 0); i++ {
 		for _, in := range snap.WithSources(events[i]) {
 			if in.AppendOnly && len(in.EventTimes) > 0 {
 				add(in.ID, true)
@@ -165,9 +151,7 @@ func (s *scheduler) listTasks() {
 	for _, id := range slices.Sorted(maps.Keys(s.mu.byID)) {
 		add(s.mu.byID[id])
 	}
-	for _, fill := range s.mu.backfills {
-		list = append(list, fill.task)
-	}
+	list = append(list, s.mu.backfills...)
 	s.tasks.Store(&list)
 }
 

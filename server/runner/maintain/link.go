@@ -1,17 +1,19 @@
 package maintain
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"os"
-	"strconv"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -28,27 +30,15 @@ func (r *Views) Checkpoint(ctx context.Context) error {
 // server that starts on those folders replays the log. All views are at that Position, as earlier releases expect.
 func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err error) {
 	err = r.doLevelUnlessStalled(ctx, func() error {
-		fs := r.o.FS
 		if err := r.source.checkpoint(); err != nil {
 			return err
 		}
-		m, dir, err := findNewestManifest(fs, r.o.Dir)
-		if m == nil {
+		saved, err := checkpoint.FindNewest(r.o.FS, r.o.Dir)
+		if saved == nil {
 			return errors.Join(err, errs.New(errs.Unavailable, "the checkpoint in %s cannot be read", r.o.Dir))
 		}
-		folder := fs.PathJoin(to.Circuits, fs.PathBase(dir))
-		for name := range m.Files {
-			// An earlier release removed the file of a view that had stopped since the checkpoint.
-			if _, err := fs.Stat(fs.PathJoin(dir, name)); errors.Is(err, os.ErrNotExist) {
-				continue
-			}
-			if err := linkSaved(fs, fs.PathJoin(dir, name), folder); err != nil {
-				return err
-			}
-		}
-		from = m.position()
-		return errors.Join(vfs.LinkInto(fs, folder, fs.PathJoin(dir, manifestName)),
-			r.o.Tables.Link(to.Tables), r.o.Views.Link(to.Views), r.o.Columnar.Link(to.Columnar))
+		from = saved.Position()
+		return errors.Join(saved.Link(to.Circuits), r.o.Tables.Link(to.Tables), r.o.Views.Link(to.Views), r.o.Columnar.Link(to.Columnar))
 	})
 	return from, err
 }
@@ -56,9 +46,9 @@ func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err er
 // StoredVersion returns the version that the stores of a stopped server hold, or nil unless all stores are at the log's
 // end. readCatalog must advance o.Catalog to the Position end.
 func StoredVersion(o tick.Options, readCatalog func(end log.Position) error) (*version.Version, error) {
-	m, _, err := findNewestManifest(o.FS, o.Dir)
+	saved, err := checkpoint.FindNewest(o.FS, o.Dir)
 	end := o.Log.End()
-	if m == nil || m.position() != end || o.Tables.Position() != end || o.Views.Complete() != end || o.Columnar.DurablePosition() != end {
+	if saved == nil || saved.Position() != end || o.Tables.Position() != end || o.Views.Complete() != end || o.Columnar.DurablePosition() != end {
 		return nil, err
 	}
 	if err := readCatalog(end); err != nil {
@@ -67,17 +57,16 @@ func StoredVersion(o tick.Options, readCatalog func(end log.Position) error) (*v
 	v := &version.Version{At: end, Catalog: o.Catalog.Current(), States: map[delta.RelationID]*version.State{}}
 	var stopped func(*catalog.Relation) bool
 	stopped = func(rel *catalog.Relation) bool {
-		_, saved := m.Files[strconv.FormatUint(uint64(rel.ID), 10)+".circuit"]
 		for _, id := range rel.DependsOn {
 			if in, ok := v.Catalog.ByID(id); ok && stopped(in) {
 				return true
 			}
 		}
-		return rel.Kind == catalog.MaterializedView && !saved
+		return rel.Kind == catalog.MaterializedView && !saved.Has(rel.ID)
 	}
 	for _, rel := range v.Catalog.Relations() {
 		if stopped(rel) {
-			v.States[rel.ID] = &version.State{Broken: errStateLost}
+			v.States[rel.ID] = &version.State{Broken: view.ErrStateLost}
 		}
 	}
 	tables, err1 := o.Tables.Snapshot()
@@ -117,4 +106,29 @@ func (o *options) findRestoredCuts(from log.Position) (cuts []log.Position) {
 		}
 	}
 	return cuts
+}
+
+// SaveCheckpoint replaces the checkpoint with one at the newest Position. It fails if one of the views has not been computed,
+// because such a view still has its earlier rows. Recovery must be over. computed is a Position by which all the views had their
+// new rows: a replay computes a view later than in the tick of its definition.
+func (r *Views) SaveCheckpoint(ctx context.Context, views []delta.RelationID) (computed log.Position, err error) {
+	if r.o.WithoutViews {
+		return r.o.ReplayEnd, view.ErrWithoutViews
+	}
+	var mu sync.Mutex
+	latest, stopped := r.o.ReplayEnd, error(nil)
+	err = r.requestCheckpoint(ctx, func(k *task) {
+		mu.Lock()
+		defer mu.Unlock()
+		switch rel := k.Latest().Rel; {
+		case !slices.Contains(views, rel.ID):
+		case k.RunningProgram() == nil:
+			stopped = errs.New(errs.Conflict, "materialized view %q has stopped: replace it or drop it", rel.Name)
+		case latest.Less(k.Computed()):
+			latest = k.Computed()
+		}
+	})
+	mu.Lock()
+	defer mu.Unlock()
+	return latest, cmp.Or(stopped, err)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
 )
 
 // Ticks wait in a short queue for the source, and their changes then wait in the changes.Buffer for the views. When either is full, the stage
@@ -17,14 +18,12 @@ const (
 	// queuedTicks is the usual length of the queue, and maxTicks its length while the source is blocked.
 	queuedTicks = 64
 	maxTicks    = 1 << 16
-	// The queue and the Buffer may each take 1/queuedShare of the views' memory, up to mostQueued bytes.
-	queuedShare = 16
-	mostQueued  = 64 * limit.MiB
-	maxBacklog  = 4 * limit.GiB
+	// maxBacklog bounds the changes that wait for views on disk.
+	maxBacklog = 4 * limit.GiB
 	// writerPatience is how long a blocked source keeps a statement waiting, and roomPatience how long the source waits for the views.
 	writerPatience = 250 * time.Millisecond
 	roomPatience   = time.Second
-	// blockedPatience is how long the source waits on a full backlog before it stops a view whose step has run for taskPatience.
+	// blockedPatience is how long the source waits on a full backlog before it stops a view whose step has run for StepPatience.
 	blockedPatience = 10 * time.Second
 	// stopPatience is how long the queue and the views may each delay a stop.
 	stopPatience = time.Second
@@ -57,8 +56,6 @@ func newQueue() queue {
 	return queue{ticks: make(chan *tick.Tick, maxTicks), taken: make(chan struct{}, 1)}
 }
 
-func (o *options) queueBytes() int64 { return int64(min(o.Memory.Limit()/queuedShare, mostQueued)) }
-
 // Send queues a tick. awaited reports whether somebody waits for the applier, which calls Send.
 func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) error {
 	q, size := &r.queue, tickBytes(t)
@@ -89,13 +86,13 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) err
 func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	q := &r.queue
 	length, bytes := len(q.ticks), q.bytes.Load()+size
-	if !r.o.replayEnd.Less(t.To) && t.Merged { // the size of the next tick of a replay depends on the memory that the latest steps used
+	if !r.o.ReplayEnd.Less(t.To) && t.Merged { // the size of the next tick of a replay depends on the memory that the latest steps used
 		return length == 0
 	}
-	if length == 0 || length < queuedTicks && bytes <= r.o.queueBytes() {
+	if length == 0 || length < queuedTicks && bytes <= r.o.QueueBytes() {
 		return true
 	}
-	return length < maxTicks && (length < queuedTicks || bytes <= 2*r.o.queueBytes()) && time.Since(*q.moved.Load()) > writerPatience && r.isAwaited()
+	return length < maxTicks && (length < queuedTicks || bytes <= 2*r.o.QueueBytes()) && time.Since(*q.moved.Load()) > writerPatience && r.isAwaited()
 }
 
 // isAwaited reports whether somebody waits for the tables. A start waits for the views too, for a while.
@@ -120,9 +117,9 @@ func (q *queue) noteTaken(t *tick.Tick) {
 // awaitsRoom returns a channel if the source should wait for the views before it takes the next tick. The channel is closed when they have
 // freed something.
 func (r *Views) awaitsRoom() <-chan struct{} {
-	c, budget := r.source, r.o.queueBytes()
-	memory, disk, freed := r.o.scheduler.changes.Usage()
-	full := disk > int64(maxBacklog) || memory > 4*max(budget, int64(mostQueued))
+	c, budget := r.source, r.o.QueueBytes()
+	memory, disk, freed := r.o.Changes.Usage()
+	full := disk > int64(maxBacklog) || memory > 4*max(budget, int64(tick.MaxQueued))
 	if memory <= budget && !full {
 		c.roomlessSince = time.Time{}
 		return nil
@@ -132,7 +129,7 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 	}
 	waited := time.Since(c.roomlessSince)
 	if full && waited > blockedPatience && !c.isReplaying.Load() { // a replay stops no view
-		r.o.watch.interrupt(taskPatience, errBlocking)
+		r.o.Watch.Interrupt(watchdog.StepPatience, watchdog.ErrBlocking)
 	}
 	expected := r.o.Versions.IsExpected() && !c.isReplaying.Load()
 	if !full && (waited > roomPatience || expected || r.isAwaited()) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/limit"
@@ -19,41 +18,16 @@ const reliefPatience = 3 * time.Second
 // A view whose state is at most 1/smallShare of the pool is not stopped while a larger view keeps running.
 const smallShare = 64
 
-// memoryUse is what other goroutines know of a task's memory, as of its last step.
-type memoryUse struct {
-	state, evictable, worked, loaded atomic.Int64
-	evicted, spared, partitioned     atomic.Bool
-	// needsSmallTicks belongs to the task's owner.
-	needsSmallTicks bool
-}
-
-// noteMemory updates k.memory.
-func (k *task) noteMemory() {
-	m, v := &k.memory, cmp.Or(k.v, &view{broken: errStopped})
-	m.state.Store(int64(v.account.State()))
-	m.evictable.Store(int64(v.evictable()))
-	m.worked.Store(int64(v.worked))
-	m.loaded.Store(int64(v.loaded))
-	m.evicted.Store(v.store != nil)
-	m.spared.Store(v.account.Spared)
-	m.partitioned.Store(v.isRunning() && len(v.program.Partitioned()) > 0)
-	if small := v.needsSmallTicks(); small != m.needsSmallTicks {
-		m.needsSmallTicks = small
-		k.o.merging.countSmall(small)
-	}
-}
-
-// fitState evicts state to disk until the state in memory fits into the pool, and then stops the views that chooseVictim selects. Unless the
+// FitState evicts state to disk until the state in memory fits into the pool, and then stops the views that chooseVictim selects. Unless the
 // caller isHeavy, it leaves it to the larger views to make room in advance.
-func (k *task) fitState(isHeavy bool) {
-	k.noteMemory()
-	pool, s := k.o.Memory, k.s
-	for pool != nil && pool.Used() > pool.Size/2 && (isHeavy || s.hasMostEvictable(k)) && s.needsRoom() && s.evictLargest(k) {
+func (k *task) FitState(isHeavy bool) {
+	pool, s := k.s.o.Memory, k.s
+	for pool != nil && pool.Used() > pool.Size/2 && (isHeavy || s.hasMostEvictable(k)) && s.NeedsRoom() && s.evictLargest(k) {
 	}
 	for pool != nil && pool.Used() > pool.MaxState() {
-		all := k.o.storeCache.size() // backfills are not counted, because they check their own memory
+		all := s.o.SharedMemory() // backfills are not counted, because they check their own memory
 		for _, other := range *s.tasks.Load() {
-			all += limit.Bytes(other.memory.state.Load())
+			all += limit.Bytes(other.Memory.State.Load())
 		}
 		if all <= pool.MaxState() {
 			return
@@ -63,15 +37,13 @@ func (k *task) fitState(isHeavy bool) {
 		}
 		// A task in a step comes here itself, and may have state to evict.
 		victim := s.chooseVictim(all)
-		if victim == nil || len(s.byEvictable()) > 0 || !s.withTask(victim, k, func() {
-			victim.stopView(pool.Exhausted("the view's state", victim.v.account.State()))
-		}) {
+		if victim == nil || len(s.byEvictable()) > 0 || !s.withTask(victim, k, victim.StopForMemory) {
 			return
 		}
 	}
 }
 
-// withTask calls do as the owner of a task with a view, and reports false if somebody else has the task. self is the caller's task, or nil.
+// withTask calls do as the owner of a task, and reports false if somebody else has the task. self is the caller's task, or nil.
 func (s *scheduler) withTask(k, self *task, do func()) bool {
 	if k != self {
 		if !s.tryClaim(k) {
@@ -79,10 +51,7 @@ func (s *scheduler) withTask(k, self *task, do func()) bool {
 		}
 		defer s.unclaim(k)
 	}
-	if k.v != nil {
-		do()
-	}
-	k.noteMemory()
+	do()
 	return true
 }
 
@@ -90,7 +59,7 @@ func (s *scheduler) withTask(k, self *task, do func()) bool {
 func (s *scheduler) byEvictable() []*task {
 	sizes := map[*task]int64{}
 	list := slices.DeleteFunc(slices.Clone(*s.tasks.Load()), func(k *task) bool {
-		sizes[k] = k.memory.evictable.Load()
+		sizes[k] = k.Memory.Evictable.Load()
 		return sizes[k] == 0
 	})
 	slices.SortStableFunc(list, func(a, b *task) int { return cmp.Compare(sizes[b], sizes[a]) })
@@ -98,32 +67,26 @@ func (s *scheduler) byEvictable() []*task {
 }
 
 func (s *scheduler) hasMostEvictable(k *task) bool {
-	own := k.memory.evictable.Load()
-	return own > 0 && !slices.ContainsFunc(*s.tasks.Load(), func(other *task) bool { return other.memory.evictable.Load() > own })
+	own := k.Memory.Evictable.Load()
+	return own > 0 && !slices.ContainsFunc(*s.tasks.Load(), func(other *task) bool { return other.Memory.Evictable.Load() > own })
 }
 
 // evictLargest moves the state of the largest view that is not in use to disk, and reports whether there was such a view. If the eviction
 // fails, that view stops. self is the caller's task if its circuit is not running, or nil.
 func (s *scheduler) evictLargest(self *task) bool {
-	return slices.ContainsFunc(s.byEvictable(), func(k *task) bool {
-		return s.withTask(k, self, func() {
-			if k.v.evictable() == 0 {
-				return
-			}
-			if err := k.v.evict(); err != nil {
-				k.stopView(err)
-			}
-		})
-	})
+	return slices.ContainsFunc(s.byEvictable(), func(k *task) bool { return s.withTask(k, self, k.Evict) })
 }
 
-// needsRoom reports whether the next steps may need more memory than the pool has free. That is assumed whenever a view
+// EvictIdle implements view.Neighbours.
+func (s *scheduler) EvictIdle() bool { return s.evictLargest(nil) }
+
+// NeedsRoom reports whether the next steps may need more memory than the pool has free. That is assumed whenever a view
 // has evicted state, which its steps must read back.
-func (s *scheduler) needsRoom() bool {
+func (s *scheduler) NeedsRoom() bool {
 	var work int64
 	for _, k := range *s.tasks.Load() {
-		work += k.memory.worked.Load()
-		if k.memory.evicted.Load() {
+		work += k.Memory.Worked.Load()
+		if k.Memory.Evicted.Load() {
 			return true
 		}
 	}
@@ -138,14 +101,14 @@ func (s *scheduler) needsRoom() bool {
 func (s *scheduler) chooseVictim(all limit.Bytes) *task {
 	pool, largest, sizes := s.o.Memory, slices.Clone(*s.tasks.Load()), map[*task]limit.Bytes{}
 	for _, k := range largest {
-		sizes[k] = limit.Bytes(k.memory.state.Load())
+		sizes[k] = limit.Bytes(k.Memory.State.Load())
 	}
 	slices.SortStableFunc(largest, func(a, b *task) int { return cmp.Compare(sizes[b], sizes[a]) })
 	var last *task
 	for _, k := range largest {
-		switch state, loaded := sizes[k], limit.Bytes(k.memory.loaded.Load()); {
+		switch state, loaded := sizes[k], limit.Bytes(k.Memory.Loaded.Load()); {
 		case state == 0:
-		case !k.memory.spared.Load() && (k == largest[0] || state > pool.Size/smallShare):
+		case !k.Memory.Spared.Load() && (k == largest[0] || state > pool.Size/smallShare):
 			return k
 		case last == nil && all > pool.Size && state > pool.Size/smallShare && state > loaded+loaded/4:
 			last = k
@@ -154,30 +117,8 @@ func (s *scheduler) chooseVictim(all limit.Bytes) *task {
 	return last
 }
 
-// relieve tries to free memory for a step of the view that has run out of it. It reports whether the step should ask the pool again.
-func (v *view) relieve(ctx context.Context) (again bool) {
-	defer v.watched.pause()()
-	s := v.o.scheduler
-	if s.evictLargest(nil) {
-		return true
-	}
-	if v.unrelieved {
-		return false
-	}
-	ended, isLast := s.awaitOtherStep(ctx, v.task != nil)
-	switch {
-	case ended:
-		return true
-	case v.beside:
-		v.unrelieved = !isLast
-		return false
-	}
-	return v.overdraw() || !isLast && ctx.Err() == nil
-}
-
-// awaitOtherStep waits up to reliefPatience for the end of a step or a claim, which may free memory. isLast says that all other steps are
-// waiting for memory too. inStep says that the caller is among the running steps.
-func (s *scheduler) awaitOtherStep(ctx context.Context, inStep bool) (ended, isLast bool) {
+// AwaitOtherStep implements view.Neighbours.
+func (s *scheduler) AwaitOtherStep(ctx context.Context, inStep bool) (ended, isLast bool) {
 	own := 0
 	if inStep {
 		own = 1
@@ -200,31 +141,4 @@ func (s *scheduler) awaitOtherStep(ctx context.Context, inStep bool) (ended, isL
 	defer s.mu.Unlock()
 	s.mu.starved -= own
 	return ended, false
-}
-
-// overdraw spares a step that would fit if it ran alone, unless the pool is far exceeded.
-func (v *view) overdraw() bool {
-	a := &v.account
-	if a.Spared || a.Work() >= a.Pool.Size-a.Pool.MaxState() || a.Pool.Used() > a.Pool.Size+a.Pool.Size/4 {
-		return false
-	}
-	a.Spared = true // until runGuarded returns
-	return true
-}
-
-// admit reserves memory for the view's checkpoint, evicting other views if necessary, and reports whether the checkpoint
-// should be loaded. It should if it fits, or if the view is spared and so cannot do without it.
-func (k *task) admit(size limit.Bytes) bool {
-	v := k.v
-	for !v.account.SetState(size) && k.s.evictLargest(nil) {
-	}
-	if v.account.SetState(size) || k.isSpared(v) {
-		return true
-	}
-	// Any other view is computed again from its inputs, and can evict state while that happens.
-	if v.rel.Final || v.rel.Temporal || k.o.Replicated {
-		k.stopView(k.o.Memory.Exhausted("the view's state", size))
-	}
-	v.account.SetState(0)
-	return false
 }

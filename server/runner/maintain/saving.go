@@ -3,18 +3,15 @@ package maintain
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -36,27 +33,16 @@ const farBehind = 200_000
 
 // checkpoints is what the source knows of the checkpoints.
 type checkpoints struct {
-	// at is the Position of the newest checkpoint, and files has its views.
-	at    log.Position
-	files map[*ivm.Program]savedFile
-	// trimmed has, for each append-only view, the ordinal up to which its journal is known to be empty.
-	trimmed map[delta.RelationID]int64
-	past    past
+	// at is the Position of the newest checkpoint, or that of the start. newest may be nil.
+	at     log.Position
+	newest *checkpoint.Checkpoint
+	past   past
 	// saving is the checkpoint that is being written, or nil. Before rested, no number of records causes the next.
 	saving *saving
 	rested time.Time
 	// isWanted makes a checkpoint begin, and requests wait for that one. isOwed says that no version may be published before one.
 	isWanted, isOwed bool
 	requests         []checkpointRequest
-}
-
-// savedFile is a view's file in a complete checkpoint.
-type savedFile struct {
-	path   string
-	sum    uint64
-	pieces pieces
-	// edition is view.edition at the cut.
-	edition int64
 }
 
 // checkpointRequest waits for a checkpoint. inspect, unless it is nil, is called with each task at the cut.
@@ -84,35 +70,29 @@ const (
 
 // saving is a checkpoint that is being written.
 type saving struct {
-	o *options
-	// dir is in the scratch folder until the files are complete.
-	dir      string
+	o        *options
 	began    time.Time
-	previous map[*ivm.Program]savedFile
 	requests []checkpointRequest
-	// repeats says that the newest checkpoint has the same Position. It is not overwritten, because a crash could then leave none.
-	repeats bool
-	// manifest and cutTick are set from the cut on.
-	manifest *manifest
-	cutTick  schedule.Tick
+	// writer is nil if the newest checkpoint has the same Position. That is not overwritten, because a crash could then leave none.
+	writer *checkpoint.Writer
+	// These are the source's at the cut.
+	catalog *catalog.Snapshot
+	at      log.Position
+	cutTick schedule.Tick
 
 	phase phase
 	// done is closed when the phase has ended. cancel ends the goroutine of a phase, if it has one.
-	done    <-chan struct{}
-	cancel  context.CancelFunc
-	durable bool
+	done   <-chan struct{}
+	cancel context.CancelFunc
+	// result is nil until the checkpoint is durable.
+	result *checkpoint.Checkpoint
 
 	// The tasks and the goroutines of the phases add to these.
 	mu struct {
 		sync.Mutex
 		err error
-		// images has the packs that the first phase has begun, and operators what goes into them.
-		images    map[*ivm.Program]*pieceWriter
-		operators map[*op.Partitioned]*pieceWriter
-		// files and copied are the circuits and the ends of the append-only views at the cut. buffered is the size of the files in memory.
-		files    []*circuitFile
-		copied   map[delta.RelationID]int64
-		buffered int64
+		// cleanups are called once the checkpoint is durable.
+		cleanups []func() error
 	}
 }
 
@@ -138,10 +118,10 @@ func (o *options) noteDefined(needsCheckpoint bool) {
 // isCheckpointDue reports whether a checkpoint should begin: somebody wants one, or a restart would replay enough records to justify its cost.
 func (c *source) isCheckpointDue() bool {
 	k := &c.checkpoints
-	if k.saving != nil || c.pos.Less(c.o.replayEnd) {
+	if k.saving != nil || c.pos.Less(c.o.ReplayEnd) {
 		return false
 	}
-	return k.isWanted || len(k.requests) > 0 || c.o.unsavedRecords.Load() >= c.o.CheckpointRecords && time.Now().After(k.rested)
+	return k.isWanted || len(k.requests) > 0 || c.o.UnsavedRecords.Load() >= c.o.CheckpointRecords && time.Now().After(k.rested)
 }
 
 // checkpoint saves the state of every circuit at the source's Position, and so waits for all views. When it returns, every store is durable
@@ -177,7 +157,7 @@ func (c *source) completeCheckpoint() (err error) {
 
 // awaitSaved waits for a checkpoint before a tick whose orders expire rows, if a replay would have to compute a view from those rows.
 func (c *source) awaitSaved(t *tick.Tick) error {
-	if len(t.Orders.Expire) == 0 || !c.o.replayEnd.Less(t.To) || !c.o.scheduler.readsUnsaved(t.Orders.Expire) {
+	if len(t.Orders.Expire) == 0 || !c.o.ReplayEnd.Less(t.To) || !c.o.scheduler.readsUnsaved(t.Orders.Expire) {
 		return nil
 	}
 	return c.unlessScarce(c.checkpoint())
@@ -206,15 +186,22 @@ func (c *source) beginCheckpoint() error {
 		k.answer(err)
 		return err
 	}
-	s := &saving{o: c.o, dir: c.o.ScratchDir(), began: time.Now(), previous: k.files, requests: k.requests}
-	s.mu.images, s.mu.operators = map[*ivm.Program]*pieceWriter{}, map[*op.Partitioned]*pieceWriter{}
-	s.mu.copied = map[delta.RelationID]int64{}
+	s := &saving{o: c.o, began: time.Now(), requests: k.requests}
 	k.saving, k.requests = s, nil
-	if k.at != c.pos && c.o.scheduler.gainsFromImages() {
-		s.done, _ = c.visit(s.nameOperators)
-		return nil
+	if k.at != c.pos {
+		s.writer, s.mu.err = checkpoint.NewWriter(c.o.FS, c.o.ScratchDir(), k.newest, c.o.QueueBytes())
 	}
-	return c.cutCheckpoint(s)
+	switch {
+	case s.mu.err != nil:
+		c.o.UnsavedRecords.Store(0)
+		s.cutTick = ^schedule.Tick(0)
+		return c.endCheckpoint()
+	case s.writer != nil && c.o.scheduler.gainsFromImages():
+		s.done, _ = c.visit(func(k *task) { k.NameOperators(s.writer) })
+	default:
+		c.cutCheckpoint(s)
+	}
+	return nil
 }
 
 // gainsFromImages reports whether a view with partitioned state is near the newest tick. One that is far behind would have to add all its
@@ -223,7 +210,7 @@ func (s *scheduler) gainsFromImages() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(*s.tasks.Load(), func(k *task) bool {
-		return k.memory.partitioned.Load() && (!k.place.Awake() || s.mu.newest.records-k.from.records <= farBehind)
+		return k.Memory.Partitioned.Load() && (!k.place.Awake() || s.mu.newest.records-k.from.records <= farBehind)
 	})
 }
 
@@ -232,7 +219,6 @@ func (c *source) visit(do func(*task)) (<-chan struct{}, schedule.Tick) {
 	s := c.o.scheduler
 	if c.isClosed {
 		for _, k := range c.closed {
-			k.catalog = c.catalog
 			do(k)
 		}
 		return canceled.Done(), s.mu.plan.Newest()
@@ -271,157 +257,60 @@ func (c *source) continueCheckpoint() error {
 	case s.mu.err != nil || s.phase == committing:
 		return c.endCheckpoint()
 	case s.phase == naming:
-		s.start(imaging, s.saveImages)
+		s.start(imaging, s.writer.SaveImages)
 	case s.phase == imaging:
-		return c.cutCheckpoint(s)
+		c.cutCheckpoint(s)
 	default:
 		s.start(committing, s.commit)
 	}
 	return nil
 }
 
-func (s *saving) pathOf(v *view) string { return s.o.FS.PathJoin(s.dir, circuitName(v.rel.ID)) }
-
-// isUnchanged reports whether the previous checkpoint has the view's state.
-func (s *saving) isUnchanged(v *view) bool {
-	last, ok := s.previous[v.program]
-	return ok && last.edition == v.edition
-}
-
-// nameOperators is the first phase for one view.
-func (s *saving) nameOperators(k *task) {
-	v := k.v
-	if !v.isRunning() || len(v.program.Partitioned()) == 0 || s.isUnchanged(v) {
-		return
-	}
-	packs := s.previous[v.program].pieces.beginNext(s.o.FS, s.pathOf(v)+packsSuffix)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.images[v.program] = packs
-	for _, p := range v.program.Partitioned() {
-		s.mu.operators[p] = packs
-	}
-}
-
-// saveImages is the second phase.
-func (s *saving) saveImages(ctx context.Context) error {
-	for p, packs := range s.mu.operators {
-		// A view whose step has panicked meanwhile is not in the checkpoint, and the cut meets any other panic again.
-		if err := errs.Guard(func() error { return p.SaveImages(ctx, packs) }); err != nil && errs.StackOf(err) == "" {
-			return err
-		}
-	}
-	return nil
-}
-
 // cutCheckpoint starts the third phase.
-func (c *source) cutCheckpoint(s *saving) error {
-	s.manifest = &manifest{Version: manifestVersion, Epoch: c.pos.Epoch, Sequence: c.pos.Sequence, Files: map[string]uint64{}, Definitions: map[string][]*catalog.Relation{}}
-	s.phase, s.cancel, s.repeats = serializing, nil, c.checkpoints.at == c.pos
-	c.o.unsavedRecords.Store(0)
-	if !s.repeats {
-		if err := c.o.FS.MkdirAll(s.dir, 0o700); err != nil {
-			s.done, s.cutTick = canceled.Done(), ^schedule.Tick(0)
-			s.fail(err)
-			return c.endCheckpoint()
-		}
-	}
+func (c *source) cutCheckpoint(s *saving) {
+	s.phase, s.cancel = serializing, nil
+	s.at, s.catalog = c.pos, c.catalog
+	c.o.UnsavedRecords.Store(0)
 	s.done, s.cutTick = c.visit(s.cut)
-	return nil
 }
 
 // cut is the third phase for one view.
 func (s *saving) cut(k *task) {
-	v := k.v
 	for _, r := range s.requests {
 		if r.inspect != nil {
 			r.inspect(k)
 		}
 	}
-	s.o.mirrors.mark(v.rel.ID, s.manifest.position())
-	if s.repeats {
-		return
-	}
-	s.mu.Lock()
-	k.streams.noteCopied(s.mu.copied)
-	s.mu.Unlock()
-	if !v.isRunning() {
-		return
-	}
-	f, err := s.serialize(v)
-	if err != nil {
-		if f.packs.discard(); !k.stopIfPanicked(err) {
-			s.fail(err)
-		}
-		return
-	}
+	cleanup, err := k.Save(s.writer, s.at, s.catalog)
+	s.fail(err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.files = append(s.mu.files, f)
-	if earlier := v.findOutdated(k.catalog); len(earlier) > 0 {
-		s.manifest.Definitions[circuitName(v.rel.ID)] = earlier
-	}
-}
-
-// serialize returns the file of a view whose circuit is at the cut.
-func (s *saving) serialize(v *view) (*circuitFile, error) {
-	f := &circuitFile{program: v.program, edition: v.edition, path: s.pathOf(v), previous: s.previous[v.program]}
-	if f.unchanged = s.isUnchanged(v); f.unchanged {
-		return f, nil
-	}
-	s.mu.Lock()
-	f.packs = s.mu.images[v.program]
-	delete(s.mu.images, v.program)
-	s.mu.Unlock()
-	v.program.SetSizes(s.o.circuitSizes()) // the last member may have been upgraded
-	if err := f.serialize(v); err != nil {
-		return f, err
-	}
-	s.mu.Lock()
-	s.mu.buffered += int64(f.state.Len())
-	isFull := s.mu.buffered > s.o.queueBytes()
-	s.mu.Unlock()
-	if isFull && f.packs == nil { // many small states together would take too much memory
-		return f, f.finish(s.o.FS)
-	}
-	return f, nil
+	s.mu.cleanups = append(s.mu.cleanups, cleanup)
 }
 
 // commit is the last phase.
-func (s *saving) commit(context.Context) error {
-	fs, m := s.o.FS, s.manifest
-	s.o.flushMirrors() // first, because the next change of a mirror removes its mark
-	if s.repeats {
+func (s *saving) commit(context.Context) (err error) {
+	s.o.Store.FlushMirrors() // first, because the next change of a mirror removes its mark
+	if s.writer == nil {
 		return nil
 	}
-	if err := s.o.Views.SetComplete(m.position()); err != nil {
+	if err := s.o.Views.SetComplete(s.at); err != nil {
 		return err
 	}
 	// In turn, because together the flushes would take every core of a small machine from the writes.
 	if err := errors.Join(s.o.Tables.Flush(), s.o.Views.Flush(), s.o.Columnar.Flush()); err != nil {
 		return err
 	}
-	for _, f := range s.mu.files {
-		if err := f.finish(fs); err != nil {
-			return err
-		}
-		m.Files[fs.PathBase(f.path)] = f.sum
-	}
-	dir := fs.PathJoin(s.o.Dir, m.folder())
-	if err := errors.Join(fs.RemoveAll(dir), fs.Rename(s.dir, dir)); err != nil {
+	if s.result, err = s.writer.Commit(s.o.Dir, s.at); err != nil {
 		return err
 	}
-	if err := m.write(fs, dir); err != nil {
-		return err
-	}
-	s.durable = true
-	return s.o.removeOthers(m.folder())
+	return s.result.RemoveOthers(tick.ScratchName)
 }
 
 // endCheckpoint waits for the goroutine of the running phase. It then releases what a durable checkpoint no longer needs, or removes an
 // unfinished checkpoint. No task may be in one of its visits.
 func (c *source) endCheckpoint() error {
-	k, fs := &c.checkpoints, c.o.FS
+	k := &c.checkpoints
 	s := k.saving
 	if s.cancel != nil {
 		s.cancel()
@@ -429,22 +318,16 @@ func (c *source) endCheckpoint() error {
 	}
 	k.saving, k.rested = nil, time.Now().Add(checkpointPause*time.Since(s.began))
 	c.o.scheduler.noteSavedThrough(s.cutTick) // even after a failure, or a full disk would keep rows from expiring
-	for packs := range maps.Values(s.mu.images) {
-		packs.discard()
+	if s.writer != nil {
+		s.writer.Close()
 	}
 	err := s.mu.err
-	if s.durable {
-		k.at, k.files = s.manifest.position(), map[*ivm.Program]savedFile{}
-		for _, f := range s.mu.files {
-			k.files[f.program] = f.movedTo(fs.PathJoin(c.o.Dir, s.manifest.folder(), fs.PathBase(f.path)))
-		}
+	if s.result != nil {
+		k.at, k.newest = s.at, s.result
 		_ = c.retainFrom(k.at) // the pin stays where it was
-		err = errors.Join(err, c.trimJournals(s.mu.copied))
-	} else {
-		for _, f := range s.mu.files {
-			f.packs.discard()
+		for _, cleanup := range s.mu.cleanups {
+			err = errors.Join(err, cleanup())
 		}
-		_ = fs.RemoveAll(s.dir) // else the next start removes it
 	}
 	result := err
 	if err == nil && s.phase != committing {
@@ -467,19 +350,6 @@ func (s *scheduler) noteSavedThrough(tick schedule.Tick) {
 	}
 }
 
-// trimJournals removes the rows from the journals that the column store had at the cut of a checkpoint which is durable now.
-func (c *source) trimJournals(copied map[delta.RelationID]int64) error {
-	for id, ordinal := range copied {
-		if c.checkpoints.trimmed[id] < ordinal {
-			if err := c.o.Views.TrimIndex(id, entryKey(ordinal+1)); err != nil {
-				return err
-			}
-		}
-	}
-	c.checkpoints.trimmed = copied
-	return nil
-}
-
 // requestCheckpoint waits for a checkpoint that begins after the call. Ticks go on meanwhile.
 func (r *Views) requestCheckpoint(ctx context.Context, inspect func(*task)) error {
 	done := make(chan error, 1)
@@ -497,4 +367,11 @@ func (r *Views) requestCheckpoint(ctx context.Context, inspect func(*task)) erro
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+}
+
+// flushTables replaces the checkpoint under Options.WithoutViews: it flushes only the heap of tables and the column
+// store.
+func (c *source) flushTables() error {
+	c.o.UnsavedRecords.Store(0)
+	return errors.Join(c.o.Tables.Flush(), c.o.Columnar.Flush())
 }

@@ -1,7 +1,6 @@
 package maintain
 
 import (
-	"cmp"
 	"context"
 	"runtime"
 	"slices"
@@ -11,7 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors/schedule"
-	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -28,8 +27,7 @@ const (
 
 // scheduler runs the steps that a schedule.Schedule chooses. The source adds the ticks: see frames.go.
 type scheduler struct {
-	o       *options
-	changes *changes.Buffer
+	o *options
 	// tasks lists the tasks of the views, each after those that it reads, and then those of the backfills. The list is replaced, never changed.
 	tasks atomic.Pointer[[]*task]
 	// ctx ends the steps. Its cause is the first error that concerns all views.
@@ -51,8 +49,8 @@ type scheduler struct {
 		states       map[delta.RelationID]*version.State
 		statesShared bool
 		running      []*step
-		backfills    []*backfill
-		// unsaved are the tasks with scheduled.unsaved.
+		backfills    []*task
+		// unsaved are the tasks with task.unsaved.
 		unsaved map[*task]struct{}
 		// claims counts the claimed tasks, and starved the running steps that wait for memory.
 		claims, starved int
@@ -69,7 +67,6 @@ type scheduler struct {
 func newScheduler(o *options) *scheduler {
 	s := &scheduler{o: o, handoff: make(chan *step)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.changes = changes.New(changes.Options{Memory: cmp.Or(int64(o.ChangeMemory), o.queueBytes()), Spill: o.Spill, Retry: o.retryScarce})
 	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).merges, IsHeavy: s.isHeavy})
 	s.mu.byID, s.mu.states = map[delta.RelationID]*task{}, map[delta.RelationID]*version.State{}
 	s.mu.unsaved = map[*task]struct{}{}
@@ -79,12 +76,12 @@ func newScheduler(o *options) *scheduler {
 
 func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
 	k := next.Task.Value
-	if k.wasSlow || len(k.definitions) > 0 || !k.latest().running && k.latest().broken == nil {
+	if k.wasSlow || len(k.definitions) > 0 || !k.Latest().Running && k.Latest().Broken == nil {
 		return true
 	}
 	rows := 0
 	for in := range s.mu.plan.InputsOf(next) {
-		rows += s.changes.CountRows(in.Relation, next.From, next.To)
+		rows += s.o.Changes.CountRows(in.Relation, next.From, next.To)
 	}
 	return rows >= parallelRows
 }
@@ -100,9 +97,9 @@ func (s *scheduler) next() *step {
 	}
 	light := true
 	for _, t := range s.mu.running {
-		if age := now.Sub(t.began); t.ticks.Heavy && age < patience {
+		if age := now.Sub(t.began); t.IsHeavy && age < patience {
 			places--
-		} else if !t.ticks.Heavy && age < lightPatience {
+		} else if !t.IsHeavy && age < lightPatience {
 			light = false
 		}
 	}
@@ -156,7 +153,7 @@ func (s *scheduler) setTimer(wait time.Duration) {
 // work takes steps until none is left. A few workers then wait for more, because a new goroutine would first have to grow its stack.
 func (s *scheduler) work(t *step) {
 	for t != nil {
-		if t = s.finish(t, t.task.take(s.ctx, t)); t != nil {
+		if t = s.finish(t, t.take(s.ctx)); t != nil {
 			continue
 		}
 		if int(s.parked.Add(1)) <= runtime.GOMAXPROCS(0) {
@@ -177,12 +174,12 @@ func (s *scheduler) finish(t *step, err error) *step {
 	if err != nil {
 		s.mu.started, s.mu.torn = false, true
 		s.cancel(err)
-		unused = append(unused, t.version)
+		unused = append(unused, t.Version)
 	} else {
 		unused = s.complete(t)
 	}
-	s.noteEnded(t.task)
-	wasHeavy := t.ticks.Heavy
+	s.noteEnded(t.planned.Task.Value)
+	wasHeavy := t.IsHeavy
 	next := s.next()
 	if next == nil || wasHeavy {
 		unused = append(unused, s.forgetPassed()...)
@@ -190,7 +187,7 @@ func (s *scheduler) finish(t *step, err error) *step {
 	s.dispatch()
 	s.mu.Unlock()
 	release(unused...)
-	s.changes.RemoveFiles()
+	s.o.Changes.RemoveFiles()
 	return next
 }
 
@@ -237,7 +234,7 @@ func (s *scheduler) await(ctx context.Context, holds func() bool) error {
 // isLevel reports whether all views are at the newest tick. The caller holds the mutex.
 func (s *scheduler) isLevel() bool {
 	for place := range s.mu.plan.Awake() {
-		if place.Value.fill == nil {
+		if place.Value.Fill == nil {
 			return false
 		}
 	}
@@ -289,7 +286,7 @@ func (s *scheduler) claim(ctx context.Context, k *task) error {
 }
 
 func (s *scheduler) unclaim(k *task) {
-	timed := k.isTimed()
+	timed := k.IsTimed()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.claims--
@@ -327,7 +324,7 @@ func (s *scheduler) stop() (level bool) {
 	unused := s.dropVersions()
 	s.mu.Unlock()
 	release(unused...)
-	s.changes.Close()
+	s.o.Changes.Close()
 	return level
 }
 
@@ -336,4 +333,20 @@ func (s *scheduler) find(id delta.RelationID) *task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.byID[id]
+}
+
+// Find implements view.Neighbours.
+func (s *scheduler) Find(id delta.RelationID) *view.Task {
+	if k := s.find(id); k != nil {
+		return k.Task
+	}
+	return nil
+}
+
+// List implements view.Neighbours.
+func (s *scheduler) List() (list []*view.Task) {
+	for _, k := range *s.tasks.Load() {
+		list = append(list, k.Task)
+	}
+	return list
 }

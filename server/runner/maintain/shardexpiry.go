@@ -41,7 +41,7 @@ func (c *source) lastArrival(rel *catalog.Relation) (last log.Position) {
 	for _, in := range c.catalog.WithSources(rel) {
 		at := log.LastWrite(c.o.Log, in.Topic)
 		if in.Kind == catalog.MaterializedView {
-			if k := c.o.scheduler.find(in.ID); k == nil || !k.latest().running || !k.latest().program.Stateless { // any append may close a window
+			if k := c.o.scheduler.find(in.ID); k == nil || !k.Latest().Running || !k.Latest().Program.Stateless { // any append may close a window
 				return c.pos
 			}
 			at = in.Since

@@ -13,7 +13,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/columnwriter"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -35,9 +37,9 @@ type source struct {
 	// readable counts the readable ticks of the replay.
 	readable int
 	// pending is what the tick in progress gives the tasks.
-	pending  pendingFrame
-	group    group
-	decoders map[delta.RelationID]*tableDecoder
+	pending pendingFrame
+	group   group
+	columns *columnwriter.Writer
 	// roomlessSince is when the changes.Buffer became full or last freed something; zero while it has room.
 	roomlessSince time.Time
 
@@ -60,9 +62,10 @@ type pendingFrame struct {
 }
 
 func newSource(o *options, start log.Position) *source {
-	c := &source{o: o, pos: start, catalog: o.Catalog.Current(), decoders: map[delta.RelationID]*tableDecoder{}}
-	c.checkpoints = checkpoints{at: start, trimmed: map[delta.RelationID]int64{}, isOwed: o.Rebuild != tick.FromLog}
-	c.isReplaying.Store(start.Less(o.replayEnd))
+	c := &source{o: o, pos: start, catalog: o.Catalog.Current()}
+	c.columns = columnwriter.New(&o.Options, o.Replay, c)
+	c.checkpoints = checkpoints{at: start, isOwed: o.Rebuild != tick.FromLog}
+	c.isReplaying.Store(start.Less(o.ReplayEnd))
 	c.listExpiring()
 	return c
 }
@@ -92,8 +95,8 @@ func (r *Views) Follow(ctx context.Context) error {
 }
 
 func (r *Views) awaitRecovery(ctx context.Context) {
-	began, replays := r.o.Clock.Now(), r.start.Less(r.o.replayEnd)
-	complete, err := r.o.Versions.Acquire(ctx, r.o.replayEnd)
+	began, replays := r.o.Clock.Now(), r.start.Less(r.o.ReplayEnd)
+	complete, err := r.o.Versions.Acquire(ctx, r.o.ReplayEnd)
 	if err != nil {
 		return
 	}
@@ -165,11 +168,6 @@ func (c *source) unlessScarce(err error) error {
 	return err
 }
 
-// retryScarce runs a write that must not fail on a full disk. It waits for space until the runner stops.
-func (o *options) retryScarce(write func() error) error {
-	return o.Patient(o.Stopping, vfs.Scarce, write)
-}
-
 // take applies a tick, unless the source has already passed it.
 func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	defer t.Release()
@@ -189,7 +187,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	}
 	var wanted, defined []*task
 	s.mu.Lock()
-	if next := (group{t.Span, t.Records, size}); !c.o.replayEnd.Less(t.To) || !c.group.extend(c.o, next, t.Moment.Now) {
+	if next := (group{t.Span, t.Records, size}); !c.o.ReplayEnd.Less(t.To) || !c.group.extend(c.o, next, t.Moment.Now) {
 		c.group = next
 		if !s.endsGroup() {
 			s.endGroup()
@@ -214,10 +212,10 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 		return err
 	}
 	defer release(made)
-	s.changes.RemoveFiles()
+	s.o.Changes.RemoveFiles()
 	c.pos = t.To
-	c.isReplaying.Store(c.pos.Less(c.o.replayEnd))
-	c.o.unsavedRecords.Add(t.Records)
+	c.isReplaying.Store(c.pos.Less(c.o.ReplayEnd))
+	c.o.UnsavedRecords.Add(t.Records)
 	c.cuts.noteTick(t)
 	return c.conclude(t, made)
 }
@@ -226,7 +224,6 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 func (c *source) noteDefinitions(t *tick.Tick) {
 	for _, d := range t.Changed {
 		if d.Before != nil {
-			delete(c.decoders, d.Before.ID)
 			c.checkpoints.isWanted = c.checkpoints.isWanted || d.After != nil && d.Before.Timing != d.After.Timing
 		}
 	}
@@ -257,65 +254,41 @@ func (c *source) advanceHeap(t *tick.Tick) error {
 }
 
 // isReadable reports whether all relations can be read as of the end of a tick. During a replay they cannot while some store is ahead.
-func (c *source) isReadable(t *tick.Tick) bool { return t.Tables != nil && !t.To.Less(c.o.together) }
+func (c *source) isReadable(t *tick.Tick) bool { return t.Tables != nil && !t.To.Less(c.o.Together) }
 
 // applyChanges applies the changes of the tables and streams to the column store, and passes them on.
 func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
-	if err := t.JoinStreams(); err != nil {
-		return err
-	}
-	if err := c.applyParts(ctx, t); err != nil {
-		return err
-	}
-	if err := c.rebuildColumns(ctx, t); err != nil {
-		return err
-	}
-	columns := c.collectColumnChanges(t)
-	if err := c.o.retryColumnWrite(ctx, func() error { return c.o.Columnar.Apply(t.To, columns...) }); err != nil {
-		return err
-	}
-	if len(t.Moment.Appends) > 0 && c.isRead(arrivals) {
-		if err := c.o.scheduler.changes.Add(arrivals, changes.Chunk{Tick: c.pending.number, Arrivals: t.Moment.Appends}, nil); err != nil {
+	if len(t.Moment.Appends) > 0 && c.IsRead(view.Arrivals) {
+		if err := c.o.Changes.Add(view.Arrivals, changes.Chunk{Tick: c.pending.number, Arrivals: t.Moment.Appends}, nil); err != nil {
 			return err
 		}
 	}
-	return c.passOn(t)
+	return c.columns.Apply(ctx, t, c.passViewExpirations(append(c.dueExpirations(), orderedExpirations(t)...)))
 }
 
-// isRead reports whether a task needs the changes that a relation has in the tick in progress.
-func (c *source) isRead(id delta.RelationID) bool {
+// IsRead implements columnwriter.Readers.
+func (c *source) IsRead(id delta.RelationID) bool {
 	s := c.o.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.plan.IsRead(id, c.pending.number)
 }
 
-// passOn adds the changes of a tick, or of a part of it, to the changes.Buffer if tasks read them.
-func (c *source) passOn(t *tick.Tick) error {
-	if err := c.decodeEdits(t); err != nil {
-		return err
+// PassOn implements columnwriter.Readers.
+func (c *source) PassOn(id delta.RelationID, d delta.Delta, appends int) error {
+	if !slices.Contains(c.pending.changed, id) {
+		c.pending.changed = append(c.pending.changed, id)
 	}
-	for id, d := range t.Deltas {
-		if d.Len() == 0 || !c.isRead(id) {
-			continue
-		}
-		d.Rows.Retain()
-		if err := c.o.scheduler.changes.Add(id, changes.Chunk{Tick: c.pending.number, Appends: len(t.Appends[id])}, changes.Deltas{id: d}); err != nil {
-			return err
-		}
-		if !slices.Contains(c.pending.changed, id) {
-			c.pending.changed = append(c.pending.changed, id)
-		}
-	}
-	return nil
+	return c.o.Changes.Add(id, changes.Chunk{Tick: c.pending.number, Appends: appends}, changes.Deltas{id: d})
 }
 
 // addFrame hands a tick to the tasks. It returns a hold on its version, or nil if it has none.
 func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err error) {
 	o, s := c.o, c.o.scheduler
-	f := &frame{at: t.To, catalog: t.Catalog, moment: t.Moment, orders: t.Orders, expirations: c.pending.expirations, merged: t.Merged, commits: t.Span.Commits, group: c.group,
-		past: !c.isReadable(t), arrival: c.time.arrival}
-	f.moment.Appends = nil
+	f := &frame{commits: t.Span.Commits, group: c.group}
+	f.Frame = view.Frame{At: t.To, Catalog: t.Catalog, Moment: t.Moment, Orders: t.Orders, Expirations: c.pending.expirations, Merged: t.Merged,
+		Past: !c.isReadable(t), Arrival: c.time.arrival}
+	f.Moment.Appends = nil
 	v, err := c.newVersion(t, len(defined) > 0)
 	if err != nil {
 		return nil, err
@@ -333,11 +306,11 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	defer func() { release(unused...) }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.records, f.ordered = s.mu.newest.records+t.Records, s.mu.newest.ordered
+	f.records, f.Ordered = s.mu.newest.records+t.Records, s.mu.newest.Ordered
 	if len(defined) > 0 {
-		f.ordered = s.findOrdered(t.Catalog)
+		f.Ordered = s.findOrdered(t.Catalog)
 	}
-	for _, e := range f.expirations {
+	for _, e := range f.Expirations {
 		if k := s.mu.byID[e.Relation]; k != nil {
 			wanted = append(wanted, k)
 		}
@@ -350,7 +323,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	wanted = s.mu.alarms.appendDue(wanted, &t.Moment)
 	s.advance(f, changed, wanted)
 	if v != nil {
-		previous, err := s.addVersion(v, f.past)
+		previous, err := s.addVersion(v, f.Past)
 		if err != nil {
 			return nil, errors.Join(err, v.Discard())
 		}
@@ -358,14 +331,14 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	}
 	// A view that has lost its state is computed as early as it can be, because it may take all earlier events for stored. At the first
 	// readable tick it may have nothing to write.
-	if !f.past && c.readable < 2 {
+	if !f.Past && c.readable < 2 {
 		c.readable++
 		defined = append(defined, slices.Collect(s.eachAwake)...)
 	}
 	for _, k := range defined {
 		k.pin(f, s.mu.last)
 	}
-	if t.Span.Closes || !t.Span.Open || len(f.expirations) > 0 || !o.replayEnd.Less(t.From) {
+	if t.Span.Closes || !t.Span.Open || len(f.Expirations) > 0 || !o.ReplayEnd.Less(t.From) {
 		s.pinForQueries(t.Span.Closes || t.Moment.Shared)
 		s.endGroup()
 		c.group = group{}
@@ -376,7 +349,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 }
 
 // newVersion returns the version of a tick without its Stores, and takes over the tick's Tables. In a replay, a tick that some store is
-// ahead of gets one only if it defines views: see redefinition.go.
+// ahead of gets one only if it defines views: see view/replay.go.
 func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error) {
 	o := c.o
 	v := &version.Version{At: t.To, Time: t.Moment.Now, Catalog: t.Catalog, Tables: t.Tables, Replicated: o.Replicated}
@@ -403,7 +376,7 @@ func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error
 // conclude publishes the version of a tick, once what a replay could not repeat is durable.
 func (c *source) conclude(t *tick.Tick, made held) error {
 	o := c.o
-	isReadable := made != nil && !t.To.Less(o.together) && !t.To.Less(o.tablesAt)
+	isReadable := made != nil && !t.To.Less(o.Together) && !t.To.Less(o.TablesAt)
 	// Without a checkpoint, a restart would have to copy the parent shard again.
 	c.checkpoints.isOwed = c.checkpoints.isOwed || t.From == o.Split.At && !t.From.IsZero()
 	if t.Declared {
@@ -418,7 +391,7 @@ func (c *source) conclude(t *tick.Tick, made held) error {
 			return err
 		}
 	}
-	if !isReadable || t.To.Less(o.replayEnd) || t.To == o.tablesAt && !o.MayFollow() {
+	if !isReadable || t.To.Less(o.ReplayEnd) || t.To == o.TablesAt && !o.MayFollow() {
 		return nil
 	}
 	if t.Orders.Check {
@@ -430,7 +403,7 @@ func (c *source) conclude(t *tick.Tick, made held) error {
 
 func (c *source) publish(made held) error {
 	if c.o.Versions.Empty() && !c.o.WithoutViews {
-		c.o.mirrors.dropOrphans(c.catalog)
+		c.o.Store.DropOrphanedMirrors(c.catalog)
 	}
 	return c.o.Versions.Publish(made, !c.o.Replicated || c.moment.Shared)
 }
@@ -446,16 +419,9 @@ func (c *source) close() {
 	s := c.o.scheduler
 	for _, k := range slices.Concat(*s.tasks.Load(), slices.Collect(s.eachAwake)) {
 		for _, d := range k.definitions {
-			_ = d.fill.discard() // the next start removes any staged rows that remain
+			_ = d.Fill.Discard() // the next start removes any staged rows that remain
 		}
-		if k.batch != nil {
-			k.batch.Discard()
-			k.batch = nil
-		}
-		if k.fill != nil {
-			_ = k.fill.discard()
-		} else if k.v != nil && !slices.Contains(c.closed, k) {
-			k.v.releaseMemory() // the last checkpoint still needs the view's evicted state
+		if !slices.Contains(c.closed, k) && k.Release() {
 			c.closed = append(c.closed, k)
 		}
 	}

@@ -93,25 +93,19 @@ func (c *source) idle(now time.Time) bool {
 	return now.Sub(c.moment.Now) >= beatEvery && c.pos == c.o.Log.End()
 }
 
-// needsEmptyTick reports whether a tick without rows would change an idle view. A view that has stopped between steps needs a tick to be
-// published as stopped. Only the caller wakes tasks, and the mutex keeps claims out.
+// needsEmptyTick reports whether a tick without rows would change an idle view. Only the caller wakes tasks, and the mutex keeps claims out.
 func (s *scheduler) needsEmptyTick(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	isIdle := func(k *task) bool { return k != nil && !k.place.Awake() && !k.place.Busy() && k.v != nil }
+	isIdle := func(k *task) bool { return k != nil && !k.place.Awake() && !k.place.Busy() }
 	running := func(id delta.RelationID) *ivm.Program {
-		if k := s.mu.byID[id]; isIdle(k) && k.v.isRunning() {
-			return k.v.program
+		if k := s.mu.byID[id]; isIdle(k) {
+			return k.RunningProgram()
 		}
 		return nil
 	}
 	isDue := func(k *task) bool {
-		if !isIdle(k) {
-			return false
-		}
-		v := k.v
-		return k.unreported || k.isRetryDue(now) ||
-			v.broken == nil && (!v.synced && !v.rel.Staged() || v.program.Restless && !time.Now().Before(k.rested) || v.program.Due(now, running))
+		return isIdle(k) && k.NeedsTick(now, !time.Now().Before(k.rested), running)
 	}
 	for place := range s.mu.plan.Timed() {
 		if isDue(place.Value) {
@@ -171,7 +165,7 @@ func (s *scheduler) holdsExpiry() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for place := range s.mu.plan.Timed() {
-		if k := place.Value; !k.latest().running && k.latest().program != nil && !k.isRecomputed {
+		if k := place.Value; !k.Latest().Running && k.Latest().Program != nil && !k.isRecomputed {
 			return true
 		}
 	}
@@ -200,4 +194,15 @@ func (c *source) dueExpirations() []columnar.RelationChange {
 	}
 	c.time.expired = now
 	return c.expirations(now)
+}
+
+// passViewExpirations hands the expirations of append-only views to their tasks, and returns the other changes.
+func (c *source) passViewExpirations(changes []columnar.RelationChange) []columnar.RelationChange {
+	return slices.DeleteFunc(changes, func(change columnar.RelationChange) bool {
+		rel, ok := c.catalog.ByID(change.Relation)
+		if ok && rel.AppendOnly {
+			c.pending.expirations = append(c.pending.expirations, change)
+		}
+		return ok && rel.AppendOnly
+	})
 }

@@ -13,30 +13,20 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// options holds the runner's options, and what the source and all tasks share.
+// options is what the source, the scheduler and the tasks share.
 type options struct {
-	tick.Options
-	// replayEnd is the log's end at Open, and tablesAt the Position that the heap of tables had then. together is the highest Position of
-	// any other store. The relations cannot be queried as of an earlier tick, because one store may already hold rows of later ticks.
-	replayEnd, tablesAt, together log.Position
-	storeCache                    storeCache
-	repaired                      bool // a start without views happened after the newest checkpoint
-
+	view.Env
 	scheduler *scheduler
-	watch     *watchdog
-	mirrors   mirrors
-	routes    routes
-	merging   merging
-	stored    storedStreams
 	term      atomic.Pointer[term] // nil unless this node leads a replicated database
-	// unsavedRecords counts the records that a restart would read again. wantsCheckpoint is signaled when a definition needs a checkpoint.
-	unsavedRecords  atomic.Int64
+	// wantsCheckpoint is signaled when a definition needs a checkpoint.
 	wantsCheckpoint chan struct{}
 }
 
@@ -45,11 +35,10 @@ type Views struct {
 	o      options
 	source *source
 	// saved is the newest checkpoint at Open, or nil.
-	saved    *manifest
-	savedDir string
-	start    log.Position
-	cuts     []log.Position
-	queue    queue
+	saved *checkpoint.Checkpoint
+	start log.Position
+	cuts  []log.Position
+	queue queue
 	// opened is when Open began, and recovered is closed once a version at the log's end has all views.
 	opened    time.Time
 	recovered chan struct{}
@@ -65,35 +54,35 @@ var errStopped = errs.New(errs.Unavailable, "the views have stopped")
 // Open reads the Positions of the stores and of the newest checkpoint. The caller must then advance the catalog to the
 // Position that Start returns, and call Restore.
 func Open(with tick.Options) (r *Views, err error) {
-	r = &Views{o: options{Options: with, watch: newWatchdog(with.Log), replayEnd: with.Log.End(), tablesAt: with.Tables.Position()},
-		queue: newQueue(), opened: time.Now(), recovered: make(chan struct{}), requests: make(chan func(context.Context)), stopped: make(chan struct{})}
+	r = &Views{queue: newQueue(), opened: time.Now(), recovered: make(chan struct{}), requests: make(chan func(context.Context)), stopped: make(chan struct{})}
 	o := &r.o
-	o.mirrors.o, o.wantsCheckpoint = o, make(chan struct{}, 1)
+	o.Options, o.ReplayEnd, o.TablesAt = with, with.Log.End(), with.Tables.Position()
+	o.wantsCheckpoint = make(chan struct{}, 1)
 	if o.Replicated {
 		o.Columnar.Align()
 	}
-	if err := errors.Join(vfs.MakeDir(o.FS, o.Dir), o.FS.RemoveAll(o.FS.PathJoin(o.Dir, tick.ScratchName)), o.Views.UnstageAll(), o.noteRepair()); err != nil {
+	if err := errors.Join(vfs.MakeDir(o.FS, o.Dir), o.FS.RemoveAll(o.FS.PathJoin(o.Dir, tick.ScratchName))); err != nil {
 		return nil, err
 	}
-	if r.saved, r.savedDir, err = findNewestManifest(o.FS, o.Dir); err != nil {
+	if r.saved, err = checkpoint.FindNewest(o.FS, o.Dir); err != nil {
 		return nil, err
 	}
 	stores := slices.AppendSeq(append(o.Columnar.Positions(), o.Views.Complete(), o.Views.Position()), maps.Values(o.Views.Ahead()))
 	if r.saved != nil {
-		r.start = r.saved.position()
+		r.start = r.saved.Position()
 		stores = append(stores, r.start)
 	}
 	if o.Rebuild != tick.FromLog {
-		r.start = o.tablesAt
+		r.start = o.TablesAt
 	}
-	for _, p := range []log.Position{o.tablesAt, o.Columnar.DurablePosition(), o.Views.Position()} {
-		if o.replayEnd.Less(p) {
-			return nil, errs.New(errs.Corrupt, "a view is at %v, past the log's end at %v: remove the data directory's views and start again", p, o.replayEnd)
+	for _, p := range []log.Position{o.TablesAt, o.Columnar.DurablePosition(), o.Views.Position()} {
+		if o.ReplayEnd.Less(p) {
+			return nil, errs.New(errs.Corrupt, "a view is at %v, past the log's end at %v: remove the data directory's views and start again", p, o.ReplayEnd)
 		}
 	}
-	r.start = slices.MinFunc([]log.Position{r.start, o.tablesAt, o.Columnar.DurablePosition(), cmp.Or(o.Views.Complete(), r.emptyViewsAt())}, log.Position.Compare)
-	o.together = slices.MaxFunc(stores, log.Position.Compare)
-	r.cuts, err = o.findCuts(append(stores, o.tablesAt))
+	r.start = slices.MinFunc([]log.Position{r.start, o.TablesAt, o.Columnar.DurablePosition(), cmp.Or(o.Views.Complete(), r.emptyViewsAt())}, log.Position.Compare)
+	o.Together = slices.MaxFunc(stores, log.Position.Compare)
+	r.cuts, err = o.findCuts(append(stores, o.TablesAt))
 	return r, err
 }
 
@@ -117,8 +106,8 @@ func (o *options) findCuts(stores []log.Position) ([]log.Position, error) {
 	marks, err := o.Views.MarksAfter(o.Views.Complete())
 	last := slices.MaxFunc(stores, log.Position.Compare)
 	cuts := slices.Concat(stores, marks, o.Cuts, o.findRestoredCuts(last))
-	if last.Less(o.replayEnd) {
-		cuts = append(cuts, o.replayEnd) // a subscriber that got the last append before a crash resumes there
+	if last.Less(o.ReplayEnd) {
+		cuts = append(cuts, o.ReplayEnd) // a subscriber that got the last append before a crash resumes there
 	}
 	slices.SortFunc(cuts, log.Position.Compare)
 	return slices.Compact(cuts), err
@@ -127,37 +116,36 @@ func (o *options) findCuts(stores []log.Position) ([]log.Position, error) {
 // Restore compiles the views of the catalog and loads their checkpoints.
 func (r *Views) Restore() error {
 	o := &r.o
-	o.merging.start(o.Memory)
 	o.scheduler = newScheduler(o)
 	r.source = newSource(o, r.start)
-	if err := o.stored.open(o); err != nil {
+	r.source.checkpoints.newest = r.saved
+	o.Neighbours = o.scheduler
+	if err := o.Open(); err != nil {
 		return err
 	}
 	tasks := o.scheduler.addStored(r.source.catalog, r.start)
 	for _, k := range tasks {
-		rel, _ := k.catalog.ByID(k.id)
-		k.v = &view{task: k}
-		if err := k.takeStored(k.id); err != nil {
-			return err
-		}
-		k.open(rel)
-		k.noteStart()
-	}
-	if r.saved != nil {
-		if err := r.source.restore(r.saved, r.savedDir); err != nil {
+		rel, _ := r.source.catalog.ByID(k.id)
+		if err := k.Open(rel, r.source.catalog); err != nil {
 			return err
 		}
 	}
+	for _, k := range tasks {
+		if err := k.Restore(r.saved); err != nil {
+			return err
+		}
+	}
+	r.saved = nil // It refers to the programs, which must not outlive their views.
 	r.source.registerHolds()
 	if err := r.source.retainFrom(r.start); err != nil {
 		return err
 	}
 	for _, k := range tasks {
-		if err := k.settleStart(); err != nil {
+		if err := k.settle(); err != nil {
 			return err
 		}
 	}
-	if o.MayFollow() && r.start == o.replayEnd {
+	if o.MayFollow() && r.start == o.ReplayEnd {
 		return r.source.publishStored()
 	}
 	return nil
@@ -166,7 +154,7 @@ func (r *Views) Restore() error {
 // Stop ends all work after Follow has returned, and discards ticks until EndOfTicks is called.
 func (r *Views) Stop() {
 	s := r.o.scheduler
-	if r.source.failed == nil && !r.source.pos.Less(r.o.replayEnd) {
+	if r.source.failed == nil && !r.source.pos.Less(r.o.ReplayEnd) {
 		// The last checkpoint needs all views at one Position, and saves the next start a replay.
 		patient, cancel := context.WithTimeout(context.Background(), stopPatience)
 		_ = s.await(patient, s.isLevel)
@@ -184,54 +172,13 @@ func (r *Views) Stop() {
 func (r *Views) Close() error {
 	defer func() {
 		for _, k := range r.source.closed {
-			k.v.closeStore()
+			k.Close()
 		}
 	}()
-	if !r.level || r.source.pos.Less(r.o.replayEnd) {
+	if !r.level || r.source.pos.Less(r.o.ReplayEnd) {
 		return nil
 	}
 	return r.source.checkpoint()
-}
-
-// do runs a request in the source's goroutine, between two ticks. The request receives the context of Follow; ctx only bounds the wait for it
-// to start.
-func (r *Views) do(ctx context.Context, request func(running context.Context) error) error {
-	done := make(chan error, 1)
-	select {
-	case r.requests <- func(running context.Context) { done <- request(running) }:
-		return <-done
-	case <-r.stopped:
-		return errStopped
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// levelPatience is how long doLevel first keeps the ticks waiting.
-const levelPatience = 100 * time.Millisecond
-
-// doLevel is do for a request that needs all views at the source's Position, and idle. Ticks wait meanwhile, so it first lets slow views
-// catch up, and tries again with more patience if they have fallen behind since.
-func (r *Views) doLevel(ctx context.Context, request func() error) error {
-	s := r.o.scheduler
-	for patience, ran := levelPatience, false; ; patience *= 2 {
-		complete, err := r.o.Versions.Acquire(ctx, r.Published())
-		if err != nil {
-			return err
-		}
-		release(complete)
-		err = r.do(ctx, func(context.Context) error {
-			patient, cancel := context.WithTimeout(ctx, patience)
-			defer cancel()
-			if ran = s.await(patient, s.isLevel) == nil; !ran {
-				return nil
-			}
-			return request()
-		})
-		if ran || err != nil {
-			return err
-		}
-	}
 }
 
 // Published is the Position of the newest version, which may lack views; zero before the first.
@@ -259,13 +206,13 @@ func (r *Views) Taken(id delta.RelationID) log.Position {
 	s := r.o.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at, seen := s.mu.newest.at, map[*task]bool{}
+	at, seen := s.mu.newest.At, map[*task]bool{}
 	var visit func(delta.RelationID)
 	visit = func(id delta.RelationID) {
 		for place := range s.mu.plan.Readers(id) {
-			if k := place.Value; k.fill == nil && !seen[k] {
-				if seen[k] = true; place.Awake() && k.from.at.Less(at) {
-					at = k.from.at
+			if k := place.Value; k.Fill == nil && !seen[k] {
+				if seen[k] = true; place.Awake() && k.from.At.Less(at) {
+					at = k.from.At
 				}
 				visit(k.id)
 			}
@@ -287,70 +234,26 @@ var canceled = func() context.Context {
 	return ctx
 }()
 
-// addStored adds a task for each view of the catalog at the start, and returns them in the order of s.tasks.
+// AddStored adds a task for each view of the catalog at the start, and returns them in the order of s.tasks.
 func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.newest = &frame{at: at, catalog: snap}
-	s.mu.newest.moment.Replicated = s.o.Replicated
+	s.mu.newest = &frame{Frame: view.Frame{At: at, Catalog: snap}}
+	s.mu.newest.Moment.Replicated = s.o.Replicated
 	var tasks []*task
 	for _, rel := range snap.WithInternal() {
 		if rel.Kind == catalog.MaterializedView {
 			k := s.newTask()
-			k.id, k.catalog, k.from = rel.ID, snap, s.mu.newest
+			k.id, k.from = rel.ID, s.mu.newest
 			s.mu.byID[k.id], tasks = k, append(tasks, k)
 			s.mu.plan.SetTimed(k.place, true)
 		}
 	}
 	s.connect(tasks, snap, 1)
 	s.listTasks()
-	s.mu.newest.ordered = s.findOrdered(snap)
+	s.mu.newest.Ordered = s.findOrdered(snap)
 	s.endGroup()
 	return *s.tasks.Load()
-}
-
-// noteStart lets the other tasks see the view's program, before the first step.
-func (k *task) noteStart() {
-	o := &outcome{rel: k.v.rel, compiled: k.v.program, broken: k.v.broken}
-	if k.v.broken == nil {
-		o.program, k.isRecomputed = k.v.program, k.v.isRecomputed()
-	}
-	k.outcomes = nil
-	k.addOutcome(o, 0)
-}
-
-// stepInPlace returns a step of an idle task that goes nowhere. The views that it reads must be idle too.
-func (k *task) stepInPlace() *step {
-	s := k.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	f := s.mu.newest
-	t := &step{task: k, frame: f, From: f.at, To: f.at, Catalog: f.catalog}
-	t.ticks.From, t.ticks.To = f.number, f.number
-	for producer := range s.mu.plan.Producers(k.place) {
-		t.inputs = append(t.inputs, input{relation: producer.Value.id, outcome: producer.Value.latest(), held: true})
-	}
-	return t
-}
-
-// settleStart describes the view after its checkpoint was loaded. It must follow the views that the view reads.
-func (k *task) settleStart() error {
-	t := k.stepInPlace()
-	k.classify(t.Catalog, t.frame.ordered)
-	k.linkFinerTiers(t, k.v)
-	o, err := k.describeOutcome(t)
-	if err != nil {
-		return err
-	}
-	k.outcomes = nil
-	k.addOutcome(o, 0)
-	k.s.mu.states[k.id] = k.describeState(o, time.Time{})
-	k.noteMemory()
-	k.describe()
-	if k.batch != nil {
-		return nil
-	}
-	return k.copyStreams(k.o.Stopping, t.To)
 }
 
 // publishStored publishes the first version of a start that has nothing to replay.
@@ -364,10 +267,11 @@ func (c *source) publishStored() error {
 	if l, ok := o.Log.(tick.DatedLog); ok {
 		c.moment.Now, _ = l.TimeOf(c.pos) // an empty log has no time
 	}
-	s.mu.newest.moment.Now = c.moment.Now
+	s.mu.newest.Moment.Now = c.moment.Now
 	for _, k := range *s.tasks.Load() {
-		s.mu.states[k.id] = k.describeState(k.latest(), c.moment.Now)
-		k.resumeMirror()
+		if err := k.settle(); err != nil {
+			return err
+		}
 	}
 	tables, err := o.Tables.Snapshot()
 	if err != nil {

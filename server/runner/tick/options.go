@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -94,7 +95,7 @@ type Options struct {
 	OlderMembers func() bool
 	// RecoveryPatience is how long a start keeps the tables waiting for the views; 0: until they have recovered.
 	RecoveryPatience time.Duration
-	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see maintain/repair.go.
+	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see view/repair.go.
 	WithoutViews bool
 	// Rebuild says what missing stores are computed from. Unless it is FromLog, Dir has no checkpoint.
 	Rebuild Rebuild
@@ -131,6 +132,17 @@ func (o *Options) Patient(ctx context.Context, again func(error) bool, do func()
 	}
 }
 
+// RetryScarce runs a write that must not fail on a full disk. It waits for space until the runner stops.
+func (o *Options) RetryScarce(write func() error) error {
+	return o.Patient(o.Stopping, vfs.Scarce, write)
+}
+
+// RetryColumnWrite calls write again for as long as the column store lacks file descriptors or disk space.
+func (o *Options) RetryColumnWrite(ctx context.Context, write func() error) error {
+	again := func(err error) bool { return errs.Is(err, errs.Unavailable) && o.Columnar.Stopped() == nil }
+	return o.Patient(ctx, again, write)
+}
+
 // ReportDelay reports a fault after which the same is tried again.
 func (o *Options) ReportDelay(err error) {
 	if o.Delayed != nil {
@@ -146,7 +158,7 @@ const ScratchName = "scratch"
 
 // Tally returns a tally for work that must not fail on a full disk. The tally waits for space until the runner stops.
 func (o *Options) Tally() *spill.Tally {
-	return o.Spill.With(spill.Terms{Retry: func(write func() error) error { return o.Patient(o.Stopping, vfs.Scarce, write) }}).NewTally()
+	return o.Spill.With(spill.Terms{Retry: o.RetryScarce}).NewTally()
 }
 
 // ScratchDir returns a new name in the scratch folder.

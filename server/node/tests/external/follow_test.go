@@ -14,7 +14,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
-	"github.com/miracledb/miracledb/server/runner/maintain"
+	"github.com/miracledb/miracledb/server/runner/inspect"
 )
 
 // follower returns a read replica of the same database, which is not started yet.
@@ -26,18 +26,18 @@ func (s *overKafka) follower() *overKafka {
 }
 
 // digestsByName returns the digests of all relations, at or after a Position.
-func (s *overKafka) digestsByName(at log.Position) map[string]maintain.Digest {
+func (s *overKafka) digestsByName(at log.Position) map[string]inspect.Digest {
 	s.t.Helper()
 	held, err := s.Versions.Acquire(s.t.Context(), at)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	defer func() { _ = held.Release() }()
-	all, err := maintain.Digests(s.t.Context(), held.Value)
+	all, err := inspect.Digests(s.t.Context(), held.Value)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	named := map[string]maintain.Digest{}
+	named := map[string]inspect.Digest{}
 	for _, rel := range held.Value.Catalog.Relations() {
 		if d, ok := all[rel.ID]; ok {
 			named[rel.Name] = d

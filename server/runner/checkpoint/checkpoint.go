@@ -1,0 +1,158 @@
+package checkpoint
+
+import (
+	"errors"
+	"io"
+	stdfs "io/fs"
+	"os"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Checkpoint is a complete checkpoint. Where a method says so, nil stands for none.
+type Checkpoint struct {
+	fs       vfs.FS
+	dir      string
+	manifest *manifest
+	// files has the circuits that were written to the checkpoint or read from it. The next checkpoint reuses their files.
+	files map[*ivm.Program]savedFile
+}
+
+// FindNewest returns the newest complete checkpoint in the folder root, or nil if there is none.
+func FindNewest(fs vfs.FS, root string) (newest *Checkpoint, _ error) {
+	names, err := fs.List(root)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		dir := fs.PathJoin(root, name)
+		m, err := readManifest(fs, dir)
+		if err != nil && !errs.Is(err, errs.Corrupt) { // FindDamage reports that, and the circuits are computed from their inputs.
+			return nil, err
+		}
+		if m != nil && (newest == nil || newest.Position().Less(m.position())) {
+			newest = &Checkpoint{fs: fs, dir: dir, manifest: m, files: map[*ivm.Program]savedFile{}}
+		}
+	}
+	return newest, nil
+}
+
+// FindPosition returns the Position of the newest checkpoint in the folder root, or zero if there is none.
+func FindPosition(fs vfs.FS, root string) (log.Position, error) {
+	newest, err := FindNewest(fs, root)
+	return newest.Position(), err
+}
+
+// Exists reports whether the folder root has a checkpoint.
+func Exists(fs vfs.FS, root string) (bool, error) {
+	newest, err := FindNewest(fs, root)
+	return newest != nil, err
+}
+
+// Position returns the Position of all circuits in the checkpoint. It is zero for nil.
+func (c *Checkpoint) Position() log.Position {
+	if c == nil {
+		return log.Position{}
+	}
+	return c.manifest.position()
+}
+
+// Has reports whether a view was running when the checkpoint was written. It is false for nil.
+func (c *Checkpoint) Has(id delta.RelationID) bool {
+	if c == nil {
+		return false
+	}
+	_, ok := c.manifest.Files[circuitName(id)]
+	return ok
+}
+
+// Definitions returns the Circuit.Definitions that were saved with a view.
+func (c *Checkpoint) Definitions(id delta.RelationID) []*catalog.Relation {
+	return c.manifest.Definitions[circuitName(id)]
+}
+
+// Read passes the state of a view to load, which restores it into a program. That is edition 0 of the program. Errors: Corrupt.
+func (c *Checkpoint) Read(id delta.RelationID, into *ivm.Program, load func(State) error) error {
+	name := circuitName(id)
+	f := savedFile{path: c.fs.PathJoin(c.dir, name), sum: c.manifest.Files[name]}
+	err := readSaved(c.fs, f.path, f.sum, func(s State) error {
+		f.pieces = s.pieces
+		return load(s)
+	})
+	if err == nil {
+		c.files[into] = f
+	}
+	return err
+}
+
+// Link links the checkpoint's files into another folder of checkpoints.
+func (c *Checkpoint) Link(root string) error {
+	dir := c.fs.PathJoin(root, c.manifest.folder())
+	for name := range c.manifest.Files {
+		path := c.fs.PathJoin(c.dir, name)
+		// Earlier releases remove the file of a view that has stopped since the checkpoint.
+		if _, err := c.fs.Stat(path); errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		if err := linkSaved(c.fs, path, dir); err != nil {
+			return err
+		}
+	}
+	return vfs.LinkInto(c.fs, dir, c.fs.PathJoin(c.dir, manifestName))
+}
+
+// RemoveOthers removes all that lies beside the checkpoint, except for the entry with the name kept.
+func (c *Checkpoint) RemoveOthers(kept string) error {
+	root := c.fs.PathDir(c.dir)
+	names, err := c.fs.List(root)
+	for _, name := range names {
+		if name != c.manifest.folder() && name != kept {
+			err = errors.Join(err, removeCheckpoint(c.fs, c.fs.PathJoin(root, name)))
+		}
+	}
+	return err
+}
+
+// removeCheckpoint removes a folder. Its packs go a piece at a time, because the log's syncs wait while the file system frees a large file.
+func removeCheckpoint(fs vfs.FS, dir string) error {
+	folders, _ := vfs.Matching(fs, dir, "*"+packsSuffix) // RemoveAll meets each error again
+	for _, folder := range folders {
+		packs, _ := vfs.Matching(fs, folder, "*")
+		for _, pack := range packs {
+			_ = vfs.Remove(fs, pack)
+		}
+	}
+	return fs.RemoveAll(dir)
+}
+
+// FindDamage reads the checkpoints in dir, and returns a Corrupt error for the first damaged file, or nil if
+// there is none. A start ignores a damaged file.
+func FindDamage(fs vfs.FS, dir string) error {
+	folders, _ := fs.List(dir) // FindNewest reports what cannot be listed
+	for _, folder := range folders {
+		m, err := readManifest(fs, fs.PathJoin(dir, folder))
+		if errs.Is(err, errs.Corrupt) {
+			return err
+		}
+		if m == nil {
+			continue
+		}
+		for name, sum := range m.Files {
+			err := readSaved(fs, fs.PathJoin(dir, folder, name), sum, func(s State) (err error) {
+				if s.pieces.list != nil {
+					_, err = io.Copy(io.Discard, s)
+				}
+				return err
+			})
+			if errs.Is(err, errs.Corrupt) && !errors.Is(err, stdfs.ErrNotExist) { // a view that stops removes its file
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,269 @@
+package checkpoint
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/sql/ivm"
+)
+
+// A view's file in a checkpoint normally holds the circuit's serialized state. For a large state it holds an index
+// instead, which refers to two folders next to the file: the packs, and the store of evicted state. See
+// docs/internals/format/circuit.md.
+const (
+	indexMagic               = "MIRACLEP\x01"
+	packsSuffix, storeSuffix = ".packs", ".store"
+	// indexFrom is the size of state from which a checkpoint writes only what has changed.
+	indexFrom = 4 * limit.MiB
+)
+
+// stateIndex is the index of a large state. It is stored as JSON after indexMagic.
+type stateIndex struct {
+	Pieces []piece `json:"pieces"`
+	// Store has the files of the evicted state.
+	Store map[string]storeFile `json:"store,omitempty"`
+}
+
+// storeFile describes one file of evicted state. An sstable has no Sum, because its blocks have their own checksums.
+type storeFile struct {
+	Size int64  `json:"size"`
+	Sum  uint64 `json:"sum,omitempty"`
+}
+
+// circuitFile is a view's file of a checkpoint that is being written.
+type circuitFile struct {
+	program *ivm.Program
+	edition int64
+	path    string
+	// previous is the view's file of the last checkpoint. unchanged says that this one is a link to that.
+	previous  savedFile
+	unchanged bool
+	// A small state is in state, and a large state in packs. evicted says that a copy of the view's store is beside the file.
+	state   bytes.Buffer
+	packs   *pieceWriter
+	evicted bool
+	// sum is the file's checksum, once it is finished.
+	sum      uint64
+	finished bool
+}
+
+// serialize takes all that the file needs from the view, between two steps.
+func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
+	f.evicted = c.Store != nil
+	if f.packs == nil && !f.evicted && c.Program.Memory() < indexFrom {
+		return errs.Guard(func() error { return c.Program.Circuit.Checkpoint(&f.state) })
+	}
+	if f.packs == nil {
+		f.packs = f.previous.pieces.beginNext(fs, f.path+packsSuffix)
+	}
+	if err := errs.Guard(func() error { return c.Program.Circuit.Checkpoint(f.packs) }); err != nil || !f.evicted {
+		return err
+	}
+	return c.Store.Checkpoint(f.path + storeSuffix)
+}
+
+// finish makes the file durable, unless it is already. It does not use the view.
+func (f *circuitFile) finish(fs vfs.FS) (err error) {
+	if f.finished {
+		return nil
+	}
+	if f.unchanged {
+		f.sum, f.finished = f.previous.sum, true
+		return linkSaved(fs, f.previous.path, fs.PathDir(f.path))
+	}
+	if f.packs != nil {
+		if err := f.finishIndex(fs); err != nil {
+			return err
+		}
+	}
+	f.sum, err = writeSummed(fs, f.path, func(w io.Writer) error {
+		_, err := f.state.WriteTo(w)
+		return err
+	})
+	f.state, f.finished = bytes.Buffer{}, true
+	return err
+}
+
+// movedTo describes the finished file after it has moved to another path.
+func (f *circuitFile) movedTo(path string) savedFile {
+	moved := savedFile{path: path, sum: f.sum, edition: f.edition, pieces: f.packs.movedTo(path + packsSuffix)}
+	if f.unchanged {
+		moved.pieces = pieces{dir: path + packsSuffix, list: f.previous.pieces.list}
+	}
+	return moved
+}
+
+// finishIndex makes the packs durable, and puts their index into f.state.
+func (f *circuitFile) finishIndex(fs vfs.FS) (err error) {
+	if err := f.packs.finish(); err != nil {
+		return err
+	}
+	index := stateIndex{Pieces: f.packs.list}
+	if f.evicted {
+		if index.Store, err = describeStoreFiles(fs, f.path+storeSuffix); err != nil {
+			return err
+		}
+	}
+	f.state.WriteString(indexMagic)
+	return json.NewEncoder(&f.state).Encode(index)
+}
+
+func describeStoreFiles(fs vfs.FS, dir string) (map[string]storeFile, error) {
+	names, err := fs.List(dir)
+	if err != nil {
+		return nil, err
+	}
+	files := map[string]storeFile{}
+	for _, name := range names {
+		if files[name], err = describeStoreFile(fs, fs.PathJoin(dir, name)); err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
+}
+
+func describeStoreFile(fs vfs.FS, path string) (d storeFile, err error) {
+	if strings.HasSuffix(path, ".sst") {
+		info, err := fs.Stat(path)
+		if err != nil {
+			return d, err
+		}
+		return storeFile{Size: info.Size()}, nil
+	}
+	f, err := fs.Open(path)
+	if err != nil {
+		return d, err
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	h := xxh3.New()
+	d.Size, err = io.Copy(h, f)
+	d.Sum = h.Sum64()
+	return d, err
+}
+
+// State is a view's file of a checkpoint, opened.
+type State struct {
+	// Reader yields the circuit's serialized state, which has size bytes.
+	io.Reader
+	Size   int64
+	pieces pieces
+	// Store are the paths of the evicted state's files.
+	Store []string
+}
+
+// readSaved opens a view's file of a checkpoint and the files that its index refers to, and passes them to read. Damage
+// is reported as Corrupt.
+func readSaved(fs vfs.FS, path string, sum uint64, read func(State) error) error {
+	return readSummed(fs, path, sum, func(file io.Reader) error {
+		r := bufio.NewReader(file)
+		if start, _ := r.Peek(len(indexMagic)); string(start) != indexMagic {
+			info, err := fs.Stat(path)
+			if err != nil {
+				return err
+			}
+			return read(State{Reader: r, Size: info.Size()})
+		}
+		_, _ = r.Discard(len(indexMagic))
+		var index stateIndex
+		if err := json.NewDecoder(r).Decode(&index); err != nil {
+			return errs.New(errs.Corrupt, "checkpoint %s: %w", path, err)
+		}
+		s := State{pieces: pieces{dir: path + packsSuffix, list: index.Pieces}}
+		s.Reader = &pieceReader{fs: fs, pieces: s.pieces}
+		s.Size = s.pieces.size()
+		for _, name := range slices.Sorted(maps.Keys(index.Store)) {
+			s.Store = append(s.Store, fs.PathJoin(path+storeSuffix, name))
+			if d, err := describeStoreFile(fs, s.Store[len(s.Store)-1]); vfs.Scarce(err) {
+				return err
+			} else if err != nil || d != index.Store[name] {
+				return errs.New(errs.Corrupt, "checkpoint %s is missing or damaged", s.Store[len(s.Store)-1])
+			}
+		}
+		return read(s)
+	})
+}
+
+// linkSaved links a view's file of a checkpoint, and the folders beside it, into another folder.
+func linkSaved(fs vfs.FS, path, to string) error {
+	for _, dir := range []string{path + packsSuffix, path + storeSuffix} {
+		names, err := fs.List(dir)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		for _, name := range names {
+			if err := vfs.LinkInto(fs, fs.PathJoin(to, fs.PathBase(dir)), fs.PathJoin(dir, name)); err != nil {
+				return err
+			}
+		}
+		if len(names) > 0 {
+			if err := vfs.SyncDir(fs, fs.PathJoin(to, fs.PathBase(dir))); err != nil {
+				return err
+			}
+		}
+	}
+	return vfs.LinkInto(fs, to, path)
+}
+
+// savedFile is a view's file in a complete checkpoint.
+type savedFile struct {
+	path   string
+	sum    uint64
+	pieces pieces
+	// edition is Circuit.Edition at the cut.
+	edition int64
+}
+
+func circuitName(id delta.RelationID) string { return strconv.FormatUint(uint64(id), 10) + ".circuit" }
+
+// writeSummed writes and syncs a file, and returns the xxh3 checksum of its contents.
+func writeSummed(fs vfs.FS, path string, write func(io.Writer) error) (uint64, error) {
+	f, err := fs.Create(path, "checkpoint")
+	if err != nil {
+		return 0, err
+	}
+	h := xxh3.New()
+	w := bufio.NewWriter(io.MultiWriter(h, f))
+	err = write(w)
+	if err = errors.Join(err, w.Flush()); err == nil {
+		err = f.Sync()
+	}
+	return h.Sum64(), errors.Join(err, f.Close())
+}
+
+// readSummed verifies that a file has the checksum sum, and then passes its contents to read. A mismatch is a Corrupt
+// error. The checksum is verified in a pass of its own, because read might accept damaged bytes as valid state.
+func readSummed(fs vfs.FS, path string, sum uint64, read func(io.Reader) error) error {
+	for pass := range 2 {
+		f, err := fs.Open(path)
+		if err != nil {
+			return errs.New(errs.Corrupt, "checkpoint: %w", err)
+		}
+		r := bufio.NewReaderSize(f, 1<<20)
+		if pass == 0 {
+			h := xxh3.New()
+			if _, err = io.Copy(h, r); err == nil && h.Sum64() != sum {
+				err = errs.New(errs.Corrupt, "checkpoint %s: its checksum does not match", path)
+			}
+		} else {
+			err = read(r)
+		}
+		if err = errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+package checkpoint
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A checkpoint is a folder with one file for each circuit, and a manifest. The manifest is written last and renamed
+// into place, so a folder without a manifest is an unfinished checkpoint and is ignored.
+const (
+	manifestName    = "manifest.json"
+	manifestVersion = 1
+)
+
+type manifest struct {
+	Version  int               `json:"version"`
+	Epoch    uint32            `json:"epoch"`
+	Sequence uint64            `json:"sequence"`
+	Files    map[string]uint64 `json:"files"` // name → xxh3 of the contents
+	// Definitions maps the name of a circuit's file to the outdated definitions that the circuit was compiled with.
+	Definitions map[string][]*catalog.Relation `json:"definitions,omitempty"`
+}
+
+func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch, Sequence: m.Sequence} }
+
+// folder returns the name of the checkpoint's folder.
+func (m *manifest) folder() string { return fmt.Sprintf("%d-%d", m.Epoch, m.Sequence) }
+
+// write completes the checkpoint in dir.
+func (m *manifest) write(fs vfs.FS, dir string) error {
+	path := fs.PathJoin(dir, manifestName)
+	text, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	_, err = writeSummed(fs, path+".new", func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "%s\n%s", text, sumLine(text))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := fs.Rename(path+".new", path); err != nil {
+		return err
+	}
+	return errors.Join(vfs.SyncDir(fs, dir), vfs.SyncDir(fs, fs.PathDir(dir)))
+}
+
+// sumLine returns the second line of a manifest, given the first.
+func sumLine(text []byte) string { return fmt.Sprintf("%016x\n", xxh3.Hash(text)) }
+
+// readManifest returns the manifest of a folder, or nil if the folder is no complete checkpoint. Damage is a Corrupt error.
+func readManifest(fs vfs.FS, dir string) (*manifest, error) {
+	path := fs.PathJoin(dir, manifestName)
+	f, err := fs.Open(path)
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	all, err := io.ReadAll(f)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return nil, err
+	}
+	m := &manifest{}
+	text, sum, _ := bytes.Cut(all, []byte("\n"))
+	if len(sum) > 0 && string(sum) != sumLine(text) { // released versions wrote no checksum
+		return nil, errs.New(errs.Corrupt, "checkpoint %s: its checksum does not match", path)
+	}
+	if err := json.Unmarshal(text, m); err != nil {
+		return nil, errs.New(errs.Corrupt, "checkpoint %s: %w", path, err)
+	}
+	if m.Version != manifestVersion || m.folder() != fs.PathBase(dir) {
+		return nil, errs.New(errs.Corrupt, "checkpoint %s: it has version %d and position %v", path, m.Version, m.position())
+	}
+	return m, nil
+}

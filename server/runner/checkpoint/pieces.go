@@ -1,0 +1,280 @@
+package checkpoint
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/processors"
+)
+
+// The checkpoint of a large circuit is split into pieces by content-defined chunking, and the pieces are stored in
+// files called packs. A piece that the previous checkpoint also has is not written again: its pack is linked into the
+// new checkpoint.
+const (
+	leastPiece, mostPiece = 64 << 10, 1 << 20
+	// cutMask selects 16 bits of the rolling hash, so a piece ends on average 64 KiB after it has reached leastPiece.
+	cutMask = 0xffff << 48
+	// maxPacks bounds the number of packs of one circuit. When it is reached, only the pack with the most live bytes is
+	// reused.
+	maxPacks = 64
+	// rewriteEvery is the number of checkpoints after which all pieces are written again, so that damage to an old pack
+	// does not persist.
+	rewriteEvery = 1000
+)
+
+// piece is a part of a circuit's checkpoint.
+type piece struct {
+	Pack   string    `json:"pack"`
+	Offset int64     `json:"offset"`
+	Length int       `json:"length"`
+	Sum    [2]uint64 `json:"sum"`
+}
+
+func sumOf(b []byte) [2]uint64 {
+	sum := xxh3.Hash128(b)
+	return [2]uint64{sum.Hi, sum.Lo}
+}
+
+// pieces describes one checkpoint of a circuit: a list of pieces, whose packs are in the folder dir.
+type pieces struct {
+	dir  string
+	list []piece
+	// age counts the checkpoints since all pieces were last written.
+	age int
+}
+
+// gear is the table of the rolling hash. Its values affect only how many pieces two checkpoints share.
+var gear = func() (table [256]uint64) {
+	for i := range table {
+		table[i] = xxh3.Hash([]byte{byte(i)})
+	}
+	return table
+}()
+
+// pieceWriter splits its input into pieces, and writes each piece that is not in known to a new pack.
+// It implements processors.Splicer.
+type pieceWriter struct {
+	fs vfs.FS
+	// pieces is the new checkpoint so far, and previous is the folder with the packs that it may reuse.
+	pieces
+	previous string
+	known    map[[2]uint64]piece
+	pack     vfs.File // nil before the first new piece, and after finish
+	name     string
+	size     int64
+	open     []byte // the bytes of the unfinished piece
+	hash     uint64
+}
+
+func (w *pieceWriter) Write(b []byte) (int, error) {
+	for rest := b; len(rest) > 0; {
+		n, room, cut := min(max(leastPiece-len(w.open), 0), len(rest)), min(mostPiece-len(w.open), len(rest)), false
+		hash := w.hash
+		for ; n < room && !cut; n++ {
+			hash = hash<<1 + gear[rest[n]]
+			cut = hash&cutMask == 0
+		}
+		w.open = append(w.open, rest[:n]...)
+		w.hash = hash
+		rest = rest[n:]
+		if cut || len(w.open) == mostPiece {
+			if err := w.cut(); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return len(b), nil
+}
+
+func (w *pieceWriter) cut() (err error) {
+	if len(w.open) == 0 {
+		return nil
+	}
+	sum := sumOf(w.open)
+	p, ok := w.known[sum]
+	if !ok {
+		p = piece{Pack: w.name, Offset: w.size, Length: len(w.open), Sum: sum}
+		w.known[sum] = p
+		w.size = w.size + int64(p.Length)
+		err = w.writeToPack(w.open)
+	}
+	w.list = append(w.list, p)
+	w.open = w.open[:0]
+	w.hash = 0
+	return err
+}
+
+func (w *pieceWriter) writeToPack(b []byte) (err error) {
+	if w.pack == nil {
+		if err := w.fs.MkdirAll(w.dir, 0o700); err != nil {
+			return err
+		}
+		pack, err := w.fs.Create(w.fs.PathJoin(w.dir, w.name), "checkpoint")
+		if err != nil {
+			return err
+		}
+		w.pack = pack
+	}
+	_, err = w.pack.Write(b)
+	return err
+}
+
+// Store implements processors.Splicer. It must precede the first Write. It syncs as it goes, because each sync of the log also waits for
+// all that is in the disk's write cache.
+func (w *pieceWriter) Store(b []byte) (processors.Saved, error) {
+	var err error
+	for synced := w.size; len(b) > 0 && err == nil; b = b[min(len(b), leastPiece):] {
+		if _, err = w.Write(b[:min(len(b), leastPiece)]); err == nil && w.size-synced >= vfs.WriteOutPiece {
+			synced, err = w.size, w.pack.SyncData()
+		}
+	}
+	err = cmp.Or(err, w.cut())
+	stored := w.list
+	w.list = nil
+	return stored, err
+}
+
+// Has implements processors.Splicer.
+func (w *pieceWriter) Has(s processors.Saved) bool {
+	stored, ok := s.([]piece)
+	return ok && !slices.ContainsFunc(stored, func(p piece) bool { return w.known[p.Sum].Length == 0 })
+}
+
+// Splice implements processors.Splicer.
+func (w *pieceWriter) Splice(s processors.Saved) error {
+	err := w.cut()
+	for _, p := range s.([]piece) {
+		w.list = append(w.list, w.known[p.Sum])
+	}
+	return err
+}
+
+// countLiveBytes returns, for each pack, how many of its bytes the checkpoint uses.
+func (p *pieces) countLiveBytes() map[string]int64 {
+	bytes, seen := map[string]int64{}, map[[2]uint64]bool{}
+	for _, one := range p.list {
+		if !seen[one.Sum] {
+			bytes[one.Pack] += int64(one.Length)
+			seen[one.Sum] = true
+		}
+	}
+	return bytes
+}
+
+// findReusable returns the pieces in the packs that are worth linking into the next checkpoint. A pack is worth it if
+// at least half of its bytes are in use, or half of the bytes of all packs: an image that loses one piece must be stored again.
+func (p *pieces) findReusable(fs vfs.FS) map[[2]uint64]piece {
+	known, live := map[[2]uint64]piece{}, p.countLiveBytes()
+	var most, used, total int64
+	sizes := map[string]int64{}
+	for name, bytes := range live {
+		if info, err := fs.Stat(fs.PathJoin(p.dir, name)); err == nil {
+			sizes[name], most, used, total = info.Size(), max(most, bytes), used+bytes, total+info.Size()
+		}
+	}
+	kept := map[string]bool{}
+	for name, size := range sizes {
+		kept[name] = (2*live[name] >= size || 2*used >= total) && (len(live) < maxPacks || live[name] == most)
+	}
+	for _, one := range p.list {
+		if kept[one.Pack] {
+			known[one.Sum] = one
+		}
+	}
+	return known
+}
+
+// beginNext returns the writer of the checkpoint that succeeds p, in the folder dir. It reuses packs of p where it can.
+func (p pieces) beginNext(fs vfs.FS, dir string) *pieceWriter {
+	if p.age >= rewriteEvery {
+		p = pieces{}
+	}
+	return &pieceWriter{fs: fs, pieces: pieces{dir: dir, age: p.age + 1}, previous: p.dir, known: p.findReusable(fs), name: rand.Text() + ".pack"}
+}
+
+// finish makes the new pack durable, and links the reused packs.
+func (w *pieceWriter) finish() error {
+	err := cmp.Or(w.cut(), w.fs.MkdirAll(w.dir, 0o700))
+	if w.pack != nil {
+		err = errors.Join(err, vfs.WriteOut(w.pack, 0, w.size), w.pack.Sync(), w.pack.Close())
+		w.pack = nil
+	}
+	for name := range w.countLiveBytes() {
+		if name != w.name && err == nil {
+			err = vfs.LinkInto(w.fs, w.dir, w.fs.PathJoin(w.previous, name))
+		}
+	}
+	return cmp.Or(err, vfs.SyncDir(w.fs, w.dir))
+}
+
+// discard removes the new pack unless it is finished. w may be nil.
+func (w *pieceWriter) discard() {
+	if w != nil && w.pack != nil {
+		_, _ = w.pack.Close(), w.fs.Remove(w.fs.PathJoin(w.dir, w.name)) // else the pack goes with its folder
+		w.pack = nil
+	}
+}
+
+// movedTo describes the finished checkpoint after its packs have moved to the folder dir. A nil writer has no pieces.
+func (w *pieceWriter) movedTo(dir string) pieces {
+	if w == nil {
+		return pieces{}
+	}
+	return pieces{dir: dir, list: w.list, age: w.age}
+}
+
+func (p *pieces) size() (n int64) {
+	for _, one := range p.list {
+		n += int64(one.Length)
+	}
+	return n
+}
+
+// pieceReader reads the concatenation of pieces, and verifies the checksum of each piece first. Its errors are Corrupt.
+type pieceReader struct {
+	fs vfs.FS
+	pieces
+	current bytes.Reader
+	buffer  []byte
+}
+
+func (r *pieceReader) Read(b []byte) (int, error) {
+	for r.current.Len() == 0 {
+		if len(r.list) == 0 {
+			return 0, io.EOF
+		}
+		if err := r.load(r.list[0]); err != nil {
+			return 0, errs.New(errs.Corrupt, "checkpoint %s: %w", r.fs.PathJoin(r.dir, r.list[0].Pack), err)
+		}
+		r.list = r.list[1:]
+	}
+	return r.current.Read(b)
+}
+
+func (r *pieceReader) load(p piece) error {
+	f, err := r.fs.Open(r.fs.PathJoin(r.dir, p.Pack))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	if r.buffer == nil {
+		r.buffer = make([]byte, mostPiece)
+	}
+	b := r.buffer[:min(p.Length, mostPiece)]
+	if _, err := io.ReadFull(io.NewSectionReader(f, p.Offset, int64(len(b))), b); err != nil {
+		return errors.New("it is cut short")
+	}
+	if sumOf(b) != p.Sum {
+		return errors.New("its checksum does not match")
+	}
+	r.current.Reset(b)
+	return nil
+}

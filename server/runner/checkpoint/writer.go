@@ -1,0 +1,161 @@
+package checkpoint
+
+import (
+	"context"
+	"sync"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/lsm"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Circuit is the state of a view between two steps.
+type Circuit struct {
+	View    delta.RelationID
+	Program *ivm.Program
+	// Edition grows whenever the state may have changed.
+	Edition int64
+	// Store has the evicted state, or is nil.
+	Store *lsm.Map
+	// Definitions are the outdated definitions that the program was compiled with.
+	Definitions []*catalog.Relation
+}
+
+// Writer writes one checkpoint. Its calls come in this order: optionally NameOperators for each view and then SaveImages, Add for each
+// view, Commit, and Close. The views may make their calls at the same time.
+type Writer struct {
+	fs       vfs.FS
+	dir      string
+	previous map[*ivm.Program]savedFile
+	mu       struct {
+		sync.Mutex
+		// images has the packs that NameOperators has begun, and operators what goes into them.
+		images      map[*ivm.Program]*pieceWriter
+		operators   map[*op.Partitioned]*pieceWriter
+		files       []*circuitFile
+		definitions map[string][]*catalog.Relation
+		// room is the memory that is left for the files that Commit writes.
+		room int64
+	}
+}
+
+// NewWriter begins the successor of a checkpoint, which may be nil, in a new temporary folder. It keeps up to memory bytes of small
+// states until Commit, so that their views wait for no sync.
+func NewWriter(fs vfs.FS, dir string, previous *Checkpoint, memory int64) (*Writer, error) {
+	w := &Writer{fs: fs, dir: dir}
+	if previous != nil {
+		w.previous = previous.files
+	}
+	w.mu.images = map[*ivm.Program]*pieceWriter{}
+	w.mu.operators = map[*op.Partitioned]*pieceWriter{}
+	w.mu.definitions = map[string][]*catalog.Relation{}
+	w.mu.room = memory
+	return w, fs.MkdirAll(dir, 0o700)
+}
+
+func (w *Writer) newFile(c Circuit) *circuitFile {
+	previous, ok := w.previous[c.Program]
+	return &circuitFile{program: c.Program, edition: c.Edition, path: w.fs.PathJoin(w.dir, circuitName(c.View)),
+		previous: previous, unchanged: ok && previous.edition == c.Edition}
+}
+
+// NameOperators gives SaveImages the partitioned operators of a circuit, which hold most of any large state.
+func (w *Writer) NameOperators(c Circuit) {
+	f := w.newFile(c)
+	if f.unchanged || len(c.Program.Partitioned()) == 0 {
+		return
+	}
+	packs := f.previous.pieces.beginNext(w.fs, f.path+packsSuffix)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.images[c.Program] = packs
+	for _, p := range c.Program.Partitioned() {
+		w.mu.operators[p] = packs
+	}
+}
+
+// SaveImages stores images of the named operators while their circuits go on. Add then serializes only what the images lack.
+func (w *Writer) SaveImages(ctx context.Context) error {
+	for p, packs := range w.mu.operators {
+		// A view whose step has panicked meanwhile is not in the checkpoint, and Add meets any other panic again.
+		if err := errs.Guard(func() error { return p.SaveImages(ctx, packs) }); err != nil && errs.StackOf(err) == "" {
+			return err
+		}
+	}
+	return nil
+}
+
+// Add takes a circuit that is at the checkpoint's Position. After an error, which may be a panic's, the checkpoint lacks that circuit.
+func (w *Writer) Add(c Circuit) error {
+	f := w.newFile(c)
+	if !f.unchanged {
+		if err := w.serialize(f, c); err != nil {
+			f.packs.discard()
+			return err
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.files = append(w.mu.files, f)
+	if len(c.Definitions) > 0 {
+		w.mu.definitions[circuitName(c.View)] = c.Definitions
+	}
+	return nil
+}
+
+func (w *Writer) serialize(f *circuitFile, c Circuit) error {
+	w.mu.Lock()
+	f.packs = w.mu.images[c.Program]
+	w.mu.Unlock()
+	if err := f.serialize(w.fs, c); err != nil {
+		return err
+	}
+	w.mu.Lock()
+	w.mu.room -= int64(f.state.Len())
+	isFull := w.mu.room < 0
+	w.mu.Unlock()
+	if isFull && f.packs == nil {
+		return f.finish(w.fs)
+	}
+	return nil
+}
+
+// Commit makes the checkpoint durable in the folder root, which must have no complete checkpoint at that Position.
+func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
+	m := &manifest{Version: manifestVersion, Epoch: at.Epoch, Sequence: at.Sequence, Files: map[string]uint64{}, Definitions: w.mu.definitions}
+	c := &Checkpoint{fs: w.fs, dir: w.fs.PathJoin(root, m.folder()), manifest: m, files: map[*ivm.Program]savedFile{}}
+	for _, f := range w.mu.files {
+		if err := f.finish(w.fs); err != nil {
+			return nil, err
+		}
+		name := w.fs.PathBase(f.path)
+		m.Files[name] = f.sum
+		c.files[f.program] = f.movedTo(w.fs.PathJoin(c.dir, name))
+	}
+	if err := w.fs.RemoveAll(c.dir); err != nil {
+		return nil, err
+	}
+	if err := w.fs.Rename(w.dir, c.dir); err != nil {
+		return nil, err
+	}
+	if err := m.write(w.fs, c.dir); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// Close removes what has not been committed. The next start removes what it cannot.
+func (w *Writer) Close() {
+	for _, packs := range w.mu.images {
+		packs.discard()
+	}
+	for _, f := range w.mu.files {
+		f.packs.discard()
+	}
+	_ = w.fs.RemoveAll(w.dir)
+}

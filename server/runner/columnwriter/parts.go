@@ -1,0 +1,123 @@
+package columnwriter
+
+import (
+	"context"
+	"sync"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// partBytes ends a part of a table with wide rows earlier.
+const partBytes = 8 << 20
+
+// applyParts applies the changes of a tick that is too large for memory to the column store and passes them on, one part
+// at a time. The last part of each relation is left in t, and the caller applies it like any other tick.
+func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
+	if err := c.applyTableParts(ctx, t); err != nil {
+		return err
+	}
+	return c.applyStreamParts(ctx, t)
+}
+
+// applyTableParts does the work of applyParts for tables.
+func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick) error {
+	if len(t.Large) == 0 {
+		return nil
+	}
+	defer c.o.Tables.Frugal()()
+	tables := t.Tables
+	if tables == nil {
+		var err error
+		if tables, err = c.o.Tables.Snapshot(); err != nil {
+			return err
+		}
+		defer func() { _ = tables.Close() }()
+	}
+	for _, rel := range t.Large {
+		if now, ok := t.Catalog.ByID(rel.ID); !ok || now != rel && now.Version != rel.Version {
+			continue // dropped by the same append
+		}
+		apply := func(edits []heap.Edit, last bool) error {
+			if last {
+				t.Edits[rel.ID] = edits
+				return nil
+			}
+			return c.applyPartOf(ctx, t, &tick.Tick{Edits: map[delta.RelationID][]heap.Edit{rel.ID: edits}, Deltas: map[delta.RelationID]delta.Delta{}})
+		}
+		applied, complete, err := c.applyLoaded(ctx, t, rel)
+		if complete {
+			err = apply([]heap.Edit{t.Loaded.Last}, true)
+		} else if err == nil {
+			err = eachPart(tables, rel.ID, t.To, applied, apply)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachPart calls fn with the changes that one append has made to a table, in parts that are never empty. Another goroutine
+// reads the next part meanwhile. fn may keep only the last part. The first skip changes are left out.
+func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, skip int, fn func(edits []heap.Edit, last bool) error) error {
+	var edits, spare []heap.Edit
+	parts, stop, rows, size := make(chan []heap.Edit), make(chan struct{}), 0, 0
+	add := func(ch heap.Difference) error {
+		if skip--; skip >= 0 {
+			return nil
+		}
+		if rows >= tick.PartRows || size > partBytes {
+			select {
+			case parts <- edits: // fn has then finished with spare
+			case <-stop:
+				return context.Canceled
+			}
+			clear(spare)
+			edits, spare, rows, size = spare[:0], edits, 0, 0
+		}
+		edits = append(edits, heap.Edit{Key: ch.Key, Row: ch.New, Old: ch.Old})
+		rows, size = rows+min(len(ch.New), 1)+min(len(ch.Old), 1), size+len(ch.New)+len(ch.Old)
+		return nil
+	}
+	var reading sync.WaitGroup
+	var readErr error
+	defer reading.Wait()
+	defer close(stop)
+	reading.Go(func() {
+		defer close(parts)
+		readErr = errs.Guard(func() error { return tables.ChangesAt(id, at, add) })
+	})
+	for part := range parts {
+		if err := fn(part, false); err != nil {
+			return err
+		}
+	}
+	if readErr != nil || len(edits) == 0 {
+		return readErr
+	}
+	return fn(edits, true)
+}
+
+// applyPart applies the rows of a stream that are collected in rows, and empties that.
+func (c *Writer) applyPart(ctx context.Context, t *tick.Tick, rows *tick.Changes) error {
+	return c.applyPartOf(ctx, t, &tick.Tick{Deltas: map[delta.RelationID]delta.Delta{rows.Rel.ID: rows.Delta(t.From, t.To)}})
+}
+
+// applyPartOf applies some changes of the tick t to the column store, passes them on, and releases them. loaded are for the column store alone.
+func (c *Writer) applyPartOf(ctx context.Context, t, part *tick.Tick, loaded ...columnar.RelationChange) error {
+	defer part.Release()
+	part.From, part.To, part.Catalog = t.From, t.To, t.Catalog
+	part.Moment.Now = t.Moment.Now
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	columns := append(c.collectColumnChanges(part), loaded...)
+	if err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, columns...) }); err != nil {
+		return err
+	}
+	return c.passOn(part)
+}

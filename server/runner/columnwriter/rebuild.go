@@ -1,0 +1,71 @@
+package columnwriter
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// rebuildsColumns reports whether a tick changes a table's Generation, which is the request to rebuild its copy in the
+// column store from the heap. The request is in the log, so a replay repeats a rebuild that a crash has interrupted.
+func rebuildsColumns(t *tick.Tick, rel *catalog.Relation) bool {
+	return rel.Kind == catalog.Table && slices.ContainsFunc(t.Changed, func(d tick.Definition) bool {
+		return d.Before != nil && d.After != nil && d.After.ID == rel.ID && d.After.Generation != d.Before.Generation
+	})
+}
+
+// rebuildColumns rewrites, in the column store, each table for which rebuildsColumns holds, with its rows as of the end
+// of the tick. Under tick.ColumnsFromTables it rewrites all tables, once the replay has reached the Position of their
+// heap.
+func (c *Writer) rebuildColumns(ctx context.Context, t *tick.Tick) error {
+	all := c.o.Rebuild == tick.ColumnsFromTables && !c.replay.TablesAt.Less(t.To)
+	if all && t.To != c.replay.TablesAt || !all && len(t.Changed) == 0 {
+		return nil
+	}
+	for _, rel := range t.Catalog.Relations() {
+		if all && rel.Kind == catalog.Table || rebuildsColumns(t, rel) {
+			if err := c.rebuildColumnsOf(ctx, rel, t.To); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *Writer) rebuildColumnsOf(ctx context.Context, rel *catalog.Relation, at log.Position) error {
+	newest, err := c.o.Tables.Snapshot()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = newest.Close() }()
+	tables, err := newest.AsOf(at)
+	if err != nil {
+		return err
+	}
+	apply := func(change columnar.RelationChange) error {
+		return c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(at, change) })
+	}
+	if err := apply(columnar.RelationChange{Relation: rel.ID, Drop: true}); err != nil {
+		return err
+	}
+	var edits []heap.Edit
+	bytes := 0
+	err = viewstore.ScanStored(ctx, rel, tables, func(key, encoded []byte, _ int64) (err error) {
+		edits, bytes = append(edits, heap.Edit{Key: slices.Clone(key), Row: slices.Clone(encoded)}), bytes+len(encoded)
+		if len(edits) >= c.o.PieceRows() || bytes >= c.o.PieceBytes() {
+			err = apply(c.columnEdits(rel, edits, false))
+			edits, bytes = edits[:0], 0
+		}
+		return err
+	})
+	if err != nil || len(edits) == 0 {
+		return err
+	}
+	return apply(c.columnEdits(rel, edits, false))
+}

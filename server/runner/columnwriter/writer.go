@@ -1,0 +1,127 @@
+package columnwriter
+
+import (
+	"context"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// Readers are the views that read tables and streams.
+type Readers interface {
+	// IsRead reports whether a view needs the changes that a relation has in the tick in progress.
+	IsRead(delta.RelationID) bool
+	// PassOn takes over some of those changes, which a number of appends have brought.
+	PassOn(id delta.RelationID, d delta.Delta, appends int) error
+}
+
+// Writer applies ticks in their order. It is not safe for concurrent use.
+type Writer struct {
+	o        *tick.Options
+	replay   tick.Replay
+	readers  Readers
+	decoders map[delta.RelationID]*tableDecoder
+}
+
+// New returns a writer of o.Columnar.
+func New(o *tick.Options, replay tick.Replay, readers Readers) *Writer {
+	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}}
+}
+
+// Apply applies the changes of a tick's tables and streams to the column store, and passes them on. The expirations come last, because
+// other members may have received this tick's rows in an earlier tick.
+func (c *Writer) Apply(ctx context.Context, t *tick.Tick, expirations []columnar.RelationChange) error {
+	for _, d := range t.Changed {
+		if d.Before != nil {
+			delete(c.decoders, d.Before.ID)
+		}
+	}
+	if err := t.JoinStreams(); err != nil {
+		return err
+	}
+	if err := c.applyParts(ctx, t); err != nil {
+		return err
+	}
+	if err := c.rebuildColumns(ctx, t); err != nil {
+		return err
+	}
+	columns := append(c.collectColumnChanges(t), expirations...)
+	if err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.Apply(t.To, columns...) }); err != nil {
+		return err
+	}
+	return c.passOn(t)
+}
+
+// collectColumnChanges returns what the tick changes in the column store: rows and definitions of tables and streams,
+// and erasures.
+func (c *Writer) collectColumnChanges(t *tick.Tick) []columnar.RelationChange {
+	cs := erasedEvents(t)
+	for _, d := range t.Changed {
+		if d.After == nil && d.Before != nil && (d.Before.Kind == catalog.Table || d.Before.Kind == catalog.Stream) {
+			cs = append(cs, columnar.RelationChange{Relation: d.Before.ID, Drop: true})
+		}
+		if d.After != nil && d.Before != nil && (d.After.Kind == catalog.Table || d.After.Kind == catalog.Stream) &&
+			len(d.After.Columns) > len(d.Before.Columns) && t.Deltas[d.After.ID].Rows == nil {
+			// Add the new columns with an empty change, because a statement may read them before any row has them.
+			empty := columnar.RelationChange{Relation: d.After.ID, Rows: tick.NewChanges(d.After).Rows.NewRecord()}
+			if d.After.Keyed() {
+				empty.Keys = [][]byte{}
+			}
+			cs = append(cs, empty)
+		}
+	}
+	for id, d := range t.Deltas {
+		if rel, ok := t.Catalog.ByID(id); ok && rel.Kind == catalog.Stream {
+			d.Rows.Retain()
+			cs = append(cs, columnar.RelationChange{Relation: id, Rows: d.Rows, Appends: t.Appends[id], Time: t.Moment.Now.UnixMicro()})
+		}
+	}
+	for id, edits := range t.Edits {
+		if rel, ok := t.Catalog.ByID(id); ok && rel.Kind == catalog.Table && !rebuildsColumns(t, rel) {
+			cs = append(cs, c.columnEdits(rel, edits, !t.From.Less(c.replay.ReplayEnd))) // a crash may have left parts of a replayed tick
+		}
+	}
+	return cs
+}
+
+// erasedEvents returns the changes that remove a tick's erased keys from the columns of keyed streams. The erased rows of tables are
+// ordinary deletions, and the same tick computes the views again.
+func erasedEvents(t *tick.Tick) (changes []columnar.RelationChange) {
+	for rel, keys := range catalog.KeysByRelation(t.Erasures) {
+		if rel.Events == nil {
+			continue
+		}
+		key, event := rel.Events.Key, make(row.Row, len(rel.Columns))
+		schema := &row.Schema{Columns: rel.RowSchema().Columns[key : key+1]}
+		changes = append(changes, columnar.RelationChange{Relation: rel.ID, Erase: &columnar.Selection{Column: key, Has: func(column arrow.Record, i int) bool {
+			viewstore.Peek(column, i, schema, event[key:key+1])
+			_, erased := keys[rows.Digest(rel, event)]
+			return erased
+		}}})
+	}
+	return changes
+}
+
+// passOn passes on the changes of a tick, or of a part of it, that views read.
+func (c *Writer) passOn(t *tick.Tick) error {
+	if err := c.decodeEdits(t); err != nil {
+		return err
+	}
+	for id, d := range t.Deltas {
+		if d.Len() == 0 || !c.readers.IsRead(id) {
+			continue
+		}
+		d.Rows.Retain()
+		if err := c.readers.PassOn(id, d, len(t.Appends[id])); err != nil {
+			return err
+		}
+	}
+	return nil
+}

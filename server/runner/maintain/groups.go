@@ -1,0 +1,43 @@
+package maintain
+
+import (
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/tick"
+)
+
+// MergeLimit returns the number of records up to which appends may be merged into one tick. A single append is never
+// split.
+func (r *Views) MergeLimit() int64 { return r.o.Merging.Limit() }
+
+// group describes consecutive ticks that a view may take as one.
+type group struct {
+	span           tick.Span
+	records, bytes int64
+}
+
+// extend adds the following ticks, which end at a time, if the applier could have merged their appends. It reports whether it has.
+func (g *group) extend(o *options, next group, now time.Time) bool {
+	if g.records+next.records > o.Merging.Limit() || g.bytes+next.bytes > o.QueueBytes()/2 || !g.span.Extend(next.span, now) {
+		return false
+	}
+	g.records, g.bytes = g.records+next.records, g.bytes+next.bytes
+	return true
+}
+
+// widenGroup joins the group after a tick with the following ones, as far as the limit has grown while they waited. The caller holds the mutex.
+func (s *scheduler) widenGroup(after schedule.Tick) {
+	i, _ := findFrame(s.mu.boundaries, after+1)
+	for i+1 < len(s.mu.boundaries) && s.mu.boundaries[i].isProvisional {
+		end, next := s.mu.boundaries[i], s.mu.boundaries[i+1]
+		both := end.group
+		isTarget := func(t *step) bool { return t.end == end }
+		if !both.extend(s.o, next.group, next.Moment.Now) || slices.ContainsFunc(s.mu.running, isTarget) || !s.mu.plan.DropBoundary(end.number) {
+			return
+		}
+		next.group = both
+		s.mu.boundaries = slices.Delete(s.mu.boundaries, i, i+1)
+	}
+}

@@ -1,0 +1,78 @@
+package maintain
+
+import (
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// do runs a request in the source's goroutine, between two ticks. The request receives the context of Follow; ctx only bounds the wait for it
+// to start.
+func (r *Views) do(ctx context.Context, request func(running context.Context) error) error {
+	done := make(chan error, 1)
+	select {
+	case r.requests <- func(running context.Context) { done <- request(running) }:
+		return <-done
+	case <-r.stopped:
+		return errStopped
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// levelPatience is how long doLevel first keeps the ticks waiting.
+const levelPatience = 100 * time.Millisecond
+
+// doLevel is do for a request that needs all views at the source's Position, and idle. Ticks wait meanwhile, so it first lets slow views
+// catch up, and tries again with more patience if they have fallen behind since.
+func (r *Views) doLevel(ctx context.Context, request func() error) error {
+	s := r.o.scheduler
+	for patience, ran := levelPatience, false; ; patience *= 2 {
+		complete, err := r.o.Versions.Acquire(ctx, r.Published())
+		if err != nil {
+			return err
+		}
+		release(complete)
+		err = r.do(ctx, func(context.Context) error {
+			patient, cancel := context.WithTimeout(ctx, patience)
+			defer cancel()
+			if ran = s.await(patient, s.isLevel) == nil; !ran {
+				return nil
+			}
+			return request()
+		})
+		if ran || err != nil {
+			return err
+		}
+	}
+}
+
+// doLevelUnlessStalled is doLevel with the limits of unlessStalled.
+func (r *Views) doLevelUnlessStalled(ctx context.Context, request func() error) error {
+	return r.unlessStalled(ctx, func(ctx context.Context) error { return r.doLevel(ctx, request) })
+}
+
+// unlessStalled calls wait, which needs all views at one Position, as a backup does. It fails when one view's step has run for
+// StepPatience, and when the server runs without views.
+func (r *Views) unlessStalled(ctx context.Context, wait func(context.Context) error) error {
+	if r.o.WithoutViews {
+		return errs.New(errs.Unavailable, "the server runs with --without-views, so its views are behind its tables").WithHint("Start it without that flag first.")
+	}
+	if r.Recovering() { // the stores are at different Positions
+		select {
+		case <-r.recovered:
+		case <-r.stopped:
+		case <-time.After(watchdog.StepPatience):
+			return version.ErrRecovering
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return r.o.Watch.WaitUnlessStalled(ctx, watchdog.StepPatience, everyView, wait)
+}
+
+func everyView(*catalog.Relation) bool { return true }

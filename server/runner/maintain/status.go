@@ -1,0 +1,86 @@
+package maintain
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// statusPatience is how long a reader of the status waits for the steps that are running before it settles for the previous status.
+const statusPatience = 250 * time.Millisecond
+
+// refreshStatus renews each stale status between two steps of its task, and waits at most statusPatience for all of those.
+func (s *scheduler) refreshStatus(tasks ...*task) {
+	ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
+	defer cancel()
+	for _, k := range tasks {
+		if k.TakeStale() && s.claim(ctx, k) == nil {
+			k.Describe()
+			s.unclaim(k)
+		}
+	}
+}
+
+// findLag returns the age of the oldest change that a view lacks, and the view that it waits for, or nil.
+func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relation) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !k.place.Awake() || k.Fill != nil || k.behindSince.IsZero() {
+		return 0, nil
+	}
+	if cause := s.mu.plan.FindCause(k.place).Value; cause != k {
+		waitsFor = cause.Latest().Rel
+	}
+	return max(0, s.o.Clock.Now().Sub(k.behindSince)), waitsFor
+}
+
+// Status reports what the materialized views are doing. A view that is being replaced has two entries: first the view
+// that serves queries, then its replacement.
+func (r *Views) Status() (list []version.Status) {
+	s := r.o.scheduler
+	tasks := *s.tasks.Load()
+	s.refreshStatus(tasks...)
+	for _, k := range tasks {
+		if one, ok := k.Status(); ok {
+			one.Lag, one.WaitsFor = s.findLag(k)
+			list = append(list, one)
+		}
+	}
+	return withoutParts(list)
+}
+
+// Explain describes how a view is maintained. ok is false when the view is unknown.
+func (r *Views) Explain(id delta.RelationID) (text string, ok bool) {
+	s := r.o.scheduler
+	k := cmp.Or(s.find(id), s.findBackfill(id))
+	if k == nil {
+		return "", false
+	}
+	s.refreshStatus(k)
+	return k.Explain()
+}
+
+// withoutParts adds the status of each part to that of its view.
+func withoutParts(list []version.Status) []version.Status {
+	for _, part := range list {
+		if part.Relation.PartOf == 0 {
+			continue
+		}
+		i := slices.IndexFunc(list, func(s version.Status) bool { return s.Relation.ID == part.Relation.PartOf })
+		if i < 0 {
+			continue
+		}
+		v := &list[i]
+		v.Entries, v.Memory, v.Disk = v.Entries+part.Entries, v.Memory+part.Memory, v.Disk+part.Disk
+		v.CPU, v.Load, v.OwnLag = v.CPU+part.CPU, v.Load+part.Load, v.OwnLag+part.OwnLag
+		if v.Unbounded = slices.Concat(v.Unbounded, part.Unbounded); part.Closing {
+			v.Watermark, v.Late, v.Closing = part.Watermark, part.Late, true
+		}
+	}
+	return slices.DeleteFunc(list, func(s version.Status) bool { return s.Relation.PartOf != 0 })
+}

@@ -1,0 +1,20 @@
+package tick
+
+import "github.com/miracledb/miracledb/internal/limit"
+
+const (
+	// PartRows is the number of changes of a large tick that are applied at once.
+	PartRows = 32 << 10
+	// MaxPieceBytes bounds Options.PieceBytes, and MaxQueued bounds Options.QueueBytes.
+	MaxPieceBytes = 16 << 20
+	MaxQueued     = 64 * limit.MiB
+)
+
+// PieceRows is the number of rows that are held in memory at once while a whole relation is read.
+func (o *Options) PieceRows() int { return int(min(PartRows, o.LargeTick)) }
+
+// PieceBytes is the size at which a piece ends even if it has fewer than PieceRows rows.
+func (o *Options) PieceBytes() int { return int(min(MaxPieceBytes, o.Memory.Limit()/32)) }
+
+// QueueBytes is the memory for the ticks that wait for the source, and again for the changes that wait for the views.
+func (o *Options) QueueBytes() int64 { return int64(min(o.Memory.Limit()/16, MaxQueued)) }

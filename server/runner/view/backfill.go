@@ -1,0 +1,286 @@
+package view
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// catchUpSteps is the number of steps after which a backfill counts as caught up, even if more ticks have come.
+const catchUpSteps = 8
+
+// Backfill computes a view before the view's definition is in the log. Its first step reads a version, and its later steps
+// take the ticks after that version. The view's own task adopts the result in the tick that contains the definition. Nothing depends on the
+// backfill until then, so a crash loses only work.
+type Backfill struct {
+	task *Task
+	view *view
+	Rel  *catalog.Relation
+	// replaces is set when a running view has the same id. The difference from that view's rows is then collected in
+	// view.pending.
+	replaces bool
+	// donor is the view whose state the backfill may reuse, or nil.
+	donor *Task
+	// from is the version of the first step, until that step has ended, and since its Position.
+	from  *views.Held[*version.Version]
+	since log.Position
+	// outdated is set when rows have left its inputs without a change since it began.
+	outdated bool
+	// staged has the rows, unless the backfill replaces a view.
+	staged viewstore.Rows
+	steps  int
+	// ended is set once the view has been adopted or discarded.
+	ended bool
+
+	ctx    context.Context
+	Cancel context.CancelFunc
+	err    error
+	// Ready gets err when the backfill has caught up or has failed.
+	Ready chan error
+}
+
+// NewBackfill compiles the definition rel in a transaction's catalog. It returns nil if the view needs no backfill.
+func (o *Env) NewBackfill(rel *catalog.Relation, snap *catalog.Snapshot) (*Backfill, error) {
+	if o.WithoutViews { // In this mode no view is even compiled.
+		return nil, nil
+	}
+	v := new(view).open(o, rel, snap)
+	if v.broken != nil || v.isRecomputed() { // A recomputed view runs its query in the step anyway.
+		return nil, v.broken
+	}
+	if committed, ok := o.Catalog.Current().ByID(rel.ID); ok && v.computes(committed) { // A REVOKE must not wait for a slow view.
+		return nil, nil
+	}
+	v.role = backfilling
+	return &Backfill{view: v, Rel: rel, Ready: make(chan error, 1)}, nil
+}
+
+// Begin gives the backfill a new task, whose first step reads the version from. It takes over that hold. donor may be nil.
+func (b *Backfill) Begin(ctx context.Context, k, donor *Task, from *views.Held[*version.Version], replaces bool) {
+	b.ctx, b.Cancel = context.WithCancel(ctx)
+	b.task, b.donor, b.replaces = k, donor, replaces
+	b.from, b.since = from, from.Value.At
+	if !replaces {
+		b.staged = k.o.Store.Rows(b.Rel)
+	}
+	k.Fill, k.v, b.view.task = b, b.view, k
+	k.Describe()
+}
+
+// Definitions returns the relations that the view's query reads in its transaction.
+func (b *Backfill) Definitions() []*catalog.Relation { return b.view.definitions }
+
+// Discard frees the view and removes its staged rows, unless it was adopted. b may be nil.
+func (b *Backfill) Discard() error {
+	if b == nil || b.ended {
+		return nil
+	}
+	b.end()
+	b.view.release()
+	if b.replaces {
+		return nil
+	}
+	return b.staged.Unstage()
+}
+
+func (b *Backfill) end() {
+	b.Cancel()
+	if b.from != nil {
+		_ = b.from.Release() // It only closes snapshots.
+	}
+	b.ended, b.from, b.task.v = true, nil, nil
+}
+
+// adopt returns the view of the backfill of the step's definition, or nil when there is none with the same rows that computing the definition
+// now would produce.
+func (k *Task) adopt(ctx context.Context, t *Step, b *viewstore.Batch) (*view, error) {
+	fill, rel := t.Definition.Fill, t.Definition.After
+	if fill == nil || fill.err != nil || fill.steps == 0 || fill.outdated || b == nil ||
+		!fill.view.computes(rel) || fill.Rel.AppendOnly != rel.AppendOnly || fill.Rel.KeepsRows != rel.KeepsRows {
+		return nil, fill.Discard()
+	}
+	fill.end()
+	fill.view.rel, fill.view.role = rel, serving
+	if fill.replaces {
+		return fill.view, nil
+	}
+	k.rows = fill.staged
+	return fill.view, k.rows.Adopt(ctx, b)
+}
+
+// take takes a step. An error ends the backfill alone.
+func (b *Backfill) take(t *Step) {
+	if b.err != nil || b.ended {
+		return
+	}
+	b.err = errs.Guard(func() error {
+		if err := context.Cause(b.ctx); err != nil {
+			return err
+		}
+		if b.steps == 0 {
+			return b.fill(t)
+		}
+		return b.step(t)
+	})
+	b.task.place.LetGo()
+	b.steps++
+	if b.err != nil {
+		b.view.program.Discard(b.err)
+		b.view.account.Close()
+	}
+	if b.err != nil || b.task.place.IsNewest(t.Ticks.To) || b.steps > catchUpSteps {
+		select {
+		case b.Ready <- b.err:
+		default:
+		}
+	}
+}
+
+// fill is the first step.
+func (b *Backfill) fill(t *Step) error {
+	from, v := b.from, b.view
+	b.from = nil
+	defer func() { _ = from.Release() }()
+	if err := t.prepare(b.ctx, v, from.Value); err != nil {
+		return err
+	}
+	if err := b.inheritState(); err != nil {
+		return err
+	}
+	b.task.place.LetGo()
+	v.settle()
+	v.strict = !b.Rel.SkipsFaults() // a failing row makes the statement that creates the view fail
+	defer func() { v.strict = false }()
+	if !b.replaces {
+		return v.compute(b.ctx, viewstore.ReadingOf(from.Value), b.keep)
+	}
+	if err := v.compare(b.ctx, viewstore.ReadingOf(from.Value)); err != nil {
+		return err
+	}
+	return v.pending.Compact(b.ctx)
+}
+
+// inheritState copies the state that the view shares with the donor, which waits for this step.
+func (b *Backfill) inheritState() error {
+	if b.donor == nil {
+		return nil
+	}
+	old, o := b.donor.v, b.task.o
+	if !old.isRunning() || o.hasFaults(old.rel.ID) || o.Replicated && old.hasPast(b.donor.catalog) || !b.view.account.SetState(old.account.State()) {
+		return nil
+	}
+	return b.view.program.Inherit(old.program)
+}
+
+// step applies later ticks.
+func (b *Backfill) step(t *Step) error {
+	v := b.view
+	for _, in := range t.Inputs {
+		if f := in.filledAt(t); f != nil && f.restarted && slices.Contains(v.inputs, in.Relation) {
+			b.outdated = true
+		}
+	}
+	if b.outdated = b.outdated || t.expiresInputs(v); b.outdated {
+		return nil
+	}
+	if len(t.findChanged(v)) > 0 {
+		if err := t.feed(b.ctx, v, func(bool) error { return b.keepResult() }); err != nil {
+			return err
+		}
+	}
+	if !b.replaces {
+		return nil
+	}
+	chunks := b.task.o.Changes.Range(b.Rel.ID, t.Ticks.From, t.Ticks.To)
+	for i := range chunks {
+		j, err := b.task.o.Changes.Join(chunks[i : i+1])
+		if err != nil {
+			return err
+		}
+		if err := v.pending.Add(j.Deltas[b.Rel.ID], -1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepResult follows a step of the circuit.
+func (b *Backfill) keepResult() error {
+	v := b.view
+	if v.failed != nil {
+		return v.failed
+	}
+	d := v.out
+	v.out = delta.Delta{}
+	defer d.Release()
+	if err := b.keepChange(d); err != nil {
+		return err
+	}
+	if !v.settle() && v.program.Evictable() > 0 {
+		if err := v.program.Evict(); err != nil {
+			return err
+		}
+	}
+	if !v.settle() && !v.program.MayExceed() {
+		return v.o.Memory.Exhausted("the view's state", v.account.State())
+	}
+	return nil
+}
+
+// keepChange is keep for the result of a step, together with what has overflowed during that step.
+func (b *Backfill) keepChange(d delta.Delta) error {
+	v := b.view
+	if b.replaces || v.pending == nil {
+		return b.keep(d)
+	}
+	overflowed := v.pending
+	v.pending = nil
+	defer overflowed.Close()
+	if err := overflowed.Add(d, 1); err != nil {
+		return err
+	}
+	return overflowed.EmitPieces(func(piece delta.Delta, _ bool) error {
+		defer piece.Release()
+		return b.keep(piece)
+	})
+}
+
+// keep stores a change of the view's result: in view.pending for a replacement, and otherwise as staged rows in the
+// heap or the column store.
+func (b *Backfill) keep(d delta.Delta) error {
+	if b.replaces {
+		return b.view.pending.Add(d, 1)
+	}
+	return b.staged.Stage(b.ctx, b.since, d)
+}
+
+// MustComputeInStep reports whether a view must be computed in the step of its definition instead of by a backfill. same is the task of the
+// view with its id, and old that of the view which it replaces; either may be nil. The reasons are:
+//   - The rows of a temporal join depend on the Position at which it begins.
+//   - The members of a cluster must agree on which buckets of a finer tier had expired.
+//   - A view that preserves history needs the stored rows of old.
+//   - Stored rows that are kept, or that are in an order or have fewer columns, cannot be compared in the background.
+//   - A state machine behind the watermark would keep all stored rows, since the rows that come meanwhile may not be late.
+//   - The coarser tiers that read old may have to be computed again in the same tick: see followFill.
+func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bool {
+	v, o := b.view, b.view.o
+	if v.rel.KeepsRows || same != nil && (v.rel.AppendOnly || v.rel.Final || len(same.Latest().Rel.Columns) != len(v.rel.Columns)) {
+		return true
+	}
+	if v.rel.Temporal || v.program.FillsByTime() || o.Replicated && v.readsExpiringTier(snap) {
+		return true
+	}
+	if old == nil {
+		return false
+	}
+	was := old.Latest()
+	keepsOld := func(k *Task) bool { return k.Latest().Program != nil && k.Latest().Program.Keeps(was.Rel.ID) }
+	return o.preservesHistory(was.Rel, was.compiled, snap) || (was.Rel.Expires() || was.Rel.Growing()) && slices.ContainsFunc(o.Neighbours.List(), keepsOld)
+}

@@ -1,0 +1,82 @@
+package view
+
+import (
+	"io"
+	"testing"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+type panicking struct{ processors.Circuit }
+
+func (panicking) Checkpoint(io.Writer) error { panic("in Checkpoint") }
+func (panicking) Restore(io.Reader) error    { panic("in Restore") }
+
+func TestPanicInCheckpointStopsOneView(t *testing.T) {
+	var stopped []error
+	o := &Env{Options: tick.Options{FS: vfs.NewMem(), Broken: func(_ *catalog.Relation, err error) { stopped = append(stopped, err) }}}
+	o.Compile = func(rel *catalog.Relation, _ *catalog.Snapshot, _ ivm.Query) (*ivm.Program, error) {
+		p, err := ivm.Compile(t.Context(), &plan.Values{}, ivm.Options{})
+		switch rel.ID {
+		case 2:
+			p.Circuit = panicking{p.Circuit}
+		case 3:
+			panic("in Compile")
+		}
+		return p, err
+	}
+	var err error
+	if o.Views, err = heap.Open(heap.Options{FS: o.FS, Dir: "views"}); err != nil {
+		t.Fatal(err)
+	}
+	defer o.Views.Close()
+	o.Store = &viewstore.Store{}
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	snap, at := catalog.New().Current(), log.Position{Sequence: 1}
+	open := func() (tasks []*Task) {
+		for id := range delta.RelationID(3) {
+			k := o.NewTask(nil)
+			must(k.Open(&catalog.Relation{ID: id + 1}, snap))
+			tasks = append(tasks, k)
+		}
+		return tasks
+	}
+	w, err := checkpoint.NewWriter(o.FS, "unfinished", nil, 0)
+	must(err)
+	defer w.Close()
+	tasks := open()
+	for _, k := range tasks[:2] {
+		k.v.start()
+		_, err := k.Save(w, at, snap)
+		must(err)
+	}
+	must(w.Add(checkpoint.Circuit{View: 2, Program: tasks[0].v.program}))
+	saved, err := w.Commit("", at)
+	must(err)
+	tasks = open()
+	for _, k := range tasks {
+		must(k.Restore(saved))
+	}
+	if !tasks[0].v.isRunning() {
+		t.Fatal("the sound view is not restored")
+	}
+	if len(stopped) != 4 || errs.StackOf(tasks[1].v.broken) == "" || errs.StackOf(tasks[2].v.broken) == "" {
+		t.Errorf("views stopped with %v", stopped)
+	}
+}

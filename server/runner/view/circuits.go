@@ -1,0 +1,212 @@
+package view
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+)
+
+// stepCircuit steps a running circuit with the changes of a step. b is nil when the heap already contains the step.
+func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) error {
+	v := k.v
+	if !v.isDue(t.To) {
+		return nil
+	}
+	if v.isRecomputed() {
+		return k.runQuery(ctx, t, b)
+	}
+	return t.feed(ctx, v, func(last bool) error {
+		if err := k.takeResult(ctx, t, b); err != nil || last {
+			return err
+		}
+		k.fitState(true)
+		return k.flushOutput(t)
+	})
+}
+
+// runQuery is stepCircuit for a view without an incremental form. Its query needs all relations as of the end of the step, so without a
+// version the view loses its state, and is computed at the next stop.
+func (k *Task) runQuery(ctx context.Context, t *Step, b *viewstore.Batch) error {
+	v := k.v
+	if b == nil || !t.isReadable() {
+		if b == nil || t.hasRows(v) || v.program.Restless {
+			k.open(v.rel)
+		}
+		return nil
+	}
+	// The circuit asks only whether an input has changed.
+	deltas := changes.Deltas{}
+	for _, in := range t.findChanged(v) {
+		for i := 0; i < len(in.chunks) && deltas[in.rel.ID].Len() == 0; i++ {
+			if err := t.addInput(deltas, v, in.chunks[i:i+1]); err != nil {
+				return err
+			}
+		}
+	}
+	err := k.read(t, b, func(r *viewstore.Reading) {
+		v.reading, v.stepping = r, stepping{}
+		v.step(ctx, deltas, t.To, t.moment(t.To))
+		v.reading = nil
+	})
+	if err != nil {
+		return err
+	}
+	return k.takeResult(ctx, t, b)
+}
+
+// takeResult handles the result of the circuit's step: it emits the output, or deals with the failure.
+func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) error {
+	v := k.v
+	d := v.out
+	v.out = delta.Delta{}
+	if v.failed != nil {
+		if k.recoverFromMerge(t) {
+			d.Release()
+			return nil
+		}
+		return k.fail(ctx, v.failed)
+	}
+	if !v.isRecomputed() {
+		k.o.Merging.note(k.o.Memory, v.peak, t.Records)
+	}
+	v.settle()
+	t.addOutput(v.program.Watermarks())
+	if v.pending != nil {
+		defer d.Release()
+		return k.fail(ctx, errs.Guard(func() error { return v.pending.Add(d, 1) }))
+	}
+	t.addOutput(v.program.Expired())
+	return k.emit(ctx, d, t, b)
+}
+
+// addOutput takes over a delta for the view's readers.
+func (t *Step) addOutput(d delta.Delta) {
+	if d.Len() == 0 || !t.IsRead {
+		return
+	}
+	if t.output == nil {
+		t.output = changes.Deltas{}
+	}
+	t.output[d.Relation] = d
+}
+
+// flushOutput makes the output so far a chunk of the view's change.
+func (k *Task) flushOutput(t *Step) error {
+	output := t.output
+	if t.output = nil; output == nil {
+		return nil
+	}
+	return k.o.Changes.Add(k.v.rel.ID, changes.Chunk{Tick: t.Ticks.To}, output)
+}
+
+// emit writes a change of the view to the heap, and adds it to the step's output.
+func (k *Task) emit(ctx context.Context, d delta.Delta, t *Step, b *viewstore.Batch) error {
+	v := k.v
+	if d.Len() == 0 {
+		d.Release()
+		return nil
+	}
+	if v.rel.AppendOnly {
+		plain, err := viewstore.WithoutWeights(d)
+		d.Release()
+		if err != nil {
+			return k.fail(ctx, err)
+		}
+		d = plain
+	}
+	if t.output[v.rel.ID].Len() > 0 {
+		if err := k.flushOutput(t); err != nil {
+			return err
+		}
+	}
+	d.Relation, d.From, d.To = v.rel.ID, t.From, t.To
+	t.addOutput(d)
+	k.changed = t.To
+	v.flow.changes += int64(d.Len())
+	if b == nil {
+		return nil
+	}
+	if err := k.rows.Write(ctx, b, d); !k.stopIfPanicked(err) {
+		return err
+	}
+	return nil
+}
+
+// compute fills a circuit that has no state, if the relations can be read at the end of the step. It then emits the change that is pending.
+func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err error) {
+	v := k.v
+	if t.Version != nil {
+		v.awaitParts(t.Version.Value)
+	}
+	switch {
+	case v.phase != empty:
+	case b != nil && (t.isReadable() || k.isDefinedIn(t)):
+		err = k.fillCircuit(ctx, t, b)
+	case k.isDefinedIn(t):
+		err = k.refill(ctx, t)
+	}
+	pending := v.pending
+	if v.pending = nil; pending == nil || err != nil {
+		pending.Close()
+		return err
+	}
+	defer pending.Close()
+	return pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
+}
+
+// fillCircuit computes the view from its inputs as of the end of the step.
+func (k *Task) fillCircuit(ctx context.Context, t *Step, b *viewstore.Batch) error {
+	v := k.v
+	k.Describe()
+	// Make room first, because a fill can evict only its own state.
+	k.fitState(true)
+	for v.origin == stateLost && k.o.Memory != nil && k.o.Neighbours.NeedsRoom() && k.o.Neighbours.EvictIdle() {
+	}
+	if err := t.prepare(ctx, v, t.Version.Value); err != nil {
+		return k.fail(ctx, err)
+	}
+	if v.rel.AppendOnly {
+		return k.fillStream(ctx, t, b)
+	}
+	err := k.read(t, b, func(r *viewstore.Reading) {
+		v.failed = errs.Guard(func() error { return k.recompute(ctx, t, r) })
+	})
+	if err != nil {
+		return err
+	}
+	k.noteComputed(t)
+	if v.failed != nil {
+		return k.failFill(ctx, v.failed)
+	}
+	t.noteFilled(v, false)
+	return nil
+}
+
+// emitPiece emits a piece of the change that computing a view has found. The rest of the output, such as watermarks, goes with the last.
+func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *Step, b *viewstore.Batch) error {
+	if last {
+		return k.emit(ctx, piece, t, b)
+	}
+	rest := t.output
+	if rest[k.v.rel.ID].Len() > 0 { // those rows came first
+		rest = nil
+	} else {
+		t.output = nil
+	}
+	if err := k.emit(ctx, piece, t, b); err != nil {
+		return err
+	}
+	err := k.flushOutput(t)
+	t.output = rest
+	return err
+}
+
+// noteComputed records that the view was computed from its inputs. The rows that it read count towards the next checkpoint, because a
+// restart before that checkpoint would read them again.
+func (k *Task) noteComputed(t *Step) {
+	k.changed, k.v.computed = t.To, t.To
+	k.o.UnsavedRecords.Add(k.v.flow.read.Load())
+}

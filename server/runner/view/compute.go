@@ -1,0 +1,128 @@
+package view
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// read calls fn with the relations as of the end of a step, which must have a version. own supplies the rows of the task's view.
+func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error {
+	columns, err := k.o.Columnar.DerivedSnapshot()
+	if err != nil {
+		return err
+	}
+	at, self := t.Version.Value, k.v.rel.ID
+	r := viewstore.ReadingOf(at)
+	r.Undone, r.Ahead = t.To.Less(k.o.TablesAt), t.Frame.Past
+	r.RowsOf = func(id delta.RelationID) heap.Reader {
+		if id == self {
+			return own
+		}
+		return at.View(id).Rows()
+	}
+	r.ColumnsOf = func(id delta.RelationID) (*columnar.Relation, bool) {
+		if id == self {
+			return columns.Relation(id)
+		}
+		return at.Columns(id)
+	}
+	fn(r)
+	return columns.Close()
+}
+
+// compute fills the view's new circuit from its inputs, and passes the view's rows to yield in pieces. A piece is valid
+// only during the call. This is the only place where a view is computed from its inputs: backfills, recovery and
+// verification all use it.
+func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
+	for _, id := range v.program.Unread() {
+		v.flow.total.Add(v.o.count(from, id))
+	}
+	v.faults.close()
+	v.reading = from
+	v.faults.all = true
+	defer func() { v.reading = nil }()
+	read := func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
+		return from.ScanInput(ctx, id, columns, v.o.PieceRows(), v.o.PieceBytes(), func(b processors.Batch) error {
+			defer v.flow.read.Add(int64(b.Len()))
+			return yield(b)
+		})
+	}
+	v.program.At(ivm.Moment{Now: from.Now, Ahead: v.role == backfilling}, v.rel.Timing)
+	err := v.runGuarded(ctx, func(ctx context.Context) error {
+		return v.program.Fill(ctx, from.At, read, func(b processors.Batch) error {
+			return viewstore.SplitIntoPieces(ctx, &v.o.Options, delta.Delta{Relation: v.rel.ID, To: from.At, Rows: b.Rows, Weights: b.Weights}, yield)
+		})
+	})
+	v.settle()
+	if err == nil {
+		v.start()
+	}
+	v.edition++
+	return err
+}
+
+// compare computes the view, and sets v.pending to the result minus the stored rows.
+func (v *view) compare(ctx context.Context, from *viewstore.Reading) error {
+	v.pending = v.newDifference()
+	if err := v.compute(ctx, from, v.pending.AddResult); err != nil {
+		return err
+	}
+	return v.pending.Subtract(ctx, from)
+}
+
+// count estimates the number of rows of a relation.
+func (o *Env) count(in *viewstore.Reading, id delta.RelationID) int64 {
+	if r, ok := in.ColumnsOf(id); ok {
+		return r.Rows
+	}
+	return o.Tables.Stats(id).Rows + o.Views.Stats(id).Rows
+}
+
+// query runs the whole query of a view that has no incremental form.
+func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield func(row.Row) error) (err error) {
+	if v.reading == nil {
+		return errs.New(errs.Internal, "a view's query was run outside a tick, at %v", at)
+	}
+	now := v.reading.Now
+	prepared, err := exec.Prepare(viewstore.RemoveDroppedIndexes(node, v.reading))
+	if err != nil {
+		return err
+	}
+	rows, err := prepared.Run(ctx, v.reading, expr.At(now, v.program.Zone()), ivm.RunOptions(ctx))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for {
+		batch, err := rows.Next()
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		for _, r := range batch {
+			if err := yield(r); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (v *view) newDifference() *viewstore.Difference {
+	return viewstore.NewDifference(&v.o.Options, v.rel)
+}

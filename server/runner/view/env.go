@@ -1,0 +1,73 @@
+package view
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
+)
+
+// Env is what the tasks of all views share.
+type Env struct {
+	tick.Options
+	tick.Replay
+	Neighbours Neighbours
+	Changes    *changes.Buffer
+	Store      *viewstore.Store
+	Watch      *watchdog.Watchdog
+	Merging    merging
+	// UnsavedRecords counts the records that a restart would read again.
+	UnsavedRecords atomic.Int64
+
+	storeCache storeCache
+	routes     routes
+	// repaired says that a start without views happened after the newest checkpoint.
+	repaired bool
+}
+
+// Open completes an Env that has its Options, Replay and Neighbours.
+func (o *Env) Open() (err error) {
+	o.Watch = watchdog.New(o.Log)
+	o.Merging.start(o.Memory)
+	o.Changes = changes.New(changes.Options{Memory: cmp.Or(int64(o.ChangeMemory), o.QueueBytes()), Spill: o.Spill, Retry: o.RetryScarce})
+	if o.Store, err = viewstore.Open(&o.Options); err != nil {
+		return err
+	}
+	return o.noteRepair()
+}
+
+// SharedMemory returns how much of the views' pool belongs to no single view.
+func (o *Env) SharedMemory() limit.Bytes { return o.storeCache.size() }
+
+// Place is what the scheduler does for one task, during its steps.
+type Place interface {
+	// NoteCompiled says which kind of circuit a Definition has got.
+	NoteCompiled(isRecomputed bool)
+	// LetGo lets the inputs that wait for the task go on.
+	LetGo()
+	// IsNewest reports whether no tick has come after a tick.
+	IsNewest(schedule.Tick) bool
+	// FitState evicts state of any view, this one included, until all fits into memory. If that is impossible, it stops a view.
+	FitState(isHeavy bool)
+}
+
+// Neighbours are all tasks, as one of them sees them.
+type Neighbours interface {
+	// Find returns the task of a view in the newest catalog, or nil. List returns all tasks, each after those that it reads.
+	Find(delta.RelationID) *Task
+	List() []*Task
+	// NeedsRoom reports whether the next steps may need more memory than is free.
+	NeedsRoom() bool
+	// EvictIdle moves the largest state that is not in use to disk, and reports whether there was any.
+	EvictIdle() bool
+	// AwaitOtherStep waits a while for the end of a step, which may free memory. isLast says that all other steps are waiting for memory
+	// too. inStep says that the caller is among the running steps.
+	AwaitOtherStep(ctx context.Context, inStep bool) (ended, isLast bool)
+}

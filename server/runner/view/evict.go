@@ -1,0 +1,153 @@
+package view
+
+import (
+	"cmp"
+	"sync"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/lsm"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// The sizes that govern eviction. A share of N stands for 1/N of the views' memory pool.
+const (
+	// leastShare is the smallest state that is worth evicting. It exceeds storeShare, the memory that the view's store
+	// on disk needs, so that an eviction frees memory.
+	leastShare = 16
+	storeShare = 32
+	// largeShare is the size from which the state of one key is read in parts.
+	largeShare = 256
+	// cacheShare is the size of the cache that the stores share.
+	cacheShare = 6
+	// maxStoreMemory bounds the memtables of one view's store.
+	maxStoreMemory = 128 * limit.MiB
+	maxStoreCache  = 4 * limit.GiB
+)
+
+func (o *Env) storeMemory() limit.Bytes { return min(o.Memory.Limit()/storeShare, maxStoreMemory) }
+
+// storeCache is the cache of the views' stores. It takes memory only while some view has a store.
+type storeCache struct {
+	mu      sync.Mutex
+	cache   *lsm.Cache
+	users   int
+	account limit.Account
+}
+
+// openStore opens a store of evicted state, which begins with the files of a checkpoint.
+func (o *Env) openStore(files []string) (*lsm.Map, error) {
+	c := &o.storeCache
+	c.mu.Lock()
+	if c.users == 0 {
+		size := min(o.Memory.Limit()/cacheShare, maxStoreCache)
+		c.cache, c.account.Pool = lsm.NewCache(size), o.Memory
+		c.account.SetState(size)
+	}
+	c.users++
+	cache := c.cache
+	c.mu.Unlock()
+	store, err := cache.OpenMap(o.FS, o.ScratchDir(), o.storeMemory(), files...)
+	if err != nil {
+		c.leave()
+	}
+	return store, err
+}
+
+func (c *storeCache) leave() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.users--
+	if c.users == 0 {
+		c.cache.Close()
+		c.account.Close()
+	}
+}
+
+// size is the memory that the cache takes of the pool.
+func (c *storeCache) size() limit.Bytes {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.account.State()
+}
+
+// useDisk allows the view's circuit to evict state to disk. files are the files of evicted state in the checkpoint that
+// is being loaded, if any.
+func (v *view) useDisk(files ...string) error {
+	o, pool := v.o, v.o.Memory.Limit()
+	d := circuit.Disk{Least: pool / leastShare, Large: pool / largeShare, Evicting: func() func() { return v.watched.Pause() }}
+	d.NewTally = func() circuit.Tally { return o.Tally() }
+	if o.EvictAlways {
+		d.Least, d.Large, d.Always = 0, cmp.Or(o.Sizes.Piece, d.Large), true
+	}
+	d.Open = func() (state.Backing, error) {
+		err := v.awaitSpace(func() (err error) {
+			if v.store == nil {
+				v.store, err = o.openStore(files)
+			}
+			return err
+		})
+		return patientStore{v.store, v}, err
+	}
+	v.program.SetSizes(o.circuitSizes())
+	return v.program.UseDisk(d, len(files) > 0)
+}
+
+// awaitSpace repeats a write while the disk is full. A backfill fails its statement instead, and a view that is being dropped gives up.
+func (v *view) awaitSpace(write func() error) error {
+	defer v.watched.Pause()()
+	again := func(err error) bool { return vfs.Scarce(err) && v.role == serving && !v.o.Watch.IsSuperseded(v.rel) }
+	return v.o.Patient(v.o.Stopping, again, write)
+}
+
+// patientStore is the state.Backing of a view. A write that meets a full disk stays in the Map's batch, so only the commit is repeated.
+type patientStore struct {
+	*lsm.Map
+	v *view
+}
+
+func (s patientStore) Put(key, value []byte) error      { return s.finish(s.Map.Put(key, value)) }
+func (s patientStore) Delete(key []byte) error          { return s.finish(s.Map.Delete(key)) }
+func (s patientStore) Add(key []byte, a, b int64) error { return s.finish(s.Map.Add(key, a, b)) }
+func (s patientStore) Commit() error                    { return s.finish(s.Map.Commit()) }
+
+func (s patientStore) finish(err error) error {
+	if err == nil || !vfs.Scarce(err) {
+		return err
+	}
+	return s.v.awaitSpace(s.Map.Commit)
+}
+
+// closeStore deletes the state that the view has evicted.
+func (v *view) closeStore() {
+	if v.store != nil {
+		_ = v.store.Close() // the next start removes any files that remain
+		v.store = nil
+		v.o.storeCache.leave()
+	}
+}
+
+// memory returns the memory of the view's state, including that of its store on disk.
+func (v *view) memory() limit.Bytes {
+	if v.store == nil {
+		return v.program.Memory()
+	}
+	return v.program.Memory() + v.o.storeMemory()
+}
+
+func (v *view) evictable() limit.Bytes {
+	if !v.isRunning() || v.role != serving {
+		return 0
+	}
+	return v.program.Evictable()
+}
+
+func (v *view) evict() error {
+	v.edition++
+	err := v.program.Evict()
+	if err == nil {
+		v.account.SetState(v.memory())
+	}
+	return err
+}

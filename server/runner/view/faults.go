@@ -1,0 +1,193 @@
+package view
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// newFaults holds the changes to a view's faults that are not in the heap yet. settleFaults writes them at the end of
+// the step.
+type newFaults struct {
+	// changes has one entry for each changed fault: its key, the length of its details, and the details. It is nil
+	// until the first change.
+	changes *spill.Tally
+	// all is set when the circuit was computed from its inputs. changes then lists all faults of the circuit, and
+	// replaces the stored faults.
+	all bool
+}
+
+// close frees the changes. Any files that it fails to remove are removed at the next start.
+func (n *newFaults) close() {
+	if n.changes != nil {
+		n.changes.Close()
+	}
+	*n = newFaults{}
+}
+
+// noteFault is the processors.FaultSink of the view's circuit.
+func (v *view) noteFault(f processors.Fault) error {
+	class, stored := version.RowFault, version.Fault{Row: f.Row, Relation: f.Relation}
+	if f.Whole {
+		class = version.WholeFault
+	}
+	if f.Err != nil {
+		stored.State, stored.Message = string(f.Err.State), f.Err.Error()
+	}
+	if v.faults.changes == nil {
+		v.faults.changes = v.o.Tally()
+	}
+	details := stored.AppendDetails(nil)
+	entry := binary.BigEndian.AppendUint32(version.FaultKey(class, uint32(f.Operator), f.Identity), uint32(len(details)))
+	return v.faults.changes.Add(append(entry, details...), f.Weight)
+}
+
+// writeFaults applies v.faults to the heap. unknown reports that the circuit has retracted a fault that the heap never
+// had.
+func (v *view) writeFaults(b *viewstore.Batch) (unknown bool, err error) {
+	if v.faults.all {
+		err = viewstore.RemoveFaults(b, v.rel.ID, func(key []byte) bool { return key[0] != byte(version.IndexFault) })
+	}
+	negative := 0
+	// Write retractions before insertions: when a fault's message has changed, the details that are written last are
+	// kept.
+	for sign := int64(-1); sign <= 1 && err == nil && v.faults.changes != nil; sign += 2 {
+		err = v.faults.changes.Each(func(entry []byte, weight int64) error {
+			if weight*sign < 0 {
+				return nil
+			}
+			key, details := entry[:version.FaultKeySize], entry[version.FaultKeySize+4:]
+			before, now, err := b.AddWeight(version.FaultsOf(v.rel.ID), key, details, weight)
+			if err == nil && now < 0 && v.readsExpiring() { // the fault has expired
+				_, now, err = b.AddWeight(version.FaultsOf(v.rel.ID), key, details, -now)
+			}
+			if before >= 0 && now < 0 {
+				negative++
+			} else if before < 0 && now >= 0 {
+				negative--
+			}
+			return err
+		})
+	}
+	return negative > 0, err
+}
+
+// readsExpiring reports whether a stream behind the view has, or had, a retention.
+func (v *view) readsExpiring() bool {
+	expires := func(in *catalog.Relation) bool { return in.Kind == catalog.Stream && in.Expires() }
+	return slices.ContainsFunc(v.task.catalog.WithSources(v.rel), expires)
+}
+
+// expireFaults carries out tick.Orders.Faults. A fault ages from the first order that finds it, because the steps in which the members of a
+// cluster meet it end at different times.
+func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
+	id := k.v.rel.ID
+	until, ordered := t.Frame.Orders.Faults[id]
+	if !ordered || !k.v.rel.SkipsFaults() {
+		return nil
+	}
+	b.ChangesFaults = true
+	isSetAside := func(key []byte) bool { return key[0] == byte(version.RowFault) }
+	return viewstore.VisitFaults(b, id, isSetAside, func(key []byte, f version.Fault) error {
+		if f.Seen > until {
+			return nil
+		}
+		_, _, err := b.AddWeight(version.FaultsOf(id), key, nil, -f.Count)
+		if err != nil || f.Seen != 0 {
+			return err
+		}
+		f.Seen = t.Frame.Moment.Now.UnixMicro()
+		_, _, err = b.AddWeight(version.FaultsOf(id), key, f.AppendDetails(nil), f.Count)
+		return err
+	})
+}
+
+// hasFaults reports whether the heap has faults of a view.
+func (o *Env) hasFaults(id delta.RelationID) bool {
+	return o.Views.Stats(version.FaultsOf(id)).Rows != 0
+}
+
+// settleFaults writes the changes to the view's faults, and reports whether the view must be computed again. b is nil when the heap already
+// contains the step.
+func (k *Task) settleFaults(t *Step, b *viewstore.Batch) (again bool, err error) {
+	v := k.v
+	defer v.faults.close()
+	if b == nil || v.faults == (newFaults{}) {
+		return false, nil
+	}
+	b.ChangesFaults = true
+	wasComputed := v.faults.all
+	unknown, err := v.writeFaults(b)
+	// An earlier release computed a result from a row that now fails. That result is still stored.
+	if err != nil || !unknown || wasComputed || k.preservesHistory(v) {
+		return false, err
+	}
+	t.lostState = true
+	k.open(v.rel)
+	return t.isReadable(), nil
+}
+
+// mayChangeFailure reports whether a view that the view reads may have got or lost its faults in a step.
+func (k *Task) mayChangeFailure(t *Step) bool {
+	return slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Outcome != nil }) && k.o.Views.ChangedSince(version.Failures, t.From)
+}
+
+// noteFailing updates the view's row in version.Failures, which says whether the view can be read.
+func (k *Task) noteFailing(t *Step, b *viewstore.Batch) error {
+	v := k.v
+	own := t.Definition != nil || b.ChangesFaults
+	if !own && !k.mayChangeFailure(t) {
+		return nil
+	}
+	before, err := version.FailingOf(b, v.rel.ID)
+	if err != nil {
+		return err
+	}
+	now := version.Failing{Own: before.Own}
+	if own {
+		first, err := version.Faults(b, v.rel.ID, 1)
+		if err != nil {
+			return err
+		}
+		now.Own = len(first) > 0 && (first[0].Class != version.RowFault || !v.rel.SkipsFaults())
+	}
+	if now.Origin, err = k.findFailingInput(t); err != nil {
+		return err
+	}
+	if now.Origin == 0 && now.Own {
+		now.Origin = v.rel.ID
+	}
+	switch {
+	case now == before:
+	case now.Origin == 0:
+		_, _, err = b.Delete(version.Failures, version.FailingKey(v.rel.ID))
+	default:
+		_, _, err = b.Set(version.Failures, version.FailingKey(v.rel.ID), now.Encode())
+	}
+	return err
+}
+
+// findFailingInput returns the Failing.Origin of the first input that has one at the end of a step. The inputs may be further by now.
+func (k *Task) findFailingInput(t *Step) (delta.RelationID, error) {
+	now, err := k.o.Views.Snapshot()
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = now.Close() }()
+	then, err := now.AsOf(t.To)
+	if err != nil {
+		return 0, err
+	}
+	for _, id := range k.v.inputs {
+		if input, err := version.FailingOf(then, id); input.Origin != 0 || err != nil {
+			return input.Origin, err
+		}
+	}
+	return 0, nil
+}

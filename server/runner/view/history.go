@@ -1,0 +1,186 @@
+package view
+
+import (
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// origin is the reason why a view has no state.
+type origin uint8
+
+const (
+	// stateLost: the view has stopped, or the server has started without a checkpoint of it. It may have missed ticks.
+	stateLost origin = iota
+	// created: the view is new and has no rows yet.
+	created
+	// replaced: the view's query, or the query of a finer tier that it reads, changed while the view was running.
+	replaced
+	// replacedStopped: the view's query changed while the view was stopped.
+	replacedStopped
+	// rebased: the finer tier that the view reads was just computed again.
+	rebased
+)
+
+// originOf returns the reason why the definition rel needs a new circuit. old is the view that it replaces, or nil.
+func (k *Task) originOf(rel *catalog.Relation, old *view, t *Step) origin {
+	switch {
+	case t.Version == nil && t.To.Less(k.o.Views.PositionOf(rel.ID)): // the heap has rows from after the definition
+		return stateLost
+	case old == nil:
+		return created
+	case old.isRunning():
+		return replaced
+	case old.computes(rel):
+		return stateLost
+	}
+	return replacedStopped
+}
+
+// recompute fills the circuit of a view that has no state, and sets v.pending to the change that the stored rows need.
+// It keeps stored rows whose input has expired, and the rows of closed windows.
+func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) error {
+	v := k.v
+	if k.mayDiverge(t, from) {
+		return errDiverges
+	}
+	hasRows, err := from.HasRows(v.rel)
+	if err != nil {
+		return err
+	}
+	// Closed windows cannot be computed again, because the inputs do not record which rows arrived too late for them.
+	keepsClosed := v.origin == stateLost || v.keepsClosed
+	closed := v.rel.Final && !v.rel.Staged() && v.program.Continuable() && (v.rel.KeepsRows || keepsClosed && hasRows)
+	if !closed && (v.origin == created || !k.preservesHistory(v) || !v.program.Lacks(from.Expiry)) {
+		return v.compare(ctx, from)
+	}
+	if !v.program.Continuable() {
+		if hasRows {
+			return ErrStateLost
+		}
+		return v.compare(ctx, from)
+	}
+	if err := v.beginContinuing(t, from); err != nil {
+		return err
+	}
+	v.pending = v.newDifference()
+	err = viewstore.ScanStored(ctx, v.rel, from.Heap(v.rel), func(key, encoded []byte, weight int64) error {
+		r, err := rows.Decode(v.rel, encoded)
+		if err != nil || v.program.Keep(r, weight) {
+			return err
+		}
+		return v.pending.AddStored(key, encoded, -weight)
+	})
+	if err != nil {
+		return err
+	}
+	return v.computeRest(ctx, from, v.pending.AddResult)
+}
+
+// beginContinuing prepares the view's empty circuit to go on from stored rows. The caller passes them to Program.Keep, and calls computeRest.
+func (v *view) beginContinuing(t *Step, from *viewstore.Reading) error {
+	var gap time.Time
+	if v.missed = v.missed || v.mayMissInput(t); v.missed {
+		gap = from.Now
+	}
+	v.continued = true
+	return v.program.Continue(from.Expiry, gap)
+}
+
+// computeRest is compute for a view that goes on from stored rows.
+func (v *view) computeRest(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
+	v.program.Kept(from.Expiry, v.hadFaults)
+	// A fault would make the stored rows unreadable, although they can be read now. So a failing row is an error here,
+	// and the view stays stopped until its owner intervenes.
+	v.strict = v.origin == stateLost && !v.rel.SkipsFaults()
+	defer func() { v.strict = false }()
+	return v.compute(ctx, from, yield)
+}
+
+// mayMissInput reports whether the stored rows of a view that is computed in a step may lack some input that has
+// already arrived. That is so after the view was stopped. It is also so after a replacement: the old query does not
+// receive the rows of the transaction that replaces it, and a replay may compute the new query in a later step.
+func (v *view) mayMissInput(t *Step) bool {
+	if v.origin == stateLost || v.origin == replacedStopped {
+		return true
+	}
+	return v.defined != log.Position{} && (v.defined != t.To || t.hasRows(v))
+}
+
+// preservesHistory reports whether a view keeps results of input rows that have since expired or changed, so that it
+// cannot be computed again from its inputs alone.
+func (k *Task) preservesHistory(v *view) bool {
+	return k.o.preservesHistory(v.rel, v.program, k.catalog)
+}
+
+func (o *Env) preservesHistory(rel *catalog.Relation, own *ivm.Program, snap *catalog.Snapshot) bool {
+	return nil != ivm.Preserves(rel, snap, func(other *catalog.Relation) *ivm.Program {
+		if other.ID == rel.ID {
+			return own
+		}
+		if k := o.Neighbours.Find(other.ID); k != nil {
+			return k.Latest().compiled
+		}
+		return nil
+	})
+}
+
+// inherit copies the stored rows of the view old to its successor, as they were before the step. New columns
+// are NULL.
+func (k *Task) inherit(ctx context.Context, t *Step, old *catalog.Relation, b *viewstore.Batch) (err error) {
+	v := k.v
+	snap, err := k.o.Views.Snapshot()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = snap.Close() }()
+	places, pending := mapColumns(old, v.rel), tick.NewChanges(v.rel)
+	flush := func() error {
+		d := pending.Delta(log.Position{}, log.Position{})
+		defer d.Release()
+		return k.rows.Write(ctx, b, d)
+	}
+	r, size := make(row.Row, len(v.rel.Columns)), int64(0)
+	return viewstore.ReadViews(&k.o.Options, snap, func(from *viewstore.Reading) error {
+		err := from.EachStored(ctx, old, func(was row.Row, weight int64) error {
+			for to, from := range places {
+				r[to] = was[from]
+			}
+			if pending.Add(r, weight); pending.Rows.Len() < k.o.PieceRows() && size < tick.MaxPieceBytes {
+				size += r.Bytes()
+				return nil
+			}
+			size = 0
+			return flush()
+		})
+		if err != nil {
+			return err
+		}
+		return flush()
+	})
+}
+
+// mapColumns maps column indexes of the successor next to column indexes of old. It covers the visible columns, and the
+// hidden columns that hold their partial aggregation states.
+func mapColumns(old, next *catalog.Relation) map[int]int {
+	places := map[int]int{}
+	for i, c := range old.Shown() {
+		places[i] = i
+		if was, is := c.Partial, next.Columns[i].Partial; was != nil && is != nil && was.Method == is.Method {
+			for k := range min(len(was.Columns), len(is.Columns)) {
+				if _, taken := places[is.Columns[k]]; !taken {
+					places[is.Columns[k]] = was.Columns[k]
+				}
+			}
+		}
+	}
+	return places
+}

@@ -1,0 +1,202 @@
+package view
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A circuit usually takes all changes of a step at once. A change that is too large for that is given in parts, and the step ends with the
+// last.
+
+// changedInput is an input of a view with its chunks in one step.
+type changedInput struct {
+	rel    *catalog.Relation
+	chunks []*changes.Chunk
+	// isLarge says that the chunks must be taken one by one.
+	isLarge bool
+}
+
+// findChanged returns the inputs that change in a step.
+func (t *Step) findChanged(v *view) (list []changedInput) {
+	for _, in := range t.Inputs {
+		if !slices.Contains(v.inputs, in.Relation) {
+			continue
+		}
+		chunks := t.task.o.Changes.Range(in.Relation, t.Ticks.From, t.Ticks.To)
+		rel, ok := t.Frame.Catalog.ByID(in.Relation)
+		if len(chunks) == 0 || !ok {
+			continue
+		}
+		size, parts := int64(0), false
+		for _, c := range chunks {
+			size, parts = size+c.Bytes, parts || c.Part
+		}
+		// The source bounds the ticks that may be merged, but not what a view makes of them.
+		grown := rel.Kind == catalog.MaterializedView && len(chunks) > 1 && size > v.o.QueueBytes() && !v.program.DependsOnOrder()
+		list = append(list, changedInput{rel, chunks, parts || grown})
+	}
+	return list
+}
+
+// HasRows reports whether an input of a view has rows in the step.
+func (t *Step) hasRows(v *view) bool {
+	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return t.task.o.Changes.CountRows(id, t.Ticks.From, t.Ticks.To) > 0 })
+}
+
+// hasNoInput reports whether a step brings the view nothing that its circuit must see.
+func (k *Task) hasNoInput(t *Step, v *view) (bool, error) {
+	for _, in := range t.findChanged(v) {
+		selection := v.selectionOf(in.rel.ID)
+		if in.isLarge || selection == nil {
+			return false, nil
+		}
+		j, err := k.o.Changes.Join(in.chunks)
+		if err != nil {
+			return false, err
+		}
+		if rows, routed := k.o.routes.selectRows(j, v.program, selection); !routed || len(rows) > 0 || len(j.Deltas) > 1 {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// moment returns the moment of a circuit's step to a Position, which is the end of the step or, for a part of it, its start.
+func (t *Step) moment(to delta.Position) ivm.Moment {
+	m := t.Frame.Moment
+	if to != t.To {
+		m = ivm.Moment{Now: m.Now, Partial: true, Replicated: m.Replicated}
+	} else if slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Relation == Arrivals }) {
+		m.Appends = changes.JoinArrivals(t.task.o.Changes.Range(Arrivals, t.Ticks.From, t.Ticks.To))
+	}
+	if !t.hasReprieve {
+		t.reprieve, t.hasReprieve = t.task.o.Log.History().Reprieve(), true
+	}
+	m.Reprieve, m.Catalog = t.reprieve, t.Frame.Catalog
+	if slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Held }) {
+		m.Running = t.heldProgram
+	}
+	return m
+}
+
+// heldProgram is an ivm.Running for the views that wait for the step.
+func (t *Step) heldProgram(id delta.RelationID) *ivm.Program {
+	for _, in := range t.Inputs {
+		if in.Relation == id && in.Held && in.Outcome.Running {
+			return in.Outcome.Program
+		}
+	}
+	return nil
+}
+
+// errNotRunning ends the parts of a step in which the view has stopped or lost its state.
+var errNotRunning = errors.New("the view is no longer running")
+
+// feed steps a view's circuit with the changes of its inputs. After each part, and after the last, it calls took, which finds the result in
+// v.stepping.
+func (t *Step) feed(ctx context.Context, v *view, took func(last bool) error) error {
+	inputs := t.findChanged(v)
+	appends := 0
+	for _, in := range inputs {
+		for _, c := range in.chunks {
+			appends += c.Appends
+		}
+	}
+	run := func(deltas changes.Deltas, to delta.Position, m ivm.Moment) error {
+		v.stepping = stepping{appends: appends}
+		v.step(ctx, deltas, to, m)
+		if err := took(to == t.To); err != nil || v.isRunning() {
+			return err
+		}
+		return errNotRunning
+	}
+	part := func(deltas changes.Deltas) error { return run(deltas, t.From, t.moment(t.From)) }
+	// The last step may then have the whole result, which must be able to overflow.
+	if slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge }) && !v.hasOrderedReader {
+		v.program.BeginParts(func(id delta.RelationID) circuit.Change { return describeChange(inputs, id) })
+	}
+	inputs, err := t.feedParts(v, inputs, part)
+	last := changes.Deltas{}
+	for i := 0; i < len(inputs) && err == nil; i++ {
+		err = t.addInput(last, v, inputs[i].chunks)
+	}
+	if err == nil {
+		v.program.EndParts()
+		err = run(last, t.To, t.moment(t.To))
+	}
+	if err == errNotRunning {
+		return nil
+	}
+	return err
+}
+
+// addInput adds consecutive chunks of one relation to deltas, without the rows that its route keeps from the view.
+func (t *Step) addInput(deltas changes.Deltas, v *view, chunks []*changes.Chunk) error {
+	j, err := t.task.o.Changes.Join(chunks)
+	if err != nil {
+		return err
+	}
+	maps.Copy(deltas, j.Deltas)
+	for id, d := range j.Deltas {
+		if selection := v.selectionOf(id); selection != nil {
+			if rows, routed := v.o.routes.selectRows(j, v.program, selection); routed {
+				deltas[id] = pickRows(d, rows)
+			}
+		}
+	}
+	return nil
+}
+
+// feedParts passes on the chunks of the large inputs in their order, and returns what is left for the end of the step. That is the last
+// chunk of each, unless a temporal join must see its whole table before the first event.
+func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Deltas) error) (rest []changedInput, _ error) {
+	eventsInParts := slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge && in.rel.OnlyAdds() })
+	for _, events := range []bool{false, true} {
+		for _, in := range inputs {
+			if in.rel.OnlyAdds() != events {
+				continue
+			}
+			first := 0
+			if eventsInParts && !events && v.rel.Temporal {
+				first = len(in.chunks)
+			} else if in.isLarge {
+				first = len(in.chunks) - 1
+			}
+			for i := range first {
+				deltas := changes.Deltas{}
+				if err := t.addInput(deltas, v, in.chunks[i:i+1]); err != nil {
+					return nil, err
+				}
+				if err := part(deltas); err != nil {
+					return nil, err
+				}
+			}
+			if in.chunks = in.chunks[first:]; len(in.chunks) > 0 {
+				rest = append(rest, in)
+			}
+		}
+	}
+	return rest, nil
+}
+
+// describeChange returns what an input may do in a step with parts. A view's chunks may have rows that existed only within its own step.
+func describeChange(inputs []changedInput, id delta.RelationID) circuit.Change {
+	i := slices.IndexFunc(inputs, func(in changedInput) bool { return in.rel.ID == id })
+	switch {
+	case i < 0:
+		return circuit.Unchanged
+	case !slices.ContainsFunc(inputs[i].chunks, func(c *changes.Chunk) bool { return c.Retracts }):
+		return circuit.Inserts
+	case inputs[i].rel.Kind == catalog.MaterializedView && inputs[i].isLarge:
+		return circuit.Transient
+	}
+	return circuit.Retracts
+}

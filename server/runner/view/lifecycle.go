@@ -1,0 +1,87 @@
+package view
+
+import (
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// lifePhase is where a view is in its life:
+//
+//	empty ──start──▶ running ──stop──▶ stopped
+//
+// An empty view can stop too, and reset makes a view empty again from any phase.
+type lifePhase uint8
+
+const (
+	// empty says that the circuit has no state. The next step that can read the inputs computes it.
+	empty lifePhase = iota
+	// awaitingParts is empty for a second stage that must wait for the partial results of the shards.
+	awaitingParts
+	// running says that the circuit has its state, and takes each step.
+	running
+	// stopped says that the view is no longer maintained. Its stored rows stay as they were.
+	stopped
+)
+
+// role is what a view's circuit is for.
+type role uint8
+
+const (
+	// serving is the role of the view that statements read.
+	serving role = iota
+	// backfilling is that of a view whose definition is not in the log yet.
+	backfilling
+	// verifying is that of a view which is computed only to be compared.
+	verifying
+)
+
+// start follows the filling or the restoring of an empty circuit.
+func (v *view) start() { v.phase = running }
+
+// stop ends the maintenance of the view.
+func (v *view) stop(cause error) { v.phase, v.broken = stopped, cause }
+
+// awaitParts moves an empty view into or out of the phase awaitingParts. Such a view keeps its stored rows, because its result over no
+// rows was never that of its query.
+func (v *view) awaitParts(at *version.Version) {
+	if !v.isEmpty() || !v.rel.Staged() {
+		return
+	}
+	v.phase = empty
+	if p, err := version.ProgressOf(at.Catalog, at.Tables, v.rel); err == nil && !p.Filled { // Computing the view reports damage.
+		v.phase = awaitingParts
+	}
+}
+
+func (v *view) isEmpty() bool { return v.phase == empty || v.phase == awaitingParts }
+
+func (v *view) isRunning() bool { return v.phase == running }
+
+// open compiles a definition into v. The circuit is empty. A query that does not compile leaves the view broken.
+func (v *view) open(o *Env, rel *catalog.Relation, snap *catalog.Snapshot) *view {
+	v.reset(o, rel)
+	v.definitions, v.compiled = AppendDefinitionsRead(nil, rel, snap), rel
+	err := errs.Guard(func() (err error) {
+		if v.program, err = o.Compile(rel, snap, v.query); err != nil {
+			return err
+		}
+		v.inputs = v.program.Circuit.Inputs()
+		if err = v.useDisk(); err == nil && o.Replicated { // the view may be older than the cluster
+			return v.program.Replicable()
+		}
+		return err
+	})
+	if err != nil {
+		v.stop(err)
+	}
+	return v
+}
+
+// reset frees the view's state and makes v a view of the definition rel that has no circuit yet.
+func (v *view) reset(o *Env, rel *catalog.Relation) {
+	v.release()
+	*v = view{task: v.task, o: o, rel: rel, schema: rel.RowSchema(), flow: &flow{}, history: v.history, hasOrderedReader: v.hasOrderedReader,
+		account: limit.Account{Pool: o.Memory, Spared: v.history}}
+}

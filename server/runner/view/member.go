@@ -1,0 +1,104 @@
+package view
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// In a replicated database, a view can stop or lose its state on one member alone. That member computes the view again
+// only if the result is certain to equal the rows of the other members.
+
+// errDiverges stops a view whose rows, if computed again, might differ from those of the other members.
+var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, and computing it again could give other rows than the other members have: "+
+	"remove this member and join it again, or replace the view while it is stopped on the leader")
+
+// hasPast reports whether a view's rows may depend on when it was computed, and not only on the current rows of its
+// inputs.
+func (v *view) hasPast(snap *catalog.Snapshot) bool {
+	if v.rel.Staged() { // its parts have the past
+		return false
+	}
+	return v.rel.Final || v.rel.Temporal || v.rel.KeepsRows || v.rel.AppendOnly && v.rel.Expires() || v.program != nil && !v.isRecomputed() && slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
+		in, ok := snap.ByID(id)
+		return ok && in.Expires() && (in.OnlyAdds() || v.program.Keeps(id))
+	})
+}
+
+// isSpared reports whether a view should be the last to be stopped for lack of memory, because it might never get its
+// rows back.
+func (k *Task) isSpared(v *view) bool {
+	return k.preservesHistory(v) || v.rel.KeepsRows || k.o.Replicated && v.hasPast(k.catalog)
+}
+
+// mayDiverge reports whether computing a view at the end of a tick may produce other rows than the other members have.
+// A stream with a retention causes no divergence as long as none of its rows has expired.
+func (k *Task) mayDiverge(t *Step, from *viewstore.Reading) bool {
+	v := k.v
+	if !k.o.Replicated || !v.hasPast(k.catalog) {
+		return false
+	}
+	if v.agreed == t.To { // A column store that is ahead may have expired rows that the other members have read.
+		return from.Ahead && v.program.Lacks(from.Expiry) && slices.ContainsFunc(v.inputs, from.HasExpiredSince)
+	}
+	return v.rel.Final || v.rel.KeepsRows || v.rel.AppendOnly && v.rel.Expires() || v.program.Lacks(from.Expiry) || v.readsExpiringTier(k.catalog)
+}
+
+func (v *view) readsExpiringTier(snap *catalog.Snapshot) bool {
+	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
+		in, ok := snap.ByID(id)
+		return ok && !in.OnlyAdds() && in.Expires() && v.program.Keeps(id)
+	})
+}
+
+// A view that has stopped for a cause that may pass is tried again after a pause that
+// doubles from firstRetry to lastRetry. The pause is also at least retryShare times as long as the step of the failed
+// attempt, because an attempt takes memory from the other views.
+const (
+	firstRetry, lastRetry = 2 * time.Second, 10 * time.Minute
+	retryShare            = 10
+)
+
+// retry holds the time of a view's latest scheduled attempt, and the pauses between its attempts.
+type retry struct {
+	at      time.Time
+	backoff clock.Backoff
+}
+
+// retryLater schedules another attempt for a view that has stopped for lack of memory or time on this member, or whose recursion has met a
+// cycle in the data, which may be deleted again. After any other cause, a retry would not help.
+func (k *Task) retryLater(cause error) {
+	v := k.v
+	isLocal := k.o.Replicated && (exec.OutOfMemory(cause) || errors.Is(cause, watchdog.ErrBlocking))
+	if !isLocal && !errors.Is(cause, circuit.ErrEndless) || v.rel.Final || v.rel.Temporal {
+		return
+	}
+	now := k.o.Clock.Now()
+	if now.Sub(k.retry.at) > lastRetry {
+		k.retry.backoff = clock.Backoff{First: firstRetry, Longest: lastRetry}
+	}
+	v.retries, k.retry.at = true, now.Add(max(k.retry.backoff.Next(), retryShare*v.flow.last))
+}
+
+func (k *Task) isRetryDue(now time.Time) bool { return k.v.retries && !now.Before(k.retry.at) }
+
+// mustRetry reports whether the view must be computed again in a step. It must if its retry is due, and on a member for a recomputed view
+// over a stream from which the step expires rows. Such a query would otherwise see the expiration whenever this member next runs it, which
+// may differ between members.
+func (k *Task) mustRetry(t *Step) bool {
+	return k.isRetryDue(k.o.Clock.Now()) || k.o.Replicated && k.v.isDue(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
+}
+
+// expiresInputs reports whether a step may expire rows of a view's inputs.
+func (t *Step) expiresInputs(v *view) bool {
+	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { _, ok := t.Frame.Orders.Expire[id]; return ok })
+}

@@ -1,0 +1,108 @@
+package view
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+)
+
+// settle ends a step: it frees the working memory in the view's account, and records the size of the view's state. It
+// reports whether the state of all views fits into the pool.
+func (v *view) settle() (fits bool) {
+	v.worked = max(v.account.Work(), v.worked/2)
+	v.account.SetWork(0)
+	return v.account.SetState(v.memory())
+}
+
+// release frees everything that the view holds apart from its circuit, and returns its memory to the pool.
+func (v *view) release() {
+	v.closeStore()
+	v.releaseMemory()
+}
+
+func (v *view) releaseMemory() {
+	v.pending.Close()
+	v.pending = nil
+	v.faults.close()
+	v.account.Close()
+}
+
+// memoryUse is what other goroutines know of a task's memory, as of its last step.
+type memoryUse struct {
+	State, Evictable, Worked, Loaded atomic.Int64
+	Evicted, Spared, Partitioned     atomic.Bool
+	// needsSmallTicks belongs to the task's owner.
+	needsSmallTicks bool
+}
+
+// noteMemory updates k.memory.
+func (k *Task) noteMemory() {
+	m, v := &k.Memory, cmp.Or(k.v, &view{phase: stopped})
+	m.State.Store(int64(v.account.State()))
+	m.Evictable.Store(int64(v.evictable()))
+	m.Worked.Store(int64(v.worked))
+	m.Loaded.Store(int64(v.loaded))
+	m.Evicted.Store(v.store != nil)
+	m.Spared.Store(v.account.Spared)
+	m.Partitioned.Store(v.isRunning() && len(v.program.Partitioned()) > 0)
+	if small := v.needsSmallTicks(); small != m.needsSmallTicks {
+		m.needsSmallTicks = small
+		k.o.Merging.countSmall(small)
+	}
+}
+
+// relieve tries to free memory for a step of the view that has run out of it. It reports whether the step should ask the pool again.
+func (v *view) relieve(ctx context.Context) (again bool) {
+	defer v.watched.Pause()()
+	s := v.o.Neighbours
+	if s.EvictIdle() {
+		return true
+	}
+	if v.unrelieved {
+		return false
+	}
+	ended, isLast := s.AwaitOtherStep(ctx, v.task != nil)
+	switch {
+	case ended:
+		return true
+	case v.role != serving:
+		v.unrelieved = !isLast
+		return false
+	}
+	return v.overdraw() || !isLast && ctx.Err() == nil
+}
+
+// overdraw spares a step that would fit if it ran alone, unless the pool is far exceeded.
+func (v *view) overdraw() bool {
+	a := &v.account
+	if a.Spared || a.Work() >= a.Pool.Size-a.Pool.MaxState() || a.Pool.Used() > a.Pool.Size+a.Pool.Size/4 {
+		return false
+	}
+	a.Spared = true // until runGuarded returns
+	return true
+}
+
+// fitState is Place.FitState after the task's state has changed.
+func (k *Task) fitState(isHeavy bool) {
+	k.noteMemory()
+	k.place.FitState(isHeavy)
+}
+
+// Evict moves the view's state to disk. If that fails, the view stops.
+func (k *Task) Evict() {
+	defer k.noteMemory()
+	if k.v == nil || k.v.evictable() == 0 {
+		return
+	}
+	if err := k.v.evict(); err != nil {
+		k.stopView(err)
+	}
+}
+
+// StopForMemory stops the view because the state of all views is too large.
+func (k *Task) StopForMemory() {
+	defer k.noteMemory()
+	if k.v != nil {
+		k.stopView(k.o.Memory.Exhausted("the view's state", k.v.account.State()))
+	}
+}

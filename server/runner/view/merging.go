@@ -1,0 +1,94 @@
+package view
+
+import (
+	"math"
+	"sync/atomic"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/sql/exec"
+)
+
+// During a replay, and when a view is behind, several appends are merged into one step. That saves time, but must
+// not stop a view for lack of memory if each append alone would fit.
+const (
+	// One view's merged step should use at most 1/mergedShare of the views' memory.
+	mergedShare = 8
+	// leastMerged is the number of records that may always be merged, because some steps need as much memory for one
+	// record as for many.
+	leastMerged = 256
+	// unknownRecord is the memory that is allowed for each record until a step has been measured.
+	unknownRecord = 256 * limit.KiB
+)
+
+// merging limits the number of records that are merged, based on the memory that recent steps used. The limit starts low and grows as the
+// views take ticks. Its methods may be called from any goroutine.
+type merging struct {
+	records atomic.Int64
+	initial int64
+	// small counts the views that keep the limit from growing beyond initial.
+	small atomic.Int32
+}
+
+func (m *merging) start(pool *limit.Pool) {
+	if m.initial = math.MaxInt32; pool != nil {
+		m.initial = int64(pool.Size / unknownRecord)
+		m.records.Store(m.initial)
+	}
+}
+
+func (m *merging) Limit() int64 {
+	records := m.records.Load()
+	if m.small.Load() > 0 {
+		records = min(records, m.initial)
+	}
+	return max(records, leastMerged)
+}
+
+func (m *merging) Grow() { m.records.Store(min(m.Limit()+m.Limit()/8, math.MaxInt32)) }
+
+// countSmall says that one more view needs small steps, or one less.
+func (m *merging) countSmall(more bool) {
+	if more {
+		m.small.Add(1)
+	} else {
+		m.small.Add(-1)
+	}
+}
+
+// note lowers the limit if necessary, given the peak working memory of a step and the number of records in its ticks.
+func (m *merging) note(pool *limit.Pool, work limit.Bytes, records int64) {
+	if pool != nil && work > 0 && records > 0 {
+		m.records.Store(min(m.Limit(), int64(pool.Size/mergedShare)/max(int64(work)/records, 1)))
+	}
+}
+
+// noteBatch lowers the limit if necessary, given the heap.Batch.Fullness of a step. A batch that overflows is written twice.
+func (m *merging) noteBatch(fullness float64, records int64) {
+	const bestFullness = 0.8
+	if fullness > bestFullness/2 {
+		m.records.Store(min(m.Limit(), int64(float64(records)*bestFullness/fullness)))
+	}
+}
+
+// recoverFromMerge handles a merged step that ran out of memory: it empties the view's circuit, so that the view is computed from its
+// inputs. It reports false for any other failure, if the view or a reader would lose history by that, and in a replicated database, which
+// uses retryLater instead.
+func (k *Task) recoverFromMerge(t *Step) bool {
+	v := k.v
+	if !t.isMerged() || !exec.OutOfMemory(v.failed) || v.isRecomputed() || k.o.Replicated {
+		return false
+	}
+	k.o.Merging.records.Store(0)
+	if v.isIrreplaceable() || v.hasOrderedReader && !t.isReadable() {
+		return false
+	}
+	v.program.Discard(v.failed)
+	t.lostState = true
+	k.open(v.rel)
+	return true
+}
+
+// isIrreplaceable reports whether computing the view again from its inputs may give other rows.
+func (v *view) isIrreplaceable() bool {
+	return v.history || v.rel.Final || v.rel.Temporal || v.rel.KeepsRows || v.rel.Expires()
+}

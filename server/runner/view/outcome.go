@@ -1,0 +1,176 @@
+package view
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Outcome is what the readers of a view know of it, from the end of a step on.
+type Outcome struct {
+	Tick schedule.Tick
+	Rel  *catalog.Relation
+	// Program is nil if the view has stopped, and compiled only if its query does not compile. Only a task that holds this one may look at
+	// their state.
+	Program, compiled *ivm.Program
+	// Running says that the circuit has its state.
+	Running bool
+	// gap is 0 if the stored rows are up to date.
+	gap heap.Cause
+	// unrecorded says that the changes which a replay reads from the heap do not suffice for the readers.
+	unrecorded bool
+	// Broken and readable are those of version.State.
+	Broken   error
+	readable bool
+	// filled is set if the step has computed the view in a way that concerns its readers.
+	filled *filled
+}
+
+// Latest returns the outcome of the task's last step. Any goroutine may call it.
+func (k *Task) Latest() *Outcome { return k.newest.Load() }
+
+// SetLatest makes the outcome of a step known.
+func (k *Task) SetLatest(o *Outcome) { k.newest.Store(o) }
+
+// ConcernsReaders reports whether the view's readers may have to be computed again at the end of the step.
+func (o *Outcome) ConcernsReaders() bool { return o.filled != nil }
+
+// conclude describes the view after a step, and adds it to the step's version.
+func (k *Task) conclude(t *Step) error {
+	o, err := k.describeOutcome(t)
+	if err != nil {
+		return err
+	}
+	if last := *k.Latest(); last.Tick != 0 {
+		last.Tick = o.Tick
+		if last.Broken != nil && o.Broken != nil && last.Broken.Error() == o.Broken.Error() {
+			o.Broken = last.Broken
+		}
+		if last == *o {
+			o = k.Latest()
+		}
+	}
+	if o != k.Latest() {
+		t.Outcome = o
+	}
+	k.unreported = false
+	t.Timed, t.State = k.IsTimed() || !k.o.ReplayEnd.Less(t.To), k.describeState(o, t.Frame.Moment.Now)
+	if v := k.v; v.isRunning() && !v.rel.Staged() && !v.showsSeenTimes() && k.o.ReplayEnd.Less(t.To) {
+		t.Quiet = v.program.Quiet(t.Frame.Moment.Now)
+	}
+	if t.Version == nil {
+		return nil
+	}
+	return k.arrive(t)
+}
+
+// IsTimed reports whether the view needs the ticks that change none of its inputs.
+func (k *Task) IsTimed() bool {
+	switch v := k.v; {
+	case v == nil || k.Fill != nil:
+		return false
+	case v.broken != nil:
+		return k.unreported || v.retries
+	}
+	return k.v.isEmpty() || k.v.rel.Staged() || k.v.program.Timed()
+}
+
+func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
+	v := k.v
+	o := &Outcome{Tick: t.Ticks.To, Rel: v.rel, compiled: v.program, Running: v.isRunning(), gap: k.findGap(t), Broken: v.broken, filled: t.filled}
+	if v.broken == nil {
+		o.Program = v.program
+	}
+	o.unrecorded = !o.Running && (v.rel.Expires() && !v.rel.AppendOnly || t.readsUnrecorded(v))
+	uncomputed, err := k.isUncomputed(t.To)
+	if uncomputed {
+		o.Broken = errNotComputed
+	}
+	hidden := false
+	for _, id := range v.inputs {
+		if in := t.outcomeOf(id); in != nil && in.Broken != nil {
+			if hidden = hidden || !in.readable; o.Broken == nil {
+				o.Broken = errReadsStopped(in.Broken)
+			}
+		}
+	}
+	if o.Broken != nil && o.Broken != errNotComputed && v.broken != ErrWithoutViews {
+		// The rows of a view that preserves history may exist nowhere else.
+		o.readable = k.preservesHistory(v) || v.rel.KeepsRows || v.broken == nil && !hidden
+	}
+	return o, err
+}
+
+// showsSeenTimes reports whether other shards read how far the view's time has come.
+func (v *view) showsSeenTimes() bool { return v.rel.SharedTime || v.rel.Final && v.rel.Spread != nil }
+
+// describeState returns the view's State, which is the same object for as long as it does not change.
+func (k *Task) describeState(o *Outcome, now time.Time) *version.State {
+	v, state := k.v, version.State{Changed: k.changed, Broken: o.Broken, Readable: o.readable}
+	timed := false
+	if v.isRunning() {
+		state.Watermarks, state.Exported = v.program.InputWatermarks(), v.program.Exported()
+		timed = v.showsSeenTimes()
+		if timed {
+			state.Closing = v.program.SeenTimes(now)
+		}
+	}
+	last := v.state
+	if last == nil || timed || last.Changed != state.Changed || last.Broken != state.Broken || last.Readable != state.Readable ||
+		!slices.Equal(last.Watermarks, state.Watermarks) || !maps.Equal(last.Exported, state.Exported) {
+		v.state = new(state)
+	}
+	return v.state
+}
+
+// arrive adds the view to the version at the end of a step.
+func (k *Task) arrive(t *Step) error {
+	to, rel := t.Version.Value, k.v.rel
+	if _, missing := to.Missing[rel.ID]; !missing {
+		return nil
+	}
+	var own version.Stores
+	if t.Wrote || t.HasWritten || !k.o.ReplayEnd.Less(t.To) {
+		rows, columns, err := k.rows.Snapshot(t.To, to)
+		if err != nil {
+			return err
+		}
+		own = version.StoresOf(rows, columns)
+	}
+	to.Add(rel.ID, t.State, own)
+	if !k.o.WithoutViews && !t.To.Less(k.o.Views.PositionOf(rel.ID)) {
+		k.rows.Resume()
+		k.o.Store.AddMirror(rel.ID, to)
+	}
+	return nil
+}
+
+func errReadsStopped(cause error) error {
+	return errs.New(errs.Unavailable, "it reads a view that has stopped: %w", cause)
+}
+
+// errNotComputed is the error for reading a view on a replica that has started without the view's state.
+var errNotComputed = errs.New(errs.Unavailable, "this node has just started, and computes the view with the next append")
+
+// isUncomputed reports whether the view has no state, and stored rows that may be out of date. That happens only on a node that may be a
+// replica, in the version that it publishes at its start, before any new append arrives.
+func (k *Task) isUncomputed(at delta.Position) (bool, error) {
+	if !k.v.isEmpty() || !k.o.MayFollow() || at != k.o.ReplayEnd {
+		return false, nil
+	}
+	m, found, err := k.o.Views.Marked(at)
+	if !k.o.Replicated || !found || err != nil {
+		return true, err
+	}
+	unknown, err := k.o.Views.FindUnknown(k.v.rel.ID, at, m)
+	return unknown != nil, cmp.Or(err)
+}

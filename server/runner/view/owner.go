@@ -1,0 +1,101 @@
+package view
+
+import (
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// NewTask returns a task without a view. It gets one from Open, from a Definition, or from Backfill.Begin.
+func (o *Env) NewTask(place Place) *Task {
+	k := &Task{o: o, place: place}
+	k.SetLatest(&Outcome{})
+	return k
+}
+
+// Open compiles a view that exists at the start. Restore and SettleStart follow, each for all views in turn.
+func (k *Task) Open(rel *catalog.Relation, snap *catalog.Snapshot) error {
+	k.v, k.catalog = &view{task: k}, snap
+	if err := k.takeStored(rel); err != nil {
+		return err
+	}
+	k.open(rel)
+	k.SetLatest(&Outcome{Rel: rel, compiled: k.v.program})
+	return nil
+}
+
+// SettleStart gives a Result to a step that goes nowhere, after the view was loaded or divided.
+func (k *Task) SettleStart(t *Step) (err error) {
+	t.task = k
+	k.classify(t.Frame.Catalog, t.Frame.Ordered)
+	k.linkFinerTiers(t, k.v)
+	if t.Outcome, err = k.describeOutcome(t); err != nil {
+		return err
+	}
+	t.State = k.describeState(t.Outcome, t.Frame.Moment.Now)
+	k.noteMemory()
+	k.Describe()
+	if k.batch != nil {
+		return nil
+	}
+	if t.To == k.o.ReplayEnd && k.o.MayFollow() {
+		k.rows.Resume()
+	}
+	return k.publishRows(k.o.Stopping, t)
+}
+
+// RunningProgram returns the view's program, or nil unless the view is running.
+func (k *Task) RunningProgram() *ivm.Program {
+	if k.v == nil || !k.v.isRunning() {
+		return nil
+	}
+	return k.v.program
+}
+
+// Computed returns the Position at which the view was last computed from its inputs since the start.
+func (k *Task) Computed() log.Position { return k.v.computed }
+
+// NeedsTick reports whether a tick without rows would change the view at a time. A view that has stopped between steps needs one to be
+// published as stopped. isRested allows a tick for a view that is recomputed whenever the time advances.
+func (k *Task) NeedsTick(now time.Time, isRested bool, others ivm.Running) bool {
+	v := k.v
+	switch {
+	case v == nil:
+		return false
+	case k.unreported || k.isRetryDue(now):
+		return true
+	}
+	return v.broken == nil && (v.isEmpty() && !v.rel.Staged() || v.program.Restless && isRested || v.program.Due(now, others))
+}
+
+// Release frees the task's memory after its last step. It reports whether the task has a view, which can still be saved until Close.
+func (k *Task) Release() bool {
+	if k.batch != nil {
+		k.batch.Discard()
+		k.batch = nil
+	}
+	_ = k.Fill.Discard() // The next start removes any staged rows that remain.
+	if k.v != nil {
+		k.v.releaseMemory()
+	}
+	return k.v != nil
+}
+
+// Close deletes the evicted state of a released view.
+func (k *Task) Close() { k.v.closeStore() }
+
+// A query fills a mirror in turns, between which the view takes its steps. A turn lasts as long as the last step did, between leastFillTurn
+// and mostFillTurn, so that a busy view gives steps and filling about equal time.
+const (
+	leastFillTurn = 5 * time.Millisecond
+	mostFillTurn  = 100 * time.Millisecond
+)
+
+// FillMirror gives one turn to the mirror of the view with an id, and reports whether it needs more.
+func (k *Task) FillMirror(id delta.RelationID, fill *viewstore.MirrorFill) bool {
+	return k.v != nil && k.v.rel.ID == id && fill.Continue(k.rows, min(max(k.v.flow.last, leastFillTurn), mostFillTurn))
+}

@@ -1,0 +1,179 @@
+package view
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// redefine gives the task the definition of a step. A view that is new or has a new query takes over the circuit of its backfill, or starts
+// with an empty circuit if there is no backfill.
+func (k *Task) redefine(ctx context.Context, t *Step, b *viewstore.Batch) error {
+	d, old := t.Definition, k.v
+	if old == nil {
+		return k.start(ctx, t, nil, b)
+	}
+	if before := old.rel; d.After != nil && old.broken == nil && old.computes(d.After) {
+		old.rel = d.After
+		k.noteCompiled()
+		if err := d.Fill.Discard(); err != nil {
+			return err
+		}
+		return k.rows.Define(ctx, b, before, d.After)
+	}
+	old.release()
+	k.o.routes.remove(old.program)
+	if old.rel.ID != d.ID() && b != nil {
+		k.dropped = append(k.dropped, k.rows)
+		if err := k.rows.Drop(b); err != nil {
+			return err
+		}
+	}
+	if d.After != nil {
+		return k.start(ctx, t, old, b)
+	}
+	k.v = nil
+	k.noteMemory()
+	return nil
+}
+
+// start gives the task a view for the step's definition. old is the view that it replaces, or nil.
+func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch) error {
+	rel := t.Definition.After
+	var before *catalog.Relation
+	if old != nil && old.rel.ID == rel.ID {
+		before = old.rel
+	} else if err := k.takeStored(rel); err != nil {
+		return err
+	}
+	v, err := k.adopt(ctx, t, b)
+	if err != nil {
+		return err
+	}
+	adopted := v != nil
+	if !adopted {
+		v = new(view)
+	}
+	k.v, v.task = v, k
+	if adopted {
+		k.o.routes.add(v.program)
+	} else {
+		k.open(rel)
+	}
+	k.noteCompiled()
+	if err := k.rows.Define(ctx, b, before, rel); err != nil {
+		return err
+	}
+	if !adopted {
+		v.origin, v.defined = k.originOf(rel, old, t), t.To
+		v.keepsClosed = old != nil && old.rel.Final && rel.Semantics >= catalog.StreamSemantics
+		v.hadFaults = old != nil && !old.rel.SkipsFaults() && k.o.hasFaults(old.rel.ID)
+		if old != nil && old.rel.ID != rel.ID && (old.history || rel.KeepsRows) && b != nil {
+			if err := k.inherit(ctx, t, old.rel, b); err != nil {
+				return err
+			}
+		}
+		k.takeOver(ctx, old, t)
+	}
+	if old == nil || !old.computes(rel) {
+		v.agreed = t.To
+	}
+	k.noteComputed(t)
+	return nil
+}
+
+// takeStored reads what the heap has of a view whose id is new to the task.
+func (k *Task) takeStored(rel *catalog.Relation) (err error) {
+	k.rows = k.o.Store.Rows(rel)
+	k.unknown, err = k.o.Views.LastingUnknown(rel.ID)
+	return err
+}
+
+// noteCompiled follows the compilation of each definition.
+func (k *Task) noteCompiled() { k.place.NoteCompiled(k.v.broken == nil && k.v.isRecomputed()) }
+
+// open gives the view an empty circuit for the definition rel, or stops it if the query cannot be compiled. compute fills the circuit in the
+// step of its definition, or else in the next step that is readable.
+func (k *Task) open(rel *catalog.Relation) {
+	v := k.v
+	k.o.routes.remove(v.program)
+	if err := k.checkWithheld(rel); err != nil {
+		v.reset(k.o, rel)
+		k.stopView(err)
+	} else if v.open(k.o, rel, k.catalog).broken != nil {
+		k.stopView(v.broken)
+	} else {
+		k.o.routes.add(v.program)
+	}
+}
+
+// adapt prepares the view for a step: it follows what has happened to the views around it.
+func (k *Task) adapt(t *Step, b *viewstore.Batch) {
+	v := k.v
+	readable := b != nil && t.isReadable()
+	switch {
+	case readable && k.mustRetry(t):
+		k.open(v.rel)
+	case !readable && v.isDue(t.To) && t.readsUnrecorded(v):
+		k.open(v.rel)
+	}
+	for _, in := range t.Inputs {
+		if f := in.filledAt(t); f != nil && v.isRunning() && slices.Contains(v.inputs, in.Relation) {
+			k.followFill(in.Outcome.Rel, f)
+		}
+	}
+	k.classify(t.Frame.Catalog, t.Frame.Ordered)
+	if err := t.checkInputs(v); err != nil {
+		k.stopView(err)
+	}
+	k.linkFinerTiers(t, v)
+}
+
+// isReopenedBy reports whether adapt may empty the circuit.
+func (k *Task) isReopenedBy(t *Step) bool {
+	return k.mustRetry(t) || t.readsUnrecorded(k.v) || slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.filledAt(t) != nil })
+}
+
+// classify updates what depends on the other relations of a catalog.
+func (k *Task) classify(snap *catalog.Snapshot, ordered map[delta.RelationID]bool) {
+	v := k.v
+	if v.classified == snap {
+		return
+	}
+	v.classified, v.hasOrderedReader = snap, ordered[v.rel.ID]
+	v.history = k.preservesHistory(v)
+	v.account.Spared = k.isSpared(v)
+	k.restrictInherited()
+}
+
+// checkInputs fails if the circuit reads a relation whose changes the step does not have.
+func (t *Step) checkInputs(v *view) error {
+	if v.broken != nil || v.checked == v.program {
+		return nil
+	}
+	for _, id := range v.inputs {
+		if rel, ok := t.Frame.Catalog.ByID(id); ok && !slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Relation == id }) {
+			return errs.New(errs.Internal, "the view reads %q, and its definition does not depend on that", rel.Name)
+		}
+	}
+	v.checked = v.program
+	return nil
+}
+
+// takeOver lets the stateless circuit of a view that keeps its rows go on where the circuit of the old query has stopped.
+func (k *Task) takeOver(ctx context.Context, old *view, t *Step) {
+	v := k.v
+	stateless := v.broken == nil && v.program.Stateless && len(v.rel.EventTimes) == 0 // a watermark is state
+	if !stateless || !v.rel.AppendOnly || !v.rel.KeepsRows || old == nil || !old.isRunning() || v.hadFaults {
+		return
+	}
+	nothing := func(delta.RelationID, []int, func(processors.Batch) error) error { return nil }
+	if v.program.Fill(ctx, t.From, nothing, func(processors.Batch) error { return nil }) == nil {
+		v.start()
+	}
+}

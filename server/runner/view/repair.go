@@ -1,0 +1,42 @@
+package view
+
+import (
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// With Options.WithoutViews, tables and the column store advance, but the heap of views, the checkpoint and the log's
+// pin stay where they are, and streams do not expire. A crash can leave the same state, so the next normal start is an
+// ordinary replay.
+
+// ErrWithoutViews is the reason why every view is stopped under Options.WithoutViews.
+var ErrWithoutViews = errs.New(errs.Unavailable, "the server was started with --without-views")
+
+// repairedName is a marker file that a start without views leaves in the folder of checkpoints. The next checkpoint
+// removes it.
+const repairedName = "repaired"
+
+// noteRepair creates the marker file in a start without views. In a normal start it sets o.repaired if the file exists,
+// so that the replay does not run the views that the repair has dropped or replaced.
+func (o *Env) noteRepair() error {
+	path := o.FS.PathJoin(o.Dir, repairedName)
+	if !o.WithoutViews {
+		_, err := o.FS.Stat(path)
+		o.repaired = err == nil
+		return nil
+	}
+	return vfs.Replace(o.FS, path, nil)
+}
+
+// checkWithheld returns the reason why a view must not even be compiled, or nil if the view may run.
+func (k *Task) checkWithheld(rel *catalog.Relation) error {
+	switch {
+	case k.o.WithoutViews:
+		return ErrWithoutViews
+	case k.o.repaired && k.from.Less(k.o.ReplayEnd) && k.o.Watch.IsSuperseded(rel):
+		return watchdog.ErrSuperseded
+	}
+	return nil
+}

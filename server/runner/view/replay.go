@@ -1,0 +1,123 @@
+package view
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+)
+
+// readsUnrecorded reports whether a view reads one without a running circuit, whose changes recall cannot supply. The heap lacks the expired
+// buckets of a tier.
+func (t *Step) readsUnrecorded(v *view) bool {
+	return slices.ContainsFunc(t.Inputs, func(in Input) bool {
+		return in.Outcome != nil && in.Outcome.unrecorded && slices.Contains(v.inputs, in.Relation)
+	})
+}
+
+// recall gives the readers of a view without a running circuit the changes that its stored rows have in a replayed step.
+func (k *Task) recall(t *Step) error {
+	t.output = nil
+	k.o.Changes.Revoke(k.v.rel.ID, t.Ticks.To)
+	// Only the last restart is known, and this definition may have caused an earlier one.
+	if restarted := k.rows.Restarted(); restarted == t.To || t.Definition != nil && t.To.Less(restarted) {
+		t.noteFilled(k.v, true)
+	}
+	return k.rows.Changes(t.From, t.To, func(d delta.Delta) error {
+		d.Rows.Retain()
+		d.From, d.To = t.From, t.To
+		t.addOutput(d)
+		return k.flushOutput(t)
+	})
+}
+
+// A replay computes a new or replaced view in the tick of its definition, as the first run did. A later tick would not do: a view that
+// keeps its rows would miss the events in between, and a final view or a temporal join would get other rows. The stores may be anywhere
+// after a crash, so each is read as of that tick:
+//
+//   - The heap of tables may be ahead, and is read through its undo records.
+//   - The column store may be ahead, and its later events are left out.
+//   - The views that the view reads may be ahead, and are read through their undo records, or without the later entries of their journals.
+//   - The view's own rows are behind the tick, and are written as usual; or they have the tick, and only the circuit is filled.
+//
+// Streams and append-only views do not expire between such a definition and the checkpoint that follows it.
+
+// isDefinedIn reports whether a step has emptied the circuit of the view, and can fill it again even if the step is not readable.
+func (k *Task) isDefinedIn(t *Step) bool {
+	v := k.v
+	return v.isEmpty() && !v.isRecomputed() && v.agreed == t.To && t.Version != nil
+}
+
+// refill fills the circuit of a view whose rows the heap has for the step. If they are not the rows that the circuit gives, as after a
+// computation that has failed, or if the view has stopped later, the view has lost its state.
+func (k *Task) refill(ctx context.Context, t *Step) error {
+	v := k.v
+	lost, err := k.o.Views.WasLost(v.rel.ID, t.To)
+	if err != nil {
+		return err
+	}
+	if lost {
+		k.open(v.rel)
+		return nil
+	}
+	rows, columns, err := k.rows.Snapshot(t.To, t.Version.Value)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = rows.Close() }()
+	if columns != nil {
+		_ = columns.Close() // read takes its own snapshot.
+	}
+	if err := t.prepare(ctx, v, t.Version.Value); err != nil {
+		return k.fail(ctx, err)
+	}
+	var agrees bool
+	err = k.read(t, rows, func(from *viewstore.Reading) {
+		v.failed = errs.Guard(func() (err error) {
+			agrees, err = k.agreesWithStored(ctx, t, from)
+			return err
+		})
+	})
+	switch {
+	case err != nil:
+		return err
+	case v.failed != nil:
+		return k.failFill(ctx, v.failed)
+	case agrees:
+		t.noteFilled(v, false)
+	default:
+		k.open(v.rel)
+	}
+	return nil
+}
+
+// failFill is fail for the computation of a view. One that a replay cannot compute in the past is computed at the next readable step.
+func (k *Task) failFill(ctx context.Context, err error) error {
+	if !errors.Is(err, viewstore.ErrPastLost) {
+		return k.fail(ctx, err)
+	}
+	k.open(k.v.rel)
+	return nil
+}
+
+// agreesWithStored fills the view's circuit, and reports whether the stored rows need no change.
+func (k *Task) agreesWithStored(ctx context.Context, t *Step, from *viewstore.Reading) (bool, error) {
+	v := k.v
+	if v.rel.AppendOnly {
+		result := viewstore.NewSequence(&k.o.Options, v.rel)
+		defer result.Close()
+		replace, err := k.computeStream(ctx, t, from, result)
+		return !replace && result.IsStored(), err
+	}
+	defer func() {
+		v.pending.Close()
+		v.pending = nil
+	}()
+	if err := k.recompute(ctx, t, from); err != nil {
+		return false, err
+	}
+	return v.pending.IsEmpty()
+}

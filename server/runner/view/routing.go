@@ -1,0 +1,168 @@
+package view
+
+import (
+	"sync"
+
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/sql/ivm"
+)
+
+// routes divides the changes of a relation among the views that select rows by the same column: see ivm.Selection. A row then costs one
+// lookup instead of a comparison in each view, and a view that gets no row is not stepped.
+type routes struct {
+	mu struct {
+		sync.Mutex
+		byColumn map[routeKey]*routeGroup
+	}
+}
+
+type routeKey struct {
+	relation delta.RelationID
+	column   int
+}
+
+// routeGroup has the programs that select by one column. route is nil until it is needed.
+type routeGroup struct {
+	selections map[*ivm.Program]*ivm.Selection
+	route      *route
+}
+
+// route maps a value to the indexes of the programs that select it. It never changes.
+type route struct {
+	indexes  map[*ivm.Program]int
+	integers map[int64][]int
+	texts    map[string][]int
+}
+
+func (r *routes) add(p *ivm.Program) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, s := range p.Selections {
+		key := routeKey{s.Relation, s.Column}
+		if r.mu.byColumn == nil {
+			r.mu.byColumn = map[routeKey]*routeGroup{}
+		}
+		if r.mu.byColumn[key] == nil {
+			r.mu.byColumn[key] = &routeGroup{selections: map[*ivm.Program]*ivm.Selection{}}
+		}
+		g := r.mu.byColumn[key]
+		g.selections[p], g.route = &p.Selections[i], nil
+	}
+}
+
+// remove undoes add. p may be nil, or unknown.
+func (r *routes) remove(p *ivm.Program) {
+	if p == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range p.Selections {
+		key := routeKey{s.Relation, s.Column}
+		if g := r.mu.byColumn[key]; g != nil {
+			delete(g.selections, p)
+			if g.route = nil; len(g.selections) == 0 {
+				delete(r.mu.byColumn, key)
+			}
+		}
+	}
+}
+
+// find returns the route of a selection, or nil. A lone view applies its filter as fast itself.
+func (r *routes) find(s *ivm.Selection) *route {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	g := r.mu.byColumn[routeKey{s.Relation, s.Column}]
+	if g == nil || len(g.selections) < 2 {
+		return nil
+	}
+	if g.route != nil {
+		return g.route
+	}
+	g.route = &route{indexes: map[*ivm.Program]int{}, integers: map[int64][]int{}, texts: map[string][]int{}}
+	for p, selection := range g.selections {
+		index := len(g.route.indexes)
+		g.route.indexes[p] = index
+		for _, n := range selection.Integers {
+			g.route.integers[n] = append(g.route.integers[n], index)
+		}
+		for _, text := range selection.Texts {
+			g.route.texts[text] = append(g.route.texts[text], index)
+		}
+	}
+	return g.route
+}
+
+// selectRows returns the rows of a change that a program must see. routed is false if it should take all.
+func (r *routes) selectRows(j *changes.Joined, p *ivm.Program, s *ivm.Selection) (rows []int32, routed bool) {
+	route, d := r.find(s), j.Deltas[s.Relation]
+	if route == nil {
+		return nil, false
+	}
+	index, known := route.indexes[p]
+	if !known {
+		return nil, false
+	}
+	divided := changes.Derive(j, route, func() [][]int32 { return route.divide(d, s.Column) })
+	if divided == nil || len(divided[index]) > d.Len()/2 { // more rows are not worth a copy
+		return nil, false
+	}
+	return divided[index], true
+}
+
+// divide returns the rows of each program, or nil if it cannot tell. A NULL may reach the views of the value that stands in its place, whose
+// filters drop it.
+func (r *route) divide(d delta.Delta, column int) [][]int32 {
+	if d.Len() == 0 || column >= int(d.Rows.NumCols()) {
+		return nil
+	}
+	divided := make([][]int32, len(r.indexes))
+	switch values := d.Rows.Column(column).(type) {
+	case *array.Int16:
+		divideIntegers(r, divided, values.Int16Values())
+	case *array.Int32:
+		divideIntegers(r, divided, values.Int32Values())
+	case *array.Int64:
+		divideIntegers(r, divided, values.Int64Values())
+	case *array.String:
+		for i := range values.Len() {
+			sendRow(divided, i, r.texts[values.Value(i)])
+		}
+	default:
+		return nil
+	}
+	return divided
+}
+
+func divideIntegers[T int16 | int32 | int64](r *route, divided [][]int32, values []T) {
+	for i, n := range values {
+		sendRow(divided, i, r.integers[int64(n)])
+	}
+}
+
+func sendRow(divided [][]int32, row int, targets []int) {
+	for _, i := range targets {
+		divided[i] = append(divided[i], int32(row))
+	}
+}
+
+// selectionOf returns the selection by which the view may be routed the rows of a relation, or nil.
+func (v *view) selectionOf(id delta.RelationID) *ivm.Selection {
+	for i := range v.program.Selections {
+		if s := &v.program.Selections[i]; s.Relation == id {
+			return s
+		}
+	}
+	return nil
+}
+
+func pickRows(d delta.Delta, rows []int32) delta.Delta {
+	b := op.Select(processors.Batch{Rows: d.Rows, Weights: d.Weights}, rows)
+	d.Rows, d.Weights = b.Rows, b.Weights
+	return d
+}

@@ -1,0 +1,117 @@
+package view
+
+import (
+	"errors"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+var errNotAdmitted = errors.New("the checkpoint does not fit into memory")
+
+// Restore loads the view's circuit from a checkpoint, which may be nil. A circuit whose file is missing, damaged or written for another
+// plan stays empty, and is computed from its inputs later.
+func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
+	v := k.v
+	if !saved.Has(v.rel.ID) || v.broken != nil || k.rows.IsIncomplete() {
+		return nil
+	}
+	// The circuit would take changes that never reached the stored rows.
+	if lost, err := k.o.Views.WasLost(v.rel.ID, saved.Position()); lost || err != nil {
+		return err
+	}
+	defer k.noteMemory()
+	read := func() error {
+		return saved.Read(v.rel.ID, v.program, func(s checkpoint.State) error {
+			if !k.admit(limit.Bytes(s.Size)) {
+				return errNotAdmitted
+			}
+			return v.load(s)
+		})
+	}
+	k.o.routes.remove(v.program)
+	err := read()
+	for _, earlier := range findCandidates(saved.Definitions(v.rel.ID), v.rel.ID) {
+		if errs.Is(err, errs.Conflict) && k.openWith(earlier) == nil {
+			err = read()
+		}
+	}
+	if errs.Is(err, errs.Conflict) && (v.rel.Final || k.catalog.Outlived(v.rel) != nil) && v.openReleased() == nil {
+		err = read()
+	}
+	switch {
+	case err == nil:
+		v.start()
+		v.program.MoveTo(saved.Position()) // The file may be that of an earlier checkpoint.
+	case errors.Is(err, errNotAdmitted), k.stopIfPanicked(err):
+	case errs.Is(err, errs.Conflict), errs.Is(err, errs.Corrupt):
+		k.open(v.rel)
+	default:
+		return err
+	}
+	if v.broken == nil {
+		k.o.routes.add(v.program)
+	}
+	return nil
+}
+
+// load restores the circuit's state from its checkpoint.
+func (v *view) load(s checkpoint.State) error {
+	err := errs.Guard(func() error {
+		if err := v.program.Circuit.Restore(s); err != nil {
+			return err
+		}
+		return v.useDisk(s.Store...)
+	})
+	v.settle()
+	v.loaded = v.account.State()
+	return err
+}
+
+// admit reserves memory for the view's checkpoint, evicting other views if necessary, and reports whether the checkpoint
+// should be loaded. It should if it fits, or if the view is spared and so cannot do without it.
+func (k *Task) admit(size limit.Bytes) bool {
+	v := k.v
+	for !v.account.SetState(size) && k.o.Neighbours.EvictIdle() {
+	}
+	if v.account.SetState(size) || k.isSpared(v) {
+		return true
+	}
+	// Any other view is computed again from its inputs, and can evict state while that happens.
+	if v.rel.Final || v.rel.Temporal || k.o.Replicated {
+		k.stopView(k.o.Memory.Exhausted("the view's state", size))
+	}
+	v.account.SetState(0)
+	return false
+}
+
+func (v *view) describeCircuit() checkpoint.Circuit {
+	return checkpoint.Circuit{View: v.rel.ID, Program: v.program, Edition: v.edition, Store: v.store}
+}
+
+// NameOperators is checkpoint.Writer.NameOperators for the view.
+func (k *Task) NameOperators(w *checkpoint.Writer) {
+	if k.v.isRunning() {
+		w.NameOperators(k.v.describeCircuit())
+	}
+}
+
+// Save adds the view to a checkpoint whose Position and catalog it has reached. w is nil if the circuit is saved there already. cleanup is
+// that of viewstore.Rows.Checkpoint.
+func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapshot) (cleanup func() error, _ error) {
+	v := k.v
+	cleanup = k.rows.Checkpoint(at)
+	if w == nil || !v.isRunning() {
+		return cleanup, nil
+	}
+	v.program.SetSizes(k.o.circuitSizes()) // The last member may have been upgraded.
+	c := v.describeCircuit()
+	c.Definitions = v.findOutdated(snap)
+	if err := w.Add(c); !k.stopIfPanicked(err) {
+		return cleanup, err
+	}
+	return cleanup, nil
+}

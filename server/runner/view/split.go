@@ -1,0 +1,327 @@
+package view
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// A new shard may begin with the stores of a larger shard, its parent. Before its first tick it gives up what belongs to its siblings.
+// A circuit's state cannot be taken apart, so each sharded view is divided in one of these ways.
+type inheritance uint8
+
+const (
+	// computeAgain: the view's rows follow from the stored rows of its inputs.
+	computeAgain inheritance = iota
+	// byKey: every child keeps the state, and emits only the rows of its own keys.
+	byKey
+	// toHeir: the view is right for any division of the events. One child keeps the state, and the others begin without events.
+	toHeir
+)
+
+// planSplit decides the inheritance of each sharded view. Errors: 0A000 for a view that cannot be divided.
+func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritance, error) {
+	ways, obstacles := map[delta.RelationID]inheritance{}, []string(nil)
+	for _, rel := range from.Catalog.Relations() {
+		if _, sharded := rel.ShardKey(); sharded && !rel.PlacedByKey() {
+			return nil, errs.SQL(codes.FeatureNotSupported, "the rows of stream %q cannot be divided, because its topic has got more partitions", rel.Name)
+		}
+	}
+	for _, k := range o.Neighbours.List() {
+		v := k.v
+		if k.Fill != nil {
+			continue
+		}
+		running := v.isRunning()
+		if v.rel.Spread == nil || !v.hasPast(from.Catalog) ||
+			running && !v.rel.Final && !v.rel.KeepsRows && !(v.rel.AppendOnly && v.rel.Expires()) && !lacksEvents(v, from) && !v.readsExpiringTier(from.Catalog) {
+			ways[v.rel.ID] = computeAgain
+			continue
+		}
+		why := ""
+		switch ways[v.rel.ID] = byKey; {
+		case !running:
+			why = "it is not running"
+		case slices.ContainsFunc(from.Catalog.WithSources(v.rel), func(in *catalog.Relation) bool { return in.Kind == catalog.Rejected }):
+			why = "it reads rejected records"
+		case v.rel.Spread.Partitions > 0:
+		case v.rel.Spread.ByKey:
+			why = "it groups or joins by the shard key, and its rows do not show that key"
+		default:
+			ways[v.rel.ID], why = toHeir, o.findHeirObstacle(v, ways)
+		}
+		if why != "" {
+			obstacles = append(obstacles, fmt.Sprintf("materialized view %q, because %s", v.rel.Name, why))
+		}
+	}
+	if obstacles != nil {
+		return nil, errs.SQL(codes.FeatureNotSupported, "some state can be neither computed again nor divided: %s", strings.Join(slices.Compact(obstacles), "; "))
+	}
+	return ways, nil
+}
+
+// lacksEvents is ivm.Program.Lacks for a running view, whose plan may be older than the retention of its inputs.
+func lacksEvents(v *view, from *viewstore.Reading) bool {
+	return v.program.Lacks(from.Expiry) || slices.ContainsFunc(v.inputs, func(id delta.RelationID) (some bool) {
+		if in, ok := from.Catalog.ByID(id); ok && in.Expires() && in.OnlyAdds() {
+			_, some = from.Expiry(in, -1)
+		}
+		return some
+	})
+}
+
+// findHeirObstacle says why the heir cannot give up the rows of a view's inputs that move to its siblings, which may retract them later.
+func (o *Env) findHeirObstacle(v *view, ways map[delta.RelationID]inheritance) string {
+	for _, id := range v.inputs {
+		k := o.Neighbours.Find(id)
+		if k == nil {
+			continue
+		}
+		in := k.v
+		if in.rel.Spread == nil || in.rel.AppendOnly || ways[id] == toHeir {
+			continue
+		}
+		if v.rel.Final || v.rel.Temporal || in.broken != nil || in.program.HoldsHidden() || in.rel.Growing() {
+			return fmt.Sprintf("it has merged rows of %q that move to other shards", in.rel.Name)
+		}
+	}
+	return ""
+}
+
+// withColumns calls fn with a reading that has the column store as it is now.
+func (o *Env) withColumns(from viewstore.Reading, fn func(viewstore.Reading) error) error {
+	columns, err := o.Columnar.Snapshot()
+	if err != nil {
+		return err
+	}
+	from.ColumnsOf = columns.Relation
+	return errors.Join(fn(from), columns.Close())
+}
+
+// CheckSplit fails if the idle views could not be divided among smaller shards. uneven is that of log.Split. Errors: 0A000.
+func (o *Env) CheckSplit(snap *catalog.Snapshot, now time.Time) (uneven bool, err error) {
+	err = o.withColumns(viewstore.Reading{Catalog: snap, Now: now}, func(from viewstore.Reading) error {
+		ways, err := o.planSplit(&from)
+		uneven = slices.Contains(slices.Collect(maps.Values(ways)), toHeir)
+		return err
+	})
+	return uneven, err
+}
+
+// Division divides the views of a parent shard. Its caller owns all tasks.
+type Division struct {
+	o    *Env
+	ways map[delta.RelationID]inheritance
+	from viewstore.Reading
+	// to is the end of the first step, in whose batches the rows change.
+	to log.Position
+}
+
+// BeginDivision divides the streams. from has the parent's catalog, time and tables.
+func (o *Env) BeginDivision(ctx context.Context, from viewstore.Reading, to log.Position) (*Division, error) {
+	from.RowsOf = func(id delta.RelationID) heap.Reader {
+		if k := o.Neighbours.Find(id); k != nil && k.batch != nil {
+			return k.batch
+		}
+		return o.Views
+	}
+	for _, k := range o.Neighbours.List() {
+		if _, err := k.rows.Publish(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := o.splitStreams(&from); err != nil {
+		return nil, err
+	}
+	d := &Division{o: o, from: from, to: to}
+	return d, o.withColumns(from, func(from viewstore.Reading) (err error) {
+		d.ways, err = o.planSplit(&from)
+		return err
+	})
+}
+
+// Divide divides one sharded view, after the views that it reads. t is a step that goes nowhere.
+func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
+	v := k.v
+	t.task = k
+	b, err := d.o.Views.BeginFor(d.to, v.rel.ID)
+	if err != nil {
+		return err
+	}
+	k.batch = &viewstore.Batch{Batch: b, At: d.from.At, Arrival: d.from.Now.UnixMicro()}
+	if v.broken == nil && !d.o.Split.Heir(d.o.Shard) {
+		v.program.ForgetLate()
+	}
+	if err := d.divideRows(ctx, k, t); err != nil {
+		return err
+	}
+	if err := d.writePending(ctx, k); err != nil {
+		return err
+	}
+	k.changed, v.classified = d.to, nil
+	v.edition++
+	k.fitState(true)
+	return nil
+}
+
+func (d *Division) keepsAll(v *view) bool {
+	return d.ways[v.rel.ID] == toHeir && d.o.Split.Heir(d.o.Shard)
+}
+
+// divideRows may leave a change of the stored rows in view.pending.
+func (d *Division) divideRows(ctx context.Context, k *Task, t *Step) error {
+	v := k.v
+	how := d.ways[v.rel.ID]
+	switch {
+	case d.keepsAll(v):
+		return nil
+	case how != byKey && !v.rel.AppendOnly:
+		return d.compute(ctx, k, t, func(from *viewstore.Reading) error { return v.compare(ctx, from) })
+	}
+	// Rows that show the shard key follow it. An append-only view gets its other rows again.
+	var keep func(arrow.Record, int) bool
+	store := func(change delta.Delta) error { return k.rows.Write(ctx, k.batch, change) }
+	if v.rel.Spread.Partitions > 0 && v.isRunning() {
+		keep = d.o.ownsRow(v.rel)
+		store = func(delta.Delta) error { return nil }
+	}
+	err := k.rows.Filter(ctx, k.batch, keep, func(removed delta.Delta) error { return d.passToReaders(ctx, removed) })
+	if err != nil || how == byKey || keep != nil && v.program.Stateless {
+		return err
+	}
+	return d.compute(ctx, k, t, func(from *viewstore.Reading) error { return v.compute(ctx, from, store) })
+}
+
+// compute gives the view a new circuit, and has fill compute it from the rows that its inheritance leaves to this shard.
+func (d *Division) compute(ctx context.Context, k *Task, t *Step, fill func(*viewstore.Reading) error) error {
+	v, from := k.v, d.from
+	inherited, wasRunning := v.program, v.isRunning()
+	k.open(v.rel)
+	if v.broken != nil {
+		return nil
+	}
+	from.WithoutEvents = d.ways[v.rel.ID] == toHeir
+	if from.WithoutEvents || wasRunning && v.rel.SharedTime {
+		v.program.TakeWatermarks(inherited)
+	}
+	states := map[delta.RelationID]*version.State{}
+	for _, other := range d.o.Neighbours.List() {
+		if other.v.state != nil {
+			states[other.v.rel.ID] = other.v.state
+		}
+	}
+	if err := t.prepare(ctx, v, &version.Version{States: states}); err != nil {
+		return err
+	}
+	return d.o.withColumns(from, func(from viewstore.Reading) error {
+		return errs.Guard(func() error { return fill(&from) })
+	})
+}
+
+func (d *Division) writePending(ctx context.Context, k *Task) error {
+	pending := k.v.pending
+	if pending == nil {
+		return nil
+	}
+	k.v.pending = nil
+	defer pending.Close()
+	return pending.EmitPieces(func(piece delta.Delta, _ bool) error {
+		defer piece.Release()
+		piece.Relation = k.v.rel.ID
+		if err := d.passToReaders(ctx, piece); err != nil {
+			return err
+		}
+		return k.rows.Write(ctx, k.batch, piece)
+	})
+}
+
+// passToReaders makes the views that keep all their state give up the rows that their input loses.
+func (d *Division) passToReaders(ctx context.Context, change delta.Delta) error {
+	for _, k := range d.o.Neighbours.List() {
+		reader := k.v
+		if change.Len() == 0 || !d.keepsAll(reader) || !slices.Contains(reader.inputs, change.Relation) {
+			continue
+		}
+		if reader.pending == nil {
+			reader.pending = reader.newDifference()
+		}
+		reader.step(ctx, changes.Deltas{change.Relation: change}, d.from.At, ivm.Moment{Now: d.from.Now, Partial: true, Replicated: true})
+		if reader.failed != nil {
+			return reader.failed
+		}
+		err := reader.pending.Add(reader.out, 1)
+		reader.out.Release()
+		reader.out = delta.Delta{}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ownsRow is owns for whole rows of a view that shows the shard key.
+func (o *Env) ownsRow(rel *catalog.Relation) func(rec arrow.Record, i int) bool {
+	owns, key := o.owns(rel), rel.Spread.Key
+	return func(rec arrow.Record, i int) bool {
+		return owns(row.PeekArrow(rec.Column(key), i, rel.Columns[key].Type))
+	}
+}
+
+// owns returns the test whether a row is this shard's, by the value of its relation's shard key.
+func (o *Env) owns(rel *catalog.Relation) func(key row.Value) bool {
+	column, placement := rel.Placement()
+	return func(key row.Value) bool {
+		return o.Shard.Holds(ingest.PartitionOfKey(placement, rel.Columns[column].Type, key))
+	}
+}
+
+func (o *Env) splitStreams(from *viewstore.Reading) error {
+	for _, rel := range from.Catalog.Relations() {
+		if key, sharded := rel.ShardKey(); sharded {
+			owns := o.owns(rel)
+			foreign := func(rec arrow.Record, i int) bool {
+				return !owns(row.PeekArrow(rec.Column(0), i, rel.Columns[key].Type))
+			}
+			if err := o.Columnar.Remove(rel.ID, columnar.Selection{Column: key, Has: foreign}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+var errKeysMoved = errs.New(errs.Unavailable, "its state is inherited from a larger shard by the shard key, and the stream's topic has got more partitions: create it again")
+
+// restrictInherited keeps a view that may have the parent's state from emitting the rows of other shards' keys.
+func (k *Task) restrictInherited() {
+	v := k.v
+	if k.o.Split.At.IsZero() || v.broken != nil || v.rel.Spread == nil || v.rel.Spread.Partitions == 0 || v.program.Stateless ||
+		!v.hasPast(k.catalog) || k.o.Split.At.Less(k.o.Catalog.Created(v.rel)) {
+		return
+	}
+	if !k.catalog.PlacedByKey(v.rel.ID) {
+		k.stopView(errKeysMoved)
+		return
+	}
+	v.program.Restrict(k.o.ownsRow(v.rel))
+}

@@ -1,0 +1,167 @@
+package view
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// flowWindow is the period over which rates are averaged, and markEvery is how often the counts are sampled.
+	flowWindow = 10 * time.Second
+	markEvery  = time.Second
+)
+
+// flow counts what a view reads and emits.
+type flow struct {
+	// read and total are the rows read so far and the rows expected while the view is computed from its inputs. Any
+	// goroutine may load them.
+	read, total atomic.Int64
+	changes     int64
+	// usage is the time of all steps, and last the duration of the last. workingSince is the start of a running step, or nil. Any goroutine may load workingSince.
+	usage        circuit.Usage
+	steps        int64
+	last         time.Duration
+	workingSince atomic.Pointer[time.Time]
+	// marks are samples of the counts, taken before a tick and at most once a second.
+	marks []flowMark
+}
+
+type flowMark struct {
+	at             time.Time
+	changes, steps int64
+	usage          circuit.Usage
+	nodes          []circuit.Node
+}
+
+// status is the description of a view that its task publishes for other goroutines, which must not touch the circuit.
+type status struct {
+	described atomic.Pointer[described]
+	stale     atomic.Bool // the view has changed since it was described
+}
+
+// described is the status of one view at one moment.
+type described struct {
+	version.Status
+	program *ivm.Program
+	flow    *flow
+	marks   []flowMark
+	now     flowMark
+}
+
+func (v *view) mark(now time.Time) flowMark {
+	m := flowMark{at: now, changes: v.flow.changes, steps: v.flow.steps, usage: v.flow.usage}
+	if v.isRunning() {
+		m.nodes = v.program.Nodes()
+	}
+	return m
+}
+
+// trimMarks returns the marks that are no older than flowWindow.
+func trimMarks(marks []flowMark, now time.Time) []flowMark {
+	for len(marks) > 0 && now.Sub(marks[0].at) > flowWindow {
+		marks = marks[1:]
+	}
+	return marks
+}
+
+// sampleFlow samples the counts of the view before a step, at most once a second.
+func (k *Task) sampleFlow() {
+	f, now := k.v.flow, k.o.Clock.Now()
+	if n := len(f.marks); n == 0 || now.Sub(f.marks[n-1].at) >= markEvery {
+		f.marks = append(trimMarks(f.marks, now), k.v.mark(now))
+		k.Describe()
+	}
+}
+
+// Describe publishes the status of the view.
+func (k *Task) Describe() {
+	v := k.v
+	k.status.stale.Store(false)
+	if v == nil {
+		k.status.described.Store(nil)
+		return
+	}
+	d := &described{flow: v.flow, program: v.program.Under(v.rel.Timing)}
+	d.Relation, d.Backfilling = v.rel, true
+	if k.Fill == nil {
+		d.Backfilling, d.Broken, d.marks, d.now = v.isEmpty(), v.broken, v.flow.marks, v.mark(k.o.Clock.Now())
+	}
+	if d.now.nodes != nil {
+		d.Watermark, d.Late, d.Closing = v.program.Watermark()
+		d.Lateness = v.program.Lateness()
+	}
+	if p := d.program; p != nil {
+		d.Class, d.Reason, d.Unbounded = p.Class.String(), p.Reason, p.Unbounded
+	}
+	if d.now.nodes != nil && v.store != nil {
+		d.Disk = v.store.Bytes()
+	}
+	for _, n := range d.now.nodes {
+		d.Entries, d.Memory = d.Entries+n.Entries, d.Memory+n.Memory
+	}
+	k.status.described.Store(d)
+}
+
+// measure sets the rate and the usage of the view, and returns those of each node of its circuit.
+func (d *described) measure(now time.Time) []ivm.Activity {
+	first := d.now
+	if marks := trimMarks(d.marks, now); len(marks) > 0 {
+		first = marks[0]
+	}
+	seconds, steps := max(now.Sub(first.at), time.Second).Seconds(), time.Duration(max(d.now.steps-first.steps, 1))
+	usage := func(total, before circuit.Usage) version.Usage {
+		recent := total.Sub(before)
+		return version.Usage{CPU: total.CPU, Load: recent.CPU.Seconds() / seconds, OwnLag: recent.Elapsed / steps}
+	}
+	d.Rate, d.Usage = float64(d.now.changes-first.changes)/seconds, usage(d.now.usage, first.usage)
+	if since := d.flow.workingSince.Load(); since != nil {
+		d.OwnLag = max(d.OwnLag, now.Sub(*since))
+	}
+	nodes := make([]ivm.Activity, len(d.now.nodes))
+	for i, n := range d.now.nodes {
+		var before circuit.Node
+		if first.nodes != nil {
+			before = first.nodes[i]
+		}
+		own := usage(n.Usage, before.Usage)
+		if nodes[i] = (ivm.Activity{Rate: float64(n.Rows-before.Rows) / seconds, OwnLag: own.OwnLag}); len(n.Inputs) > 0 {
+			d.Operators = append(d.Operators, version.OperatorUsage{Number: i, Usage: own})
+		}
+	}
+	return nodes
+}
+
+// TakeStale reports whether the view has changed since Describe. It does so once, so that no second reader waits for the same step. Any
+// goroutine may call it, and likewise Status and Explain.
+func (k *Task) TakeStale() bool { return k.status.stale.Swap(false) }
+
+// Status returns the view as of the last Describe. ok is false if the task had none.
+func (k *Task) Status() (_ version.Status, ok bool) {
+	last := k.status.described.Load()
+	if last == nil {
+		return version.Status{}, false
+	}
+	d := *last
+	d.measure(k.o.Clock.Now())
+	d.Read, d.Total = d.flow.read.Load(), d.flow.total.Load()
+	return d.Status, true
+}
+
+// Explain is Status for the text of EXPLAIN.
+func (k *Task) Explain() (text string, ok bool) {
+	last := k.status.described.Load()
+	switch {
+	case last == nil:
+		return "", false
+	case last.Broken != nil:
+		return "stopped: " + last.Broken.Error(), true
+	case last.Backfilling:
+		return "backfilling", true
+	}
+	d := *last
+	return ivm.ExplainAt(d.program, d.now.nodes, d.measure(k.o.Clock.Now())), true
+}

@@ -1,0 +1,149 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Frame is the end of a tick, as the steps that end there need it. The tick's changes are in the changes.Buffer.
+type Frame struct {
+	At      log.Position
+	Catalog *catalog.Snapshot
+	// Moment has no Appends.
+	Moment ivm.Moment
+	Orders tick.Orders
+	// Arrival is the time, in Unix microseconds, from which the rows that views append in the tick age.
+	Arrival int64
+	// Expirations are those of append-only views. No step passes a frame that has some.
+	Expirations []columnar.RelationChange
+	// Ordered has the views that a final view or a temporal join reads, directly or not.
+	Ordered map[delta.RelationID]bool
+	// Merged is Tick.Merged.
+	Merged bool
+	// Past says that some store is ahead of the tick.
+	Past bool
+}
+
+// Ticks are the ticks in (From, To].
+type Ticks struct{ From, To schedule.Tick }
+
+// Step is the work of a task on the changes between two Positions.
+type Step struct {
+	Ticks    Ticks
+	Frame    *Frame
+	From, To log.Position
+	Records  int64
+	// Version is a hold on the version at To, or nil if there is none.
+	Version *views.Held[*version.Version]
+	Inputs  []Input
+	// Definition is nil unless the step changes the view's definition.
+	Definition *Definition
+	// IsHeavy says that the step is expected to be slow.
+	IsHeavy bool
+	// IsRead says that other tasks need the view's changes.
+	IsRead bool
+	// HasWritten says that the snapshots of Version may lack writes of earlier steps.
+	HasWritten bool
+	Result
+
+	task *Task
+	// reprieve is the same in all parts of the step, so that buckets of a tier expire in the first.
+	reprieve    time.Time
+	hasReprieve bool
+	// output is the part of the view's change that is not in the changes.Buffer yet.
+	output changes.Deltas
+	filled *filled
+	// lostState says that the circuit was emptied although the view has not stopped, so that an older checkpoint of it must not be used.
+	lostState bool
+}
+
+// Result is what a step tells the scheduler.
+type Result struct {
+	// Outcome and State are nil if they have not changed.
+	Outcome *Outcome
+	State   *version.State
+	// Wrote says that earlier snapshots lack something of the view.
+	Wrote bool
+	// IsSaved says that a replay can compute the step's definition at any later tick, so that it needs no checkpoint.
+	IsSaved bool
+	// Timed is Task.IsTimed, and Quiet is for how long such a view needs only the ticks that concern it.
+	Timed bool
+	Quiet time.Duration
+}
+
+// RelationAfter returns the id that the view has after a step, or had before it is dropped.
+func (k *Task) RelationAfter(t *Step) delta.RelationID {
+	if d := t.Definition; d != nil {
+		return cmp.Or(d.ID(), d.Before)
+	}
+	return k.v.rel.ID
+}
+
+// isReadable reports whether all relations can be read as of the end of the step, with their indexes.
+func (t *Step) isReadable() bool { return t.Version != nil && !t.Frame.Past }
+
+// expires reports whether the step expires rows or faults of a view.
+func (t *Step) expires(v *view) bool {
+	return t.Frame.Orders.Faults[v.rel.ID] != 0 || slices.ContainsFunc(t.Frame.Expirations, func(c columnar.RelationChange) bool { return c.Relation == v.rel.ID })
+}
+
+// isMerged reports whether several appends may have brought the step's rows.
+func (t *Step) isMerged() bool { return t.Frame.Merged || t.Ticks.To > t.Ticks.From+1 }
+
+func (t *Step) outcomeOf(id delta.RelationID) *Outcome {
+	for _, in := range t.Inputs {
+		if in.Relation == id {
+			return in.Outcome
+		}
+	}
+	return nil
+}
+
+// Input is a relation that a step reads.
+type Input struct {
+	Relation delta.RelationID
+	// Outcome is that of a view at the end of the step, and nil for other relations. held is schedule.Input.Held.
+	Outcome *Outcome
+	Held    bool
+}
+
+// Definition is what one tick does to the definition of a task's view.
+type Definition struct {
+	// Before is the view's id before the tick, or 0 for a new view. after is nil if the view is dropped. It may have another id.
+	Before delta.RelationID
+	After  *catalog.Relation
+	// Fill is the backfill that was running for after, or nil.
+	Fill *Backfill
+}
+
+func (d *Definition) ID() delta.RelationID {
+	if d.After == nil {
+		return 0
+	}
+	return d.After.ID
+}
+
+// arrivals is the relation under which the changes.Buffer has the order of the appends to streams with a watermark. No object has its id.
+const Arrivals delta.RelationID = 1<<28 - 1
+
+// Announce wakes the readers that wait for the view. Those of a view that is gone must look again too.
+func (t *Step) Announce() {
+	if d := t.Definition; d != nil && d.Before != d.ID() {
+		t.Version.Arrive(d.Before)
+	}
+	if k := t.task; k != nil && k.Fill == nil && k.v != nil {
+		t.Version.Arrive(k.v.rel.ID)
+	}
+}

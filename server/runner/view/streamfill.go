@@ -1,0 +1,102 @@
+package view
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+)
+
+// errRowsLost stops a view whose stored rows are gone and cannot be computed again.
+var errRowsLost = errs.New(errs.Unavailable, "the column store has lost some of its rows, which cannot be computed again: restore a backup, or create the view again")
+
+// fillStream fills the circuit of an append-only view that has no state, and appends the computed rows that the view lacks. If the view
+// has rows that its query no longer gives, all its rows are replaced.
+func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) error {
+	v := k.v
+	result := viewstore.NewSequence(&k.o.Options, v.rel)
+	defer result.Close()
+	var replace bool
+	err := k.read(t, b, func(from *viewstore.Reading) {
+		v.failed = errs.Guard(func() (err error) {
+			replace, err = k.computeStream(ctx, t, from, result)
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	k.noteComputed(t)
+	if v.failed != nil {
+		return k.failFill(ctx, v.failed)
+	}
+	if !replace {
+		return result.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
+	}
+	// The readers are computed again when they reach the step's end.
+	t.noteFilled(v, true)
+	isLost := v.defined != t.To || t.hasRows(v) // A publication could not tell the new events from those that it has sent.
+	if err := k.rows.Restart(ctx, b, isLost); err != nil {
+		return err
+	}
+	result.Unmatch()
+	return result.EmitPieces(func(piece delta.Delta, _ bool) error {
+		defer piece.Release()
+		return k.rows.Write(ctx, b, piece)
+	})
+}
+
+// computeStream computes an append-only view into result, and reports whether the result must replace the stored rows.
+func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) (replace bool, err error) {
+	v := k.v
+	h, err := from.HeadOf(v.rel.ID)
+	if err != nil {
+		return false, err
+	}
+	incomplete := k.rows.IsIncomplete()
+	lacks := v.program.Lacks(from.Expiry)
+	hasFixedRows := h.Next > 0 && (v.rel.KeepsRows || v.rel.Final || h.First > 0 && v.rel.Expires())
+	keeps := v.origin != created && (hasFixedRows || lacks && k.preservesHistory(v))
+	switch {
+	case k.mayDiverge(t, from):
+		return false, errDiverges
+	case keeps && incomplete:
+		return false, errRowsLost
+	case keeps, v.rel.KeepsRows && v.rel.Spread != nil: // the rows may be in other shards
+		return false, k.continueStream(ctx, t, from, result)
+	case h.First >= h.Next || incomplete:
+		return incomplete, v.compute(ctx, from, result.Add)
+	}
+	result.PrepareMatch()
+	if err := v.compute(ctx, from, result.Add); err != nil {
+		return false, err
+	}
+	others, err := result.Match(ctx, from)
+	if v.origin == stateLost {
+		return others && !lacks, err // the rows of expired input stay
+	}
+	return others || result.IsInterleaved(), err // new rows among the stored rows must keep their place
+}
+
+// continueStream computes the state of an append-only view that keeps its stored rows. Only windows that have closed since are new.
+func (k *Task) continueStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) error {
+	v := k.v
+	if err := v.beginContinuing(t, from); err != nil {
+		return err
+	}
+	if v.rel.Final {
+		if err := from.EachStored(ctx, v.rel, func(r row.Row, weight int64) error { v.program.Keep(r, weight); return nil }); err != nil {
+			return err
+		}
+		if of, ok := from.ColumnsOf(v.rel.ID); ok {
+			newest := make(row.Row, len(v.rel.Columns)) // stands for the rows that have expired
+			for column, instant := range of.History.Newest {
+				newest[column] = row.NewTimestamp(instant)
+			}
+			v.program.Keep(newest, 1)
+		}
+	}
+	return v.computeRest(ctx, from, result.Add)
+}

@@ -1,0 +1,274 @@
+package view
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// Task maintains one materialized view, or runs one backfill. It has one owner at a time: the worker that takes its step, or whoever has
+// claimed it. Only the owner may call a method, unless the method says otherwise.
+type Task struct {
+	o     *Env
+	place Place
+	// Fill is set in the task of a backfill.
+	Fill *Backfill
+
+	// v is nil before the view's definition and after its end.
+	v    *view
+	rows viewstore.Rows
+	// dropped are the rows of the task's earlier views, until their removal is published.
+	dropped []viewstore.Rows
+	// from and catalog are those of the last step that has begun.
+	from    log.Position
+	catalog *catalog.Snapshot
+	// changed is the Position of the view's last change, and unknown the interval that the heap has open for it.
+	changed log.Position
+	unknown *heap.Unknown
+	// batch is open between the division of a shard and the first step.
+	batch *viewstore.Batch
+	retry retry
+	// unreported says that the view has stopped since its last step.
+	unreported bool
+
+	// Any goroutine may load these.
+	newest atomic.Pointer[Outcome]
+	Memory memoryUse
+	status status
+}
+
+// Take takes a step. An error concerns all views.
+func (k *Task) Take(ctx context.Context, t *Step) error {
+	t.task = k
+	if k.Fill != nil {
+		k.Fill.take(t)
+		return nil
+	}
+	k.from, k.catalog = t.From, t.Frame.Catalog
+	if k.o.BeforeStep != nil {
+		k.o.BeforeStep(ctx, k.RelationAfter(t))
+	}
+	if k.v != nil {
+		k.sampleFlow()
+	}
+	if err := k.advance(ctx, t); err != nil {
+		return err
+	}
+	if err := k.publishRows(ctx, t); err != nil {
+		return err
+	}
+	k.fitState(t.IsHeavy)
+	k.status.stale.Store(true)
+	if t.Definition != nil {
+		t.IsSaved = !k.needsCheckpoint()
+	}
+	if k.v == nil {
+		return nil
+	}
+	return k.conclude(t)
+}
+
+// advance brings the circuit and the stored rows to the end of a step.
+func (k *Task) advance(ctx context.Context, t *Step) (err error) {
+	writes := !k.o.WithoutViews && k.o.Views.PositionOf(k.RelationAfter(t)).Less(t.To)
+	if writes && k.v != nil {
+		k.rows.Resume()
+	}
+	if skips, err := k.skips(t, writes); skips || err != nil {
+		return err
+	}
+	var b *viewstore.Batch
+	if writes || k.batch != nil {
+		if b, err = k.beginBatch(t); err != nil {
+			return err
+		}
+	}
+	err = k.apply(ctx, t, b)
+	switch {
+	case b == nil:
+		return err
+	case err != nil:
+		b.Discard()
+		return err
+	}
+	t.Wrote = true
+	if t.isMerged() {
+		k.o.Merging.noteBatch(b.Fullness(), t.Records)
+	}
+	return b.Commit()
+}
+
+// skips passes a step that has nothing for the view, without a write.
+func (k *Task) skips(t *Step, writes bool) (bool, error) {
+	v := k.v
+	if t.Definition != nil || k.batch != nil || t.expires(v) || k.isReopenedBy(t) || k.mayChangeFailure(t) {
+		return false, nil
+	}
+	if writes && k.findGap(t) != k.openGap() {
+		return false, nil
+	}
+	if v.broken != nil {
+		return writes || k.o.WithoutViews, nil // in a replay its readers may need its stored changes
+	}
+	if v.isEmpty() || v.isRecomputed() {
+		return false, nil
+	}
+	if !v.isDue(t.To) {
+		return true, nil
+	}
+	if idle, err := k.hasNoInput(t, v); !idle || err != nil {
+		return false, err
+	}
+	k.linkFinerTiers(t, v)
+	m := t.moment(t.To)
+	return v.skip(&m, t.To), nil
+}
+
+// apply does the work of advance inside the batch b. b is nil when the heap is not to be written: it already contains the step, or the
+// server runs without views.
+func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
+	if t.Definition != nil {
+		if err := k.redefine(ctx, t, b); err != nil || k.v == nil {
+			return err
+		}
+	}
+	k.adapt(t, b)
+	wasRunning := k.v.isRunning()
+	if err := k.stepCircuit(ctx, t, b); err != nil {
+		return err
+	}
+	if b == nil && t.IsRead && !k.o.WithoutViews && !(wasRunning && k.v.isRunning()) {
+		if err := k.recall(t); err != nil {
+			return err
+		}
+	}
+	for again := true; again; {
+		if err := k.compute(ctx, t, b); err != nil {
+			return err
+		}
+		var err error
+		if again, err = k.settleFaults(t, b); err != nil {
+			return err
+		}
+	}
+	if err := k.flushOutput(t); err != nil || b == nil {
+		return err
+	}
+	if err := k.expire(ctx, t, b); err != nil {
+		return err
+	}
+	if err := k.noteFailing(t, b); err != nil {
+		return err
+	}
+	return k.noteGap(t, b)
+}
+
+// findGap returns why the stored rows are out of date at the end of a step, or 0.
+func (k *Task) findGap(t *Step) (gap heap.Cause) {
+	switch v := k.v; {
+	case v.broken != nil:
+		return heap.Lost
+	case v.isEmpty() && v.isRecomputed():
+		gap = heap.Passed
+	case v.phase == empty:
+		return heap.Lost
+	}
+	for _, in := range t.Inputs {
+		if in.Outcome != nil && slices.Contains(k.v.inputs, in.Relation) {
+			gap = max(gap, min(in.Outcome.gap, heap.Stale))
+		}
+	}
+	return gap
+}
+
+func (k *Task) openGap() heap.Cause {
+	if k.unknown == nil {
+		return 0
+	}
+	return k.unknown.Cause
+}
+
+// noteGap records, with the rows, the Positions at which the heap does not know the view.
+func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
+	if k.findGap(t) == heap.Stale && k.o.Replicated && k.v.rel.Final && k.v.isRunning() {
+		k.stopView(errDiverges) // the other members have read other rows
+	}
+	id, gap, u := k.v.rel.ID, k.findGap(t), heap.Unknown{After: t.From}
+	if k.unknown != nil {
+		u = *k.unknown
+	} else if t.Ticks.To > t.Ticks.From+1 {
+		u.Cause = heap.Passed
+	}
+	if u.Cause = max(u.Cause, gap); t.lostState {
+		u.Cause = heap.Lost
+	}
+	switch {
+	case gap != 0 && (k.unknown == nil || u != *k.unknown):
+		k.unknown = &u
+		return b.BeginUnknown(id, u)
+	case gap == 0 && k.unknown != nil:
+		k.unknown = nil
+		return b.EndUnknown(id, u)
+	case gap == 0 && u.Cause != 0:
+		return b.NoteUnknown(id, u)
+	}
+	return nil
+}
+
+func (k *Task) beginBatch(t *Step) (_ *viewstore.Batch, err error) {
+	b := k.batch
+	k.batch = nil
+	if b == nil {
+		owners := []delta.RelationID{k.RelationAfter(t)}
+		if d := t.Definition; d != nil && d.Before != 0 && d.Before != owners[0] {
+			owners = append(owners, d.Before)
+		}
+		b = &viewstore.Batch{}
+		b.Batch, err = k.o.Views.BeginFor(t.To, owners...)
+	}
+	b.At, b.Arrival = t.To, t.Frame.Arrival
+	return b, err
+}
+
+// expire applies the expirations of a step: those of a view's faults, and of the rows of an append-only view.
+func (k *Task) expire(ctx context.Context, t *Step, b *viewstore.Batch) error {
+	if err := k.expireFaults(t, b); err != nil {
+		return err
+	}
+	rel := k.v.rel
+	for _, c := range t.Frame.Expirations {
+		if c.Relation != rel.ID || rel.Retention == 0 {
+			continue
+		}
+		expired, err := k.rows.Expire(ctx, b, c)
+		if err != nil {
+			return err
+		}
+		if expired {
+			k.changed = t.To
+		}
+	}
+	return nil
+}
+
+// publishRows makes the committed rows readable, once a replay has reached the Positions of all stores.
+func (k *Task) publishRows(ctx context.Context, t *Step) error {
+	if t.To.Less(k.o.Together) || k.o.WithoutViews {
+		return nil
+	}
+	for _, dropped := range k.dropped {
+		if _, err := dropped.Publish(ctx); err != nil {
+			return err
+		}
+	}
+	k.dropped = nil
+	changed, err := k.rows.Publish(ctx)
+	t.Wrote = t.Wrote || changed
+	return err
+}

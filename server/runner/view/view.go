@@ -1,0 +1,146 @@
+package view
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/lsm"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// view is the runtime state of one materialized view. Only one goroutine uses it at a time.
+type view struct {
+	// task is nil for a view that is only verified.
+	task    *Task
+	o       *Env
+	rel     *catalog.Relation
+	schema  *row.Schema
+	program *ivm.Program
+	inputs  []delta.RelationID
+	flow    *flow
+	// definitions are the versions of the relations that the program was compiled with.
+	definitions []*catalog.Relation
+	// compiled is the definition that the program was compiled from. A rename may have given rel another text since.
+	compiled *catalog.Relation
+	phase    lifePhase
+	role     role
+	// origin is the reason why the circuit was empty. continued is set when filling the circuit kept stored rows
+	// instead of computing them.
+	origin    origin
+	continued bool
+	// keepsClosed is set when the stored rows, if the view is final, are closed windows that filling the circuit must keep.
+	keepsClosed bool
+	// defined is the Position of the tick in which a new definition emptied the circuit. missed is set when the stored
+	// rows that were kept may lack some input: see mayMissInput.
+	defined log.Position
+	missed  bool
+	// agreed is the Position of the tick in which all members of a cluster compute the view.
+	agreed log.Position
+	// computed is the Position of the tick in which the view was last computed since the start.
+	computed log.Position
+	// history caches preservesHistory: the view has rows that may not be computable from its inputs again.
+	history bool
+	// hasOrderedReader is set when a final view or a temporal join reads the view, directly or not.
+	hasOrderedReader bool
+	// pending is the circuit's result minus the stored rows. It is nil when the two agree, as they do between ticks.
+	pending *viewstore.Difference
+	// broken is the reason why the view has stopped, and nil in all other phases.
+	broken  error
+	retries bool // see retryLater
+	// faults holds the changes to the view's faults that are not in the heap yet. When strict is set, the first fault
+	// makes the circuit fail instead.
+	faults newFaults
+	strict bool
+	// hadFaults is set when the view that this view replaces had faults and did not skip them.
+	hadFaults bool
+	// reading is what the query of a recomputed view reads while its circuit runs.
+	reading *viewstore.Reading
+
+	// worked estimates the working memory of recent steps.
+	worked limit.Bytes
+	// unrelieved is set once a view that is not serving has waited in vain for other steps to free memory. It does not ask
+	// again.
+	unrelieved bool
+	// account tracks the memory of the circuit's state and of the running step. loaded is the size of the state when it
+	// was loaded from a checkpoint.
+	account limit.Account
+	loaded  limit.Bytes
+	// watched is the running step, or else the last one.
+	watched *watchdog.Step
+	// store has the state that the circuit has evicted; nil while all of it fits into memory.
+	store *lsm.Map
+	// edition grows whenever the circuit's state may have changed.
+	edition int64
+	// state is the last result of describeState.
+	state *version.State
+	// classified is the catalog for which classify has run, and checked the program for which checkInputs has.
+	classified *catalog.Snapshot
+	checked    *ivm.Program
+
+	stepping
+}
+
+// stepping has the arguments of a view's next step, and the result of its last.
+type stepping struct {
+	// appends counts the appends that have brought rows of streams. The bound on the size of a change holds for each append.
+	appends int
+
+	out    delta.Delta
+	failed error
+	// peak is the most working memory that the step has used.
+	peak limit.Bytes
+}
+
+// computes reports whether the definition rel is of this view and yields the same rows as the view's current
+// definition.
+func (v *view) computes(rel *catalog.Relation) bool {
+	return v.rel.ID == rel.ID && v.rel.SameRows(rel)
+}
+
+// isDue reports whether the view is running and its circuit has yet to apply the tick that ends at the Position to.
+func (v *view) isDue(to log.Position) bool {
+	return v.isRunning() && v.program.Circuit.Position().Less(to)
+}
+
+// isRecomputed reports whether the view has no incremental form, so that each step runs its whole query.
+func (v *view) isRecomputed() bool { return v.program.Class == ivm.Recompute }
+
+// skip advances the view over a tick that has no rows for it, without a step. It reports false if the tick needs a step
+// nevertheless.
+func (v *view) skip(m *ivm.Moment, to log.Position) bool {
+	if !v.program.Skip(m, to) {
+		return false
+	}
+	v.worked /= 2 // as settle does
+	if v.program.Clocked() {
+		v.edition++
+	}
+	return true
+}
+
+// step runs the circuit on the deltas, and sets v.out and v.failed.
+func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment) {
+	v.account.ResetPeak()
+	v.failed = v.runGuarded(ctx, func(ctx context.Context) (err error) {
+		m.Ahead = v.role == backfilling
+		// Steps up to the view's definition are not shared, because a member without a backfill does not take them.
+		m.Shared = m.Shared && !m.Ahead && v.agreed != to
+		v.program.At(m, v.rel.Timing)
+		v.out, err = v.program.Circuit.Step(v.withOverflow(ctx), deltas, to)
+		return err
+	})
+	v.peak = v.account.Peak()
+	if v.failed == nil && !v.rel.AppendOnly {
+		v.peak = max(v.peak, v.account.Work()+viewstore.EncodingBytes(v.out))
+	}
+	if v.failed == nil && (len(deltas) > 0 || v.out.Len() > 0 || v.program.Timed()) {
+		v.edition++
+	}
+}

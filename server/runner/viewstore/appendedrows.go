@@ -1,0 +1,315 @@
+package viewstore
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// appendedRows are the Rows of an append-only view. A step writes them to a journal in the heap of views, in the batch that also has the
+// view's faults and Position. After the commit they are copied to the column store, where all statements read them, and the next
+// checkpoint removes them from the journal. The column store flushes the heap first, so the Position of the heap alone decides which rows
+// survive a crash, as it does for all other views.
+type appendedRows struct {
+	// indexed has a copy of the rows while the view has indexes, which refer to that copy.
+	indexed
+	// head includes the changes of the open batch. exists is false before the first batch, and after Drop.
+	head   head
+	exists bool
+	// isIncomplete is set when the column store has lost rows that the journal no longer has.
+	isIncomplete bool
+	columns      columnCopy
+	// recalled is the ordinal up to which Changes has read. The journal is empty up to trimmed, which belongs to Checkpoint's cleanups.
+	recalled, trimmed int64
+	chunk             []byte
+}
+
+// change precedes each change of the head.
+func (a *appendedRows) change(at log.Position) {
+	if !a.exists {
+		a.o.Columnar.Discard(a.rel.ID)
+		a.head, a.exists = head{Birth: at}, true
+	}
+	a.columns.isBehind = true
+}
+
+func (a *appendedRows) Define(ctx context.Context, b *Batch, before, after *catalog.Relation) error {
+	old := a.indexed
+	a.rel, a.schema = after, after.RowSchema()
+	a.columns.schema = nil
+	if b == nil {
+		return nil
+	}
+	a.change(b.Position())
+	a.columns.useJournal()
+	err := a.head.write(b, after.ID)
+	hadCopy := before != nil && before.InHeap()
+	// A row without a key is stored under its encoding, which new columns change.
+	keepsCopy := hadCopy && after.InHeap() && len(before.Columns) == len(after.Columns)
+	switch {
+	case err != nil || !hadCopy || keepsCopy:
+	case after.InHeap():
+		err = old.copyOldest(ctx, b, math.MaxInt64, -1)
+	default:
+		err = b.Drop(after.ID)
+	}
+	if err != nil {
+		return err
+	}
+	if err := a.dropIndexes(b, before); err != nil {
+		return err
+	}
+	if keepsCopy {
+		return a.buildIndexes(ctx, b, before)
+	}
+	return a.copyOldest(ctx, b, math.MaxInt64, 1)
+}
+
+// copyOldest adds the oldest n rows of an append-only view to its copy in the heap, if it has one. The weight -1 removes them.
+func (r *indexed) copyOldest(ctx context.Context, b *Batch, n, weight int64) error {
+	if !r.rel.InHeap() {
+		return nil
+	}
+	err := ReadViews(r.o, b, func(from *Reading) error {
+		return from.scanAppended(ctx, r.rel, nil, r.o.PieceRows(), func(piece processors.Batch) error {
+			if n <= 0 {
+				return errEnough
+			}
+			piece = piece.Slice(0, int(min(n, int64(piece.Len()))))
+			defer piece.Release()
+			n -= int64(piece.Len())
+			return r.write(ctx, b, delta.Delta{Rows: piece.Rows, Weights: slices.Repeat([]int64{weight}, piece.Len())}, nil)
+		})
+	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
+}
+
+func (a *appendedRows) Write(ctx context.Context, b *Batch, d delta.Delta) error {
+	if d.Len() == 0 {
+		return nil
+	}
+	d, err := WithoutWeights(d)
+	if err != nil {
+		return err
+	}
+	defer d.Release()
+	a.change(b.Position())
+	a.keepFresh(columnar.Extension{Rows: d.Rows, First: a.head.Next, At: b.At, Time: b.Arrival})
+	if err := a.writeJournal(b, d.Rows); err != nil || !a.rel.InHeap() {
+		return err
+	}
+	return a.write(ctx, b, d, nil)
+}
+
+func (a *appendedRows) writeJournal(b *Batch, rec arrow.Record) (err error) {
+	reader := newRowReader(rec, a.schema)
+	for i, n := 0, int(rec.NumRows()); i < n; {
+		if a.chunk, err = binary.Append(a.chunk[:0], binary.BigEndian, entryHeader{First: a.head.Next, At: b.At, Time: b.Arrival}); err != nil {
+			return err
+		}
+		for ; i < n && len(a.chunk) < chunkBytes; i++ {
+			a.chunk = appendRow(a.chunk, reader.peek(i))
+			a.head.Next++
+		}
+		if err := b.SetIndex(a.rel.ID, entryKey(a.head.Next), a.chunk); err != nil {
+			return err
+		}
+	}
+	if cap(a.chunk) > 4*chunkBytes {
+		a.chunk = nil
+	}
+	return a.head.write(b, a.rel.ID)
+}
+
+func (a *appendedRows) Expire(ctx context.Context, b *Batch, expiration columnar.RelationChange) (bool, error) {
+	a.change(b.Position())
+	before, err := a.findExpiredBefore(expiration, b)
+	before = min(before, a.head.Next)
+	if err != nil || before <= a.head.First {
+		return false, err
+	}
+	if err := a.copyOldest(ctx, b, before-a.head.First, -1); err != nil {
+		return false, err
+	}
+	a.head.First = before
+	return true, a.head.write(b, a.rel.ID)
+}
+
+// findExpiredBefore returns the ordinal below which an expiration removes the rows of an append-only view. Which rows have reached the column
+// store depends on a member's ticks, so in a replicated database the rows that only the journal has expire too.
+func (a *appendedRows) findExpiredBefore(c columnar.RelationChange, b *Batch) (int64, error) {
+	before := a.o.Columnar.ExpiredBefore(c.Relation, c.Expire, c.Time)
+	if !a.o.Replicated || max(before, a.head.First) < a.columns.copied {
+		return before, nil
+	}
+	firstKept := a.head.Next
+	err := scanJournal(b, c.Relation, max(before, a.head.First), func(e entryHeader, _ []byte) error {
+		if e.Time <= columnar.AlignedExpiry(c.Expire, c.Time) {
+			return nil
+		}
+		firstKept = e.First
+		return errEnough
+	})
+	return max(before, firstKept), err
+}
+
+// Filter leaves the kept rows their Positions and their age. The view's readers see no change, as for a stream.
+func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Record, int) bool, _ func(delta.Delta) error) error {
+	if err := a.copyOldest(ctx, b, math.MaxInt64, -1); err != nil {
+		return err
+	}
+	var sift func(arrow.Record) arrow.Record
+	if keep != nil {
+		sift = func(rec arrow.Record) arrow.Record {
+			return op.Where(processors.Batch{Rows: rec}, func(i int) bool { return keep(rec, i) }).Rows
+		}
+	}
+	a.change(b.Position())
+	kept, err := a.o.Columnar.Sift(ctx, a.rel.ID, sift)
+	if err != nil {
+		return err
+	}
+	a.head.First = a.head.Next
+	a.head.Next += kept
+	a.columns.copied = a.head.Next
+	if err := a.head.write(b, a.rel.ID); err != nil {
+		return err
+	}
+	return a.copyOldest(ctx, b, math.MaxInt64, 1)
+}
+
+func (a *appendedRows) Restart(ctx context.Context, b *Batch, isLost bool) (err error) {
+	a.change(b.Position())
+	if a.isIncomplete && a.rel.InHeap() { // The copy alone knows which rows it has.
+		err = a.retract(ctx, nil, func(d delta.Delta) error { return a.write(ctx, b, d, nil) })
+	} else {
+		err = a.copyOldest(ctx, b, math.MaxInt64, -1)
+	}
+	if err != nil {
+		return err
+	}
+	a.isIncomplete = false
+	a.head.First, a.head.Restarted = a.head.Next, b.Position()
+	if isLost {
+		a.head.Lost = b.Position()
+	}
+	return a.head.write(b, a.rel.ID)
+}
+
+func (a *appendedRows) Drop(b *Batch) error {
+	a.exists, a.columns.isBehind = false, true
+	return errors.Join(b.DeleteIndex(headsIndex, headKey(a.rel.ID)), b.DropIndex(a.rel.ID), a.drop(b))
+}
+
+func (a *appendedRows) Stage(ctx context.Context, since log.Position, d delta.Delta) error {
+	if d.Len() == 0 {
+		return nil
+	}
+	d, err := WithoutWeights(d)
+	if err != nil {
+		return err
+	}
+	defer d.Release()
+	a.change(since)
+	e := columnar.Extension{Rows: a.asColumns(d.Rows), First: a.head.Next, At: since, Time: a.o.Clock.Now().UnixMicro()}
+	a.head.Next += int64(d.Len())
+	a.columns.copied = a.head.Next
+	return a.extend(ctx, e)
+}
+
+// Adopt makes the staged rows durable before Define writes the head, because they are in no journal.
+func (a *appendedRows) Adopt(ctx context.Context, b *Batch) error {
+	if !a.exists {
+		return nil
+	}
+	a.o.Columnar.Redate(a.rel.ID, b.Arrival)
+	return a.o.RetryColumnWrite(ctx, a.o.Columnar.Flush)
+}
+
+func (a *appendedRows) Unstage() error {
+	a.o.Columnar.Discard(a.rel.ID)
+	return nil
+}
+
+func (a *appendedRows) Resume() {}
+
+// Snapshot may have later rows in a replay, which a Reading leaves out.
+func (a *appendedRows) Snapshot(at log.Position, _ *version.Version) (*heap.Snapshot, *columnar.Snapshot, error) {
+	journal, err := a.o.Views.SnapshotAt(at)
+	if err != nil {
+		return nil, nil, err
+	}
+	columns, err := a.o.Columnar.DerivedSnapshot()
+	if err != nil {
+		return nil, nil, errors.Join(err, journal.Close())
+	}
+	return journal, columns, nil
+}
+
+func (a *appendedRows) Changes(from, to log.Position, yield func(delta.Delta) error) error {
+	c := tick.NewChanges(a.rel)
+	err := scanJournal(a.o.Views, a.rel.ID, a.recalled, func(h entryHeader, chunk []byte) error {
+		if to.Less(h.At) {
+			return errEnough
+		}
+		a.recalled = h.First
+		err := eachInChunk(a.rel, chunk, func(r row.Row) error {
+			a.recalled++
+			if from.Less(h.At) {
+				c.Add(r, 1)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		return flushChanges(c, a.o.PieceRows(), yield)
+	})
+	if err != nil {
+		return err
+	}
+	return flushChanges(c, 1, yield)
+}
+
+func (a *appendedRows) Checkpoint(log.Position) func() error {
+	id, copied := a.rel.ID, a.columns.copied
+	return func() error {
+		if copied <= a.trimmed {
+			return nil
+		}
+		err := a.o.Views.TrimIndex(id, entryKey(copied+1))
+		if err == nil {
+			a.trimmed = copied
+		}
+		return err
+	}
+}
+
+func (a *appendedRows) Restarted() log.Position { return a.head.Restarted }
+
+func (a *appendedRows) IsIncomplete() bool { return a.isIncomplete }
+
+// WithoutWeights returns a change of an append-only view with each row as often as its weight says. The caller releases the result.
+func WithoutWeights(d delta.Delta) (delta.Delta, error) {
+	b, err := op.Unweighted(processors.Batch{Rows: d.Rows, Weights: d.Weights})
+	d.Rows, d.Weights = b.Rows, nil
+	return d, err
+}

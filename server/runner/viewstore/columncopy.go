@@ -1,0 +1,157 @@
+package viewstore
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+)
+
+// columnCopy says what the column store has of an append-only view.
+type columnCopy struct {
+	// isBehind says that it lacks a change, and copied is the ordinal up to which it has the rows.
+	isBehind bool
+	copied   int64
+	// fresh are the rows after copied, unless inJournal is set: they must be read from the journal then.
+	fresh      []columnar.Extension
+	freshBytes int
+	inJournal  bool
+	// schema is that of the rows in the column store. It is nil until it is needed.
+	schema *arrow.Schema
+}
+
+func (c *columnCopy) useJournal() { c.fresh, c.inJournal = nil, true }
+
+// keepFresh saves Publish the decoding of rows from the journal, as long as they are few.
+func (a *appendedRows) keepFresh(e columnar.Extension) {
+	c := &a.columns
+	c.freshBytes += processors.Batch{Rows: e.Rows}.Bytes()
+	if c.inJournal || c.freshBytes > 4*a.o.PieceBytes() {
+		c.useJournal()
+		return
+	}
+	e.Rows = a.asColumns(e.Rows)
+	c.fresh = append(c.fresh, e)
+}
+
+func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
+	c := &a.columns
+	if !c.isBehind {
+		return false, nil
+	}
+	if !a.exists {
+		return true, a.Unstage()
+	}
+	trim := func() { a.o.Columnar.Trim(a.rel.ID, a.head.First, a.head.Restarted, a.head.Lost) }
+	trim() // The new rows could otherwise share an arrival with removed rows.
+	for _, e := range c.fresh {
+		if err := a.extend(ctx, e); err != nil {
+			return false, err
+		}
+	}
+	if c.inJournal {
+		if err := a.copyJournal(ctx); err != nil {
+			return false, err
+		}
+	}
+	trim()
+	*c = columnCopy{copied: a.head.Next, schema: c.schema}
+	return true, nil
+}
+
+func (a *appendedRows) copyJournal(ctx context.Context) error {
+	b := row.NewBuilder(nil, a.schema)
+	defer b.Release()
+	// Statements may read new columns before any row has them.
+	if err := a.extend(ctx, columnar.Extension{Rows: a.asColumns(b.NewRecord())}); err != nil {
+		return err
+	}
+	return scanJournal(a.o.Views, a.rel.ID, a.columns.copied, func(h entryHeader, chunk []byte) error {
+		err := eachInChunk(a.rel, chunk, func(r row.Row) error {
+			b.AppendRow(r)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		return a.extend(ctx, columnar.Extension{Rows: a.asColumns(b.NewRecord()), First: h.First, At: h.At, Time: h.Time})
+	})
+}
+
+func (a *appendedRows) extend(ctx context.Context, e columnar.Extension) error {
+	e.Relation, e.Birth = a.rel.ID, a.head.Birth
+	return a.o.RetryColumnWrite(ctx, func() error { return a.o.Columnar.Extend(e) })
+}
+
+// asColumns returns rows of the view under the schema of the column store.
+func (a *appendedRows) asColumns(rec arrow.Record) arrow.Record {
+	if a.columns.schema == nil {
+		a.columns.schema = row.ArrowSchema(columnSchema(a.rel))
+	}
+	schema := a.columns.schema
+	for i, f := range schema.Fields() {
+		if !arrow.TypeEqual(f.Type, rec.Column(i).DataType()) { // the fields inside a list differ
+			b := row.NewBuilder(nil, a.schema)
+			defer b.Release()
+			for k := range int(rec.NumRows()) {
+				b.AppendFrom(rec, k)
+			}
+			rec = b.NewRecord()
+			break
+		}
+	}
+	return array.NewRecord(schema, rec.Columns(), rec.NumRows())
+}
+
+// columnSchema returns the schema of a view's rows in the column store. The columns are numbered, because their names may change.
+func columnSchema(rel *catalog.Relation) *row.Schema {
+	schema := &row.Schema{}
+	for i, c := range rel.Columns {
+		schema.Columns = append(schema.Columns, row.Column{Name: "c" + strconv.Itoa(i), Type: c.Type})
+	}
+	return schema
+}
+
+// findAppended reads the heads, and removes the rows of backfills that never became a view.
+func (s *Store) findAppended() error {
+	o := s.o
+	o.Columnar.DeriveFrom(o.Views.Flush)
+	heads, err := readHeads(o.Views)
+	if err != nil {
+		return err
+	}
+	columns, err := o.Columnar.DerivedSnapshot()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = columns.Close() }()
+	copied := map[delta.RelationID]int64{}
+	for _, id := range columns.Relations() {
+		of, _ := columns.Relation(id)
+		if h, known := heads[id]; of.Derived != nil && known && of.Derived.Birth == h.Birth {
+			copied[id] = of.Derived.Next
+		} else {
+			o.Columnar.Discard(id)
+		}
+	}
+	for id, h := range heads {
+		oldest := h.Next
+		err := scanJournal(o.Views, id, copied[id], func(e entryHeader, _ []byte) error {
+			oldest = e.First
+			return errEnough
+		})
+		if err != nil {
+			return err
+		}
+		s.found.Store(id, &appendedRows{head: h, exists: true, isIncomplete: oldest > max(copied[id], h.First),
+			columns: columnCopy{isBehind: true, copied: copied[id], inJournal: true}})
+	}
+	return nil
+}

@@ -1,0 +1,187 @@
+package viewstore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/workers"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// encoder turns changes of a view into edits of the heap.
+type encoder struct {
+	rel    *catalog.Relation
+	schema *row.Schema
+	// The keys and rows of the edits point into encoded.
+	edits, unsorted []heap.Edit
+	encoded         [][]byte
+	order           []heap.SortKey
+	// origins has, for each edit that adds rows, the index of its row in the delta.
+	origins []int
+}
+
+// encoders are shared by all views, so that an idle view holds no buffer.
+var encoders = sync.Pool{New: func() any { return new(encoder) }}
+
+// editBytes estimates the memory for encoding one changed row, apart from its values: two heap.Edit values, two heap.SortKeys
+// and an entry of encoder.origins.
+const editBytes = 216
+
+// EncodingBytes estimates the memory for writing a change of a view to the heap: the encoded keys and rows, their
+// copies in the batch, and the undo records.
+func EncodingBytes(d delta.Delta) limit.Bytes {
+	return limit.Bytes(3*processors.Batch{Rows: d.Rows}.Bytes() + editBytes*d.Len())
+}
+
+// encodedAtOnce is the largest EncodingBytes of a change that is written in one piece.
+func encodedAtOnce(o *tick.Options) limit.Bytes { return o.Memory.Limit() / 8 }
+
+// SplitIntoPieces passes a change of a view to yield in pieces that are small enough to encode. A piece is valid only
+// during the call.
+func SplitIntoPieces(ctx context.Context, o *tick.Options, d delta.Delta, yield func(delta.Delta) error) error {
+	pieces := 1 + int(EncodingBytes(d)/encodedAtOnce(o))
+	if pieces == 1 && d.Len() > 0 {
+		return yield(d)
+	}
+	size := (d.Len() + pieces - 1) / pieces
+	for from := 0; from < d.Len(); from += size {
+		piece, part := d, processors.Batch{Rows: d.Rows, Weights: d.Weights}.Slice(from, min(from+size, d.Len()))
+		piece.Rows, piece.Weights = part.Rows, part.Weights
+		err := yield(piece)
+		piece.Release()
+		if err != nil || ctx.Err() != nil {
+			return cmp.Or(err, context.Cause(ctx))
+		}
+	}
+	return nil
+}
+
+// encodedRun is the number of rows that one worker encodes into one buffer.
+const encodedRun = 8192
+
+// encode converts a change of the view into enc.edits, with one edit for each key. The edits are sorted by key, which is
+// the order that the heap writes fastest.
+func (enc *encoder) encode(d delta.Delta) error {
+	runs, keyed := (d.Len()+encodedRun-1)/encodedRun, enc.rel.Keyed()
+	enc.unsorted = slices.Grow(enc.unsorted[:0], d.Len())[:d.Len()]
+	for len(enc.encoded) < runs {
+		enc.encoded = append(enc.encoded, nil)
+	}
+	if runs == 1 {
+		enc.encodeRun(d, 0)
+	} else if err := workers.Each(runs, func(run int) error { enc.encodeRun(d, run); return nil }); err != nil {
+		return err
+	}
+	enc.edits, enc.origins = slices.Grow(enc.edits[:0], d.Len()), enc.origins[:0]
+	enc.order = heap.SortByKey(enc.order, enc.unsorted)
+	var previous heap.SortKey // of the edit that was added last
+	for _, p := range enc.order {
+		switch e, last := &enc.unsorted[p.Index], len(enc.edits)-1; {
+		case d.Weight(p.Index) == 0:
+		case last < 0 || !p.SameKey(previous, enc.unsorted) || !bytes.Equal(enc.edits[last].Key, e.Key):
+			enc.edits, enc.origins, previous = append(enc.edits, *e), append(enc.origins, p.Index), p
+		case e.Old != nil:
+			enc.edits[last].Old = e.Old
+		case keyed:
+			enc.edits[last].Row, enc.origins[last] = e.Row, p.Index
+		case enc.edits[last].Weight == -e.Weight:
+			enc.edits, enc.origins = enc.edits[:last], enc.origins[:last]
+		default:
+			enc.edits[last].Weight += e.Weight
+		}
+	}
+	return nil
+}
+
+// encodedChunk is the size at which a run starts a new buffer. Growing one buffer instead would keep every outgrown
+// copy alive, because earlier edits point into it.
+const encodedChunk = 2 << 20
+
+// encodeRun fills one run of enc.unsorted.
+func (enc *encoder) encodeRun(d delta.Delta, run int) {
+	buf, keyed, reader := enc.encoded[run][:0], enc.rel.Keyed(), newRowReader(d.Rows, enc.schema)
+	for i, end := run*encodedRun, min((run+1)*encodedRun, d.Len()); i < end; i++ {
+		if len(buf) > encodedChunk {
+			buf = make([]byte, 0, encodedChunk+encodedChunk/8)
+		}
+		r, w, start, e := reader.peek(i), d.Weight(i), len(buf), &enc.unsorted[i]
+		buf = rows.Key(buf, enc.rel, r)
+		middle := len(buf)
+		buf = row.EncodeRow(buf, r)
+		switch {
+		case !keyed:
+			*e = heap.Edit{Key: buf[middle:], Weight: w}
+		case w < 0:
+			*e = heap.Edit{Key: buf[start:middle], Old: buf[middle:]}
+		default:
+			*e = heap.Edit{Key: buf[start:middle], Row: buf[middle:]}
+		}
+	}
+	enc.encoded[run] = buf
+}
+
+// rowReader is peek for many rows of one record. It decides once for each column how its values are read.
+type rowReader struct {
+	columns []columnReader
+	row     row.Row
+}
+
+// columnReader reads a column of integers, times or texts without nulls from the field of that name, and any other column from other.
+type columnReader struct {
+	integers []int64
+	times    []arrow.Timestamp
+	texts    *array.String
+	other    arrow.Array
+	typ      *row.Type
+}
+
+func newRowReader(rec arrow.Record, schema *row.Schema) rowReader {
+	r := rowReader{columns: make([]columnReader, len(schema.Columns)), row: make(row.Row, len(schema.Columns))}
+	for i := range r.columns {
+		c := &r.columns[i]
+		if c.other, c.typ = rec.Column(i), &schema.Columns[i].Type; len(c.other.NullBitmapBytes()) > 0 && c.other.Data().NullN() != 0 {
+			continue
+		}
+		switch a := c.other.(type) {
+		case *array.Int64:
+			c.integers = a.Int64Values()
+		case *array.Timestamp:
+			c.times = a.TimestampValues()
+		case *array.String:
+			if row.KindOf(c.typ.OID) == row.KindText {
+				c.texts = a
+			}
+		}
+	}
+	return r
+}
+
+// peek returns row i, which is valid until the next call.
+func (r *rowReader) peek(i int) row.Row {
+	for k := range r.columns {
+		switch c := &r.columns[k]; {
+		case c.integers != nil:
+			r.row[k] = row.NewInt(c.integers[i])
+		case c.times != nil:
+			r.row[k] = row.NewTimestamp(int64(c.times[i]))
+		case c.texts != nil:
+			r.row[k] = row.NewText(c.texts.Value(i))
+		default:
+			r.row[k] = row.PeekArrow(c.other, i, *c.typ)
+		}
+	}
+	return r.row
+}

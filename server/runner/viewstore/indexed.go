@@ -1,0 +1,118 @@
+package viewstore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// indexed is rows of a view in the heap of views, with their index entries. Both kinds of Rows build on it.
+type indexed struct {
+	o      *tick.Options
+	rel    *catalog.Relation
+	schema *row.Schema
+}
+
+// write applies a change, and passes each piece with its edits to written, unless that is nil.
+func (r *indexed) write(ctx context.Context, b *Batch, d delta.Delta, written func(delta.Delta, *encoder)) error {
+	w := indexWriter{b: b, rel: r.rel, indexes: slices.Collect(r.rel.IndexesWithEntries())}
+	return r.encode(ctx, d, func(piece delta.Delta, e *encoder) error {
+		err := b.Rewrite(r.rel.ID, e.edits)
+		for i := 0; i < len(e.edits) && len(w.indexes) > 0 && err == nil; i++ {
+			err = w.edit(&e.edits[i])
+		}
+		if err == nil && written != nil {
+			written(piece, e)
+		}
+		return err
+	})
+}
+
+// encode passes a change to yield in pieces, each with its edits. A panic of the encoder is returned as an error.
+func (r *indexed) encode(ctx context.Context, d delta.Delta, yield func(delta.Delta, *encoder) error) error {
+	e := encoders.Get().(*encoder)
+	defer encoders.Put(e)
+	e.rel, e.schema = r.rel, r.schema
+	return SplitIntoPieces(ctx, r.o, d, func(piece delta.Delta) error {
+		if err := errs.Guard(func() error { return e.encode(piece) }); err != nil {
+			return err
+		}
+		return yield(piece, e)
+	})
+}
+
+// retract passes to yield the retractions of the committed rows that keep does not accept. keep may be nil.
+func (r *indexed) retract(ctx context.Context, keep func(arrow.Record, int) bool, yield func(delta.Delta) error) error {
+	committed := &Reading{RowsOf: func(delta.RelationID) heap.Reader { return r.o.Views }}
+	return committed.scanRows(ctx, r.rel, nil, r.o.PieceRows(), r.o.PieceBytes(), func(piece processors.Batch) error {
+		gone := op.Where(piece, func(i int) bool { return keep == nil || !keep(piece.Rows, i) })
+		defer gone.Release()
+		if gone.Len() == 0 {
+			return nil
+		}
+		d := delta.Delta{Relation: r.rel.ID, Rows: gone.Rows}
+		for i := range gone.Len() {
+			d.Weights = append(d.Weights, -gone.Weight(i))
+		}
+		return yield(d)
+	})
+}
+
+// buildIndexes gives the committed rows their entries in the indexes that the definition before lacks.
+func (r *indexed) buildIndexes(ctx context.Context, b *Batch, before *catalog.Relation) error {
+	w := &indexWriter{b: b, rel: r.rel, indexes: subtractIndexes(r.rel, before)}
+	if len(w.indexes) == 0 {
+		return nil
+	}
+	return ScanStored(ctx, r.rel, r.o.Views, func(key, encoded []byte, weight int64) error {
+		if !r.rel.Keyed() {
+			key = encoded
+		}
+		return w.change(key, encoded, weight, true)
+	})
+}
+
+// dropIndexes removes the indexes that only the definition before has, with their faults.
+func (r *indexed) dropIndexes(b *Batch, before *catalog.Relation) error {
+	for _, x := range subtractIndexes(before, r.rel) {
+		if err := dropEntries(b, x); err != nil {
+			return err
+		}
+		prefix := version.FaultKey(version.IndexFault, uint32(x.ID), [16]byte{})[:5]
+		if err := RemoveFaults(b, r.rel.ID, func(key []byte) bool { return bytes.HasPrefix(key, prefix) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func dropEntries(b *Batch, x *catalog.Index) error {
+	return errors.Join(b.DropIndex(x.ID), b.DropIndex(countsOf(x.ID)))
+}
+
+// drop removes the rows, their indexes, and what the heap records about the view.
+func (r *indexed) drop(b *Batch) error {
+	id := r.rel.ID
+	for x := range r.rel.IndexesWithEntries() {
+		if err := dropEntries(b, x); err != nil {
+			return err
+		}
+	}
+	if _, _, err := b.Delete(version.Failures, version.FailingKey(id)); err != nil {
+		return err
+	}
+	return errors.Join(b.Drop(id), b.DropUnknown(id), b.Drop(version.FaultsOf(id)))
+}

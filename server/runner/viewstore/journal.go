@@ -1,0 +1,121 @@
+package viewstore
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// This file has the format in which the heap of views holds the newest rows of append-only views: see docs/internals/format/heap.md.
+
+// headsIndex is the index of the heap that has the head of each append-only view.
+const headsIndex = version.Failures
+
+// head says which rows an append-only view has. Rows are identified by their ordinals: see columnar.Derived.
+type head struct {
+	// First is the ordinal of the oldest row that has not been removed, and Next that of the next row.
+	First, Next int64
+	// Birth and Restarted are those of columnar.Derived. The changes up to Lost cannot be read.
+	Birth, Restarted, Lost log.Position
+}
+
+func headKey(view delta.RelationID) []byte { return binary.BigEndian.AppendUint64(nil, uint64(view)) }
+
+func (h *head) write(b *Batch, view delta.RelationID) error {
+	value, err := binary.Append(nil, binary.BigEndian, h)
+	if err != nil {
+		return err
+	}
+	return b.SetIndex(headsIndex, headKey(view), value)
+}
+
+func decodeHead(value []byte) (h head, err error) {
+	if _, err = binary.Decode(value, binary.BigEndian, &h); err != nil {
+		err = errs.New(errs.Corrupt, "the head of an append-only view: %w", err)
+	}
+	return h, err
+}
+
+// readHead returns the head of a view; it is zero if the view has none yet.
+func readHead(from heap.Reader, view delta.RelationID) (head, error) {
+	value, found, err := from.GetIndex(headsIndex, headKey(view))
+	if err != nil || !found {
+		return head{}, err
+	}
+	return decodeHead(value)
+}
+
+// readHeads returns the heads of all append-only views.
+func readHeads(from heap.Reader) (_ map[delta.RelationID]head, err error) {
+	heads, it := map[delta.RelationID]head{}, from.IndexScan(headsIndex, nil, nil, false)
+	for err == nil && it.Next() {
+		heads[delta.RelationID(binary.BigEndian.Uint64(it.Key()))], err = decodeHead(it.Value())
+	}
+	return heads, errors.Join(err, it.Err(), it.Close())
+}
+
+// chunkBytes is the size at which a chunk of encoded rows ends.
+const chunkBytes = 256 << 10
+
+// appendRow adds a row to a chunk, which is a sequence of encoded rows, each after its length in four bytes.
+func appendRow(chunk []byte, r row.Row) []byte {
+	start := len(chunk)
+	chunk = row.EncodeRow(append(chunk, 0, 0, 0, 0), r)
+	binary.BigEndian.PutUint32(chunk[start:], uint32(len(chunk)-start-4))
+	return chunk
+}
+
+// eachInChunk calls fn with each row of a chunk. The row is valid only during the call.
+func eachInChunk(rel *catalog.Relation, chunk []byte, fn func(row.Row) error) (err error) {
+	var r row.Row
+	for len(chunk) > 0 && err == nil {
+		if len(chunk) < 4 || int(binary.BigEndian.Uint32(chunk)) > len(chunk)-4 {
+			return errs.New(errs.Corrupt, "the journal of materialized view %q has an incomplete row", rel.Name)
+		}
+		end := 4 + int(binary.BigEndian.Uint32(chunk))
+		if r, err = rows.DecodeBorrowed(rel, chunk[4:end], r); err == nil {
+			err = fn(r)
+		}
+		chunk = chunk[end:]
+	}
+	return err
+}
+
+// entryHeader precedes the chunk in an entry of a view's journal, which is the index of the heap that has the view's id.
+type entryHeader struct {
+	// First is the ordinal of the first row, At the end of the tick that brought the rows, and Time their arrival in Unix microseconds.
+	First int64
+	At    log.Position
+	Time  int64
+}
+
+// entryKey is the key of the entry whose last row precedes the ordinal end.
+func entryKey(end int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(end)) }
+
+// errEnough ends a scan of a journal early.
+var errEnough = errors.New("the scan has read enough")
+
+// scanJournal calls fn with each entry of a view's journal that has a row at or after an ordinal. The chunk is valid only during the call.
+func scanJournal(from heap.Reader, view delta.RelationID, ordinal int64, fn func(h entryHeader, chunk []byte) error) (err error) {
+	it := from.IndexScan(view, entryKey(ordinal+1), nil, false)
+	for err == nil && it.Next() {
+		var h entryHeader
+		if n, invalid := binary.Decode(it.Value(), binary.BigEndian, &h); invalid != nil {
+			err = errs.New(errs.Corrupt, "the journal of materialized view %d: %w", view, invalid)
+		} else {
+			err = fn(h, it.Value()[n:])
+		}
+	}
+	if err == errEnough {
+		err = nil
+	}
+	return errors.Join(err, it.Err(), it.Close())
+}

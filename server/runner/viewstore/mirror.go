@@ -1,0 +1,246 @@
+package viewstore
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"math"
+	"sync/atomic"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// mirrorRows is the largest number of rows that a mirror writes to its store at once.
+	mirrorRows = 4096
+	// A mirror that no query reads is dropped after a number of changes: unreadFactor times the view's rows, plus
+	// unreadPieces times pieceRows. Beyond that, filling it again is cheaper than maintaining it.
+	unreadFactor = 4
+	unreadPieces = 8
+)
+
+var errUnread = errors.New("the view changes much and no query reads its mirror")
+
+// mirror keeps a copy of a view's rows in a column store, for the analytical engine. Between steps, fill copies rows
+// from the heap in key order. During steps, apply takes the circuit's output for the keys that fill has already passed.
+//
+// A row's key in the mirror is its key in the heap followed by an ordinal, which distinguishes the duplicate rows of a
+// view that has no key.
+type mirror struct {
+	o   *tick.Options
+	all *mirrors
+	rel *catalog.Relation
+	// nextKey and nextOrdinal are where fill continues, until the mirror is complete.
+	nextKey     []byte
+	nextOrdinal int64
+	complete    atomic.Bool
+	saved       log.Position
+	// read is set by each query that reads the mirror. That renews allowance, the number of changes that may still be
+	// applied before the mirror is dropped as unread.
+	read      atomic.Bool
+	allowance int64
+
+	// The remaining fields collect the next write to the store.
+	rows          *row.Builder
+	keys, deletes [][]byte
+	keyBytes      []byte
+	rowBytes      int
+	filling       bool // the rows come from fill, so their keys are new to the store
+	decoded       row.Row
+}
+
+func newMirror(all *mirrors, rel *catalog.Relation) *mirror {
+	m := &mirror{o: all.o, all: all, rel: rel, rows: row.NewBuilder(nil, columnSchema(rel)), keys: [][]byte{}}
+	m.read.Store(true)
+	return m
+}
+
+// publish adds the mirror to a version, if the mirror is complete. It fails if one of the mirror's files is damaged.
+func (m *mirror) publish(v *version.Version) error {
+	if !m.complete.Load() {
+		return nil
+	}
+	snapshot, err := m.o.Mirrors.Snapshot()
+	if err != nil {
+		return err
+	}
+	if m.o.Mirrors.Damage() != nil {
+		if columns, ok := snapshot.Relation(m.rel.ID); ok && columns.Damage() != nil {
+			return errors.Join(columns.Damage(), snapshot.Close())
+		}
+	}
+	v.AddMirror(m.rel.ID, snapshot, &m.read)
+	return nil
+}
+
+// apply applies the circuit's output d to the mirror. enc.edits must hold the encoding of d, and must already be written
+// to b.
+func (m *mirror) apply(enc *encoder, d delta.Delta, b *Batch) error {
+	if m.read.Swap(false) {
+		m.allowance = unreadFactor*m.o.Views.Stats(m.rel.ID).Rows + unreadPieces*int64(m.o.PieceRows())
+	}
+	for i := range d.Len() {
+		if m.allowance -= max(d.Weight(i), -d.Weight(i)); m.allowance < 0 {
+			return errUnread
+		}
+	}
+	values := make(row.Row, len(m.rel.Columns))
+	for i, e := range enc.edits {
+		filled := m.countFilled(e.Key)
+		if filled == 0 {
+			continue
+		}
+		value, err := e.Row, error(nil)
+		if !m.rel.Keyed() {
+			if value, _, err = b.Get(m.rel.ID, e.Key); err != nil {
+				return err
+			}
+		}
+		now, encoded, err := m.split(value)
+		if err == nil {
+			err = m.change(e.Key, min(now-e.Weight, filled), min(now, filled), len(encoded), func() { m.rows.AppendRow(Peek(d.Rows, enc.origins[i], enc.schema, values)) })
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return m.write()
+}
+
+// countFilled returns how many ordinals of a key fill has passed: math.MaxInt64 if fill is beyond the key, and 0 if it
+// has not reached the key.
+func (m *mirror) countFilled(key []byte) int64 {
+	switch order := bytes.Compare(key, m.nextKey); {
+	case m.complete.Load() || order < 0:
+		return math.MaxInt64
+	case order == 0:
+		return m.nextOrdinal
+	}
+	return 0
+}
+
+// fill copies the next rows from the heap.
+func (m *mirror) fill(from heap.Reader) error {
+	it := from.Scan(m.rel.ID, m.nextKey, nil, false)
+	m.filling = true
+	defer func() {
+		m.filling = false
+		_ = it.Close()
+	}()
+	for room := int64(min(mirrorRows, m.o.PieceRows())); it.Next(); {
+		count, err := m.decode(it.Value())
+		if err != nil {
+			return err
+		}
+		first := m.countFilled(it.Key())
+		if first >= count {
+			continue
+		}
+		end := min(count, first+room)
+		if err := m.change(it.Key(), first, end, len(it.Value()), m.appendDecoded); err != nil {
+			return err
+		}
+		if room -= end - first; room == 0 {
+			m.nextKey, m.nextOrdinal = bytes.Clone(it.Key()), end
+			return m.write()
+		}
+	}
+	if err := errors.Join(it.Err(), m.write()); err != nil {
+		return err
+	}
+	m.complete.Store(true)
+	return nil
+}
+
+// catchUp brings a mirror that was saved at the Position at up to date, from the heap's undo records.
+func (m *mirror) catchUp(at log.Position) error {
+	snap, err := m.o.Views.Snapshot()
+	if err != nil {
+		return err
+	}
+	m.saved = at
+	err = m.o.Views.History(snap, m.rel.ID, at, func(p log.Position, d heap.Difference) error {
+		if p != at { // one write to the store may change a key only once
+			if err := m.write(); err != nil {
+				return err
+			}
+			at = p
+		}
+		before, _, err1 := m.split(d.Old)
+		now, err2 := m.decode(d.New)
+		if err := errors.Join(err1, err2); err != nil {
+			return err
+		}
+		return m.change(d.Key, before, now, len(d.New), m.appendDecoded)
+	})
+	err = errors.Join(err, m.write(), snap.Close())
+	m.complete.Store(err == nil)
+	return err
+}
+
+// split returns the encoded row in a value of the heap, and how many copies of the row the view has. A nil value has no
+// copies.
+func (m *mirror) split(value []byte) (count int64, encoded []byte, err error) {
+	switch {
+	case value == nil:
+		return 0, nil, nil
+	case m.rel.Keyed():
+		return 1, value, nil
+	}
+	return heap.SplitWeight(value)
+}
+
+// decode returns the count that split returns, and decodes the row into m.decoded for appendDecoded.
+func (m *mirror) decode(value []byte) (count int64, err error) {
+	count, encoded, err := m.split(value)
+	if err == nil && count > 0 {
+		m.decoded, err = rows.DecodeBorrowed(m.rel, encoded, m.decoded)
+	}
+	return count, err
+}
+
+func (m *mirror) appendDecoded() { m.rows.AppendRow(m.decoded) }
+
+// change changes the number of rows with a key from before to now. appendRow must add one copy of the row, which has
+// about size bytes. If the view has a key, before is ignored: the row is replaced when now is 1, and deleted when now
+// is 0.
+func (m *mirror) change(key []byte, before, now int64, size int, appendRow func()) error {
+	if m.rel.Keyed() {
+		before = 1 - now
+	}
+	for ordinal := max(min(before, now), 0); ordinal < max(before, now); ordinal++ {
+		start := len(m.keyBytes)
+		m.keyBytes = binary.BigEndian.AppendUint64(append(m.keyBytes, key...), uint64(ordinal))
+		if now < before {
+			m.deletes = append(m.deletes, m.keyBytes[start:])
+		} else {
+			m.keys = append(m.keys, m.keyBytes[start:])
+			m.rowBytes = m.rowBytes + size
+			appendRow()
+		}
+		if len(m.keys)+len(m.deletes) >= mirrorRows || len(m.keyBytes)+m.rowBytes >= tick.MaxPieceBytes {
+			if err := m.write(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// write writes the collected rows and deletes to the store.
+func (m *mirror) write() error {
+	if len(m.keyBytes) == 0 {
+		return nil
+	}
+	err := m.all.write(columnar.RelationChange{Relation: m.rel.ID, Rows: m.rows.NewRecord(), Keys: m.keys, New: m.filling, Deletes: m.deletes})
+	m.keys, m.deletes, m.keyBytes, m.rowBytes = m.keys[:0], m.deletes[:0], m.keyBytes[:0], 0
+	return err
+}

@@ -1,0 +1,193 @@
+package viewstore
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// mirrors holds the mirrors of all views, each of which belongs to the owner of its view's task. Their store takes no part in a replay: its
+// Positions only count its own writes. The heap has all rows, so a mirror can simply be dropped after an error.
+type mirrors struct {
+	o    *tick.Options
+	byID sync.Map
+	// writing orders the writes of the store. isReady is set once all its relations are at one Position.
+	writing iolock.Mutex
+	isReady bool
+}
+
+func (ms *mirrors) find(id delta.RelationID) *mirror {
+	if m, ok := ms.byID.Load(id); ok {
+		return m.(*mirror)
+	}
+	return nil
+}
+
+// begin returns a view's mirror, and creates an empty mirror if the view has none. It returns nil for a view without columns.
+func (ms *mirrors) begin(rel *catalog.Relation) *mirror {
+	if ms.find(rel.ID) == nil && len(rel.Columns) > 0 {
+		ms.byID.Store(rel.ID, newMirror(ms, rel))
+	}
+	return ms.find(rel.ID)
+}
+
+// dropOnError drops a mirror unless err is nil, and reports an unexpected error.
+func (ms *mirrors) dropOnError(m *mirror, err error) {
+	if err == nil {
+		return
+	}
+	ms.drop(m.rel.ID)
+	if err != errUnread && !errs.Is(err, errs.NotFound) {
+		ms.o.ReportDelay(fmt.Errorf("mirror of view %q: %w", m.rel.Name, err))
+	}
+}
+
+func (ms *mirrors) drop(id delta.RelationID) {
+	ms.byID.Delete(id)
+	_ = ms.write(columnar.RelationChange{Relation: id, Drop: true}) // This fails only if the store has stopped.
+}
+
+// write applies changes to the store.
+func (ms *mirrors) write(changes ...columnar.RelationChange) error {
+	ms.writing.Lock()
+	defer ms.writing.Unlock()
+	store := ms.o.Mirrors
+	if !ms.isReady {
+		if err := store.Apply(slices.MaxFunc(store.Positions(), log.Position.Compare)); err != nil {
+			return err
+		}
+		ms.isReady = true
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	return store.Apply(log.Position{Sequence: store.Position().Sequence + 1}, changes...)
+}
+
+// apply applies a change of a view to the view's mirror, if it has one. The change must already be written to b.
+func (ms *mirrors) apply(enc *encoder, d delta.Delta, b *Batch) {
+	if m := ms.find(enc.rel.ID); m != nil {
+		ms.dropOnError(m, errs.Guard(func() error { return m.apply(enc, d, b) }))
+	}
+}
+
+// AddMirror adds a view's complete mirror to a version. The caller owns the view, whose rows are those of the version.
+func (s *Store) AddMirror(id delta.RelationID, to *version.Version) {
+	if m := s.mirrors.find(id); m != nil {
+		s.mirrors.dropOnError(m, m.publish(to))
+	}
+}
+
+// MirrorFill fills the mirror of one view in turns, between which the view may change.
+type MirrorFill struct{ mirror *mirror }
+
+// Continue fills for about the time of a turn. It reports false once the mirror is complete or has been dropped, and if the rows can have
+// no mirror.
+func (f *MirrorFill) Continue(of Rows, turn time.Duration) bool {
+	h, ok := of.(*heapRows)
+	if !ok || !h.isResumed {
+		return false
+	}
+	if f.mirror == nil {
+		f.mirror = h.mirrors.begin(h.rel)
+	}
+	m := f.mirror
+	for began := time.Now(); m != nil && m == h.mirrors.find(h.rel.ID) && !m.complete.Load(); {
+		if time.Since(began) >= turn {
+			return true
+		}
+		m.read.Store(true)
+		h.mirrors.dropOnError(m, errs.Guard(func() error { return m.fill(h.o.Views) }))
+	}
+	return false
+}
+
+// AddIdleMirrors adds the mirrors of the views that a new version has from the start. The next owner of its task drops a damaged mirror.
+func (s *Store) AddIdleMirrors(to *version.Version) {
+	for id, m := range s.mirrors.byID.Range {
+		if _, missing := to.Missing[id.(delta.RelationID)]; !missing {
+			_ = m.(*mirror).publish(to)
+		}
+	}
+}
+
+// mark marks a view's complete mirror with a Position up to which the heap is about to be durable. Any later change of a mirror removes its
+// mark, so resume never keeps a mirror with rows that the heap has lost in a crash.
+func (ms *mirrors) mark(id delta.RelationID, at log.Position) {
+	if m := ms.find(id); m != nil && m.complete.Load() && m.saved != at {
+		m.saved = at
+		ms.dropOnError(m, ms.write(columnar.RelationChange{Relation: id, Mark: at}))
+	}
+}
+
+// FlushMirrors makes the mirrors durable. A failure only loses them.
+func (s *Store) FlushMirrors() {
+	if err := s.o.Mirrors.Flush(); err != nil {
+		s.o.ReportDelay(err)
+	}
+}
+
+// findSaved returns the mark of each mirror in the store.
+func (ms *mirrors) findSaved(ids ...delta.RelationID) (map[delta.RelationID]log.Position, error) {
+	if err := ms.write(); err != nil {
+		return nil, err
+	}
+	saved, err := ms.o.Mirrors.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	if ids == nil {
+		ids = saved.Relations()
+	}
+	marks := map[delta.RelationID]log.Position{}
+	for _, id := range ids {
+		if columns, ok := saved.Relation(id); ok {
+			marks[id] = columns.Mark
+		}
+	}
+	return marks, saved.Close()
+}
+
+// resume brings the view's saved mirror up to its stored rows, or drops it if it has no usable mark. It must run when the task has
+// reached those rows, before it first changes them.
+func (ms *mirrors) resume(rel *catalog.Relation) {
+	marks, err := ms.findSaved(rel.ID)
+	if err != nil {
+		ms.o.ReportDelay(err)
+	}
+	mark, isSaved := marks[rel.ID]
+	stored := ms.o.Views.PositionOf(rel.ID)
+	switch {
+	case !isSaved:
+	case mark.IsZero() || stored.Less(mark):
+		ms.drop(rel.ID)
+	case ms.begin(rel) != nil:
+		m := ms.find(rel.ID)
+		ms.dropOnError(m, m.catchUp(mark))
+		ms.mark(rel.ID, stored)
+	}
+}
+
+// DropOrphanedMirrors drops the saved mirrors whose views no longer exist.
+func (s *Store) DropOrphanedMirrors(snap *catalog.Snapshot) {
+	ms := &s.mirrors
+	marks, err := ms.findSaved()
+	if err != nil {
+		ms.o.ReportDelay(err)
+	}
+	for id := range marks {
+		if _, ok := snap.ByID(id); !ok && ms.find(id) == nil {
+			ms.drop(id)
+		}
+	}
+}

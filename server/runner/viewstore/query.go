@@ -1,0 +1,81 @@
+package viewstore
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Get implements exec.Source.
+func (r *Reading) Get(ctx context.Context, rel *catalog.Relation, key []row.Value, want []int, lock plan.LockStrength) (row.Row, bool, error) {
+	return (&exec.HeapSource{Reader: r.Heap(rel)}).Get(ctx, rel, key, want, lock)
+}
+
+// queryRows is the number of rows of a stream that the row executor receives at a time.
+const queryRows = 4096
+
+// Scan implements exec.Source.
+func (r *Reading) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
+	if kind := q.Relation.Kind; kind == catalog.Table || kind == catalog.Rejected || kind == catalog.MaterializedView && (q.Index != nil || !q.Relation.AppendOnly) {
+		return (&exec.HeapSource{Reader: r.Heap(q.Relation)}).Scan(ctx, q)
+	}
+	it, schema := &pulled{}, q.Relation.RowSchema()
+	it.next, it.stop = iter.Pull(func(yield func([]row.Row) bool) {
+		it.err = r.ScanInput(ctx, q.Relation.ID, nil, queryRows, tick.MaxPieceBytes, func(b processors.Batch) error {
+			if !yield(row.AppendRecord(nil, b.Rows, schema)) {
+				return context.Canceled
+			}
+			return nil
+		})
+	})
+	return it, nil
+}
+
+// pulled adapts a scan that pushes its rows to a callback into an exec.Iterator.
+type pulled struct {
+	next func() ([]row.Row, bool)
+	stop func()
+	err  error
+}
+
+func (p *pulled) Next() ([]row.Row, error) {
+	rows, _ := p.next()
+	return rows, p.err
+}
+
+func (p *pulled) Close() error {
+	p.stop()
+	return nil
+}
+
+// RemoveDroppedIndexes returns a plan whose scans use only indexes that are still available in the reading. This is
+// needed because a recomputed view keeps its plan when an index of an input is dropped.
+func RemoveDroppedIndexes(node plan.Node, in *Reading) plan.Node {
+	return plan.Rewrite(node, func(n plan.Node) plan.Node {
+		s, ok := n.(*plan.Scan)
+		if !ok {
+			return n
+		}
+		now, ok := in.Catalog.ByID(s.Relation.ID)
+		if !ok || now == s.Relation && !in.Undone {
+			return n
+		}
+		living := map[delta.RelationID]bool{}
+		for x := range now.IndexesWithEntries() {
+			living[x.ID] = !in.Undone
+		}
+		scan, rel := *s, *s.Relation
+		rel.Indexes = slices.DeleteFunc(slices.Clone(rel.Indexes), func(x catalog.Index) bool { return !living[x.ID] })
+		rel.ForeignKeys = slices.DeleteFunc(slices.Clone(rel.ForeignKeys), func(fk catalog.ForeignKey) bool { return !living[fk.ID] })
+		scan.Relation = &rel
+		return &scan
+	})
+}

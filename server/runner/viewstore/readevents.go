@@ -1,0 +1,168 @@
+package viewstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/memory"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+)
+
+// ErrPastLost says that a replay cannot read a view as it was.
+var ErrPastLost = errors.New("the rows of an append-only view have been replaced since")
+
+// HeadOf returns the head that an append-only view has at the reading's Position. The journal still has all later rows.
+func (r *Reading) HeadOf(id delta.RelationID) (head, error) {
+	h, err := readHead(r.RowsOf(id), id)
+	if err != nil || !r.Ahead {
+		return h, err
+	}
+	if r.At.Less(h.Restarted) {
+		return h, ErrPastLost
+	}
+	err = scanJournal(r.RowsOf(id), id, h.First, func(e entryHeader, _ []byte) error {
+		if !r.At.Less(e.At) {
+			return nil
+		}
+		h.Next = e.First
+		return errEnough
+	})
+	return h, err
+}
+
+// scanAppended is ScanInput for an append-only view. It yields the rows in their order: those in the column store, and then those that only the
+// journal has yet.
+func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, columns []int, size int, yield func(processors.Batch) error) error {
+	h, err := r.HeadOf(rel.ID)
+	if err != nil || h.First >= h.Next {
+		return err
+	}
+	schema := rel.RowSchema()
+	if columns == nil {
+		for i := range schema.Columns {
+			columns = append(columns, i)
+		}
+	}
+	schema = &row.Schema{Columns: pick(nil, schema.Columns, columns)}
+	next := h.First
+	give := func(rec arrow.Record, first int64) (err error) {
+		for end := min(first+rec.NumRows(), h.Next); max(next, first) < end && err == nil; {
+			from := max(next, first)
+			next = min(from+int64(size), end)
+			piece := rec.NewSlice(from-first, next-first)
+			err = yield(processors.Batch{Rows: piece})
+			piece.Release()
+		}
+		return err
+	}
+	if of, ok := r.ColumnsOf(rel.ID); ok && of.Derived.Next > next {
+		absent := func(column int) bool { return column >= of.Schema.NumFields() } // the running tick has added it
+		first, named := of.Derived.Next-of.Rows, row.ArrowSchema(schema)
+		err := of.Read(ctx, slices.DeleteFunc(slices.Clone(columns), absent), func(rec arrow.Record) error {
+			arrays := slices.Clone(rec.Columns())
+			for i, column := range columns {
+				if absent(column) {
+					arrays = slices.Insert(arrays, i, array.MakeArrayOfNull(memory.DefaultAllocator, named.Field(i).Type, int(rec.NumRows())))
+				}
+			}
+			first += rec.NumRows()
+			return give(array.NewRecord(named, arrays, rec.NumRows()), first-rec.NumRows())
+		})
+		if err != nil {
+			return err
+		}
+	}
+	b := row.NewBuilder(nil, schema)
+	defer b.Release()
+	var picked row.Row
+	return scanJournal(r.RowsOf(rel.ID), rel.ID, next, func(e entryHeader, chunk []byte) error {
+		err := eachInChunk(rel, chunk, func(one row.Row) error {
+			picked = pick(picked[:0], one, columns)
+			b.AppendRow(picked)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		rec := b.NewRecord()
+		defer rec.Release()
+		return give(rec, e.First)
+	})
+}
+
+// scanEarlierEvents is ScanInput for a stream of which the column store has events from after the reading's Position.
+func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, columns []int, size int, yield func(processors.Batch) error) error {
+	of, ok := r.ColumnsOf(rel.ID)
+	if !ok {
+		return nil
+	}
+	schema := rel.RowSchema()
+	whole, picked := make(row.Row, len(schema.Columns)), schema
+	if columns != nil {
+		picked = &row.Schema{Columns: pick(nil, schema.Columns, columns)}
+	}
+	b := row.NewBuilder(nil, picked)
+	defer b.Release()
+	flush := func() error {
+		piece := processors.Batch{Rows: b.NewRecord()}
+		defer piece.Release()
+		return yield(piece)
+	}
+	err := of.RowsAt(ctx, r.At, func(_ columnar.Origin, rec arrow.Record, i int) error {
+		event := Peek(rec, i, schema, whole)
+		if columns != nil {
+			event = pick(nil, event, columns)
+		}
+		b.AppendRow(event)
+		if b.Len() < size {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
+// Expiry is the ivm.Expiry of the reading. It returns the greatest time in a column among the expired rows of a stream,
+// and whether any row may have expired. Where the column store does not know that time, the result is an estimate that
+// errs on the late side.
+func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, some bool) {
+	of, ok := r.ColumnsOf(stream.ID)
+	if !ok {
+		return op.Never, true
+	}
+	newest, some, complete := of.History.NewestExpired(column)
+	if complete {
+		return newest, some
+	}
+	if column < 0 || stream.Columns[column].Type.OID == row.Date {
+		return op.Never, true
+	}
+	return max(newest, stream.Horizon(r.Now)+unknownAhead.Microseconds()), true
+}
+
+// unknownAhead is how far a row's timestamp is assumed to have been ahead of its arrival, for expired rows whose
+// timestamps an earlier release did not record.
+const unknownAhead = 24 * time.Hour
+
+// HasExpiredSince reports whether the column store may have lost rows that a relation had at the reading's Position. The heaps are read
+// through their undo records, and so lose none.
+func (r *Reading) HasExpiredSince(id delta.RelationID) bool {
+	if rel, ok := r.Catalog.ByID(id); !ok || !rel.OnlyAdds() || !rel.Expires() {
+		return false
+	}
+	of, ok := r.ColumnsOf(id)
+	return !ok || of.History.MayHaveExpiredAfter(r.At)
+}

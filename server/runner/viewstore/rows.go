@@ -1,0 +1,106 @@
+package viewstore
+
+import (
+	"context"
+	"sync"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// Batch has the writes of one step of one view.
+type Batch struct {
+	*heap.Batch
+	// At and Arrival date the rows that an append-only view gets. Arrival is in Unix microseconds.
+	At      log.Position
+	Arrival int64
+	// ChangesFaults is set once the view's faults have been written.
+	ChangesFaults bool
+}
+
+// Rows are the stored rows of one materialized view, with their indexes. They belong to the owner of the view's task. No method keeps or
+// releases a delta that it is given, and a delta that it passes to a callback is valid only during the call.
+type Rows interface {
+	// Define adapts the rows to a definition, before the batch changes them. before is nil for a new view. b is nil if the heap has the
+	// step already.
+	Define(ctx context.Context, b *Batch, before, after *catalog.Relation) error
+	// Write applies a change. Its retractions come first, and are of stored rows.
+	Write(ctx context.Context, b *Batch, d delta.Delta) error
+	// Expire removes the rows that are older than an expiration allows, and reports whether there were any. Readers see no change.
+	Expire(ctx context.Context, b *Batch, expiration columnar.RelationChange) (bool, error)
+	// Filter keeps the rows that keep accepts, or none if it is nil. It passes to removed the change that the view's readers see.
+	Filter(ctx context.Context, b *Batch, keep func(rec arrow.Record, i int) bool, removed func(delta.Delta) error) error
+	// Restart removes all rows. With isLost, nobody may read the earlier changes any more.
+	Restart(ctx context.Context, b *Batch, isLost bool) error
+	// Drop removes the rows, indexes and faults.
+	Drop(b *Batch) error
+
+	// Stage is Write for a view that has no definition yet. since is the same in all calls. Adopt or Unstage ends the staging.
+	Stage(ctx context.Context, since log.Position, d delta.Delta) error
+	Adopt(ctx context.Context, b *Batch) error
+	Unstage() error
+
+	// Resume is called when a replay has reached the stored rows, before they first change. Further calls do nothing.
+	Resume()
+	// Publish makes the committed batches readable, and reports whether earlier snapshots lack anything.
+	Publish(ctx context.Context) (bool, error)
+	// Snapshot returns snapshots that have the view at a Position. columns may be nil. to takes over what else they need.
+	Snapshot(at log.Position, to *version.Version) (rows *heap.Snapshot, columns *columnar.Snapshot, err error)
+	// Changes passes to yield, in pieces, what the batches in (from, to] have written. A replay asks for rising ranges.
+	Changes(from, to log.Position, yield func(delta.Delta) error) error
+	// Checkpoint says that all stores are about to be durable at a Position. Once they are, any goroutine calls cleanup.
+	Checkpoint(at log.Position) (cleanup func() error)
+
+	// Restarted returns the Position of the last Restart that Changes does not show.
+	Restarted() log.Position
+	// IsIncomplete reports whether rows are lost, because the column store was removed or replaced by an older copy.
+	IsIncomplete() bool
+}
+
+// Store has the rows of all views. Its methods may be called from any goroutine.
+type Store struct {
+	o       *tick.Options
+	mirrors mirrors
+	// found has the append-only views that the heap had at the start, until Rows returns them.
+	found sync.Map
+}
+
+// Open opens the views in o.Views, o.Columnar and o.Mirrors, and removes the rows of backfills that never became a view.
+func Open(o *tick.Options) (*Store, error) {
+	s := &Store{o: o, mirrors: mirrors{o: o}}
+	if err := o.Views.UnstageAll(); err != nil {
+		return nil, err
+	}
+	return s, s.findAppended()
+}
+
+// Rows returns the rows of a view, which may be new. It is called once for each view, whose kind of storage never changes.
+func (s *Store) Rows(rel *catalog.Relation) Rows {
+	inHeap := indexed{o: s.o, rel: rel, schema: rel.RowSchema()}
+	if !rel.AppendOnly {
+		return &heapRows{indexed: inHeap, mirrors: &s.mirrors}
+	}
+	a := &appendedRows{}
+	if found, ok := s.found.LoadAndDelete(rel.ID); ok {
+		a = found.(*appendedRows)
+	}
+	a.indexed = inHeap
+	return a
+}
+
+// flushChanges passes the collected rows to yield if there are at least so many.
+func flushChanges(c *tick.Changes, least int, yield func(delta.Delta) error) error {
+	if c.Rows.Len() < least {
+		return nil
+	}
+	d := c.Delta(log.Position{}, log.Position{})
+	defer d.Release()
+	return yield(d)
+}

@@ -1,0 +1,149 @@
+package viewstore
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+	"github.com/zeebo/xxh3"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Sequence is the result of an append-only view that is computed within a tick, in its order. It spills to disk when it is large.
+type Sequence struct {
+	o      *tick.Options
+	rel    *catalog.Relation
+	schema *row.Schema
+	// chunks has the rows, each chunk after the number of the row that follows it.
+	chunks *spill.Tally
+	open   []byte
+	rows   uint64
+	// hashes is nil unless the result is compared with stored rows. It has the hash of each computed row followed by the row's number,
+	// and the bare hash of each stored row, which sorts before them.
+	hashes *spill.Tally
+	// stored has the numbers of the rows that the view has already.
+	stored roaring64.Bitmap
+}
+
+// NewSequence returns an empty Sequence of a view.
+func NewSequence(o *tick.Options, rel *catalog.Relation) *Sequence {
+	return &Sequence{o: o, rel: rel, schema: rel.RowSchema(), chunks: o.Tally(), open: make([]byte, 8)}
+}
+
+// PrepareMatch must precede the first row of a sequence that Match will compare.
+func (s *Sequence) PrepareMatch() { s.hashes = s.o.Tally() }
+
+// IsStored reports whether Match has found all rows.
+func (s *Sequence) IsStored() bool { return s.rows == s.stored.GetCardinality() }
+
+// IsInterleaved reports whether a new row precedes a row that Match has found.
+func (s *Sequence) IsInterleaved() bool {
+	return !s.stored.IsEmpty() && s.stored.Maximum() >= s.stored.GetCardinality()
+}
+
+// Unmatch makes all rows new again.
+func (s *Sequence) Unmatch() { s.stored.Clear() }
+
+// Close frees the sequence. Any files that it fails to remove are removed at the next start.
+func (s *Sequence) Close() {
+	s.chunks.Close()
+	if s.hashes != nil {
+		s.hashes.Close()
+	}
+}
+
+func hashRow(encoded []byte) []byte {
+	hash := xxh3.Hash128(encoded).Bytes()
+	return hash[:]
+}
+
+// Add takes rows that the view's circuit has computed.
+func (s *Sequence) Add(d delta.Delta) error {
+	d, err := WithoutWeights(d)
+	if err != nil {
+		return err
+	}
+	defer d.Release()
+	r := make(row.Row, len(s.schema.Columns))
+	for i := 0; i < d.Len() && err == nil; i++ {
+		start := len(s.open)
+		if s.open = appendRow(s.open, Peek(d.Rows, i, s.schema, r)); s.hashes != nil {
+			err = s.hashes.Add(binary.BigEndian.AppendUint64(hashRow(s.open[start+4:]), s.rows), 1)
+		}
+		if s.rows++; err == nil && len(s.open) >= chunkBytes {
+			err = s.endChunk()
+		}
+	}
+	return err
+}
+
+func (s *Sequence) endChunk() error {
+	if len(s.open) == 8 {
+		return nil
+	}
+	binary.BigEndian.PutUint64(s.open, s.rows)
+	err := s.chunks.Add(s.open, 1)
+	s.open = s.open[:8]
+	return err
+}
+
+// Match finds the computed rows that the view has stored, and reports whether it has stored others too.
+func (s *Sequence) Match(ctx context.Context, from *Reading) (others bool, err error) {
+	var encoded, current []byte
+	err = from.EachStored(ctx, s.rel, func(r row.Row, weight int64) error {
+		encoded = row.EncodeRow(encoded[:0], r)
+		return s.hashes.Add(hashRow(encoded), weight)
+	})
+	if err != nil {
+		return false, err
+	}
+	unmatched := int64(0)
+	err = s.hashes.Each(func(entry []byte, weight int64) error {
+		if !bytes.Equal(entry[:16], current) {
+			others, unmatched, current = others || unmatched > 0, 0, append(current[:0], entry[:16]...)
+		}
+		if len(entry) == 16 {
+			unmatched = weight
+		} else if unmatched > 0 {
+			unmatched--
+			s.stored.Add(binary.BigEndian.Uint64(entry[16:]))
+		}
+		return nil
+	})
+	return others || unmatched > 0, err
+}
+
+// EmitPieces passes the rows that are not stored to fn, as a series of deltas that fn must release.
+func (s *Sequence) EmitPieces(fn func(piece delta.Delta, last bool) error) error {
+	if err := s.endChunk(); err != nil {
+		return err
+	}
+	b := row.NewBuilder(nil, s.schema)
+	defer b.Release()
+	number, size := uint64(0), 0
+	err := s.chunks.Each(func(entry []byte, _ int64) error {
+		if b.Len() >= s.o.PieceRows() || b.Len() > 0 && size >= s.o.PieceBytes() {
+			if err := fn(delta.Delta{Rows: b.NewRecord()}, false); err != nil {
+				return err
+			}
+			size = 0
+		}
+		size += len(entry)
+		return eachInChunk(s.rel, entry[8:], func(r row.Row) error {
+			if number++; !s.stored.Contains(number - 1) {
+				b.AppendRow(r)
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return fn(delta.Delta{Rows: b.NewRecord()}, true)
+}

@@ -1,0 +1,211 @@
+package watchdog
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+const (
+	// slowStep is how long a step runs before the watchdog first checks it, and watchEvery is the interval of further
+	// checks.
+	slowStep   = time.Second
+	watchEvery = 200 * time.Millisecond
+	// StepPatience is how long a request such as a backup waits behind one step.
+	StepPatience = 30 * time.Second
+)
+
+var ErrBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took more than %v to compute, and writes were waiting for it", StepPatience)
+
+// ErrSuperseded stops a view whose rows nobody will read again.
+var ErrSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
+
+// Watchdog cancels a slow step of a view that a later append drops or replaces. It reads the catalog's topic itself,
+// because the applier may not have reached that append, as in a replay. A DROP that rolls back cancels nothing.
+type Watchdog struct {
+	log log.Log
+	mu  struct {
+		sync.Mutex
+		slow map[*Step]struct{}
+		// newest holds the last catalog record of each materialized view and of each dropped relation. read is the
+		// offset up to which the catalog's topic has been read.
+		newest map[delta.RelationID]laterRecord
+		read   int64
+	}
+}
+
+// laterRecord is a record of the catalog. isConsequence says that it follows from a change of the view's inputs, or from an erasure. Nobody
+// has then given up the view, and its readers would fail if a step were canceled.
+type laterRecord struct {
+	*catalog.Record
+	isConsequence bool
+}
+
+// Step is one running piece of a view's work.
+type Step struct {
+	w   *Watchdog
+	rel *catalog.Relation
+	// blocks is set while readers of the view wait for the step.
+	blocks bool
+	began  time.Time
+	cancel context.CancelCauseFunc
+	timer  *time.Timer
+	ended  bool // guarded by w.mu, as is timer
+}
+
+func New(l log.Log) *Watchdog {
+	w := &Watchdog{log: l}
+	w.mu.slow = map[*Step]struct{}{}
+	w.mu.newest = map[delta.RelationID]laterRecord{}
+	return w
+}
+
+// Begin watches a step of a view until its End. blocks says that readers wait for the step.
+func (w *Watchdog) Begin(rel *catalog.Relation, blocks bool, cancel context.CancelCauseFunc) *Step {
+	s := &Step{w: w, rel: rel, blocks: blocks, began: time.Now(), cancel: cancel}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s.timer = time.AfterFunc(slowStep, s.check)
+	return s
+}
+
+func (s *Step) End() {
+	s.w.mu.Lock()
+	defer s.w.mu.Unlock()
+	s.ended = true
+	s.timer.Stop()
+	delete(s.w.mu.slow, s)
+}
+
+// Pause excludes the time until resume is called from the step's duration, so that the step does not count as stalled.
+// s may be nil.
+func (s *Step) Pause() (resume func()) {
+	if s == nil {
+		return func() {}
+	}
+	s.w.mu.Lock()
+	defer s.w.mu.Unlock()
+	blocks, since := s.blocks, time.Now()
+	s.blocks = false
+	return func() {
+		s.w.mu.Lock()
+		defer s.w.mu.Unlock()
+		s.blocks, s.began = blocks, s.began.Add(time.Since(since))
+	}
+}
+
+func (s *Step) check() {
+	s.w.mu.Lock()
+	defer s.w.mu.Unlock()
+	switch {
+	case s.ended:
+	case s.w.isSupersededLocked(s.rel) && (!s.w.mu.newest[s.rel.ID].isConsequence || time.Since(s.began) > StepPatience):
+		s.cancel(ErrSuperseded)
+	default:
+		s.w.mu.slow[s] = struct{}{}
+		s.timer.Reset(watchEvery)
+	}
+}
+
+// IsSuperseded reports whether a catalog record after the definition rel drops the view or changes how its rows are
+// computed.
+func (w *Watchdog) IsSuperseded(rel *catalog.Relation) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.isSupersededLocked(rel)
+}
+
+func (w *Watchdog) isSupersededLocked(rel *catalog.Relation) bool {
+	_ = w.readCatalog() // the applier meets the same error and reports it
+	r := w.mu.newest[rel.ID]
+	return r.Record != nil && r.Version > rel.Version && (r.Dropped || !r.Relation.SameRows(rel))
+}
+
+// readCatalog reads the records that were added to the catalog's topic since the last call.
+func (w *Watchdog) readCatalog() error {
+	reader := catalog.ReadTopic(w.log, w.mu.read)
+	for reader.Next(context.Background()) {
+		for _, r := range reader.Records {
+			if r.Dropped && r.Type == nil || r.Relation != nil && r.Relation.Kind == catalog.MaterializedView {
+				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records)}
+			}
+		}
+		last := reader.Batch()
+		w.mu.read = last.LastOffset() + 1
+	}
+	return reader.Err()
+}
+
+// isConsequence returns laterRecord.isConsequence, given the records of the same commit.
+func isConsequence(r *catalog.Record, all []*catalog.Record) bool {
+	changesInputs := slices.ContainsFunc(all, func(other *catalog.Record) bool {
+		return other.Erasure != nil || !other.Dropped && (other.Type != nil || other.Relation != nil && other.Relation.Kind != catalog.MaterializedView && other.Relation.Kind != catalog.Rejected)
+	})
+	isKept := !r.Dropped || slices.ContainsFunc(all, func(other *catalog.Record) bool { return other.Relation != nil && other.Relation.Replaces == r.ID })
+	return changesInputs && isKept
+}
+
+// findStalled returns a view that counts accepts and whose current step has run for at least
+// patience. It returns nil if there is none.
+func (w *Watchdog) findStalled(patience time.Duration, counts func(*catalog.Relation) bool) *catalog.Relation {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for s := range w.mu.slow {
+		if s.blocks && time.Since(s.began) >= patience && counts(s.rel) {
+			return s.rel
+		}
+	}
+	return nil
+}
+
+// Interrupt cancels the steps that have run for at least patience.
+func (w *Watchdog) Interrupt(patience time.Duration, cause error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for s := range w.mu.slow {
+		if s.blocks && time.Since(s.began) >= patience {
+			s.cancel(cause)
+		}
+	}
+}
+
+// StallError ends a wait for the views when a slow step blocks it.
+type StallError struct{ err *errs.Error }
+
+func (e StallError) Error() string { return e.err.Error() }
+func (e StallError) Unwrap() error { return e.err }
+
+// WaitUnlessStalled calls wait, and cancels its context with a StallError as soon as findStalled finds a view.
+func (w *Watchdog) WaitUnlessStalled(ctx context.Context, patience time.Duration, counts func(*catalog.Relation) bool, wait func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel(nil)
+	watching.Go(func() {
+		look := time.NewTicker(watchEvery)
+		defer look.Stop()
+		for ctx.Err() == nil {
+			select {
+			case <-look.C:
+			case <-ctx.Done():
+			}
+			if rel := w.findStalled(patience, counts); rel != nil {
+				cancel(StallError{errs.New(errs.Unavailable, "materialized view %q has been computing one change for more than %v", rel.Name, patience).
+					WithHint("Try again when it has finished, or drop or replace the view.")})
+			}
+		}
+	})
+	err := wait(ctx)
+	if stall, ok := context.Cause(ctx).(StallError); ok && err != nil {
+		return stall
+	}
+	return err
+}
