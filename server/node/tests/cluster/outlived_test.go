@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -51,9 +53,24 @@ func TestClusterOnAFullDiskExpiresRows(t *testing.T) {
 	fixture.MustSucceed(t, err)
 	defer func() { fixture.MustSucceed(t, errors.Join(filler.Close(), os.Remove(filler.Name()))) }()
 	fixture.MustSucceed(t, unix.Fallocate(int(filler.Fd()), 0, 0, int64(usage.Bavail)*usage.Bsize-50<<20))
-	nodetest.Until(t, "writes to be refused", func() bool { return fixture.Outcome(t, c, "INSERT INTO s VALUES (0)") == "53100" })
-	nodetest.Exec(t, c, "DROP PUBLICATION p", "ALTER TABLE s SET (retention = '1 second')")
+	// A leader that notices the full disk before the others hands over, which ends the connections of both members.
+	answers := func(m *nodetest.Member, statement, want string) bool {
+		conn, err := pgx.Connect(t.Context(), m.DSN())
+		if err != nil {
+			return false
+		}
+		defer func() { _ = conn.Close(t.Context()) }()
+		got, err := nodetest.TextErr(t.Context(), conn, statement)
+		if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
+			return refusal.Code == want
+		}
+		return err == nil && got == want
+	}
+	nodetest.Until(t, "writes to be refused", func() bool { return answers(cluster.Leader(t), "INSERT INTO s VALUES (0)", "53100") })
+	for _, statement := range []string{"DROP PUBLICATION IF EXISTS p", "ALTER TABLE s SET (retention = '1 second')"} {
+		nodetest.Until(t, statement, func() bool { return answers(cluster.Leader(t), statement, "") })
+	}
 	for _, m := range cluster.Members {
-		nodetest.Eventually(t, m.Connect(t), "SELECT count(*) FROM s", "0")
+		nodetest.Until(t, "the rows to expire", func() bool { return answers(m, "SELECT count(*) FROM s", "0") })
 	}
 }

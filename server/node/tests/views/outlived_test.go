@@ -123,11 +123,13 @@ func TestExpiredRowsLeaveTheDiskOfAnIdleServer(t *testing.T) {
 
 func TestTopicUnderLoadLosesExpiredRecords(t *testing.T) {
 	t.Parallel()
-	now := clock.NewManual(fixture.NextHour())
+	now := clock.NewManual(time.Now().Add(-8 * time.Hour)) // A topic refuses timestamps that are an hour ahead of the machine's clock.
 	s, c := fixture.StartAt(t, t.TempDir(), now)
 	nodetest.Exec(t, c, "CREATE TABLE s (n int) WITH (append_only, retention = '10 minutes')")
 	topic, _ := s.Log.Topic("s")
-	producer := fixture.NewProducer(t, s.Kafka)
+	producer, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka)) // the timeout of a fixture's producer would count from the timestamps
+	fixture.MustSucceed(t, err)
+	defer producer.Close()
 	for range 200 { // the newest record never expires
 		fixture.Send(t, producer, &kgo.Record{Topic: "s", Value: []byte(`{"n": 1}`), Timestamp: now.Now()})
 		now.Advance(2 * time.Minute)
