@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
 )
 
 // Inherit copies into a new circuit the state of every sub-plan that old has too, unless it is on disk. old is not changed. Fill follows, at the Position of old.
@@ -31,6 +32,20 @@ func (c *Circuit) Inherit(old *Circuit) error {
 		c.measure(&c.nodes[i])
 	}
 	return nil
+}
+
+// InheritGroups copies into a new circuit some groups of an aggregate of old, unless they are on disk or the circuits have different
+// operators. The caller vouches for their variants. Fill follows, as after Inherit.
+func (c *Circuit) InheritGroups(old *Circuit, aggregate Wire, keep op.GroupFilter) {
+	isSame := func(a, b node) bool {
+		return a.label == b.label && a.relation == b.relation && slices.Equal(a.columns, b.columns) && slices.Equal(a.inputs, b.inputs)
+	}
+	if old.broken != nil || !slices.EqualFunc(c.nodes, old.nodes, isSame) || old.nodes[aggregate].attached || c.signatures()[aggregate] == (xxh3.Uint128{}) {
+		return
+	}
+	n := &c.nodes[aggregate]
+	n.inherited = op.CopyGroups(n.operator, old.nodes[aggregate].operator, keep)
+	c.measure(n)
 }
 
 // signatures gives each node a hash of the sub-plan that ends in it. It is zero when that sub-plan has state which cannot be replayed.

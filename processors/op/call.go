@@ -74,6 +74,8 @@ type Call struct {
 	// Resume or Ranked, when set, takes the place of Fold.
 	Resume ResumeFunc
 	Ranked *Ranked
+	// InOrder promises that each change brings only values which follow the earlier ones. Resume then keeps its state alone.
+	InOrder bool
 	// Elements, when set, gives what a Fold keeps of value i of a column of any type, with counts.
 	Elements func(col arrow.Array, i int, add func(element []byte, count int64)) error
 	// Check, when set, fails for the values of a binary column on which Elements would. No call takes such a row.
@@ -163,7 +165,7 @@ func newAccumulator(c *Call, arg arrow.DataType) (accumulator, arrow.DataType, e
 			return &rankedFold{fold: fold{typ: c.Result.Type}, Ranked: c.Ranked}, c.Result.Type, nil
 		}
 		if c.Resume != nil {
-			return &resumingFold{fold: fold{typ: c.Result.Type}, resume: c.Resume}, c.Result.Type, nil
+			return &resumingFold{fold: fold{typ: c.Result.Type}, resume: c.Resume, inOrder: c.InOrder}, c.Result.Type, nil
 		}
 		if _, ok := arg.(*arrow.BinaryType); ok || c.Elements != nil {
 			return &fold{f: c.Fold, elements: c.Elements, typ: c.Result.Type}, c.Result.Type, nil

@@ -2,7 +2,6 @@ package op
 
 import (
 	"context"
-	"encoding/binary"
 	"slices"
 	"sync"
 
@@ -130,42 +129,16 @@ func (j *Join) scatter(to *Partitioned) {
 	j.right.rows.Scatter(func(hash uint64) *state.Arrangement { return &of(hash).right.rows })
 }
 
-func (t *TopK) scatter(to *Partitioned) { scatterGroups(t, to) }
-
-func (a *Aggregate) scatter(to *Partitioned) {
-	ids := scatterGroups(a, to)
-	var value state.Rows
-	var id [1]uint32
-	for i, d := range a.distinct {
-		if d == nil {
-			continue
-		}
-		for _, v := range d.values.Used() {
-			g := binary.LittleEndian.Uint32(value.Set(d.values.Key(v)).Data)
-			binary.LittleEndian.PutUint32(value.Data, ids[g])
-			value.Hash()
-			target := to.partitions[partitionOf(state.HashBytes(a.groups.Key(g)))].operator.(*Aggregate).distinct[i]
-			target.values.Upsert(&value, id[:])
-			target.counts = extend(target.counts, target.values.IDs())
-			target.counts[id[0]] = d.counts[v]
-		}
-	}
+func (t *TopK) scatter(to *Partitioned) {
+	copyGroups(t, t.groups.Used(), func(key []byte) grouped { return to.operatorOf(key).(*TopK) })
 }
 
-// scatterGroups copies groups in the form that they have on disk, and returns the id that each has in its partition.
-func scatterGroups(from grouped, to *Partitioned) (ids []uint32) {
-	ids = make([]uint32, from.table().IDs())
-	var key state.Rows
-	var group []byte
-	var r record
-	for _, g := range from.table().Used() {
-		target := to.partitions[partitionOf(key.Set(from.table().Key(g)).Hashes[0])].operator.(grouped)
-		target.table().Upsert(&key, ids[g:g+1])
-		group = from.appendGroup(group[:0], g)
-		r.rest = group
-		target.readGroup(ids[g], &r)
-	}
-	return ids
+func (a *Aggregate) scatter(to *Partitioned) {
+	a.copyTo(a.groups.Used(), func(key []byte) grouped { return to.operatorOf(key).(*Aggregate) })
+}
+
+func (p *Partitioned) operatorOf(key []byte) partitionable {
+	return p.partitions[partitionOf(state.HashBytes(key))].operator
 }
 
 // Kind returns one of the partitions, which has the type of the operator that was partitioned.

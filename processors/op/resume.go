@@ -19,7 +19,9 @@ type ResumeFunc func(b array.Builder, from []byte, each func(f func(value []byte
 // length of the last folded key in four bytes, that key, and the state.
 type resumingFold struct {
 	fold
-	resume     ResumeFunc
+	resume ResumeFunc
+	// inOrder is Call.InOrder. The folded values are then dropped, and the last folded key is a bare valueTag, which precedes all values.
+	inOrder    bool
 	key, first []byte
 }
 
@@ -76,7 +78,10 @@ func (f *resumingFold) result(s *slab, groups []uint32) (arrow.Array, error) {
 		if len(f.key) == 0 {
 			continue
 		}
-		if last != nil {
+		if f.inOrder {
+			f.drop(s.of(g))
+			root, f.key = 0, f.key[:1]
+		} else if last != nil {
 			root = f.values.Add(root, f.first, -1)
 		}
 		head := binary.BigEndian.AppendUint32([]byte{progressTag}, uint32(len(f.key)))

@@ -40,6 +40,8 @@ func schemaOf(setup Operation) []string {
 		"CREATE FUNCTION note_admission() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN INSERT INTO admissions VALUES (NEW.team, NEW.ticket); RETURN NULL; END$$",
 		"CREATE TRIGGER admitted AFTER INSERT ON members FOR EACH ROW EXECUTE FUNCTION note_admission()",
 		"CREATE FUNCTION is_member(wanted int) RETURNS boolean LANGUAGE plpgsql STABLE AS $$BEGIN RETURN EXISTS (SELECT FROM members WHERE team = wanted); END$$",
+		"CREATE FUNCTION link(int, int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT (31 * $1 + $2) % 1000003'",
+		"CREATE AGGREGATE chain(int) (sfunc = link, stype = int, initcond = '0')",
 		"CREATE ROLE reader LOGIN",
 		"GRANT SELECT ON accounts, members TO reader",
 		"ALTER TABLE accounts ENABLE ROW LEVEL SECURITY",

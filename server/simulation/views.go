@@ -51,7 +51,7 @@ var views = map[string]view{
 		oracle: "SELECT id, 100 / balance + $n AS share FROM accounts WHERE balance IS DISTINCT FROM 0"},
 	"spent":    {query: "SELECT a.team, count(DISTINCT c.v) AS kinds, sum(c.v) + $n AS total FROM clicks c JOIN accounts a ON a.id = c.k WHERE c.id <> $mark GROUP BY a.team"},
 	"open":     {query: "SELECT window_start, count(*) + $n AS n FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark GROUP BY window_start"},
-	"balances": {index: "total", query: "SELECT k, sum(amount) + $n AS total, last(note, _revision) AS latest FROM ledger WHERE amount <> $mark GROUP BY k"},
+	"balances": {index: "total", query: "SELECT k, sum(amount) + $n AS total, last(note, _revision) AS latest, chain(amount ORDER BY _revision) FROM ledger WHERE amount <> $mark GROUP BY k"},
 	"deposits": {index: "k", query: "SELECT k, id, amount, note FROM ledger WHERE amount > 2 AND amount <> $mark"},
 	"clean":    {index: "k", query: "SELECT id, k, v, ts FROM clicks WHERE v <> 3 AND id <> $mark"},
 	"by_key":   {needs: "clean", query: "SELECT k, count(*) + $n AS n FROM clean WHERE id <> $mark GROUP BY k"},

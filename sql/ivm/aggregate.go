@@ -133,6 +133,9 @@ func (g *grouping) wire(a *op.Aggregate, label string) (s *stream, err error) {
 		t.closer.follow(line)
 	}
 	s.wire = g.c.graph.Add(operator, label, g.in.wire)
+	if events, group := findEventKey(g.node); events != nil && g.in.appendOnly {
+		g.c.time.keyed = append(g.c.time.keyed, keyedAggregate{s.wire, events, group})
+	}
 	return s, err
 }
 

@@ -10,11 +10,13 @@ import (
 
 // Inherit copies into a new Program the state of the sub-plans that old has too. Fill follows, at the Position of old.
 func (p *Program) Inherit(old *Program) error {
-	if old.time.expiring() || old.time.history != nil { // it may lack groups
+	if !old.hasAllGroups() {
 		return nil
 	}
 	return p.graph.Inherit(old.graph)
 }
+
+func (p *Program) hasAllGroups() bool { return !p.time.expiring() && p.time.history == nil }
 
 // Unread lists the relations that Fill reads, once for each time.
 func (p *Program) Unread() []delta.RelationID {

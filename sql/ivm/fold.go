@@ -57,6 +57,7 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	call.Kind, call.Arg = op.Fold, len(in.types)-1
 	if feed := foldOf(c, codec, types, direct, g.c.time); c.Func.Routine != nil && !c.Distinct {
 		call.Resume = resuming(c, feed)
+		call.InOrder = g.in.appendOnly && !g.ofTier && g.c.derived.foldsInOrder(g.node, c)
 	} else {
 		call.Fold = func(b array.Builder, each func(func([]byte, int64) bool)) error {
 			return feed(c.Func.NewAccumulator(types, c.Typ), b, each)
@@ -66,6 +67,9 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	g.folds = append(g.folds, fmt.Sprintf("; fold %s%v(%v) distinct %v to %s", c.Func.Name, describeDirect(direct), describeTypes(types), c.Distinct, c.Typ.StoredName()))
 	if call.Ranked != nil {
 		g.folds = append(g.folds, "; by rank")
+	}
+	if call.InOrder {
+		g.folds = append(g.folds, "; in the order of arrival")
 	}
 	g.results = append(g.results, result{[]int{g.add(call)}, only})
 	return nil

@@ -84,6 +84,8 @@ type timed struct {
 	zone      *time.Location // Options.Zone
 	// meter is that of the running step, for the functions that the compiler has put into operators.
 	meter processors.Meter
+	// keyed are the aggregates by the key of a keyed stream.
+	keyed []keyedAggregate
 	// piece is circuit.Sizes.Piece.
 	piece limit.Bytes
 

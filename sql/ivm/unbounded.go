@@ -50,7 +50,7 @@ func (d *deriver) growthOfAggregate(n *plan.Aggregate, stream *catalog.Relation)
 	case risesWithTime(n.Input, n.Groups) && len(d.closingGroups(n)) > 0:
 		d.warn("a group for each time of stream %q is kept: the watermark bounds them in a view WITH (emit = 'on_window_close')", stream.Name)
 	default:
-		if slices.ContainsFunc(n.Calls, func(c plan.AggregateCall) bool { return c.Distinct || len(c.OrderBy) > 0 }) {
+		if slices.ContainsFunc(n.Calls, func(c plan.AggregateCall) bool { return c.Distinct || len(c.OrderBy) > 0 && !d.foldsInOrder(n, &c) }) {
 			d.warnOfRows("an aggregate with DISTINCT or ORDER BY", stream)
 		}
 		return nil

@@ -45,6 +45,38 @@ func DigestAs(other, rel *catalog.Relation, columns []int, r row.Row) log.KeyDig
 // revisionBytes is the length of the revision that ends an event's key in the heap.
 var revisionBytes = len(row.AppendKey(nil, row.T(row.Int8), row.NewInt(1), false))
 
+// ErasedEvents recognizes the events of a keyed stream's erased keys. A digest is slow to compute, so it compares the keys themselves once
+// it has met them all.
+type ErasedEvents struct {
+	rel     *catalog.Relation
+	digests catalog.ErasedKeys
+	met     map[string]bool
+	key     []byte
+}
+
+// NewErasedEvents returns the ErasedEvents of some digests.
+func NewErasedEvents(rel *catalog.Relation, digests catalog.ErasedKeys) *ErasedEvents {
+	return &ErasedEvents{rel: rel, digests: digests, met: map[string]bool{}}
+}
+
+// Meet takes the key that an event has in the heap, and that may be erased.
+func (e *ErasedEvents) Meet(key []byte) { e.hasKey(key[:len(key)-revisionBytes]) }
+
+// Has reports whether an event's key is erased. It reads no other column.
+func (e *ErasedEvents) Has(event row.Row) bool {
+	e.key = Order(e.key[:0], e.rel, e.rel.ErasableKey(), event)
+	return e.hasKey(e.key)
+}
+
+func (e *ErasedEvents) hasKey(key []byte) bool {
+	if len(e.met) < len(e.digests) {
+		if _, isErased := e.digests[digest(e.rel, key)]; isErased {
+			e.met[string(key)] = true
+		}
+	}
+	return e.met[string(key)]
+}
+
 // DigestOfKey is Digest for a row's key in the heap.
 func DigestOfKey(rel *catalog.Relation, key []byte) log.KeyDigest {
 	if rel.Events != nil {

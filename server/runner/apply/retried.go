@@ -2,6 +2,7 @@ package apply
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -45,6 +46,9 @@ func (a *Applier) unreject(rel *catalog.Relation, copies []ingest.Retried) error
 
 // noteErasures passes the erasures among an append's definitions on to the tick, and removes their rejected records.
 func (a *Applier) noteErasures(t *tick.Tick, records []*catalog.Record) (err error) {
+	t.OnlyErases = !slices.ContainsFunc(records, func(r *catalog.Record) bool {
+		return r.Erasure == nil && (r.Relation == nil || r.Relation.Kind != catalog.MaterializedView)
+	})
 	for _, r := range records {
 		if e := r.Erasure; e != nil && e.Of != nil {
 			t.Erasures = append(t.Erasures, e)

@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -62,7 +63,7 @@ func (c *Writer) Apply(ctx context.Context, t *tick.Tick, expirations []columnar
 // collectColumnChanges returns what the tick changes in the column store: rows and definitions of tables and streams,
 // and erasures.
 func (c *Writer) collectColumnChanges(t *tick.Tick) []columnar.RelationChange {
-	cs := erasedEvents(t)
+	cs := c.erasedEvents(t)
 	for _, d := range t.Changed {
 		if d.After == nil && d.Before != nil && (d.Before.Kind == catalog.Table || d.Before.Kind == catalog.Stream) {
 			cs = append(cs, columnar.RelationChange{Relation: d.Before.ID, Drop: true})
@@ -93,17 +94,22 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) []columnar.RelationChange {
 
 // erasedEvents returns the changes that remove a tick's erased keys from the columns of keyed streams. The erased rows of tables are
 // ordinary deletions, and the same tick computes the views again.
-func erasedEvents(t *tick.Tick) (changes []columnar.RelationChange) {
+func (c *Writer) erasedEvents(t *tick.Tick) (changes []columnar.RelationChange) {
 	for rel, keys := range catalog.KeysByRelation(t.Erasures) {
 		if rel.Events == nil {
 			continue
 		}
+		erased := rows.NewErasedEvents(rel, keys)
+		// The undo records only save time, and a replay may lack them.
+		_ = c.o.Tables.Changes(rel.ID, t.From, t.To, func(d heap.Difference) error {
+			erased.Meet(d.Key)
+			return nil
+		})
 		key, event := rel.Events.Key, make(row.Row, len(rel.Columns))
 		schema := &row.Schema{Columns: rel.RowSchema().Columns[key : key+1]}
 		changes = append(changes, columnar.RelationChange{Relation: rel.ID, Erase: &columnar.Selection{Column: key, Has: func(column arrow.Record, i int) bool {
 			viewstore.Peek(column, i, schema, event[key:key+1])
-			_, erased := keys[rows.Digest(rel, event)]
-			return erased
+			return erased.Has(event)
 		}}})
 	}
 	return changes

@@ -289,6 +289,9 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	f.Frame = view.Frame{At: t.To, Catalog: t.Catalog, Moment: t.Moment, Orders: t.Orders, Expirations: c.pending.expirations, Merged: t.Merged,
 		Past: !c.isReadable(t), Arrival: c.time.arrival}
 	f.Moment.Appends = nil
+	if t.OnlyErases {
+		f.Erasures = t.Erasures
+	}
 	v, err := c.newVersion(t, len(defined) > 0)
 	if err != nil {
 		return nil, err

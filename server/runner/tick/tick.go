@@ -35,8 +35,9 @@ type Tick struct {
 	// Catalog is the catalog at to; changed lists what its records did, which only the last append of a tick has.
 	Catalog *catalog.Snapshot
 	Changed []Definition
-	// Erasures are among those records.
-	Erasures []*catalog.Erasure
+	// Erasures are among those records. OnlyErases says that all others define materialized views.
+	Erasures   []*catalog.Erasure
+	OnlyErases bool
 	// Declared says that a relation got rows from the history of its topic. No pin keeps those records for a replay.
 	Declared bool
 	// Tables is the heap of tables at to; nil when the heap was ahead of the tick (replay).

@@ -83,6 +83,7 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if old == nil || !old.computes(rel) {
 		v.agreed = t.To
 	}
+	k.inheritUnerased(old, t, b)
 	k.noteComputed(t)
 	return nil
 }

@@ -30,6 +30,8 @@ type Frame struct {
 	Expirations []columnar.RelationChange
 	// Ordered has the views that a final view or a temporal join reads, directly or not.
 	Ordered map[delta.RelationID]bool
+	// Erasures are those of a tick that changes no other definitions than those of materialized views.
+	Erasures []*catalog.Erasure
 	// Merged is Tick.Merged.
 	Merged bool
 	// Past says that some store is ahead of the tick.

@@ -41,6 +41,8 @@ func populate(t *testing.T, c *pgx.Conn, kafka string) {
 	nodetest.Exec(t, c, "CREATE TABLE people (name text PRIMARY KEY, mail text UNIQUE, age int)",
 		"CREATE MATERIALIZED VIEW upcast AS SELECT k, id, _revision AS revision FROM e", "CREATE INDEX ON upcast (id)",
 		"CREATE MATERIALIZED VIEW latest AS SELECT k, max(id), count(*) FROM upcast GROUP BY k",
+		"CREATE MATERIALIZED VIEW by_key AS SELECT k, max(id), count(DISTINCT id) FROM e GROUP BY k",
+		"CREATE MATERIALIZED VIEW folded AS SELECT k, string_agg(id, ',' ORDER BY _revision) FROM e GROUP BY k",
 		"CREATE MATERIALIZED VIEW joined AS SELECT mail, count FROM people JOIN latest ON k = name",
 		"CREATE MATERIALIZED VIEW faulty WITH (on_fault = 'skip') AS SELECT mail::int FROM people")
 	p := fixture.NewProducer(t, kafka, kgo.ProducerBatchCompression(kgo.GzipCompression()))

@@ -1,0 +1,91 @@
+package op
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// copyGroups copies some groups in the form that they have on disk. It returns the id that each group has in its target, or state.None.
+func copyGroups(from grouped, groups []uint32, targetOf func(key []byte) grouped) (ids []uint32) {
+	ids = slices.Repeat([]uint32{state.None}, from.table().IDs())
+	var key state.Rows
+	var group []byte
+	var r record
+	for _, g := range groups {
+		target := targetOf(from.table().Key(g))
+		target.table().Upsert(key.Set(from.table().Key(g)), ids[g:g+1])
+		group = from.appendGroup(group[:0], g)
+		r.rest = group
+		target.readGroup(ids[g], &r)
+	}
+	return ids
+}
+
+// copyTo is copyGroups with the distinct values of the groups. Each target is an Aggregate.
+func (a *Aggregate) copyTo(groups []uint32, targetOf func(key []byte) grouped) {
+	ids := copyGroups(a, groups, targetOf)
+	var value state.Rows
+	var id [1]uint32
+	for i, d := range a.distinct {
+		if d == nil {
+			continue
+		}
+		for _, v := range d.values.Used() {
+			g := binary.LittleEndian.Uint32(value.Set(d.values.Key(v)).Data)
+			if ids[g] == state.None {
+				continue
+			}
+			binary.LittleEndian.PutUint32(value.Data, ids[g])
+			value.Hash()
+			target := targetOf(a.groups.Key(g)).(*Aggregate).distinct[i]
+			target.values.Upsert(&value, id[:])
+			target.counts = extend(target.counts, target.values.IDs())
+			target.counts[id[0]] = d.counts[v]
+		}
+	}
+}
+
+// GroupFilter reports whether to keep group i, given the columns that an Aggregate shows of its keys.
+type GroupFilter func(keys []arrow.Array, i int) bool
+
+// CopyGroups copies some groups of an aggregate that has evicted nothing into a new one of the same plan, which gets no byte of the other
+// groups. It reports false for any other operators.
+func CopyGroups(to, from processors.Operator, keep GroupFilter) bool {
+	if p, ok := from.(*Partitioned); ok {
+		_ = p.each(func(part *partition) error {
+			ok = CopyGroups(to, part.operator, keep)
+			return nil
+		})
+		return ok
+	}
+	target, source := plainAggregate(to), plainAggregate(from)
+	if target == nil || source == nil {
+		return false
+	}
+	var kept []uint32
+	for groups := range slices.Chunk(source.groups.Used(), chunkRows) {
+		keys, _ := source.shownKeys(groups, 0)
+		for i, g := range groups {
+			if keep(keys, i) {
+				kept = append(kept, g)
+			}
+		}
+		releaseColumns(keys)
+	}
+	source.copyTo(kept, func([]byte) grouped { return target })
+	return true
+}
+
+// plainAggregate returns the Aggregate that has all the state of an operator between two steps, or nil.
+func plainAggregate(o processors.Operator) *Aggregate {
+	if f, ok := o.(*Folding); ok {
+		return f.Aggregate
+	}
+	a, _ := o.(*Aggregate)
+	return a
+}

@@ -1,0 +1,59 @@
+package events_test
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+const chainAggregate = `CREATE FUNCTION link(text, int) RETURNS text LANGUAGE sql IMMUTABLE AS 'SELECT md5($1 || coalesce($2, 0))';
+	CREATE AGGREGATE chain(int) (sfunc = link, stype = text, initcond = '')`
+
+func TestFoldByRevisionKeepsOneStateForEachKey(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	const query = "SELECT k, chain(n ORDER BY _revision) FROM ledger GROUP BY k"
+	nodetest.Exec(t, c, chainAggregate, "CREATE TABLE ledger (k int, n int) WITH (append_only, key = 'k', partitions = 3)",
+		"INSERT INTO ledger VALUES (1, NULL), (1, 2)", "CREATE MATERIALIZED VIEW forwards AS "+query,
+		"CREATE MATERIALIZED VIEW backwards AS SELECT k, chain(n ORDER BY _revision DESC) FROM ledger WHERE k = 1 GROUP BY k")
+	sizes := map[int]string{}
+	for round := range 20 {
+		nodetest.Exec(t, c, "INSERT INTO ledger SELECT i % 50, i FROM generate_series(1, 1000) i", "TABLE forwards")
+		sizes[round] = nodetest.Text(t, c, "SELECT state_bytes FROM miracledb_views WHERE name = 'forwards'")
+	}
+	nodetest.Expect(t, c, "SELECT "+sizes[19]+" <= 1.5 * "+sizes[4], "t")
+	nodetest.Expect(t, c, "SELECT name FROM miracledb_views v WHERE v::text LIKE '%for ever%'", "backwards")
+	s.Stop(t)
+	c = nodetest.StartProcess(t, s.Data).Connect(t)
+	nodetest.Exec(t, c, "SELECT erase_key('ledger', 2)", "INSERT INTO ledger VALUES (1, 5), (2, 6)")
+	nodetest.Expect(t, c, "TABLE forwards ORDER BY k", nodetest.Text(t, c, query+" ORDER BY k"))
+	nodetest.Expect(t, c, "SELECT verify_view('backwards')", "t")
+}
+
+func TestErasureReadsNoEventsOfOtherKeys(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, chainAggregate)
+	for i, keyType := range []string{"int", "text", "numeric", "char(4)"} {
+		of := strings.NewReplacer("#", strconv.Itoa(i), "TYPE", keyType).Replace
+		nodetest.Exec(t, c, of("CREATE TABLE s# (n int, k TYPE) WITH (append_only, key = 'k'); INSERT INTO s# SELECT i, i % 5 FROM generate_series(1, 100) i"),
+			of("CREATE MATERIALIZED VIEW folded# AS SELECT n % 2 AS odd, k, chain(n ORDER BY _revision), count(DISTINCT n % 7) FROM s# WHERE n > 3 GROUP BY 1, 2"),
+			of("CREATE MATERIALIZED VIEW top# AS SELECT max(total) FROM (SELECT sum(n) AS total FROM s# GROUP BY k) sums"),
+			of("CREATE MATERIALIZED VIEW mixed# AS SELECT k, sum(n) FROM s# GROUP BY ROLLUP (k)"), of("SELECT erase_key('s#', '0')"))
+		verify := of("SELECT verify_view('folded#'), verify_view('top#'), verify_view('mixed#')")
+		nodetest.Expect(t, c, verify, "t|t|t")
+		nodetest.Until(t, "only the view with a total of all keys to have read events", func() bool {
+			read := map[string]int64{}
+			for _, v := range s.Runner.Status() {
+				read[v.Relation.Name] = v.Read
+			}
+			return read[of("folded#")] == 0 && read[of("top#")] == 0 && read[of("mixed#")] == 80
+		})
+		nodetest.Exec(t, c, of("INSERT INTO s# VALUES (7, '0'), (8, '2')"))
+		nodetest.Expect(t, c, verify, "t|t|t")
+		nodetest.Exec(t, c, of("BEGIN; INSERT INTO s# VALUES (9, '2'); SELECT erase_key('s#', '1'); COMMIT"))
+		nodetest.Expect(t, c, verify, "t|t|t")
+	}
+}

@@ -1,0 +1,36 @@
+package view
+
+import (
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// inheritUnerased shortens the computation that follows an erasure: the new circuit takes over the groups of all other keys from the view
+// old, which may be nil. The rows are the same without it, so it is left out wherever more than the erasure has happened.
+func (k *Task) inheritUnerased(old *view, t *Step, b *viewstore.Batch) {
+	v := k.v
+	if len(t.Frame.Erasures) == 0 || b == nil || !t.isReadable() || old == nil || !old.isDue(t.To) || v.phase != empty {
+		return
+	}
+	sameGeneration := *v.rel
+	sameGeneration.Generation = old.rel.Generation
+	if !old.computes(&sameGeneration) || old.isIrreplaceable() || t.hasRows(v) || k.o.hasFaults(v.rel.ID) || !v.account.SetState(old.program.Memory()) {
+		return
+	}
+	erased := map[log.KeyDigest]bool{}
+	for _, e := range t.Frame.Erasures {
+		erased[e.Digest] = true
+	}
+	k.stopIfPanicked(errs.Guard(func() error {
+		v.program.InheritUnerased(old.program, func(stream *catalog.Relation, key row.Value) bool {
+			event := make(row.Row, stream.Events.Key+1)
+			event[stream.Events.Key] = key
+			return erased[rows.Digest(stream, event)]
+		})
+		return nil
+	}))
+}
