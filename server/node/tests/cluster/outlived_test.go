@@ -47,12 +47,17 @@ func TestClusterOnAFullDiskExpiresRows(t *testing.T) {
 	c := cluster.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE s (n int) WITH (append_only)", "CREATE PUBLICATION p FOR TABLE s WITH (topic = 'out', enabled = false)",
 		"INSERT INTO s SELECT generate_series(1, 1000)")
-	var usage unix.Statfs_t
-	fixture.MustSucceed(t, unix.Statfs(dir, &usage))
 	filler, err := os.Create(filepath.Join(dir, "filler"))
 	fixture.MustSucceed(t, err)
 	defer func() { fixture.MustSucceed(t, errors.Join(filler.Close(), os.Remove(filler.Name()))) }()
-	fixture.MustSucceed(t, unix.Fallocate(int(filler.Fd()), 0, 0, int64(usage.Bavail)*usage.Bsize-50<<20))
+	for size := int64(0); ; size += 1 << 20 { // The members' journals take space meanwhile.
+		var usage unix.Statfs_t
+		fixture.MustSucceed(t, unix.Statfs(dir, &usage))
+		if int64(usage.Bavail)*usage.Bsize <= 50<<20 {
+			break
+		}
+		fixture.MustSucceed(t, unix.Fallocate(int(filler.Fd()), 0, size, 1<<20))
+	}
 	// A leader that notices the full disk before the others hands over, which ends the connections of both members.
 	answers := func(m *nodetest.Member, statement, want string) bool {
 		conn, err := pgx.Connect(t.Context(), m.DSN())
