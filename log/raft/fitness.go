@@ -23,7 +23,7 @@ type Fitness int
 // The degrees of fitness.
 const (
 	Fit Fitness = iota
-	// Damaged members have a file that fails its checksum. They can write, and answer for the rest of the data.
+	// Damaged members have a file that fails its checksum, or a stopped view. They can write, and answer for the rest of the data.
 	Damaged
 	// Unable members cannot write: their disk is full or does not answer, or they run with --follow.
 	Unable
@@ -46,6 +46,8 @@ func (r *Report) verdict() Verdict {
 		return Verdict{Unable, fullDisk}
 	case r.Damage != "":
 		return Verdict{Damaged, "its data is damaged: " + r.Damage}
+	case r.Lacks != "":
+		return Verdict{Damaged, r.Lacks}
 	}
 	return Verdict{}
 }

@@ -52,6 +52,8 @@ type Report struct {
 	// Full says that the member's free space is below its reserve, and Damage describes a file that fails its checksum.
 	Full   bool   `json:"full,omitempty"`
 	Damage string `json:"damage,omitempty"`
+	// Lacks describes something that the member cannot serve and another can. The others learn of it through Unfit.
+	Lacks string `json:"-"`
 	// Late says that the member's clock is MaxSkew behind the last commit in its log.
 	Late bool `json:"late,omitempty"`
 	// Exhausted says that not even the journal can be written. This package adds it.

@@ -96,7 +96,9 @@ func (o raftOperator) Check(ctx context.Context) (c httpapi.ClusterCheck, err er
 		return c, err
 	}
 	// A leader that finds damage hands over at once, which may end this request's role. The answers that have arrived still tell the damage.
-	results := o.gatherDigests(ctx, at, o.replica.log.Members())
+	members := o.replica.log.Members()
+	results := o.gatherDigests(ctx, at, members)
+	o.reportDiffering(ctx, members, results)
 	for i := range results {
 		if r := &results[i]; ctx.Err() != nil && r.err != nil && !errs.Is(r.err, errs.Corrupt) {
 			r.err = errs.New(errs.Unavailable, "the check was interrupted by a stop or a change of leader, which follows when a leader finds damage: run the check again")

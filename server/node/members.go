@@ -25,6 +25,7 @@ type raftMember struct {
 	cloning cloning
 	// fileDamage is the damage that verifyStores has found, and that the log cannot repair.
 	fileDamage atomic.Pointer[error]
+	repair     viewRepair
 	passedOn   bool // see passOnIfUnfit
 }
 
@@ -34,6 +35,7 @@ func newRaftMember(n *Node) *raftMember {
 	n.traits = traits{servesKafka: true, failsOver: true, sharedTicks: true}
 	n.forward, n.beforePublishing, n.handOver = r.forwardToLeader, r.passOnIfUnfit, r.transferLead
 	n.unfit, n.dialLeader, n.verify, n.afterFailure = r.checkFitness, r.tunnelToLeader, r.verifyFiles, r.afterDamage
+	n.viewStopped = r.noteStopped
 	n.raftStatus = func() raft.Status {
 		s, _ := r.raft.Status(context.Background()) // it asks nobody
 		return s
@@ -67,7 +69,9 @@ func (r *raftMember) attach() error { return nil }
 
 func (r *raftMember) run(ground, stores *group) {
 	r.metrics.registry.MustRegister(raftOperator{r})
+	r.serveViewRepairs()
 	r.servePeers(ground)
+	stores.run("comparison of the views", r.watchViews)
 	stores.run("the member's data", r.watchClones)
 	stores.run("verification of the stores", r.scrubStores)
 }
@@ -133,8 +137,12 @@ func (r *raftMember) clusterOptions() *broker.Cluster {
 		Former: r.dir.meta.FormerClusters, Resigning: r.saveCounters,
 		Report: func() raft.Report {
 			applied := r.Tables.Position()
-			return raft.Report{Position: applied, Lag: lag.measure(time.Now(), r.Log.End(), applied), Age: r.replica.Age(), Notes: r.memberNotes(),
+			report := raft.Report{Position: applied, Lag: lag.measure(time.Now(), r.Log.End(), applied), Age: r.replica.Age(), Notes: r.memberNotes(),
 				Damage: r.storeDamage()}
+			if d := r.repair.stopped.Load(); d != nil {
+				report.Lacks = d.Reason
+			}
+			return report
 		},
 		Behind: func(leader log.Member) {
 			select {
@@ -152,6 +160,9 @@ func (r *raftMember) storeDamage() string {
 	}
 	if err := r.fileDamage.Load(); err != nil {
 		return (*err).Error()
+	}
+	if d := r.repair.findDamage(); d != nil {
+		return d.Reason
 	}
 	return ""
 }

@@ -38,6 +38,8 @@ type replacement struct {
 	due, failed bool
 	backoff     clock.Backoff
 	notBefore   time.Time
+	// sources are the only members whose data is better; nil: any.
+	sources []log.Member
 }
 
 // allowed reports whether the last replacement is long enough ago. p is nil outside Serve.
@@ -61,7 +63,11 @@ func (r *raftMember) afterDamage(err error) error {
 		return errs.New(errs.Corrupt, "%w", err).WithHint("%s", broker.MemberRemedy)
 	}
 	r.slog.Error("this member's data is damaged, and is replaced by another member's", "error", err)
-	r.config.replacement.due = true
+	p := r.config.replacement
+	p.due, p.sources = true, nil
+	if d := r.repair.findDamage(); d != nil {
+		p.sources = d.Sources
+	}
 	return ErrReopen
 }
 
@@ -119,7 +125,11 @@ func (r *raftMember) replaceData(ctx context.Context) error {
 func (r *raftMember) stageReplacement(ctx context.Context) error {
 	s := r.raft.State()
 	others := slices.DeleteFunc(s.Members, func(m log.Member) bool { return m.ID == s.Self })
-	c, err := r.pullFromAny(ctx, s.Self, cloneSources(raft.Admission{Leader: others[0], Members: others}, r.config.Join))
+	sources := r.config.replacement.sources
+	if sources == nil {
+		sources = cloneSources(raft.Admission{Leader: others[0], Members: others}, r.config.Join)
+	}
+	c, err := r.pullFromAny(ctx, s.Self, sources)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ func (n *Node) broken(rel *catalog.Relation, err error) {
 		args = append(args, "stack", stack)
 	}
 	n.slog.Error("a materialized view has stopped following", args...)
+	n.viewStopped(rel)
 }
 
 func (n *Node) engineFailed(err error) {
