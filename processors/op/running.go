@@ -61,6 +61,8 @@ const (
 	blockRows = 16
 	// lastRoundChanges bounds the changes of a round at the end of a group, where any number of them may be.
 	lastRoundChanges = 512
+	// roundBytes is about the size of the rows that are computed at once. That takes several copies of them.
+	roundBytes = 512 << 10
 )
 
 // NewRunning makes a Running.
@@ -76,8 +78,10 @@ func NewRunning(spec RunningSpec) (r *Running, err error) {
 
 // sweep is the work on one group in a step. Each round takes the rows from one mark to a later one.
 type sweep struct {
-	g       uint32
-	changes []change
+	// g is invalid while the group is evicted. It is then found by evictedKey.
+	g          uint32
+	evictedKey []byte
+	changes    []change
 	// from and to are the positions of the round; nil is the start and the end of the group. blocks is how many blocks the next round takes,
 	// or 0 if it must look for the next change.
 	from, to []byte
@@ -109,10 +113,15 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 	var out []processors.Batch
 	defer func() { releaseAll(out) }()
 	overflow, meter, held := processors.OverflowOf(ctx), processors.MeterOf(ctx), 0
+	_, resident := r.Size()
 	for len(waiting) > 0 {
+		if _, size := r.Size(); overflow.Take != nil && r.store.Used() && int(size-resident) > overflow.Bytes {
+			r.evictBetweenRounds(waiting)
+			_, resident = r.Size()
+		}
 		r.old, r.now, r.sweeps = runs{}, runs{}, r.sweeps[:0]
 		taken := meter.Taken()
-		for len(waiting) > 0 && len(r.now.rows) < chunkRows && r.now.bytes < chunkBytes {
+		for len(waiting) > 0 && len(r.now.rows) < chunkRows && r.now.bytes < roundBytes {
 			if err := r.begin(waiting[0], meter); err != nil {
 				return processors.Batch{}, err
 			}
@@ -192,6 +201,9 @@ func (s *sweep) covers(entry []byte) bool { return s.to == nil || bytes.Compare(
 
 // begin applies the changes of a sweep's next round, and adds the round's rows to the old and the new runs.
 func (r *Running) begin(s *sweep, meter processors.Meter) error {
+	if s.evictedKey != nil {
+		s.g, s.evictedKey = r.fetchGroup(s.evictedKey), nil
+	}
 	if s.blocks == 0 {
 		r.findStart(s)
 	}
@@ -283,9 +295,33 @@ func (r *Running) end(s *sweep) bool {
 	}
 	s.from, s.before = s.to, r.old.Blocks[s.oldBlock].Carry
 	if s.to != nil && !bytes.Equal(s.before, s.after) {
-		s.blocks = min(2*s.blocks, chunkRows/blockRows)
+		rowBytes := 1 + r.now.bytes/max(len(r.now.rows), 1)
+		s.blocks = min(2*s.blocks, chunkRows/blockRows, 1+roundBytes/(blockRows*rowBytes))
 		return true
 	}
 	s.blocks = 0
 	return len(s.changes) > 0
+}
+
+// evictBetweenRounds frees what the rounds so far have read from disk, because one change can affect more rows than memory holds.
+func (r *Running) evictBetweenRounds(waiting []*sweep) {
+	for _, s := range waiting {
+		if s.evictedKey == nil {
+			s.evictedKey = append([]byte{}, r.groups.Key(s.g)...)
+		}
+	}
+	r.rows.scratch, r.marks.scratch = scratch{}, scratch{} // The sweeps still refer to the old bytes.
+	r.settle(true)
+	r.Evict()
+}
+
+func (r *Running) fetchGroup(key []byte) uint32 {
+	var id [1]uint32
+	r.store.fetch(r.keys.Set(key), id[:])
+	r.groups.Upsert(&r.keys, id[:])
+	for _, in := range r.inputs {
+		in.roots = extend(in.roots, r.groups.IDs())
+	}
+	r.touch(id[0])
+	return id[0]
 }

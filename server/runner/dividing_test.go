@@ -27,6 +27,29 @@ func TestLargeUpdateStopsNoView(t *testing.T) {
 	answers(t, c, "SELECT max(backfill_rows) FROM miracledb_views", "0")
 }
 
+// The windows that one event closes are several times the memory of a step, and their reader needs them with their watermarks.
+func TestChainOfFinalViewsTakesALargeChange(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
+	const final = "CREATE MATERIALIZED VIEW %s WITH (emit = 'on_window_close') AS %s"
+	nodetest.Exec(t, c, "CREATE TABLE s (k int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 second')",
+		fmt.Sprintf(final, "minutes", "SELECT window_start AS minute, k, repeat(count(*)::text, 1000) AS note FROM tumble(s, ts, '1 minute') GROUP BY 1, 2"),
+		fmt.Sprintf(final, "hours", "SELECT window_start, count(*), sum(length(note)) FROM tumble(minutes, minute, '1 hour') GROUP BY 1"),
+		"INSERT INTO s SELECT generate_series(1, 40000), '2026-01-01 00:00:30Z'", "TABLE hours", "INSERT INTO s VALUES (0, '2026-01-01 02:00Z')")
+	answers(t, c, "SELECT count, sum FROM hours", "40000|40000000")
+}
+
+func TestFirstRowOfALargeRunningTotalChanges(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, n int, note text)",
+		"CREATE MATERIALIZED VIEW v AS SELECT sum(total + length(note)) FROM (SELECT note, sum(n) OVER (ORDER BY id) AS total FROM t) totals")
+	for from := 0; from < 40_000; from += 4000 {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t SELECT i, 0, repeat(md5(i::text), 50) FROM generate_series(%d, %[1]d + 3999) i", from), "TABLE v")
+	}
+	nodetest.Exec(t, c, "UPDATE t SET n = 1 WHERE id = 0")
+	answers(t, c, "TABLE v", "64040000")
+	answers(t, c, "SELECT backfill_rows FROM miracledb_views", "0")
+}
+
 // One row gets partners that together are several times the views' memory.
 func TestSuddenFanOutStopsNoView(t *testing.T) {
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})

@@ -35,11 +35,8 @@ func (p *Program) EndParts() { p.graph.EndParts() }
 // Partitioned returns the operators whose state can be saved while the view runs.
 func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned() }
 
-// HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make. overflows says that the steps
-// get a processors.Overflow.
-func (p *Program) HoldsFanOut(overflows bool) bool {
-	return (!overflows || p.time.holdsOutput()) && p.graph.FansOut()
-}
+// HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make.
+func (p *Program) HoldsFanOut() bool { return p.time.holdsOutput() && p.graph.FansOut() }
 
 // holdsOutput reports whether the output of the graph must not overflow, because the view's output follows only from all of it.
 func (t *timed) holdsOutput() bool {
@@ -64,10 +61,11 @@ func (t *timed) graphOverflow(view processors.Overflow) processors.Overflow {
 
 // gatheredOutput holds the results of the graph's steps in one tick, and lets them overflow in their order.
 type gatheredOutput struct {
-	overflow   processors.Overflow
-	batches    []processors.Batch
-	bytes      int
-	overflowed bool
+	overflow processors.Overflow
+	batches  []processors.Batch
+	bytes    int
+	// early counts the rows that the running step of the graph has put out before its end.
+	early int
 }
 
 // begin starts a tick, and returns the context for the steps of the graph.
@@ -75,7 +73,17 @@ func (g *gatheredOutput) begin(ctx context.Context) context.Context {
 	if *g = (gatheredOutput{overflow: processors.OverflowOf(ctx)}); g.overflow.Take == nil {
 		return ctx
 	}
-	return processors.WithOverflow(ctx, processors.Overflow{Bytes: g.overflow.Bytes, Take: func(b processors.Batch) error { return g.add(b.Retain()) }})
+	return processors.WithOverflow(ctx, processors.Overflow{Bytes: g.overflow.Bytes, Take: func(b processors.Batch) error {
+		for i := range b.Len() {
+			g.early += int(b.Weight(i))
+		}
+		return g.add(b.Retain())
+	}})
+}
+
+func (g *gatheredOutput) takeEarly() (rows int) {
+	rows, g.early = g.early, 0
+	return rows
 }
 
 // add takes over a result.
@@ -88,7 +96,7 @@ func (g *gatheredOutput) add(b processors.Batch) (err error) {
 		err = g.overflow.Take(g.batches[0])
 		g.batches[0].Release()
 	}
-	g.batches, g.bytes, g.overflowed = nil, 0, true
+	g.batches, g.bytes = nil, 0
 	return err
 }
 

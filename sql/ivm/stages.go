@@ -59,16 +59,34 @@ func (c *closer) noteRun(rows int, at func(op.Watermark) int64) {
 	c.runs = append(c.runs, run)
 }
 
-// Watermarks returns the watermarks of the last step for the views that read this view. The caller adds them to the tick's deltas, and
-// releases them. The delta is empty if the view has no event time.
-func (p *Program) Watermarks() delta.Delta {
-	c := p.time.watermarks
-	if c == nil || len(c.runs) == 0 {
+// Runs are the watermarks of a view's new rows, for the views that read it.
+type Runs []row.Row
+
+// TakeRuns returns the Runs of the last step, which include its rows that have overflowed. A view without an event time has none.
+func (p *Program) TakeRuns() (runs Runs) {
+	if c := p.time.watermarks; c != nil {
+		runs, c.runs = c.runs, nil
+	}
+	return runs
+}
+
+// Cut removes the runs of the next rows of a view, and returns them as the delta that goes with those rows. With all it removes every run.
+func (r *Runs) Cut(view delta.RelationID, rows int64, all bool) delta.Delta {
+	n := 0
+	for ; n < len(*r) && (all || (*r)[n][0].Int() <= rows); n++ {
+		rows -= (*r)[n][0].Int()
+	}
+	cut := (*r)[:n:n]
+	*r = (*r)[n:]
+	if len(*r) > 0 && rows > 0 {
+		divided := (*r)[0]
+		cut = append(cut, append(row.Row{row.NewInt(rows)}, divided[1:]...))
+		divided[0] = row.NewInt(divided[0].Int() - rows)
+	}
+	if len(cut) == 0 {
 		return delta.Delta{}
 	}
-	runs := c.runs
-	c.runs = nil
-	return runsDelta(p.graph.View(), runs)
+	return runsDelta(view, cut)
 }
 
 func runsDelta(view delta.RelationID, runs []row.Row) delta.Delta {

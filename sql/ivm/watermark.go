@@ -181,9 +181,6 @@ func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step st
 	if err != nil {
 		return out, err
 	}
-	if c.output.overflowed { // no reader of such a view judges rows by their watermarks
-		c.runs = nil
-	}
 	c.noteRun(0, func(w op.Watermark) int64 { return w.New })
 	return c.output.finish(out)
 }
@@ -295,7 +292,7 @@ func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) 
 	}
 	defer out.Release()
 	rows, err := op.Unweighted(out)
-	c.noteRun(rows.Len(), func(w op.Watermark) int64 { return w.Old })
+	c.noteRun(c.output.takeEarly()+rows.Len(), func(w op.Watermark) int64 { return w.Old })
 	return rows, err
 }
 

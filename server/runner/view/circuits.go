@@ -63,6 +63,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	d := v.out
 	v.out = delta.Delta{}
 	if v.failed != nil {
+		t.runs = nil
 		if k.recoverFromMerge(t) {
 			d.Release()
 			return nil
@@ -73,11 +74,12 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 		k.o.Merging.note(k.o.Memory, v.peak, t.Records)
 	}
 	v.settle()
-	t.addOutput(v.program.Watermarks())
+	t.runs = append(t.runs, v.program.TakeRuns()...)
 	if v.pending != nil {
 		defer d.Release()
 		return k.fail(ctx, errs.Guard(func() error { return v.pending.Add(d, 1) }))
 	}
+	t.addOutput(t.runs.Cut(v.rel.ID, 0, true))
 	t.addOutput(v.program.Expired())
 	return k.emit(ctx, d, t, b)
 }
@@ -185,9 +187,15 @@ func (k *Task) fillCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 	return nil
 }
 
-// emitPiece emits a piece of the change that computing a view has found. The rest of the output, such as watermarks, goes with the last.
+// emitPiece emits a piece of the change that was too large for memory, with its watermarks. The rest of the output goes with the last.
 func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *Step, b *viewstore.Batch) error {
+	count := int64(0)
+	for i := range piece.Len() {
+		count += piece.Weight(i)
+	}
+	runs := t.runs.Cut(k.v.rel.ID, count, last)
 	if last {
+		t.addOutput(runs)
 		return k.emit(ctx, piece, t, b)
 	}
 	rest := t.output
@@ -196,6 +204,7 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 	} else {
 		t.output = nil
 	}
+	t.addOutput(runs)
 	if err := k.emit(ctx, piece, t, b); err != nil {
 		return err
 	}

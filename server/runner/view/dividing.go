@@ -35,12 +35,8 @@ func (o *Env) circuitSizes() circuit.Sizes {
 	return cmp.Or(o.Sizes, s)
 }
 
-// withOverflow lets a step move a change that is too large for memory to v.pending. That is emitted at the end of the tick, in pieces, so
-// the readers of the view must not depend on where steps end.
+// withOverflow lets a step move a change that is too large for memory to v.pending. That is emitted at the end of the tick, in pieces.
 func (v *view) withOverflow(ctx context.Context) context.Context {
-	if v.hasOrderedReader {
-		return ctx
-	}
 	size, held := limit.Bytes(0), 2*v.o.circuitPiece()
 	if pool := v.o.Memory; pool != nil && v.o.Sizes.Piece == 0 {
 		held = max(held, (pool.Size-pool.Used())/heldShare)
@@ -51,7 +47,7 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 		}
 		if v.pending == nil {
 			v.pending = v.newDifference()
-			v.pending.Ordered = v.rel.AppendOnly && (v.rel.Final || !v.program.Interleaved)
+			v.pending.Ordered = v.rel.AppendOnly && (v.rel.Final || v.hasOrderedReader || !v.program.Interleaved)
 		}
 		return v.pending.AddResult(delta.Delta{Rows: b.Rows, Weights: b.Weights})
 	}})
@@ -71,5 +67,5 @@ func (v *view) ordinaryChange() limit.Bytes {
 
 // needsSmallTicks reports whether a rise in fan-out within a merged tick could stop the view, or a reader, for good.
 func (v *view) needsSmallTicks() bool {
-	return v.phase != stopped && (v.hasOrderedReader || v.isIrreplaceable()) && v.program.HoldsFanOut(!v.hasOrderedReader)
+	return v.phase != stopped && (v.hasOrderedReader || v.isIrreplaceable()) && v.program.HoldsFanOut()
 }

@@ -119,8 +119,7 @@ func (t *Step) feed(ctx context.Context, v *view, took func(last bool) error) er
 		return errNotRunning
 	}
 	part := func(deltas changes.Deltas) error { return run(deltas, t.From, t.moment(t.From)) }
-	// The last step may then have the whole result, which must be able to overflow.
-	if slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge }) && !v.hasOrderedReader {
+	if slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge }) {
 		v.program.BeginParts(func(id delta.RelationID) circuit.Change { return describeChange(inputs, id) })
 	}
 	inputs, err := t.feedParts(v, inputs, part)

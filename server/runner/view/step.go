@@ -66,6 +66,8 @@ type Step struct {
 	hasReprieve bool
 	// output is the part of the view's change that is not in the changes.Buffer yet.
 	output changes.Deltas
+	// runs are the watermarks of the rows that are not in the output yet.
+	runs   ivm.Runs
 	filled *filled
 	// lostState says that the circuit was emptied although the view has not stopped, so that an older checkpoint of it must not be used.
 	lostState bool
