@@ -21,7 +21,9 @@ type NeighboursOptions struct {
 	// Rows is the size of the relations that the loads work on; 0: 600,000.
 	Rows int
 	// Cases are names of loads, or idle; none: all.
-	Cases    []string
+	Cases []string
+	// Mode is one of deploymentModes; "": single.
+	Mode     string
 	Progress Progress
 }
 
@@ -66,10 +68,29 @@ func (o NeighboursOptions) Validate() error {
 		names = append(names, l.name)
 	}
 	err := checkChoices("--cases", o.Cases, names...)
+	err = errors.Join(err, checkChoices("--mode", []string{cmp.Or(o.Mode, "single")}, deploymentModes...))
+	if !o.isSingle() && (o.ServerOptions != ServerOptions{} || slices.Contains(o.Cases, "idle")) {
+		err = errors.Join(err, errs.New(errs.Invalid, "--against, --memory and the case idle need --mode single"))
+	}
 	if o.Rows < 0 {
 		err = errors.Join(err, errs.New(errs.Invalid, "--rows cannot be negative"))
 	}
 	return err
+}
+
+func (o NeighboursOptions) isSingle() bool { return o.Mode == "" || o.Mode == "single" }
+
+// runCase runs work on fresh servers.
+func (o NeighboursOptions) runCase(ctx context.Context, name string, work func(deployment) (Figures, error)) (Case, error) {
+	if o.isSingle() {
+		return o.compare(ctx, name, "", 1, func(s *server, _ *pgx.Conn) (Figures, error) { return work(deployment{s, s}) })
+	}
+	c := Case{Name: name}
+	err := deploy(ctx, o.Mode, func(d deployment) (err error) {
+		c.Figures, err = work(d)
+		return err
+	})
+	return c, err
 }
 
 // Neighbours measures how long unrelated relations wait during slow work, and what idle relations cost.
@@ -78,11 +99,11 @@ func Neighbours(ctx context.Context, o NeighboursOptions) (*Result, error) {
 		return nil, err
 	}
 	result := &Result{Bench: "neighbours"}
-	measure := func(name string, work func(*server, *pgx.Conn) (Figures, error)) error {
+	measure := func(name string, work func(deployment) (Figures, error)) error {
 		if o.Progress != nil {
 			o.Progress(name, 0, 0)
 		}
-		c, err := o.compare(ctx, name, "", 1, work)
+		c, err := o.runCase(ctx, name, work)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -91,18 +112,18 @@ func Neighbours(ctx context.Context, o NeighboursOptions) (*Result, error) {
 	}
 	rows := strings.NewReplacer("$rows", strconv.Itoa(cmp.Or(o.Rows, 600_000)))
 	for _, l := range loads {
-		if !chosen(o.Cases, l.name) {
+		if !chosen(o.Cases, l.name) || l.name == "erasure" && (o.Mode == "brokers" || o.Mode == "shards") { // No key can be erased from Kafka.
 			continue
 		}
-		if err := measure(l.name, func(s *server, conn *pgx.Conn) (Figures, error) { return l.measure(ctx, s, conn, rows) }); err != nil {
+		if err := measure(l.name, func(d deployment) (Figures, error) { return l.measure(ctx, d, rows) }); err != nil {
 			return nil, err
 		}
 	}
 	for _, idle := range []int{10, 1000} {
-		if !chosen(o.Cases, "idle") {
+		if !chosen(o.Cases, "idle") || !o.isSingle() {
 			break
 		}
-		if err := measure(fmt.Sprint("idle ", idle), func(s *server, conn *pgx.Conn) (Figures, error) { return measureIdle(ctx, s, conn, idle) }); err != nil {
+		if err := measure(fmt.Sprint("idle ", idle), func(d deployment) (Figures, error) { return measureIdle(ctx, d.writer, idle) }); err != nil {
 			return nil, err
 		}
 	}
@@ -119,14 +140,20 @@ func runAll(ctx context.Context, conn *pgx.Conn, rows *strings.Replacer, stateme
 }
 
 // measure returns the duration of the load, and the waits of the probes meanwhile.
-func (l load) measure(ctx context.Context, s *server, conn *pgx.Conn, rows *strings.Replacer) (Figures, error) {
+func (l load) measure(ctx context.Context, d deployment, rows *strings.Replacer) (Figures, error) {
+	s := d.writer
+	conn, err := s.connect(ctx)
+	if err != nil {
+		return Figures{}, err
+	}
+	defer func() { _ = conn.Close(ctx) }()
 	if err := runAll(ctx, conn, rows, slices.Concat(probedRelations, l.prepare, []string{"SET miracledb.read = latest"})...); err != nil {
 		return Figures{}, err
 	}
 	if err := s.waitIdle(ctx, idleWindow/4); err != nil {
 		return Figures{}, err
 	}
-	p, err := startProbes(ctx, s)
+	p, err := startProbes(ctx, d)
 	if err != nil {
 		return Figures{}, err
 	}
@@ -143,7 +170,12 @@ const idlePeriod = 35 * time.Second
 
 // measureIdle creates tables with a view each, which nobody uses. P50 is then the time from a write of another table until its view shows
 // it, Seconds that of a CREATE MATERIALIZED VIEW, and MiB what the server writes during idlePeriod.
-func measureIdle(ctx context.Context, s *server, conn *pgx.Conn, tables int) (Figures, error) {
+func measureIdle(ctx context.Context, s *server, tables int) (Figures, error) {
+	conn, err := s.connect(ctx)
+	if err != nil {
+		return Figures{}, err
+	}
+	defer func() { _ = conn.Close(ctx) }()
 	none, statements := strings.NewReplacer(), []string{readingsTable, readingsView}
 	for i := range tables {
 		statements = append(statements, fmt.Sprintf("CREATE TABLE t%d (id int PRIMARY KEY, n int); INSERT INTO t%[1]d VALUES (1, 1)", i),
@@ -156,7 +188,7 @@ func measureIdle(ctx context.Context, s *server, conn *pgx.Conn, tables int) (Fi
 		*list = append(*list, time.Since(began))
 		return err
 	}
-	err := runAll(ctx, conn, none, statements...)
+	err = runAll(ctx, conn, none, statements...)
 	for i := 0; i < 21 && err == nil; i++ {
 		err = timed(&creates, fmt.Sprintf("CREATE MATERIALIZED VIEW new%d AS SELECT max(n) FROM t0", i))
 	}

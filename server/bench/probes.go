@@ -33,12 +33,12 @@ type probes struct {
 }
 
 // startProbes returns when each probe has seen its first write.
-func startProbes(ctx context.Context, s *server) (*probes, error) {
-	socket, _, err := websocket.Dial(ctx, "ws://"+s.http+"/v1/subscribe?relation=followed_view", nil)
+func startProbes(ctx context.Context, d deployment) (*probes, error) {
+	socket, _, err := websocket.Dial(ctx, "ws://"+d.reader.http+"/v1/subscribe?relation=followed_view", nil)
 	if err != nil {
 		return nil, err
 	}
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(s.kafka), kgo.ConsumeTopics("probe"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.MetadataMinAge(100*time.Millisecond))
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(d.writer.kafka), kgo.ConsumeTopics("probe"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.MetadataMinAge(100*time.Millisecond))
 	if err != nil {
 		return nil, errors.Join(err, socket.CloseNow())
 	}
@@ -56,7 +56,7 @@ func startProbes(ctx context.Context, s *server) (*probes, error) {
 		{write: "UPDATE published SET n = %d", await: func(n int) error { return awaitRecord(ctx, consumer, n) }},
 	} {
 		started.Add(1)
-		p.group.Go(func() error { return p.run(ctx, s, one, sync.OnceFunc(started.Done)) })
+		p.group.Go(func() error { return p.run(ctx, d, one, sync.OnceFunc(started.Done)) })
 	}
 	started.Wait()
 	return p, nil
@@ -68,19 +68,27 @@ type probe struct {
 	await       func(n int) error
 }
 
-func (p *probes) run(ctx context.Context, s *server, one probe, started func()) error {
+func (p *probes) run(ctx context.Context, d deployment, one probe, started func()) error {
 	defer started()
-	conn, err := s.connect(ctx)
+	conn, err := d.writer.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // nothing is under way
+	reading := conn
+	if d.reader != d.writer {
+		if reading, err = d.reader.connect(ctx); err != nil {
+			return err
+		}
+		defer func() { _ = reading.Close(context.WithoutCancel(ctx)) }()
+		one.read = "SET miracledb.read = latest; " + one.read
+	}
 	for n := 1; !p.stopping.Load(); n++ {
 		began := time.Now()
 		if _, err = answerRows(ctx, conn, fmt.Sprintf(one.write, n)); err == nil && one.await != nil {
 			err = one.await(n)
 		} else if err == nil {
-			_, err = answerRows(ctx, conn, one.read)
+			_, err = answerRows(ctx, reading, one.read)
 		}
 		if err != nil {
 			return err

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -74,12 +73,22 @@ func (set *shardSet) close() {
 // writer connects to the node that takes writes.
 func (set *shardSet) writer(ctx context.Context) (conn *pgx.Conn, err error) {
 	err = until(ctx, "a writer", func() bool {
-		if i := slices.IndexFunc(set.nodes, func(s *server) bool { return s.ask(ctx, http.MethodGet, "/readyz?leader", nil) == nil }); i >= 0 {
-			conn, _ = set.nodes[i].connect(ctx)
+		if s := set.findWriter(ctx); s != nil {
+			conn, _ = s.connect(ctx)
 		}
 		return conn != nil
 	})
 	return conn, err
+}
+
+// findWriter returns the node that takes writes, or nil.
+func (set *shardSet) findWriter(ctx context.Context) *server {
+	for _, s := range set.nodes {
+		if s.ask(ctx, http.MethodGet, "/readyz?leader", nil) == nil {
+			return s
+		}
+	}
+	return nil
 }
 
 // usage is what a node has used so far.

@@ -29,6 +29,10 @@ func (r *Views) Checkpoint(ctx context.Context) error {
 // Link writes a checkpoint and links the files of all stores into new folders. It returns the Position from which a
 // server that starts on those folders replays the log. All views are at that Position, as earlier releases expect.
 func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err error) {
+	// Ticks go on during this checkpoint. They wait for the second one, which then has little to write.
+	if err := r.Checkpoint(ctx); err != nil {
+		return from, err
+	}
 	err = r.doLevelUnlessStalled(ctx, func() error {
 		if err := r.source.checkpoint(); err != nil {
 			return err
