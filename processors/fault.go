@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/apache/arrow/go/v17/arrow"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -23,6 +25,15 @@ type Fault struct {
 	// Row describes the failing row: by its key in Relation or, where that is 0, by the values that the operator has.
 	Row      string
 	Relation delta.RelationID
+	// Input is set if the row has come through maps and filters alone, and no operator has acted on the step's new watermarks yet.
+	Input InputRow
+}
+
+// InputRow is row Index of Rows, which have all columns of an input of a step. It is valid only during the call of the FaultSink.
+type InputRow struct {
+	Relation delta.RelationID
+	Rows     arrow.Record
+	Index    int
 }
 
 // FaultSink takes the faults of a step. Its error ends the step.

@@ -31,6 +31,7 @@ type node struct {
 	operator  processors.Operator // nil: an input
 	relation  delta.RelationID    // of an input
 	columns   []int               // of an input: those it takes, nil for all
+	taken     arrow.Record        // the rows of an input in the running step, with all columns
 	key       *key                // of an input whose relation has one
 	inputs    []Wire
 	readers   int
@@ -173,6 +174,7 @@ func (n *node) input(d processors.Batch) (processors.Batch, error) {
 			return processors.Batch{}, errs.New(errs.Internal, "a delta of relation %d has %d columns, but column %d is wanted", n.relation, d.Rows.NumCols(), c+1)
 		}
 	}
+	n.taken = d.Rows
 	if n.key != nil {
 		n.key.rows, n.key.places = d.Rows, n.key.columns
 	}

@@ -34,6 +34,7 @@ func (c *Circuit) connectFaults() {
 		if o, ok := n.operator.(op.Fallible); ok {
 			f := o.Faults()
 			f.Step, f.Operator, f.Trace = &c.step, i, func(row int) (op.Origin, bool) { return c.trace(n.inputs[0], c.nodes[i].firstRow+row) }
+			f.Locate = func(row int) processors.InputRow { return c.locate(i, row) }
 		}
 	}
 }
@@ -45,7 +46,7 @@ func (c *Circuit) beginStep(ctx context.Context) {
 func (c *Circuit) endStep() {
 	c.step = op.Reporting{}
 	for i := range c.nodes {
-		c.nodes[i].hasRight = false
+		c.nodes[i].hasRight, c.nodes[i].taken = false, nil
 		if k := c.nodes[i].key; k != nil {
 			k.rows = nil
 		}
@@ -64,8 +65,8 @@ func (c *Circuit) findOrigin(w Wire) Wire {
 	}
 }
 
-// trace follows a row of a wire's current batch back through maps and filters.
-func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
+// followBack follows a row of a wire's current batch back through maps and filters.
+func (c *Circuit) followBack(w Wire, row int) (*node, int) {
 	for ; ; w = c.nodes[w].inputs[0] {
 		switch o := c.nodes[w].operator.(type) {
 		case *op.Map:
@@ -73,14 +74,33 @@ func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
 		case *op.Filter:
 			row = o.InputRow(row)
 		default:
-			k := c.nodes[w].key
-			if k == nil {
-				return op.Origin{}, false
-			}
-			keys := op.Columns(processors.Batch{Rows: k.rows}, k.places)
-			return op.Origin{Relation: c.nodes[w].relation, Key: keys.Rows, Index: row, Describe: k.describe}, true
+			return &c.nodes[w], row
 		}
 	}
+}
+
+// trace is op.Faults.Trace for the rows of a wire.
+func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
+	n, row := c.followBack(w, row)
+	if n.key == nil {
+		return op.Origin{}, false
+	}
+	keys := op.Columns(processors.Batch{Rows: n.key.rows}, n.key.places)
+	return op.Origin{Relation: n.relation, Key: keys.Rows, Index: row, Describe: n.key.describe}, true
+}
+
+// locate is op.Faults.Locate for an operator.
+func (c *Circuit) locate(operator, row int) processors.InputRow {
+	for _, i := range c.order[:max(slices.Index(c.order, operator), 0)] {
+		if _, waits := c.nodes[i].operator.(op.Waiting); waits {
+			return processors.InputRow{}
+		}
+	}
+	n, row := c.followBack(c.nodes[operator].inputs[0], c.nodes[operator].firstRow+row)
+	if n.taken == nil {
+		return processors.InputRow{}
+	}
+	return processors.InputRow{Relation: n.relation, Rows: n.taken, Index: row}
 }
 
 // readWithKey reads all rows of an input together with its key, and yields the input's own columns.

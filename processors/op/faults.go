@@ -45,6 +45,8 @@ type Faults struct {
 	Describe Describer
 	// Trace finds where a row of the first input comes from. Whether it can depends on the graph alone.
 	Trace func(i int) (Origin, bool)
+	// Locate finds the processors.Fault.Input of such a row. It may be nil.
+	Locate func(i int) processors.InputRow
 
 	kept []int32 // the input rows that a Map or Filter has put out last; nil: all
 }
@@ -97,15 +99,21 @@ func (f *Faults) reportRow(rec arrow.Record, i int, weight int64, traced bool, c
 	if err != nil {
 		return err
 	}
+	fault := processors.Fault{Weight: weight}
+	if traced && f.Locate != nil {
+		fault.Input = f.Locate(i)
+	}
 	if traced && f.Trace != nil {
 		if o, ok := f.Trace(i); ok {
 			if identity, err = appendRow(identity, o.Key, o.Index); err != nil {
 				return err
 			}
-			return f.report(processors.Fault{Weight: weight, Relation: o.Relation, Row: o.Describe(o.Key, o.Index)}, identity, cause)
+			fault.Relation, fault.Row = o.Relation, o.Describe(o.Key, o.Index)
+			return f.report(fault, identity, cause)
 		}
 	}
-	return f.report(processors.Fault{Weight: weight, Row: f.describe(rec, i)}, identity, cause)
+	fault.Row = f.describe(rec, i)
+	return f.report(fault, identity, cause)
 }
 
 func appendRow(dst []byte, rec arrow.Record, i int) ([]byte, error) {

@@ -95,7 +95,7 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 		calls = append(calls, spec.Calls[i].String())
 	}
 	label := fmt.Sprintf("aggregate by %v: %s%s", spec.Keys, strings.Join(calls, ", "), strings.Join(g.folds, ""))
-	s, err := g.wire(a, label)
+	s, err := g.wire(a, set, label)
 	if err != nil {
 		return nil, err
 	}
@@ -117,14 +117,14 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 }
 
 // wire adds the operator to the graph: as it is, as that of a tier, or waiting for its windows to close.
-func (g *grouping) wire(a *op.Aggregate, label string) (s *stream, err error) {
+func (g *grouping) wire(a *op.Aggregate, set []int, label string) (s *stream, err error) {
 	s = &stream{schema: a.Schema()}
 	var operator processors.Operator = a
 	switch t := g.c.time; {
 	case g.ofTier:
 		operator, err = t.tier.operator(a, g.in.appendOnly, t.zone)
 	case g.c.derived.closes(g.node):
-		operator, err = g.c.closing(g.node, a)
+		operator, err = g.c.closing(g.node, set, a)
 		label += onClose
 	case g.c.derived.keepsOrder && slices.ContainsFunc(g.calls, readsWholeGroup):
 		operator = op.NewFolding(a)

@@ -6,10 +6,31 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
 )
 
 // A local time, and a time plus whole days, rise with their argument except where the clocks change: there they fall back. The frontier of
 // such a value must wait at the value to which it will fall.
+
+// localTime is the name that AT TIME ZONE has where its result is an event time. In a view of an earlier release it is none.
+const localTime = "at_time_zone"
+
+func isLocalTime(e expr.Expr) bool { return expr.CallOf(e, localTime) != nil }
+
+// withLocalTimes gives that name to the calls of a node.
+func withLocalTimes(n plan.Node) plan.Node {
+	return n.MapExprs(func(e expr.Expr) expr.Expr {
+		return expr.Rewrite(e, func(x expr.Expr) expr.Expr {
+			call := expr.CallOf(x, "timezone")
+			if call == nil || len(call.Args) != 2 {
+				return x
+			}
+			local, renamed := *call, *call.Func
+			local.Func, renamed.Name = &renamed, localTime
+			return &local
+		})
+	})
+}
 
 // shiftedArgument returns the argument of an expression that adds to a timestamp an amount which depends on the time zone; else nil.
 func shiftedArgument(e expr.Expr) expr.Expr {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -15,17 +16,46 @@ const onClose = ", on window close"
 
 // closes reports whether each group of an Aggregate is emitted once, when a watermark closes it.
 func (d *deriver) closes(n *plan.Aggregate) bool {
-	if !d.final || n.Sets != nil {
+	if !d.final {
 		return false
+	}
+	if d.groupsSessions(n) != nil {
+		return d.of(n.Input).appendOnly()
+	}
+	if n.Sets != nil {
+		closing := d.closingGroups(n)
+		staysOpen := func(set []int) bool {
+			return !slices.ContainsFunc(set, func(g int) bool { return slices.Contains(closing, g) })
+		}
+		return d.isolates && !slices.ContainsFunc(n.Sets, staysOpen)
 	}
 	windowed := len(d.closingGroups(n)) > 0
 	if !d.streams {
 		windowed = hasReleasedWindow(n)
 	}
-	if d.overWholeSessions(n) || windowed && n.Panes { // a late row is a group of its own, which nothing could retract
+	if windowed && n.Panes { // a late row is a group of its own, which nothing could retract
 		return d.of(n.Input).appendOnly()
 	}
 	return windowed
+}
+
+// inAllSets reports whether each grouping set of an Aggregate has a group.
+func inAllSets(n *plan.Aggregate, group int) bool {
+	return !slices.ContainsFunc(n.Sets, func(set []int) bool { return !slices.Contains(set, group) })
+}
+
+// groupsSessions is findSessions for the groups that all sets of an Aggregate have.
+func (d *deriver) groupsSessions(n *plan.Aggregate) *sessionGroups {
+	if d.overWholeSessions(n) {
+		return &sessionGroups{n.Input, len(n.Groups) - 1}
+	}
+	groups := slices.Clone(n.Groups)
+	for i, g := range groups {
+		if !inAllSets(n, i) {
+			groups[i] = &expr.Const{Typ: g.Type()}
+		}
+	}
+	return d.findSessions(n.Input, groups)
 }
 
 // closingGroups returns the groups of an Aggregate whose frontiers close it. Times of single events count only where there is no window.
@@ -52,11 +82,11 @@ func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 	return windows
 }
 
-// closing returns the operator that emits each group of an Aggregate once.
-func (c *compiler) closing(n *plan.Aggregate, a *op.Aggregate) (*op.Closing, error) {
+// closing returns the operator that emits each group of one grouping set once.
+func (c *compiler) closing(n *plan.Aggregate, set []int, a *op.Aggregate) (*op.Closing, error) {
 	w := c.time.watermarks
-	if c.derived.overWholeSessions(n) { // the rows of a session come together, when it has closed
-		all := &op.Window{Buckets: op.NewBuckets(a, len(n.Groups)-1), Watermark: &w.watermark, Open: func(int64) int64 { return op.Never }}
+	if s := c.derived.groupsSessions(n); s != nil {
+		all := &op.Window{Buckets: op.NewBuckets(a, slices.Index(set, s.start)), Watermark: &w.watermark, Open: func(int64) int64 { return op.Never }}
 		return &op.Closing{Windows: []*op.Window{all}, KeepLate: true}, nil
 	}
 	if !c.derived.streams {
@@ -65,19 +95,24 @@ func (c *compiler) closing(n *plan.Aggregate, a *op.Aggregate) (*op.Closing, err
 	closing, in, seen := &op.Closing{KeepLate: n.Panes}, c.derived.of(n.Input), map[string]bool{}
 	for _, key := range c.derived.closingGroups(n) {
 		time, _ := in.find(n.Input, n.Groups[key])
-		bucket, _ := withoutShift(time.least)
+		bucket, shift := withoutShift(time.least)
 		name := fmt.Sprint(time.base, describe(bucket))
-		if seen[name] { // window_end closes with window_start
+		if !slices.Contains(set, key) || seen[name] { // window_end closes with window_start
 			continue
 		}
 		g, err := w.gaugeOf(in.frontierAt(time))
 		if err != nil {
 			return nil, err
 		}
-		window := &op.Window{Buckets: op.NewBuckets(a, key), Watermark: &g.Watermark, Open: unchanged}
+		window := &op.Window{Buckets: op.NewBuckets(a, slices.Index(set, key)), Watermark: &g.Watermark, Open: unchanged}
 		closing.Windows, seen[name] = append(closing.Windows, window), true
 		w.awaitSources(g, map[*gauge]bool{})
 		w.wakesAt(g, window.Due)
+		if bucket.Type().OID == row.Date {
+			w.waits = append(w.waits, wait{kind: byDate, gauge: g})
+		} else if !n.Panes {
+			w.waits = append(w.waits, wait{kind: byWindow, gauge: g, shift: shift})
+		}
 	}
 	return closing, nil
 }
@@ -114,13 +149,12 @@ func (d *deriver) overWholeSessions(n *plan.Aggregate) bool {
 	return slices.EqualFunc(n.Groups, append(slices.Clip(sessionsOf(n.Input).PartitionBy), start), expr.Equal)
 }
 
-// endsOfSessions returns the event times of an Aggregate over whole sessions: the last time of each session, from which window_end is computed.
+// endsOfSessions returns the event times of an Aggregate over whole sessions.
 func (d *deriver) endsOfSessions(n *plan.Aggregate) (times eventTimes) {
-	events, args := n.Input.Inputs()[0], sessionsOf(n.Input).Args
+	args := sessionsOf(n.Input).Args
 	for i, call := range n.Calls {
 		if call.Func.Name == "max" && call.Filter == nil && expr.Equal(call.Args[0], args[0]) {
-			f := d.of(events).frontierOf(events, args[0]).lagging(args[1].(*expr.Const).Value.Int())
-			times.add(len(n.Groups)+i, call.Typ, timeBase{frontier: f, loose: !d.of(events).exact(events, args[0])}, false)
+			times.add(len(n.Groups)+i, call.Typ, d.endOfSession(n.Input), false)
 		}
 	}
 	return times
@@ -163,11 +197,12 @@ func (c *compiler) sessionWatermark(n *plan.Window, due func(int64) bool) (*op.W
 		w.wakes(due)
 		return w.follow(releasedSessionTime(n)), nil
 	}
-	g, err := w.gaugeOf(c.derived.of(n.Input).frontierOf(n.Input, sessionsOf(n).Args[0]))
+	g, err := w.gaugeOf(c.derived.frontierOfSessions(n))
 	if err != nil {
 		return nil, err
 	}
 	w.awaitSources(g, map[*gauge]bool{})
 	w.wakesAt(g, due)
+	w.waits = append(w.waits, wait{kind: "sessions by " + describeByName(n.Input, sessionsOf(n).PartitionBy), gauge: g, span: sessionsOf(n).Args[1].(*expr.Const).Value.Int()})
 	return &g.Watermark, nil
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -46,7 +45,7 @@ func (p *Program) continuation() *continuation {
 		return c
 	}
 	switch {
-	case p.time.closer != nil:
+	case p.time.closer != nil && (p.NotFinal == "" || p.options.Semantics < catalog.WatermarkSemantics):
 		c.shape, c.keys = finalRows, p.windowColumns()
 		return c
 	case c.findGroups(p.node):
@@ -157,6 +156,10 @@ func (p *Program) Continues(old *Program, columns int) error {
 		return fmt.Errorf("its rows are neither groups nor single events, so old and new ones cannot be told apart")
 	case was.shape == groupedRows && was.filtered:
 		return fmt.Errorf("the groups that its HAVING leaves out have no stored row, and would be lost")
+	case was.shape == finalRows && is.shape == finalRows && p.time.correctable && old.Resumable() && old.options.Semantics >= catalog.StreamSemantics:
+		if !slices.Equal(p.time.closer.describeWaits(), old.time.closer.describeWaits()) {
+			return fmt.Errorf("the new query has other windows, or its rows wait for other events")
+		}
 	case was.shape == finalRows && (old.time.sequenced || p.time.sequenced):
 		return fmt.Errorf("they do not tell which events were late, or still wait for the watermark or for a partner")
 	case was.shape == finalRows && len(old.time.lookingUp) > 0:
@@ -181,11 +184,8 @@ func (c *continuation) describeKeys(p *Program) (texts []string) {
 		if t := columnTimeline(p.node, i); t != nil {
 			text = fmt.Sprintf("%s of %s.%s", describe(t.least), t.relation.Name, t.relation.Columns[t.column].Name)
 		} else if c.columns != nil {
-			in := c.top.Inputs()[0].Columns()
 			e := plan.Substitute(c.columns[i], func(col *expr.Column) expr.Expr { return groupsOf(c.top)[col.Index] })
-			text = describe(plan.Substitute(e, func(col *expr.Column) expr.Expr {
-				return &expr.Const{Value: row.NewText(in[col.Index].Name), Typ: row.T(row.Text)}
-			}))
+			text = describeByName(c.top.Inputs()[0], []expr.Expr{e})
 		}
 		texts = append(texts, fmt.Sprintf("%d: %s", i, text))
 	}

@@ -98,6 +98,8 @@ type contractView struct {
 	disk    *evicting
 	now     relations
 	results bag
+
+	awaitsCorrection bool
 }
 
 func (v *contractView) compile() {
@@ -115,7 +117,7 @@ func (v *contractView) compile() {
 
 // step takes appends[from:to] as one step.
 func (v *contractView) step(appends []tick, from, to int) {
-	inputs, moment := map[delta.RelationID]delta.Delta{}, Moment{Now: timeOfAppend(to - 1), Waited: endsWait(from)}
+	inputs, moment := map[delta.RelationID]delta.Delta{}, Moment{Now: timeOfAppend(to - 1), Waited: endsWait(from), AwaitsCorrection: v.awaitsCorrection}
 	for _, rel := range []*catalog.Relation{tableL, tableR, streamS} {
 		var rows []row.Row
 		var weights []int64
@@ -175,6 +177,7 @@ func checkContract(t *testing.T, q contractQuery, seed uint64, met map[string]bo
 	} else {
 		disturbed.sizes.Partition = 1
 	}
+	plain.awaitsCorrection, disturbed.awaitsCorrection = seed%4 == 1, seed%4 == 1
 	plain.compile()
 	disturbed.compile()
 	for from, to := 0, 0; from < len(appends); from = to {

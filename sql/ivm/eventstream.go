@@ -90,6 +90,11 @@ type eventStream struct {
 	watermark     op.Watermark
 	// pinned is nil unless the watermark is given: see Program.PinWatermarks.
 	pinned *int64
+	// failed is the earliest time of an event that awaits a corrected query, or op.Never.
+	failed int64
+	// taken counts the rows that have been read, and crossed is the watermark at the last crossing.
+	taken   counted
+	crossed int64
 
 	rules      streamRules
 	whole      progress
@@ -124,8 +129,8 @@ type stagedTime struct {
 func newEventStream(rel *catalog.Relation, column int) *eventStream {
 	delay, _ := plan.Watermark(rel)
 	return &eventStream{relation: rel, id: rel.ID, name: rel.Name, column: column, delay: delay.Microseconds(), rules: rulesOf(rel), stage: rel.Kind != catalog.Stream,
-		partitionColumn: -1,
-		watermark:       op.Watermark{Old: op.Before, New: op.Before}, whole: noProgress, settled: op.Before, reached: op.Before, announced: op.Before}
+		partitionColumn: -1, failed: op.Never, taken: counted{last: op.Before}, crossed: op.Before,
+		watermark: op.Watermark{Old: op.Before, New: op.Before}, whole: noProgress, settled: op.Before, reached: op.Before, announced: op.Before}
 }
 
 // follow takes over the options of a new definition, which hold from now on. No time passes while the view is filling.
@@ -211,7 +216,7 @@ func (s *eventStream) behind(reached int64) int64 {
 	if s.pinned != nil {
 		return *s.pinned
 	}
-	return earlier(reached, s.delay)
+	return min(earlier(reached, s.delay), s.failed)
 }
 
 // see reads the rows of a part of an append, and counts those behind a watermark. A row that is too far ahead is no sign of life from its
@@ -237,8 +242,9 @@ func (s *eventStream) see(a Append, watermark int64) (late int64) {
 
 // pass notes that the rows of an append have been read.
 func (s *eventStream) pass(a Append) {
-	if a.Relation == s.id {
-		s.seen = max(s.seen, min(a.End, s.rows.Len()))
+	if end := min(a.End, s.rows.Len()); a.Relation == s.id && end > s.seen {
+		s.taken = counted{s.taken.rows + int64(end-s.seen), op.TimeAt(s.rows.Rows.Column(s.column), end-1)}
+		s.seen = end
 	}
 }
 

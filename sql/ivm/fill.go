@@ -31,5 +31,8 @@ func (p *Program) Fill(ctx context.Context, at delta.Position, read circuit.Sour
 	if p.Class == Recompute { // its query reads the relations itself
 		return p.graph.Fill(ctx, at, func(delta.RelationID, []int, func(processors.Batch) error) error { return nil }, yield)
 	}
+	if p.time.resumption != nil {
+		return p.time.resume(ctx, at, read, yield)
+	}
 	return p.time.fill(ctx, at, p.time.withoutJoinedEvents(p.time.withArrived(read)), yield)
 }

@@ -87,6 +87,8 @@ func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[i
 	}
 	if q.input = both.union(n); n.Order[0].Desc {
 		q.run, q.carryWidth = j.joinLatest, len(both.cols)
+	} else {
+		q.ahead = fmt.Sprint("the next row within ", j.lookahead)
 	}
 	return c.sequence(q)
 }

@@ -2,6 +2,7 @@ package ivm
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sort"
 	"strings"
@@ -18,6 +19,8 @@ type finalWindow struct {
 	// computed when that window closes.
 	time  expr.Expr
 	whole bool
+	// sessions is set if that window is a session, and is the node that makes it.
+	sessions plan.Node
 	// closes is a window that partitions the rows, as a function of time. Its partitions are forgotten when it closes. It may be nil.
 	closes expr.Expr
 	// The frames reach this many microseconds and this many rows back and ahead.
@@ -35,6 +38,9 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	in, call := d.of(n.Input), &n.Calls[0]
 	if !in.appendOnly() || slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { return describeWindow(&c) != describeWindow(call) }) {
 		return nil
+	}
+	if s := d.findSessions(n.Input, call.PartitionBy); s != nil {
+		return &finalWindow{time: call.PartitionBy[s.start], whole: true, sessions: s.sessions}
 	}
 	var whole *finalWindow
 	if i := slices.IndexFunc(call.PartitionBy, func(e expr.Expr) bool { return in.exact(n.Input, e) }); i >= 0 {
@@ -130,9 +136,12 @@ func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) 
 	read, _ := sidesOf(need, width)
 	part := &plan.Window{Output: plan.Output{Cols: slices.Clone(n.Input.Columns())}}
 	q := sequencing{input: n.Input, partitionBy: n.Calls[0].PartitionBy, time: w.time, order: n.Calls[0].OrderBy, checks: windowArguments(n.Calls),
-		output: n.Cols, need: need, carryWidth: 1, run: m.run}
+		output: n.Cols, need: need, carryWidth: 1, run: m.run, sessions: w.sessions}
 	if c.derived.isolates {
 		q.checks = rowArguments(n.Calls)
+	}
+	if w.following > 0 || w.followingRows > 0 {
+		q.ahead = fmt.Sprint("following ", w.following, w.followingRows)
 	}
 	var names []string
 	for i, call := range n.Calls {

@@ -42,7 +42,7 @@ func (c *closer) gaugeOf(f *frontier) (_ *gauge, err error) {
 		g.of = append(g.of, in.index)
 	}
 	least := f.least
-	if least != nil && c.zone != nil {
+	if least != nil && (c.zone != nil || has(least, isLocalTime)) {
 		least, err = acrossClockChanges(least)
 	}
 	if least != nil && err == nil {
@@ -110,7 +110,12 @@ func (c *closer) wakesAt(g *gauge, due func(watermark int64) bool) { g.due = app
 
 // gaugesDue reports whether an operator would have work at a time of the log, without any more rows.
 func (c *closer) gaugesDue(now int64, running Running) bool {
-	for i, v := range c.measureAt(now, running) {
+	return c.dueAt(c.measureAt(now, running))
+}
+
+// dueAt reports whether an operator would have work at some values of the gauges.
+func (c *closer) dueAt(values []int64) bool {
+	for i, v := range values {
 		if slices.ContainsFunc(c.gauges[i].due, func(due func(int64) bool) bool { return due(v) }) {
 			return true
 		}

@@ -34,7 +34,7 @@ type history struct {
 	sorted     bool
 	timeColumn int // -1 unless the view is a tier
 	bytes      int
-	// floors are the greatest stored values of the keys of finalRows.
+	// floors are the greatest stored values of the keys of finalRows. Only a view without a Progress has them, as earlier releases left it.
 	floors []int64
 	// gap is the log's time when the view resumed after a stop; 0: it has missed nothing. setAside counts the changes that stored rows lack.
 	gap, setAside int64
@@ -392,7 +392,7 @@ func (h *history) warnings() (texts []string) {
 			time.UnixMicro(h.gap).UTC().Format(time.RFC3339), lacking)))
 	}
 	if h.setAside > 0 {
-		texts = append(texts, "gap: groups or windows whose input had expired may lack rows, because their stored values could not be continued")
+		texts = append(texts, "gap: some results could not be continued exactly, because their input had expired, had failed, or was looked up again")
 	}
 	return texts
 }

@@ -199,7 +199,11 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
 	c.time.watermarks.view, c.time.watermarks.shared, c.time.watermarks.producing = o.View, o.SharedTime, o.Producing
 	c.graph.Variant, c.released, c.stopsEarly = o.variant(), o.released, hasUnsortedLimit(node)
-	if node = inOnePass(pushFunctions(node)); o.Final {
+	node = inOnePass(pushFunctions(node))
+	if o.Final && c.derived.isolates {
+		node = c.derived.inTimeOrder(plan.Rewrite(node, withLocalTimes))
+	}
+	if o.Final {
 		c.time.closer = c.time.watermarks
 	} else {
 		c.time.tier = tierOf(node)
@@ -223,7 +227,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	}
 	c.time.kept = keptInputs(node, c.time.tier)
 	p := &Program{Circuit: c.time.over(g), time: c.time, graph: g, Output: node.Columns(), Schema: out.schema, node: node,
-		Key: top.key(), AppendOnly: top.appendOnly(), EventTimes: eventTimes, Interleaved: !top.ordered, Stateless: top.rowByRow}
+		Key: top.key(), AppendOnly: top.appendOnly(), EventTimes: eventTimes, Interleaved: !top.ordered, Stateless: top.rowByRow && len(c.time.lookingUp) == 0}
+	c.time.noteEvents(node, top, o)
 	if c.time.program = p; c.derived.waits() && !top.appendOnly() {
 		p.NotFinal = fmt.Sprintf("the rows are not final, because they depend on %s: compute that in a view over this one", top.retracts)
 	}

@@ -97,7 +97,7 @@ func (t *timed) withoutJoinedEvents(read circuit.Source) circuit.Source {
 
 // joinOperator gives the operator of a join that time concerns, and completes its label.
 func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*stream, keys [2][]int, label *string) (processors.Operator, error) {
-	if !temporal(n) && c.derived.looksUp(n) {
+	if (!temporal(n) || c.derived.isolates) && c.derived.looksUp(n) {
 		*label = "lookup: " + *label
 		return &op.Lookup{Join: j}, nil
 	}

@@ -21,7 +21,11 @@ func (d *deriver) lower(n plan.Node) plan.Node {
 	if d.waits() {
 		switch x := low.(type) {
 		case *plan.Distinct:
-			low = d.asRanking(x)
+			if x.On == nil {
+				low = d.asGroups(x)
+			} else {
+				low = d.asRanking(x)
+			}
 		case *plan.Window:
 			low = d.splitWindows(x)
 		case *plan.Join:
@@ -32,15 +36,39 @@ func (d *deriver) lower(n plan.Node) plan.Node {
 	return low
 }
 
+// asGroups writes DISTINCT as GROUP BY, if the watermark closes those groups.
+func (d *deriver) asGroups(n *plan.Distinct) plan.Node {
+	groups := &plan.Aggregate{Output: plan.Output{Cols: n.Columns()}, Input: n.Input, Groups: plan.Identity(n.Input)}
+	if d.isolates && d.closes(groups) {
+		return groups
+	}
+	return n
+}
+
+// numbered adds row_number() to the rows of a node.
+func numbered(input plan.Node, partitionBy []expr.Expr, order []plan.SortKey) *plan.Window {
+	call := plan.WindowCall{Func: expr.Lookup("row_number"), PartitionBy: partitionBy, OrderBy: order, Frame: plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}, Typ: row.T(row.Int8)}
+	return &plan.Window{Output: plan.WithColumn(input, "", call.Typ), Input: input, Calls: []plan.WindowCall{call}}
+}
+
+// inTimeOrder makes a query that ends with ORDER BY an event time release its rows in that order, unless they have waited for the watermark before.
+func (d *deriver) inTimeOrder(n plan.Node) plan.Node {
+	switch n := n.(type) {
+	case *plan.Project, *plan.With:
+		return n.WithInputs([]plan.Node{d.inTimeOrder(n.Inputs()[0])})
+	case *plan.Sort:
+		if w := numbered(n.Input, nil, n.Keys); !d.of(n.Input).held && d.finalWindow(w) != nil {
+			return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: w, Exprs: plan.Identity(n.Input)}
+		}
+	}
+	return n
+}
+
 // asRanking writes DISTINCT ON as row_number() = 1, if the watermark can make that final.
 func (d *deriver) asRanking(n *plan.Distinct) plan.Node {
-	if n.On == nil {
-		return n
-	}
 	input, order := sortedInput(n.Input)
 	order = slices.DeleteFunc(slices.Clone(order), func(k plan.SortKey) bool { return containsExpr(n.On, k.Expr) })
-	call := plan.WindowCall{Func: expr.Lookup("row_number"), PartitionBy: n.On, OrderBy: order, Frame: plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}, Typ: row.T(row.Int8)}
-	w := &plan.Window{Output: plan.WithColumn(input, "", call.Typ), Input: input, Calls: []plan.WindowCall{call}}
+	w := numbered(input, n.On, order)
 	if d.finalWindow(w) == nil {
 		return n
 	}

@@ -19,10 +19,12 @@ type properties struct {
 	retracts string
 	// ordered says that the rows come in the order of one stream, however the log is divided into ticks.
 	ordered bool
-	// rowByRow says that each row comes from one row of a stream alone.
+	// rowByRow says that each row comes from one row of a stream, and from what that row looks up.
 	rowByRow bool
 	// held says that the rows have waited for a watermark.
 	held bool
+	// bySession is set for window functions whose partitions lie within closed sessions. It has no meaning for other nodes.
+	bySession bool
 	// endless is a stream with which the number of rows grows without bound; nil if there is none.
 	endless *catalog.Relation
 	uniqueness
@@ -43,8 +45,8 @@ type deriver struct {
 	known    map[plan.Node]*properties
 	lowered  map[plan.Node]plan.Node
 	warnings []string
-	// isolates is set from catalog.WatermarkSemantics on. A row that fails behind the watermark then costs no other row, and an as-of join
-	// waits no longer than its tolerance.
+	// isolates is set from catalog.WatermarkSemantics on. A row that fails behind the watermark then costs no other row, an as-of join
+	// waits no longer than its tolerance, and grouping sets, DISTINCT, ORDER BY and the rows of sessions can be final.
 	isolates bool
 	// keepsOrder is set from that version on too. Running window functions, percentiles, comparisons with a subquery and recursions are then
 	// incremental. The plan of an older view stays, because its checkpoint may have rows that have expired.
@@ -206,17 +208,19 @@ func (d *deriver) aggregate(n *plan.Aggregate) properties {
 	}
 	in := d.of(n.Input)
 	p := properties{retracts: "an aggregate whose groups no watermark closes", held: in.held, endless: d.growthOfAggregate(n, in.endless)}
-	if n.Sets != nil {
+	if n.Sets == nil {
+		p.uniqueness = in.uniqueness.project(n.Groups, d.streams)
+		p.keys = uniqueBy(indexes(len(n.Groups))).keys
+	} else if !d.closes(n) {
 		return p
 	}
-	p.uniqueness = in.uniqueness.project(n.Groups, d.streams)
-	p.keys = uniqueBy(indexes(len(n.Groups))).keys
 	groups := in.eventTimes.project(n.Input, n.Groups)
 	if !d.closes(n) {
 		p.eventTimes = groups.loosened()
 		return p
 	}
-	p.retracts, p.held, p.eventTimes = "", true, groups.closedBy(d.closingGroups(n))
+	closing := slices.DeleteFunc(d.closingGroups(n), func(group int) bool { return !inAllSets(n, group) })
+	p.retracts, p.held, p.eventTimes = "", true, groups.closedBy(closing)
 	if d.streams && d.overWholeSessions(n) {
 		p.eventTimes = d.endsOfSessions(n)
 	}
@@ -225,7 +229,8 @@ func (d *deriver) aggregate(n *plan.Aggregate) properties {
 
 func (d *deriver) window(n *plan.Window) properties {
 	p := *d.of(n.Input)
-	if p.rowByRow = false; sessionsOf(n) != nil {
+	p.rowByRow, p.bySession = false, false
+	if sessionsOf(n) != nil {
 		p.retracts, p.ordered, p.eventTimes = "sessions that no watermark closes", false, eventTimes{}
 		if d.closesSessions(n) {
 			p.retracts, p.held = "", true
@@ -238,6 +243,13 @@ func (d *deriver) window(n *plan.Window) properties {
 	if w == nil {
 		p.retracts, p.ordered, p.eventTimes = cmp.Or(p.retracts, "a window function that is not ordered or partitioned by event time"), false, p.loosened()
 		d.warnOfWindow(n, p.endless)
+		return p
+	}
+	if w.sessions != nil {
+		p.bySession = true
+		if findsEnd(n) {
+			p.eventTimes.add(len(n.Input.Columns()), n.Calls[0].Typ, d.endOfSession(n.Input), false)
+		}
 		return p
 	}
 	p.held, p.ordered = true, w.followingRows == 0 && w.following == 0
@@ -264,6 +276,7 @@ func (d *deriver) join(n *plan.Join) properties {
 		uniqueness: joinedUniqueness(n, &l.uniqueness, &r.uniqueness, width)}
 	if temporal(n) || d.looksUp(n) {
 		p.retracts, p.ordered, p.eventTimes = "", l.ordered && r.namedBy(n.RightKeys), l.eventTimes
+		p.rowByRow = l.rowByRow
 		return p
 	}
 	bounds := d.joinBounds(n)

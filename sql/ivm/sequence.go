@@ -30,6 +30,10 @@ type sequencing struct {
 	// output are the columns of the rows that the machine emits, and need are those that are wanted.
 	output []plan.Column
 	need   map[int]bool
+	// sessions is finalWindow.sessions. time is then the start of a session, and needs no frontier.
+	sessions plan.Node
+	// ahead describes what a row waits for once the watermark has passed it; "" for nothing.
+	ahead string
 	// carryWidth is the length of partition.carry.
 	carryWidth int
 	// run takes one turn of one partition. It sets failing rows aside if partition.isolates says so. Any other error that depends only on
@@ -92,6 +96,9 @@ func (c *compiler) sequence(q sequencing) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
+	if q.sessions != nil {
+		return c.addSequence(s, q, op.SequenceSpec{KeepLate: true}, c.derived.frontierOfSessions(q.sessions))
+	}
 	in := c.derived.of(q.input)
 	return c.addSequence(s, q, op.SequenceSpec{ByArrival: in.ordered}, in.frontierOf(q.input, q.time))
 }
@@ -124,6 +131,13 @@ func (c *compiler) addSequence(s *stream, q sequencing, spec op.SequenceSpec, f 
 	}
 	c.time.watermarks.wakesAt(g, operator.Due)
 	c.time.sequenced = true
+	w := wait{kind: "in order", gauge: g}
+	if q.ahead != "" {
+		w.kind = q.ahead + " by " + describeByName(q.input, q.partitionBy)
+	}
+	if q.sessions == nil {
+		c.time.watermarks.waits = append(c.time.watermarks.waits, w)
+	}
 	label := fmt.Sprintf("in time order of $%d by %v: %s; %s show %v arrival %v", spec.Time, spec.Input.Keys, q.label, describeInputs(spec.Input), m.shown, spec.ByArrival)
 	out.schema, out.wire = row.ArrowSchema(m.schema), c.addFallible(operator, label, namingOf(q.input.Columns(), read), s.wire)
 	return out, nil

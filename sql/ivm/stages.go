@@ -89,6 +89,17 @@ func (r *Runs) Cut(view delta.RelationID, rows int64, all bool) delta.Delta {
 	return runsDelta(view, cut)
 }
 
+// ResumedWatermarks returns the runs of the Fill of a Resumption that has yielded some rows. Those precede the new watermarks.
+func (p *Program) ResumedWatermarks(rows int) delta.Delta {
+	if c := p.time.watermarks; c != nil {
+		c.runs = nil
+		c.noteRun(rows, func(op.Watermark) int64 { return op.Before })
+		c.noteRun(0, func(w op.Watermark) int64 { return w.New })
+	}
+	runs := p.TakeRuns()
+	return runs.Cut(p.graph.View(), 0, true)
+}
+
 func runsDelta(view delta.RelationID, runs []row.Row) delta.Delta {
 	b := row.NewBuilder(nil, &row.Schema{Columns: slices.Repeat([]row.Column{{Type: row.T(row.Int8)}}, len(runs[0]))})
 	defer b.Release()

@@ -40,6 +40,8 @@ type Moment struct {
 	Previous time.Time
 	// Announcements are those of the shared cut at which the tick ends.
 	Announcements []Announcement
+	// AwaitsCorrection says that an event which fails is not skipped: see failedevents.go.
+	AwaitsCorrection bool
 }
 
 // Append says that the rows of a stream's delta up to End had been committed at Time.
@@ -94,6 +96,16 @@ type timed struct {
 
 	// sequenced says that the graph has an op.Sequence.
 	sequenced bool
+
+	// events are the inputs that only add rows. byEvent says that each row of the view comes from one of their rows, of which the graph
+	// keeps nothing, and delaysAll that each row waits for the watermark.
+	events             []*catalog.Relation
+	byEvent, delaysAll bool
+	// correctable says that the view notes its failing events. failed has those that Program.TakeProgress has yet to return.
+	correctable bool
+	failed      map[EventID]int64
+	// resumption is set between Program.Resume and the Fill.
+	resumption *Resumption
 
 	inputs []delta.RelationID
 	// clocked says that the graph reads the clock, whose row has the time now.
@@ -154,7 +166,7 @@ func (t *timed) Inputs() []delta.RelationID {
 // Step implements processors.Circuit.
 func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
 	if t.meter = processors.MeterOf(ctx); !t.clocked && t.watermarks == nil && len(t.kept) == 0 && t.history == nil && t.own == nil {
-		return t.Circuit.Step(ctx, deltas, to)
+		return t.stepGraph(ctx, deltas, to)
 	}
 	ctx = processors.WithOverflow(ctx, t.graphOverflow(processors.OverflowOf(ctx)))
 	if t.watermarks != nil {
@@ -216,7 +228,7 @@ type stepper func(map[delta.RelationID]delta.Delta) (processors.Batch, error)
 
 func (t *timed) stepper(ctx context.Context, to delta.Position) stepper {
 	return func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
-		d, err := t.Circuit.Step(ctx, inputs, to)
+		d, err := t.stepGraph(ctx, inputs, to)
 		return batchOf(d), err
 	}
 }
@@ -236,6 +248,7 @@ func joined(batches ...processors.Batch) (processors.Batch, error) {
 // fill is circuit.Circuit.Fill at the moment. No row that is already there counts as late.
 func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	t.now, t.meter = t.moment.Now.UnixMicro(), processors.MeterOf(ctx)
+	t.moment.AwaitsCorrection = false // a member with a backfill would not note the same events
 	if read = t.withUnseen(read); t.tier != nil {
 		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.shown(yield)
 	}
@@ -243,20 +256,9 @@ func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source
 		yield = t.history.beyond(yield)
 	}
 	byTime := t.canFillByTime()
-	err := t.Fill(ctx, at, func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
-		if id&lateBit != 0 || byTime && t.watermarks.follows(id) {
-			return nil
-		}
-		if id != clock.ID {
-			return read(id, columns, yield)
-		}
-		return yieldColumns(batchOf(clockDelta(op.Before, t.now)), columns, yield)
-	}, yield)
+	err := t.fillWithout(ctx, at, read, func(id delta.RelationID) bool { return byTime && t.watermarks.follows(id) }, yield)
 	if err != nil || t.watermarks == nil {
 		return err
-	}
-	if t.program.AppendOnly && t.piece > 0 {
-		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(t.piece), Take: yield})
 	}
 	if byTime {
 		err = t.fillByTime(ctx, at, read, yield)
@@ -266,7 +268,33 @@ func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source
 	if err != nil {
 		return err
 	}
-	closed, err := t.Step(ctx, nil, at)
+	return t.endFill(ctx, at, yield)
+}
+
+// fillWithout fills the graph from the clock, and from all inputs but those that follow in steps.
+func (t *timed) fillWithout(ctx context.Context, at delta.Position, read circuit.Source, follows func(delta.RelationID) bool, yield func(processors.Batch) error) error {
+	return t.Fill(ctx, at, func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
+		if id&lateBit != 0 || follows(id) {
+			return nil
+		}
+		if id != clock.ID {
+			return read(id, columns, yield)
+		}
+		return yieldColumns(batchOf(clockDelta(op.Before, t.now)), columns, yield)
+	}, yield)
+}
+
+// withPieces returns a context under which the graph yields a large result in pieces, if none of them can be retracted.
+func (t *timed) withPieces(ctx context.Context, yield func(processors.Batch) error) context.Context {
+	if !t.program.AppendOnly || t.piece == 0 {
+		return ctx
+	}
+	return processors.WithOverflow(ctx, processors.Overflow{Bytes: int(t.piece), Take: yield})
+}
+
+// endFill takes the watermarks and the clock to the moment.
+func (t *timed) endFill(ctx context.Context, at delta.Position, yield func(processors.Batch) error) error {
+	closed, err := t.Step(t.withPieces(ctx, yield), nil, at)
 	if err != nil || closed.Len() == 0 {
 		return err
 	}

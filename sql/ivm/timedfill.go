@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
@@ -44,28 +45,24 @@ func (s *eventStream) noteStored(times arrow.Array, first int) {
 	}
 }
 
-// storedWatermark returns the highest watermark behind which none of the stored rows from an index on falls.
-func (s *eventStream) storedWatermark(next, all int) int64 {
-	watermark := max(s.behind(s.reachedByOld()), s.announced)
-	if next < all {
-		watermark = min(watermark, s.earliest[next/blockRows])
-	}
-	return watermark
-}
-
 // storedRows reads one input piece by piece.
 type storedRows struct {
-	streams     []*eventStream
-	columns     []int
-	next        func() (processors.Batch, bool)
+	id      delta.RelationID
+	streams []*eventStream
+	columns []int
+	next    func() (processors.Batch, bool)
+	stop    func()
+	// piece is the last result of next, of which the first used of size rows have been taken.
+	piece       processors.Batch
+	used, size  int
 	given, rows int
 	err         error
 }
 
-// openStored reads the event times of an input, and prepares to read its rows. The caller calls stop.
-func (t *timed) openStored(id delta.RelationID, read circuit.Source) (in *storedRows, stop func(), err error) {
-	in = &storedRows{}
-	for _, s := range t.watermarks.streams {
+// openStored reads the event times of an input, and prepares to read its rows with some further columns. The caller closes the result.
+func (t *timed) openStored(id delta.RelationID, columns []int, read circuit.Source) (*storedRows, error) {
+	in := &storedRows{id: id, columns: columns}
+	for _, s := range t.streams() {
 		if s.id != id {
 			continue
 		}
@@ -76,7 +73,7 @@ func (t *timed) openStored(id delta.RelationID, read circuit.Source) (in *stored
 			return nil
 		})
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		for i := len(s.earliest) - 2; i >= 0; i-- {
 			s.earliest[i] = min(s.earliest[i], s.earliest[i+1])
@@ -88,7 +85,7 @@ func (t *timed) openStored(id delta.RelationID, read circuit.Source) (in *stored
 		}
 	}
 	in.columns = slices.Compact(slices.Sorted(slices.Values(in.columns)))
-	in.next, stop = iter.Pull(func(yield func(processors.Batch) bool) {
+	in.next, in.stop = iter.Pull(func(yield func(processors.Batch) bool) {
 		in.err = read(id, in.columns, func(b processors.Batch) error {
 			if !yield(b) {
 				return errors.ErrUnsupported // the fill has failed, and nobody reads this error
@@ -96,7 +93,55 @@ func (t *timed) openStored(id delta.RelationID, read circuit.Source) (in *stored
 			return nil
 		})
 	})
-	return in, stop, nil
+	return in, nil
+}
+
+func (t *timed) streams() []*eventStream {
+	if t.watermarks == nil {
+		return nil
+	}
+	return t.watermarks.streams
+}
+
+func (in *storedRows) close() {
+	in.stop()
+	for _, s := range in.streams {
+		s.earliest = nil
+	}
+}
+
+// take returns the next rows, but none from the index end on. They are valid until the next call, and the caller releases them.
+func (in *storedRows) take(end int) (processors.Batch, error) {
+	for in.used == in.size {
+		piece, ok := in.next()
+		if !ok {
+			return piece, cmp.Or(in.err, errFewerRows)
+		}
+		in.piece, in.used, in.size = piece, 0, piece.Len()
+	}
+	count := min(in.size-in.used, end-in.given)
+	rows := in.piece.Slice(in.used, in.used+count)
+	defer rows.Release()
+	in.used, in.given = in.used+count, in.given+count
+	return processors.Batch{Rows: in.widen(rows.Rows)}, nil
+}
+
+var errFewerRows error = errs.New(errs.Internal, "an input of the view has lost rows while it was read")
+
+// watermark orders the inputs. One without a watermark comes first.
+func (in *storedRows) watermark() int64 {
+	if len(in.streams) == 0 {
+		return op.Before
+	}
+	return in.streams[0].watermark.New
+}
+
+// earliestLeft returns a time that none of the remaining rows precedes in one of the input's streams.
+func (in *storedRows) earliestLeft(s *eventStream) int64 {
+	if in.given == in.rows {
+		return op.Never
+	}
+	return s.earliest[in.given/blockRows]
 }
 
 // widen puts the columns that were read at their places in the relation. The graph reads no other column.
@@ -114,44 +159,74 @@ func (t *timed) fillByTime(ctx context.Context, at delta.Position, read circuit.
 	c, inputs := t.watermarks, []*storedRows{}
 	c.filling = true
 	for i, s := range c.streams {
-		defer func() { s.earliest = nil }()
 		if slices.ContainsFunc(c.streams[:i], func(earlier *eventStream) bool { return earlier.id == s.id }) {
 			continue
 		}
-		in, stop, err := t.openStored(s.id, read)
+		in, err := t.openStored(s.id, nil, read)
 		if err != nil {
 			return err
 		}
-		defer stop()
+		defer in.close()
 		inputs = append(inputs, in)
 	}
-	for len(inputs) > 0 {
-		in := slices.MinFunc(inputs, func(a, b *storedRows) int { return cmp.Compare(a.streams[0].watermark.New, b.streams[0].watermark.New) })
-		piece, ok := in.next()
-		if !ok {
-			if inputs = slices.DeleteFunc(inputs, func(other *storedRows) bool { return other == in }); in.err != nil {
-				return in.err
+	return t.feedStored(ctx, at, inputs, stretch{
+		rows:  func(in *storedRows) int { return in.rows },
+		limit: func(s *eventStream) int64 { return max(s.behind(s.reachedByOld()), s.announced) },
+	}, yield)
+}
+
+// stretch is a part of the stored rows. It ends at an index in each input, and takes no watermark beyond a limit.
+type stretch struct {
+	rows  func(*storedRows) int
+	limit func(*eventStream) int64
+}
+
+// stay leaves a watermark where it is.
+func stay(s *eventStream) int64 { return s.watermark.New }
+
+// feedStored gives the graph the rows of a stretch. No watermark moves while a late row may be left, because several may judge that row.
+func (t *timed) feedStored(ctx context.Context, at delta.Position, inputs []*storedRows, part stretch, yield func(processors.Batch) error) error {
+	isDone := func(in *storedRows) bool { return in.given >= part.rows(in) }
+	mayBeLate := func(in *storedRows) bool {
+		return !isDone(in) && slices.ContainsFunc(in.streams, func(s *eventStream) bool { return in.earliestLeft(s) < s.watermark.New })
+	}
+	for left := slices.DeleteFunc(slices.Clone(inputs), isDone); len(left) > 0; left = slices.DeleteFunc(left, isDone) {
+		in := slices.MinFunc(left, func(a, b *storedRows) int {
+			return cmp.Or(cmp.Compare(a.watermark(), b.watermark()), cmp.Compare(min(len(a.streams), 1), min(len(b.streams), 1)))
+		})
+		rows, err := in.take(part.rows(in))
+		if err != nil {
+			return err
+		}
+		waits := slices.ContainsFunc(left, mayBeLate)
+		err = t.stepStored(ctx, at, in.id, rows, func(s *eventStream) int64 {
+			if waits || s.id != in.id {
+				return stay(s)
 			}
-		} else if err := t.stepStored(ctx, at, in, piece, yield); err != nil {
+			return min(part.limit(s), in.earliestLeft(s))
+		}, yield)
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// stepStored steps the graph with one piece of stored rows.
-func (t *timed) stepStored(ctx context.Context, at delta.Position, in *storedRows, piece processors.Batch, yield func(processors.Batch) error) error {
+// stepStored steps the graph with stored rows of one input, which it releases, and raises the watermarks.
+func (t *timed) stepStored(ctx context.Context, at delta.Position, id delta.RelationID, rows processors.Batch, watermark func(*eventStream) int64, yield func(processors.Batch) error) error {
 	defer t.meter.Reset(t.meter.Taken())
-	in.given += piece.Len()
-	for _, s := range t.watermarks.streams {
-		if s.watermark.Old = s.watermark.New; slices.Contains(in.streams, s) {
-			s.watermark.New = s.storedWatermark(in.given, in.rows)
+	defer rows.Release()
+	inputs := map[delta.RelationID]delta.Delta{id: {Relation: id, Rows: rows.Rows}}
+	if c := t.watermarks; c != nil {
+		for _, s := range c.streams {
+			s.watermark = op.Watermark{Old: s.watermark.New, New: max(s.watermark.New, watermark(s))}
+		}
+		c.moveGauges()
+		if i := slices.IndexFunc(c.streams, func(s *eventStream) bool { return s.id == id }); i >= 0 {
+			defer c.give(c.streams[i], rows, inputs)()
 		}
 	}
-	t.watermarks.moveGauges()
-	rows := delta.Delta{Relation: in.streams[0].id, Rows: in.widen(piece.Rows)}
-	defer rows.Release()
-	out, err := t.Circuit.Step(ctx, map[delta.RelationID]delta.Delta{rows.Relation: rows}, at)
+	out, err := t.stepGraph(t.withPieces(ctx, yield), inputs, at)
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ import (
 const (
 	timedMagic   = "MIRACLET"
 	timedVersion = 3
-	// withoutHolds is the version of a view whose streams all have released rules. Members of earlier releases read it.
+	// withoutHolds is the version of a released view whose streams all have released rules. Members of earlier releases read it.
 	withoutHolds = 2
 	// graphMagic begins what follows the section.
 	graphMagic = "MIRACLEC"
@@ -32,13 +32,20 @@ func (t *timed) expiring() bool { return t.tier != nil && t.tier.horizon != op.B
 type fields struct {
 	w *state.Writer
 	r *state.Reader
+	// list takes the place of both in a Progress.
+	list *wordList
 }
+
+func (f fields) reads() bool { return f.r != nil || f.list != nil && f.list.reading }
 
 func (f fields) words(all ...*int64) {
 	for _, word := range all {
-		if f.w != nil {
+		switch {
+		case f.list != nil:
+			f.list.pass(word)
+		case f.w != nil:
 			f.w.Uint(uint64(*word))
-		} else {
+		default:
 			*word = f.r.Int()
 		}
 	}
@@ -46,6 +53,9 @@ func (f fields) words(all ...*int64) {
 
 // count passes the length of a list.
 func (f fields) count(n, most int) int {
+	if f.list != nil {
+		return f.list.count(n)
+	}
 	if f.w == nil {
 		return int(f.r.Uint(uint64(most)))
 	}
@@ -54,7 +64,7 @@ func (f fields) count(n, most int) int {
 }
 
 func (f fields) progress(list *[]progress) {
-	if n := f.count(len(*list), maxListed); f.w == nil {
+	if n := f.count(len(*list), maxListed); f.reads() {
 		*list = make([]progress, n)
 	}
 	for i := range *list {
@@ -76,22 +86,32 @@ func (t *timed) outline() [3]int64 {
 
 // fields passes what a closer has from version 3 on.
 func (c *closer) fields(f fields) {
-	f.words(&c.now)
+	f.words(&c.now, &c.firstCrossing, &c.crossings)
 	for _, s := range c.streams {
-		f.words(&s.rules.semantics)
-		if n := f.count(len(s.open), maxListed); f.w == nil {
-			s.open = make([]openTxn, n)
-		}
-		for i := range s.open {
-			t := &s.open[i]
-			f.words(&t.partition, &t.producer, &t.newest, &t.heard)
-		}
+		f.words(&s.rules.semantics, &s.taken.rows, &s.taken.last, &s.crossed, &s.failed)
+		s.txnFields(f)
+	}
+}
+
+func (s *eventStream) partitionFields(f fields) {
+	f.words(&s.reached, &s.settled, &s.whole.newest, &s.whole.heard)
+	f.progress(&s.partitions)
+	f.progress(&s.marks)
+}
+
+func (s *eventStream) txnFields(f fields) {
+	if n := f.count(len(s.open), maxListed); f.reads() {
+		s.open = make([]openTxn, n)
+	}
+	for i := range s.open {
+		t := &s.open[i]
+		f.words(&t.partition, &t.producer, &t.newest, &t.heard)
 	}
 }
 
 // version returns the least version of the section that holds the view's times.
 func (t *timed) version() byte {
-	if t.watermarks != nil && slices.ContainsFunc(t.watermarks.streams, func(s *eventStream) bool { return !s.rules.released() }) {
+	if c := t.watermarks; c != nil && (c.keepsProgress || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return !s.rules.released() })) {
 		return timedVersion
 	}
 	return withoutHolds
@@ -111,10 +131,8 @@ func (t *timed) fields(f fields, version byte) error {
 	if c := t.watermarks; c != nil {
 		f.words(&c.watermark.New, &c.late)
 		for _, s := range c.streams {
-			f.words(&s.rules.partitions, &s.rules.maxFuture, &s.rules.patience, &s.rules.idle,
-				&s.watermark.New, &s.reached, &s.settled, &s.whole.newest, &s.whole.heard)
-			f.progress(&s.partitions)
-			f.progress(&s.marks)
+			f.words(&s.rules.partitions, &s.rules.maxFuture, &s.rules.patience, &s.rules.idle, &s.watermark.New)
+			s.partitionFields(f)
 			s.relation = nil
 		}
 		if version > withoutHolds {
@@ -136,7 +154,9 @@ func (t *timed) fields(f fields, version byte) error {
 
 func (h *history) fields(f fields) error {
 	f.words(&h.gap, &h.setAside)
-	if f.count(len(h.floors), maxListed) != len(h.floors) {
+	if n := f.count(len(h.floors), maxListed); n == 0 && h.shape == finalRows { // the view has resumed from its Progress
+		h.keys, h.floors = nil, nil
+	} else if n != len(h.floors) {
 		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
 	}
 	for i := range h.floors {

@@ -51,6 +51,8 @@ func rising(e expr.Expr) (arg expr.Expr, buckets bool) {
 		switch e.Func.Name {
 		case "time_bucket", "date_bin", "date_trunc":
 			at, buckets = 1, true
+		case localTime:
+			at = 1
 		case "+", "-":
 			by, ok := e.Args[len(e.Args)-1].(*expr.Const)
 			if !ok || by.Typ.OID == row.Interval && hasMonths(by.Value) { // a month before March 30 23:00 is later than one before March 31

@@ -35,6 +35,15 @@ type closer struct {
 	// filling says that the rows still count as older than the view.
 	filling bool
 
+	// keepsProgress is set from catalog.WatermarkSemantics on, and notesCrossings if such a view is final. Its crossings have the numbers from
+	// firstCrossing up to crossings, and unsaved are those that Program.TakeProgress has yet to return.
+	keepsProgress, notesCrossings bool
+	firstCrossing, crossings      int64
+	unsaved                       map[uint16][]byte
+	// replaying says that the watermarks repeat those of a Progress.
+	replaying bool
+	waits     []wait
+
 	// gauges are in an order in which each follows those that it is computed from.
 	gauges           []*gauge
 	gaugesByFrontier map[*frontier]*gauge
@@ -153,11 +162,15 @@ func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step st
 	}
 	c.now = m.Now.UnixMicro()
 	for _, a := range appends {
-		if c.see(a) > 0 && c.moved() {
+		hasLate := c.see(a) > 0
+		if hasLate && c.moved() {
 			out, err := c.advance(inputs, step)
 			if err := cmp.Or(err, c.output.add(out)); err != nil {
 				return processors.Batch{}, err
 			}
+		}
+		if hasLate {
+			c.noteLate(a.Relation)
 		}
 		for _, s := range c.streams {
 			s.pass(a)
@@ -195,6 +208,9 @@ func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []App
 	for _, s := range c.streams {
 		s.recent = append(s.recent[:0], s.whole)
 		s.follow(m.Catalog, now, c.filling)
+		if !m.AwaitsCorrection {
+			s.failed = op.Never
+		}
 		s.rows, s.seen, s.given = inputs[s.id], 0, 0
 		if c.filling && s.rows.Len() > 0 {
 			s.seeOld(s.rows.Rows.Column, now)
@@ -234,7 +250,7 @@ func (c *closer) see(a Append) (late int64) {
 		if s.joins {
 			watermark, given = s.behind(s.reached), s.watermark.New
 		}
-		if !s.rules.released() { // the graph's watermark is ahead after the stream's delay has been raised
+		if !s.rules.released() || c.keepsProgress { // the graph's watermark is ahead after the stream's delay has been raised
 			watermark = max(watermark, given)
 		}
 		late = max(late, s.see(a, watermark))
@@ -272,17 +288,8 @@ func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) 
 		}
 		rows := processors.Batch{Rows: s.rows.Rows}.Slice(s.given, s.seen)
 		defer rows.Release()
-		late := func(i int) bool { return c.isLate(s.id, rows, i) }
-		if s.readsLate {
-			behind := op.Where(rows, late)
-			defer behind.Release()
-			inputs[lateOf(s.id)] = delta.Delta{Relation: lateOf(s.id), Rows: behind.Rows}
-		}
-		if inputs[s.id], s.given = (delta.Delta{Relation: s.id, Rows: rows.Rows}), s.seen; c.dropsLate {
-			punctual := op.Where(rows, func(i int) bool { return !late(i) })
-			defer punctual.Release()
-			inputs[s.id] = delta.Delta{Relation: s.id, Rows: punctual.Rows}
-		}
+		s.given = s.seen
+		defer c.give(s, rows, inputs)()
 	}
 	c.watermark = op.Watermark{Old: c.watermark.New, New: max(c.watermark.New, c.current())}
 	c.moveGauges()
@@ -294,6 +301,24 @@ func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) 
 	rows, err := op.Unweighted(out)
 	c.noteRun(c.output.takeEarly()+rows.Len(), func(w op.Watermark) int64 { return w.Old })
 	return rows, err
+}
+
+// give adds rows of a stream to the inputs of the graph. The caller calls release after the step.
+func (c *closer) give(s *eventStream, rows processors.Batch, inputs map[delta.RelationID]delta.Delta) (release func()) {
+	var behind, punctual processors.Batch
+	inputs[s.id] = delta.Delta{Relation: s.id, Rows: rows.Rows}
+	if s.readsLate {
+		behind = op.Where(rows, func(i int) bool { return c.isLate(s.id, rows, i) })
+		inputs[lateOf(s.id)] = delta.Delta{Relation: lateOf(s.id), Rows: behind.Rows}
+	}
+	if c.dropsLate {
+		punctual = op.Where(rows, func(i int) bool { return !c.isLate(s.id, rows, i) })
+		inputs[s.id] = delta.Delta{Relation: s.id, Rows: punctual.Rows}
+	}
+	return func() {
+		behind.Release()
+		punctual.Release()
+	}
 }
 
 // isLate reports whether row i of a relation's rows in a step is behind the watermark of one of its event times.

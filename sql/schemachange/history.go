@@ -115,9 +115,7 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 		if len(rel.Shown()) > len(old.Shown()) {
 			added = ", and NULL in the new columns"
 		}
-		if old.Final {
-			added += "; an open window loses its expired rows"
-		}
+		added += d.describeOpenWindows(old)
 		d.s.warn(codes.Warning, "materialized view %q keeps the rows that cannot be computed from %q again: they have the values of the old query%s", old.Name, in.Name, added)
 	}
 	return nil

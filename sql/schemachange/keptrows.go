@@ -73,7 +73,7 @@ func (d *definer) findExpired(view *catalog.Relation) *catalog.Relation {
 // whySettled returns the reason why the rows of a materialized view can never be computed again, or "".
 func (d *definer) whySettled(view *catalog.Relation) string {
 	switch {
-	case view.Final && d.hasEmitted(view):
+	case view.Final && !d.mayRetract(view) && d.hasEmitted(view):
 		return "closed rows never change"
 	case view.KeepsRows:
 		return "rows come from an earlier query"
@@ -81,6 +81,15 @@ func (d *definer) whySettled(view *catalog.Relation) string {
 		return "rows expire by their age"
 	}
 	return ""
+}
+
+// mayRetract reports whether a view with emit = 'on_window_close' has rows that are not final, and all members compute such rows again.
+func (d *definer) mayRetract(view *catalog.Relation) bool {
+	if view.AppendOnly || !d.s.db.current() {
+		return false
+	}
+	p := d.programs(d.s.db.o.Catalog.Current())(view)
+	return p != nil && p.NotFinal != ""
 }
 
 func settledError(view *catalog.Relation, why string) *errs.Error {
@@ -211,9 +220,7 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 	if len(rel.Shown()) > len(old.Shown()) {
 		added = ", and NULL in the new columns"
 	}
-	if old.Final && d.s.snapshot().Outlived(old) != nil {
-		added += "; an open window loses its expired rows"
-	}
+	added += d.describeOpenWindows(old)
 	d.s.warn(codes.Warning, "materialized view %q keeps the rows that cannot be computed again: they have the values of the old query%s", old.Name, added)
 	rel.KeepsRows, rel.Interleaved = true, rel.Interleaved || rel.AppendOnly && old.Interleaved
 	d.continued = map[delta.RelationID]bool{old.ID: true}
@@ -221,4 +228,15 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 		return nil
 	}
 	return d.continueReaders(old, !sameID, programOf)
+}
+
+// describeOpenWindows ends the warning of a replacement with what the new query cannot know of the state of a final view.
+func (d *definer) describeOpenWindows(old *catalog.Relation) (text string) {
+	if old.Final && d.s.snapshot().Outlived(old) != nil {
+		text += "; an open window loses its expired rows, and so does a running total"
+	}
+	if old.Final && old.Temporal {
+		text += "; the events of an open window are looked up again"
+	}
+	return text
 }

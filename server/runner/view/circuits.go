@@ -127,6 +127,7 @@ func (k *Task) emit(ctx context.Context, d delta.Delta, t *Step, b *viewstore.Ba
 	d.Relation, d.From, d.To = v.rel.ID, t.From, t.To
 	t.addOutput(d)
 	k.changed = t.To
+	t.emitted += int64(d.Len())
 	v.flow.changes += int64(d.Len())
 	if b == nil {
 		return nil

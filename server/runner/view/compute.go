@@ -61,7 +61,7 @@ func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(
 			return yield(b)
 		})
 	}
-	v.program.At(ivm.Moment{Now: from.Now, Ahead: v.role == backfilling}, v.rel.Timing)
+	v.program.At(ivm.Moment{Now: from.Now, Ahead: v.role == backfilling, AwaitsCorrection: v.awaitsCorrection()}, v.rel.Timing)
 	err := v.runGuarded(ctx, func(ctx context.Context) error {
 		return v.program.Fill(ctx, from.At, read, func(b processors.Batch) error {
 			return viewstore.SplitIntoPieces(ctx, &v.o.Options, delta.Delta{Relation: v.rel.ID, To: from.At, Rows: b.Rows, Weights: b.Weights}, yield)

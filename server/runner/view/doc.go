@@ -6,7 +6,8 @@
 // an ordinary change. A new or replaced view is normally computed before its definition commits, by a task of its own (backfill.go).
 // In a replay, a view whose rows are ahead of a step supplies its changes from its store (replay.go).
 //
-// A view whose input rows have expired keeps the stored rows that it cannot compute again (history.go). A tier is a view that aggregates
+// A view that only adds rows stores how far it has got, and goes on from there (progress.go).
+// Any other view whose input rows have expired keeps the stored rows that it cannot compute again (history.go). A tier is a view that aggregates
 // into time buckets; a coarser tier reads a finer tier and outlives its buckets (tiers.go).
 //
 // A view fails alone. A panic stops only that view (guard.go), and so does a lack of memory that eviction cannot cure (memory.go).

@@ -57,7 +57,8 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 		return err
 	}
 	// Closed windows cannot be computed again, because the inputs do not record which rows arrived too late for them.
-	keepsClosed := v.origin == stateLost || v.keepsClosed
+	mayRetract := v.program.NotFinal != "" && (v.origin == stateLost || v.rel.Semantics >= catalog.WatermarkSemantics)
+	keepsClosed := (v.origin == stateLost || v.keepsClosed) && !mayRetract
 	closed := v.rel.Final && !v.rel.Staged() && v.program.Continuable() && (v.rel.KeepsRows || keepsClosed && hasRows)
 	if !closed && (v.origin == created || !k.preservesHistory(v) || !v.program.Lacks(from.Expiry)) {
 		return v.compare(ctx, from)
@@ -68,10 +69,17 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 		}
 		return v.compare(ctx, from)
 	}
-	if err := v.beginContinuing(t, from); err != nil {
+	progress, err := k.findProgress(ctx, t, from)
+	if err != nil {
 		return err
 	}
 	v.pending = v.newDifference()
+	if progress != nil && progress.Beyond == 0 {
+		return k.resume(ctx, t, from, progress, v.pending.AddResult)
+	}
+	if err := v.beginContinuing(t, from); err != nil {
+		return err
+	}
 	err = viewstore.ScanStored(ctx, v.rel, from.Heap(v.rel), func(key, encoded []byte, weight int64) error {
 		r, err := rows.Decode(v.rel, encoded)
 		if err != nil || v.program.Keep(r, weight) {

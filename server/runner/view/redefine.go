@@ -6,7 +6,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -78,14 +77,16 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 				return err
 			}
 		}
-		k.takeOver(ctx, old, t)
 	}
 	if old == nil || !old.computes(rel) {
 		v.agreed = t.To
 	}
 	k.inheritUnerased(old, t, b)
 	k.noteComputed(t)
-	return nil
+	if adopted || old == nil || b == nil {
+		return nil
+	}
+	return k.handOver(t, old, b)
 }
 
 // takeStored reads what the heap has of a view whose id is new to the task.
@@ -164,17 +165,4 @@ func (t *Step) checkInputs(v *view) error {
 	}
 	v.checked = v.program
 	return nil
-}
-
-// takeOver lets the stateless circuit of a view that keeps its rows go on where the circuit of the old query has stopped.
-func (k *Task) takeOver(ctx context.Context, old *view, t *Step) {
-	v := k.v
-	stateless := v.broken == nil && v.program.Stateless && len(v.rel.EventTimes) == 0 // a watermark is state
-	if !stateless || !v.rel.AppendOnly || !v.rel.KeepsRows || old == nil || !old.isRunning() || v.hadFaults {
-		return
-	}
-	nothing := func(delta.RelationID, []int, func(processors.Batch) error) error { return nil }
-	if v.program.Fill(ctx, t.From, nothing, func(processors.Batch) error { return nil }) == nil {
-		v.start()
-	}
 }

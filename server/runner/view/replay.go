@@ -110,14 +110,14 @@ func (k *Task) agreesWithStored(ctx context.Context, t *Step, from *viewstore.Re
 		result := viewstore.NewSequence(&k.o.Options, v.rel)
 		defer result.Close()
 		replace, err := k.computeStream(ctx, t, from, result)
-		return !replace && result.IsStored(), err
+		return t.resumed != nil || !replace && result.IsStored(), err
 	}
 	defer func() {
 		v.pending.Close()
 		v.pending = nil
 	}()
-	if err := k.recompute(ctx, t, from); err != nil {
-		return false, err
+	if err := k.recompute(ctx, t, from); err != nil || t.resumed != nil {
+		return true, err
 	}
 	return v.pending.IsEmpty()
 }

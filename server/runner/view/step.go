@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -69,6 +70,9 @@ type Step struct {
 	// runs are the watermarks of the rows that are not in the output yet.
 	runs   ivm.Runs
 	filled *filled
+	// emitted counts the rows of the whole change, and resumed is the progress from which the step has filled the circuit, or nil.
+	emitted int64
+	resumed *viewstore.Progress
 	// lostState says that the circuit was emptied although the view has not stopped, so that an older checkpoint of it must not be used.
 	lostState bool
 }

@@ -59,12 +59,24 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	lacks := v.program.Lacks(from.Expiry)
 	hasFixedRows := h.Next > 0 && (v.rel.KeepsRows || v.rel.Final || h.First > 0 && v.rel.Expires())
 	keeps := v.origin != created && (hasFixedRows || lacks && k.preservesHistory(v))
+	keeps = keeps || v.rel.KeepsRows && v.rel.Spread != nil // The rows may be in other shards.
+	progress, err := k.findProgress(ctx, t, from)
+	if err != nil {
+		return false, err
+	}
 	switch {
 	case k.mayDiverge(t, from):
 		return false, errDiverges
 	case keeps && incomplete:
 		return false, errRowsLost
-	case keeps, v.rel.KeepsRows && v.rel.Spread != nil: // the rows may be in other shards
+	case progress != nil && (keeps || !incomplete && k.prefers(t, progress)):
+		result.PrepareMatch()
+		if err := k.resume(ctx, t, from, progress, result.Add); err != nil || progress.Beyond == 0 {
+			return false, err
+		}
+		_, err := result.Match(ctx, from, h.Next-h.First-progress.Beyond)
+		return false, err
+	case keeps:
 		return false, k.continueStream(ctx, t, from, result)
 	case h.First >= h.Next || incomplete:
 		return incomplete, v.compute(ctx, from, result.Add)
@@ -73,14 +85,15 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	if err := v.compute(ctx, from, result.Add); err != nil {
 		return false, err
 	}
-	others, err := result.Match(ctx, from)
+	others, err := result.Match(ctx, from, 0)
 	if v.origin == stateLost {
 		return others && !lacks, err // the rows of expired input stay
 	}
 	return others || result.IsInterleaved(), err // new rows among the stored rows must keep their place
 }
 
-// continueStream computes the state of an append-only view that keeps its stored rows. Only windows that have closed since are new.
+// continueStream computes the state of an append-only view that keeps its stored rows and has no progress, as earlier releases did. Only
+// windows after the stored ones are new.
 func (k *Task) continueStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) error {
 	v := k.v
 	if err := v.beginContinuing(t, from); err != nil {

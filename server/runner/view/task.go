@@ -157,7 +157,13 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 			return err
 		}
 	}
-	if err := k.flushOutput(t); err != nil || b == nil {
+	if err := k.flushOutput(t); err != nil {
+		return err
+	}
+	if err := k.passResumed(t); err != nil {
+		return err
+	}
+	if err := k.saveProgress(t, b); err != nil || b == nil {
 		return err
 	}
 	if err := k.expire(ctx, t, b); err != nil {

@@ -60,6 +60,8 @@ type view struct {
 	strict bool
 	// hadFaults is set when the view that this view replaces had faults and did not skip them.
 	hadFaults bool
+	// savedTimes is the last ivm.Progress.Times that the circuit has stored.
+	savedTimes []byte
 	// reading is what the query of a recomputed view reads while its circuit runs.
 	reading *viewstore.Reading
 
@@ -132,6 +134,7 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 		m.Ahead = v.role == backfilling
 		// Steps up to the view's definition are not shared, because a member without a backfill does not take them.
 		m.Shared = m.Shared && !m.Ahead && v.agreed != to
+		m.AwaitsCorrection = v.awaitsCorrection() && !m.Ahead && v.agreed != to
 		v.program.At(m, v.rel.Timing)
 		v.out, err = v.program.Circuit.Step(v.withOverflow(ctx), deltas, to)
 		return err

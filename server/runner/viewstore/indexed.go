@@ -114,5 +114,5 @@ func (r *indexed) drop(b *Batch) error {
 	if _, _, err := b.Delete(version.Failures, version.FailingKey(id)); err != nil {
 		return err
 	}
-	return errors.Join(b.Drop(id), b.DropUnknown(id), b.Drop(version.FaultsOf(id)))
+	return errors.Join(b.Drop(id), b.DropUnknown(id), b.Drop(version.FaultsOf(id)), b.DropIndex(progressIndex(id)))
 }

@@ -93,10 +93,14 @@ func (s *Sequence) endChunk() error {
 	return err
 }
 
-// Match finds the computed rows that the view has stored, and reports whether it has stored others too.
-func (s *Sequence) Match(ctx context.Context, from *Reading) (others bool, err error) {
+// Match finds the computed rows that the view has stored after its first skip rows, and reports whether it has stored others too.
+func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (others bool, err error) {
 	var encoded, current []byte
 	err = from.EachStored(ctx, s.rel, func(r row.Row, weight int64) error {
+		skip--
+		if skip >= 0 {
+			return nil
+		}
 		encoded = row.EncodeRow(encoded[:0], r)
 		return s.hashes.Add(hashRow(encoded), weight)
 	})

@@ -51,3 +51,8 @@ select id, sum(v * 3e307::float8) over (order by id), rank() over (order by v), 
 select id from l where v >= (select avg(v) from r having count(*) <> 3)
 with recursive x (n) as (select v from s where id % 5 = 0 union select (l.id % 7)::int from x join l on l.v = x.n and 12 / l.v > 1) select n from x
 with recursive x (id, depth) as (select id, 1 from l where id < 9 union all select r.id, depth + 1 from x join r on r.id / 3 = x.id and r.id > x.id) select * from x
+final: select window_start, k, b, grouping(k, b), sum(12 / v) from tumble(s, ts, '5 seconds') group by window_start, rollup (k, b)
+final: select distinct window_start, k from hop(s, ts, '5 seconds', '10 seconds')
+final: select id from s order by ts
+final: select id, window_end from (select *, row_number() over (partition by k, window_start order by v, id) place from session(s, ts, '4 seconds', k)) x where place = 1
+final: select k, window_start, count(*) from session(s, ts, '4 seconds', k) where v > 1 group by 1, 2

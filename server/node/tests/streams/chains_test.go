@@ -52,6 +52,9 @@ var stages = []stage{
 	{query: "SELECT id, k, row_number() OVER (PARTITION BY k, time_bucket('7 s', ts) ORDER BY ts, id, v)::int AS v, ts FROM $in x", final: true},
 	{query: "SELECT id, k, v, window_end AS ts FROM (SELECT *, row_number() OVER (PARTITION BY window_end ORDER BY v DESC, id, k) AS n FROM tumble($in, ts, '5 s')) x WHERE n <= 2", final: true},
 	{query: "SELECT DISTINCT ON (k, v % 3) id, k, v, ts FROM $in x ORDER BY k, v % 3, ts, id, v", final: true},
+	{query: "SELECT min(id) AS id, coalesce(k, 0) AS k, count(*)::int AS v, window_end AS ts FROM tumble($in, ts, '4 s') GROUP BY window_end, ROLLUP (k)", final: true},
+	{query: "SELECT DISTINCT 0 AS id, k, v % 2 AS v, window_end AS ts FROM tumble($in, ts, '4 s')", final: true},
+	{query: "SELECT DISTINCT ON (k, window_start) id, k, v, window_end AS ts FROM session($in, ts, '2 s', k) ORDER BY k, window_start, v, id", final: true},
 	{query: "SELECT 0 AS id, k, 1 AS v, ts FROM deduplicate($in, ts, '3 s', k)", final: true},
 	{query: "SELECT x.id, x.k, y.v, x.ts FROM $in x LEFT JOIN LATERAL (SELECT v FROM $b y WHERE k = x.k AND ts <= x.ts ORDER BY ts DESC LIMIT 1) y ON true", final: true},
 	{query: "SELECT x.id, x.k, y.v, x.ts FROM $in x JOIN LATERAL (SELECT v FROM $b y WHERE k = x.k AND ts < x.ts ORDER BY ts DESC, id LIMIT 1) y ON true", final: true},
@@ -82,6 +85,12 @@ const (
 type checked struct {
 	name, batch, text string
 	final             bool
+	// replacement gives the view another text of the same query.
+	replacement string
+}
+
+func replacing(view, query string) string {
+	return "CREATE OR REPLACE MATERIALIZED VIEW " + view + " AS SELECT * FROM (" + query + ") again"
 }
 
 // createChain creates a view for each stage, and one view of all stages together.
@@ -95,12 +104,12 @@ func createChain(t *testing.T, d *deployment, name string, chain []stage) (views
 		text += "\n" + s.over(view, "b")
 		nodetest.Exec(t, d.writer, "CREATE VIEW "+next+"_batch AS "+s.over(batch, b))
 		if stored = stored && d.create(t, "CREATE MATERIALIZED VIEW "+next+options+" AS "+s.over(view, "b")); stored {
-			views = append(views, checked{next, next + "_batch", text, s.final})
+			views = append(views, checked{next, next + "_batch", text, s.final, replacing(next+options, s.over(view, "b"))})
 		}
 		view, batch, nested = next, next+"_batch", "("+s.over(nested, "b")+")"
 	}
 	if chain[len(chain)-1].final && d.create(t, "CREATE MATERIALIZED VIEW "+name+final+" AS "+nested) {
-		views = append(views, checked{name, batch, nested, true})
+		views = append(views, checked{name, batch, nested, true, replacing(name+final, nested)})
 	}
 	return views
 }
@@ -215,6 +224,12 @@ func testChains(t *testing.T, r *rand.Rand, d deployment) {
 	for _, v := range views {
 		nodetest.Exec(t, c, "CREATE TABLE "+v.name+"_early AS TABLE "+v.name)
 	}
+	for _, v := range views {
+		if v.final && nodetest.Text(t, c, "SELECT count(*) FROM "+v.name) != "0" { // A view without rows would begin anew, and count the late events.
+			d.create(t, v.replacement)
+		}
+	}
+	write(3, true)
 	c = d.interrupt()
 	write(20, true)
 	flush(t, c)

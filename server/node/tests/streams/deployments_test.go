@@ -19,6 +19,8 @@ import (
 // deployment is a database that runs generated chains.
 type deployment struct {
 	writer *pgx.Conn
+	// brokers take Kafka records, in the deployments where their addresses stay.
+	brokers []string
 	// sharding ends the options of each stream.
 	sharding string
 	// interrupt ends the writer, and returns a connection to its successor.
@@ -51,7 +53,7 @@ var deployments = map[string]func(*testing.T) deployment{
 	"failover": func(t *testing.T) deployment {
 		c := nodetest.StartCluster(t, nodetest.ClusterOptions{})
 		first := c.Leader(t)
-		return deployment{writer: c.Connect(t), interrupt: func() *pgx.Conn { first.Kill(); return c.Connect(t) },
+		return deployment{writer: c.Connect(t), brokers: c.Brokers(), interrupt: func() *pgx.Conn { first.Kill(); return c.Connect(t) },
 			second: func() *pgx.Conn {
 				c.Check(t)
 				return first.Connect(t)
@@ -60,7 +62,7 @@ var deployments = map[string]func(*testing.T) deployment{
 	"brokers": func(t *testing.T) deployment {
 		brokers, dir := kafkatest.Borrow(t).Brokers, filepath.Join(t.TempDir(), "writer")
 		p := nodetest.StartProcess(t, dir, brokers...)
-		return deployment{writer: p.Connect(t),
+		return deployment{writer: p.Connect(t), brokers: brokers,
 			second: func() *pgx.Conn {
 				return nodetest.StartFollower(t, filepath.Join(t.TempDir(), "follower"), brokers...).Connect(t)
 			},
@@ -76,7 +78,7 @@ var deployments = map[string]func(*testing.T) deployment{
 			c.Await(t)
 			return c.Connect(t)
 		}
-		return deployment{writer: c.Connect(t), sharding: ", partitions = 4, shard_key = 'k'", interrupt: restart, second: restart}
+		return deployment{writer: c.Connect(t), brokers: c.Kafka.Brokers, sharding: ", partitions = 4, shard_key = 'k'", interrupt: restart, second: restart}
 	},
 }
 

@@ -241,7 +241,7 @@ func TestWarningsOfGrowth(t *testing.T) {
 	}
 }
 
-// A replacement emits no stored row again. Where the stored rows do not tell the state behind them, it is refused.
+// A replacement emits no stored row again.
 func TestReplacedFinalViews(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t).Connect(t)
@@ -257,7 +257,8 @@ func TestReplacedFinalViews(t *testing.T) {
 		replace+"pairs"+final+" AS SELECT a.ts, a.due, a.v"+pairs, replace+totals+" FROM s", replace+"second WITH (retention = '1 day') AS SELECT ts, v"+copies)
 	nodetest.Expect(t, c, "SELECT count(*) FROM pairs", "2")
 	nodetest.Expect(t, c, "SELECT count(warning) FROM miracledb_views", "0")
-	nodetest.Refused(t, c, replace+totals+", v FROM s", "55000")
+	nodetest.Exec(t, c, replace+totals+", v FROM s", "INSERT INTO s VALUES (4, "+at("10:02")+")")
+	nodetest.Expect(t, c, "SELECT sum, v FROM totals ORDER BY ts", "1|\n3|2")
 }
 
 // The stored rows do not tell how far a watermark has come: a filter, the clock or a slow partition may have decided that.

@@ -26,6 +26,10 @@ type pipeline struct {
 
 func startPipeline(t *testing.T, options string) *pipeline {
 	t.Parallel()
+	return newPipeline(t, options)
+}
+
+func newPipeline(t *testing.T, options string) *pipeline {
 	p := &pipeline{t: t, dir: t.TempDir(), now: clock.NewManual(fixture.NextHour())}
 	p.start()
 	p.exec("CREATE TABLE s (k int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '5 s', " + options + ")")

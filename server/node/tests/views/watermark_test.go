@@ -126,5 +126,5 @@ func TestClosedWindowsOutlastTheirCheckpoint(t *testing.T) {
 	c := nodetest.StartOn(t, fixture.CopyWithout(t, s.Data, "circuits/*/*.circuit")).Connect(t)
 	nodetest.Exec(t, c, "INSERT INTO s VALUES ('2026-01-01 10:00'), ('2026-01-01 10:09')")
 	fixture.WantRows(t, c, "TABLE closed ORDER BY 1", "2026-01-01 10:00:00|1\n2026-01-01 10:05:00|1")
-	nodetest.Eventually(t, c, "SELECT state, warning LIKE '%gap: %' FROM miracledb_views", "live|t")
+	nodetest.Eventually(t, c, "SELECT state, late_rows, warning FROM miracledb_views", "live|2|")
 }

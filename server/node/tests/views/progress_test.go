@@ -1,0 +1,234 @@
+package views_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log/broker"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
+)
+
+const replaceFinal = "CREATE OR REPLACE MATERIALIZED VIEW %s WITH (emit = 'on_window_close') AS %s"
+
+// insert adds an event with a key for each of some seconds after newYear, in a transaction of its own.
+func (p *pipeline) insert(k int, seconds ...int) {
+	p.t.Helper()
+	for _, second := range seconds {
+		p.exec(fmt.Sprintf("INSERT INTO s VALUES (%d, %s)", k, fixture.Timestamptz(newYear.Add(time.Duration(second)*time.Second))))
+	}
+}
+
+func (p *pipeline) loseCheckpoint() {
+	p.s.Stop(p.t)
+	p.dir = fixture.CopyWithout(p.t, p.dir, "circuits/*/*.circuit")
+	p.start()
+}
+
+func (p *pipeline) expectGaps(views string) {
+	p.t.Helper()
+	nodetest.Eventually(p.t, p.c, "SELECT name FROM miracledb_views WHERE warning LIKE '%gap:%' ORDER BY 1", views)
+}
+
+// resumedQueries have $mark in a condition that always holds, and $more where they may gain a column.
+var resumedQueries = [][2]string{
+	{"clean", "SELECT k, ts $more FROM s WHERE k <> $mark"},
+	{"days", "SELECT window_start::date d, window_start::time t, count(*) n $more FROM tumble(s, ts, '10 s') WHERE k <> $mark GROUP BY window_start"},
+	{"unnamed", "SELECT count(*) n $more FROM hop(s, ts, '10 s', '30 s') WHERE k <> $mark GROUP BY window_start"},
+	{"middle", "SELECT window_end ts, count(*) n $more FROM tumble(clean, ts, '10 s') WHERE k <> $mark GROUP BY 1"},
+	{"upper", "SELECT window_start, sum(n) n $more FROM tumble(middle, ts, '40 s') WHERE n <> $mark GROUP BY 1"},
+	{"visits", "SELECT k, window_start, window_end, count(*) n $more FROM session(clean, ts, '12 s', k) WHERE k <> $mark GROUP BY 1, 2, 3"},
+	{"totals", "SELECT ts, count(*) OVER (ORDER BY ts) n, lead(ts) OVER (PARTITION BY k ORDER BY ts) $more FROM s WHERE k <> $mark"},
+	{"alone", "SELECT a.ts, b.ts partner $more FROM s a LEFT JOIN clean b ON b.k = a.k AND b.ts BETWEEN a.ts + interval '1 s' AND a.ts + interval '9 s' WHERE a.k <> $mark"},
+	{"twos", "SELECT * $more FROM s MATCH_RECOGNIZE (ORDER BY ts MEASURES a.ts AS x, b.ts AS y PATTERN (a b) DEFINE b AS k <> $mark)"},
+	{"nested", "SELECT window_start, array_agg(ROW(k, 1)::pair ORDER BY ts) $more FROM tumble(s, ts, '20 s') WHERE k <> $mark GROUP BY 1"},
+	{"named", "SELECT window_start, name, count(*) $more FROM tumble(s, ts, '20 s') JOIN lookup(names) USING (k) WHERE k <> $mark GROUP BY 1, 2"},
+}
+
+func (p *pipeline) defineResumed(mark int, more string) {
+	p.t.Helper()
+	for i, q := range resumedQueries {
+		statement := replaceFinal
+		if i == 0 {
+			statement = "CREATE OR REPLACE MATERIALIZED VIEW %s AS %s"
+		}
+		p.exec(fmt.Sprintf(statement, q[0], strings.NewReplacer("$mark", fmt.Sprint(-mark), "$more", more).Replace(q[1])))
+	}
+}
+
+// Views that are disturbed after each round of events end with the rows of views that are not. A late event of each round would join two sessions.
+func TestViewsGoOnFromTheirProgress(t *testing.T) {
+	t.Parallel()
+	disturbances := map[string]func(p *pipeline, round int, events func()){
+		"replacement": func(p *pipeline, round int, events func()) {
+			p.defineResumed(round, ", 1 AS more")
+			events()
+		},
+		"lost checkpoint": func(p *pipeline, _ int, events func()) {
+			p.loseCheckpoint()
+			events()
+		},
+		"events in the replacing transaction": func(p *pipeline, round int, events func()) {
+			p.exec("BEGIN")
+			events()
+			p.defineResumed(round, "")
+			p.exec("COMMIT")
+		},
+		"replacement without views": func(p *pipeline, round int, events func()) {
+			p.s.Stop(p.t)
+			p.s = nodetest.StartWith(p.t, node.Config{Data: p.dir, WithoutViews: true, Log: broker.Options{Clock: p.now}})
+			p.c = p.s.Connect(p.t)
+			events()
+			p.defineResumed(round, "")
+			p.stopFor(0)
+		},
+	}
+	play := func(p *pipeline, disturb func(*pipeline, int, func())) {
+		p.exec("CREATE TYPE pair AS (a int, b int)", "CREATE TABLE names (k int PRIMARY KEY, name text)", "INSERT INTO names VALUES (1, 'one')")
+		p.defineResumed(1, "")
+		for round := 2; round < 5; round++ {
+			at := round * 100
+			p.insert(1, at-40, at, at+20, at+27, at+10)
+			p.exec("TABLE upper")
+			disturb(p, round, func() { p.insert(1, at+24, at+31, at+50) })
+			p.exec("TABLE upper")
+		}
+		p.insert(1, 1000)
+	}
+	for name, disturb := range disturbances {
+		t.Run(name, func(t *testing.T) {
+			p := startPipeline(t, "partitions = 1")
+			plain := newPipeline(t, "partitions = 1")
+			play(p, disturb)
+			play(plain, func(_ *pipeline, _ int, events func()) { events() })
+			for _, q := range resumedQueries {
+				rows := "SELECT (to_jsonb(v) - 'more')::text FROM " + q[0] + " v ORDER BY 1"
+				nodetest.Expect(t, p.c, rows, nodetest.Text(t, plain.c, rows))
+			}
+			p.s.CheckReplay(t)
+		})
+	}
+}
+
+func TestAReplacementKeepsWhatRowsWaitFor(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	const join = "SELECT a.ts FROM s a LEFT JOIN s b ON b.k = a.k AND b.ts BETWEEN a.ts AND a.ts + interval '%d s'"
+	p.insert(1, 0, 100, 200, 300)
+	for i, query := range []string{
+		"SELECT count(*) FROM tumble(s, ts, '%d s') GROUP BY window_start",
+		"SELECT count(*) FROM hop(s, ts, '1 s', '%d0 s') GROUP BY window_start",
+		"SELECT count(*) FROM session(s, ts, '%d s', k) GROUP BY k, window_start",
+		"SELECT lead(k, %d) OVER (ORDER BY ts) FROM s",
+		join,
+	} {
+		p.exec(fmt.Sprintf(replaceFinal, fmt.Sprint("v", i), fmt.Sprintf(query, 1)))
+		nodetest.Refused(t, p.c, fmt.Sprintf(replaceFinal, fmt.Sprint("v", i), fmt.Sprintf(query, 2)), "55000")
+	}
+	p.exec(fmt.Sprintf(replaceFinal, "v1", "SELECT count(*), count(DISTINCT k) kinds, window_end FROM hop(s, ts, '1 s', '10 s') GROUP BY window_end"))
+}
+
+func TestACorrectedQueryComputesTheFailingEvents(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	define := func(share string) {
+		p.exec("CREATE OR REPLACE MATERIALIZED VIEW shares AS SELECT ts, "+share+" AS share FROM s",
+			"CREATE OR REPLACE MATERIALIZED VIEW priced AS SELECT price * "+share+" AS share FROM copied LEFT JOIN lookup(prices) USING (k)",
+			fmt.Sprintf(replaceFinal, "summed", "SELECT window_start, count(*) n, sum("+share+") FROM tumble(s, ts, '1 min') GROUP BY 1"))
+	}
+	p.exec("CREATE TABLE prices (k int PRIMARY KEY, price int)", "INSERT INTO prices VALUES (0, 1), (1, 1)", "CREATE MATERIALIZED VIEW copied AS SELECT k FROM s")
+	define("6 / k")
+	p.count("closed", "shares")
+	p.insert(1, 0, 70)
+	p.exec("BEGIN")
+	p.insert(0, 80, 80)
+	p.insert(1, 90, 130)
+	p.exec("COMMIT")
+	p.insert(1, 190)
+	p.stopFor(time.Minute)
+	nodetest.Refused(t, p.c, "TABLE closed", "55000")
+	for _, share := range []string{"6 / (k + 2)", "6 / (k + 3)"} {
+		define(share)
+		nodetest.Expect(t, p.c, "SELECT string_agg(share::text, ' ' ORDER BY ts) FROM shares", "6 6 3 3 6 6 6")
+		nodetest.Expect(t, p.c, "SELECT string_agg(share::text, ' ' ORDER BY share) FROM priced", "3 3 6 6 6 6 6")
+		p.expect("closed", "1 4 1|0")
+		p.expect("summed", "1 4 1|0")
+		p.expectGaps("")
+	}
+	p.s.CheckReplay(t)
+}
+
+func TestSkippingAFailingEventLetsItsWindowClose(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	p.exec(fmt.Sprintf(replaceFinal, "summed", "SELECT window_start, sum(1 / k) n FROM tumble(s, ts, '1 min') GROUP BY 1"))
+	p.insert(0, 10)
+	p.insert(1, 20, 70, 130)
+	p.exec("ALTER MATERIALIZED VIEW summed SET (on_fault = 'skip')")
+	p.expect("summed", "1 1|0")
+}
+
+// The window has closed when its result fails, so the view says that it lacks one.
+func TestAResultThatHasFailedIsAGap(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	const ratio = "SELECT window_start, 1 / %s n FROM tumble(s, ts, '1 min') GROUP BY 1"
+	p.exec(fmt.Sprintf(replaceFinal, "ratio", fmt.Sprintf(ratio, "sum(k)")))
+	p.insert(1, 10)
+	p.insert(0, 70, 130)
+	p.exec(fmt.Sprintf(replaceFinal, "ratio", fmt.Sprintf(ratio, "nullif(sum(k), 0)")))
+	p.expectGaps("ratio")
+}
+
+func TestAReplacementUndoesAWrongClock(t *testing.T) {
+	p := startPipeline(t, "idle_timeout = '2 s'")
+	define := func(mark string) {
+		const minutes = "SELECT window_start, count(*) n FROM tumble(%s, ts, '1 min') WHERE k <> %s GROUP BY 1"
+		p.exec("CREATE OR REPLACE MATERIALIZED VIEW clean AS SELECT * FROM s WHERE k <> "+mark,
+			fmt.Sprintf(replaceFinal, "closed", fmt.Sprintf(minutes, "s", mark)), fmt.Sprintf(replaceFinal, "chained", fmt.Sprintf(minutes, "clean", mark)))
+	}
+	define("-1")
+	now := p.present()
+	p.insert(1, now, now+1, now+9*3600)
+	p.now.Advance(2 * time.Minute)
+	p.insert(1, now+2, now+70, now+71, now+72)
+	p.expect("closed", "2 1|4")
+	p.exec("ALTER TABLE s SET (max_future = '10 minutes')")
+	define("-2")
+	p.insert(1, now+73, now+130)
+	p.expect("closed", "2 4 1|4")
+	p.expect("chained", "2 4 1|4")
+	p.s.CheckReplay(t)
+}
+
+func TestRowsThatAreNotFinalAreComputedAgain(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	const total = "SELECT sum(n) * %d AS n, max(window_start) FROM (" + fixture.ByMinutes + ") m"
+	p.exec(fmt.Sprintf(replaceFinal, "total", fmt.Sprintf(total, 1)))
+	p.insert(1, 0, 70)
+	p.loseCheckpoint()
+	p.insert(1, 130, 190)
+	nodetest.Expect(t, p.c, "SELECT n FROM total", "3")
+	p.exec(fmt.Sprintf(replaceFinal, "total", fmt.Sprintf(total, 10)))
+	p.insert(1, 250)
+	nodetest.Expect(t, p.c, "SELECT n FROM total", "40")
+}
+
+// The view stops in the middle of a large transaction, of which it has emitted a part.
+func TestAStoppedViewGoesOnWhereItStopped(t *testing.T) {
+	t.Parallel()
+	config := node.Config{Memory: node.LeastMemory}
+	config.Spill.Transaction = limit.MiB
+	c := nodetest.StartWith(t, config).Connect(t)
+	const (
+		sized = "CREATE OR REPLACE MATERIALIZED VIEW sized AS SELECT id, ts, repeat('x', %s) AS padding FROM s"
+		load  = "INSERT INTO s SELECT i, CASE WHEN i BETWEEN 90000 AND 91000 THEN 1000000 ELSE 1 END, to_timestamp(i) FROM generate_series(%d, %d) i"
+	)
+	nodetest.Exec(t, c, fixture.ReadsLatest, "CREATE TABLE s (id int, size int, ts timestamptz)"+watermarked, fmt.Sprintf(sized, "size"),
+		fmt.Sprintf(replaceFinal, "closed", "SELECT window_start, count(*) n FROM tumble(sized, ts, '100 s') GROUP BY 1"),
+		fmt.Sprintf(load, 0, 1999), "TABLE closed", fmt.Sprintf(load, 2000, 99999), fmt.Sprintf(load, 100000, 101500))
+	nodetest.Eventually(t, c, "SELECT state FROM miracledb_views WHERE name = 'sized'", "stopped")
+	nodetest.Exec(t, c, fmt.Sprintf(sized, "least(size, 1)"))
+	nodetest.Expect(t, c, "SELECT count(*), sum(id) FROM sized", nodetest.Text(t, c, "SELECT count(*), sum(id) FROM s"))
+	nodetest.Expect(t, c, "SELECT count(*), min(n), max(n) FROM closed", "1014|100|100")
+}

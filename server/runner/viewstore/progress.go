@@ -1,0 +1,159 @@
+package viewstore
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// Progress says how far the stored rows of a view have got. It is an index of the heap, so it is written in the batch of those rows and
+// needs no undo records: see docs/internals/format/heap.md.
+type Progress struct {
+	Stop
+	ivm.Progress
+}
+
+// Stop is zero while a view runs. Its Position in the heap then says which input it has taken, so an idle view writes nothing.
+type Stop struct {
+	// At is the Position up to which the view has taken all input. Beyond counts the rows that it has emitted of later input.
+	At     log.Position
+	Beyond int64
+	// Interrupted and Failing are those of ivm.Resumption. Redefined says that the view has got another query since.
+	Interrupted, Failing, Redefined bool
+}
+
+// The first byte of an entry says what it is.
+const (
+	crossingEntry = 'c'
+	definedEntry  = 'd'
+	failedEntry   = 'f'
+	newestEntry   = 'n'
+)
+
+func progressIndex(view delta.RelationID) delta.RelationID { return view | 3<<29 }
+
+// timesKey returns the key of the Stop and the Times from which a view has resumed at a Position. The zero Position gives the newest.
+func timesKey(at log.Position) []byte {
+	if at.IsZero() {
+		return []byte{newestEntry}
+	}
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32([]byte{definedEntry}, at.Epoch), at.Sequence)
+}
+
+// ReadTimes returns a Progress without its crossings and failing events, or nil if the view has none. at is that of WriteTimes.
+func ReadTimes(from heap.Reader, view delta.RelationID, at log.Position) (*Progress, error) {
+	value, found, err := from.GetIndex(progressIndex(view), timesKey(at))
+	if err != nil || !found {
+		return nil, err
+	}
+	p := &Progress{}
+	n, err := binary.Decode(value, binary.BigEndian, &p.Stop)
+	if err != nil {
+		return nil, errs.New(errs.Corrupt, "the progress of materialized view %d: %w", view, err)
+	}
+	p.Times = bytes.Clone(value[n:])
+	return p, nil
+}
+
+// ReadEvents adds the crossings and the failing events.
+func (p *Progress) ReadEvents(from heap.Reader, view delta.RelationID) error {
+	p.Crossings, p.Failed = map[uint16][]byte{}, map[ivm.EventID]int64{}
+	it := from.IndexScan(progressIndex(view), nil, nil, false)
+	for it.Next() {
+		switch kind, key := it.Key()[0], it.Key()[1:]; kind {
+		case crossingEntry:
+			p.Crossings[binary.BigEndian.Uint16(key)] = bytes.Clone(it.Value())
+		case failedEntry:
+			p.Failed[ivm.EventID(key)], _ = binary.Varint(it.Value())
+		}
+	}
+	return errors.Join(it.Err(), it.Close())
+}
+
+// WriteTimes stores the Stop and the Times: as the newest if at is zero, and otherwise for a replay of the definition at that Position.
+func (p *Progress) WriteTimes(b *Batch, view delta.RelationID, at log.Position) error {
+	value, err := binary.Append(nil, binary.BigEndian, &p.Stop)
+	if err != nil {
+		return err
+	}
+	return b.SetIndex(progressIndex(view), timesKey(at), append(value, p.Times...))
+}
+
+// AddEvents adds the crossings and the failing events to those that are stored.
+func (p *Progress) AddEvents(b *Batch, view delta.RelationID) error {
+	for slot, crossing := range p.Crossings {
+		if err := b.SetIndex(progressIndex(view), binary.BigEndian.AppendUint16([]byte{crossingEntry}, slot), crossing); err != nil {
+			return err
+		}
+	}
+	for id, count := range p.Failed {
+		stored, _, err := b.GetIndex(progressIndex(view), failedKey(id))
+		if err != nil {
+			return err
+		}
+		before, _ := binary.Varint(stored)
+		if err := b.SetIndex(progressIndex(view), failedKey(id), binary.AppendVarint(nil, before+count)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func failedKey(id ivm.EventID) []byte { return append([]byte{failedEntry}, id[:]...) }
+
+// ResetProgress removes the newest Times and the failing events of a view. A replay may still need the other entries.
+func ResetProgress(b *Batch, view delta.RelationID) error {
+	var stored Progress
+	if err := stored.ReadEvents(b, view); err != nil {
+		return err
+	}
+	for id := range stored.Failed {
+		if err := b.DeleteIndex(progressIndex(view), failedKey(id)); err != nil {
+			return err
+		}
+	}
+	return b.DeleteIndex(progressIndex(view), timesKey(log.Position{}))
+}
+
+// CountAfter returns the number of rows that a stream or an append-only view has got after a Position, and whether it has lost some of them.
+// A view whose rows were all replaced since cannot tell them from the others.
+func (r *Reading) CountAfter(ctx context.Context, rel *catalog.Relation, after log.Position) (count int, lost bool, err error) {
+	var h head
+	if rel.AppendOnly {
+		h, err = r.HeadOf(rel.ID)
+	}
+	if err != nil || after.Less(h.Restarted) {
+		return 0, true, err
+	}
+	first := h.Next
+	if of, ok := r.ColumnsOf(rel.ID); ok {
+		lost = after.Less(of.History.Expired)
+		err = of.Living(ctx, after, r.At, func(o columnar.Origin, _ arrow.Record, _ int) error {
+			count++
+			first = min(first, o.Index)
+			return nil
+		})
+	}
+	if err != nil || !rel.AppendOnly {
+		return count, lost, err
+	}
+	err = scanJournal(r.RowsOf(rel.ID), rel.ID, h.First, func(e entryHeader, _ []byte) error {
+		if !after.Less(e.At) {
+			return nil
+		}
+		first = min(first, e.First)
+		return errEnough
+	})
+	return int(max(h.Next-max(first, h.First), 0)), lost, err
+}

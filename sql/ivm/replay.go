@@ -1,0 +1,156 @@
+package ivm
+
+import (
+	"context"
+	"slices"
+	"sort"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// replay is the first phase of a view with state. It takes the graph from crossing to crossing, and on to the stored watermarks.
+func (r *resumer) replay(ctx context.Context, crossings []crossing) error {
+	r.c.replaying = true
+	defer func() { r.c.replaying = false }()
+	crossings, err := r.keepValid(crossings)
+	if err != nil {
+		return err
+	}
+	var stretches []stretch
+	for _, x := range crossings {
+		stretches = append(stretches, stretch{
+			rows:  func(in *storedRows) int { return r.indexAt(&x, in) },
+			limit: func(s *eventStream) int64 { return x.places[x.find(s)].watermark },
+		})
+	}
+	for _, next := range append(stretches, stretch{r.covered, r.watermarkOf}) {
+		for s := range r.wrong {
+			if next.limit(s) > s.plausibleAt(r.now) {
+				return r.rewind(ctx, next)
+			}
+		}
+		if err := r.replayStretch(ctx, next); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replayStretch gives the graph the rows of a stretch, and then its watermarks.
+func (r *resumer) replayStretch(ctx context.Context, s stretch) error {
+	if err := r.t.feedStored(ctx, r.at, r.inputs, s, discard); err != nil {
+		return err
+	}
+	return r.t.stepStored(ctx, r.at, 0, processors.Batch{}, s.limit, discard)
+}
+
+// indexAt returns how many stored rows of an input precede a crossing. It counts from the end, because the oldest rows may have expired.
+func (r *resumer) indexAt(x *crossing, in *storedRows) int {
+	if len(in.streams) == 0 {
+		return r.covered(in)
+	}
+	s := in.streams[0]
+	return r.covered(in) - int(max(s.taken.rows-x.places[x.find(s)].rows, 0))
+}
+
+// keepValid returns the crossings that still follow the same rows. An erasure or the division of a shard takes rows from the middle of a stream.
+func (r *resumer) keepValid(crossings []crossing) ([]crossing, error) {
+	for _, s := range r.c.streams {
+		crossings = slices.DeleteFunc(crossings, func(x crossing) bool { return x.find(s) < 0 || r.stored.end.find(s) < 0 })
+	}
+	for _, in := range r.inputs {
+		if len(in.streams) == 0 || len(crossings) == 0 {
+			continue
+		}
+		var valid []crossing
+		s := in.streams[0]
+		_, hasExpired := r.Expiry(s.relation, s.column)
+		for ; len(crossings) > 0 && r.indexAt(&crossings[0], in) <= 0; crossings = crossings[1:] {
+			if x := crossings[0]; hasExpired || x.places[x.find(s)].last == op.Before {
+				valid = append(valid, x)
+			}
+		}
+		err := r.eachRecord(in.id, []int{s.column}, func(rec arrow.Record, first int) {
+			for ; len(crossings) > 0 && r.indexAt(&crossings[0], in) <= first+int(rec.NumRows()); crossings = crossings[1:] {
+				x := crossings[0]
+				i, last := r.indexAt(&x, in)-1-first, x.places[x.find(s)].last
+				if i >= 0 && (last == op.Before || last == op.TimeAt(rec.Column(0), i)) {
+					valid = append(valid, x)
+				}
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+		crossings = valid
+	}
+	return crossings, nil
+}
+
+// plausibleAt returns the latest event time that may move the watermark at a time of the log. For a view, its own watermark decides.
+func (s *eventStream) plausibleAt(now int64) int64 {
+	switch {
+	case !s.stage:
+		return now + s.rules.maxFuture
+	case s.announced == op.Before:
+		return op.Never
+	}
+	return max(s.announced, now+clockTolerance)
+}
+
+// findWrongClock adds a stream to r.wrong if its stored watermark is one that its options no longer allow.
+func (r *resumer) findWrongClock(s *eventStream) error {
+	plausible, earliest := s.plausibleAt(r.now), r.watermarkOf(s)
+	if earliest <= plausible {
+		return nil
+	}
+	err := r.eachRecord(s.id, []int{s.column}, func(rec arrow.Record, _ int) {
+		for i := range int(rec.NumRows()) {
+			if t := op.TimeAt(rec.Column(0), i); t > plausible {
+				earliest = min(earliest, t)
+			}
+		}
+	})
+	r.wrong[s] = earliest
+	return err
+}
+
+// rewind replays the stretch in which a wrong clock has taken the watermarks into the future. They go only as far as it takes to close what
+// that jump has closed. The rows that have been late since then count again.
+func (r *resumer) rewind(ctx context.Context, jump stretch) error {
+	upTo := func(time int64) func(*eventStream) int64 {
+		return func(s *eventStream) int64 {
+			if earliest, isWrong := r.wrong[s]; isWrong {
+				return max(s.watermark.New, min(time, earliest))
+			}
+			return jump.limit(s)
+		}
+	}
+	from, until := op.Never, op.Before
+	for s, earliest := range r.wrong {
+		from, until = min(from, s.behind(s.reached)), max(until, earliest)
+	}
+	if err := r.t.feedStored(ctx, r.at, r.inputs, stretch{jump.rows, upTo(from)}, discard); err != nil {
+		return err
+	}
+	isDue := func(time int64) bool { return r.c.dueAt(r.c.measure(upTo(time))) }
+	for time := op.Before / 2; isDue(until) && time < until; {
+		time += int64(sort.Search(int(until-time), func(ahead int) bool { return isDue(time + int64(ahead)) }))
+		if err := r.t.stepStored(ctx, r.at, 0, processors.Batch{}, upTo(time), discard); err != nil {
+			return err
+		}
+		if isDue(time) { // an operator may report work that it does not have
+			break
+		}
+	}
+	r.c.firstCrossing = r.c.crossings
+	return r.replayStretch(ctx, stretch{r.covered, func(s *eventStream) int64 {
+		if _, isWrong := r.wrong[s]; isWrong {
+			return stay(s)
+		}
+		return r.watermarkOf(s)
+	}})
+}

@@ -1,0 +1,302 @@
+package ivm
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A view resumes in two phases. It first replays the events that its Progress covers, under the watermarks that they have met, and
+// discards the result: the stored rows stand for it. It then takes the remaining events, and emits what follows from them.
+
+// Resumption is what an empty circuit goes on from.
+type Resumption struct {
+	Progress
+	// Missed has the number of rows at the end of each of Program.Events that the Progress does not cover.
+	Missed map[delta.RelationID]int
+	// Interrupted says that the view has missed more than the tick of a definition, and Lost that some missed rows have expired.
+	Interrupted, Lost bool
+	// Failing says that the view had faults, and did not skip them.
+	Failing bool
+	// Tick is the moment of the tick in which the view resumes.
+	Tick   Moment
+	Expiry Expiry
+}
+
+// Events returns the inputs that only add rows.
+func (p *Program) Events() []*catalog.Relation { return p.time.events }
+
+// Resume makes the Fill of a new Program that is Resumable yield only the rows that follow a Progress, which may be that of another query.
+func (p *Program) Resume(r Resumption) { p.time.resumption = &r }
+
+// resumer is one such Fill.
+type resumer struct {
+	Resumption
+	t *timed
+	// c has no streams if the view follows no watermark.
+	c      *closer
+	at     delta.Position
+	now    int64
+	read   circuit.Source
+	stored storedTimes
+	inputs []*storedRows
+	// wrong has the streams whose watermark comes from a wrong clock, each with the earliest time that this clock has given.
+	wrong map[*eventStream]int64
+	// unfound are the failing events that the inputs have not shown yet.
+	unfound map[EventID]int64
+}
+
+func discard(processors.Batch) error { return nil }
+
+func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
+	stored, crossings, err := t.resumption.decode()
+	if err != nil {
+		return err
+	}
+	r := &resumer{Resumption: *t.resumption, t: t, c: cmp.Or(t.watermarks, &closer{}), at: at, now: t.moment.Now.UnixMicro(), read: t.withUnseen(read),
+		stored: stored, wrong: map[*eventStream]int64{}}
+	t.resumption, t.meter, t.now = nil, processors.MeterOf(ctx), r.now
+	if stored.clock != op.Before && !r.Tick.Replicated { // members have taken their last steps at different times
+		t.now = stored.clock
+	}
+	if r.Failing {
+		r.unfound = maps.Clone(r.Failed)
+	}
+	r.c.late, r.c.crossings, r.c.firstCrossing = stored.late, stored.end.number, stored.firstCrossing
+	isEvents := func(id delta.RelationID) bool {
+		return slices.ContainsFunc(t.events, func(rel *catalog.Relation) bool { return rel.ID == id })
+	}
+	if err := t.fillWithout(ctx, at, r.read, isEvents, discard); err != nil {
+		return err
+	}
+	for _, rel := range t.events {
+		in, err := r.open(rel)
+		if err != nil {
+			return err
+		}
+		defer in.close()
+		r.inputs = append(r.inputs, in)
+	}
+	if t.byEvent {
+		err = r.retry(ctx, yield)
+	} else {
+		err = r.replay(ctx, crossings)
+	}
+	if err != nil {
+		return err
+	}
+	r.noteGaps()
+	return r.catchUp(ctx, yield)
+}
+
+// covered returns the number of an input's stored rows that the Progress covers.
+func (r *resumer) covered(in *storedRows) int { return max(in.rows-r.Missed[in.id], 0) }
+
+// needsRows reports whether the graph may get any row of an input.
+func (r *resumer) needsRows(in *storedRows) bool {
+	return !r.t.byEvent || len(r.unfound) > 0 || r.Missed[in.id] > 0
+}
+
+// open prepares to read an input, and gives its streams the state that they have after all its rows.
+func (r *resumer) open(rel *catalog.Relation) (*storedRows, error) {
+	columns := []int{0}
+	if r.t.byEvent {
+		columns = idColumns(rel, len(rel.Columns))
+	}
+	in, err := r.t.openStored(rel.ID, slices.Concat(columns, rel.Key), r.read)
+	if err != nil {
+		return nil, err
+	}
+	if len(in.streams) == 0 && r.needsRows(in) {
+		err = r.eachRecord(rel.ID, columns[:1], func(rec arrow.Record, _ int) { in.rows += int(rec.NumRows()) })
+	}
+	for i := 0; i < len(in.streams) && err == nil; i++ {
+		err = r.restore(in.streams[i], in)
+	}
+	if err != nil {
+		in.close()
+	}
+	return in, err
+}
+
+// eachRecord calls visit with some columns of all rows of an input, and with the index of the record's first row.
+func (r *resumer) eachRecord(id delta.RelationID, columns []int, visit func(rec arrow.Record, first int)) error {
+	first := 0
+	return r.read(id, columns, func(b processors.Batch) error {
+		visit(b.Rows, first)
+		first += b.Len()
+		return nil
+	})
+}
+
+// restore gives a stream its stored state, and then the missed rows as one append. A stream that is new to the view, or has followed a
+// wrong clock, begins at its stored rows instead.
+func (r *resumer) restore(s *eventStream, in *storedRows) error {
+	i := r.stored.end.find(s)
+	if i >= 0 {
+		s.taken = r.stored.end.places[i].counted
+	}
+	if i < 0 || max(r.stored.streams[i].whole.newest, r.watermarkOf(s)) > s.plausibleAt(r.now) {
+		s.begin(r.now)
+		s.advance(r.now)
+		return r.findWrongClock(s)
+	}
+	was := r.stored.streams[i]
+	s.reached, s.settled, s.whole, s.partitions, s.marks, s.open = max(was.reached, s.announced), was.settled, was.whole, was.partitions, was.marks, was.open
+	s.early = nil
+	switch {
+	case s.stage:
+		return nil
+	case r.Interrupted || r.Tick.Waited && r.Tick.Previous.IsZero():
+		s.excuse(s.whole.heard, r.now)
+	case r.Tick.Waited:
+		s.advance(r.Tick.Previous.UnixMicro())
+		s.excuse(r.Tick.Previous.UnixMicro(), r.now)
+	}
+	if r.Interrupted { // the view may have missed their ends
+		s.open = nil
+	}
+	if r.Missed[s.id] == 0 {
+		return nil
+	}
+	return r.commitMissed(s, r.covered(in))
+}
+
+// commitMissed moves a stream by its rows from an index on. The rows of a partition that no client has produced to come from SQL.
+func (r *resumer) commitMissed(s *eventStream, from int) error {
+	s.partitionColumn = s.relation.SystemColumn(catalog.SystemPartition)
+	columns, newest := s.oldColumns(), map[int32]int64{}
+	err := r.eachRecord(s.id, columns, func(rec arrow.Record, first int) {
+		times := rec.Column(slices.Index(columns, s.column))
+		partitions, _ := rec.Column(max(slices.Index(columns, s.partitionColumn), 0)).(*array.Int32)
+		for i := max(from-first, 0); i < times.Len(); i++ {
+			partition, t := int32(Everywhere), op.TimeAt(times, i)
+			if partitions != nil && partitions.IsValid(i) && s.hasProducer(partitions.Value(i)) {
+				partition = partitions.Value(i)
+			}
+			if known, ok := newest[partition]; t <= s.plausibleAt(r.now) && (!ok || known < t) {
+				newest[partition] = t
+			}
+		}
+	})
+	for _, partition := range slices.Sorted(maps.Keys(newest)) {
+		s.staged = append(s.staged, stagedTime{partition, newest[partition]})
+	}
+	s.commit(r.now)
+	return err
+}
+
+func (s *eventStream) hasProducer(partition int32) bool {
+	return int(partition) < len(s.partitions) && s.partitions[partition].newest != op.Before || slices.Contains(s.producing, partition)
+}
+
+// watermarkOf returns the stored watermark of a stream. An input that is new to the view takes the least of the others.
+func (r *resumer) watermarkOf(s *eventStream) int64 {
+	places := r.stored.end.places
+	if i := r.stored.end.find(s); i >= 0 {
+		return places[i].watermark
+	}
+	if len(places) == 0 {
+		return op.Before
+	}
+	return slices.MinFunc(places, func(a, b place) int { return cmp.Compare(a.watermark, b.watermark) }).watermark
+}
+
+// retry is the first phase of a view that computes each event by itself. It has no state to rebuild, and computes only the failing events.
+func (r *resumer) retry(ctx context.Context, yield func(processors.Batch) error) error {
+	for _, s := range r.c.streams {
+		if _, isWrong := r.wrong[s]; !isWrong {
+			s.watermark.New = r.watermarkOf(s)
+		}
+	}
+	for k, in := range r.inputs {
+		if !r.needsRows(in) {
+			in.given = in.rows
+		}
+		for in.given < r.covered(in) {
+			rows, err := in.take(r.covered(in))
+			if err != nil {
+				return err
+			}
+			failed := op.Where(rows, func(i int) bool { return len(r.unfound) > 0 && r.claim(idOf(r.t.events[k], rows.Rows, i)) })
+			rows.Release()
+			if err := r.t.stepStored(ctx, r.at, in.id, failed, stay, yield); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// claim reports whether an event is among the unfound ones, and removes it from them.
+func (r *resumer) claim(id EventID) bool {
+	count := r.unfound[id]
+	if count > 1 {
+		r.unfound[id]--
+	} else {
+		delete(r.unfound, id)
+	}
+	return count > 0
+}
+
+// catchUp is the second phase. The log's appends are not known, so only the rows behind the stored watermark are late.
+func (r *resumer) catchUp(ctx context.Context, yield func(processors.Batch) error) error {
+	if r.hasMissed() || len(r.wrong) > 0 {
+		r.c.noteCrossing()
+	}
+	for _, s := range r.c.streams {
+		if missed := r.Missed[s.id]; missed > 0 {
+			s.taken = counted{s.taken.rows + int64(missed), op.Before}
+		}
+	}
+	r.c.watermark.New = r.c.least(func(s *eventStream) int64 { return later(s.watermark.New, s.delay) })
+	all := stretch{rows: func(in *storedRows) int { return in.rows }, limit: func(s *eventStream) int64 { return s.behind(s.reached) }}
+	if err := r.t.feedStored(ctx, r.at, r.inputs, all, yield); err != nil {
+		return err
+	}
+	return r.t.endFill(ctx, r.at, yield)
+}
+
+func (r *resumer) hasMissed() bool {
+	return slices.ContainsFunc(r.inputs, func(in *storedRows) bool { return r.Missed[in.id] > 0 })
+}
+
+// noteGaps gives the view a warning where its rows may differ from those of a view that has never lost its state.
+func (r *resumer) noteGaps() {
+	t, h := r.t, newHistory(r.t.program)
+	h.keys, h.floors = nil, nil
+	if r.Lost || r.Interrupted && r.hasMissed() && (t.closer != nil || len(t.lookingUp) > 0) {
+		h.gap = r.now
+	}
+	wasHeld := slices.ContainsFunc(r.stored.streams, func(s *eventStream) bool { return s.failed != op.Never })
+	if r.Failing && (len(r.unfound) > 0 || len(r.Failed) == 0 && !wasHeld) || r.lacksOpenRows() || !t.byEvent && len(t.lookingUp) > 0 {
+		h.setAside++
+	}
+	if h.gap != 0 || h.setAside > 0 {
+		t.history = h
+	}
+}
+
+// lacksOpenRows reports whether an operator might still hold an event that has expired.
+func (r *resumer) lacksOpenRows() bool {
+	expired := op.Before
+	for _, s := range r.c.streams {
+		if newest, some := r.Expiry(s.relation, s.column); some && s.relation.Expires() {
+			expired = max(expired, newest)
+		}
+	}
+	if r.t.closer == nil || expired == op.Before {
+		return false
+	}
+	return r.t.sequenced || len(r.c.waits) == 0 && expired >= r.watermarkOf(r.c.streams[0]) || r.c.awaitsTime(expired)
+}

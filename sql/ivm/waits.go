@@ -1,0 +1,64 @@
+package ivm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// wait says when an operator emits its rows. Two queries with the same waits have emitted the same windows at any watermark, so one can go
+// on where the other has stopped.
+type wait struct {
+	// kind has what decides that beside the gauge, such as the gap of sessions.
+	kind  string
+	gauge *gauge
+	// shift is the constant that the gauge adds to its window, as window_end does. A row waits for span beyond its own time.
+	shift, span int64
+}
+
+// describeWaits returns a text for each different wait. It compares gauges by their values at times that are spread over many years, because
+// one window has many spellings.
+func (c *closer) describeWaits() []string {
+	const samples, stride = 256, 3_141_592_653_589
+	texts := make([]string, len(c.waits))
+	for i, w := range c.waits {
+		texts[i] = fmt.Sprint(w.kind, w.span)
+	}
+	for sample := range int64(samples) {
+		values := c.measure(func(*eventStream) int64 { return (2*samples + sample) * stride })
+		for i, w := range c.waits {
+			texts[i] += fmt.Sprint(" ", values[w.gauge.index]-w.shift)
+		}
+	}
+	slices.Sort(texts)
+	return slices.Compact(texts)
+}
+
+// awaitsTime reports whether an event of some time may belong to a result that is still open.
+func (c *closer) awaitsTime(time int64) bool {
+	now := c.measure(stay)
+	return slices.ContainsFunc(c.waits, func(w wait) bool {
+		// The frontier of overlapping windows is the earliest of them, so it is compared with the event's time too.
+		then := c.measure(func(*eventStream) int64 { return later(time, w.span) })[w.gauge.index]
+		return then >= now[w.gauge.index] || w.kind == byWindow && later(time, max(w.shift, 0)) >= now[w.gauge.index]
+	})
+}
+
+// The kinds of windows. The frontier of those byDate is in days.
+const (
+	byWindow = "window"
+	byDate   = "date"
+)
+
+// describeByName describes expressions over the columns of a node, in a text that does not depend on the places of those columns.
+func describeByName(n plan.Node, list []expr.Expr) (text string) {
+	for _, e := range list {
+		text += describe(plan.Substitute(e, func(col *expr.Column) expr.Expr {
+			return &expr.Const{Value: row.NewText(n.Columns()[col.Index].Name), Typ: row.T(row.Text)}
+		}))
+	}
+	return text
+}

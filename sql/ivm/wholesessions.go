@@ -1,0 +1,71 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// All rows of a session leave its operator in one step, when the watermark has closed it. An aggregate or a window function whose groups
+// lie within one session can therefore emit them at the end of that step.
+
+// sessionGroups says that some expressions divide rows into sessions, or into parts of them.
+type sessionGroups struct {
+	// sessions is the node that makes the sessions, and start the index of the expression that is their start.
+	sessions plan.Node
+	start    int
+}
+
+// findSessions returns nil unless expressions over the columns of n include the keys and the start of sessions that a watermark closes.
+func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
+	groups = slices.Clone(groups)
+	for ; d.isolates && !plan.HasSubquery(n); n = n.Inputs()[0] {
+		switch n := n.(type) {
+		case *plan.Filter, *plan.Sort:
+		case *plan.Project:
+			for i, e := range groups {
+				groups[i] = plan.Substitute(e, func(c *expr.Column) expr.Expr { return n.Exprs[c.Index] })
+			}
+		case *plan.Window:
+			width := len(n.Input.Columns())
+			if d.closesSessions(n) {
+				start := slices.IndexFunc(groups, func(e expr.Expr) bool { return columnOf(e) == width })
+				if start < 0 || slices.ContainsFunc(sessionsOf(n).PartitionBy, func(key expr.Expr) bool { return !containsExpr(groups, key) }) {
+					return nil
+				}
+				return &sessionGroups{n, start}
+			}
+			if !d.of(n).bySession {
+				return nil
+			}
+			for i, e := range groups {
+				if plan.ReadsFrom(width, []expr.Expr{e}) {
+					groups[i] = &expr.Const{Typ: e.Type()}
+				}
+			}
+		default:
+			return nil
+		}
+	}
+	return nil
+}
+
+// frontierOfSessions returns the frontier that closes the sessions of a node.
+func (d *deriver) frontierOfSessions(n plan.Node) *frontier {
+	events := n.Inputs()[0]
+	return d.of(events).frontierOf(events, sessionsOf(n).Args[0])
+}
+
+// endOfSession returns the base of the last time of each session, from which window_end is computed.
+func (d *deriver) endOfSession(n plan.Node) timeBase {
+	events, args := n.Inputs()[0], sessionsOf(n).Args
+	return timeBase{frontier: d.frontierOfSessions(n).lagging(args[1].(*expr.Const).Value.Int()), loose: !d.of(events).exact(events, args[0])}
+}
+
+// findsEnd reports whether a node is the window function with which session() finds the last time of each session.
+func findsEnd(n *plan.Window) bool {
+	sessions, call := sessionsOf(n.Input), &n.Calls[0]
+	return sessions != nil && call.Func.Name == "max" && call.Filter == nil && len(call.OrderBy) == 0 &&
+		len(call.PartitionBy) == len(sessions.PartitionBy)+1 && expr.Equal(call.Args[0], sessions.Args[0])
+}
