@@ -176,6 +176,31 @@ func (r *run) crash(o Operation) error {
 	return nil
 }
 
+// loseCheckpoint ends a single node, and removes the saved state of its views. It leaves out the runs in which the manual allows a gap then:
+// those with a tier or a temporal join. A member of a cluster would not compute its final views again.
+func (r *run) loseCheckpoint(o Operation) error {
+	if err := r.check(Operation{}); err != nil {
+		return err
+	}
+	s := r.servers[0]
+	if len(r.servers) > 1 || r.setup.has("tier") || r.model.worlds[0].of("definitions")[lookupView] != nil {
+		return nil
+	}
+	if o.has("kill") {
+		r.disturbed = true
+		s.current.Crash(machine.Crash{})
+	} else if err := r.stopCleanly(s); err != nil {
+		return err
+	}
+	files, err := vfs.Walk(s.Files(), dataDir)
+	for _, file := range files {
+		if err == nil && filepath.Ext(file.Path) == ".circuit" {
+			err = s.Files().Remove(file.Path)
+		}
+	}
+	return err
+}
+
 // fillDisk leaves a server so many bytes, until the next check.
 func (r *run) fillDisk(o Operation) error {
 	r.victim(o).SetFree(int64(o.number("free")))

@@ -84,11 +84,13 @@ var optionalSteps = []step{
 	{5, func(g *generator) { g.add("read %s %s", g.view(), g.member()) }},
 	{5, func(g *generator) { g.add("sleep for=%s", g.oneOf("10ms", "100ms", "1s", "4s", "4s", "35s")) }},
 	{3, func(g *generator) { g.add("stop %s for=%s", g.member(), g.oneOf("0s", "0s", "5s", "15m", "2h", "72h")) }},
+	{2, func(g *generator) { g.add("forget %s", g.maybe("kill")) }},
 	{4, (*generator).crash},
 	{4, (*generator).interrupt},
 	{2, (*generator).fill},
 	{2, (*generator).slow},
 	{3, func(g *generator) { g.add("kafka-overtaken click(%d,1,1) click(%d,7,12)", g.IntN(keys), g.IntN(keys)) }},
+	{1, func(g *generator) { g.add("traffic seed=%d steps=%d", g.IntN(1000), 4+g.IntN(12)) }},
 	{3, func(g *generator) { g.add("cut %s %s", g.member(), g.maybe("deaf")) }},
 }
 

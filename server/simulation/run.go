@@ -43,6 +43,7 @@ var operations = map[string]func(*run, Operation) error{
 	"kafka-abort":     (*run).produceInTransaction,
 	"kafka-abandon":   (*run).produceInTransaction,
 	"kafka-overtaken": (*run).produceOvertaken,
+	"traffic":         (*run).sendTraffic,
 	"http":            (*run).command,
 	"erase":           (*run).erase,
 
@@ -60,12 +61,13 @@ var operations = map[string]func(*run, Operation) error{
 	"backup":  (*run).backUp,
 	"restore": (*run).restore,
 
-	"sleep": (*run).sleep,
-	"stop":  (*run).stop,
-	"crash": (*run).crash,
-	"fill":  (*run).fillDisk,
-	"slow":  (*run).slowDisk,
-	"cut":   (*run).cut,
+	"sleep":  (*run).sleep,
+	"stop":   (*run).stop,
+	"crash":  (*run).crash,
+	"forget": (*run).loseCheckpoint,
+	"fill":   (*run).fillDisk,
+	"slow":   (*run).slowDisk,
+	"cut":    (*run).cut,
 
 	"read":  (*run).readView,
 	"check": (*run).check,

@@ -70,8 +70,12 @@ var views = map[string]view{
 	"rises": {options: final, closes: "ts + interval '30 seconds'",
 		query: "SELECT * FROM clicks MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts MEASURES high.ts AS ts, high.id AS id PATTERN (low high) WITHIN INTERVAL '30' SECOND " +
 			"DEFINE low AS v < 5, high AS v >= 5 AND id <> $mark)"},
-	"hours": {options: final, closes: "day + hour + interval '10 minutes'", open: true,
+	"hours": {options: final, closes: "day + hour + interval '10 minutes'",
 		query: "SELECT window_start::date AS day, window_start::time AS hour, count(*) AS n FROM tumble(clicks, ts, '1 minute') WHERE id <> $mark GROUP BY window_start"},
+	"rolled": {options: final, closes: "window_end",
+		query: "SELECT window_end, k, count(*) AS n FROM (SELECT DISTINCT window_end, k, v FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark) d GROUP BY 1, ROLLUP (k)"},
+	"best": {options: final, closes: "window_end", needs: "clean",
+		query: "SELECT DISTINCT ON (k, window_start) id, window_end FROM session(clean, ts, '8 seconds', k) WHERE id <> $mark ORDER BY k, window_start, v, id"},
 	"ratios": {options: final + ", on_fault = 'skip'", closes: "ts",
 		query:  "SELECT id, ts, lag(100 / (v - 7)) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE id <> $mark",
 		oracle: "SELECT id, ts, lag(100 / (v - 7)) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE v <> 7"},
