@@ -65,25 +65,17 @@ func (b *buffer) add(key, value []byte, most int) {
 		b.refs = slices.Grow(b.refs, n)
 	}
 	b.pairs, b.refs, b.sorted = appendPair(b.pairs, key, value), append(b.refs, pairRef{at: at}), false
-	if b.byHash == nil {
-		return
-	}
-	for h := hashKey(key); ; h++ {
-		if _, taken := b.byHash[h]; !taken {
-			b.byHash[h] = at
-			return
-		}
-	}
 }
 
-func (b *buffer) get(key []byte, hash uint64) (value []byte, found bool) {
+// find returns the value of a key. If there is none, free is the key's number in byHash.
+func (b *buffer) find(key []byte, hash uint64) (value []byte, free uint64) {
 	for h := hash; ; h++ {
 		at, taken := b.byHash[h]
 		if !taken {
-			return nil, false
+			return nil, h
 		}
 		if k, v, _ := cutPair(b.pairs[at:]); bytes.Equal(k, key) {
-			return v, true
+			return v, 0
 		}
 	}
 }

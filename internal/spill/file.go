@@ -165,6 +165,9 @@ func (f *File) readAt(buffer []byte, offset int64) error {
 	if err := f.space.check(); err != nil {
 		return err
 	}
+	if f.file == nil {
+		return diskError(errors.New("the file is closed"))
+	}
 	if n, err := f.file.ReadAt(buffer, offset); n < len(buffer) {
 		// The cause is not wrapped, since io.EOF would pass for the end of the blocks.
 		return diskError(fmt.Errorf("read %s: %v", f.path, err))

@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// runBlockBytes is about how much of a run is read to find one key.
-	runBlockBytes = 8 << 10
-	// runBlockKeys makes a block at least so many times as long as its first key, which a searchable run keeps in memory.
+	// runBlockBytes is about the size of a block, and indexBlockBytes that in an Index, which reads a block to find one key.
+	runBlockBytes   = 8 << 10
+	indexBlockBytes = 2 << 10
+	// runBlockKeys makes a block at least so many times as long as its first key, which a seekable run keeps in memory.
 	runBlockKeys = 64
 	// runTransfer is how much of a run is written, or read by a merge, at once.
 	runTransfer = 128 << 10
@@ -24,22 +25,30 @@ type run struct {
 	file  *File
 	level int // it holds mergeWidth^level buffers
 	keys  int
-	// Only a searchable run has the following.
-	filter KeyFilter
-	firsts []string // the first key of each block
-	starts []int64  // the offset of each block
-	memory limit.Bytes
+	// Only the run of an Index has a filter, and keeps the block that it has read last.
+	filter   KeyFilter
+	cached   []byte
+	cachedAt int64
+	// Only a seekable run has firsts and starts.
+	seekable bool
+	firsts   []string // the first key of each block
+	starts   []int64  // the offset of each block
+	memory   limit.Bytes
 }
 
 // write fills the file from a cursor.
 func (r *run) write(entries Cursor) error {
 	var block []byte
 	var blockBytes int
+	least := runBlockBytes
+	if r.filter != nil {
+		least = indexBlockBytes
+	}
 	err := entries.Each(func(key, value []byte) error {
 		if len(block) == 0 {
-			blockBytes = max(runBlockBytes, min(runBlockKeys*len(key), runTransfer))
+			blockBytes = max(least, min(runBlockKeys*len(key), runTransfer))
 		}
-		if r.filter != nil {
+		if r.seekable {
 			r.index(key, len(block) == 0)
 		}
 		r.keys++
@@ -69,26 +78,45 @@ func (r *run) write(entries Cursor) error {
 
 func (r *run) index(key []byte, beginsBlock bool) {
 	const blockEntry = 24 // what firsts and starts take beside the key
-	r.filter.Add(key)
+	if r.filter != nil {
+		r.filter.Add(key)
+	}
 	if beginsBlock {
 		r.firsts, r.starts = append(r.firsts, string(key)), append(r.starts, r.file.Size())
 		r.memory += limit.Bytes(len(key) + blockEntry)
 	}
 }
 
-func (r *run) get(key []byte) (value []byte, found bool, err error) {
-	rest, value, err := r.cursor(key, runBlockBytes+runBlockBytes/8)()
-	if err == io.EOF || len(rest) > 0 {
-		return nil, false, nil
+// find returns the value of a key in a run of distinct keys, or nil. The bytes are valid until the next call.
+func (r *run) find(key []byte) (_ []byte, err error) {
+	next := sort.Search(len(r.firsts), func(i int) bool { return r.firsts[i] > string(key) })
+	if next == 0 {
+		return nil, nil
 	}
-	return bytes.Clone(value), err == nil, err
+	start, end := r.starts[next-1], r.file.Flushed()
+	if next < len(r.starts) {
+		end = r.starts[next]
+	}
+	if r.cached == nil || r.cachedAt != start {
+		r.cachedAt = start
+		if r.cached, err = r.file.Read(Block{start, int(end-start) - HeaderBytes}, r.cached); err != nil {
+			return nil, err
+		}
+	}
+	for block := r.cached; len(block) > 0; {
+		k, value, rest := cutPair(block)
+		if bytes.Equal(k, key) {
+			return value, nil
+		}
+		block = rest
+	}
+	return nil, nil
 }
 
 // cursor returns the entries whose keys have a prefix, without it. The bytes are the caller's to keep.
-func (r *run) cursor(prefix []byte, ahead int) Cursor {
-	blocks := Reader{File: r.file, End: r.file.Flushed(), Ahead: ahead}
-	// The keys of a searchable run are distinct, so no earlier block has one with the prefix.
-	if i := sort.Search(len(r.firsts), func(i int) bool { return r.firsts[i] > string(prefix) }); i > 0 {
+func (r *run) cursor(prefix []byte) Cursor {
+	blocks := Reader{File: r.file, End: r.file.Flushed(), Ahead: runTransfer}
+	if i := sort.Search(len(r.firsts), func(i int) bool { return r.firsts[i] >= string(prefix) }); i > 0 {
 		blocks.At = r.starts[i-1]
 	}
 	var block []byte

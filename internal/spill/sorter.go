@@ -1,7 +1,6 @@
 package spill
 
 import (
-	"bytes"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/limit"
@@ -16,17 +15,18 @@ type SorterOptions struct {
 	Memory limit.Bytes
 	// Combine joins the values of equal keys; nil: all are kept, in the order in which they were added.
 	Combine Combiner
-	// Searchable allows Get, and lets Sorted seek to its prefix. Each key must then be added only once.
-	Searchable bool
+	// Seekable lets Sorted seek to its prefix, for which a few keys of each run stay in memory.
+	Seekable bool
 }
 
-// Sorter is a stable external merge sort. It touches no file while its entries fit into memory. One goroutine uses it, but Get may be
-// called from any.
+// Sorter is a stable external merge sort. It touches no file while its entries fit into memory. One goroutine uses it.
 type Sorter struct {
 	space  *Space
 	o      SorterOptions
 	memory limit.Account
-	mu     struct { // The writing goroutine reads these without the mutex.
+	// searchable says that the Sorter belongs to an Index, which needs a hash table, filters and the mutex.
+	searchable bool
+	mu         struct { // The writing goroutine reads these without the mutex.
 		sync.Mutex
 		buffer buffer
 		runs   []*run // oldest first, and so in falling levels
@@ -44,8 +44,8 @@ func (s *Space) NewSorter(o SorterOptions) *Sorter {
 }
 
 func (s *Sorter) newBuffer() buffer {
-	if s.o.Searchable {
-		return buffer{byHash: map[uint64]int{}}
+	if s.searchable {
+		return buffer{byHash: map[uint64]int{}, pairs: make([]byte, 0, 128), refs: make([]pairRef, 0, 4)}
 	}
 	return buffer{}
 }
@@ -65,14 +65,21 @@ func (s *Sorter) Stage(key, value []byte) {
 
 // MakeRoom empties the buffer if it is over its limit or the pool is short. An error leaves the entries as they were.
 func (s *Sorter) MakeRoom() error {
-	used := s.mu.buffer.used()
-	short := s.memory.SetWork(s.mu.buffer.held())
-	if !short && used <= s.o.Memory {
+	full, short := s.isFull()
+	if !full || s.o.Combine != nil && s.combineInMemory(s.mu.buffer.used()/2) {
 		return nil
 	}
-	if s.o.Combine != nil && s.combineInMemory(used/2) {
-		return nil
-	}
+	return s.empty(short)
+}
+
+// isFull reports whether the buffer must be emptied, and whether the pool is short.
+func (s *Sorter) isFull() (full, short bool) {
+	short = s.memory.SetWork(s.mu.buffer.held())
+	return short || s.mu.buffer.used() > s.o.Memory, short
+}
+
+// empty writes the buffer as a run. With short, it returns the buffer's memory too.
+func (s *Sorter) empty(short bool) error {
 	if err := s.Spill(); err != nil {
 		return err
 	}
@@ -112,8 +119,8 @@ func (s *Sorter) Spill() error {
 		kept, level = kept-(mergeWidth-1), level+1
 	}
 	merged := runs[kept:]
-	next := &run{file: s.space.NewFile("run"), level: level}
-	if s.o.Searchable {
+	next := &run{file: s.space.NewFile("run"), level: level, seekable: s.o.Seekable || s.searchable}
+	if s.searchable {
 		keys := len(s.mu.buffer.refs)
 		for _, r := range merged {
 			keys += r.keys
@@ -152,7 +159,7 @@ func (s *Sorter) merge(runs []*run, prefix []byte) Cursor {
 	if len(runs) > 0 {
 		cursors := make([]Cursor, 0, len(runs)+1)
 		for _, r := range runs {
-			cursors = append(cursors, r.cursor(prefix, runTransfer))
+			cursors = append(cursors, r.cursor(prefix))
 		}
 		entries = newMerger(append(cursors, entries)).next
 	}
@@ -160,25 +167,6 @@ func (s *Sorter) merge(runs []*run, prefix []byte) Cursor {
 		return s.o.Combine.combine(entries)
 	}
 	return entries
-}
-
-// Get returns a copy of a key's value. The Sorter must be searchable.
-func (s *Sorter) Get(key []byte) (value []byte, found bool, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	hash := hashKey(key)
-	if value, found := s.mu.buffer.get(key, hash); found {
-		return bytes.Clone(value), true, nil
-	}
-	for _, r := range s.mu.runs {
-		if !r.filter.mayHaveHash(hash) {
-			continue
-		}
-		if value, found, err = r.get(key); found || err != nil {
-			return value, found, err
-		}
-	}
-	return nil, false, nil
 }
 
 // Close removes the files and returns the memory. The Sorter is empty afterwards.

@@ -37,24 +37,13 @@ func collect(t *testing.T, s *Sorter, prefix string) (all []entry) {
 
 // A Sorter equals a stable sort whenever it is read, though a third of its writes find the disk full.
 func TestSorterEqualsStableSort(t *testing.T) {
-	for _, searchable := range []bool{false, true} {
+	for _, seekable := range []bool{false, true} {
 		for _, size := range bufferSizes {
 			d, random := newDisk(t, Options{}), rand.New(rand.NewPCG(19, uint64(size)))
-			s := d.space.NewSorter(SorterOptions{Memory: size, Searchable: searchable})
+			s := d.space.NewSorter(SorterOptions{Memory: size, Seekable: seekable})
 			var model []entry
-			values := map[string]string{}
 			for i := range 8000 {
 				key, value := randomKey(random), fmt.Sprint(i)
-				if searchable {
-					want, known := values[string(key)]
-					if got, found, err := s.Get(key); err != nil || found != known || string(got) != want {
-						t.Fatalf("buffer %v: key %x has %q, %v, %v; want %q, %v", size, key, got, found, err, want, known)
-					}
-					if known {
-						continue
-					}
-					values[string(key)] = value
-				}
 				model = append(model, entry{string(key), value})
 				d.full.Store(random.IntN(3) == 0)
 				if err := s.Add(key, []byte(value)); err != nil {
@@ -177,5 +166,33 @@ func TestMergeTakesEachKeyFromItsFirstCursor(t *testing.T) {
 	}))
 	if want := "a2b0c3d0e2"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// An Index equals a map, though a third of its writes find the disk full.
+func TestIndexEqualsMap(t *testing.T) {
+	for _, size := range bufferSizes {
+		d, random := newDisk(t, Options{}), rand.New(rand.NewPCG(29, uint64(size)))
+		x, model := d.space.NewIndex(size), map[string]uint64{}
+		for i := range 12_000 {
+			group, key := random.Uint32N(3), randomKey(random)
+			if group == 0 { // These keys mostly rise.
+				key = fmt.Appendf(nil, "%05d", i/3+random.IntN(4))
+			}
+			name := fmt.Sprint(group, key)
+			if got, err := x.Get(group, key); err != nil || got != model[name] {
+				t.Fatalf("buffer %v: %s has %d, %v; want %d", size, name, got, err, model[name])
+			}
+			model[name] = random.Uint64N(20)
+			x.Set(group, key, model[name])
+			d.full.Store(random.IntN(3) == 0)
+			if err := x.MakeRoom(); err != nil {
+				wantState(t, err, "53100")
+			}
+		}
+		if inMemory := len(d.files()) == 0; inMemory != (size == limit.GiB) {
+			t.Errorf("buffer %v: the files are %v", size, d.files())
+		}
+		x.Close()
 	}
 }

@@ -343,7 +343,10 @@ func (s *Changer) moveRows(ctx context.Context, old, next *catalog.Relation, com
 			err = s.place(next, moved[i])
 		}
 		moved, size = moved[:0], 0
-		return err
+		if err != nil {
+			return err
+		}
+		return s.fits()
 	}
 	err := s.eachRow(ctx, old, func(r row.Row) error {
 		r, err := compute(r)

@@ -36,9 +36,6 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	ctx, done := s.watch(ctx, pr.statement.Text())
 	var r *result
 	err := s.admit(ctx, pr.plan)
-	if err == nil && s.tx != nil && !pr.EndsBlock() {
-		err = s.tx.Unpack()
-	}
 	if err == nil {
 		run, args := pr.unshaped(args)
 		r, err = s.runReplanning(ctx, run, args)

@@ -143,10 +143,6 @@ func (s *frame) copyIntoTable(st *plan.Copy, defaults []expr.Evaluator, ectx *ex
 	if err := s.announce(w, st); err != nil {
 		return copyTarget{}, err
 	}
-	// A routine in a default could use the transaction between two rows.
-	if computes := len(st.Columns) < len(st.Table.Columns); s.ready().Route != "row" && len(s.cursors) == 0 && (s.firing == nil || !computes) {
-		w.LoadsAt = s.txStart
-	}
 	l := &loader{w: w, columns: st.Columns, defaults: defaults}
 	return copyTarget{
 		write: func(ctx context.Context, rows []row.Row) error {

@@ -3,34 +3,21 @@ package txn
 import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
 )
 
 // An append carries its typed rows to the applier. A row that was read under its lock also carries the version that it replaces, so the applier
 // need not read it again.
 
-// replaced is the committed version of a row, as it was read under the row's lock.
-type replaced struct {
-	known   bool
-	encoded []byte // nil: there was no row
-}
-
 // lastLocked is the row that a transaction has locked last in order to write it.
 type lastLocked struct {
-	res Resource
-	replaced
+	res    Resource
+	stored buffer.Stored
 }
 
 // noteLocked remembers a version for the Write that is likely to follow.
 func (tx *Tx) noteLocked(res Resource, intent Intent, v *Version) {
-	tx.locked = lastLocked{res, replaced{!v.Own && modes(intent)&writing.set() != 0 && !tx.Truncated(res.ID), v.encoded}}
-}
-
-// replacedBy returns the committed version that the change at an index replaces, together with the earlier changes of its row.
-func (tx *Tx) replacedBy(i int) replaced {
-	for tx.recent.previous[i] >= 0 {
-		i = int(tx.recent.previous[i])
-	}
-	return tx.changes[i].replaced
+	tx.locked = lastLocked{res, buffer.Stored{Known: !v.Own && modes(intent)&writing.set() != 0 && !tx.Truncated(res.ID), Row: v.encoded}}
 }
 
 // checkReplaced withdraws the replaced versions from a commit's rows unless row locks have ordered every write that the transaction may have

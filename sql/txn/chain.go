@@ -17,7 +17,7 @@ func (c *Chain) Commit(ctx context.Context, tx *Tx, now time.Time) (wait func() 
 		tx.buildsOn(c.last)
 	}
 	// A Kafka cluster may fail one append and take the next that is already on its way. The next transaction must see new definitions.
-	if _, shared := tx.seq.o.Log.(log.SharedLog); shared || tx.disk != nil || len(tx.records) > 0 || tx.keepsLocks() || tx.Truncates() {
+	if _, shared := tx.seq.o.Log.(log.SharedLog); shared || tx.Large() || len(tx.records) > 0 || tx.keepsLocks() || tx.Truncates() {
 		_, err := tx.Commit(ctx, now)
 		return func() error { return nil }, err
 	}

@@ -1,123 +1,123 @@
 package txn
 
 import (
-	"io"
+	"bytes"
 	"iter"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
-// readChunk is how many changes are read from disk at once.
-const readChunk = 1024
+// Change is one row's change.
+type Change = buffer.Change
+
+// Reader gives the changes that Tx.Each visits, some at a time.
+type Reader = buffer.Reader
+
+// Write notes a row's change; the caller holds the row's lock. Errors are Unavailable, when a large transaction finds no space.
+func (tx *Tx) Write(c Change) error {
+	if err := tx.checkNotErased(&c); err != nil {
+		return err
+	}
+	delete(tx.rewritten, c.Relation.ID)
+	var stored buffer.Stored
+	if l := &tx.locked; l.res.ID == c.Relation.ID && l.res.Key == string(c.Key) {
+		stored = l.stored
+	}
+	if err := tx.changes.Write(&c, stored); err != nil {
+		return err
+	}
+	if c.Moved != nil && !slices.Contains(tx.moved, c.Relation.ID) {
+		tx.moved = append(tx.moved, c.Relation.ID)
+	}
+	tx.removes = tx.removes || c.New == nil
+	tx.temporary = tx.temporary || c.Relation.Temporary()
+	return tx.bound(tx.seq.o.Spill)
+}
+
+// Claim notes that the row at key takes an entry of a unique index; the caller holds the entry's lock.
+func (tx *Tx) Claim(index delta.RelationID, entry, key []byte) error {
+	if err := tx.changes.Claim(index, entry, key); err != nil {
+		return err
+	}
+	return tx.bound(tx.seq.o.Spill)
+}
+
+// Claimed returns the key that has claimed an entry last. The caller looks whether that row still has the entry.
+func (tx *Tx) Claimed(index delta.RelationID, entry []byte) ([]byte, bool) {
+	claim, found := tx.lastRecord(index, entry, buffer.All)
+	return claim.New, found
+}
+
+// lastRecord is Buffer.Last. An error ends the transaction.
+func (tx *Tx) lastRecord(id delta.RelationID, key []byte, n int) (buffer.Record, bool) {
+	r, found, err := tx.changes.Last(id, key, n)
+	_ = tx.fail(err)
+	return r, found
+}
+
+// Count is how many changes there are.
+func (tx *Tx) Count() int { return tx.changes.Count() }
+
+// Size is about how many bytes the changes in memory take as keys and values. Their commit takes a few times that.
+func (tx *Tx) Size() int64 { return tx.changes.Size() }
+
+// Own gives this transaction's version of a row; changed is false when it has none.
+func (tx *Tx) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool) {
+	r, changed, err := tx.changes.Row(rel, key, buffer.All)
+	_ = tx.fail(err)
+	return r, changed
+}
+
+// Touched reports whether a row has changed since there were n changes.
+func (tx *Tx) Touched(rel delta.RelationID, key []byte, n int) bool {
+	r, found := tx.lastRecord(rel, key, buffer.All)
+	return found && r.Number >= n
+}
+
+// changedBefore reports whether one of the first n changes is of a row.
+func (tx *Tx) changedBefore(res Resource, n int) bool {
+	_, found := tx.lastRecord(res.ID, []byte(res.Key), n)
+	return found
+}
 
 // Since calls fn with all changes after the first n, in their order and some at a time: of a row that changed again, the last one counts
-// (Own). Those that fn makes come too.
-func (tx *Tx) Since(n int, fn func([]Change) error) error {
-	w := walk{tx: tx, n: n}
-	for w.n < tx.Count() {
-		cs, err := w.next()
-		if err != nil {
-			return err
-		}
-		if err := fn(cs); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// (Own). Those that fn makes come too. A change of a dropped relation has no rows.
+func (tx *Tx) Since(n int, fn func([]Change) error) error { return tx.Between(n, buffer.All, fn) }
 
 // Between is Since for the changes with the numbers in [from, to).
 func (tx *Tx) Between(from, to int, fn func([]Change) error) error {
-	w := walk{tx: tx, n: from}
-	for w.n < to {
-		cs, err := w.next()
+	for from < min(to, tx.Count()) {
+		changes, err := tx.changes.Changes(from, to)
 		if err != nil {
 			return err
 		}
-		if err := fn(cs[:len(cs)-max(0, w.n-to)]); err != nil {
+		if err := fn(changes); err != nil {
 			return err
 		}
+		from += len(changes)
 	}
 	return nil
 }
 
 // Last gives the last version of the row of a change that Since gave; nil: it is deleted.
 func (tx *Tx) Last(c *Change) row.Row {
-	if _, again := tx.recent.latest.get(Resource{c.Relation.ID, string(c.Key)}); !again && c.Relation.Keyed() && tx.disk != nil && !tx.disk.wrote[c.Relation.ID] {
+	if c.Relation.Keyed() && !tx.changes.Repeats(c.Relation.ID) {
 		return c.New
 	}
 	r, _ := tx.Own(c.Relation.ID, c.Key)
 	return r
 }
 
-// walk goes over a transaction's changes; n is how many come before the next one.
-type walk struct {
-	tx   *Tx
-	n    int
-	disk *scanner
-}
-
-func (w *walk) next() ([]Change, error) {
-	d, older := w.tx.disk, 0
-	if d != nil {
-		older = d.count
-	}
-	if w.n >= older {
-		cs := w.tx.changes[w.n-older:]
-		w.n += len(cs)
-		return cs, nil
-	}
-	if w.disk == nil {
-		w.disk = d.scan(w.n)
-	}
-	out := make([]Change, 0, readChunk)
-	for len(out) < readChunk {
-		r, err := w.disk.next()
-		if err == io.EOF { // more may have come to the file since
-			w.disk = nil
-			break
-		}
-		if err != nil {
-			return nil, err
-		}
-		if r.flags&isClaim == 0 && r.place.ordinal >= w.n {
-			w.n = r.place.ordinal + 1
-			if !d.dropped[r.change.Relation.ID] {
-				out = append(out, r.change)
-			}
-		}
-	}
-	return out, nil
-}
-
 // Relations are the definitions that changes were made by; one may come several times.
-func (tx *Tx) Relations() iter.Seq[*catalog.Relation] {
-	return func(yield func(*catalog.Relation) bool) {
-		if tx.columns != nil && !yield(tx.columns.rel) {
-			return
-		}
-		if tx.disk != nil {
-			for _, r := range tx.disk.relations {
-				if !tx.disk.dropped[r.ID] && !yield(r) {
-					return
-				}
-			}
-		}
-		for i := range tx.changes {
-			if r := tx.changes[i].Relation; (i == 0 || r != tx.changes[i-1].Relation) && !yield(r) {
-				return
-			}
-		}
-	}
-}
+func (tx *Tx) Relations() iter.Seq[*catalog.Relation] { return tx.changes.Relations }
 
 // Changed reports whether rows of a relation have changed.
-func (tx *Tx) Changed(rel delta.RelationID) bool {
-	return tx.Truncated(rel) || tx.recent.changed(rel, len(tx.changes)) || tx.disk != nil && tx.disk.changed[rel] && !tx.disk.dropped[rel]
-}
+func (tx *Tx) Changed(rel delta.RelationID) bool { return tx.Truncated(rel) || tx.changes.Changed(rel) }
 
 // Each calls fn with this transaction's last change of every row of a keyed relation that it changed, and every row that it appended to
 // one without a key.
@@ -140,137 +140,66 @@ func (tx *Tx) Each(rel delta.RelationID, fn func(Change) error) error {
 // Frozen are a transaction's changes as they are when a statement begins: what it reads does not move with what is written while its
 // rows are fetched. The zero Frozen has none.
 type Frozen struct {
+	*buffer.Snapshot
 	tx        *Tx
-	older     int // how many were on disk
-	changes   []Change
-	recent    *recent // of changes, and maybe of later ones
 	truncated truncations
 }
 
 // Freeze gives the changes so far, to be closed when they are no longer read.
-func (tx *Tx) Freeze() Frozen {
-	tx.frozen = append(tx.frozen, len(tx.changes))
-	f := Frozen{tx: tx, changes: tx.changes, recent: tx.recent, truncated: tx.truncated}
-	if tx.disk != nil {
-		f.older = tx.disk.count
-	}
-	return f
-}
+func (tx *Tx) Freeze() Frozen { return Frozen{tx.changes.Snapshot(), tx, tx.truncated} }
 
 // Close lets go of them.
 func (f *Frozen) Close() {
-	if f.tx != nil {
-		if i := slices.Index(f.tx.frozen, len(f.changes)); i >= 0 {
-			f.tx.frozen = slices.Delete(f.tx.frozen, i, i+1)
-		}
-		*f = Frozen{}
-	}
+	f.Snapshot.Close()
+	*f = Frozen{}
 }
-
-// Count is how many changes there are.
-func (f *Frozen) Count() int { return f.older + len(f.changes) }
 
 // Dirty reports whether there are changes.
 func (f *Frozen) Dirty() bool { return f.Count() > 0 }
 
-// Changed reports whether there are changes of a relation.
-func (f *Frozen) Changed(rel delta.RelationID) bool {
-	return f.Large(rel) || f.tx != nil && f.recent.changed(rel, len(f.changes))
-}
-
-// Large reports whether there are changes of a relation on disk: more than should be gathered.
-func (f *Frozen) Large(rel delta.RelationID) bool {
-	return f.older > 0 && f.tx.disk.changed[rel]
-}
-
 // Own is Tx.Own.
 func (f *Frozen) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool) {
-	if f.tx == nil {
-		return nil, false
-	}
-	if i, ok := f.recent.last(rel, key, len(f.changes)); ok {
-		return f.changes[i].New, true
-	}
-	if !f.Large(rel) {
-		return nil, false
-	}
-	last, ok := f.tx.onDisk(Resource{rel, string(key)}, f.older)
-	return last.change.New, ok
+	r, changed, err := f.Row(rel, key)
+	_ = f.tx.fail(err)
+	return r, changed
 }
 
-// Reader gives the changes that Tx.Each visits, some at a time.
-type Reader struct {
-	f    *Frozen
-	rel  delta.RelationID
-	disk *scanner
-	done bool
+// Table is the part of a Frozen that concerns one keyed relation. It implements exec.OwnRows.
+type Table struct {
+	f   *Frozen
+	rel *catalog.Relation
 }
 
-// Read begins to read the last changes of a relation's rows.
-func (f *Frozen) Read(rel delta.RelationID) *Reader {
-	r := &Reader{f: f, rel: rel}
-	if f.Large(rel) {
-		r.disk = f.tx.disk.scan(0)
+// Table returns the changes of a keyed relation.
+func (f *Frozen) Table(rel *catalog.Relation) Table { return Table{f, rel} }
+
+// Row is Frozen.Own.
+func (t Table) Row(key []byte) (r row.Row, changed bool) { return t.f.Own(t.rel.ID, key) }
+
+// Entries is buffer.Snapshot.Entries. It also reports an error of the disk that Row has met.
+func (t Table) Entries(x *catalog.Index, lower, upper []byte, reverse bool, n int) ([]rows.Pair, error) {
+	found, err := t.f.Entries(t.rel, x, lower, upper, reverse, n)
+	if err == nil && t.f.Large(t.rel.ID) {
+		err = t.f.tx.failure()
 	}
-	return r
+	return found, err
 }
 
-// Next gives none at the end.
-func (r *Reader) Next() ([]Change, error) {
-	for r.disk != nil {
-		out, err := r.fromDisk()
-		if len(out) > 0 || err != nil {
-			return out, err
-		}
-	}
-	if r.done {
-		return nil, nil
-	}
-	r.done = true
-	var out []Change
-	for i, c := range r.f.changes {
-		if c.Relation.ID != r.rel {
-			continue
-		}
-		if c.Relation.Keyed() {
-			if last, _ := r.f.recent.last(r.rel, c.Key, len(r.f.changes)); last != i {
-				continue
-			}
-		}
-		out = append(out, c)
-	}
-	return out, nil
-}
-
-func (r *Reader) fromDisk() ([]Change, error) {
-	d, out := r.f.tx.disk, make([]Change, 0, readChunk)
-	for len(out) < readChunk {
-		next, err := r.disk.next()
-		if err == io.EOF || err == nil && next.place.ordinal >= r.f.older {
-			r.disk = nil
-			break
-		}
-		if err != nil {
-			return nil, err
-		}
-		if next.flags&isClaim != 0 || next.change.Relation.ID != r.rel {
-			continue
-		}
-		if next.change.Relation.Keyed() {
-			if _, again := r.f.recent.last(r.rel, next.key, len(r.f.changes)); again {
-				continue
-			}
-			if d.wrote[next.resource.ID] {
-				last, _, err := d.last(next.resource, r.f.older)
-				if err != nil {
-					return nil, err
-				}
-				if last.place != next.place {
-					continue
+// Lookup calls fn with the key of each row that has a value, as rows.Entry encodes it, in an ordered index.
+func (t Table) Lookup(x *catalog.Index, value []byte, fn func(key []byte) error) error {
+	const chunk = 256
+	for lower := value; ; {
+		entries, err := t.Entries(x, lower, row.After(value), false, chunk)
+		for i := 0; i < len(entries) && err == nil; i++ {
+			if r, _ := t.Row(entries[i].Key); r != nil {
+				if entry, _ := rows.Entry(t.rel, x, r); bytes.Equal(entry, value) {
+					err = fn(entries[i].Key)
 				}
 			}
 		}
-		out = append(out, next.change)
+		if err != nil || len(entries) < chunk {
+			return err
+		}
+		lower = append(bytes.Clone(entries[chunk-1].Entry), 0)
 	}
-	return out, nil
 }

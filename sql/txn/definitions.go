@@ -6,83 +6,23 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/rows"
 )
 
 // Define notes catalog records to be appended with the data. Rows written before them get the columns they add, or go with their
 // relation.
 func (tx *Tx) Define(rs ...*catalog.Record) error {
-	if err := tx.Unpack(); err != nil {
-		return err
-	}
 	for _, r := range rs {
-		if tx.erases = tx.erases || r.Erasure != nil; r.Dropped {
-			tx.forget(r.ID)
-		} else if err := tx.widen(r); err != nil {
-			return err
+		tx.erases = tx.erases || r.Erasure != nil
+		if r.Dropped {
+			tx.changes.Redefine(r.ID, nil)
+		} else if r.Relation != nil && tx.changes.Changed(r.ID) {
+			tx.changes.Redefine(r.ID, r.Relation.AsTable())
 		}
 	}
 	tx.records = append(tx.records, rs...)
-	if tx.disk != nil {
-		tx.disk.define(tx.records)
-	}
 	return nil
-}
-
-// forget leaves out the changes of a dropped relation. Savepoints keep them.
-func (tx *Tx) forget(id delta.RelationID) {
-	of := func(c Change) bool { return c.Relation.ID == id }
-	if !slices.ContainsFunc(tx.changes, of) {
-		return
-	}
-	tx.detachChanges()
-	// A claim's place counts the changes before it.
-	tx.claimed = slices.Clone(tx.claimed)
-	first, seen, gone := tx.Count()-len(tx.changes), 0, 0
-	for i := range tx.claimed {
-		for ; seen < min(tx.claimed[i].at-first, len(tx.changes)); seen++ {
-			if of(tx.changes[seen]) {
-				gone++
-			}
-		}
-		tx.claimed[i].at -= gone
-	}
-	tx.changes = slices.DeleteFunc(tx.changes, of)
-	tx.indexChanges()
-}
-
-// widen brings the changes of the defined relation to its new definition. Savepoints keep the changes as they were.
-func (tx *Tx) widen(r *catalog.Record) (err error) {
-	if r.Relation == nil || !slices.ContainsFunc(tx.changes, func(c Change) bool { return c.Relation.ID == r.ID }) {
-		return nil
-	}
-	tx.detachChanges()
-	tx.indexChanges()
-	for i := range tx.changes {
-		c := &tx.changes[i]
-		if c.Relation.ID != r.ID {
-			continue
-		}
-		c.Relation = r.Relation.AsTable()
-		if c.Old, err = rows.Widen(r.Relation, slices.Clip(c.Old)); err != nil {
-			return err
-		}
-		if c.New, err = rows.Widen(r.Relation, slices.Clip(c.New)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Count is how many changes there are.
-func (tx *Tx) Count() int {
-	if tx.disk != nil {
-		return tx.disk.count + len(tx.changes)
-	}
-	return len(tx.changes)
 }
 
 // stampBuckets is the number of stamps of each kind. Names that share a stamp only cause a statement to be planned once more.
@@ -133,7 +73,7 @@ func (tx *Tx) NeedSpace() { tx.needsSpace = true }
 
 // UsesReserve reports whether the commit is let through on a full disk.
 func (tx *Tx) UsesReserve() bool {
-	return tx.reserve && !tx.needsSpace && tx.Count() == 0 && len(tx.records) > 0
+	return tx.reserve && !tx.needsSpace && tx.changes.Empty() && len(tx.records) > 0
 }
 
 // Records are the catalog records noted so far.

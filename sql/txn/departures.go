@@ -3,6 +3,7 @@ package txn
 import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -31,36 +32,45 @@ type departures struct {
 }
 
 // departures compares where the committed rows were before the transaction with where they are after it.
-func (tx *Tx) departures() (list []*departure) {
+func (tx *Tx) departures() (list []*departure, err error) {
 	if !tx.removes {
-		return nil
+		return nil, nil
 	}
 	// occupants has the committed row that each touched key holds so far. It is nil for a key that is free or holds a new row.
 	occupants := map[Resource]*departure{}
-	for i := range tx.changes {
-		c := &tx.changes[i]
+	follow := func(c buffer.Record) error {
 		if !c.Relation.Keyed() || c.Old != nil && c.New != nil {
-			continue
+			return nil
 		}
 		res := Resource{c.Relation.ID, string(c.Key)}
 		d, touched := occupants[res]
 		if c.New != nil {
 			occupants[res] = d // a moved row has announced itself
-			continue
+			return nil
 		}
 		if !touched {
 			d = &departure{from: res}
 			list = append(list, d)
 		}
-		if occupants[res] = nil; d == nil {
-			continue
+		occupants[res] = nil
+		if d == nil {
+			return nil
 		}
-		if d.to = nil; c.Moved != nil {
-			d.to = rows.Key(nil, c.Relation, c.Moved)
+		d.to = nil
+		if c.Moved == nil {
+			return nil
+		}
+		moved, err := rows.DecodeBorrowed(c.Relation, c.Moved, nil)
+		if err == nil {
+			d.to = rows.Key(nil, c.Relation, moved)
 			occupants[Resource{res.ID, string(d.to)}] = d
 		}
+		return err
 	}
-	return list
+	for next := 0; next < tx.Count() && err == nil; {
+		next, err = tx.changes.Batch(next, buffer.All, follow)
+	}
+	return list, err
 }
 
 // add notes the departures of a commit.

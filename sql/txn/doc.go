@@ -1,17 +1,16 @@
 // Package txn orders the writes to tables. One node has one Sequencer.
 //
-// A transaction (Tx) gathers row changes in memory, each under a row lock. Commit takes the sequencer's mutex, checks what must hold,
+// A transaction (Tx) gathers row changes, each under a row lock. Commit takes the sequencer's mutex, checks what must hold,
 // submits one append to the log, shows the rows as pending to the writers that come after, releases the locks, and only then waits for
 // the disk: a hot row is limited by the mutex, not by one commit per fsync. The next writer may build on a pending row, because its own
 // entry comes later in the same journal and cannot be durable without it; everybody else reads durable rows. A small commit is
 // acknowledged before the heap has it, so readers of the heap ask the sequencer first (pending.go).
 //
-// A transaction that is too large for memory continues on disk (spill.go): its changes in a file, and an ordered map that finds the last one of
-// each row, its unique values and its locks, which other transactions consult. Its commit (large.go) is a log.Bulk.
-// New rows with rising keys skip the map (load.go), their records are encoded while more arrive (ahead.go),
-// and the applier reads the rows from the file (committed.go).
+// The changes are in one write buffer (package buffer), which moves to disk when it outgrows memory. Its index then has the row locks too, as it
+// has those of any load (load.go, bufferedlocks.go). One encoder turns the buffer into records, during a load while more rows arrive
+// (encoder.go). The commit of a buffer on disk is a log.Bulk, and hands the applier the rows in key order (large.go).
 //
-// Scans read a transaction's own rows in the order of any index (ordered.go), as they were when the statement began (Frozen).
+// Scans read a transaction's own rows in the order of any index, as they were when the statement began (Frozen).
 //
 // One rule decides whether a row may be written or locked, by its version (rows.go). While a transaction has a snapshot, the sequencer keeps the
 // newer versions (history.go); a SERIALIZABLE commit checks them against the keys and ranges that it has read (reads.go).
@@ -23,7 +22,7 @@
 // The lock table (locks.go, wait.go) has no goroutine of its own. Rows have PostgreSQL's four strengths: rows that refer to
 // another one (FOREIGN KEY) hold it by the weakest, which only its deletion and a change of its key wait for. Whole relations have
 // PostgreSQL's eight modes and a fair queue (tables.go); the modes that statements take by themselves cost nothing as long as nobody asks for
-// a stronger one. Parts of the catalog are locked by name (definitions.go). Locks can be released back to a mark (marks.go, spilledlocks.go).
+// a stronger one. Parts of the catalog are locked by name (definitions.go). Locks can be released back to a mark (marks.go).
 // All locks of a session, advisory ones too, count as one owner in deadlock detection. The package deliberately
 // does not know SQL text, how a statement runs or how a row is encoded in a record: sql/ingest does.
 package txn

@@ -3,82 +3,187 @@ package txn
 import (
 	"bytes"
 	"slices"
+	"sync"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/workers"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
-// pieceChanges is how many changes one goroutine encodes at a time. The column store takes a block of as many rows without copying it.
-const pieceChanges = 2048
+// piece is a batch of changes on its way to the log's records. Only a row's last change in the transaction becomes a record.
+type piece struct {
+	changes []buffer.Record
+	// stored is what each change replaces in the heap. A large commit goes without.
+	stored   []buffer.Stored
+	records  *ingest.Encoder
+	encoding sync.WaitGroup
+	// rounds are the result. A commit in memory has one round, and the typed rows beside it.
+	rounds  [][]log.PartitionBatch
+	decoded *ingest.Decoded
+	err     error
+}
 
-// encode turns the changes into record batches, one per partition, and their typed form beside them.
-func (tx *Tx) encode(now time.Time) (a log.Append, decoded *ingest.Decoded, err error) {
-	a = log.Append{Txn: tx.ID, After: tx.bases, Reserve: tx.UsesReserve()}
-	switch {
-	case tx.columns != nil:
-		a.Batches, decoded, err = tx.columns.finish()
-	case len(tx.changes) >= 2*pieceChanges:
-		a.Batches, decoded, err = tx.encodeInPieces(now)
-	default:
-		a.Batches, decoded, err = tx.encodeRange(now, 0, len(tx.changes))
+// read takes a batch of changes, and returns the number of the next one.
+func (p *piece) read(b *buffer.Buffer, from int) (next int, err error) {
+	n := min(b.Count()-from, buffer.BatchChanges)
+	p.changes = slices.Grow(p.changes[:0], n)
+	p.stored = slices.Grow(p.stored[:0], n)
+	return b.Batch(from, buffer.All, func(r buffer.Record) error {
+		if last, err := b.IsLast(&r); !last || err != nil {
+			return err
+		}
+		p.changes = append(p.changes, r)
+		if b.Large() {
+			return nil
+		}
+		stored, err := b.Replaced(r)
+		p.stored = append(p.stored, stored)
+		return err
+	})
+}
+
+// recordRows decodes what the record of a change is made of into scratch: the new row, or else the old one.
+func recordRows(c *buffer.Record, scratch *row.Row) (old, r row.Row, err error) {
+	if c.New == nil {
+		*scratch, err = rows.DecodeBorrowed(c.Relation, c.Old, *scratch)
+		return *scratch, nil, err
 	}
-	a.Attachment = decoded
+	*scratch, err = rows.DecodeBorrowed(c.Relation, c.New, *scratch)
+	return nil, *scratch, err
+}
+
+// encodeRounds makes rounds of about size bytes at most, for a large commit.
+func (p *piece) encodeRounds(size int) error {
+	var scratch row.Row
+	for i := range p.changes {
+		old, r, err := recordRows(&p.changes[i], &scratch)
+		if err != nil {
+			return err
+		}
+		if _, err := p.records.Record(p.changes[i].Relation, old, r); err != nil {
+			return err
+		}
+		if p.records.Size() >= size || i == len(p.changes)-1 {
+			rounds, err := p.records.Take()
+			if err != nil {
+				return err
+			}
+			p.rounds = append(p.rounds, rounds...)
+		}
+	}
+	return nil
+}
+
+// encodeTyped makes one round and its typed rows, which outlive the buffer. If stream is not nil, all changes are its rows, and the
+// applier gets them as columns too.
+func (p *piece) encodeTyped(stream *catalog.Relation) error {
+	var columns *row.Builder
+	if stream != nil {
+		columns = row.NewBuilder(nil, stream.RowSchema())
+		defer columns.Release()
+		columns.Reserve(len(p.changes))
+	}
+	var scratch row.Row
+	for i := range p.changes {
+		c := &p.changes[i]
+		old, r, err := recordRows(c, &scratch)
+		if err != nil {
+			return err
+		}
+		if err := p.records.Row(c.Relation, bytes.Clone(c.Key), old, r); err != nil {
+			return err
+		}
+		if p.stored[i].Known {
+			p.records.Replaces(bytes.Clone(p.stored[i].Row))
+		}
+		if columns != nil {
+			columns.AppendRow(r)
+		}
+		if hasEntries(c.Relation) {
+			scratch = nil
+		}
+	}
+	round, decoded, err := p.records.Finish()
+	if err != nil {
+		return err
+	}
+	for i := range decoded.Changes {
+		if c := &decoded.Changes[i]; c.Row != nil && !hasEntries(c.Relation) {
+			c.Row = row.Row{} // Its memory has been used again.
+		}
+	}
+	if columns != nil {
+		decoded.Stream = stream
+		decoded.Columns = append(decoded.Columns, columns.NewRecord())
+	}
+	p.rounds, p.decoded = append(p.rounds, round), decoded
+	return nil
+}
+
+// hasEntries reports whether setEntriesPending may need the values of a relation's rows.
+func hasEntries(rel *catalog.Relation) bool { return rel.Events != nil || rel.Constrained() }
+
+func encodeDefinitions(records []*catalog.Record, now time.Time) ([]log.PartitionBatch, error) {
+	enc := ingest.NewEncoder(now, nil, 0)
+	for _, r := range records {
+		if err := enc.Catalog(r); err != nil {
+			return nil, err
+		}
+	}
+	batches, _, err := enc.Finish()
+	return batches, err
+}
+
+// encode turns the definitions and the changes in memory into one append, and returns its typed rows.
+func (tx *Tx) encode(now time.Time) (a log.Append, decoded *ingest.Decoded, err error) {
+	e := tx.takeEncoder(now, 0)
+	defer e.close()
+	if err := e.finish(); err != nil {
+		return a, nil, err
+	}
+	decoded = joinDecoded(e.decoded)
+	a = log.Append{Txn: tx.ID, After: tx.bases, Reserve: tx.UsesReserve(), Attachment: decoded, Batches: tx.joinBatches(e.rounds)}
+	if len(tx.records) > 0 {
+		var definitions []log.PartitionBatch
+		definitions, err = encodeDefinitions(tx.records, now)
+		a.Batches = append(definitions, a.Batches...)
+	}
 	return a, decoded, err
 }
 
-// encodeRange encodes the changes [from, to). The first range begins with the definitions.
-func (tx *Tx) encodeRange(now time.Time, from, to int) ([]log.PartitionBatch, *ingest.Decoded, error) {
-	enc := ingest.NewEncoder(now, tx.partitions(), to-from)
-	enc.Rewritten, enc.EventsInOrder = tx.rewritten, true
-	for i := 0; from == 0 && i < len(tx.records); i++ {
-		if err := enc.Catalog(tx.records[i]); err != nil {
-			return nil, nil, err
+// joinDecoded concatenates typed rows. It keeps their columns if all are of one stream.
+func joinDecoded(pieces []*ingest.Decoded) *ingest.Decoded {
+	if len(pieces) == 1 {
+		return pieces[0]
+	}
+	all := &ingest.Decoded{Placed: true}
+	oneStream := !slices.ContainsFunc(pieces, func(p *ingest.Decoded) bool { return p.Stream != pieces[0].Stream })
+	var changes [][]ingest.RecordChange
+	for _, p := range pieces {
+		changes = append(changes, p.Changes)
+		all.Incomplete = all.Incomplete || p.Incomplete
+		if oneStream {
+			all.Stream, all.Columns = p.Stream, append(all.Columns, p.Columns...)
 		}
 	}
-	for i := from; i < to; i++ {
-		c := &tx.changes[i]
-		if c.Relation.Keyed() && tx.recent.latest.len() < len(tx.changes) && tx.recent.latest.at(Resource{c.Relation.ID, string(c.Key)}) != i {
-			continue // only a row's last version in the transaction is an event
-		}
-		if err := enc.Row(c.Relation, c.Key, c.Old, c.New); err != nil {
-			return nil, nil, err
-		}
-		if old := tx.replacedBy(i); old.known {
-			enc.Replaces(old.encoded)
-		}
-	}
-	return enc.Finish()
+	all.Changes = slices.Concat(changes...)
+	return all
 }
 
-// encodeInPieces encodes all changes on several cores.
-func (tx *Tx) encodeInPieces(now time.Time) ([]log.PartitionBatch, *ingest.Decoded, error) {
-	n := (len(tx.changes) + pieceChanges - 1) / pieceChanges
-	batches, pieces := make([][]log.PartitionBatch, n), make([]*ingest.Decoded, n)
-	err := workers.Each(n, func(i int) (err error) {
-		batches[i], pieces[i], err = tx.encodeRange(now, i*pieceChanges, min((i+1)*pieceChanges, len(tx.changes)))
-		return err
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	all := &ingest.Decoded{Placed: true, Changes: make([]ingest.RecordChange, 0, len(tx.changes))}
-	for _, piece := range pieces {
-		all.Changes, all.Incomplete = append(all.Changes, piece.Changes...), all.Incomplete || piece.Incomplete
+// joinBatches concatenates the batches of each partition. The partitions keep the order of their first batches. The batches of keyed
+// streams stay as they are: see ingest.Encoder.EventsInOrder.
+func (tx *Tx) joinBatches(pieces [][]log.PartitionBatch) (joined []log.PartitionBatch) {
+	if len(pieces) == 1 {
+		return pieces[0]
 	}
 	ordered := map[log.TopicID]bool{}
 	for r := range tx.Relations() {
-		if r.Events != nil {
-			ordered[r.Topic] = true
-		}
+		ordered[r.Topic] = r.Events != nil
 	}
-	return joinBatches(batches, ordered), all, nil
-}
-
-// joinBatches concatenates the batches of each partition. The partitions keep the order of their first batches. The batches of the ordered
-// topics stay as they are: see ingest.Encoder.EventsInOrder.
-func joinBatches(pieces [][]log.PartitionBatch, ordered map[log.TopicID]bool) (joined []log.PartitionBatch) {
 	parts := map[log.Partition][][]byte{}
 	for _, b := range slices.Concat(pieces...) {
 		if parts[b.Partition] == nil {

@@ -1,20 +1,27 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// Committed is the attachment of a large transaction's append: its rows as its buffer has them, so that the applier need not decode the
+// log. It can be read until the append is applied.
+type Committed = buffer.Sorted
+
 // Large reports whether there are changes on disk: to commit them takes longer than a moment.
-func (tx *Tx) Large() bool { return tx.disk != nil }
+func (tx *Tx) Large() bool { return tx.changes.Large() }
 
 // commitLarge appends changes that are on disk: piece by piece, as one log.Bulk that takes effect with its end. The locks stay until the
 // heap has all rows, so that nobody needs to know them as pending.
@@ -23,11 +30,8 @@ func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, err
 	if err := tx.awaitEarlier(ctx); err != nil {
 		return log.Position{}, err
 	}
-	if err := tx.spill(); err != nil {
-		return log.Position{}, err
-	}
-	rows := &Committed{tx.disk}
-	defer tx.AfterOutcome(func() { rows.disk = nil }) // the log keeps attachments for a while
+	rows := tx.changes.NewSorted()
+	defer tx.AfterOutcome(rows.Close)
 	made, err := tx.makeTopics(ctx)
 	if err != nil {
 		return log.Position{}, err
@@ -47,7 +51,12 @@ func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (
 		return nil, err
 	}
 	defer func() { _ = k.Abort(context.WithoutCancel(ctx)) }()
-	if err := tx.write(ctx, k, now); err != nil {
+	var sorting sync.WaitGroup
+	var sortErr error
+	sorting.Go(func() { sortErr = errs.Guard(func() error { return rows.Sort(ctx) }) })
+	err = tx.writeBulk(ctx, k, now)
+	sorting.Wait()
+	if err := cmp.Or(err, sortErr); err != nil {
 		return nil, err
 	}
 	return tx.end(ctx, k, rows, now)
@@ -55,13 +64,7 @@ func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (
 
 // end orders the transaction's end.
 func (tx *Tx) end(ctx context.Context, k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, error) {
-	enc := ingest.NewEncoder(now, tx.partitions(), 0)
-	for _, r := range tx.records {
-		if err := enc.Catalog(r); err != nil {
-			return nil, err
-		}
-	}
-	batches, _, err := enc.Finish()
+	batches, err := encodeDefinitions(tx.records, now)
 	if err != nil {
 		return nil, err
 	}
@@ -116,13 +119,7 @@ func (s *Sequencer) appendCatalog(ctx context.Context, records []*catalog.Record
 	if len(records) == 0 {
 		return nil
 	}
-	enc := ingest.NewEncoder(time.Now(), nil, 0)
-	for _, r := range records {
-		if err := enc.Catalog(r); err != nil {
-			return err
-		}
-	}
-	batches, _, err := enc.Finish()
+	batches, err := encodeDefinitions(records, time.Now())
 	if err == nil {
 		_, err = log.Commit(ctx, s.o.Log, log.Append{Batches: batches})
 	}

@@ -82,7 +82,7 @@ func (s *Sequencer) Waiting(p *Party) (_ ReportedLock, waits bool) {
 
 // reportHeld reads tx.party only if tx holds something: Of sets it without the mutex.
 func (t *lockTable) reportHeld(list []ReportedLock, tx *Tx) []ReportedLock {
-	held, rows := map[Resource]modes{}, slices.Contains(t.spilled, tx)
+	held, rows := map[Resource]modes{}, slices.Contains(t.buffering, tx)
 	tx.tables.Lock()
 	for _, have := range tx.tables.list {
 		held[Resource{ID: have.id}] |= have.mode.set()

@@ -21,8 +21,8 @@ func (r Resource) isRow() bool { return r.Key != "" && r.ID < definitionSpace }
 // and any other request also queues behind the earlier requests that conflict with it. It is guarded by the sequencer.
 type lockTable struct {
 	locks resourceMap[*lock]
-	// spilled are the transactions that have locks on disk.
-	spilled []*Tx
+	// buffering are the transactions that have locks in their buffers.
+	buffering []*Tx
 }
 
 type lock struct {
@@ -103,8 +103,8 @@ func (t *lockTable) tryAcquire(h holder, res Resource) (added modes, granted boo
 
 // release lets go of everything that tx holds.
 func (t *lockTable) release(tx *Tx) {
-	if len(t.spilled) > 0 {
-		t.spilled = slices.DeleteFunc(t.spilled, func(other *Tx) bool { return other == tx })
+	if len(t.buffering) > 0 {
+		t.buffering = slices.DeleteFunc(t.buffering, func(other *Tx) bool { return other == tx })
 	}
 	for _, res := range tx.held {
 		l := t.locks.at(res)
@@ -144,19 +144,19 @@ func (t *lockTable) holders(res Resource) []holder {
 	return nil
 }
 
-// surface brings the locks of a resource back that large transactions have on disk, for whoever asks who holds it;
+// surface brings the locks of a resource back that transactions have in their buffers, for whoever asks who holds it;
 // not those of the one that asks.
 func (t *lockTable) surface(res Resource, asks *Tx) {
-	for _, tx := range t.spilled {
+	for _, tx := range t.buffering {
 		if tx == asks || !res.isRow() {
 			continue
 		}
-		e, _, err := tx.disk.get(res)
+		held, err := tx.bufferedModes(res)
 		if err != nil {
 			tx.broken = err // it cannot tell what it has locked: it does not commit
 		}
-		if e.modes != 0 {
-			t.lockOf(res).grant(holder{tx, e.modes}, res)
+		if held != 0 {
+			t.lockOf(res).grant(holder{tx, held}, res)
 		}
 	}
 }
@@ -186,16 +186,14 @@ func (tx *Tx) locksInMemory() []heldLock {
 	return list
 }
 
-// dropFromMemory forgets locks that are on disk by now, but those that somebody waits for.
+// dropFromMemory forgets locks that are in the buffer by now, but those that somebody waits for.
 func (tx *Tx) dropFromMemory(list []heldLock) {
 	s := tx.seq
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := &s.mu.locks
 	tx.taken.list = slices.DeleteFunc(tx.taken.list, func(l takenLock) bool { return l.isRow() })
-	if !slices.Contains(t.spilled, tx) {
-		t.spilled = append(t.spilled, tx)
-	}
+	tx.announceBuffered()
 	for _, have := range list {
 		l := t.locks.at(have.Resource)
 		if l == nil || len(l.queue) > 0 {

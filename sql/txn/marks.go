@@ -25,8 +25,10 @@ func (tx *Tx) MarkLocks() LockMark {
 // ForgetMark ends the newest mark. Its locks stay.
 func (tx *Tx) ForgetMark() {
 	if tx.taken.open--; tx.taken.open == 0 {
-		if tx.taken.list = tx.taken.list[:0]; tx.disk != nil {
-			tx.disk.taken.chunks = nil
+		tx.taken.list = tx.taken.list[:0]
+		if tx.buffered != nil {
+			tx.buffered.chunks = nil
+			tx.buffered.taken.Truncate(0)
 		}
 	}
 }
@@ -40,9 +42,9 @@ func (tx *Tx) noteTaken(res Resource, added modes) {
 // ReleaseLocks releases what was locked since a mark. The transaction must have no change left that needs those locks.
 func (tx *Tx) ReleaseLocks(since LockMark) {
 	var surfaced []heldLock
-	if tx.disk != nil {
+	if tx.buffered != nil {
 		var err error
-		if surfaced, err = tx.releaseSpilled(since); tx.fail(err) != nil {
+		if surfaced, err = tx.releaseBuffered(since); tx.fail(err) != nil {
 			return
 		}
 	}
@@ -56,15 +58,15 @@ func (tx *Tx) ReleaseLocks(since LockMark) {
 	}
 }
 
-// unlock releases some modes of a lock. The modes that a large transaction has on disk were taken earlier, and stay.
+// unlock releases some modes of a lock. The modes that the buffer has were taken earlier, and stay.
 func (tx *Tx) unlock(l heldLock) {
 	tx.locked = lastLocked{}
-	if l.isRow() && tx.disk != nil {
-		e, _, err := tx.disk.get(l.Resource)
+	if l.isRow() && tx.buffered != nil {
+		older, err := tx.bufferedModes(l.Resource)
 		if tx.fail(err) != nil {
 			return
 		}
-		l.modes &^= e.modes
+		l.modes &^= older
 	}
 	if l.Key == "" {
 		tx.tables.forget(l.ID, l.modes)

@@ -1,15 +1,23 @@
 package txn
 
-import "github.com/miracledb/miracledb/internal/limit"
+import (
+	"cmp"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
+)
 
 // leastSpill of Options.Spill stays in memory even when the pool is short: a transaction on disk takes about as much in buffers.
 const leastSpill = 8
 
-// bound brings the changes to disk when they are too many, for the transaction or for the pool that it shares. A transaction that
+// bound brings the changes to disk when they take most, or too much of the pool that they share. A transaction that
 // cannot spill fails with 53200 when the pool is short.
-func (tx *Tx) bound() error {
-	size, most := limit.Bytes(tx.size+tx.recent.orderBytes()), tx.seq.o.Spill
-	short := tx.memory.SetWork(size) && size >= most/leastSpill
+func (tx *Tx) bound(most limit.Bytes) error {
+	size := tx.changes.Memory()
+	short := tx.memory.SetWork(size) && size >= tx.seq.o.Spill/leastSpill
 	switch {
 	case size < most && !short:
 	case tx.spills():
@@ -20,3 +28,33 @@ func (tx *Tx) bound() error {
 	}
 	return nil
 }
+
+// large reports whether the log takes transactions of any size.
+func (s *Sequencer) large() (log.BulkLog, bool) {
+	l, ok := s.o.Log.(log.BulkLog)
+	return l, ok && s.o.Space != nil
+}
+
+// spills reports whether the transaction's changes may go to disk.
+func (tx *Tx) spills() bool {
+	_, large := tx.seq.large()
+	return large && !tx.temporary
+}
+
+// spill brings changes, claims and row locks to disk. A full disk loses nothing, so a rollback to a savepoint may follow.
+func (tx *Tx) spill() error {
+	if err := tx.bufferLocks(); err != nil {
+		return err
+	}
+	if err := tx.changes.Spill(); err != nil || tx.buffered == nil {
+		return err
+	}
+	return tx.buffered.taken.Spill()
+}
+
+// noSpace serves the buffers of a Sequencer without a Space, which never spill.
+var noSpace = spill.Refusing(func() error { return errs.New(errs.Internal, "a transaction has no space for temporary files") })
+
+func (s *Sequencer) space() *spill.Space { return cmp.Or(s.o.Space, noSpace) }
+
+func (s *Sequencer) newBuffer() *buffer.Buffer { return buffer.New(s.space(), s.o.Spill/2) }

@@ -118,24 +118,27 @@ func TestScansOfOwnRowsAreLazy(t *testing.T) {
 
 // A rollback under an older reader, such as the cursor of a loop, neither indexes all changes again nor takes an entry from that reader.
 func TestRollbackUnderAnOlderReader(t *testing.T) {
-	rel := &catalog.Relation{ID: 7, Kind: catalog.Table, Key: []int{0}, Columns: []catalog.Column{{Type: row.T(row.Int8)}, {Type: row.T(row.Int8)}},
-		Indexes: []catalog.Index{{ID: 8, Columns: []int{1}}}}
+	program := &computing{}
+	rel := &catalog.Relation{ID: 7, Kind: catalog.Table, Key: []int{1}, Columns: []catalog.Column{{Type: row.T(row.Int8)}, {Type: row.T(row.Int8)}},
+		Program: program, Exprs: []catalog.Expr{{Type: row.T(row.Int8)}}, Indexes: []catalog.Index{{ID: 8, Columns: []int{-1}}}}
 	tx := New(Options{}).Begin(ReadCommitted)
 	defer tx.Rollback()
 	write := func(value int64) {
-		r := row.Row{row.NewInt(1), row.NewInt(value)}
+		r := row.Row{row.NewInt(value), row.NewInt(1)}
 		if err := tx.Write(Change{Relation: rel, Key: rows.Key(nil, rel, r), New: r}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	count := func(f *Frozen, value int64) (n int) {
-		entry, _ := rows.Entry(rel, &rel.Indexes[0], row.Row{row.Null, row.NewInt(value)})
+		entry, _ := rows.Entry(rel, &rel.Indexes[0], row.Row{row.NewInt(value), row.Null})
 		if err := f.Table(rel).Lookup(&rel.Indexes[0], entry, func([]byte) error { n++; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		return n
 	}
-	write(10)
+	for range 100 {
+		write(10)
+	}
 	older := tx.Freeze()
 	defer older.Close()
 	write(20)
@@ -146,13 +149,16 @@ func TestRollbackUnderAnOlderReader(t *testing.T) {
 		t.Fatal("the newest version is not found")
 	}
 	newer.Close()
-	index := tx.recent
-	if err := tx.RollbackTo("s"); err != nil || tx.recent != index {
-		t.Fatalf("the changes were indexed again: %v", err)
+	computed := program.n
+	if err := tx.RollbackTo("s"); err != nil {
+		t.Fatal(err)
 	}
 	now := tx.Freeze()
 	defer now.Close()
 	if got := [4]int{count(&older, 10), count(&older, 20), count(&now, 10), count(&now, 20)}; got != [4]int{1, 0, 0, 1} {
 		t.Errorf("the older and the new reader find %v rows with the two values", got)
+	}
+	if program.n > computed+40 {
+		t.Errorf("the changes were indexed again: %d entries were computed", program.n-computed)
 	}
 }

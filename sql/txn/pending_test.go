@@ -28,7 +28,7 @@ func TestPendingVersions(t *testing.T) {
 	order := func(sequence uint64, key, value string) *log.Ticket {
 		s.mu.last = log.NewTicket(log.Appended{Position: log.Position{Sequence: sequence}})
 		s.setPending(&pendingRow{res: Resource{table.ID, key}, row: []byte(value), ticket: s.mu.last})
-		s.acknowledgesEarly(&Tx{}, s.mu.last.Position)
+		s.acknowledgesEarly(s.Begin(ReadCommitted), s.mu.last.Position)
 		return s.mu.last
 	}
 	check := func(reader, writer string) {

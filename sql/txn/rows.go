@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
@@ -103,14 +104,8 @@ func (tx *Tx) Peek(ctx context.Context, rel delta.RelationID, key []byte, timeou
 }
 
 func (tx *Tx) version(ctx context.Context, res Resource) (v Version, err error) {
-	if i, has := tx.recent.latest.get(res); has {
-		r := tx.changes[i].New
-		return Version{Exists: r != nil, Own: true, row: r}, nil
-	}
-	if tx.disk != nil {
-		if last, has, err := tx.disk.last(res, tx.disk.count); has || err != nil {
-			return Version{Exists: last.change.New != nil, Own: true, row: last.change.New}, err
-		}
+	if r, own, err := tx.changes.Row(res.ID, []byte(res.Key), buffer.All); own || err != nil {
+		return Version{Exists: r != nil, Own: true, row: r}, err
 	}
 	v.encoded, v.Exists, err = tx.newest(ctx, res, tx.seq.o.Rows.Get)
 	return v, err
@@ -239,16 +234,6 @@ func compareSeen(rel *catalog.Relation, key []byte, v *Version, seen row.Row, in
 		now, changed = seen, false
 	}
 	return Locked{Row: now, Key: key, Changed: changed, Own: v.Own}, nil
-}
-
-// changedBefore reports whether one of the first n changes is of a row.
-func (tx *Tx) changedBefore(res Resource, n int) bool {
-	older := tx.Count() - len(tx.changes)
-	if _, ok := tx.recent.last(res.ID, []byte(res.Key), max(n-older, 0)); ok || tx.disk == nil {
-		return ok
-	}
-	_, ok := tx.onDisk(res, n)
-	return ok
 }
 
 // sameKeys reports whether two versions of a row agree in every key that a foreign key could refer to.

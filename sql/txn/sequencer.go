@@ -8,7 +8,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -103,17 +102,6 @@ func New(o Options) *Sequencer {
 	s.mu.reshaped = map[delta.RelationID]uint64{}
 	s.mu.departures = departures{newest: map[Resource]*departure{}, unlisted: map[delta.RelationID]log.Position{}}
 	return s
-}
-
-// Change is one row's change: Old is nil for an insert, New for a delete. Key is the heap key of the row.
-type Change struct {
-	Relation *catalog.Relation
-	Key      []byte
-	Old, New row.Row
-	// Moved is what a deleted row goes on as under another key, which has a change of its own; nil: it is gone.
-	Moved row.Row
-
-	replaced replaced
 }
 
 // Settle waits until everything that was ordered before the call is applied. A transaction's locks are free before its append is

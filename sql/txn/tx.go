@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -15,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
@@ -40,24 +40,19 @@ type Tx struct {
 	// CommitTime, unless it is zero, is the time that Commit will get. Loads then encode their records ahead.
 	CommitTime time.Time
 
-	changes    []Change      // those after what is on disk
-	disk       *spilled      // nil: all are in memory
-	columns    *columnLoad   // if it is not nil, there are no changes
-	temporary  bool          // some are of temporary tables: those go to no disk but their own
-	reserve    bool          // see UseReserve
-	needsSpace bool          // see NeedSpace
-	early      bool          // the commit does not wait for the heap
-	bases      []*log.Ticket // see buildsOn
-	broken     error         // of the disk: it cannot go on
-	size       int64         // see Size
-	memory     limit.Account // see bound
-	recent     *recent       // of changes
+	changes    *buffer.Buffer
+	buffered   *bufferedLocks // nil: all its locks are in the lock table
+	ahead      *encoder       // nil: no record is encoded before the commit
+	temporary  bool           // some are of temporary tables: those go to no disk but their own
+	reserve    bool           // see UseReserve
+	needsSpace bool           // see NeedSpace
+	early      bool           // the commit does not wait for the heap
+	bases      []*log.Ticket  // see buildsOn
+	broken     error          // of the disk: it cannot go on
+	memory     limit.Account  // see bound
 	locked     lastLocked
-	frozen     []int // how many changes in memory each open Frozen has
 	records    []*catalog.Record
 	savepoints []savepoint
-	claims     map[Resource][]byte // unique index entries taken by changes
-	claimed    []claim             // what the claims were before, for savepoints
 	truncated  truncations
 	removes    bool               // a change has taken a row away from its key
 	moved      []delta.RelationID // the tables in which a change has given a row another key
@@ -89,22 +84,13 @@ type Tx struct {
 	committed     bool       // its append is ordered; guarded by the sequencer
 }
 
-// claim is what a unique index entry belonged to before a change of this transaction took it.
-type claim struct {
-	entry Resource
-	key   []byte
-	had   bool
-	now   []byte // the key that has it since
-	at    int    // how many changes there were
-}
-
 // Begin starts a transaction.
 func (s *Sequencer) Begin(iso Isolation) *Tx {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.nextTx++
 	tx := &Tx{ID: s.mu.nextTx, seq: s, Isolation: iso, began: s.mu.applied, party: &Party{}, memory: limit.Account{Pool: s.o.Memory}}
-	tx.indexChanges()
+	tx.changes = s.newBuffer()
 	s.enter(tx)
 	return tx
 }
@@ -132,63 +118,6 @@ func overtaken(r *catalog.Relation) error {
 		WithHint("Retry the transaction.")
 }
 
-// Write notes a row's change; the caller holds the row's lock. Errors are Unavailable, when a large transaction finds no space.
-func (tx *Tx) Write(c Change) error {
-	if err := cmp.Or(tx.Unpack(), tx.checkNotErased(&c)); err != nil {
-		return err
-	}
-	delete(tx.rewritten, c.Relation.ID)
-	if l := &tx.locked; l.known && l.res.ID == c.Relation.ID && l.res.Key == string(c.Key) {
-		c.replaced = l.replaced
-	}
-	tx.recent.add(&c)
-	if n := len(tx.changes); n == cap(tx.changes) { // append would grow many changes by a quarter at a time
-		tx.changes = slices.Grow(tx.changes, n+1)
-	}
-	tx.changes = append(tx.changes, c)
-	tx.size += int64(len(c.Key))
-	for _, r := range []row.Row{c.Old, c.New} {
-		for _, v := range r {
-			tx.size += valueSize
-			if v.Kind() == row.KindText || v.Kind() == row.KindBytes {
-				tx.size += int64(len(v.Str()))
-			}
-		}
-	}
-	if tx.removes = tx.removes || c.New == nil; c.Moved != nil && !slices.Contains(tx.moved, c.Relation.ID) {
-		tx.moved = append(tx.moved, c.Relation.ID)
-	}
-	tx.temporary = tx.temporary || c.Relation.Temporary()
-	return tx.bound()
-}
-
-// valueSize is about what a value takes beside its text.
-const valueSize = 40
-
-// Size is about how many bytes of keys and values the changes hold in memory; what they take there until the commit is over is
-// a few times that.
-func (tx *Tx) Size() int64 { return tx.size }
-
-// Own gives this transaction's version of a row; changed is false when it has none.
-func (tx *Tx) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool) {
-	res := Resource{rel, string(key)}
-	if i, ok := tx.recent.latest.get(res); ok {
-		return tx.changes[i].New, true
-	}
-	if tx.disk == nil {
-		return nil, false
-	}
-	last, ok := tx.onDisk(res, tx.disk.count)
-	return last.change.New, ok
-}
-
-// onDisk is spilled.last; an error ends the transaction.
-func (tx *Tx) onDisk(res Resource, n int) (noted, bool) {
-	r, ok, err := tx.disk.last(res, n)
-	_ = tx.fail(err)
-	return r, ok
-}
-
 // fail notes an error of the disk, after which the transaction cannot go on, and returns it. nil is none.
 func (tx *Tx) fail(err error) error {
 	if err != nil {
@@ -199,48 +128,9 @@ func (tx *Tx) fail(err error) error {
 	return err
 }
 
-// Claim notes that the row at key takes an entry of a unique index; the caller holds the entry's lock. Claimed gives the
-// key that claimed it last: the caller looks whether that row still has the entry.
-func (tx *Tx) Claim(index delta.RelationID, entry, key []byte) error {
-	if tx.claims == nil {
-		tx.claims = map[Resource][]byte{}
-	}
-	res := Resource{index, string(entry)}
-	before, had := tx.claims[res]
-	tx.claimed = append(tx.claimed, claim{res, before, had, key, tx.Count()})
-	tx.claims[res] = key
-	tx.size += int64(2*len(entry)+len(key)) + 4*valueSize
-	return tx.bound()
-}
-
-// Claimed: see Claim.
-func (tx *Tx) Claimed(index delta.RelationID, entry []byte) ([]byte, bool) {
-	res := Resource{index, string(entry)}
-	if key, ok := tx.claims[res]; ok || tx.disk == nil {
-		return key, ok
-	}
-	e, _, err := tx.disk.get(res)
-	_ = tx.fail(err)
-	return e.key, e.last != nowhere
-}
-
-// Touched reports whether a row has changed since there were n changes.
-func (tx *Tx) Touched(rel delta.RelationID, key []byte, n int) bool {
-	res := Resource{rel, string(key)}
-	if tx.disk == nil {
-		i, ok := tx.recent.latest.get(res)
-		return ok && i >= n
-	}
-	if i, ok := tx.recent.latest.get(res); ok && tx.disk.count+i >= n {
-		return true
-	}
-	r, ok := tx.onDisk(res, tx.disk.count)
-	return ok && r.place.ordinal >= n
-}
-
 // Dirty reports whether there is something to commit.
 func (tx *Tx) Dirty() bool {
-	return tx.Count()+len(tx.records)+len(tx.truncated) > 0 || tx.columns != nil
+	return !tx.changes.Empty() || len(tx.records)+len(tx.truncated) > 0
 }
 
 // Rollback lets go of everything. It may be called again. It leaves a commit alone whose outcome is not known yet.
@@ -254,12 +144,17 @@ func (tx *Tx) release() {
 	tx.seq.mu.Lock()
 	tx.seq.mu.locks.release(tx)
 	tx.seq.leave(tx)
-	tx.changes, tx.records, tx.truncated, tx.columns = nil, nil, nil, nil
-	disk := tx.disk
-	tx.disk = nil
+	changes, buffered := tx.changes, tx.buffered
+	tx.records, tx.truncated, tx.buffered = nil, nil, nil
+	if changes.Count() > 0 || changes.Large() {
+		tx.changes = tx.seq.newBuffer()
+	}
 	tx.seq.mu.Unlock()
-	if disk != nil {
-		disk.close() // removes large files: nobody waits for that
+	// Nobody waits while large files are removed.
+	tx.dropAhead()
+	changes.Close()
+	if buffered != nil {
+		buffered.taken.Close()
 	}
 }
 
@@ -276,7 +171,7 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 		tx.Rollback()
 		return log.Position{}, err
 	}
-	if tx.disk != nil {
+	if tx.Large() {
 		return tx.commitLarge(ctx, now)
 	}
 	if tx.keepsLocks() {
@@ -348,23 +243,20 @@ func (tx *Tx) partitions() func(log.TopicID) int32 {
 }
 
 func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded) (*log.Ticket, error) {
-	s, departures := tx.seq, tx.departures()
+	s := tx.seq
+	departures, err := tx.departures()
+	if err != nil {
+		tx.Rollback()
+		return nil, err
+	}
 	t, err := tx.order(ctx, a, func(a log.Append) (*log.Ticket, error) { return s.o.Log.Submit(ctx, a) }, func(t *log.Ticket) {
-		for i := 0; i < len(decoded.Changes) && tx.columns == nil; i++ {
-			c := &decoded.Changes[i]
-			if c.Relation.Keyed() {
-				s.wroteRow(&pendingRow{res: Resource{c.Relation.ID, string(c.Key)}, row: c.Encoded, ticket: t})
-				s.mu.written[c.Relation.ID] = t.Position
-			} else if c.Relation.Kind == catalog.Stream {
-				s.mu.history.add(Resource{ID: c.Relation.ID}, c.Encoded, t.Position)
-				s.mu.written[c.Relation.ID] = t.Position
-			} else if i == 0 || c.Relation != decoded.Changes[i-1].Relation {
-				s.wroteUntracked(c.Relation.ID, t.Position)
-				s.mu.producedAt = t.Position // raw records may be for any topic
+		for rest := decoded.Changes; len(rest) > 0; {
+			n := 1
+			for n < len(rest) && rest[n].Relation == rest[0].Relation {
+				n++
 			}
-		}
-		if tx.columns != nil {
-			s.wroteColumns(tx.columns, decoded.Changes, t)
+			tx.setRowsPending(rest[:n], t)
+			rest = rest[n:]
 		}
 		tx.setEntriesPending(decoded, t)
 		s.mu.departures.add(departures, t)
@@ -406,7 +298,7 @@ func (tx *Tx) validate() error {
 func (tx *Tx) ordered(t *log.Ticket) {
 	s := tx.seq
 	s.mu.last, tx.committed = t, true
-	if len(tx.records) > 0 || tx.disk != nil || tx.size > earlyBytes {
+	if len(tx.records) > 0 || tx.Large() || tx.Size() > earlyBytes {
 		s.setBarrier(t.Position)
 	}
 	for _, r := range tx.records {
@@ -424,12 +316,33 @@ func (tx *Tx) ordered(t *log.Ticket) {
 	}
 }
 
+// setRowsPending notes ordered changes of one relation. The caller holds the sequencer's mutex.
+func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
+	s, rel := tx.seq, changes[0].Relation
+	s.mu.written[rel.ID] = t.Position
+	switch {
+	case rel.Keyed() && len(changes) >= buffer.BatchChanges && s.mu.barrier == t.Position && len(s.mu.history.readers) == 0:
+		s.mu.unlisted[rel.ID] = append(s.mu.unlisted[rel.ID], producedRows{changes, t}) // Behind a barrier, readers ask the heap.
+	case rel.Keyed():
+		for i := range changes {
+			s.wroteRow(&pendingRow{res: Resource{rel.ID, string(changes[i].Key)}, row: changes[i].Encoded, ticket: t})
+		}
+	case rel.Kind == catalog.Stream:
+		for i := range changes {
+			s.mu.history.add(Resource{ID: rel.ID}, changes[i].Encoded, t.Position)
+		}
+	default:
+		s.wroteUntracked(rel.ID, t.Position)
+		s.mu.producedAt = t.Position // Raw records may be for any topic.
+	}
+}
+
 // setEntriesPending notes the unique index entries of changed rows that the heap does not have yet. The
 // caller holds the sequencer's mutex.
 func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
 	for i := range decoded.Changes {
 		c := &decoded.Changes[i]
-		if c.Row == nil {
+		if len(c.Row) == 0 {
 			continue
 		}
 		if c.Relation.Events != nil {

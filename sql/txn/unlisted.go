@@ -18,7 +18,7 @@ type producedRows struct {
 
 // concernsNobody reports whether produced changes meet no constraint, snapshot or lock. The caller holds mu.
 func (s *Sequencer) concernsNobody(r *catalog.Relation, changes []ingest.RecordChange) bool {
-	if r.Constrained() || len(s.o.Catalog.Current().Referring(r.ID))+len(s.mu.history.readers)+len(s.mu.locks.spilled) > 0 {
+	if r.Constrained() || len(s.o.Catalog.Current().Referring(r.ID))+len(s.mu.history.readers)+len(s.mu.locks.buffering) > 0 {
 		return false
 	}
 	for i := 0; i < len(changes) && s.mu.locks.locks.len() > 0; i++ {

@@ -73,9 +73,6 @@ func (t *Table) InsertAll(ctx context.Context, rs []row.Row) (n int, err error) 
 			break
 		}
 	}
-	if invalid == nil && (len(rs) == 0 || !t.LoadsAt.IsZero() && t.tx.LoadColumns(t.Relation, rs, t.LoadsAt)) {
-		return len(rs), nil
-	}
 	if invalid == nil && !hasDeferrable(t.Relation) {
 		if ok, err := t.tx.InsertAll(t.Relation, rs); err != nil {
 			return 0, err
@@ -96,7 +93,10 @@ func (t *Table) Load(rs []row.Row) (ok bool, err error) {
 	if t.Fires() || hasDeferrable(t.Relation) || slices.ContainsFunc(rs, func(r row.Row) bool { return t.validate(r) != nil }) {
 		return false, nil
 	}
-	return t.tx.Load(t.Relation, t.Relation.Indexes, rs)
+	if ok, err := t.tx.InsertAll(t.Relation, rs); !ok || err != nil {
+		return false, err
+	}
+	return true, t.checkSize()
 }
 
 // hasDeferrable reports whether a table has a deferrable unique constraint, whose values may collide for a while.

@@ -138,8 +138,6 @@ type Table struct {
 	announced catalog.Event
 	// warned says that the statement has reported a rejected event.
 	warned bool
-	// LoadsAt, if it is not zero, lets InsertAll use txn.Tx.LoadColumns with that time.
-	LoadsAt time.Time
 }
 
 // Table opens a relation for writing; 42809 when its rows are computed from others.

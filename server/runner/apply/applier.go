@@ -74,8 +74,6 @@ type Applier struct {
 	freed    []string
 	// large says that the tick has more changes than are held in memory: the source of the views reads those of touched relations from the heap.
 	large bool
-	// loaded is the tick's Loaded.
-	loaded tick.Loaded
 	// loading are topics of tables that are not committed yet.
 	loading map[string]bool
 	it      record.Iterator
@@ -199,7 +197,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	if a.skipsTables() && replaying {
 		clear(a.touched)
 	} else if a.large {
-		t.Large, t.Loaded, a.loaded = slices.Collect(maps.Values(a.touched)), a.loaded, tick.Loaded{}
+		t.Large = slices.Collect(maps.Values(a.touched))
 		clear(a.touched)
 	} else if replaying {
 		if err := a.replayed(t); err != nil {

@@ -22,7 +22,7 @@ func (a *Applier) attachedTables(e *log.Entry, attached *ingest.Decoded) (done b
 	return false, nil
 }
 
-// load applies the tables of a large transaction of SQL from its own file. A replay decodes its records instead.
+// load applies the tables of a large transaction of SQL from its write buffer. A replay decodes its records instead.
 func (a *Applier) load(tx *txn.Committed) (err error) {
 	if err := a.writeRuns(); err != nil {
 		return err
@@ -34,7 +34,7 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 		case a.large && a.touched[id] == nil: // else the batch has rows already, from the past of the table's topic
 			err = a.loadSorted(tx, rel)
 		default:
-			err = tx.Sorted(id, func(key, encoded []byte) error {
+			err = tx.Each(id, func(key, encoded []byte) error {
 				return a.gather(&ingest.RecordChange{Relation: rel, Key: key, Encoded: encoded})
 			})
 		}
@@ -49,22 +49,15 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 func (a *Applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
 	a.touched[rel.ID] = rel
 	indexes := indexesOf(rel)
-	var last heap.Edit
-	changes, onlyInserts := 0, true
-	err := a.batch.Load(rel.ID, func(l *heap.Loader) error {
-		return tx.Sorted(rel.ID, func(key, encoded []byte) error {
+	return a.batch.Load(rel.ID, func(l *heap.Loader) error {
+		return tx.Each(rel.ID, func(key, encoded []byte) error {
 			old, err := l.Put(key, encoded)
-			last, changes, onlyInserts = heap.Edit{Key: key, Row: encoded}, changes+1, onlyInserts && old == nil && encoded != nil
 			if err != nil || len(indexes) == 0 {
 				return err
 			}
 			return a.indexEdit(rel, indexes, &heap.Edit{Key: key, Row: encoded, Old: old}, l.SetIndex)
 		})
 	})
-	if err == nil && onlyInserts && changes > 0 && a.loaded.Columns == nil {
-		a.loaded.Relation, a.loaded.Columns, a.loaded.Last = rel.ID, tx.TakeColumns(rel, changes), last
-	}
-	return err
 }
 
 // attachedRows applies the changes that SQL attached to its append, table by table as they come.

@@ -7,7 +7,6 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
 )
 
@@ -51,13 +50,7 @@ func (c *source) applyTableParts(ctx context.Context, t *tick.Tick) error {
 			}
 			return c.applyPartOf(ctx, t, &tick.Tick{Edits: map[delta.RelationID][]heap.Edit{rel.ID: edits}, Deltas: map[delta.RelationID]delta.Delta{}})
 		}
-		applied, complete, err := c.applyLoaded(ctx, t, rel)
-		if complete {
-			err = apply([]heap.Edit{t.Loaded.Last}, true)
-		} else if err == nil {
-			err = eachPart(tables, rel.ID, t.To, applied, apply)
-		}
-		if err != nil {
+		if err := eachPart(tables, rel.ID, t.To, apply); err != nil {
 			return err
 		}
 	}
@@ -65,14 +58,11 @@ func (c *source) applyTableParts(ctx context.Context, t *tick.Tick) error {
 }
 
 // eachPart calls fn with the changes that one append has made to a table, in parts that are never empty. Another goroutine
-// reads the next part meanwhile. fn may keep only the last part. The first skip changes are left out.
-func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, skip int, fn func(edits []heap.Edit, last bool) error) error {
+// reads the next part meanwhile. fn may keep only the last part.
+func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn func(edits []heap.Edit, last bool) error) error {
 	var edits, spare []heap.Edit
 	parts, stop, rows, size := make(chan []heap.Edit), make(chan struct{}), 0, 0
 	add := func(ch heap.Difference) error {
-		if skip--; skip >= 0 {
-			return nil
-		}
 		if rows >= partRows || size > partBytes {
 			select {
 			case parts <- edits: // fn has then finished with spare
@@ -110,14 +100,14 @@ func (c *source) applyPart(ctx context.Context, t *tick.Tick, rows *tick.Changes
 	return c.applyPartOf(ctx, t, &tick.Tick{Deltas: map[delta.RelationID]delta.Delta{rows.Rel.ID: rows.Delta(t.From, t.To)}})
 }
 
-// applyPartOf applies some changes of the tick t to the column store, passes them on, and releases them. loaded are for the column store alone.
-func (c *source) applyPartOf(ctx context.Context, t, part *tick.Tick, loaded ...columnar.RelationChange) error {
+// applyPartOf applies some changes of the tick t to the column store, passes them on, and releases them.
+func (c *source) applyPartOf(ctx context.Context, t, part *tick.Tick) error {
 	defer part.Release()
 	part.From, part.To, part.Catalog = t.From, t.To, t.Catalog
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	columns := append(c.collectColumnChanges(part), loaded...)
+	columns := c.collectColumnChanges(part)
 	if err := c.o.retryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, columns...) }); err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ivm"
-	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
@@ -28,8 +27,6 @@ type Tick struct {
 	Appends map[delta.RelationID][]columnar.Append
 	// Large are the keyed tables whose changes are in the heap alone: too many for memory. The tick is one append.
 	Large []*catalog.Relation
-	// Loaded has the changes of one of those tables once more.
-	Loaded Loaded
 	// Bulk is that append, when SQL has committed it in pieces: its rows of streams are in the log alone.
 	Bulk log.Entry
 	// Catalog is the catalog at to; changed lists what its records did, which only the last append of a tick has.
@@ -52,25 +49,12 @@ type Tick struct {
 	Orders Orders
 }
 
-// Loaded is a table's changes as columns, if all are inserts and the commit has brought the columns.
-type Loaded struct {
-	Relation delta.RelationID
-	// Columns is nil if there is no such table.
-	Columns *txn.ColumnFile
-	// Last is the last row of Columns.
-	Last heap.Edit
-}
-
 // Definition is one change of the catalog.
 type Definition struct{ Before, After *catalog.Relation }
 
 func (t *Tick) Release() {
 	for _, d := range t.Deltas {
 		d.Release()
-	}
-	if t.Loaded.Columns != nil {
-		t.Loaded.Columns.Close()
-		t.Loaded = Loaded{}
 	}
 	if t.Tables != nil {
 		_ = t.Tables.Close()

@@ -129,23 +129,23 @@ func TestLoadedColumnsMeetDefinitions(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT check_relation('t'), count(*) FROM t WHERE m > 'calm'", "[]|15000")
 }
 
-// The heap supplies the rest of a load whose file of columns is damaged after its first part.
-func TestLoadedColumnsAreDamaged(t *testing.T) {
+// Damage to the records that a load has encoded ahead fails its commit, and leaves no row.
+func TestLoadedRecordsAreDamaged(t *testing.T) {
 	t.Parallel()
 	s := nodetest.StartWith(t, outgrowing)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, s text)", "CREATE MATERIALIZED VIEW total AS SELECT count(*), sum(id) FROM t",
 		"BEGIN", "INSERT INTO t SELECT g, repeat('x', 1000) FROM generate_series(1, 16000) g")
-	paths, _ := filepath.Glob(filepath.Join(s.Data, "spill", "columns-*"))
+	paths, _ := filepath.Glob(filepath.Join(s.Data, "spill", "records-*"))
 	if len(paths) != 1 {
-		t.Fatalf("the files of columns are %q", paths)
+		t.Fatalf("the files of records are %q", paths)
 	}
 	content, err := os.ReadFile(paths[0])
 	fixture.MustSucceed(t, err)
-	content[10<<20] ^= 1
+	content[len(content)/2] ^= 1
 	fixture.MustSucceed(t, os.WriteFile(paths[0], content, 0o600))
-	nodetest.Exec(t, c, "COMMIT")
-	nodetest.Expect(t, c, "SELECT check_relation('t'), * FROM total", "[]|16000|128008000")
+	nodetest.Refused(t, c, "COMMIT", "58030")
+	nodetest.Expect(t, c, "SELECT check_relation('t'), count FROM total", "[]|0")
 }
 
 // The first rows of a COPY, and the rows that were locked before it, stay locked when it goes to disk.

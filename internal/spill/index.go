@@ -1,0 +1,192 @@
+package spill
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"sort"
+
+	"github.com/miracledb/miracledb/internal/limit"
+)
+
+const (
+	// groupBytes is the length of the group with which each key of an Index begins.
+	groupBytes = 4
+	// smallIndex is the number of keys up to which a hash table stays in the processor's cache.
+	smallIndex = 256
+)
+
+// Index maps keys to numbers. The newest entries are in memory, and the others in sorted runs on disk. Keys belong to numbered groups.
+// A key above all others of its group needs neither a search nor a place in the hash table. One goroutine writes, and any may call Get.
+type Index struct {
+	sorter Sorter
+	// groups is nil while the Index is small. The sorter's mutex guards it.
+	groups map[uint32]*keyGroup
+}
+
+type keyGroup struct {
+	highest []byte
+	// rising has the offsets in the buffer of the pairs whose keys were the highest when they came. found is the one that was found last.
+	rising []int
+	found  int
+}
+
+// find returns the value of one of the rising keys, or nil.
+func (g *keyGroup) find(b *buffer, key []byte) []byte {
+	compare := func(i int) int { return bytes.Compare(key, b.key(pairRef{at: g.rising[i]})) }
+	switch {
+	case g.found < len(g.rising) && compare(g.found) == 0:
+	case g.found+1 < len(g.rising) && compare(g.found+1) == 0:
+		g.found++
+	default:
+		i, ok := sort.Find(len(g.rising), compare)
+		if !ok {
+			return nil
+		}
+		g.found = i
+	}
+	_, value, _ := cutPair(b.pairs[g.rising[g.found]:])
+	return value
+}
+
+// NewIndex returns an empty Index, in which MakeRoom leaves at most the given memory; 0: Options.Buffer.
+func (s *Space) NewIndex(memory limit.Bytes) *Index {
+	x := &Index{sorter: Sorter{space: s, o: SorterOptions{Memory: cmp.Or(memory, s.volume.Buffer), Combine: keepNewer}, searchable: true}}
+	x.sorter.memory.Pool = s.volume.pool
+	x.sorter.mu.buffer = x.sorter.newBuffer()
+	return x
+}
+
+func keepNewer(dst, _, newer []byte) ([]byte, bool) { return append(dst, newer...), true }
+
+func appendGroupKey(dst []byte, group uint32, key []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(dst, group), key...)
+}
+
+// isHighest reports whether a key is known to be above all others of its group g, which may be nil.
+func (x *Index) isHighest(g *keyGroup, key []byte) bool {
+	return x.groups != nil && (g == nil || bytes.Compare(key, g.highest) > 0)
+}
+
+// raise makes a key the highest of its group.
+func (x *Index) raise(group uint32, key []byte) *keyGroup {
+	g := x.groups[group]
+	if g == nil {
+		g = &keyGroup{}
+		x.groups[group] = g
+	}
+	g.highest = append(g.highest[:0], key...)
+	return g
+}
+
+// beginGroups ends the time in which the Index is small.
+func (x *Index) beginGroups() {
+	if x.groups != nil {
+		return
+	}
+	x.groups = map[uint32]*keyGroup{}
+	b := &x.sorter.mu.buffer
+	for _, ref := range b.refs {
+		key := b.key(ref)
+		if group := binary.BigEndian.Uint32(key); x.isHighest(x.groups[group], key[groupBytes:]) {
+			x.raise(group, key[groupBytes:])
+		}
+	}
+}
+
+// inMemory is buffer.find, also among the rising keys of g, which may be nil.
+func (x *Index) inMemory(g *keyGroup, full []byte) (value []byte, free uint64) {
+	b := &x.sorter.mu.buffer
+	if g != nil {
+		if len(b.refs) == 0 { // A run has taken the keys.
+			return nil, hashKey(full)
+		}
+		if value := g.find(b, full); value != nil {
+			return value, 0
+		}
+	}
+	return b.find(full, hashKey(full))
+}
+
+// Get returns the number of a key, which is 0 unless it has been set.
+func (x *Index) Get(group uint32, key []byte) (_ uint64, err error) {
+	s := &x.sorter
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g := x.groups[group]
+	if x.isHighest(g, key) {
+		return 0, nil
+	}
+	var stack [64]byte
+	full := appendGroupKey(stack[:0], group, key)
+	value, _ := x.inMemory(g, full)
+	if value == nil && len(s.mu.runs) > 0 {
+		value, err = x.onDisk(full)
+	}
+	if value == nil {
+		return 0, err
+	}
+	return binary.LittleEndian.Uint64(value), nil
+}
+
+func (x *Index) onDisk(full []byte) ([]byte, error) {
+	hash := hashKey(full)
+	for _, r := range slices.Backward(x.sorter.mu.runs) {
+		if !r.filter.mayHaveHash(hash) {
+			continue
+		}
+		if value, err := r.find(full); value != nil || err != nil {
+			return value, err
+		}
+	}
+	return nil, nil
+}
+
+// Set never touches the disk, so its caller may hold a lock.
+func (x *Index) Set(group uint32, key []byte, number uint64) {
+	var stack [64]byte
+	var encoded [8]byte
+	binary.LittleEndian.PutUint64(encoded[:], number)
+	s, full := &x.sorter, appendGroupKey(stack[:0], group, key)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b := &s.mu.buffer
+	if len(b.refs) == smallIndex {
+		x.beginGroups()
+	}
+	if g := x.groups[group]; x.isHighest(g, key) {
+		g = x.raise(group, key)
+		g.rising = append(g.rising, len(b.pairs))
+	} else if value, free := x.inMemory(g, full); value == nil {
+		b.byHash[free] = len(b.pairs)
+	} else {
+		copy(value, encoded[:])
+		return
+	}
+	b.add(full, encoded[:], int(s.o.Memory))
+}
+
+// MakeRoom writes a run if the memory is over its limit or the pool is short. An error leaves the entries as they were.
+func (x *Index) MakeRoom() error {
+	s := &x.sorter
+	full, short := s.isFull()
+	if !full {
+		return nil
+	}
+	s.mu.Lock()
+	x.beginGroups()
+	s.mu.Unlock()
+	if err := s.empty(short); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range x.groups {
+		g.rising = nil
+	}
+	return nil
+}
+
+// Close removes the files and returns the memory. Nothing may be set afterwards.
+func (x *Index) Close() { x.sorter.Close() }

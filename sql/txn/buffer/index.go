@@ -1,0 +1,90 @@
+package buffer
+
+import "github.com/miracledb/miracledb/internal/delta"
+
+// Locks is a set of lock modes.
+type Locks uint16
+
+const lockBits = 16
+
+// entry is what the index has for the key of a row, or for a value of a unique index.
+type entry struct {
+	last  int64 // the offset of its last record, or nowhere
+	locks Locks
+}
+
+func (b *Buffer) entry(id delta.RelationID, key []byte) (entry, error) {
+	if b.index == nil {
+		return entry{last: nowhere}, nil
+	}
+	n, err := b.index.Get(uint32(id), key)
+	return entry{int64(n>>lockBits) + nowhere, Locks(n)}, err
+}
+
+func (b *Buffer) setEntry(id delta.RelationID, key []byte, e entry) {
+	if b.index == nil {
+		b.index = b.space.NewIndex(b.indexMemory)
+	}
+	b.index.Set(uint32(id), key, uint64(e.last-nowhere)<<lockBits|uint64(e.locks))
+}
+
+// boundIndex lets the index of a large Buffer move to disk.
+func (b *Buffer) boundIndex() error {
+	if !b.large || b.index == nil {
+		return nil
+	}
+	return b.index.MakeRoom()
+}
+
+// unindex leads the key of a record to the previous record.
+func (b *Buffer) unindex(r *Record) error {
+	id := delta.RelationID(r.owner)
+	if r.kind != claim {
+		if !r.Relation.Keyed() {
+			return nil
+		}
+		id = r.Relation.ID
+	}
+	e, err := b.entry(id, r.Key)
+	if err != nil {
+		return err
+	}
+	b.setEntry(id, r.Key, entry{r.previous, e.locks})
+	return b.boundIndex()
+}
+
+// Uses reports whether a key has a record or a lock.
+func (b *Buffer) Uses(id delta.RelationID, key []byte) (bool, error) {
+	e, err := b.entry(id, key)
+	return e != entry{last: nowhere}, err
+}
+
+// Locks returns the locks of a key. Once any key has been locked, other goroutines may call it.
+func (b *Buffer) Locks(id delta.RelationID, key []byte) (Locks, error) {
+	e, err := b.entry(id, key)
+	return e.locks, err
+}
+
+// LockUnused locks a key for which Uses is false. It never touches the disk.
+func (b *Buffer) LockUnused(id delta.RelationID, key []byte, locks Locks) {
+	b.setEntry(id, key, entry{nowhere, locks})
+}
+
+// Lock adds to the locks of a key. It writes nothing to the disk.
+func (b *Buffer) Lock(id delta.RelationID, key []byte, locks Locks) error {
+	e, err := b.entry(id, key)
+	if err == nil {
+		b.setEntry(id, key, entry{e.last, e.locks | locks})
+	}
+	return err
+}
+
+// Unlock takes from the locks of a key.
+func (b *Buffer) Unlock(id delta.RelationID, key []byte, locks Locks) error {
+	e, err := b.entry(id, key)
+	if err != nil {
+		return err
+	}
+	b.setEntry(id, key, entry{e.last, e.locks &^ locks})
+	return b.boundIndex()
+}

@@ -1,0 +1,276 @@
+package buffer
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	"github.com/RaduBerinde/btreemap"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// A transaction's rows are sorted by an index when a scan first asks for that, and each later scan adds the changes since. So a write costs
+// nothing for it, and a scan costs what it reads.
+
+// order is that of an index of a table, or of its primary key if index is nil.
+type order struct {
+	rel   *catalog.Relation
+	index *catalog.Index
+}
+
+func (o order) id() delta.RelationID {
+	if o.index == nil {
+		return o.rel.ID
+	}
+	return o.index.ID
+}
+
+// difference is rows.ChangedEntries. Each entry ends with the key: a deferred constraint lets rows share a unique value.
+func (o order) difference(before, after row.Row, key []byte) (gone, come [][]byte) {
+	switch {
+	case o.index != nil:
+	case after == nil:
+		return [][]byte{key}, nil
+	default:
+		return nil, [][]byte{key}
+	}
+	gone, come = rows.ChangedEntries(o.rel, o.index, before, after, key)
+	if o.index.Unique {
+		for _, list := range [][][]byte{gone, come} {
+			for i := range list {
+				list[i] = append(list[i], key...)
+			}
+		}
+	}
+	return gone, come
+}
+
+const (
+	treeDegree = 16
+	// treeEntryBytes is about what an entry takes in a tree beside its bytes.
+	treeEntryBytes = 80
+)
+
+// orders are those that scans have asked for. Each has a part for the records in memory, and one for those on disk.
+type orders struct {
+	inMemory []*memoryOrder
+	onDisk   map[delta.RelationID]*diskOrder // by order.id
+	entries  *spill.Map                      // of all diskOrders; nil until there is one
+	prefixes uint32                          // how many diskOrders there have been
+}
+
+func (all *orders) bytes() (n int64) {
+	for _, o := range all.inMemory {
+		n += o.bytes
+	}
+	return n
+}
+
+// ForgetOrders follows the rollback of definitions, whose ids may come again.
+func (b *Buffer) ForgetOrders() {
+	b.orders.inMemory = nil
+	clear(b.orders.onDisk)
+}
+
+// version decodes a row as far as the order depends on it.
+func (o order) version(encoded []byte) (row.Row, error) {
+	switch {
+	case encoded == nil:
+		return nil, nil
+	case o.index == nil:
+		return row.Row{}, nil
+	}
+	return rows.DecodeBorrowed(o.rel, encoded, nil)
+}
+
+// memoryOrder has the entries of the changes in memory up to an offset, and the keys of their rows.
+type memoryOrder struct {
+	order
+	tree  *btreemap.BTreeMap[[]byte, []byte]
+	end   int64
+	bytes int64
+}
+
+// versions returns a row before and after a change. A version on disk counts as none.
+func (b *Buffer) versions(o order, r *Record) (before, after row.Row, err error) {
+	var previous Record
+	if r.previous >= b.records.Spilled() {
+		if previous, err = b.recordAt(r.previous); err != nil {
+			return nil, nil, err
+		}
+	}
+	if before, err = o.version(previous.New); err != nil {
+		return nil, nil, err
+	}
+	after, err = o.version(r.New)
+	return before, after, err
+}
+
+// move adds the changes up to an offset to an order, or takes back those from it on. With keep, replaced entries stay for other snapshots.
+func (b *Buffer) move(o *memoryOrder, to int64, keep bool) error {
+	var changes []Record
+	for r, err := range b.scan(min(o.end, to), max(o.end, to)) {
+		if err != nil {
+			return err
+		}
+		if r.changes(o.rel.ID) {
+			changes = append(changes, r)
+		}
+	}
+	if to < o.end {
+		slices.Reverse(changes)
+	}
+	for i := range changes {
+		before, after, err := b.versions(o.order, &changes[i])
+		if err != nil {
+			return err
+		}
+		if to < o.end {
+			before, after = after, before
+		}
+		o.replace(before, after, changes[i].Key, keep)
+	}
+	o.end = to
+	return nil
+}
+
+func (o *memoryOrder) replace(before, after row.Row, key []byte, keep bool) {
+	gone, come := o.difference(before, after, key)
+	for i := 0; i < len(gone) && !keep; i++ {
+		if _, _, had := o.tree.Delete(gone[i]); had {
+			o.bytes -= int64(len(gone[i]) + treeEntryBytes)
+		}
+	}
+	for _, entry := range come {
+		if _, _, had := o.tree.ReplaceOrInsert(entry, key); !had {
+			o.bytes += int64(len(entry) + treeEntryBytes)
+		}
+	}
+}
+
+// rollbackOrders comes before the records from an offset on are removed.
+func (b *Buffer) rollbackOrders(to int64) error {
+	for _, o := range b.orders.onDisk {
+		o.end = min(o.end, to)
+	}
+	if to < b.records.Spilled() {
+		b.orders.inMemory = nil
+	}
+	for _, o := range b.orders.inMemory {
+		if err := b.move(o, min(o.end, to), len(b.snapshots) > 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// memoryOrder returns an order that has at least the changes in memory up to an offset.
+func (b *Buffer) memoryOrder(by order, end int64) (*memoryOrder, error) {
+	all := &b.orders
+	i := slices.IndexFunc(all.inMemory, func(o *memoryOrder) bool { return o.id() == by.id() })
+	if i < 0 {
+		i = len(all.inMemory)
+		start := max(b.records.Spilled(), b.first(by.rel.ID).offset)
+		all.inMemory = append(all.inMemory, &memoryOrder{order: by, end: start, tree: btreemap.New[[]byte, []byte](treeDegree, bytes.Compare)})
+	}
+	o := all.inMemory[i]
+	return o, b.move(o, max(o.end, end), len(b.snapshots) > 1)
+}
+
+// diskOrder has the entries of all versions of rows on disk up to an offset. They are in the ordered map, behind a prefix.
+type diskOrder struct {
+	prefix []byte
+	end    int64
+}
+
+// diskOrder returns an order that has all changes on disk.
+func (b *Buffer) diskOrder(by order) (_ *diskOrder, err error) {
+	all := &b.orders
+	if all.entries == nil {
+		if all.entries, err = b.space.NewMap(); err != nil {
+			return nil, err
+		}
+		all.onDisk = map[delta.RelationID]*diskOrder{}
+	}
+	o := all.onDisk[by.id()]
+	if o == nil {
+		all.prefixes++
+		o = &diskOrder{binary.BigEndian.AppendUint32(nil, all.prefixes), b.first(by.rel.ID).offset}
+		all.onDisk[by.id()] = o
+	}
+	for r, err := range b.scan(o.end, b.records.Spilled()) {
+		if err == nil && r.changes(by.rel.ID) {
+			err = o.add(all.entries, by, &r)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	o.end = b.records.Spilled()
+	return o, all.entries.Commit()
+}
+
+func (o *diskOrder) add(to *spill.Map, by order, r *Record) error {
+	version, err := by.version(r.New)
+	_, entries := by.difference(nil, version, r.Key)
+	for i := 0; i < len(entries) && err == nil; i++ {
+		err = to.Put(slices.Concat(o.prefix, entries[i]), r.Key)
+	}
+	return err
+}
+
+// Entries returns the first n entries in [lower, upper) of an index, or of the primary key if x is nil; with reverse the last n, in falling
+// order. A nil upper is no bound. Among them may be entries of other versions of the rows than Row returns.
+func (s *Snapshot) Entries(rel *catalog.Relation, x *catalog.Index, lower, upper []byte, reverse bool, n int) ([]rows.Pair, error) {
+	if !s.Changed(rel.ID) {
+		return nil, nil
+	}
+	recent, err := s.b.memoryOrder(order{rel, x}, s.end.offset)
+	if err != nil {
+		return nil, err
+	}
+	found := recent.entries(lower, upper, reverse, n)
+	if !s.Large(rel.ID) {
+		return found, nil
+	}
+	o, err := s.b.diskOrder(order{rel, x})
+	if err != nil {
+		return nil, err
+	}
+	if upper == nil {
+		upper = row.After(nil)
+	}
+	most := len(found) + n
+	err = s.b.orders.entries.Range(slices.Concat(o.prefix, lower), slices.Concat(o.prefix, upper), reverse, func(entry, key []byte) bool {
+		found = append(found, rows.Pair{Entry: bytes.Clone(entry[len(o.prefix):]), Key: bytes.Clone(key)})
+		return len(found) < most
+	})
+	slices.SortFunc(found, func(a, b rows.Pair) int { return bytes.Compare(a.Entry, b.Entry) })
+	found = slices.CompactFunc(found, func(a, b rows.Pair) bool { return bytes.Equal(a.Entry, b.Entry) })
+	if reverse {
+		slices.Reverse(found)
+	}
+	return found[:min(n, len(found))], err
+}
+
+func (o *memoryOrder) entries(lower, upper []byte, reverse bool, n int) (found []rows.Pair) {
+	from, to := btreemap.GE(lower), btreemap.Max[[]byte]()
+	if upper != nil {
+		to = btreemap.LT(upper)
+	}
+	take := func(entry, key []byte) bool {
+		found = append(found, rows.Pair{Entry: entry, Key: key})
+		return len(found) < n
+	}
+	if reverse {
+		o.tree.DescendFunc(to, from, take)
+	} else {
+		o.tree.AscendFunc(from, to, take)
+	}
+	return found
+}

@@ -1,0 +1,131 @@
+package buffer
+
+import (
+	"iter"
+	"math"
+	"slices"
+	"sort"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+const (
+	// BatchChanges and batchBytes bound the changes that a read returns at once. The column store takes a block of as many rows without
+	// copying it.
+	BatchChanges = 2048
+	batchBytes   = 512 << 10
+	// recordAhead is how much of the disk is read for one record, and scanAhead for many.
+	recordAhead = 512
+	scanAhead   = 64 << 10
+)
+
+// All stands for the number of all changes.
+const All = math.MaxInt
+
+func (b *Buffer) recordAt(offset int64) (r Record, err error) {
+	reader := b.records.Read(offset, recordAhead)
+	err = b.read(&reader, &r)
+	return r, err
+}
+
+// scan yields the records that begin at offsets in [from, to). The loop must end at an error, and must not change the records.
+func (b *Buffer) scan(from, to int64) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		var r Record
+		for reader := b.records.Read(from, scanAhead); reader.Offset() < to; {
+			err := b.read(&reader, &r)
+			if !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
+func (b *Buffer) startsBefore(number int) int {
+	return sort.Search(len(b.starts), func(i int) bool { return b.starts[i].number >= number })
+}
+
+// Batch calls fn with the first changes of those with numbers in [from, to), which must not be empty. It leaves out those of dropped
+// relations, and returns the number at which to go on. fn must not write.
+func (b *Buffer) Batch(from, to int, fn func(Record) error) (next int, _ error) {
+	to = min(to, from+BatchChanges)
+	size := 0
+	for r, err := range b.scan(b.starts[b.startsBefore(from+1)-1].offset, b.records.End()) {
+		if err != nil {
+			return from, err
+		}
+		if r.kind == claim || r.Number < from {
+			continue
+		}
+		if !b.definitions[r.owner].dropped {
+			err = fn(r)
+		}
+		size += len(r.Old) + len(r.New)
+		if err != nil || r.Number+1 == to || size >= batchBytes {
+			return r.Number + 1, err
+		}
+	}
+	return b.count, nil
+}
+
+// noRelation stands for a dropped relation.
+var noRelation = &catalog.Relation{}
+
+// Changes returns the first changes of those with numbers in [from, to). A change of a dropped relation keeps its place, but is blank.
+func (b *Buffer) Changes(from, to int) ([]Change, error) {
+	changes := slices.Repeat([]Change{{Relation: noRelation}}, min(to, b.count, from+BatchChanges)-from)
+	next, err := b.Batch(from, to, func(r Record) (err error) {
+		changes[r.Number-from], err = r.change()
+		return err
+	})
+	return changes[:next-from], err
+}
+
+// Last returns the last change of a row among the first n. With the id of a unique index and All, it returns the last claim of a value.
+func (b *Buffer) Last(id delta.RelationID, key []byte, n int) (r Record, found bool, err error) {
+	e, err := b.entry(id, key)
+	for at := e.last; err == nil && at != nowhere; at = r.previous {
+		r, err = b.recordAt(at)
+		if err == nil && r.Number < n {
+			return r, true, nil
+		}
+	}
+	return Record{}, false, err
+}
+
+// Row returns a row as the first n changes have left it. It is nil if the row is deleted or not changed.
+func (b *Buffer) Row(rel delta.RelationID, key []byte, n int) (_ row.Row, changed bool, err error) {
+	last, changed, err := b.Last(rel, key, n)
+	if !changed {
+		return nil, false, err
+	}
+	r, err := last.Row()
+	return r, true, err
+}
+
+// Repeats reports whether a row of a relation may have several changes.
+func (b *Buffer) Repeats(rel delta.RelationID) bool {
+	for _, d := range b.definitionsOf(rel) {
+		return d.repeats
+	}
+	return false
+}
+
+// IsLast reports whether a change is the last one of its row.
+func (b *Buffer) IsLast(r *Record) (bool, error) {
+	if !b.definitions[r.owner].repeats {
+		return true, nil
+	}
+	e, err := b.entry(r.Relation.ID, r.Key)
+	return e.last == r.offset, err
+}
+
+// Replaced returns what Write was told of the heap's row that a change replaces, together with the earlier changes of its key.
+func (b *Buffer) Replaced(r Record) (_ Stored, err error) {
+	for err == nil && r.previous != nowhere {
+		r, err = b.recordAt(r.previous)
+	}
+	return Stored{r.kind == storedChange, r.Old}, err
+}

@@ -1,0 +1,119 @@
+package buffer
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
+)
+
+// Sorted has the last version of each changed row by table and key. It is valid until its Buffer changes.
+//
+// A table that was written with rising keys is a sorted run as it stands in the Buffer. The rows of the others are sorted, because to
+// read them by the index would take a seek for each.
+type Sorted struct {
+	b      *Buffer
+	runs   map[delta.RelationID]*definition
+	others *spill.Sorter
+}
+
+// maxRunGap bounds the bytes of the Buffer that are read for each row of a run. It keeps many tables that were written in turn from
+// each reading all records.
+const maxRunGap = 2 << 10
+
+// NewSorted returns a Sorted that Sort has yet to fill. The caller closes it.
+func (b *Buffer) NewSorted() *Sorted {
+	return &Sorted{b, map[delta.RelationID]*definition{}, b.space.NewSorter(spill.SorterOptions{Memory: b.indexMemory, Seekable: true})}
+}
+
+// Sort only reads the Buffer, so other goroutines may read it meanwhile.
+func (s *Sorted) Sort(ctx context.Context) error {
+	b := s.b
+	versions := map[delta.RelationID]int{}
+	for rel := range b.Relations {
+		versions[rel.ID]++
+	}
+	from, to := b.records.End(), int64(0)
+	unsorted := make([]bool, len(b.definitions))
+	for i := range b.definitions {
+		d := &b.definitions[i]
+		end := min(d.end, b.records.End())
+		switch {
+		case d.dropped || !d.rel.Keyed() || d.rel.Events != nil:
+		case !d.unsorted && versions[d.rel.ID] == 1 && (len(versions) == 1 || end-d.first.offset <= int64(d.count)*maxRunGap):
+			s.runs[d.rel.ID] = d
+		default:
+			unsorted[i] = true
+			from, to = min(from, d.first.offset), max(to, end)
+		}
+	}
+	var key []byte
+	for r, err := range b.scan(from, to) {
+		if err == nil && r.kind != claim && unsorted[r.owner] {
+			key = append(binary.BigEndian.AppendUint32(key[:0], uint32(r.Relation.ID)), r.Key...)
+			err = s.others.Add(key, r.New)
+		}
+		if err != nil {
+			return err
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// Relations lists the changed tables and streams.
+func (s *Sorted) Relations() (ids []delta.RelationID) {
+	for rel := range s.b.Relations {
+		ids = append(ids, rel.ID)
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// Each calls fn with the rows of a table in key order; encoded is nil for a deleted row. A row may lack the columns that the transaction
+// added after it. The bytes are fn's to keep.
+func (s *Sorted) Each(table delta.RelationID, fn func(key, encoded []byte) error) error {
+	d := s.runs[table]
+	if d == nil {
+		return s.eachSorted(table, fn)
+	}
+	for r, err := range s.b.scan(d.first.offset, min(d.end, s.b.records.End())) {
+		if err == nil && r.changes(table) {
+			err = fn(r.Key, r.New)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachSorted relies on the sort being stable: the last of equal keys has the last version.
+func (s *Sorted) eachSorted(table delta.RelationID, fn func(key, encoded []byte) error) error {
+	var lastKey, lastRow []byte
+	err := s.others.Sorted(binary.BigEndian.AppendUint32(nil, uint32(table))).Each(func(key, encoded []byte) (err error) {
+		if lastKey != nil && !bytes.Equal(key, lastKey) {
+			err = fn(lastKey, lastRow)
+		}
+		lastKey, lastRow = key, encoded
+		if len(encoded) == 0 {
+			lastRow = nil
+		}
+		return err
+	})
+	if err != nil || lastKey == nil {
+		return err
+	}
+	return fn(lastKey, lastRow)
+}
+
+// Close removes the files, and lets go of the Buffer.
+func (s *Sorted) Close() {
+	s.others.Close()
+	*s = Sorted{}
+}

@@ -1,0 +1,150 @@
+package txn
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
+)
+
+// The row locks of loads and of large transactions are in the index of the transaction's buffer. A transaction that asks for one brings it
+// back into the lock table (lockTable.surface).
+
+// bufferedLocks continues the list of takenLocks for those locks. Each item has the modes that its lock gained, so releasing the items after
+// a mark leaves the locks as they were at that mark.
+type bufferedLocks struct {
+	taken spill.Log
+	// chunks describe the records of taken, each of which has many items. Marks never fall from one item to the next.
+	chunks []takenChunk
+}
+
+type takenChunk struct {
+	offset int64
+	size   int      // of the items that are left in it
+	last   LockMark // of its last item
+}
+
+// announceBuffered makes other transactions look for locks in the buffer. The caller holds the sequencer's mutex.
+func (tx *Tx) announceBuffered() {
+	if tx.buffered == nil {
+		tx.buffered = &bufferedLocks{taken: tx.seq.space().NewLog("locks")}
+		tx.seq.mu.locks.buffering = append(tx.seq.mu.locks.buffering, tx)
+	}
+}
+
+// bufferedModes returns the modes in which the buffer has a row locked.
+func (tx *Tx) bufferedModes(res Resource) (modes, error) {
+	locks, err := tx.changes.Locks(res.ID, []byte(res.Key))
+	return modes(locks), err
+}
+
+// takenHeader is the size of an item without its key: the mark, the relation, the modes and the key's length.
+const takenHeader = 8 + 4 + 2 + 4
+
+// note adds locks to the list.
+func (f *bufferedLocks) note(list []takenLock) {
+	if len(list) == 0 {
+		return
+	}
+	var b []byte
+	for _, l := range list {
+		b = binary.BigEndian.AppendUint64(b, uint64(l.after))
+		b = binary.BigEndian.AppendUint32(b, uint32(l.ID))
+		b = binary.BigEndian.AppendUint16(b, uint16(l.modes))
+		b = append(binary.BigEndian.AppendUint32(b, uint32(len(l.Key))), l.Key...)
+	}
+	f.chunks = append(f.chunks, takenChunk{f.taken.End(), len(b), list[len(list)-1].after})
+	f.taken.Add(b)
+}
+
+// takeSince removes the locks that were taken since a mark from the last chunk, and returns them. It returns none if the list has no more.
+func (f *bufferedLocks) takeSince(since LockMark) (list []heldLock, err error) {
+	if len(f.chunks) == 0 || f.chunks[len(f.chunks)-1].last < since {
+		return nil, nil
+	}
+	chunk := &f.chunks[len(f.chunks)-1]
+	reader := f.taken.Read(chunk.offset, chunk.size+spill.HeaderBytes)
+	b, err := reader.Next()
+	if err != nil {
+		return nil, err
+	}
+	for b, chunk.size = b[:chunk.size], 0; len(b) > 0; {
+		size := takenHeader + int(binary.BigEndian.Uint32(b[14:]))
+		if mark := LockMark(binary.BigEndian.Uint64(b)); mark < since {
+			chunk.size, chunk.last = chunk.size+size, mark
+		} else {
+			res := Resource{delta.RelationID(binary.BigEndian.Uint32(b[8:])), string(b[takenHeader:size])}
+			list = append(list, heldLock{res, modes(binary.BigEndian.Uint16(b[12:]))})
+		}
+		b = b[size:]
+	}
+	if chunk.size == 0 {
+		f.taken.Truncate(chunk.offset)
+		f.chunks = f.chunks[:len(f.chunks)-1]
+	}
+	return list, nil
+}
+
+// bufferLocks moves the row locks from the lock table to the buffer. After an error the transaction cannot commit.
+func (tx *Tx) bufferLocks() error {
+	held := tx.locksInMemory()
+	if len(held) == 0 {
+		tx.taken.list = slices.DeleteFunc(tx.taken.list, takenLock.isRow)
+		return nil
+	}
+	var gained []takenLock
+	for _, l := range tx.taken.list {
+		older, err := tx.bufferedModes(l.Resource)
+		if err != nil {
+			return tx.fail(err)
+		}
+		l.modes &^= older
+		if l.isRow() && l.modes != 0 {
+			gained = append(gained, l)
+		}
+	}
+	for _, l := range held {
+		if err := tx.changes.Lock(l.ID, []byte(l.Key), buffer.Locks(l.modes)); err != nil {
+			return tx.fail(err)
+		}
+	}
+	tx.dropFromMemory(held)
+	tx.buffered.note(gained)
+	return nil
+}
+
+// noteLoaded is noteTaken for the keys of a Load. The list in memory must have no row lock, which would be older.
+func (tx *Tx) noteLoaded(sets []keySet) {
+	var list []takenLock
+	for i := 0; i < len(sets) && tx.taken.open > 0; i++ {
+		for _, key := range sets[i].sorted {
+			list = append(list, takenLock{heldLock{Resource{sets[i].id, string(key)}, sets[i].lock()}, tx.taken.last})
+		}
+	}
+	tx.buffered.note(list)
+}
+
+// releaseBuffered releases the locks in the buffer that were taken since a mark. It returns those of them that the lock table may have too, because
+// another transaction has asked for them.
+func (tx *Tx) releaseBuffered(since LockMark) (surfaced []heldLock, err error) {
+	for {
+		list, err := tx.buffered.takeSince(since)
+		if err != nil || len(list) == 0 {
+			return surfaced, err
+		}
+		for _, l := range list {
+			if err := tx.changes.Unlock(l.ID, []byte(l.Key), buffer.Locks(l.modes)); err != nil {
+				return surfaced, err
+			}
+		}
+		tx.seq.mu.Lock()
+		for _, l := range list {
+			if tx.seq.mu.locks.locks.at(l.Resource) != nil {
+				surfaced = append(surfaced, l)
+			}
+		}
+		tx.seq.mu.Unlock()
+	}
+}

@@ -1,0 +1,241 @@
+package txn
+
+import (
+	"context"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn/buffer"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+const (
+	// maxPieces bounds how many pieces one transaction encodes at a time.
+	maxPieces = 8
+	// aheadRound is about how many bytes of records a round of a large commit has that is encoded ahead.
+	aheadRound = 512 << 10
+)
+
+// encoder turns the buffer into record batches, several pieces at a time and in the order of the changes.
+//
+// During a load it works ahead, on other cores while more rows arrive. The batches enter the log only with the commit, so a slow client
+// holds no consumer back. If anything has changed that they depend on, the commit encodes all rows again.
+type encoder struct {
+	tx         *Tx
+	now        time.Time
+	partitions func(log.TopicID) int32
+	// widths has the answers of partitions. It is nil unless the encoder has worked ahead.
+	widths *sync.Map
+	// roundBytes is about the size of a round of a large commit, and 0 for a commit in memory.
+	roundBytes int
+	next       int      // the number of the first change that no piece has
+	running    []*piece // oldest first
+
+	// Finished rounds go to emit once it is set. Until then they wait in rounds, and those of a large commit have their bytes in file.
+	emit    func([]log.PartitionBatch) error
+	rounds  [][]log.PartitionBatch
+	file    *spill.File
+	decoded []*ingest.Decoded
+}
+
+// encodeAhead starts to encode what a load has added. An error is left for the commit to meet again.
+func (tx *Tx) encodeAhead() {
+	if tx.CommitTime.IsZero() || tx.temporary || len(tx.rewritten) > 0 || tx.changes.Revised() {
+		tx.dropAhead()
+		return
+	}
+	if tx.ahead == nil || tx.Large() && tx.ahead.file == nil {
+		tx.dropAhead()
+		tx.ahead = tx.newAhead()
+	}
+	for e := tx.ahead; tx.Count()-e.next >= buffer.BatchChanges; tx.changes.Watch() {
+		if e.start(false) != nil {
+			tx.dropAhead()
+			tx.CommitTime = time.Time{}
+			return
+		}
+	}
+}
+
+func (tx *Tx) newAhead() *encoder {
+	e, partitions := &encoder{tx: tx, now: tx.CommitTime, widths: &sync.Map{}}, tx.partitions()
+	e.partitions = func(topic log.TopicID) int32 {
+		n, _ := e.widths.LoadOrStore(topic, partitions(topic))
+		return n.(int32)
+	}
+	if tx.Large() {
+		e.roundBytes, e.file = aheadRound, tx.seq.space().NewFile("records")
+	}
+	return e
+}
+
+func (tx *Tx) dropAhead() {
+	if tx.ahead != nil {
+		tx.ahead.close()
+		tx.ahead = nil
+	}
+}
+
+// takeEncoder returns the encoder of the commit, which is the one that has worked ahead if its batches are still right. The caller closes it.
+func (tx *Tx) takeEncoder(now time.Time, roundBytes int) *encoder {
+	if e := tx.ahead; e != nil && e.now.Equal(now) && e.roundBytes <= roundBytes && e.isCurrent() {
+		tx.ahead = nil
+		return e
+	}
+	tx.dropAhead()
+	return &encoder{tx: tx, now: now, partitions: tx.partitions(), roundBytes: roundBytes}
+}
+
+// isCurrent reports whether the changes, their definitions and their topics are what the encoder has taken them to be.
+func (e *encoder) isCurrent() bool {
+	tx := e.tx
+	if tx.changes.Revised() || len(tx.rewritten) > 0 || tx.Large() != (e.file != nil) {
+		return false
+	}
+	partitions := tx.partitions()
+	for rel := range tx.Relations() {
+		if e.partitions(rel.Topic) != partitions(rel.Topic) {
+			return false
+		}
+	}
+	return true
+}
+
+// start begins to encode the next piece. With finishing, the caller's goroutine encodes the last one.
+func (e *encoder) start(finishing bool) (err error) {
+	p := &piece{}
+	if n := len(e.running); n > 0 && n >= min(2*runtime.GOMAXPROCS(0), maxPieces) {
+		if p, err = e.collect(); err != nil {
+			return err
+		}
+	}
+	if e.next, err = p.read(e.tx.changes, e.next); err != nil {
+		return err
+	}
+	if e.roundBytes == 0 {
+		p.records = ingest.NewEncoder(e.now, e.partitions, len(p.changes))
+		p.records.EventsInOrder = true
+	} else if p.records == nil {
+		p.records = ingest.NewEncoder(e.now, e.partitions, 0)
+		p.records.Codec = record.Snappy
+	}
+	if finishing { // Until then the map may change.
+		p.records.Rewritten = e.tx.rewritten
+	}
+	e.running = append(e.running, p)
+	if finishing && e.next == e.tx.Count() {
+		return e.encode(p)
+	}
+	p.encoding.Go(func() { p.err = errs.Guard(func() error { return e.encode(p) }) })
+	return nil
+}
+
+func (e *encoder) encode(p *piece) error {
+	if e.roundBytes > 0 {
+		return p.encodeRounds(e.roundBytes)
+	}
+	if e.widths == nil || len(p.changes) == 0 { // Only a load repays columns.
+		return p.encodeTyped(nil)
+	}
+	rel := p.changes[0].Relation
+	if rel.Kind != catalog.Stream || !ingest.IsPlain(rel) || slices.ContainsFunc(p.changes, func(c buffer.Record) bool { return c.Relation != rel }) {
+		rel = nil
+	}
+	return p.encodeTyped(rel)
+}
+
+// collect waits for the oldest piece, takes its results, and returns it for further use.
+func (e *encoder) collect() (*piece, error) {
+	p := e.running[0]
+	e.running = e.running[1:]
+	p.encoding.Wait()
+	for i := 0; i < len(p.rounds) && p.err == nil; i++ {
+		p.err = e.deliver(p.rounds[i])
+	}
+	if p.decoded != nil {
+		e.decoded = append(e.decoded, p.decoded)
+	}
+	p.rounds = nil
+	return p, p.err
+}
+
+func (e *encoder) deliver(round []log.PartitionBatch) error {
+	if e.emit != nil {
+		return e.emit(round)
+	}
+	e.rounds = append(e.rounds, round)
+	if e.file == nil {
+		return nil
+	}
+	for i := range round {
+		e.file.Add(round[i].Batch)
+		round[i].Batch = nil
+	}
+	return e.file.Flush()
+}
+
+// finish encodes all remaining changes.
+func (e *encoder) finish() (err error) {
+	for err == nil && e.next < e.tx.Count() {
+		err = e.start(true)
+	}
+	for err == nil && len(e.running) > 0 {
+		_, err = e.collect()
+	}
+	return err
+}
+
+func (e *encoder) close() {
+	for _, p := range e.running {
+		p.encoding.Wait()
+	}
+	if e.file != nil {
+		e.file.Close()
+	}
+}
+
+// writeBulk writes the records of a large commit.
+func (tx *Tx) writeBulk(ctx context.Context, k log.Bulk, now time.Time) error {
+	e := tx.takeEncoder(now, k.Piece())
+	defer e.close()
+	e.emit = func(round []log.PartitionBatch) error {
+		if err := k.Write(ctx, round); err != nil {
+			return err
+		}
+		return context.Cause(ctx)
+	}
+	if err := e.emitSaved(); err != nil {
+		return err
+	}
+	if err := e.finish(); err != nil {
+		return err
+	}
+	return k.Flush(ctx)
+}
+
+// emitSaved emits the rounds that wait in the file.
+func (e *encoder) emitSaved() (err error) {
+	if e.file == nil {
+		return nil
+	}
+	saved := spill.Reader{File: e.file, End: e.file.Flushed()}
+	for _, round := range e.rounds {
+		round = slices.Clone(round)
+		for i := range round {
+			if round[i].Batch, err = saved.Next(); err != nil {
+				return err
+			}
+		}
+		if err := e.emit(round); err != nil {
+			return err
+		}
+	}
+	return nil
+}
