@@ -52,7 +52,8 @@ func compileAppend(e expr.Expr) (element expr.Evaluator, slot int) {
 
 // growsInPlace reports whether a variable is an array of at most one dimension that no domain checks as a whole.
 func (f *frame) growsInPlace(slot int) bool {
-	return row.IsArray(f.vars[slot].OID) && f.vars[slot].Check == nil && !nested(f.ctx.Params[slot])
+	v := &f.vars[slot]
+	return v.elements != nil || row.IsArray(v.OID) && v.Check == nil && !nested(f.ctx.Params[slot])
 }
 
 // appendElement is a := a || x without a copy of the array.
@@ -61,7 +62,7 @@ func (f *frame) appendElement(c *compiled) error {
 	if err != nil {
 		return err
 	}
-	return f.storeElement(c.appendsTo, len(f.ctx.Params[c.appendsTo].List()), value, c.typ.Element())
+	return f.storeElement(c.appendsTo, len(f.ctx.Params[c.appendsTo].List()), value, c.element)
 }
 
 // assign assigns a value of any type to a variable or a part of it.
@@ -138,6 +139,9 @@ func (f *frame) storeElement(slot, i int, value row.Value, from row.Type) (err e
 	if v.elements == nil {
 		v.elements = slices.Clone(list)
 		f.stack.steps += size / stepBytes
+	}
+	if len(v.elements)+added > cap(v.elements) { // append would grow a long array by a quarter at a time.
+		v.elements = slices.Grow(v.elements, len(v.elements)+added)
 	}
 	v.elements = append(v.elements, make([]row.Value, added)...)
 	v.elements[i] = value

@@ -30,6 +30,7 @@ type compiled struct {
 	// appended computes x for an expression of the form a || x, where a is the array variable in appendsTo. It is nil for any other.
 	appended  expr.Evaluator
 	appendsTo int
+	element   row.Type // of x
 	// effects says that it may change the session, or keep a value beyond its result.
 	effects bool
 }
@@ -85,6 +86,9 @@ func (f *frame) prepare(st *parse.Statement, vars *Variables) (c *compiled, err 
 		e = expr.Fold(e)
 		c.integer = compileInteger(e)
 		c.appended, c.appendsTo = compileAppend(e)
+		if c.appended != nil {
+			c.element = e.Type().Element()
+		}
 		c.eval, err = expr.Compile(e)
 	}
 	return c, err
