@@ -23,6 +23,8 @@ type Calls struct {
 	Routines []*catalog.Routine
 	// Stable says that a call may read tables, and must see them as the statement does.
 	Stable bool
+	// Sets has the set-returning functions in FROM, by their calls.
+	Sets map[*expr.Routine]*routine.Function
 
 	barriers barriers
 	// inlining are the functions whose bodies are being bound, and inlined counts all that were.
@@ -150,6 +152,12 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 		if body := a.inline(call, fn, o.in); body != nil {
 			return body, nil
 		}
+	}
+	if o.Set && in == inFrom {
+		if a.o.Calls.Sets == nil {
+			a.o.Calls.Sets = map[*expr.Routine]*routine.Function{}
+		}
+		a.o.Calls.Sets[c.f.Routine] = fn
 	}
 	a.o.Calls.Stable = a.o.Calls.Stable || c.f.Volat != expr.Volatile && !c.f.Routine.Sealed
 	return e, err

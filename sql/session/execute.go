@@ -110,8 +110,20 @@ func (s *Session) currentPlan(ctx context.Context, p *prepared) (*prepared, erro
 	return s.replan(ctx, p)
 }
 
+// planToRun returns p or its inlined form, once the node has caught up with what that reads.
+func (s *Session) planToRun(ctx context.Context, p *prepared) (*prepared, error) {
+	if p.inlined != nil && s.routines.prepared == nil { // A live query learns what functions read from their own statements.
+		p = p.inlined
+		if err := s.admit(ctx, p.plan); err != nil {
+			return nil, err
+		}
+	}
+	return p, s.catchUp(ctx, p.plan)
+}
+
 func (s *Session) runPlan(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
-	if err := s.catchUp(ctx, p.plan); err != nil {
+	p, err := s.planToRun(ctx, p)
+	if err != nil {
 		return nil, err
 	}
 	if len(p.calls.Routines) > 0 {

@@ -46,6 +46,8 @@ type prepared struct {
 	// variables are those of the routine that the statement is part of, or nil. calls are the routines that it calls.
 	variables *routine.Variables
 	calls     bind.Calls
+	// inlined is what the session runs in its place, or nil: see setInliner.
+	inlined *prepared
 	// shared is the plan of the statement's shape, which runs in its place with args; nil: the statement has its own.
 	shared *prepared
 	args   []row.Value
@@ -142,20 +144,30 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 	if err != nil {
 		return nil, err
 	}
-	p := &prepared{statement: st, queryID: st.QueryID(), plan: checked, params: params, catalog: snap, path: id.pathText, who: key.who, strict: id.strict}
+	inlined := inlineSets(checked, o) // It may read literals, so it comes first.
+	p := s.newPrepared(st, checked, params, key.path, o)
+	if inlined != nil {
+		p.inlined = s.newPrepared(st, inlined, params, key.path, o)
+	}
+	if variables == nil && p.until.IsZero() && s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
+		s.db.plans.put(key, p)
+	}
+	return p, nil
+}
+
+// newPrepared describes a statement that the session has just bound with o.
+func (s *Session) newPrepared(st *parse.Statement, checked plan.Statement, params []row.Type, path string, o bind.Options) *prepared {
+	p := &prepared{statement: st, queryID: st.QueryID(), plan: checked, params: params, catalog: o.Catalog, path: path, who: o.As, strict: o.Unfiltered}
 	p.columns, p.modifiesInWith = s.resultColumns(checked), modifiesInWith(checked)
 	p.refreshed, p.views = len(s.refreshed), sync.OnceValue(func() []*catalog.Relation { return viewsIn(checked) })
-	p.variables, p.calls = variables, *o.Calls
+	p.variables, p.calls = o.Variables, *o.Calls
 	if o.Literals.Used {
 		p.literals = s.ready().literals
 	}
 	if o.Literals.Timed || p.refreshed > 0 {
 		p.until = o.Literals.Session.Now
 	}
-	if variables == nil && p.until.IsZero() && s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
-		s.db.plans.put(key, p)
-	}
-	return p, nil
+	return p
 }
 
 // resultColumns describes what a statement returns; nil: no rows.
@@ -350,7 +362,8 @@ func (s *frame) bindNamed(ctx context.Context, st *plan.Execute, args []row.Valu
 		}
 		p = fresh
 	}
-	return p, values, s.catchUp(ctx, p.plan)
+	p, err := s.planToRun(ctx, p)
+	return p, values, err
 }
 
 func (s *Session) deallocate(st *plan.Deallocate) error {

@@ -1,0 +1,139 @@
+package session
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/routine"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// maxInlinedSets bounds the bodies in one query, and so ends a recursion.
+const maxInlinedSets = 32
+
+// setInliner puts the bodies of set-returning SQL functions in the place of their calls in FROM, so that a query's conditions reach the
+// indexes of their tables. It works on the bound plan, and only for a session's own run of it: stored definitions and live queries keep the calls.
+type setInliner struct {
+	// o has bound the query. A body is bound by the same role and search path, as it would be in a call.
+	o bind.Options
+	// tried counts the bodies that were bound, and inlined those that have replaced a call.
+	tried, inlined int
+}
+
+// inlineSets returns a query with the bodies of its functions, or nil if it has none that fits.
+func inlineSets(st plan.Statement, o bind.Options) plan.Statement {
+	if explain, ok := st.(*plan.Explain); ok {
+		inlined := *explain
+		inlined.Statement = inlineSets(explain.Statement, o)
+		if inlined.Statement == nil {
+			return nil
+		}
+		return &inlined
+	}
+	if len(o.Calls.Sets) == 0 || !isPureQuery(st) {
+		return nil
+	}
+	in := setInliner{o: o}
+	query := *st.(*plan.Select)
+	query.Query = in.rewrite(query.Query, o.Calls)
+	if in.inlined == 0 {
+		return nil
+	}
+	return &query
+}
+
+// isPureQuery reports whether a statement neither writes nor locks nor calls a volatile function.
+func isPureQuery(st plan.Statement) bool {
+	query, pure := st.(*plan.Select)
+	if !pure || plan.Modifies(query.Query) {
+		return false
+	}
+	plan.EachNode(query.Query, func(n plan.Node) {
+		pure = pure && plan.LockOf(n) == plan.NoLock && !slices.ContainsFunc(plan.Exprs(n), plan.Volatile)
+	})
+	return pure
+}
+
+func (in *setInliner) rewrite(query plan.Node, calls *bind.Calls) plan.Node {
+	return plan.Rewrite(query, func(n plan.Node) plan.Node {
+		// The binder puts a projection of all fields above a function that returns records.
+		source := n
+		fields, isProjection := n.(*plan.Project)
+		if isProjection {
+			source = fields.Input
+		}
+		f, ok := source.(*plan.Function)
+		if !ok || len(f.Cols) != 1 || isProjection != (f.Cols[0].Type.OID == row.Record) {
+			return n
+		}
+		call, ok := f.Calls[0].(*expr.Call)
+		if !ok || calls.Sets[call.Func.Routine] == nil {
+			return n
+		}
+		body := in.body(calls.Sets[call.Func.Routine], call.Args)
+		if body == nil || !slices.EqualFunc(body.Columns(), n.Columns(), func(a, b plan.Column) bool { return fitsAsItIs(a.Type, b.Type) }) {
+			return n
+		}
+		in.inlined++
+		return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: body, Exprs: plan.Identity(body)}
+	})
+}
+
+// fitsAsItIs reports whether a value needs no conversion. A record may stand for a whole result rather than for one field.
+func fitsAsItIs(have, want row.Type) bool {
+	return !want.HoldsRecords() && have.OID == want.OID && (want.Mod == 0 || have.Mod == want.Mod)
+}
+
+// body returns the query of a function with the arguments in it, or nil. An error is left for the call to report.
+func (in *setInliner) body(fn *routine.Function, args []expr.Expr) plan.Node {
+	program, err := routine.Program(fn.Def)
+	if err != nil || len(program.SQL) != 1 || !isTransparent(fn) || slices.ContainsFunc(args, readsRows) || in.tried == maxInlinedSets {
+		return nil
+	}
+	in.tried++
+	o := in.o
+	o.Variables, o.ParamTypes = fn.Variables(program, program.SQL[0]), nil
+	// A routine among the calls makes the binder fence the body's barrier views against the conditions of the outer query.
+	o.Calls = &bind.Calls{Routines: []*catalog.Routine{fn.Def}}
+	st, _, err := bind.Analyze(program.SQL[0].Statement, o)
+	if err != nil || !isPureQuery(st) {
+		return nil
+	}
+	bySlot := make([]expr.Expr, len(fn.Params))
+	for slot, p := range fn.Def.Params {
+		if p.IsInput() {
+			bySlot[slot], args = args[0], args[1:]
+		}
+	}
+	return plan.RewriteExprs(in.rewrite(st.Input(), o.Calls), func(root expr.Expr, _ int) expr.Expr {
+		return expr.RewriteDown(root, func(e expr.Expr) (expr.Expr, bool) {
+			if p, ok := e.(*expr.Param); ok {
+				return bySlot[p.N-1], true
+			}
+			return e, false
+		})
+	})
+}
+
+// isTransparent reports whether a call does nothing but run the function's SQL.
+func isTransparent(fn *routine.Function) bool {
+	r := fn.Def
+	checked := func(t routine.Type) bool { return t.Check != nil || t.Open() }
+	return r.Language == "sql" && !fn.Seals && !r.Strict && !r.SecurityDefiner && len(r.Settings) == 0 &&
+		!checked(fn.Result) && !slices.ContainsFunc(fn.Params, checked)
+}
+
+// readsRows reports whether an argument has a column or a subquery.
+func readsRows(arg expr.Expr) (reads bool) {
+	expr.Walk(arg, func(e expr.Expr) bool {
+		switch e.(type) {
+		case *expr.Column, *expr.Subquery:
+			reads = true
+		}
+		return !reads
+	})
+	return reads
+}
