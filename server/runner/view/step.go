@@ -30,6 +30,8 @@ type Frame struct {
 	Expirations []columnar.RelationChange
 	// Ordered has the views that a final view or a temporal join reads, directly or not.
 	Ordered map[delta.RelationID]bool
+	// Erasures are those of a tick that changes no other definitions than those of materialized views.
+	Erasures []*catalog.Erasure
 	// Merged is Tick.Merged.
 	Merged bool
 	// Past says that some store is ahead of the tick.
@@ -64,6 +66,8 @@ type Step struct {
 	hasReprieve bool
 	// output is the part of the view's change that is not in the changes.Buffer yet.
 	output changes.Deltas
+	// runs are the watermarks of the rows that are not in the output yet.
+	runs   ivm.Runs
 	filled *filled
 	// lostState says that the circuit was emptied although the view has not stopped, so that an older checkpoint of it must not be used.
 	lostState bool
