@@ -83,7 +83,7 @@ func cannotChange(what, user string) error {
 func (d *definer) unpinned(what string, concerned func(*bind.Reach) bool) error {
 	snap := d.s.snapshot()
 	marked := func(r *catalog.Routine) bool { return r.Volatility == "immutable" && concerned(bind.ReachOf(snap, r)) }
-	if !checksCallRoutines(snap) && !slices.ContainsFunc(snap.Routines(), marked) {
+	if !checksCallRoutines(snap) && !snap.AnyRoutine(marked) {
 		return nil
 	}
 	user, _ := textUser(snap, 0, func(t bind.Text) bool {

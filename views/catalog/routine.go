@@ -216,6 +216,16 @@ func (s *Snapshot) Routines() []*Routine {
 	return slices.DeleteFunc(list, func(r *Routine) bool { return r.Database != s.database })
 }
 
+// AnyRoutine reports whether one of Routines has a property, without the cost of their order.
+func (s *Snapshot) AnyRoutine(has func(*Routine) bool) bool {
+	for _, r := range s.routines {
+		if r.Database == s.database && has(r) {
+			return true
+		}
+	}
+	return false
+}
+
 // Derived returns what compute derives from the snapshot, and keeps it under a key for as long as the snapshot lives.
 func Derived[T any](s *Snapshot, key any, compute func() T) T {
 	v, ok := s.scopes.derived.Load(key)
