@@ -157,6 +157,9 @@ func (x *Index) Set(group uint32, key []byte, number uint64) {
 	}
 	if g := x.groups[group]; x.isHighest(g, key) {
 		g = x.raise(group, key)
+		if n := len(g.rising); n == cap(g.rising) { // append would grow a long list by a quarter at a time.
+			g.rising = slices.Grow(g.rising, n)
+		}
 		g.rising = append(g.rising, len(b.pairs))
 	} else if value, free := x.inMemory(g, full); value == nil {
 		b.byHash[free] = len(b.pairs)

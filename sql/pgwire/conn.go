@@ -398,7 +398,7 @@ func (c *conn) bind(context.Context) error {
 	if old := c.portals[m.DestinationPortal]; old != nil {
 		c.dropPortal(m.DestinationPortal, old)
 	}
-	p := &portal{st: st, formats: append([]int16(nil), m.ResultFormatCodes...)}
+	p := &portal{st: st, formats: m.ResultFormatCodes} // Decode makes a new list for each message.
 	if st.prepared != nil {
 		if err := c.arguments(p, m); err != nil {
 			return err
@@ -421,7 +421,7 @@ func (c *conn) arguments(p *portal, m *pgproto3.Bind) error {
 	if n := len(p.formats); n > 1 && n != len(p.st.prepared.Columns()) {
 		return errs.SQL(codes.ProtocolViolation, "bind message has %d result formats but query has %d columns", n, len(p.st.prepared.Columns()))
 	}
-	for _, f := range append(append([]int16(nil), m.ParameterFormatCodes...), p.formats...) {
+	for _, f := range append(append(make([]int16, 0, 32), m.ParameterFormatCodes...), p.formats...) {
 		if f != 0 && f != 1 {
 			return errs.SQL(codes.InvalidParameterValue, "unsupported format code: %d", f)
 		}

@@ -41,6 +41,9 @@ func (b *Buffer) definitionOf(rel *catalog.Relation) int {
 		}
 		repeats = repeats || d.repeats && d.rel.ID == rel.ID
 	}
+	if b.definitions == nil {
+		b.definitions = make([]definition, 0, 4)
+	}
 	b.definitions = append(b.definitions, definition{rel: rel, first: place{b.count, b.records.End()}, repeats: repeats})
 	return len(b.definitions) - 1
 }
