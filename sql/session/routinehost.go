@@ -29,8 +29,6 @@ type host struct {
 	environment
 	// readOnly is set for a function that is not volatile, and mayCommit where COMMIT and ROLLBACK are allowed.
 	readOnly, mayCommit bool
-	// changes is how many changes the transaction had at the call.
-	changes int
 	// restore undoes what Enter has done to the session.
 	restore []func()
 	// pinned are the cursors of loops.
@@ -62,7 +60,8 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 			return bind.SealedHost(snap, h).Enter(r, true)
 		}
 	}
-	callee := &host{environment: environment{s: s, nested: h.nested}, readOnly: r.Volatility != "volatile", changes: s.begin().Count(),
+	s.begin()
+	callee := &host{environment: environment{s: s, nested: h.nested}, readOnly: r.Volatility != "volatile",
 		mayCommit: h.commits && r.Kind == catalog.Procedure && !r.SecurityDefiner && len(r.Settings) == 0}
 	if callee.readOnly {
 		callee.moment = h.moment
@@ -214,12 +213,12 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	return r, nil
 }
 
-// checkUndisturbed fails if a statement has redefined or truncated a relation that a statement around it is changing, or has dropped
-// earlier changes, by whose number that statement knows its own. defined counts the definitions from before.
+// checkUndisturbed fails if a statement has redefined or truncated a relation that a statement around it is changing.
+// defined counts the definitions from before.
 func (h *host) checkUndisturbed(st plan.Statement, defined int) error {
 	truncate, _ := st.(*plan.Truncate)
 	for _, rel := range h.s.routines.writing {
-		if slices.ContainsFunc(h.s.tx.Records()[defined:], func(r *catalog.Record) bool { return r.ID == rel.ID }) || h.s.tx.Count() < h.changes ||
+		if slices.ContainsFunc(h.s.tx.Records()[defined:], func(r *catalog.Record) bool { return r.ID == rel.ID }) ||
 			truncate != nil && slices.ContainsFunc(truncate.Tables, func(t *catalog.Relation) bool { return t.ID == rel.ID }) {
 			return errs.SQL(codes.ObjectInUse, "cannot %s while %q is being used by active queries in this session", st.Tag(), rel.Name)
 		}

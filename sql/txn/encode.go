@@ -78,15 +78,8 @@ func (p *piece) encodeRounds(size int) error {
 	return nil
 }
 
-// encodeTyped makes one round and its typed rows, which outlive the buffer. If stream is not nil, all changes are its rows, and the
-// applier gets them as columns too.
-func (p *piece) encodeTyped(stream *catalog.Relation) error {
-	var columns *row.Builder
-	if stream != nil {
-		columns = row.NewBuilder(nil, stream.RowSchema())
-		defer columns.Release()
-		columns.Reserve(len(p.changes))
-	}
+// encodeTyped makes one round and its typed rows, which outlive the buffer.
+func (p *piece) encodeTyped() error {
 	var scratch row.Row
 	for i := range p.changes {
 		c := &p.changes[i]
@@ -99,9 +92,6 @@ func (p *piece) encodeTyped(stream *catalog.Relation) error {
 		}
 		if p.stored[i].Known {
 			p.records.Replaces(bytes.Clone(p.stored[i].Row))
-		}
-		if columns != nil {
-			columns.AppendRow(r)
 		}
 		if hasEntries(c.Relation) {
 			scratch = nil
@@ -116,10 +106,43 @@ func (p *piece) encodeTyped(stream *catalog.Relation) error {
 			c.Row = row.Row{} // Its memory has been used again.
 		}
 	}
-	if columns != nil {
-		decoded.Stream = stream
-		decoded.Columns = append(decoded.Columns, columns.NewRecord())
+	p.rounds, p.decoded = append(p.rounds, round), decoded
+	return nil
+}
+
+// isOfOneStream reports whether all changes are rows of one stream whose columns are complete before the commit.
+func (p *piece) isOfOneStream() bool {
+	if len(p.changes) == 0 {
+		return false
 	}
+	rel := p.changes[0].Relation
+	return rel.Kind == catalog.Stream && ingest.IsPlain(rel) && !slices.ContainsFunc(p.changes, func(c buffer.Record) bool { return c.Relation != rel })
+}
+
+// encodeColumns is encodeTyped for the rows of one stream, which the applier takes as columns.
+func (p *piece) encodeColumns() (err error) {
+	stream := p.changes[0].Relation
+	columns := row.NewBuilder(nil, stream.RowSchema())
+	defer columns.Release()
+	columns.Reserve(len(p.changes))
+	var r row.Row
+	for i := range p.changes {
+		if r, err = rows.DecodeBorrowed(stream, p.changes[i].New, r); err != nil {
+			return err
+		}
+		if _, err := p.records.Record(stream, nil, r); err != nil {
+			return err
+		}
+		columns.AppendRow(r)
+	}
+	round, decoded, err := p.records.Finish()
+	if err != nil {
+		return err
+	}
+	for i := range p.changes { // The sequencer's history may need them.
+		decoded.Changes = append(decoded.Changes, ingest.RecordChange{Relation: stream, Row: row.Row{}, Encoded: p.changes[i].New})
+	}
+	decoded.Stream, decoded.Columns = stream, append(decoded.Columns, columns.NewRecord())
 	p.rounds, p.decoded = append(p.rounds, round), decoded
 	return nil
 }

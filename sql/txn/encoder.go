@@ -13,7 +13,6 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn/buffer"
-	"github.com/miracledb/miracledb/views/catalog"
 )
 
 const (
@@ -31,8 +30,8 @@ type encoder struct {
 	tx         *Tx
 	now        time.Time
 	partitions func(log.TopicID) int32
-	// widths has the answers of partitions. It is nil unless the encoder has worked ahead.
-	widths *sync.Map
+	// loads says that the encoder has worked ahead. partitions then keeps its first answers.
+	loads bool
 	// roundBytes is about the size of a round of a large commit, and 0 for a commit in memory.
 	roundBytes int
 	next       int      // the number of the first change that no piece has
@@ -65,9 +64,10 @@ func (tx *Tx) encodeAhead() {
 }
 
 func (tx *Tx) newAhead() *encoder {
-	e, partitions := &encoder{tx: tx, now: tx.CommitTime, widths: &sync.Map{}}, tx.partitions()
+	e, partitions := &encoder{tx: tx, now: tx.CommitTime, loads: true}, tx.partitions()
+	var widths sync.Map
 	e.partitions = func(topic log.TopicID) int32 {
-		n, _ := e.widths.LoadOrStore(topic, partitions(topic))
+		n, _ := widths.LoadOrStore(topic, partitions(topic))
 		return n.(int32)
 	}
 	if tx.Large() {
@@ -141,14 +141,10 @@ func (e *encoder) encode(p *piece) error {
 	if e.roundBytes > 0 {
 		return p.encodeRounds(e.roundBytes)
 	}
-	if e.widths == nil || len(p.changes) == 0 { // Only a load repays columns.
-		return p.encodeTyped(nil)
+	if e.loads && p.isOfOneStream() {
+		return p.encodeColumns()
 	}
-	rel := p.changes[0].Relation
-	if rel.Kind != catalog.Stream || !ingest.IsPlain(rel) || slices.ContainsFunc(p.changes, func(c buffer.Record) bool { return c.Relation != rel }) {
-		rel = nil
-	}
-	return p.encodeTyped(rel)
+	return p.encodeTyped()
 }
 
 // collect waits for the oldest piece, takes its results, and returns it for further use.

@@ -73,14 +73,23 @@ func (b *Buffer) Batch(from, to int, fn func(Record) error) (next int, _ error) 
 // noRelation stands for a dropped relation.
 var noRelation = &catalog.Relation{}
 
-// Changes returns the first changes of those with numbers in [from, to). A change of a dropped relation keeps its place, but is blank.
-func (b *Buffer) Changes(from, to int) ([]Change, error) {
-	changes := slices.Repeat([]Change{{Relation: noRelation}}, min(to, b.count, from+BatchChanges)-from)
-	next, err := b.Batch(from, to, func(r Record) (err error) {
-		changes[r.Number-from], err = r.change()
-		return err
-	})
-	return changes[:next-from], err
+// Changes returns the first changes of those with numbers in [from, to), and all of them if the Buffer is not large. A change of a dropped
+// relation keeps its place, but is blank.
+func (b *Buffer) Changes(from, to int) (_ []Change, err error) {
+	to = min(to, b.count)
+	if b.large {
+		to = min(to, from+BatchChanges)
+	}
+	changes := slices.Repeat([]Change{{Relation: noRelation}}, to-from)
+	for next := from; ; {
+		next, err = b.Batch(next, to, func(r Record) (err error) {
+			changes[r.Number-from], err = r.change()
+			return err
+		})
+		if err != nil || next == to || b.large {
+			return changes[:next-from], err
+		}
+	}
 }
 
 // Last returns the last change of a row among the first n. With the id of a unique index and All, it returns the last claim of a value.
