@@ -2,8 +2,10 @@ package heap
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -17,7 +19,7 @@ type Loader struct {
 	batch      *Batch
 	rel        delta.RelationID
 	stored     *pebble.Iterator // at the first stored row that is not before the last key
-	rows, undo sortedQueue
+	rows, undo *sortedQueue
 	blocks     undoWriter // writes to undo
 	last, buf  []byte
 	grown      Stats
@@ -35,10 +37,10 @@ func (b *Batch) Load(rel delta.RelationID, fill func(*Loader) error) error {
 	}
 	stored.First()
 	l := &Loader{batch: b, rel: rel, stored: stored}
-	l.rows.files, l.undo.files = b.sortedFiles(fmt.Sprint("rows-", rel)), b.sortedFiles(fmt.Sprint("undo-", rel))
+	l.rows, l.undo = b.newSortedQueue(fmt.Sprint("rows-", rel)), b.newSortedQueue(fmt.Sprint("undo-", rel))
 	l.blocks = b.newUndoWriter(rel, nil, l.undo.put)
 	err = errors.Join(fill(l), l.blocks.flush(), l.rows.close(), l.undo.close(), stored.Close())
-	b.loaded = append(append(b.loaded, l.rows.files.paths...), l.undo.files.paths...)
+	b.loaded = append(append(b.loaded, l.rows.paths...), l.undo.paths...)
 	b.count(rel, l.grown.Rows, int(l.grown.Bytes))
 	b.undone[rel] = struct{}{}
 	return b.fail(err)
@@ -88,52 +90,74 @@ func (l *Loader) read(full []byte) ([]byte, error) {
 	return v, err
 }
 
-// queueBytes is how much a sortedQueue gathers before it is written.
-const queueBytes = 512 << 10
+// leastPart is the least size of a part of a sortedQueue, which otherwise has a quarter of a batch's memory.
+const leastPart = 512 << 10
 
-// sortedQueue writes sorted files in the background, while the next keys gather.
+// sortedQueue cuts rising keys into parts. While one part gathers, the others are written in the background, each into a file of its own.
 type sortedQueue struct {
-	files   *sortedFiles
-	buffers [2]pebble.Batch
-	turn    int // the buffer that gathers
+	parts [3]queuePart
+	turn  int // the part that gathers
+	size  int
+	paths []string // set by close
+}
+
+type queuePart struct {
+	files *sortedFiles
+	// pairs has the length of each key, that of its value plus one or 0 for a deletion, the key and the value.
+	pairs   []byte
 	writing sync.WaitGroup
 	err     error // read after writing.Wait
 }
 
-func (q *sortedQueue) put(key, value []byte) (err error) {
-	b := &q.buffers[q.turn]
-	if value == nil {
-		err = b.Delete(key, nil)
-	} else {
-		err = b.Set(key, value, nil)
+func (b *Batch) newSortedQueue(name string) *sortedQueue {
+	q := &sortedQueue{size: max(int(b.store.opts.Batch/4), leastPart)}
+	for i := range q.parts {
+		q.parts[i].files = b.sortedFiles(fmt.Sprint(name, "-", i))
 	}
-	if err != nil || b.Len() < queueBytes {
-		return err
+	return q
+}
+
+func (q *sortedQueue) put(key, value []byte) error {
+	p, length := &q.parts[q.turn], 0
+	if p.err != nil {
+		return p.err
 	}
-	if q.writing.Wait(); q.err != nil {
-		return q.err
+	if value != nil {
+		length = len(value) + 1
 	}
-	q.turn ^= 1
-	q.writing.Go(func() { q.err = q.write(b) })
+	if len(p.pairs) >= leastPart/4 && cap(p.pairs) < q.size {
+		p.pairs = slices.Grow(p.pairs, q.size)
+	}
+	p.pairs = binary.AppendUvarint(binary.AppendUvarint(p.pairs, uint64(len(key))), uint64(length))
+	p.pairs = append(append(p.pairs, key...), value...)
+	if len(p.pairs) >= q.size {
+		p.writing.Go(p.write)
+		q.turn = (q.turn + 1) % len(q.parts)
+		q.parts[q.turn].writing.Wait()
+	}
 	return nil
 }
 
-func (q *sortedQueue) write(b *pebble.Batch) error {
-	defer b.Reset()
-	for r := b.Reader(); ; {
-		kind, key, value, ok, err := r.Next()
-		if !ok {
-			return err
-		}
-		if err := q.files.put(key, value, kind == pebble.InternalKeyKindSet); err != nil {
-			return err
-		}
+func (p *queuePart) write() {
+	for rest := p.pairs; len(rest) > 0 && p.err == nil; {
+		keyLength, n := binary.Uvarint(rest)
+		length, m := binary.Uvarint(rest[n:])
+		rest = rest[n+m:]
+		end := keyLength + max(length, 1) - 1
+		p.err = p.files.put(rest[:keyLength], rest[keyLength:end], length > 0)
+		rest = rest[end:]
 	}
+	p.pairs = p.pairs[:0]
+	p.err = errors.Join(p.err, p.files.close())
 }
 
-func (q *sortedQueue) close() error {
-	if q.writing.Wait(); q.err == nil {
-		q.err = q.write(&q.buffers[q.turn])
+func (q *sortedQueue) close() (err error) {
+	q.parts[q.turn].write()
+	for i := range q.parts {
+		p := &q.parts[i]
+		p.writing.Wait()
+		q.paths = append(q.paths, p.files.paths...)
+		err = errors.Join(err, p.err)
 	}
-	return errors.Join(q.err, q.files.close())
+	return err
 }
