@@ -84,6 +84,15 @@ func TestMirrorsFollowWritesAndDefinitions(t *testing.T) {
 		wantMirrors(t, s, 2)
 	}
 	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW bag")
+	// No version waits for the task of a dropped view.
+	nodetest.Until(t, "the mirror to be dropped", func() bool {
+		stored, err := s.Mirrors.Snapshot()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stored.Close()
+		return len(stored.Relations()) < 2
+	})
 	wantMirrors(t, s, 1)
 	for range 3 {
 		nodetest.Exec(t, c, "UPDATE t SET v = v + 1 WHERE id > 600")
