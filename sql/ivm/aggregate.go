@@ -140,7 +140,7 @@ func (g *grouping) wire(a *op.Aggregate, set []int, label string) (s *stream, er
 }
 
 func readsWholeGroup(c op.Call) bool {
-	return c.Kind == op.Fold && c.Ranked == nil && c.Elements == nil
+	return c.Kind == op.Fold && c.Ranked == nil && c.Elements == nil && !c.InOrder
 }
 
 // finish computes the plan's columns: groups (null when not in the set), calls, and the grouping mask.

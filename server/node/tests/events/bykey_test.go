@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -30,6 +32,16 @@ func TestFoldByRevisionKeepsOneStateForEachKey(t *testing.T) {
 	nodetest.Exec(t, c, "SELECT erase_key('ledger', 2)", "INSERT INTO ledger VALUES (1, 5), (2, 6)")
 	nodetest.Expect(t, c, "TABLE forwards ORDER BY k", nodetest.Text(t, c, query+" ORDER BY k"))
 	nodetest.Expect(t, c, "SELECT verify_view('backwards')", "t")
+}
+
+func TestFoldByRevisionTakesALargeTransactionInPieces(t *testing.T) {
+	t.Parallel()
+	c := nodetest.StartWith(t, node.Config{Spill: node.Spill{Circuit: circuit.Sizes{Piece: 16 << 10}}}).Connect(t)
+	const query = "SELECT k, chain(n ORDER BY _revision) FROM ledger GROUP BY k"
+	nodetest.Exec(t, c, chainAggregate, "CREATE TABLE ledger (k int, n int) WITH (append_only, key = 'k', partitions = 3)",
+		"CREATE MATERIALIZED VIEW folded AS "+query, "INSERT INTO ledger SELECT i % 7, -i FROM generate_series(1, 30000) i")
+	nodetest.Expect(t, c, "TABLE folded ORDER BY k", nodetest.Text(t, c, query+" ORDER BY k"))
+	nodetest.Expect(t, c, "SELECT state_bytes FROM miracledb_views WHERE state_bytes > 1e6", "")
 }
 
 func TestErasureReadsNoEventsOfOtherKeys(t *testing.T) {
