@@ -84,9 +84,6 @@ func (k *Task) handOver(t *Step, old *view, b *viewstore.Batch) error {
 	}
 	k.stopAt(p, t, old.rel)
 	p.Interrupted, p.Redefined = !old.isRunning(), p.Redefined || !old.computes(v.rel)
-	if p.Interrupted && k.o.Replicated && v.hasPast(k.catalog) && v.rel.KeepsRows && v.rel.Generation == old.rel.Generation {
-		k.stopView(errDiverges) // The leader has given the missed events to the old query.
-	}
 	if old.rel.ID != v.rel.ID {
 		if err := p.ReadEvents(k.o.Views, old.rel.ID); err != nil {
 			return err
