@@ -148,6 +148,9 @@ func (c *continuation) findBuckets(p *Program) {
 // Continuable reports whether the view can keep its stored rows and go on without the state behind them.
 func (p *Program) Continuable() bool { return p.continuation().shape != noShape }
 
+// KeepsOldEvents reports whether a final view's state may depend on events of any age, as a running total does.
+func (p *Program) KeepsOldEvents() bool { return p.time.sequenced }
+
 // Continues reports why the view cannot take over the stored rows of old, of whose columns it has the first ones; nil when it can.
 func (p *Program) Continues(old *Program, columns int) error {
 	is, was := p.continuation(), old.continuation()

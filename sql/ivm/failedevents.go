@@ -144,7 +144,7 @@ func (t *timed) noteEvents(node plan.Node, top *properties, o Options) {
 			t.events = append(t.events, s.Relation)
 		}
 	})
-	t.byEvent, t.delaysAll = top.rowByRow, top.held
+	t.byEvent, t.delaysAll = top.rowByRow, top.delaysAll
 	t.correctable = o.Semantics >= catalog.WatermarkSemantics && top.appendOnly() && o.Arrivals == nil
 	if c := t.watermarks; c != nil {
 		c.keepsProgress, c.notesCrossings = t.correctable, t.correctable && o.Final

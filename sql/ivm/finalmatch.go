@@ -39,7 +39,7 @@ func (d *deriver) match(n *plan.Match) properties {
 		}
 		return p
 	}
-	p.held, p.eventTimes = true, eventTimesOfMatches(n, in)
+	p.held, p.delaysAll, p.eventTimes = true, true, eventTimesOfMatches(n, in)
 	if in.endless != nil && n.Within == 0 && repeatsWithoutBound(n) {
 		d.warn("an undecided match may keep any number of rows of stream %q: add WITHIN to its pattern", in.endless.Name)
 	}

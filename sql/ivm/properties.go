@@ -23,6 +23,8 @@ type properties struct {
 	rowByRow bool
 	// held says that the rows have waited for a watermark.
 	held bool
+	// delaysAll says that each event affects the rows only once the watermark of its own stream has passed it.
+	delaysAll bool
 	// bySession is set for window functions whose partitions lie within closed sessions. It has no meaning for other nodes.
 	bySession bool
 	// endless is a stream with which the number of rows grows without bound; nil if there is none.
@@ -190,6 +192,7 @@ func (d *deriver) setOperation(n *plan.SetOperation) properties {
 	l, r := d.of(n.Left), d.of(n.Right)
 	p := properties{retracts: "a set operation", held: l.held || r.held, endless: cmp.Or(l.endless, r.endless)}
 	if n.Kind == plan.Union && n.All {
+		p.delaysAll = l.delaysAll && r.delaysAll
 		p.retracts, p.rowByRow, p.eventTimes = cmp.Or(l.retracts, r.retracts), l.rowByRow && r.rowByRow, union(n, &l.eventTimes, &r.eventTimes)
 		return p
 	}
@@ -221,6 +224,7 @@ func (d *deriver) aggregate(n *plan.Aggregate) properties {
 	}
 	closing := slices.DeleteFunc(d.closingGroups(n), func(group int) bool { return !inAllSets(n, group) })
 	p.retracts, p.held, p.eventTimes = "", true, groups.closedBy(closing)
+	p.delaysAll = true
 	if d.streams && d.overWholeSessions(n) {
 		p.eventTimes = d.endsOfSessions(n)
 	}
@@ -233,7 +237,7 @@ func (d *deriver) window(n *plan.Window) properties {
 	if sessionsOf(n) != nil {
 		p.retracts, p.ordered, p.eventTimes = "sessions that no watermark closes", false, eventTimes{}
 		if d.closesSessions(n) {
-			p.retracts, p.held = "", true
+			p.retracts, p.held, p.delaysAll = "", true, true
 		} else if t := timelineOf(n.Input, sessionsOf(n).Args[0]); p.endless != nil && t != nil {
 			d.warn("all sessions of stream %q are kept: %s", p.endless.Name, byWatermark(t))
 		}
@@ -252,6 +256,7 @@ func (d *deriver) window(n *plan.Window) properties {
 		}
 		return p
 	}
+	p.delaysAll = true
 	p.held, p.ordered = true, w.followingRows == 0 && w.following == 0
 	if p.eventTimes = p.releasedAt(n.Input, w.time, w.following); w.followingRows > 0 {
 		p.eventTimes = eventTimes{} // a row may wait for the next row of its partition for any time
@@ -276,9 +281,11 @@ func (d *deriver) join(n *plan.Join) properties {
 		uniqueness: joinedUniqueness(n, &l.uniqueness, &r.uniqueness, width)}
 	if temporal(n) || d.looksUp(n) {
 		p.retracts, p.ordered, p.eventTimes = "", l.ordered && r.namedBy(n.RightKeys), l.eventTimes
-		p.rowByRow = l.rowByRow
+		p.rowByRow, p.delaysAll = l.rowByRow, l.delaysAll
 		return p
 	}
+	// A pair does not wait, and a row without a partner waits for the other side's watermark.
+	p.delaysAll = l.delaysAll && r.delaysAll
 	bounds := d.joinBounds(n)
 	p.eventTimes = joinedTimes(n, l, r, bounds)
 	d.warnOfJoin(bounds, [2]*catalog.Relation{l.endless, r.endless})
@@ -325,7 +332,8 @@ func (d *deriver) nearest(n *optimize.NearestJoin) properties {
 		d.warnOfRows("an as-of join", p.endless)
 		return p
 	}
-	if p.held = true; n.Order[0].Desc { // the next row of the right side may come at any time
+	p.held, p.delaysAll = true, true
+	if n.Order[0].Desc { // the next row of the right side may come at any time
 		p.eventTimes = l.releasedAt(n.Left, n.Time, 0)
 		p.eventTimes = p.eventTimes.awaiting(n.Left, n.Time, r.frontierOf(n.Right, n.Order[0].Expr))
 	} else if l.endless != nil && d.lookahead(n) == op.Never {

@@ -279,7 +279,8 @@ func (r *resumer) noteGaps() {
 		h.gap = r.now
 	}
 	wasHeld := slices.ContainsFunc(r.stored.streams, func(s *eventStream) bool { return s.failed != op.Never })
-	if r.Failing && (len(r.unfound) > 0 || len(r.Failed) == 0 && !wasHeld) || r.lacksOpenRows() || !t.byEvent && len(t.lookingUp) > 0 {
+	looksUpAgain := len(t.lookingUp) > 0 && (!t.byEvent || r.Failing)
+	if r.Failing && (len(r.unfound) > 0 || len(r.Failed) == 0 && !wasHeld) || r.lacksOpenRows() || looksUpAgain {
 		h.setAside++
 	}
 	if h.gap != 0 || h.setAside > 0 {

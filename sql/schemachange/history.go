@@ -95,7 +95,7 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 	if err != nil || was == nil {
 		return err
 	}
-	if reason := is.Continues(was, len(old.Shown())); reason != nil && in != nil {
+	if reason := d.checkContinuation(old, was, is); reason != nil && in != nil {
 		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: %v.", reason)
 	} else if reason != nil {
 		return nil // recomputable names the tier

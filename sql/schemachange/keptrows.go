@@ -3,6 +3,7 @@ package schemachange
 import (
 	"cmp"
 	"context"
+	"errors"
 	"reflect"
 	"slices"
 	"time"
@@ -206,7 +207,7 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 	case !holdsKey(old, rel.Key) || !holdsKey(rel, old.Key) && !sameID:
 		reason = "the new query has another key"
 	default:
-		if err := is.Continues(was, len(old.Shown())); err != nil {
+		if err := d.checkContinuation(old, was, is); err != nil {
 			reason = err
 		}
 	}
@@ -230,10 +231,18 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 	return d.continueReaders(old, !sameID, programOf)
 }
 
+// checkContinuation reports why the program is cannot go on from the program was of the view old, or nil.
+func (d *definer) checkContinuation(old *catalog.Relation, was, is *ivm.Program) error {
+	if was.KeepsOldEvents() && d.findExpired(old) != nil {
+		return errors.New("its later rows may depend on events that have expired")
+	}
+	return is.Continues(was, len(old.Shown()))
+}
+
 // describeOpenWindows ends the warning of a replacement with what the new query cannot know of the state of a final view.
 func (d *definer) describeOpenWindows(old *catalog.Relation) (text string) {
 	if old.Final && d.s.snapshot().Outlived(old) != nil {
-		text += "; an open window loses its expired rows, and so does a running total"
+		text += "; an open window loses its expired rows"
 	}
 	if old.Final && old.Temporal {
 		text += "; the events of an open window are looked up again"

@@ -149,15 +149,29 @@ func TestACorrectedQueryComputesTheFailingEvents(t *testing.T) {
 	p.insert(1, 190)
 	p.stopFor(time.Minute)
 	nodetest.Refused(t, p.c, "TABLE closed", "55000")
-	for _, share := range []string{"6 / (k + 2)", "6 / (k + 3)"} {
-		define(share)
+	// The first replacement looks the failing events up in the present table.
+	for _, round := range []struct{ share, gaps string }{{"6 / (k + 2)", "priced"}, {"6 / (k + 3)", ""}} {
+		define(round.share)
 		nodetest.Expect(t, p.c, "SELECT string_agg(share::text, ' ' ORDER BY ts) FROM shares", "6 6 3 3 6 6 6")
 		nodetest.Expect(t, p.c, "SELECT string_agg(share::text, ' ' ORDER BY share) FROM priced", "3 3 6 6 6 6 6")
 		p.expect("closed", "1 4 1|0")
 		p.expect("summed", "1 4 1|0")
-		p.expectGaps("")
+		p.expectGaps(round.gaps)
 	}
 	p.s.CheckReplay(t)
+}
+
+func TestAReplacementCannotLoseARunningTotal(t *testing.T) {
+	p := startPipeline(t, "partitions = 1, retention = '1 hour'")
+	const total = "SELECT sum(k) OVER (ORDER BY ts) AS n FROM s"
+	p.exec(fmt.Sprintf(replaceFinal, "totals", total))
+	p.insert(1, 0, 100)
+	p.stopFor(3 * time.Hour)
+	p.insert(1, 200)
+	nodetest.Eventually(t, p.c, "SELECT count(*) <= 1 FROM s", "t")
+	nodetest.Refused(t, p.c, fmt.Sprintf(replaceFinal, "totals", total+" WHERE true"), "55000")
+	p.insert(1, 300)
+	nodetest.Eventually(t, p.c, "SELECT max(n) FROM totals", "3")
 }
 
 func TestSkippingAFailingEventLetsItsWindowClose(t *testing.T) {
@@ -178,6 +192,24 @@ func TestAResultThatHasFailedIsAGap(t *testing.T) {
 	p.insert(0, 70, 130)
 	p.exec(fmt.Sprintf(replaceFinal, "ratio", fmt.Sprintf(ratio, "nullif(sum(k), 0)")))
 	p.expectGaps("ratio")
+}
+
+func TestAFailedEventThatNoWatermarkHoldsIsAGap(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	p.exec("CREATE MATERIALIZED VIEW other AS TABLE s")
+	define := func(divisor string) {
+		events := "(SELECT ts, 1 / " + divisor + " AS n FROM s) a"
+		const partner = "b.k = a.n + 5 AND b.ts BETWEEN a.ts AND a.ts + interval '9 s'"
+		p.exec(fmt.Sprintf(replaceFinal, "alone", "SELECT a.* FROM "+events+" WHERE NOT EXISTS (SELECT FROM other b WHERE "+partner+")"),
+			fmt.Sprintf(replaceFinal, "paired", "SELECT a.* FROM "+events+" LEFT JOIN other b ON "+partner),
+			fmt.Sprintf(replaceFinal, "summed", "SELECT window_start, sum(n) FROM tumble("+strings.TrimSuffix(events, " a")+", ts, '1 min') GROUP BY 1"))
+	}
+	define("k")
+	p.insert(1, 10, 100)
+	p.insert(0, 130)
+	p.insert(1, 300)
+	define("greatest(k, 1)")
+	p.expectGaps("alone\npaired")
 }
 
 func TestAReplacementUndoesAWrongClock(t *testing.T) {
