@@ -143,6 +143,12 @@ func (s *eventStream) follow(snap *catalog.Snapshot, now int64, filling bool) {
 		if rules != s.rules && !filling {
 			s.advance(now)
 		}
+		if rules.patience < s.rules.patience && !rules.released() {
+			// The times of marks are rounded up to a part of the old patience, which may be hours ahead.
+			for i := range s.marks {
+				s.marks[i].heard = min(s.marks[i].heard, now)
+			}
+		}
 		s.rules = rules
 		if delay, ok := plan.Watermark(r); ok {
 			s.delay = delay.Microseconds()

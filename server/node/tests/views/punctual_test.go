@@ -121,6 +121,16 @@ func TestOpenTransactionsHoldTheWatermark(t *testing.T) {
 	}
 }
 
+func TestALowerTimeoutReleasesASilentPartition(t *testing.T) {
+	p := startPipeline(t, "partitions = 2, idle_timeout = '1000 days'")
+	p.count("closed", "s")
+	p.produce("s", 0, 10, 70, 200)
+	p.exec("ALTER TABLE s RESET (idle_timeout)")
+	p.now.Advance(5 * time.Second)
+	p.produce("s", 0, 201)
+	nodetest.Expect(t, p.c, "SELECT count(*) FROM closed", "2")
+}
+
 func TestAStopIsNoSilence(t *testing.T) {
 	p := startPipeline(t, "partitions = 3")
 	p.exec("CREATE TABLE r (LIKE s) WITH (append_only, event_time = 'ts', watermark = '5 s', idle_timeout = '1 min')")
