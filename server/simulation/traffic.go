@@ -76,7 +76,7 @@ func (t *traffic) defineViews() error {
 	return nil
 }
 
-// replaceViews follows a pause, so that it does not matter how long the statements take. A view without rows would begin anew,
+// replaceViews follows a pause, so that it does not matter how long the statements take. A view without rows would start again,
 // and none of the earlier events would be late for it.
 func (t *traffic) replaceViews(partition int) error {
 	if err := t.pause(partition); err != nil || t.earliest >= t.lateness.watermark {

@@ -48,7 +48,7 @@ type deriver struct {
 	lowered  map[plan.Node]plan.Node
 	warnings []string
 	// isolates is set from catalog.WatermarkSemantics on. A row that fails behind the watermark then costs no other row, an as-of join
-	// waits no longer than its tolerance, and grouping sets, DISTINCT, ORDER BY and the rows of sessions can be final.
+	// waits at most for its tolerance, and grouping sets, DISTINCT, ORDER BY and the rows of sessions can be final.
 	isolates bool
 	// keepsOrder is set from that version on too. Running window functions, percentiles, comparisons with a subquery and recursions are then
 	// incremental. The plan of an older view stays, because its checkpoint may have rows that have expired.

@@ -101,7 +101,7 @@ func (s *eventStream) plausibleAt(now int64) int64 {
 	return max(s.announced, now+clockTolerance)
 }
 
-// findWrongClock adds a stream to r.wrong if its stored watermark is one that its options no longer allow.
+// findWrongClock adds a stream to r.wrong if its stored watermark is one that its options do not allow.
 func (r *resumer) findWrongClock(s *eventStream) error {
 	plausible, earliest := s.plausibleAt(r.now), r.watermarkOf(s)
 	if earliest <= plausible {

@@ -231,7 +231,7 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 	return d.continueReaders(old, !sameID, programOf)
 }
 
-// checkContinuation reports why the program is cannot go on from the program was of the view old, or nil.
+// checkContinuation returns the reason why a new program cannot go on from that of the view old, or nil.
 func (d *definer) checkContinuation(old *catalog.Relation, was, is *ivm.Program) error {
 	if was.KeepsOldEvents() && d.findExpired(old) != nil {
 		return errors.New("its later rows may depend on events that have expired")

@@ -59,7 +59,7 @@ func (f *bufferedLocks) note(list []takenLock) {
 	f.taken.Add(b)
 }
 
-// takeSince removes the locks that were taken since a mark from the last chunk, and returns them. It returns none if the list has no more.
+// takeSince removes the locks that were taken since a mark from the last chunk, and returns them. An empty result means that none is left.
 func (f *bufferedLocks) takeSince(since LockMark) (list []heldLock, err error) {
 	if len(f.chunks) == 0 || f.chunks[len(f.chunks)-1].last < since {
 		return nil, nil

@@ -21,7 +21,7 @@ const (
 	awaitingParts
 	// running says that the circuit has its state, and takes each step.
 	running
-	// stopped says that the view is no longer maintained. Its stored rows stay as they were.
+	// stopped says that the view is not maintained. Its stored rows do not change.
 	stopped
 )
 

@@ -13,7 +13,7 @@ import (
 var errRowsLost = errs.New(errs.Unavailable, "the column store has lost some of its rows, which cannot be computed again: restore a backup, or create the view again")
 
 // fillStream fills the circuit of an append-only view that has no state, and appends the computed rows that the view lacks. If the view
-// has rows that its query no longer gives, all its rows are replaced.
+// has rows that its query does not give, all its rows are replaced.
 func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	result := viewstore.NewSequence(&k.o.Options, v.rel)

@@ -31,7 +31,7 @@ type appendedRows struct {
 	// head includes the changes of the open batch. exists is false before the first batch, and after Drop.
 	head   head
 	exists bool
-	// isIncomplete is set when the column store has lost rows that the journal no longer has.
+	// isIncomplete is set when the column store has lost rows that are not in the journal.
 	isIncomplete bool
 	columns      columnCopy
 	// recalled is the ordinal up to which Changes has read. The journal is empty up to trimmed, which belongs to Checkpoint's cleanups.

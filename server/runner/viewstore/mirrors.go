@@ -178,7 +178,7 @@ func (ms *mirrors) resume(rel *catalog.Relation) {
 	}
 }
 
-// DropOrphanedMirrors drops the saved mirrors whose views no longer exist.
+// DropOrphanedMirrors drops the saved mirrors whose views are not in the catalog.
 func (s *Store) DropOrphanedMirrors(snap *catalog.Snapshot) {
 	ms := &s.mirrors
 	marks, err := ms.findSaved()

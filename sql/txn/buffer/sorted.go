@@ -12,7 +12,7 @@ import (
 
 // Sorted has the last version of each changed row by table and key. It is valid until its Buffer changes.
 //
-// A table that was written with rising keys is a sorted run as it stands in the Buffer. The rows of the others are sorted, because to
+// A table that was written with rising keys is already a sorted run in the Buffer. The rows of the others are sorted, because to
 // read them by the index would take a seek for each.
 type Sorted struct {
 	b      *Buffer

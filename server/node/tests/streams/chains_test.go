@@ -225,7 +225,7 @@ func testChains(t *testing.T, r *rand.Rand, d deployment) {
 		nodetest.Exec(t, c, "CREATE TABLE "+v.name+"_early AS TABLE "+v.name)
 	}
 	for _, v := range views {
-		if v.final && nodetest.Text(t, c, "SELECT count(*) FROM "+v.name) != "0" { // A view without rows would begin anew, and count the late events.
+		if v.final && nodetest.Text(t, c, "SELECT count(*) FROM "+v.name) != "0" { // A view without rows would start again, and count the late events.
 			d.create(t, v.replacement)
 		}
 	}
