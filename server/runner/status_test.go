@@ -48,7 +48,7 @@ func TestReplaceKeepsReadersRight(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	table(t, c, 4)
 	const query = "SELECT id, 12 / v AS q FROM t"
-	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW m AS "+query, "CREATE MATERIALIZED VIEW copy AS SELECT * FROM m", "UPDATE t SET v = 0", "REFRESH MATERIALIZED VIEW m")
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW m AS "+query, "CREATE MATERIALIZED VIEW copy AS SELECT * FROM m", "UPDATE t SET v = 0", "REFRESH MATERIALIZED VIEW copy")
 	answers(t, c, "SELECT name, state, error LIKE '%division by zero%' FROM miracledb_views", "m|failing|t\ncopy|failing|t")
 	nodetest.Exec(t, c, "UPDATE t SET v = 6", "CREATE OR REPLACE MATERIALIZED VIEW m AS "+query)
 	equals(t, c, "copy", query)
