@@ -190,7 +190,7 @@ type memory struct {
 	once     sync.Once
 	mu       struct {
 		sync.Mutex
-		peak int64
+		peak, peakAnonymous int64
 	}
 }
 
@@ -200,7 +200,7 @@ const samplePeriod = 100 * time.Millisecond // five times as often took a tenth 
 func sampleMemory(pid int, before *memory) *memory {
 	m := &memory{pid: pid, quit: make(chan struct{})}
 	if before != nil {
-		m.mu.peak = before.mu.peak
+		m.mu.peak, m.mu.peakAnonymous = before.mu.peak, before.mu.peakAnonymous
 	}
 	m.finished.Go(func() {
 		ticker := time.NewTicker(samplePeriod)
@@ -208,9 +208,10 @@ func sampleMemory(pid int, before *memory) *memory {
 		for {
 			select {
 			case <-ticker.C:
-				now := residentTree(m.pid)
+				now, mapped := residentAndMapped(m.pid)
 				m.mu.Lock()
 				m.mu.peak = max(m.mu.peak, now)
+				m.mu.peakAnonymous = max(m.mu.peakAnonymous, now-mapped)
 				m.mu.Unlock()
 			case <-m.quit:
 				return
@@ -232,17 +233,31 @@ func (m *memory) peakMiB() float64 {
 	return round(float64(m.mu.peak) / (1 << 20))
 }
 
+// peakAnonymousMiB is peakMiB without mapped files, whose pages the kernel can drop.
+func (m *memory) peakAnonymousMiB() float64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return round(float64(m.mu.peakAnonymous) / (1 << 20))
+}
+
 // residentTree is the resident memory of a process and all below it, in bytes; 0 when it is gone.
 func residentTree(pid int) int64 {
-	var total int64
+	total, _ := residentAndMapped(pid)
+	return total
+}
+
+// residentAndMapped is residentTree together with the part that is in mapped files.
+func residentAndMapped(pid int) (total, mapped int64) {
 	eachProcess(pid, func(dir string) {
 		statm, err := os.ReadFile(filepath.Join(dir, "statm"))
-		if f := strings.Fields(string(statm)); err == nil && len(f) > 1 {
+		if f := strings.Fields(string(statm)); err == nil && len(f) > 2 {
 			pages, _ := strconv.ParseInt(f[1], 10, 64) // proc(5): a number
 			total += pages * int64(os.Getpagesize())
+			pages, _ = strconv.ParseInt(f[2], 10, 64)
+			mapped += pages * int64(os.Getpagesize())
 		}
 	})
-	return total
+	return total, mapped
 }
 
 // clockTick is the unit of /proc/PID/stat: USER_HZ, which is 100 on every Linux that Go runs on.

@@ -18,7 +18,7 @@ import (
 func newBench() *cobra.Command {
 	return parent("bench", "Run a benchmark against a comparable system", newBenchCDC(), newBenchCluster(), newBenchCopy(), newBenchFlights(), newBenchLog(), newBenchPgbench(), newBenchRecovery(), newBenchRestore(),
 		newBenchShards(), newBenchTimeseries(), newBenchTPCC(), newBenchTPCH(), newBenchEvents(), newBenchProduce(),
-		newBenchNeighbours(), newBenchNexmark(), newBenchSoak(), newBenchState(), newBenchTPCHViews(), newBenchViews())
+		newBenchNeighbours(), newBenchNexmark(), newBenchOutgrow(), newBenchSoak(), newBenchState(), newBenchTPCHViews(), newBenchViews())
 }
 
 func newBenchFlights() *cobra.Command {
