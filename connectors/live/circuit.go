@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
@@ -113,6 +114,9 @@ type circuit struct {
 	results map[int64]*result
 	keySets map[delta.RelationID]*keySet
 	faults  int64 // the rows that fail at present
+	// store has the evicted state, and is nil while there is none.
+	store       *spill.Map
+	storeMemory limit.Bytes
 }
 
 // buildCircuit returns a circuit that has read a version, and has no arguments yet.
@@ -122,14 +126,16 @@ func buildCircuit(ctx context.Context, g *group, v *version.Version) (*circuit, 
 		if c.program, err = ivm.Compile(ctx, g.joined, ivm.Options{Zone: g.plan.Zone, Semantics: catalog.StreamSemantics}); err != nil {
 			return err
 		}
+		if err := c.useDisk(); err != nil {
+			return err
+		}
 		c.program.At(ivm.Moment{Now: time.Now()}, catalog.Timing{})
 		return c.program.Fill(ctx, v.At, func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 			return c.read(ctx, v, id, columns, yield)
 		}, func(processors.Batch) error { return nil })
 	})
 	if err != nil {
-		c.account.Close()
-		g.refundCircuit()
+		c.close()
 		return nil, err
 	}
 	return c, nil
@@ -150,7 +156,10 @@ func (c *circuit) read(ctx context.Context, v *version.Version, id delta.Relatio
 		defer d.Release()
 		b := op.Columns(processors.Batch{Rows: d.Rows}, columns)
 		defer b.Release()
-		return cmp.Or(yield(b), c.group.chargeCircuit(c.program.Memory(), nil))
+		if err := yield(b); err != nil {
+			return err
+		}
+		return c.fit(nil)
 	}
 	if err := c.group.hub.o.Feed.Stored(piece.rel).Rows(ctx, v, func(r row.Row, weight int64) error {
 		if piece.add(r, weight); piece.bytes < pieceBytes {
@@ -171,9 +180,9 @@ func (c *circuit) metered(ctx context.Context, causes []*result, work func(conte
 		return nil
 	})
 	if err := errs.Guard(func() error { return work(ctx) }); err != nil {
-		return cmp.Or(context.Cause(ctx), err)
+		return cmp.Or(context.Cause(ctx), explainDiskError(err))
 	}
-	return c.group.chargeCircuit(c.program.Memory(), causes)
+	return explainDiskError(c.fit(causes))
 }
 
 // step runs the program, and adds its output to the results that the circuit has.

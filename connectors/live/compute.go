@@ -207,9 +207,8 @@ func (g *group) discard() []*result {
 	if g.circuit == nil {
 		return nil
 	}
-	g.circuit.account.Close()
+	g.circuit.close()
 	g.circuit = nil
-	g.refundCircuit()
 	return g.evictAll()
 }
 

@@ -5,6 +5,7 @@
 //	group.go         one query: follows the published versions, and publishes what has changed
 //	compute.go       decides which results the group's circuit computes, and runs the query again for the others
 //	circuit.go       the temporary circuit, which joins the query with a relation of arguments (sql/parametric)
+//	evict.go         moves the state of a circuit to disk
 //	keys.go          gives a circuit only the events of the keys that its results name
 //	result.go        the rows for one set of arguments, and their digest
 //	subscription.go  one subscriber of a result: its snapshot, tokens and frames

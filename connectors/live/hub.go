@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views"
@@ -28,6 +29,9 @@ type Options struct {
 	Versions *views.Latest[*version.Version]
 	// Memory is the pool of all circuits and results.
 	Memory *limit.Pool
+	// Spill takes the state that does not fit. With EvictAlways, which is for tests, it takes all.
+	Spill       *spill.Space
+	EvictAlways bool
 }
 
 // Hub has the queries that are subscribed to.

@@ -126,6 +126,18 @@ func (g *group) chargeCircuit(state limit.Bytes, causes []*result) error {
 	return errMemory
 }
 
+// findRoom returns the size to which the circuit may grow, and the limit of the role that allows it.
+func (g *group) findRoom() (room, most limit.Bytes) {
+	g.hub.mu.Lock()
+	defer g.hub.mu.Unlock()
+	for u := range g.shared.roles {
+		if own := g.shared.state + u.room(); own >= room {
+			room, most = own, u.most
+		}
+	}
+	return room, most
+}
+
 // share is the part of the circuit that counts against a role: all but what other roles have caused. The caller holds the hub's mutex.
 func (g *group) share(u *usage) limit.Bytes {
 	return min(max(g.shared.state-g.shared.allCaused+g.shared.caused[u], 0), g.shared.state)

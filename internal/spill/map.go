@@ -28,21 +28,35 @@ type Map struct {
 	uncommitted     int64
 }
 
-// NewMap creates an empty Map.
+// MapMemory returns the size within the bounds of a Map's memory that is nearest to wanted.
+func MapMemory(wanted limit.Bytes) limit.Bytes {
+	return min(max(wanted, leastMapMemory), mostMapMemory)
+}
+
+// NewMap creates an empty Map, whose memory is a part of the Space's.
 func (s *Space) NewMap() (*Map, error) {
-	m := &Map{space: s, memory: limit.Account{Pool: s.volume.pool}}
-	size := min(max(s.volume.pool.Limit()/4, leastMapMemory), mostMapMemory)
-	if !m.memory.SetState(size) {
-		size = leastMapMemory
-		m.memory.SetState(size)
+	memory := limit.Account{Pool: s.volume.pool}
+	if !memory.SetState(MapMemory(s.volume.pool.Limit() / 4)) {
+		memory.SetState(leastMapMemory)
 	}
+	m, err := s.NewMapOf(memory.State())
+	if err != nil {
+		memory.Close()
+		return nil, err
+	}
+	m.memory = memory
+	return m, nil
+}
+
+// NewMapOf creates an empty Map with memory that the caller counts. It suits a Map that lives long, which would leave less to every sort.
+func (s *Space) NewMapOf(size limit.Bytes) (*Map, error) {
+	m := &Map{space: s}
 	dir := s.newPath("map")
 	err := s.create(func() (err error) {
 		m.store, err = lsm.OpenMap(s.volume.FS, dir, size-size/6)
 		return err
 	})
 	if err != nil {
-		m.memory.Close()
 		return nil, err
 	}
 	m.keys = NewKeyFilter(int(size / 6))
@@ -52,11 +66,32 @@ func (s *Space) NewMap() (*Map, error) {
 // Put sets a key. Readers see it after Commit at the latest.
 func (m *Map) Put(key, value []byte) error {
 	m.keys.Add(key)
-	size := int64(len(key) + len(value))
-	if err := m.space.write(size, func() error { return m.store.Put(key, value) }); err != nil {
+	return m.write(len(key)+len(value), func() error { return m.store.Put(key, value) })
+}
+
+// Delete removes a key.
+func (m *Map) Delete(key []byte) error {
+	return m.write(len(key), func() error { return m.store.Delete(key) })
+}
+
+// Add is lsm.Map.Add.
+func (m *Map) Add(key []byte, a, b int64) error {
+	m.keys.Add(key)
+	isAdded := false
+	return m.write(len(key), func() error {
+		if isAdded { // The failed write is still in the store's batch.
+			return m.store.Commit()
+		}
+		isAdded = true
+		return m.store.Add(key, a, b)
+	})
+}
+
+func (m *Map) write(size int, operation func() error) error {
+	if err := m.space.write(int64(size), operation); err != nil {
 		return err
 	}
-	m.uncommitted += size
+	m.uncommitted += int64(size)
 	return nil
 }
 
@@ -91,6 +126,14 @@ func (m *Map) Get(key []byte) (value []byte, found bool, err error) {
 func (m *Map) Range(lower, upper []byte, reverse bool, fn func(key, value []byte) bool) error {
 	return diskError(m.store.Range(lower, upper, reverse, fn))
 }
+
+// Scan is lsm.Map.Scan.
+func (m *Map) Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) error {
+	return diskError(m.store.Scan(ranges, yield))
+}
+
+// Bytes is about the size of the files, as of the last Commit.
+func (m *Map) Bytes() limit.Bytes { return limit.Bytes(m.counted) }
 
 // Cursor steps through the keys that have a prefix, and returns them without it. The caller calls done.
 func (m *Map) Cursor(prefix []byte) (next Cursor, done func()) { return m.store.Cursor(prefix) }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -201,7 +202,7 @@ func TestGeneratedQueriesEqualSelectAtEachCommit(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
-			s := nodetest.Start(t)
+			s := nodetest.StartWith(t, node.Config{Spill: node.Spill{State: seed%2 == 1}})
 			c := s.Connect(t)
 			m := newModel(t, seed, c)
 			m.subscribe(s.HTTP, 20)

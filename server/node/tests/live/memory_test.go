@@ -153,3 +153,24 @@ func TestCursorsShareABound(t *testing.T) {
 	nodetest.Exec(t, last, "ROLLBACK")
 	nodetest.Expect(t, last, "SELECT count(body) FROM wide", "500")
 }
+
+func TestStateOfALiveQueryOutgrowsItsMemory(t *testing.T) {
+	s := nodetest.StartWith(t, node.Config{Memory: 256 * limit.MiB})
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, team int, body text)",
+		"INSERT INTO t SELECT i, i % 1000, repeat(md5(i::text), 32) FROM generate_series(1, 40000) i")
+	const ofTeam = "SELECT count(DISTINCT body)::int AS n FROM t WHERE team = $1"
+	p := openPage(t, s.HTTP, "")
+	all := p.subscribe("SELECT count(DISTINCT body)::int AS n FROM t")
+	p.await(all, `{"n":40000}`)
+	first, second := p.subscribe(ofTeam, 1), p.subscribe(ofTeam, 2)
+	p.await(first, `{"n":40}`)
+	p.await(second, `{"n":40}`)
+	nodetest.Exec(t, c, "UPDATE t SET body = NULL WHERE id = 2", "UPDATE t SET body = repeat(md5('3'), 32) WHERE team = 1")
+	p.await(all, `{"n":39959}`)
+	p.await(first, `{"n":1}`)
+	p.await(second, `{"n":39}`)
+	if got := s.LiveQueries(); got.Reruns > 0 || got.Memory > 14*limit.MiB {
+		t.Errorf("the live queries were run whole, or exceed their limit: %+v", got)
+	}
+}
