@@ -17,6 +17,9 @@ var dialectHints = map[string]string{
 	"sink":   "A publication writes changes to a topic: CREATE PUBLICATION name FOR TABLE ... WITH (topic = '...').",
 }
 
+const emitHint = "To follow a query, subscribe to it at /v1/subscribe?query=..., or create a materialized view of it and run COPY (SELECT * FROM changes('name')) TO STDOUT. " +
+	"A view WITH (emit = 'on_window_close') has only final results."
+
 // withDialectHint adds a hint to the syntax error of such a statement.
 func withDialectHint(sql string, err error) error {
 	e, ok := errors.AsType[*errs.Error](err)
@@ -28,7 +31,14 @@ func withDialectHint(sql string, err error) error {
 	for t, chars, counted := z.next(), 0, 0; t.kind != end && chars < e.Position; before, t = t, z.next() {
 		chars += utf8.RuneCountInString(sql[counted:t.start])
 		counted = t.start
-		if chars+1 != e.Position || !wordIs(sql, before, "create") && !wordIs(sql, before, "replace") {
+		if chars+1 != e.Position {
+			continue
+		}
+		// After a relation, the grammar takes EMIT for an alias and fails at the next word.
+		if wordIs(sql, t, "emit") || wordIs(sql, before, "emit") && t.kind == word {
+			return e.WithHint("%s", emitHint)
+		}
+		if !wordIs(sql, before, "create") && !wordIs(sql, before, "replace") {
 			continue
 		}
 		if hint := dialectHints[strings.ToLower(sql[t.start:t.end])]; hint != "" {
