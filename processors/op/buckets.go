@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
 )
 
 // Buckets is an Aggregate one of whose keys is a time. Its owner can have old groups retracted or forgotten. Until then it costs
@@ -17,6 +18,8 @@ type Buckets struct {
 	time      int
 	timers    *timers
 	retracted []uint32
+	// unretracted is the key on disk at which RetractPart goes on, or nil before the first part.
+	unretracted []byte
 }
 
 // NewBuckets orders the groups of an Aggregate by the time in one of its keys.
@@ -47,7 +50,7 @@ func (b *Buckets) retractions(groups []uint32) processors.Batch {
 
 // Restore implements processors.Stateful.
 func (b *Buckets) Restore(r io.Reader) error {
-	b.retracted = nil
+	b.retracted, b.unretracted = nil, nil
 	return b.Aggregate.Restore(r)
 }
 
@@ -70,8 +73,47 @@ func (b *Buckets) Has(from, to int64) bool { return b.timers.has(from, to) }
 // Retract makes the next Step, which must have no input, retract the rows of the groups in [from, to). The groups stay.
 func (b *Buckets) Retract(from, to int64) { b.retracted = b.timers.between(from, to) }
 
+// HasEvicted reports whether a group on disk has a time in [from, to).
+func (b *Buckets) HasEvicted(from, to int64) bool { return b.timers.hasEvicted(from, to) }
+
+// RetractPart is Retract for the next groups of a range that HasEvicted, which take about size bytes. While it reports that more are left,
+// the operator must get no input.
+func (b *Buckets) RetractPart(from, to int64, size int) (more bool) {
+	next := b.unretracted
+	if next == nil {
+		b.Evict() // One key then divides the retracted groups from the others.
+		next = appendTime(nil, from)
+	}
+	b.unretracted = nil
+	var keys state.Rows
+	keys.Reset(0)
+	b.timers.cold.Peek(next, appendTime(nil, to), func(key, record []byte) bool {
+		if size < 0 {
+			b.unretracted = slices.Clone(key)
+			return false
+		}
+		size -= dueGroupBytes + len(key) + len(record)
+		keys.Append(key[timeBytes:])
+		return true
+	})
+	keys.Hash()
+	b.retracted = make([]uint32, keys.Len())
+	b.store.fetch(&keys, b.retracted)
+	b.groups.Lookup(&keys, b.retracted)
+	return b.unretracted != nil
+}
+
+// forgottenBytes is how much of the state Forget reads at a time.
+const forgottenBytes = 1 << 20
+
 // Forget removes the groups before a time and emits nothing. A later row of such a group starts it again.
-func (b *Buckets) Forget(before int64) { b.forget(b.timers.between(Before, before)) }
+func (b *Buckets) Forget(before int64) {
+	for more := true; more; {
+		var groups []uint32
+		groups, _, more = b.timers.first(before, forgottenBytes)
+		b.forget(groups)
+	}
+}
 
 func (b *Buckets) forget(groups []uint32) {
 	if len(groups) == 0 {

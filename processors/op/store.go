@@ -265,7 +265,7 @@ func (c *store) replay(t *state.Table, emit func(groups []uint32, first bool) er
 		keys.Reset(0)
 	}
 	keys.Reset(0)
-	c.Keys(func(key []byte) bool {
+	c.Peek(nil, nil, func(key, _ []byte) bool {
 		if keys.Append(c.keyOf(key)); keys.Len() == replayGroups {
 			flush()
 		}

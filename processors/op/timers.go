@@ -185,9 +185,11 @@ func (t *timers) has(from, to int64) bool {
 	if t.index == nil && t.ofKeys == nil { // ofGroup may read pages
 		return true
 	}
-	if len(t.inMemory(from, to, 1)) > 0 {
-		return true
-	}
+	return len(t.inMemory(from, to, 1)) > 0 || t.hasEvicted(from, to)
+}
+
+// hasEvicted is has for the groups on disk.
+func (t *timers) hasEvicted(from, to int64) bool {
 	from = max(from, timeOf(t.next))
 	return from < to && t.cold.Any(appendTime(nil, from), appendTime(nil, to))
 }

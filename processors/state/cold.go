@@ -206,9 +206,9 @@ func (c *Cold) DropCounters(keys [][]byte) {
 	c.Commit()
 }
 
-// Keys yields the keys of the records that exist now, until yield returns false. yield may take and put records.
-func (c *Cold) Keys(yield func(key []byte) bool) {
-	must(c.backing.Scan(c.bounds(nil, nil), func(_ int, key, _ []byte) bool { return yield(key[len(c.prefix):]) }))
+// Peek yields the records that [from, to) has now, until yield returns false; a nil bound is none. yield may take and put records.
+func (c *Cold) Peek(from, to []byte, yield func(key, record []byte) bool) {
+	must(c.backing.Scan(c.bounds(from, to), func(_ int, key, record []byte) bool { return yield(key[len(c.prefix):], record) }))
 }
 
 // Any reports whether [from, to) may have a record; a nil bound is none. It does not panic: the next read reports the failure.

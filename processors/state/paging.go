@@ -36,7 +36,7 @@ type Pages struct {
 // NewPages returns the pages in a part of an operator's evicted state.
 func NewPages(c Cold) *Pages {
 	p := &Pages{cold: c, bytes: min(pageBytes, max(c.large/recordPages, 1))}
-	c.Keys(func(key []byte) bool {
+	c.Peek(nil, nil, func(key, _ []byte) bool {
 		p.serial = ^binary.BigEndian.Uint64(key) >> levelBits
 		return false
 	})

@@ -1,6 +1,7 @@
 package ivm
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -117,6 +118,34 @@ func (t *tier) part(b processors.Batch, hidden bool) processors.Batch {
 	return op.Where(b, func(i int) bool { return op.TimeAt(b.Rows.Column(t.column), i) < t.horizon == hidden })
 }
 
+// ExpiresInParts reports whether groups on disk expire at the moment of At. They may not fit into memory together, so the tick must begin
+// with Expiring steps for as long as this holds.
+func (p *Program) ExpiresInParts() bool {
+	t := p.time
+	return t.tier != nil && t.tier.buckets.HasEvicted(t.tier.horizon, t.tier.horizonAt(t.timing, t.moment.Now))
+}
+
+// expirePart hides some of the expired rows. The last part moves the horizon.
+func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta, error) {
+	tier, out := t.tier, delta.Delta{Relation: t.View(), From: t.Position(), To: to}
+	from, until := tier.horizon, tier.horizonAt(t.timing, t.moment.Now)
+	if more := tier.buckets.RetractPart(from, until, int(t.piece)); !more {
+		tier.horizon = until
+	}
+	gone, err := t.stepper(ctx, to)(nil)
+	if err == nil && t.history != nil {
+		gone, err = t.history.retractions(gone, from, tier.horizon)
+	}
+	if err != nil {
+		return out, err
+	}
+	tier.expired.Release()
+	tier.expired = negated(gone)
+	gone = t.owned(gone)
+	out.Rows, out.Weights = gone.Rows, gone.Weights
+	return out, nil
+}
+
 // stepTier hides the buckets that have expired, and then takes the tick's rows.
 func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	tier, horizon := t.tier, t.tier.horizonAt(t.timing, t.moment.Now)
@@ -130,7 +159,8 @@ func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) 
 		return changes, err
 	}
 	defer changes.Release()
-	if !t.moment.local() { // a late row begins a forgotten group again
+	// A late row begins a forgotten group again, and a later part may retract a row of the finer tier.
+	if !t.moment.local() && !t.moment.Partial {
 		tier.forget(t.keptInput(tier.line.relation.ID))
 		t.history.forget(tier.forgotten)
 	}

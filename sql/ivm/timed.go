@@ -24,6 +24,8 @@ type Moment struct {
 	Appends []Append
 	// Partial says that more rows of the same append follow.
 	Partial bool
+	// Expiring says that the step only hides some rows of a tier: see Program.ExpiresInParts.
+	Expiring bool
 	// Reprieve is when the server resumed after a restore to the past: see catalog.Timing.Reprieved.
 	Reprieve time.Time
 	// Catalog has the options and partitions of the streams; nil: they are as the view was compiled.
@@ -169,6 +171,9 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 		return t.stepGraph(ctx, deltas, to)
 	}
 	ctx = processors.WithOverflow(ctx, t.graphOverflow(processors.OverflowOf(ctx)))
+	if t.moment.Expiring {
+		return t.expirePart(ctx, to)
+	}
 	if t.watermarks != nil {
 		ctx = t.watermarks.output.begin(ctx)
 	}

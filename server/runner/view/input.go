@@ -118,6 +118,9 @@ func (t *Step) feed(ctx context.Context, v *view, took func(last bool) error) er
 		}
 		return errNotRunning
 	}
+	if err := t.feedExpiry(v, run); err != nil {
+		return unlessStopped(err)
+	}
 	part := func(deltas changes.Deltas) error { return run(deltas, t.From, t.moment(t.From)) }
 	if slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge }) {
 		v.program.BeginParts(func(id delta.RelationID) circuit.Change { return describeChange(inputs, id) })
@@ -131,10 +134,30 @@ func (t *Step) feed(ctx context.Context, v *view, took func(last bool) error) er
 		v.program.EndParts()
 		err = run(last, t.To, t.moment(t.To))
 	}
+	return unlessStopped(err)
+}
+
+func unlessStopped(err error) error {
 	if err == errNotRunning {
 		return nil
 	}
 	return err
+}
+
+// feedExpiry takes the parts in which a tier hides the expired groups that it has on disk.
+func (t *Step) feedExpiry(v *view, run func(changes.Deltas, delta.Position, ivm.Moment) error) error {
+	if v.store == nil {
+		return nil
+	}
+	m := t.moment(t.From)
+	m.Expiring = true
+	v.program.At(m, v.rel.Timing)
+	for v.program.ExpiresInParts() {
+		if err := run(nil, t.From, m); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // addInput adds consecutive chunks of one relation to deltas, without the rows that its route keeps from the view.
