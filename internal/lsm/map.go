@@ -155,6 +155,22 @@ func (m *Map) Get(key []byte) ([]byte, error) {
 	return value, mapError(closer.Close())
 }
 
+// Find yields those of some ascending keys that exist, with their indexes. It sees no write that is made meanwhile. It is much cheaper than
+// a Get for each, which opens every level again and does not use the Bloom filters of the last.
+func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) (err error) {
+	it, err := m.db.NewIter(&pebble.IterOptions{UseL6Filters: true})
+	if err != nil {
+		return mapError(err)
+	}
+	defer func() { err = mapError(it.Close()) }()
+	for i := 0; i < len(keys) && it.Error() == nil; i++ {
+		if it.SeekPrefixGE(keys[i]) {
+			yield(i, it.Value())
+		}
+	}
+	return nil
+}
+
 // Scan yields the keys in each of several ascending ranges until yield returns false. It sees no write that is made meanwhile.
 func (m *Map) Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) (err error) {
 	it, err := m.db.NewIter(nil)

@@ -127,6 +127,11 @@ func (m *Map) Range(lower, upper []byte, reverse bool, fn func(key, value []byte
 	return diskError(m.store.Range(lower, upper, reverse, fn))
 }
 
+// Find is lsm.Map.Find.
+func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) error {
+	return diskError(m.store.Find(keys, yield))
+}
+
 // Scan is lsm.Map.Scan.
 func (m *Map) Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) error {
 	return diskError(m.store.Scan(ranges, yield))

@@ -21,6 +21,8 @@ type Backing interface {
 	Commit() error
 	// Get returns nil for a key that does not exist.
 	Get(key []byte) ([]byte, error)
+	// Find yields those of some ascending keys that exist. It sees no write that is made meanwhile.
+	Find(keys [][]byte, yield func(index int, value []byte)) error
 	// Scan yields the keys in each of several ascending ranges until yield returns false. It sees no write that is made meanwhile.
 	Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) error
 }
@@ -126,15 +128,20 @@ func (c *Cold) Commit() { must(c.backing.Commit()) }
 
 // Take removes the records of keys and yields those that exist. It sorts keys.
 func (c *Cold) Take(keys [][]byte, yield func(key, record []byte)) {
-	slices.SortFunc(keys, bytes.Compare)
-	for _, key := range slices.CompactFunc(keys, bytes.Equal) {
-		record, err := c.backing.Get(c.full(key))
-		if must(err); record != nil {
-			c.count(len(key) + len(record))
-			must(c.backing.Delete(c.key))
-			yield(key, record)
-		}
+	if len(keys) == 0 {
+		return
 	}
+	slices.SortFunc(keys, bytes.Compare)
+	keys = slices.CompactFunc(keys, bytes.Equal)
+	full := make([][]byte, len(keys))
+	for i, key := range keys {
+		full[i] = slices.Concat(c.prefix, key)
+	}
+	must(c.backing.Find(full, func(i int, record []byte) {
+		c.count(len(keys[i]) + len(record))
+		must(c.backing.Delete(full[i]))
+		yield(keys[i], record)
+	}))
 	c.Commit()
 }
 
