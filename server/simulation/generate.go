@@ -84,7 +84,7 @@ var optionalSteps = []step{
 	{5, func(g *generator) { g.add("read %s %s", g.view(), g.member()) }},
 	{5, func(g *generator) { g.add("sleep for=%s", g.oneOf("10ms", "100ms", "1s", "4s", "4s", "35s")) }},
 	{3, func(g *generator) { g.add("stop %s for=%s", g.member(), g.oneOf("0s", "0s", "5s", "15m", "2h", "72h")) }},
-	{2, (*generator).loseCheckpoint},
+	{2, func(g *generator) { g.add("forget %s", g.maybe("kill")) }},
 	{4, (*generator).crash},
 	{4, (*generator).interrupt},
 	{2, (*generator).fill},
@@ -105,15 +105,6 @@ func (g *generator) oneOf(words ...string) string { return words[g.IntN(len(word
 func (g *generator) maybe(word string) string     { return g.oneOf(word, "") }
 func (g *generator) view() string                 { return g.oneOf(g.views...) }
 func (g *generator) relation() string             { return g.oneOf(g.view(), g.view(), g.oneOf(followedTables...)) }
-
-// loseCheckpoint avoids the fault of testdata/open/crash-without-a-checkpoint.history.
-func (g *generator) loseCheckpoint() {
-	how := g.maybe("kill")
-	if !g.withOpen {
-		how = ""
-	}
-	g.add("forget %s", how)
-}
 
 // some keeps each word with a probability.
 func (g *generator) some(words []string, percent int) []string {

@@ -1,11 +1,9 @@
 package ivm
 
 import (
-	"slices"
 	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
-	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors/op"
@@ -34,14 +32,9 @@ type streamRules struct {
 	semantics int64
 }
 
-// Patience returns how long a silent partition of a stream holds the watermark back.
-func Patience(r *catalog.Relation) time.Duration {
-	return plan.TimeOption(r, "idle_timeout", defaultPatience)
-}
-
 func rulesOf(r *catalog.Relation) streamRules {
 	rules := streamRules{partitions: int64(max(r.Partitions, 1)), maxFuture: plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
-		patience: Patience(r).Microseconds(), idle: plan.TimeOption(r, "idle_timeout", 0).Microseconds()}
+		patience: plan.TimeOption(r, "idle_timeout", defaultPatience).Microseconds(), idle: plan.TimeOption(r, "idle_timeout", 0).Microseconds()}
 	if r.Mapping < catalog.RecordSemantics { // a replay must close the windows that an earlier release has
 		rules.partitions = 0
 	}
@@ -59,6 +52,19 @@ func (r streamRules) released() bool { return r.semantics == 0 }
 type progress struct{ newest, heard int64 }
 
 var noProgress = progress{op.Before, op.Before}
+
+// streamState is what the appends to a stream have told so far.
+type streamState struct {
+	whole      progress
+	partitions []progress
+	// settled is where silent partitions are, and marks are the newest times that will be once they are a patience old.
+	settled int64
+	marks   []progress
+	// open are the Kafka transactions that hold their partitions.
+	open []openTxn
+}
+
+var noState = streamState{whole: noProgress, settled: op.Before}
 
 // eventStream tells how far the event time of one stream has come: to the least of its partitions' newest times. A silent partition
 // counts as being where the whole stream was one patience ago. So the first batch of a backlog does not make the other partitions late,
@@ -96,24 +102,15 @@ type eventStream struct {
 	taken   counted
 	crossed int64
 
-	rules      streamRules
-	whole      progress
-	partitions []progress
-	// settled is where silent partitions are, and marks are the newest times that will be once they are a patience old.
-	settled int64
-	marks   []progress
-	reached int64
-	// open are the Kafka transactions that hold their partitions.
-	open []openTxn
-	// producing are the partitions that begin at their own stored rows, and partitionColumn tells those rows, or is -1.
-	producing       []int32
-	partitionColumn int
-	lateness        lateness
+	rules streamRules
+	streamState
+	reached  int64
+	lateness lateness
 
 	// staged is the newest time in each partition of the append that is being read.
 	staged []stagedTime
 	// early are times that were too far ahead for a fill, and may not be when the view's definition commits.
-	early []stagedTime
+	early []int64
 	// earliest has, during a fill by time, the earliest stored time from each block of rows on.
 	earliest []int64
 	// rows is the tick's delta, of which those before seen have been read and those before given are in the graph.
@@ -129,8 +126,8 @@ type stagedTime struct {
 func newEventStream(rel *catalog.Relation, column int) *eventStream {
 	delay, _ := plan.Watermark(rel)
 	return &eventStream{relation: rel, id: rel.ID, name: rel.Name, column: column, delay: delay.Microseconds(), rules: rulesOf(rel), stage: rel.Kind != catalog.Stream,
-		partitionColumn: -1, failed: op.Never, taken: counted{last: op.Before}, crossed: op.Before,
-		watermark: op.Watermark{Old: op.Before, New: op.Before}, whole: noProgress, settled: op.Before, reached: op.Before, announced: op.Before}
+		failed: op.Never, taken: counted{last: op.Before}, crossed: op.Before,
+		watermark: op.Watermark{Old: op.Before, New: op.Before}, streamState: noState, reached: op.Before, announced: op.Before}
 }
 
 // follow takes over the options of a new definition, which hold from now on. No time passes while the view is filling.
@@ -285,71 +282,44 @@ func (s *eventStream) commit(now int64) {
 // maxEarlyTimes bounds early.
 const maxEarlyTimes = 1 << 16
 
-// oldColumns returns the columns that seeOld reads, in rising order.
-func (s *eventStream) oldColumns() []int {
-	if s.partitionColumn < 0 {
-		return []int{s.column}
-	}
-	return []int{min(s.column, s.partitionColumn), max(s.column, s.partitionColumn)}
-}
-
-// seeStored is seeOld for a record with the oldColumns. It returns the times.
-func (s *eventStream) seeStored(rec arrow.Record, now int64) arrow.Array {
-	column := func(i int) arrow.Array { return rec.Column(slices.Index(s.oldColumns(), i)) }
-	s.seeOld(column, now)
-	return column(s.column)
-}
-
-// seeOld reads rows that are older than the view, given their columns. None of them is late.
-func (s *eventStream) seeOld(column func(int) arrow.Array, now int64) {
+// seeOld reads the times of rows that are older than the view. None of them is late.
+func (s *eventStream) seeOld(times arrow.Array, now int64) {
 	if s.stage {
 		return
 	}
-	times, plausible := column(s.column), now+s.rules.maxFuture
-	var partitions *array.Int32
-	if s.partitionColumn >= 0 {
-		partitions, _ = column(s.partitionColumn).(*array.Int32)
-	}
+	plausible := now + s.rules.maxFuture
 	for i := range times.Len() {
-		t := stagedTime{Everywhere, op.TimeAt(times, i)}
-		if partitions != nil && partitions.IsValid(i) {
-			t.partition = partitions.Value(i)
-		}
-		if t.newest <= plausible {
-			s.takeOld(t)
-		} else if t.newest <= plausible+time.Hour.Microseconds() && len(s.early) < maxEarlyTimes {
+		t := op.TimeAt(times, i)
+		if t <= plausible {
+			s.settled = max(s.settled, t)
+		} else if t <= plausible+time.Hour.Microseconds() && len(s.early) < maxEarlyTimes {
 			s.early = append(s.early, t)
 		}
 	}
 }
 
-func (s *eventStream) takeOld(t stagedTime) {
-	s.settled = max(s.settled, t.newest)
-	if _, found := slices.BinarySearch(s.producing, t.partition); found {
-		p := s.partition(t.partition)
-		p.newest = max(p.newest, t.newest)
-	}
+// reachedByOld is how far the stream will have come after begin.
+func (s *eventStream) reachedByOld(streams Streams, now int64) int64 {
+	begun := *s
+	begun.shared, begun.recent = false, nil
+	begun.begin(streams, now)
+	return begun.partitionsAt(now)
 }
 
-// reachedByOld is how far the rows that are older than the view have come.
-func (s *eventStream) reachedByOld() int64 {
-	least := s.settled
-	for _, index := range s.producing {
-		least = min(least, s.partition(index).newest)
-	}
-	return least
-}
-
-// begin follows the last of those rows.
-func (s *eventStream) begin(now int64) {
+// begin follows the last of those rows, and takes over the stream's own progress. Rows that it lacks count as if SQL had inserted them. The
+// time reached is not taken over, so that a new view waits for a partition that is late for older views.
+func (s *eventStream) begin(streams Streams, now int64) {
+	stored := s.settled
 	for _, t := range s.early {
-		if t.newest <= now+s.rules.maxFuture {
-			s.takeOld(t)
+		if t <= now+s.rules.maxFuture {
+			stored = max(stored, t)
 		}
 	}
-	for _, index := range s.producing {
-		s.partition(index).heard = now
+	known, incomplete := streams.decode(s.id)
+	if incomplete && stored > known.whole.newest {
+		known.settled, known.whole.newest = stored, stored
 	}
-	s.whole, s.early, s.reached = progress{s.settled, now}, nil, max(s.reached, s.announced)
+	known.whole.heard = now
+	s.streamState, s.early, s.reached = known, nil, max(s.reached, s.announced)
 	s.recent = append(s.recent[:0], s.whole)
 }

@@ -59,8 +59,6 @@ type Options struct {
 	Semantics catalog.Semantics
 	// SharedTime is catalog.Relation.SharedTime.
 	SharedTime bool
-	// Producing is catalog.Relation.Producing.
-	Producing map[delta.RelationID][]int32
 	// Arrivals is set for the second stage of a Final view with catalog.Stage.Streams.
 	Arrivals *Arrivals
 
@@ -197,7 +195,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 		return nil, err
 	}
 	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
-	c.time.watermarks.view, c.time.watermarks.shared, c.time.watermarks.producing = o.View, o.SharedTime, o.Producing
+	c.time.watermarks.view, c.time.watermarks.shared = o.View, o.SharedTime
 	c.graph.Variant, c.released, c.stopsEarly = o.variant(), o.released, hasUnsortedLimit(node)
 	node = inOnePass(pushFunctions(node))
 	if o.Final && c.derived.isolates {

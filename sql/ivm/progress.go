@@ -1,11 +1,9 @@
 package ivm
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -89,30 +87,31 @@ func (c *closer) noteCrossing() {
 	if c.unsaved == nil {
 		c.unsaved = map[uint16][]byte{}
 	}
-	x, list := c.here(), &wordList{}
-	x.fields(fields{list: list})
-	c.unsaved[uint16(c.crossings%keptCrossings)] = list.bytes
+	x := c.here()
+	c.unsaved[uint16(c.crossings%keptCrossings)] = encodeWords(x.fields)
 	c.crossings++
 }
 
 // storedTimes is Progress.Times.
 type storedTimes struct {
 	clock, late, firstCrossing int64
-	end                        crossing
+	// gap and setAside are those of history.
+	gap, setAside int64
+	end           crossing
 	// streams belong to the places of end.
 	streams []*eventStream
 }
 
 func (st *storedTimes) fields(f fields) {
-	f.words(&st.clock, &st.late, &st.firstCrossing)
+	f.words(&st.clock, &st.late, &st.firstCrossing, &st.gap, &st.setAside)
 	st.end.fields(f)
 	for i := range st.end.places {
 		if f.reads() {
 			st.streams = append(st.streams, &eventStream{})
 		}
-		st.streams[i].partitionFields(f)
-		st.streams[i].txnFields(f)
-		f.words(&st.streams[i].failed)
+		s := st.streams[i]
+		f.words(&s.reached, &s.failed)
+		s.streamState.fields(f)
 	}
 }
 
@@ -147,52 +146,31 @@ func (p *Program) Resumable() bool {
 // TakeProgress returns the Times after the last step, with the crossings and failing events that are new since the last call.
 func (p *Program) TakeProgress() Progress {
 	t := p.time
-	taken, st, list := Progress{Failed: t.failed}, storedTimes{clock: op.Before}, &wordList{}
+	taken := Progress{Times: p.Times(), Failed: t.failed}
 	t.failed = nil
-	if t.clocked {
-		st.clock = t.now
-	}
 	if c := t.watermarks; c != nil {
-		st.late, st.firstCrossing, st.end, st.streams = c.late, c.firstCrossing, c.here(), c.streams
 		taken.Crossings, c.unsaved = c.unsaved, nil
-		list.bytes = make([]byte, 0, 256)
 	}
-	st.fields(fields{list: list})
-	taken.Times = list.bytes
 	return taken
 }
 
-// wordList writes or reads words as varints.
-type wordList struct {
-	bytes            []byte
-	reading, damaged bool
+// Times returns the Progress.Times after the last step.
+func (p *Program) Times() []byte {
+	t, st := p.time, storedTimes{clock: op.Before}
+	if t.clocked {
+		st.clock = t.now
+	}
+	if t.history != nil {
+		st.gap, st.setAside = t.history.gap, t.history.setAside
+	}
+	if c := t.watermarks; c != nil {
+		st.late, st.firstCrossing, st.end, st.streams = c.late, c.firstCrossing, c.here(), c.streams
+	}
+	return encodeWords(st.fields)
 }
 
-func (l *wordList) pass(word *int64) {
-	if !l.reading {
-		l.bytes = binary.AppendVarint(l.bytes, *word)
-		return
-	}
-	value, n := binary.Varint(l.bytes)
-	*word, l.bytes, l.damaged = value, l.bytes[max(n, 0):], l.damaged || n <= 0
-}
-
-// count passes the length of a list, whose elements take at least a byte each.
-func (l *wordList) count(n int) int {
-	length := int64(n)
-	l.pass(&length)
-	if l.reading && (length < 0 || length > int64(len(l.bytes))) {
-		l.damaged = true
-		return 0
-	}
-	return int(length)
-}
-
-func decodeWords(encoded []byte, pass func(fields)) error {
-	list := &wordList{bytes: encoded, reading: true}
-	pass(fields{list: list})
-	if list.damaged {
-		return errs.New(errs.Corrupt, "the stored progress of a materialized view is damaged")
-	}
-	return nil
+// IsCoveredBy reports whether a Progress has all watermarks that the view follows.
+func (p *Program) IsCoveredBy(progress Progress) bool {
+	var st storedTimes
+	return decodeWords(progress.Times, st.fields) == nil && !slices.ContainsFunc(p.time.streams(), func(s *eventStream) bool { return st.end.find(s) < 0 })
 }

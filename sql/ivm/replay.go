@@ -41,10 +41,10 @@ func (r *resumer) replay(ctx context.Context, crossings []crossing) error {
 
 // replayStretch gives the graph the rows of a stretch, and then its watermarks.
 func (r *resumer) replayStretch(ctx context.Context, s stretch) error {
-	if err := r.t.feedStored(ctx, r.at, r.inputs, s, discard); err != nil {
+	if err := r.t.feedStored(ctx, r.at, r.inputs, s, r.replayed); err != nil {
 		return err
 	}
-	return r.t.stepStored(ctx, r.at, 0, processors.Batch{}, s.limit, discard)
+	return r.t.stepStored(ctx, r.at, 0, processors.Batch{}, s.limit, r.replayed)
 }
 
 // indexAt returns how many stored rows of an input precede a crossing. It counts from the end, because the oldest rows may have expired.
@@ -133,13 +133,13 @@ func (r *resumer) rewind(ctx context.Context, jump stretch) error {
 	for s, earliest := range r.wrong {
 		from, until = min(from, s.behind(s.reached)), max(until, earliest)
 	}
-	if err := r.t.feedStored(ctx, r.at, r.inputs, stretch{jump.rows, upTo(from)}, discard); err != nil {
+	if err := r.t.feedStored(ctx, r.at, r.inputs, stretch{jump.rows, upTo(from)}, r.replayed); err != nil {
 		return err
 	}
 	isDue := func(time int64) bool { return r.c.dueAt(r.c.measure(upTo(time))) }
 	for time := op.Before / 2; isDue(until) && time < until; {
 		time += int64(sort.Search(int(until-time), func(ahead int) bool { return isDue(time + int64(ahead)) }))
-		if err := r.t.stepStored(ctx, r.at, 0, processors.Batch{}, upTo(time), discard); err != nil {
+		if err := r.t.stepStored(ctx, r.at, 0, processors.Batch{}, upTo(time), r.replayed); err != nil {
 			return err
 		}
 		if isDue(time) { // an operator may report work that it does not have

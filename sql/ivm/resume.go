@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
-	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
@@ -28,9 +27,13 @@ type Resumption struct {
 	Interrupted, Lost bool
 	// Failing says that the view had faults, and did not skip them.
 	Failing bool
-	// Tick is the moment of the tick in which the view resumes.
-	Tick   Moment
-	Expiry Expiry
+	// Empty says that the view has never had a row, so that the first phase emits its result too.
+	Empty bool
+	// Repeats says that the Progress is the same query's at the same Position, and that only its state is wanted.
+	Repeats bool
+	// Replicated is Moment.Replicated.
+	Replicated bool
+	Expiry     Expiry
 }
 
 // Events returns the inputs that only add rows.
@@ -54,6 +57,8 @@ type resumer struct {
 	wrong map[*eventStream]int64
 	// unfound are the failing events that the inputs have not shown yet.
 	unfound map[EventID]int64
+	// replayed takes the result of the first phase.
+	replayed func(processors.Batch) error
 }
 
 func discard(processors.Batch) error { return nil }
@@ -66,8 +71,12 @@ func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Sour
 	r := &resumer{Resumption: *t.resumption, t: t, c: cmp.Or(t.watermarks, &closer{}), at: at, now: t.moment.Now.UnixMicro(), read: t.withUnseen(read),
 		stored: stored, wrong: map[*eventStream]int64{}}
 	t.resumption, t.meter, t.now = nil, processors.MeterOf(ctx), r.now
-	if stored.clock != op.Before && !r.Tick.Replicated { // members have taken their last steps at different times
+	if stored.clock != op.Before && !r.Replicated { // members have taken their last steps at different times
 		t.now = stored.clock
+	}
+	r.replayed = discard
+	if r.Empty {
+		r.replayed, r.Failing = yield, false
 	}
 	if r.Failing {
 		r.unfound = maps.Clone(r.Failed)
@@ -76,7 +85,7 @@ func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Sour
 	isEvents := func(id delta.RelationID) bool {
 		return slices.ContainsFunc(t.events, func(rel *catalog.Relation) bool { return rel.ID == id })
 	}
-	if err := t.fillWithout(ctx, at, r.read, isEvents, discard); err != nil {
+	if err := t.fillWithout(ctx, at, r.read, isEvents, r.replayed); err != nil {
 		return err
 	}
 	for _, rel := range t.events {
@@ -121,7 +130,7 @@ func (r *resumer) open(rel *catalog.Relation) (*storedRows, error) {
 		err = r.eachRecord(rel.ID, columns[:1], func(rec arrow.Record, _ int) { in.rows += int(rec.NumRows()) })
 	}
 	for i := 0; i < len(in.streams) && err == nil; i++ {
-		err = r.restore(in.streams[i], in)
+		err = r.restore(in.streams[i])
 	}
 	if err != nil {
 		in.close()
@@ -139,65 +148,34 @@ func (r *resumer) eachRecord(id delta.RelationID, columns []int, visit func(rec 
 	})
 }
 
-// restore gives a stream its stored state, and then the missed rows as one append. A stream that is new to the view, or has followed a
-// wrong clock, begins at its stored rows instead.
-func (r *resumer) restore(s *eventStream, in *storedRows) error {
+// restore gives a stream the time that it had reached, and the stream's present progress. A stream that is new to the view, or has followed a
+// wrong clock, begins as in a new view instead.
+func (r *resumer) restore(s *eventStream) error {
 	i := r.stored.end.find(s)
 	if i >= 0 {
 		s.taken = r.stored.end.places[i].counted
 	}
-	if i < 0 || max(r.stored.streams[i].whole.newest, r.watermarkOf(s)) > s.plausibleAt(r.now) {
-		s.begin(r.now)
+	if i < 0 || !r.Repeats && max(r.stored.streams[i].whole.newest, r.watermarkOf(s)) > s.plausibleAt(r.now) {
+		s.begin(r.c.start, r.now)
 		s.advance(r.now)
 		return r.findWrongClock(s)
 	}
 	was := r.stored.streams[i]
-	s.reached, s.settled, s.whole, s.partitions, s.marks, s.open = max(was.reached, s.announced), was.settled, was.whole, was.partitions, was.marks, was.open
-	s.early = nil
+	s.streamState, s.reached, s.early = was.streamState, max(was.reached, s.announced), nil
+	known, incomplete := r.c.start.decode(s.id)
 	switch {
+	case r.Repeats:
+		s.failed = was.failed
 	case s.stage:
-		return nil
-	case r.Interrupted || r.Tick.Waited && r.Tick.Previous.IsZero():
+	case !incomplete || known.whole.newest > was.whole.newest:
+		known.whole.heard = max(known.whole.heard, was.whole.heard)
+		s.streamState = known
+		s.advance(r.now)
+	case r.Interrupted: // The view knows more than its stream does, except for the time of its stop.
 		s.excuse(s.whole.heard, r.now)
-	case r.Tick.Waited:
-		s.advance(r.Tick.Previous.UnixMicro())
-		s.excuse(r.Tick.Previous.UnixMicro(), r.now)
+		s.open = known.open
 	}
-	if r.Interrupted { // the view may have missed their ends
-		s.open = nil
-	}
-	if r.Missed[s.id] == 0 {
-		return nil
-	}
-	return r.commitMissed(s, r.covered(in))
-}
-
-// commitMissed moves a stream by its rows from an index on. The rows of a partition that no client has produced to come from SQL.
-func (r *resumer) commitMissed(s *eventStream, from int) error {
-	s.partitionColumn = s.relation.SystemColumn(catalog.SystemPartition)
-	columns, newest := s.oldColumns(), map[int32]int64{}
-	err := r.eachRecord(s.id, columns, func(rec arrow.Record, first int) {
-		times := rec.Column(slices.Index(columns, s.column))
-		partitions, _ := rec.Column(max(slices.Index(columns, s.partitionColumn), 0)).(*array.Int32)
-		for i := max(from-first, 0); i < times.Len(); i++ {
-			partition, t := int32(Everywhere), op.TimeAt(times, i)
-			if partitions != nil && partitions.IsValid(i) && s.hasProducer(partitions.Value(i)) {
-				partition = partitions.Value(i)
-			}
-			if known, ok := newest[partition]; t <= s.plausibleAt(r.now) && (!ok || known < t) {
-				newest[partition] = t
-			}
-		}
-	})
-	for _, partition := range slices.Sorted(maps.Keys(newest)) {
-		s.staged = append(s.staged, stagedTime{partition, newest[partition]})
-	}
-	s.commit(r.now)
-	return err
-}
-
-func (s *eventStream) hasProducer(partition int32) bool {
-	return int(partition) < len(s.partitions) && s.partitions[partition].newest != op.Before || slices.Contains(s.producing, partition)
+	return nil
 }
 
 // watermarkOf returns the stored watermark of a stream. An input that is new to the view takes the least of the others.
@@ -275,6 +253,9 @@ func (r *resumer) hasMissed() bool {
 func (r *resumer) noteGaps() {
 	t, h := r.t, newHistory(r.t.program)
 	h.keys, h.floors = nil, nil
+	if !r.Empty {
+		h.gap, h.setAside = r.stored.gap, r.stored.setAside
+	}
 	if r.Lost || r.Interrupted && r.hasMissed() && (t.closer != nil || len(t.lookingUp) > 0) {
 		h.gap = r.now
 	}

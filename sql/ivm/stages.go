@@ -167,12 +167,13 @@ func (p *Program) Exported() map[int]int64 {
 	return byColumn
 }
 
-// StartAt gives a view, before its Fill, the Exported watermarks of the views that it reads. A view that is filled without them gets them
-// with the next step of those views.
-func (p *Program) StartAt(exported func(delta.RelationID) map[int]int64) {
+// StartAt gives a view, before its Fill, the progress of the streams and the Exported watermarks of the views that it reads. A view that is
+// filled without the latter gets them with the next step of those views.
+func (p *Program) StartAt(streams Streams, exported func(delta.RelationID) map[int]int64) {
 	if p.time.watermarks == nil {
 		return
 	}
+	p.time.watermarks.start = streams
 	for _, s := range p.time.watermarks.streams {
 		if !s.stage {
 			continue

@@ -28,6 +28,8 @@ type Moment struct {
 	Reprieve time.Time
 	// Catalog has the options and partitions of the streams; nil: they are as the view was compiled.
 	Catalog *catalog.Snapshot
+	// Streams is the progress of the streams at the end of the tick.
+	Streams Streams
 	// Running finds the views that the view reads, which have taken the tick already. It may be nil.
 	Running Running
 	// Ahead says that the view's definition is not in the log yet, so all rows count as older than the view.

@@ -67,8 +67,9 @@ func (t *timed) openStored(id delta.RelationID, columns []int, read circuit.Sour
 			continue
 		}
 		in.streams, in.columns, in.rows = append(in.streams, s), slices.Concat(in.columns, s.relation.Key, []int{s.column}), 0
-		err := read(id, s.oldColumns(), func(b processors.Batch) error {
-			s.noteStored(s.seeStored(b.Rows, t.now), in.rows)
+		err := read(id, []int{s.column}, func(b processors.Batch) error {
+			s.seeOld(b.Rows.Column(0), t.now)
+			s.noteStored(b.Rows.Column(0), in.rows)
 			in.rows += b.Len()
 			return nil
 		})
@@ -171,7 +172,7 @@ func (t *timed) fillByTime(ctx context.Context, at delta.Position, read circuit.
 	}
 	return t.feedStored(ctx, at, inputs, stretch{
 		rows:  func(in *storedRows) int { return in.rows },
-		limit: func(s *eventStream) int64 { return max(s.behind(s.reachedByOld()), s.announced) },
+		limit: func(s *eventStream) int64 { return max(s.behind(s.reachedByOld(c.start, t.now)), s.announced) },
 	}, yield)
 }
 

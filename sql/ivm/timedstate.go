@@ -2,6 +2,7 @@ package ivm
 
 import (
 	"bufio"
+	"encoding/binary"
 	"io"
 	"math"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/varint"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/processors/state"
 )
@@ -32,17 +34,35 @@ func (t *timed) expiring() bool { return t.tier != nil && t.tier.horizon != op.B
 type fields struct {
 	w *state.Writer
 	r *state.Reader
-	// list takes the place of both in a Progress.
-	list *wordList
+	// encoded and decoder take their places where the words are varints.
+	encoded *[]byte
+	decoder *varint.Decoder
 }
 
-func (f fields) reads() bool { return f.r != nil || f.list != nil && f.list.reading }
+func encodeWords(pass func(fields)) []byte {
+	encoded := make([]byte, 0, 256)
+	pass(fields{encoded: &encoded})
+	return encoded
+}
+
+func decodeWords(encoded []byte, pass func(fields)) error {
+	decoder := varint.NewDecoder(encoded)
+	pass(fields{decoder: &decoder})
+	if decoder.Err() != nil {
+		return errs.New(errs.Corrupt, "the stored progress of a materialized view is damaged")
+	}
+	return nil
+}
+
+func (f fields) reads() bool { return f.r != nil || f.decoder != nil }
 
 func (f fields) words(all ...*int64) {
 	for _, word := range all {
 		switch {
-		case f.list != nil:
-			f.list.pass(word)
+		case f.encoded != nil:
+			*f.encoded = binary.AppendVarint(*f.encoded, *word)
+		case f.decoder != nil:
+			*word = f.decoder.Int()
 		case f.w != nil:
 			f.w.Uint(uint64(*word))
 		default:
@@ -53,13 +73,16 @@ func (f fields) words(all ...*int64) {
 
 // count passes the length of a list.
 func (f fields) count(n, most int) int {
-	if f.list != nil {
-		return f.list.count(n)
-	}
-	if f.w == nil {
+	switch {
+	case f.decoder != nil:
+		return f.decoder.Count()
+	case f.r != nil:
 		return int(f.r.Uint(uint64(most)))
+	case f.encoded != nil:
+		*f.encoded = binary.AppendUvarint(*f.encoded, uint64(n))
+	default:
+		f.w.Uint(uint64(n))
 	}
-	f.w.Uint(uint64(n))
 	return n
 }
 
@@ -93,13 +116,18 @@ func (c *closer) fields(f fields) {
 	}
 }
 
-func (s *eventStream) partitionFields(f fields) {
-	f.words(&s.reached, &s.settled, &s.whole.newest, &s.whole.heard)
+func (s *streamState) fields(f fields) {
+	s.partitionFields(f)
+	s.txnFields(f)
+}
+
+func (s *streamState) partitionFields(f fields) {
+	f.words(&s.settled, &s.whole.newest, &s.whole.heard)
 	f.progress(&s.partitions)
 	f.progress(&s.marks)
 }
 
-func (s *eventStream) txnFields(f fields) {
+func (s *streamState) txnFields(f fields) {
 	if n := f.count(len(s.open), maxListed); f.reads() {
 		s.open = make([]openTxn, n)
 	}
@@ -131,7 +159,7 @@ func (t *timed) fields(f fields, version byte) error {
 	if c := t.watermarks; c != nil {
 		f.words(&c.watermark.New, &c.late)
 		for _, s := range c.streams {
-			f.words(&s.rules.partitions, &s.rules.maxFuture, &s.rules.patience, &s.rules.idle, &s.watermark.New)
+			f.words(&s.rules.partitions, &s.rules.maxFuture, &s.rules.patience, &s.rules.idle, &s.watermark.New, &s.reached)
 			s.partitionFields(f)
 			s.relation = nil
 		}

@@ -20,8 +20,8 @@ type closer struct {
 	// view and shared are Options.View and Options.SharedTime.
 	view   delta.RelationID
 	shared bool
-	// producing is Options.Producing.
-	producing map[delta.RelationID][]int32
+	// start is the progress of the streams at the end of the fill.
+	start Streams
 	// now is the time of the last tick.
 	now int64
 	// streams has an entry for each event-time column of an input that the view follows.
@@ -74,10 +74,7 @@ func (c *closer) add(rel *catalog.Relation, column int) *eventStream {
 	if i < 0 {
 		i, c.streams = len(c.streams), append(c.streams, newEventStream(rel, column))
 		s := c.streams[i]
-		s.shared, s.producing = c.shared && !s.stage, c.producing[rel.ID]
-		if len(s.producing) > 0 {
-			s.partitionColumn = rel.SystemColumn(catalog.SystemPartition)
-		}
+		s.shared = c.shared && !s.stage
 	}
 	return c.streams[i]
 }
@@ -140,8 +137,8 @@ func (c *closer) fill(now time.Time, read circuit.Source) error {
 		if s.stage {
 			continue
 		}
-		err := read(s.id, s.oldColumns(), func(b processors.Batch) error {
-			s.seeStored(b.Rows, now.UnixMicro())
+		err := read(s.id, []int{s.column}, func(b processors.Batch) error {
+			s.seeOld(b.Rows.Column(0), now.UnixMicro())
 			return nil
 		})
 		if err != nil {
@@ -182,7 +179,7 @@ func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step st
 	if now := m.Now.UnixMicro(); !m.Partial && !m.Ahead && (!m.local() || c.filling || c.staged()) {
 		for _, s := range c.streams {
 			if c.filling {
-				s.begin(now)
+				s.begin(c.start, now)
 			}
 		}
 		c.filling = false
@@ -205,6 +202,9 @@ func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []App
 		m.Running = nil
 	}
 	c.link(m.Running)
+	if m.Catalog != nil { // The moment of a fill has neither.
+		c.start = m.Streams
+	}
 	for _, s := range c.streams {
 		s.recent = append(s.recent[:0], s.whole)
 		s.follow(m.Catalog, now, c.filling)
@@ -213,7 +213,7 @@ func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []App
 		}
 		s.rows, s.seen, s.given = inputs[s.id], 0, 0
 		if c.filling && s.rows.Len() > 0 {
-			s.seeOld(s.rows.Rows.Column, now)
+			s.seeOld(s.rows.Rows.Column(s.column), now)
 			s.seen = s.rows.Len()
 		}
 		appends = append(appends, stageAppends(m, s.id, inputs[watermarksOf(s.id)])...)

@@ -44,7 +44,7 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		if err := followable(s.snapshot(), rel); err != nil {
 			return nil, false, err
 		}
-		rel.Semantics, rel.Producing = s.chooseSemantics(rel), s.findProducing(ctx, rel)
+		rel.Semantics = s.chooseSemantics(rel)
 		if err := d.distribute(ctx, rel, c.Query); err != nil {
 			return nil, false, err
 		}

@@ -42,8 +42,7 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 
 // circuitOptions returns the options with which the query of a materialized view is compiled.
 func circuitOptions(rel *catalog.Relation, query ivm.Query) (o ivm.Options, err error) {
-	o = ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final, Generation: rel.Generation, Semantics: rel.Semantics, SharedTime: rel.SharedTime,
-		Producing: rel.Producing}
+	o = ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final, Generation: rel.Generation, Semantics: rel.Semantics, SharedTime: rel.SharedTime}
 	if rel.TimeZone != "" {
 		o.Zone, err = expr.Zone(rel.TimeZone)
 	}

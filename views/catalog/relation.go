@@ -263,9 +263,6 @@ type Relation struct {
 	PartOf delta.RelationID `json:"part_of,omitempty"`
 	// SharedTime says that the watermarks of a view over sharded streams move only when the writer announces them.
 	SharedTime bool `json:"shared_time,omitempty"`
-	// Producing lists, for the streams with a watermark behind a view, the partitions that were not silent when the view was defined, in rising
-	// order. The view begins at their own progress.
-	Producing map[delta.RelationID][]int32 `json:"producing,omitempty"`
 	// Replaces is the relation whose place this one has taken because its rows had to be written anew (another key, another type). The
 	// records that the topic has from before are those of that relation.
 	Replaces delta.RelationID `json:"replaces,omitempty"`

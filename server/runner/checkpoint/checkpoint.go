@@ -5,6 +5,7 @@ import (
 	"io"
 	stdfs "io/fs"
 	"os"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -75,6 +76,17 @@ func (c *Checkpoint) Has(id delta.RelationID) bool {
 func (c *Checkpoint) Definitions(id delta.RelationID) []*catalog.Relation {
 	return c.manifest.Definitions[circuitName(id)]
 }
+
+// Progress returns the Circuit.Progress that was saved with a view.
+func (c *Checkpoint) Progress(id delta.RelationID) []byte {
+	return c.manifest.Progress[circuitName(id)]
+}
+
+// Time returns the time of Writer.SetStreams.
+func (c *Checkpoint) Time() time.Time { return time.UnixMicro(c.manifest.Time) }
+
+// Streams returns the streams of Writer.SetStreams. Earlier releases saved none.
+func (c *Checkpoint) Streams() ivm.Streams { return c.manifest.Streams }
 
 // Read passes the state of a view to load, which restores it into a program. That is edition 0 of the program. Errors: Corrupt.
 func (c *Checkpoint) Read(id delta.RelationID, into *ivm.Program, load func(State) error) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -31,6 +32,11 @@ type manifest struct {
 	Files    map[string]uint64 `json:"files"` // name → xxh3 of the contents
 	// Definitions maps the name of a circuit's file to the outdated definitions that the circuit was compiled with.
 	Definitions map[string][]*catalog.Relation `json:"definitions,omitempty"`
+	// Time is the log's time at the Position, in Unix microseconds.
+	Time    int64       `json:"time,omitempty"`
+	Streams ivm.Streams `json:"streams,omitempty"`
+	// Progress maps the name of a circuit's file to Circuit.Progress.
+	Progress map[string][]byte `json:"progress,omitempty"`
 }
 
 func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch, Sequence: m.Sequence} }

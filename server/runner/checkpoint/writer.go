@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -24,6 +25,8 @@ type Circuit struct {
 	Store *lsm.Map
 	// Definitions are the outdated definitions that the program was compiled with.
 	Definitions []*catalog.Relation
+	// Progress has the ivm.Progress.Times from which the state can be rebuilt without its file. It may be nil.
+	Progress []byte
 }
 
 // Writer writes one checkpoint. Its calls come in this order: optionally NameOperators for each view and then SaveImages, Add for each
@@ -32,6 +35,8 @@ type Writer struct {
 	fs       vfs.FS
 	dir      string
 	previous map[*ivm.Program]savedFile
+	now      int64
+	streams  ivm.Streams
 	mu       struct {
 		sync.Mutex
 		// images has the packs that NameOperators has begun, and operators what goes into them.
@@ -39,6 +44,7 @@ type Writer struct {
 		operators   map[*op.Partitioned]*pieceWriter
 		files       []*circuitFile
 		definitions map[string][]*catalog.Relation
+		progress    map[string][]byte
 		// room is the memory that is left for the files that Commit writes.
 		room int64
 	}
@@ -54,6 +60,7 @@ func NewWriter(fs vfs.FS, dir string, previous *Checkpoint, memory int64) (*Writ
 	w.mu.images = map[*ivm.Program]*pieceWriter{}
 	w.mu.operators = map[*op.Partitioned]*pieceWriter{}
 	w.mu.definitions = map[string][]*catalog.Relation{}
+	w.mu.progress = map[string][]byte{}
 	w.mu.room = memory
 	return w, fs.MkdirAll(dir, 0o700)
 }
@@ -90,6 +97,11 @@ func (w *Writer) SaveImages(ctx context.Context) error {
 	return nil
 }
 
+// SetStreams stores the log's time and the progress of the streams at the checkpoint's Position.
+func (w *Writer) SetStreams(now time.Time, streams ivm.Streams) {
+	w.now, w.streams = now.UnixMicro(), streams
+}
+
 // Add takes a circuit that is at the checkpoint's Position. After an error, which may be a panic's, the checkpoint lacks that circuit.
 func (w *Writer) Add(c Circuit) error {
 	f := w.newFile(c)
@@ -102,6 +114,9 @@ func (w *Writer) Add(c Circuit) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.files = append(w.mu.files, f)
+	if c.Progress != nil {
+		w.mu.progress[circuitName(c.View)] = c.Progress
+	}
 	if len(c.Definitions) > 0 {
 		w.mu.definitions[circuitName(c.View)] = c.Definitions
 	}
@@ -127,7 +142,8 @@ func (w *Writer) serialize(f *circuitFile, c Circuit) error {
 
 // Commit makes the checkpoint durable in the folder root, which must have no complete checkpoint at that Position.
 func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
-	m := &manifest{Version: manifestVersion, Epoch: at.Epoch, Sequence: at.Sequence, Files: map[string]uint64{}, Definitions: w.mu.definitions}
+	m := &manifest{Version: manifestVersion, Epoch: at.Epoch, Sequence: at.Sequence, Files: map[string]uint64{}, Definitions: w.mu.definitions,
+		Time: w.now, Streams: w.streams, Progress: w.mu.progress}
 	c := &Checkpoint{fs: w.fs, dir: w.fs.PathJoin(root, m.folder()), manifest: m, files: map[*ivm.Program]savedFile{}}
 	for _, f := range w.mu.files {
 		if err := f.finish(w.fs); err != nil {

@@ -94,7 +94,9 @@ func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn 
 
 // applyPart applies the rows of a stream that are collected in rows, and empties that.
 func (c *Writer) applyPart(ctx context.Context, t *tick.Tick, rows *tick.Changes) error {
-	return c.applyPartOf(ctx, t, &tick.Tick{Deltas: map[delta.RelationID]delta.Delta{rows.Rel.ID: rows.Delta(t.From, t.To)}})
+	d := rows.Delta(t.From, t.To)
+	c.readers.NotePart(d)
+	return c.applyPartOf(ctx, t, &tick.Tick{Deltas: map[delta.RelationID]delta.Delta{rows.Rel.ID: d}})
 }
 
 // applyPartOf applies some changes of the tick t to the column store, passes them on, and releases them.

@@ -21,6 +21,8 @@ type Readers interface {
 	IsRead(delta.RelationID) bool
 	// PassOn takes over some of those changes, which a number of appends have brought.
 	PassOn(id delta.RelationID, d delta.Delta, appends int) error
+	// NotePart is told of the rows of a stream that will not be among the Deltas of the tick, because they are too many.
+	NotePart(delta.Delta)
 }
 
 // Writer applies ticks in their order. It is not safe for concurrent use.

@@ -270,6 +270,9 @@ func (c *source) continueCheckpoint() error {
 func (c *source) cutCheckpoint(s *saving) {
 	s.phase, s.cancel = serializing, nil
 	s.at, s.catalog = c.pos, c.catalog
+	if s.writer != nil {
+		s.writer.SetStreams(c.moment.Now, c.time.streams.Streams())
+	}
 	c.o.UnsavedRecords.Store(0)
 	s.done, s.cutTick = c.visit(s.cut)
 }

@@ -206,6 +206,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	if err := c.applyChanges(ctx, t); err != nil {
 		return err
 	}
+	c.trackStreams(t)
 	c.noteLeftovers(t)
 	made, err := c.addFrame(t, wanted, defined)
 	if err != nil {

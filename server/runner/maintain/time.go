@@ -32,6 +32,26 @@ type timekeeping struct {
 	wasHeld bool
 	// arrival is frame.arrival of the current tick, or the last one.
 	arrival int64
+	streams *ivm.StreamTracker
+}
+
+// loadStreams takes the progress of the streams from the newest checkpoint, if the source is at its Position.
+func (c *source) loadStreams(at delta.Position) {
+	if saved := c.checkpoints.newest; saved != nil && saved.Position() == at {
+		c.time.streams = ivm.NewStreamTracker(c.catalog, saved.Time(), saved.Streams())
+	} else if c.time.streams == nil {
+		c.time.streams = ivm.NewStreamTracker(c.catalog, time.Time{}, nil)
+	}
+}
+
+// NotePart implements columnwriter.Readers.
+func (c *source) NotePart(rows delta.Delta) { c.time.streams.TakePart(c.catalog, c.moment.Now, rows) }
+
+// trackStreams gives a tick the progress that the streams have at its end.
+func (c *source) trackStreams(t *tick.Tick) {
+	c.time.streams.Take(t.Catalog, &t.Moment, t.Deltas)
+	c.loadStreams(t.To) // A replay that has begun before the checkpoint may lack expired records.
+	t.Moment.Streams = c.time.streams.Streams()
 }
 
 func (c *source) listExpiring() {

@@ -119,6 +119,7 @@ func (r *Views) Restore() error {
 	o.scheduler = newScheduler(o)
 	r.source = newSource(o, r.start)
 	r.source.checkpoints.newest = r.saved
+	r.source.loadStreams(r.start)
 	o.Neighbours = o.scheduler
 	if err := o.Open(); err != nil {
 		return err

@@ -265,7 +265,7 @@ func (b *Backfill) keep(d delta.Delta) error {
 // view with its id, and old that of the view which it replaces; either may be nil. The reasons are:
 //   - The rows of a temporal join depend on the Position at which it begins.
 //   - The members of a cluster must agree on which buckets of a finer tier had expired.
-//   - A view that preserves history needs the stored rows of old.
+//   - A view that preserves history needs the stored rows of old, and a final view needs its progress.
 //   - Stored rows that are kept, or that are in an order or have fewer columns, cannot be compared in the background.
 //   - A state machine behind the watermark would keep all stored rows, since the rows that come meanwhile may not be late.
 //   - The coarser tiers that read old may have to be computed again in the same tick: see followFill.
@@ -281,6 +281,9 @@ func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bo
 		return false
 	}
 	was := old.Latest()
+	if was.Rel.Final && v.rel.Final && v.rel.AppendOnly {
+		return true
+	}
 	keepsOld := func(k *Task) bool { return k.Latest().Program != nil && k.Latest().Program.Keeps(was.Rel.ID) }
 	return o.preservesHistory(was.Rel, was.compiled, snap) || (was.Rel.Expires() || was.Rel.Growing()) && slices.ContainsFunc(o.Neighbours.List(), keepsOld)
 }

@@ -160,14 +160,18 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 	return pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
 }
 
+// makeRoom precedes a fill, which can evict only its own state.
+func (k *Task) makeRoom() {
+	k.Describe()
+	k.fitState(true)
+	for k.v.origin == stateLost && k.o.Memory != nil && k.o.Neighbours.NeedsRoom() && k.o.Neighbours.EvictIdle() {
+	}
+}
+
 // fillCircuit computes the view from its inputs as of the end of the step.
 func (k *Task) fillCircuit(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
-	k.Describe()
-	// Make room first, because a fill can evict only its own state.
-	k.fitState(true)
-	for v.origin == stateLost && k.o.Memory != nil && k.o.Neighbours.NeedsRoom() && k.o.Neighbours.EvictIdle() {
-	}
+	k.makeRoom()
 	if err := t.prepare(ctx, v, t.Version.Value); err != nil {
 		return k.fail(ctx, err)
 	}

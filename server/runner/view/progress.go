@@ -76,7 +76,7 @@ func (k *Task) handOver(t *Step, old *view, b *viewstore.Batch) error {
 		return err
 	}
 	if old.isRunning() && old.program.Resumable() {
-		p = &viewstore.Progress{Progress: ivm.Progress{Times: old.program.TakeProgress().Times}}
+		p = &viewstore.Progress{Progress: ivm.Progress{Times: old.program.Times()}}
 	}
 	wasExact := v.broken == nil && v.program.Stateless && len(v.rel.EventTimes) == 0 && old.isRunning() && !v.hadFaults
 	if p == nil || v.rel.Semantics < catalog.WatermarkSemantics && !old.computes(v.rel) && !wasExact {
@@ -124,11 +124,11 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 	return r, p.ReadEvents(source, v.rel.ID)
 }
 
-// resumption is a progress with what the inputs have got since. missed and lost are those of ivm.Resumption.
+// resumption is a progress with what the inputs have got since. missed, lost and empty are those of ivm.Resumption.
 type resumption struct {
 	*viewstore.Progress
-	missed map[delta.RelationID]int
-	lost   bool
+	missed      map[delta.RelationID]int
+	lost, empty bool
 }
 
 // prefers reports whether a view that could be computed again resumes instead, because only its progress has its watermarks. It does not
@@ -146,7 +146,7 @@ func (k *Task) prefers(t *Step, r *resumption) bool {
 func (k *Task) resume(ctx context.Context, t *Step, from *viewstore.Reading, r *resumption, yield func(delta.Delta) error) error {
 	v := k.v
 	v.program.Resume(ivm.Resumption{Progress: r.Progress.Progress, Missed: r.missed, Lost: r.lost, Interrupted: r.Interrupted, Failing: r.Failing,
-		Tick: t.Frame.Moment, Expiry: from.Expiry})
+		Empty: r.empty, Replicated: k.o.Replicated, Expiry: from.Expiry})
 	v.continued, t.resumed = true, r.Progress
 	err := v.compute(ctx, from, yield)
 	if v.program.Stateless && v.rel.SkipsFaults() && !r.Failing { // The events that were set aside have not been read again.

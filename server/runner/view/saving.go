@@ -24,6 +24,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 		return err
 	}
 	defer k.noteMemory()
+	k.saved = savedProgress{saved.Position(), saved.Time(), saved.Progress(v.rel.ID)}
 	read := func() error {
 		return saved.Read(v.rel.ID, v.program, func(s checkpoint.State) error {
 			if !k.admit(limit.Bytes(s.Size)) {
@@ -110,6 +111,9 @@ func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapsho
 	v.program.SetSizes(k.o.circuitSizes()) // The last member may have been upgraded.
 	c := v.describeCircuit()
 	c.Definitions = v.findOutdated(snap)
+	if k.isRebuildable() {
+		c.Progress = v.program.Times()
+	}
 	if err := w.Add(c); !k.stopIfPanicked(err) {
 		return cleanup, err
 	}

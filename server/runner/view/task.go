@@ -34,6 +34,8 @@ type Task struct {
 	// batch is open between the division of a shard and the first step.
 	batch *viewstore.Batch
 	retry retry
+	// saved is set between Restore and the first step.
+	saved savedProgress
 	// unreported says that the view has stopped since its last step.
 	unreported bool
 
@@ -49,6 +51,9 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	if k.Fill != nil {
 		k.Fill.take(t)
 		return nil
+	}
+	if err := k.rebuild(ctx, t); err != nil {
+		return err
 	}
 	k.from, k.catalog = t.From, t.Frame.Catalog
 	if k.o.BeforeStep != nil {

@@ -34,7 +34,7 @@ func (k *Task) linkFinerTiers(t *Step, v *view) {
 // prepare readies a view for being computed from its inputs at a version.
 func (t *Step) prepare(ctx context.Context, v *view, at *version.Version) error {
 	t.task.linkFinerTiers(t, v)
-	v.program.StartAt(func(id delta.RelationID) map[int]int64 { return at.View(id).Exported })
+	v.program.StartAt(t.Frame.Moment.Streams, func(id delta.RelationID) map[int]int64 { return at.View(id).Exported })
 	return v.program.TakeHidden(ctx)
 }
 

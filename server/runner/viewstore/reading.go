@@ -53,6 +53,31 @@ func ReadViews(o *tick.Options, views heap.Reader, fn func(*Reading) error) erro
 	return fn(&Reading{RowsOf: func(delta.RelationID) heap.Reader { return views }, ColumnsOf: snap.Relation})
 }
 
+// ReadPast calls fn with the relations as of the newest checkpoint, which has a catalog, a Position and a time. It needs no version.
+func ReadPast(o *tick.Options, snap *catalog.Snapshot, at log.Position, now time.Time, fn func(*Reading) error) error {
+	if at.Less(o.Tables.UndoFloor()) || at.Less(o.Views.UndoFloor()) {
+		return ErrPastLost
+	}
+	columns, err := o.Columnar.DerivedSnapshot()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = columns.Close() }()
+	var heaps [2]heap.Reader
+	for i, store := range []*heap.Store{o.Tables, o.Views} {
+		newest, err := store.Snapshot()
+		if err != nil {
+			return err
+		}
+		defer func() { _ = newest.Close() }()
+		if heaps[i], err = newest.AsOf(at); err != nil {
+			return err
+		}
+	}
+	return fn(&Reading{At: at, Now: now, Catalog: snap, Tables: heaps[0], RowsOf: func(delta.RelationID) heap.Reader { return heaps[1] },
+		ColumnsOf: columns.Relation, Undone: true, Ahead: true})
+}
+
 // ScanInput reads the given columns (nil means all) of every row of a circuit's input, and passes them to yield in pieces of
 // at most size rows. A piece that is read from a heap also ends at about pieceBytes bytes. A piece is valid only during
 // the call.

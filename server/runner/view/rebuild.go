@@ -1,0 +1,56 @@
+package view
+
+import (
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/sql/ivm"
+)
+
+// A checkpoint's manifest has the progress of each view whose rows depend on when its events came. If the view's own file is lost, its first
+// step rebuilds the circuit as of the checkpoint. The replay then gives the same rows at the same Positions as the run before the crash, which
+// readers and publications may have seen.
+
+// savedProgress is the progress of a view at a checkpoint.
+type savedProgress struct {
+	at    log.Position
+	now   time.Time
+	times []byte
+}
+
+// isRebuildable reports whether a checkpoint stores the view's progress. A member of a cluster copies a lost state from another member.
+func (k *Task) isRebuildable() bool {
+	v := k.v
+	return !k.o.Replicated && v.program.Resumable() && !v.rel.Staged() && !v.readsExpiringTier(k.catalog) &&
+		(len(v.rel.EventTimes) > 0 || v.hasPast(k.catalog))
+}
+
+// rebuild precedes each step. k.catalog is still that of the step's start.
+func (k *Task) rebuild(ctx context.Context, t *Step) error {
+	v, saved := k.v, k.saved
+	k.saved = savedProgress{}
+	if saved.times == nil || saved.at != t.From || v.phase != empty || !k.isRebuildable() {
+		return nil
+	}
+	p := viewstore.Progress{Progress: ivm.Progress{Times: saved.times}}
+	if err := p.ReadEvents(k.o.Views, v.rel.ID); err != nil {
+		return err
+	}
+	k.makeRoom()
+	err := viewstore.ReadPast(&k.o.Options, k.catalog, saved.at, saved.now, func(from *viewstore.Reading) error {
+		v.program.Resume(ivm.Resumption{Progress: p.Progress, Repeats: true, Expiry: from.Expiry})
+		return errs.Guard(func() error { return v.compute(ctx, from, func(delta.Delta) error { return nil }) })
+	})
+	if err != nil {
+		return k.failFill(ctx, err)
+	}
+	// The heap has the faults and the failing events already.
+	v.faults.close()
+	v.program.TakeProgress()
+	k.o.UnsavedRecords.Add(v.flow.read.Load())
+	return nil
+}

@@ -1,0 +1,198 @@
+package ivm
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Stored events do not tell when they were written, or which transactions are open. So the progress of each stream is followed whether or not
+// a view reads it, and an empty circuit begins with a copy.
+
+// StreamProgress is how far the partitions of a stream have come. docs/internals/format/circuit.md has the encoding of State.
+type StreamProgress struct {
+	Stream delta.RelationID `json:"stream"`
+	// Incomplete says that the stream may have events which State does not reflect, such as those from before it had a watermark.
+	Incomplete bool   `json:"incomplete,omitempty"`
+	State      []byte `json:"state"`
+}
+
+// Streams has the progress of all streams with a watermark, in the order of their ids. It is immutable.
+type Streams []*StreamProgress
+
+func (list Streams) find(id delta.RelationID) (int, bool) {
+	return slices.BinarySearchFunc(list, id, func(p *StreamProgress, id delta.RelationID) int { return cmp.Compare(p.Stream, id) })
+}
+
+// decode returns the progress of a stream. Nothing is known of one that the list lacks.
+func (list Streams) decode(id delta.RelationID) (known streamState, incomplete bool) {
+	i, found := list.find(id)
+	if !found || decodeWords(list[i].State, known.fields) != nil {
+		return noState, true
+	}
+	return known, list[i].Incomplete
+}
+
+// StreamTracker computes Streams from the ticks. The result does not depend on where they end.
+type StreamTracker struct {
+	catalog *catalog.Snapshot
+	now     int64
+	streams map[delta.RelationID]*trackedStream
+	// changed are the streams whose entries in last are out of date.
+	changed []*trackedStream
+	last    Streams
+}
+
+type trackedStream struct {
+	*eventStream
+	incomplete, isChanged bool
+}
+
+// NewStreamTracker returns a tracker that follows the tick with a catalog and a time. saved is the result of that tick, or nil.
+func NewStreamTracker(snap *catalog.Snapshot, now time.Time, saved Streams) *StreamTracker {
+	t := &StreamTracker{now: now.UnixMicro()}
+	t.follow(snap, t.now)
+	for id, s := range t.streams {
+		s.streamState, s.incomplete = saved.decode(id)
+	}
+	return t
+}
+
+// follow takes over the streams of a catalog, and their options.
+func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
+	if snap == t.catalog {
+		return
+	}
+	before := t.streams
+	t.streams, t.changed, t.last = map[delta.RelationID]*trackedStream{}, nil, nil
+	for _, rel := range snap.Relations() {
+		if _, ok := plan.Watermark(rel); !ok || rel.Kind != catalog.Stream || rulesOf(rel).released() {
+			continue
+		}
+		s := before[rel.ID]
+		if s == nil || s.column != rel.EventTime() {
+			s = &trackedStream{eventStream: newEventStream(rel, rel.EventTime()), incomplete: t.catalog == nil || t.catalog.Version(rel.ID) != 0}
+		}
+		maxFuture := s.rules.maxFuture
+		s.follow(snap, now, false)
+		if s.rules.maxFuture != maxFuture {
+			s.forgetAfter(s.plausibleAt(now))
+		}
+		t.streams[rel.ID], t.changed, s.isChanged = s, append(t.changed, s), true
+		t.last = append(t.last, &StreamProgress{Stream: rel.ID})
+	}
+	slices.SortFunc(t.last, func(a, b *StreamProgress) int { return cmp.Compare(a.Stream, b.Stream) })
+	t.catalog = snap
+}
+
+// forgetAfter removes the event times that a new max_future does not allow.
+func (s *trackedStream) forgetAfter(plausible int64) {
+	forget := func(time *int64) {
+		if *time > plausible {
+			*time = op.Before
+		}
+	}
+	forget(&s.settled)
+	forget(&s.whole.newest)
+	for i := range s.partitions {
+		forget(&s.partitions[i].newest)
+	}
+	for i := range s.marks {
+		forget(&s.marks[i].newest)
+	}
+	for i := range s.open {
+		forget(&s.open[i].newest)
+	}
+	s.incomplete = true
+}
+
+// change returns a stream that is about to change, or nil if it is not followed.
+func (t *StreamTracker) change(id delta.RelationID) *trackedStream {
+	s := t.streams[id]
+	if s != nil && !s.isChanged {
+		t.changed, s.isChanged = append(t.changed, s), true
+	}
+	return s
+}
+
+// TakePart reads some rows of a large transaction of SQL. Take follows, with the last rows.
+func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, rows delta.Delta) {
+	t.follow(snap, now.UnixMicro())
+	if s := t.change(rows.Relation); s != nil {
+		s.read(Append{Partition: Everywhere, End: rows.Len(), Time: now}, rows)
+		s.seen = 0
+	}
+}
+
+// Take applies a tick.
+func (t *StreamTracker) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta.RelationID]delta.Delta) {
+	now := m.Now.UnixMicro()
+	t.follow(snap, now)
+	if m.Waited {
+		previous := max(t.now, m.Previous.UnixMicro())
+		for id, s := range t.streams {
+			t.change(id).advance(previous)
+			s.excuse(previous, now)
+		}
+	}
+	t.now = now
+	var uncommitted []*trackedStream
+	for _, a := range m.Appends {
+		if s := t.change(a.Relation); s != nil {
+			s.read(a, deltas[s.id])
+			uncommitted = append(uncommitted, s)
+		}
+		if a.More {
+			continue
+		}
+		for _, s := range slices.Compact(uncommitted) {
+			s.commit(a.Time.UnixMicro())
+		}
+		uncommitted = uncommitted[:0]
+	}
+	for _, rows := range deltas {
+		t.TakePart(snap, m.Now, rows)
+	}
+	for _, s := range t.changed {
+		s.commit(now)
+		s.recent = s.recent[:0]
+	}
+}
+
+// read takes a part of an append.
+func (s *trackedStream) read(a Append, rows delta.Delta) {
+	if a.Txn != 0 {
+		s.noteTxn(a)
+	}
+	if end := min(a.End, rows.Len()); end > s.seen {
+		s.advance(a.Time.UnixMicro())
+		s.rows = rows
+		s.see(a, op.Before)
+		s.rows, s.seen = delta.Delta{}, end
+	}
+}
+
+// KeepTxns forgets the open transactions of the partitions that keep rejects, whose ends the tracker will not see.
+func (t *StreamTracker) KeepTxns(keep func(stream *catalog.Relation, partition int32) bool) {
+	for id, s := range t.streams {
+		t.change(id).open = slices.DeleteFunc(s.open, func(txn openTxn) bool { return !keep(s.relation, int32(txn.partition)) })
+	}
+}
+
+// Streams returns the progress after the last tick.
+func (t *StreamTracker) Streams() Streams {
+	if len(t.changed) > 0 {
+		t.last = slices.Clone(t.last)
+	}
+	for _, s := range t.changed {
+		i, _ := t.last.find(s.id)
+		t.last[i], s.isChanged = &StreamProgress{s.id, s.incomplete, encodeWords(s.streamState.fields)}, false
+	}
+	t.changed = t.changed[:0]
+	return t.last
+}
