@@ -26,6 +26,7 @@ type Fault struct {
 	Row      string
 	Relation delta.RelationID
 	// Input is set if the row has come through maps and filters alone, and no operator has acted on the step's new watermarks yet.
+	// It is also set, without a Relation, to a result on which the last maps and filters of the circuit fail.
 	Input InputRow
 }
 

@@ -103,6 +103,7 @@ type Circuit struct {
 	sizes       Sizes
 	outputPiece limit.Bytes // the Piece that SetSizes was given
 	accumulated accumulation
+	tail        tail
 }
 
 // New opens the circuit of a view: what stands on the output wire, whose columns are schema.

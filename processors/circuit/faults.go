@@ -29,7 +29,34 @@ func (g *Graph) Describe(w Wire, describe op.Describer) {
 	g.nodes[w].operator.(op.Fallible).Faults().Describe = describe
 }
 
+// tail is the run of maps and filters with which a circuit ends. The rows that enter it are its results.
+type tail struct {
+	// first is -1 if there is no such run.
+	first Wire
+	// gate is that of SelectResults, and rows are the results that the running step has taken last.
+	gate func(processors.Batch) processors.Batch
+	rows processors.Batch
+}
+
+// SelectResults makes the following steps compute their last maps and filters only for the rows that gate returns, or for all if it is nil.
+func (c *Circuit) SelectResults(gate func(processors.Batch) processors.Batch) { c.tail.gate = gate }
+
+// enter returns the results that are computed. The caller releases them.
+func (t *tail) enter(b processors.Batch) processors.Batch {
+	t.rows.Release()
+	if t.gate == nil {
+		t.rows = b.Retain()
+	} else {
+		t.rows = t.gate(b)
+	}
+	return t.rows.Retain()
+}
+
 func (c *Circuit) connectFaults() {
+	c.tail.first = -1
+	for w, origin := c.output, c.findOrigin(c.output); w != origin; w = c.nodes[w].inputs[0] {
+		c.tail.first = w
+	}
 	for i, n := range c.nodes {
 		if o, ok := n.operator.(op.Fallible); ok {
 			f := o.Faults()
@@ -45,6 +72,8 @@ func (c *Circuit) beginStep(ctx context.Context) {
 
 func (c *Circuit) endStep() {
 	c.step = op.Reporting{}
+	c.tail.rows.Release()
+	c.tail.rows = processors.Batch{}
 	for i := range c.nodes {
 		c.nodes[i].hasRight, c.nodes[i].taken = false, nil
 		if k := c.nodes[i].key; k != nil {
@@ -91,12 +120,15 @@ func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
 
 // locate is op.Faults.Locate for an operator.
 func (c *Circuit) locate(operator, row int) processors.InputRow {
+	n, row := c.followBack(c.nodes[operator].inputs[0], c.nodes[operator].firstRow+row)
+	if n.operator != nil && c.tail.first >= 0 && Wire(operator) >= c.tail.first {
+		return processors.InputRow{Rows: c.tail.rows.Rows, Index: row}
+	}
 	for _, i := range c.order[:max(slices.Index(c.order, operator), 0)] {
 		if _, waits := c.nodes[i].operator.(op.Waiting); waits {
 			return processors.InputRow{}
 		}
 	}
-	n, row := c.followBack(c.nodes[operator].inputs[0], c.nodes[operator].firstRow+row)
 	if n.taken == nil {
 		return processors.InputRow{}
 	}

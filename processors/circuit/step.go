@@ -163,6 +163,10 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 	for k, w := range n.inputs {
 		in[k] = wires[w]
 	}
+	if Wire(i) == s.tail.first {
+		in[0] = s.tail.enter(in[0])
+		defer in[0].Release()
+	}
 	if takesRightFirst(n.operator) && (whole || in[0].Len() > 0) {
 		if in[1] = s.wires[n.inputs[1]]; n.hasRight {
 			in[1] = processors.Batch{}

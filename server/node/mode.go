@@ -102,7 +102,7 @@ type modeParts struct {
 	// relationDefined is called for each new definition of a relation.
 	relationDefined func(before, after *catalog.Relation)
 	// viewStopped is called when a materialized view stops.
-	viewStopped func(*catalog.Relation)
+	viewStopped func(hasPast bool)
 	// forward appends a batch to one of ownTopics through the leader.
 	forward func(ctx context.Context, topic string, batch []byte) error
 	// dialLeader opens a tunnel to the leader for a client of this node. Errors: Unsupported (this node or the leader has no tunnels), Unavailable.
@@ -125,7 +125,7 @@ func newModeParts(n *Node) modeParts {
 		outage:           func() error { return nil },
 		unfit:            func() error { return nil },
 		relationDefined:  func(_, _ *catalog.Relation) {},
-		viewStopped:      func(*catalog.Relation) {},
+		viewStopped:      func(bool) {},
 		forward:          func(context.Context, string, []byte) error { return errNoPeers },
 		dialLeader:       func(context.Context, tunneledClient) (net.Conn, error) { return nil, errNoPeers },
 		raftStatus:       func() raft.Status { return raft.Status{} },

@@ -47,14 +47,9 @@ type viewRepair struct {
 	hasStopped, mayDiffer atomic.Bool
 }
 
-// hasPast reports whether a view may have rows that do not follow from the present rows of its inputs.
-func hasPast(snap *catalog.Snapshot, rel *catalog.Relation) bool {
-	return rel.Final || rel.Temporal || rel.KeepsRows || rel.Expires() || snap.Outlived(rel) != nil
-}
-
 // noteStopped is modeParts.viewStopped.
-func (r *raftMember) noteStopped(rel *catalog.Relation) {
-	if hasPast(r.Catalog.Current(), rel) {
+func (r *raftMember) noteStopped(hasPast bool) {
+	if hasPast {
 		r.repair.mayDiffer.Store(true)
 	}
 	r.repair.hasStopped.Store(true)
@@ -94,6 +89,8 @@ type stoppedAt struct {
 	At      log.Position                `json:"at"`
 	Stopped map[delta.RelationID]uint64 `json:"stopped"`
 	Running map[delta.RelationID]uint64 `json:"running"`
+	// withPast are the stopped views with version.State.HasPast.
+	withPast []delta.RelationID
 }
 
 // findStopped describes the views once all have reached a Position.
@@ -108,6 +105,9 @@ func (r *raftMember) findStopped(ctx context.Context, at log.Position) (stoppedA
 		case rel.Kind != catalog.MaterializedView:
 		case held.Value.View(rel.ID).Broken != nil:
 			found.Stopped[rel.ID] = rel.Version
+			if held.Value.View(rel.ID).HasPast {
+				found.withPast = append(found.withPast, rel.ID)
+			}
 		default:
 			found.Running[rel.ID] = rel.Version
 		}
@@ -161,7 +161,7 @@ func (r *raftMember) compareStopped(ctx context.Context, own stoppedAt) (defect 
 		if defect == nil {
 			defect = &viewDefect{Reason: fmt.Sprintf("materialized view %q has stopped, and runs on member %d", lacking[0].Name, m.ID)}
 		}
-		if slices.ContainsFunc(lacking, func(rel *catalog.Relation) bool { return hasPast(snap, rel) }) {
+		if slices.ContainsFunc(lacking, func(rel *catalog.Relation) bool { return slices.Contains(own.withPast, rel.ID) }) {
 			defect.Sources = append(defect.Sources, m.Member)
 		}
 	}

@@ -6,13 +6,13 @@ import (
 )
 
 // broken logs why a view has stopped, with the stack if it was a panic.
-func (n *Node) broken(rel *catalog.Relation, err error) {
+func (n *Node) broken(rel *catalog.Relation, hasPast bool, err error) {
 	args := []any{"view", rel.Name, "error", err}
 	if stack := errs.StackOf(err); stack != "" {
 		args = append(args, "stack", stack)
 	}
 	n.slog.Error("a materialized view has stopped following", args...)
-	n.viewStopped(rel)
+	n.viewStopped(hasPast)
 }
 
 func (n *Node) engineFailed(err error) {

@@ -47,7 +47,7 @@ func inAllSets(n *plan.Aggregate, group int) bool {
 // groupsSessions is findSessions for the groups that all sets of an Aggregate have.
 func (d *deriver) groupsSessions(n *plan.Aggregate) *sessionGroups {
 	if d.overWholeSessions(n) {
-		return &sessionGroups{n.Input, len(n.Groups) - 1}
+		return &sessionGroups{sessions: n.Input, start: len(n.Groups) - 1}
 	}
 	groups := slices.Clone(n.Groups)
 	for i, g := range groups {
@@ -163,7 +163,9 @@ func (d *deriver) endsOfSessions(n *plan.Aggregate) (times eventTimes) {
 func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) {
 	call, width := sessionsOf(n), len(n.Input.Columns())
 	kept, _ := sidesOf(need, width)
-	s, err := c.compile(n.Input, columnsOf(kept, plan.Exprs(n)...))
+	check := earlyCheck{computed: c.sessionChecks[n.Input]}
+	delete(c.sessionChecks, n.Input)
+	s, err := c.compile(n.Input, columnsOf(kept, slices.Concat(plan.Exprs(n), check.computed)...))
 	if err != nil {
 		return nil, err
 	}
@@ -178,6 +180,9 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) 
 	if c.derived.closesSessions(n) {
 		label += onClose
 		if spec.Watermark, err = c.sessionWatermark(n, func(watermark int64) bool { return sessions.Due(watermark) }); err != nil {
+			return nil, err
+		}
+		if s, err = c.checkEarly(s, check, spec.Time, spec.Watermark); err != nil {
 			return nil, err
 		}
 	}

@@ -31,6 +31,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 	if err := cmp.Or(c.enter(), checkRecords(n, need)); err != nil {
 		return nil, err
 	}
+	c.noteSessionChecks(c.derived.lower(n))
 	ofTier := c.time.tier != nil && n == c.time.tier.node // lowering may copy the node
 	switch n := c.derived.lower(n).(type) {
 	case *plan.Scan:

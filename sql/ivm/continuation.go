@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -45,7 +46,7 @@ func (p *Program) continuation() *continuation {
 		return c
 	}
 	switch {
-	case p.time.closer != nil && (p.NotFinal == "" || p.options.Semantics < catalog.WatermarkSemantics):
+	case p.time.closer != nil && !p.MayRetract(p.options.Semantics):
 		c.shape, c.keys = finalRows, p.windowColumns()
 		return c
 	case c.findGroups(p.node):
@@ -145,11 +146,17 @@ func (c *continuation) findBuckets(p *Program) {
 	}
 }
 
+// MayRetract reports whether a view with emit = 'on_window_close' has rows that are not final, and are therefore computed again under some
+// rules. Earlier releases kept such rows.
+func (p *Program) MayRetract(rules catalog.Semantics) bool {
+	return p.NotFinal != "" && rules >= catalog.WatermarkSemantics
+}
+
 // Continuable reports whether the view can keep its stored rows and go on without the state behind them.
 func (p *Program) Continuable() bool { return p.continuation().shape != noShape }
 
 // KeepsOldEvents reports whether a final view's state may depend on events of any age, as a running total does.
-func (p *Program) KeepsOldEvents() bool { return p.time.sequenced }
+func (p *Program) KeepsOldEvents() bool { return p.time.reach == op.Never }
 
 // Continues reports why the view cannot take over the stored rows of old, of whose columns it has the first ones; nil when it can.
 func (p *Program) Continues(old *Program, columns int) error {

@@ -6,6 +6,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -77,6 +78,8 @@ type eventStream struct {
 	name     string
 	column   int
 	delay    int64
+	// unit is the length of one step of the column in microseconds. The watermark of a date is in days.
+	unit int64
 	// stage says that the relation is a view, which tells its own watermark. announced is the latest that it has told.
 	stage     bool
 	announced int64
@@ -125,8 +128,12 @@ type stagedTime struct {
 
 func newEventStream(rel *catalog.Relation, column int) *eventStream {
 	delay, _ := plan.Watermark(rel)
+	unit := int64(1)
+	if column >= 0 && rel.Columns[column].Type.OID == row.Date {
+		unit = microsPerDay
+	}
 	return &eventStream{relation: rel, id: rel.ID, name: rel.Name, column: column, delay: delay.Microseconds(), rules: rulesOf(rel), stage: rel.Kind != catalog.Stream,
-		failed: op.Never, taken: counted{last: op.Before}, crossed: op.Before,
+		unit: unit, failed: op.Never, taken: counted{last: op.Before}, crossed: op.Before,
 		watermark: op.Watermark{Old: op.Before, New: op.Before}, streamState: noState, reached: op.Before, announced: op.Before}
 }
 
@@ -220,6 +227,14 @@ func (s *eventStream) behind(reached int64) int64 {
 		return *s.pinned
 	}
 	return min(earlier(reached, s.delay), s.failed)
+}
+
+// inMicros converts a value of the column.
+func (s *eventStream) inMicros(time int64) int64 {
+	if time < op.Before/s.unit {
+		return op.Before
+	}
+	return min(time, op.Never/s.unit) * s.unit
 }
 
 // see reads the rows of a part of an append, and counts those behind a watermark. A row that is too far ahead is no sign of life from its

@@ -281,10 +281,10 @@ func (t *eventTimes) addGap(earlier, later int, gap int64) {
 	}
 }
 
-// exported returns the columns of timestamps whose frontiers hold for the readers of a view.
-func (t *eventTimes) exported() []int {
+// exported returns the columns of timestamps, and optionally of dates, whose frontiers hold for the readers of a view.
+func (t *eventTimes) exported(dates bool) []int {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.columns)), func(column int) bool {
 		time := t.columns[column]
-		return t.bases[time.base].loose || time.least.Type().OID == row.Date
+		return t.bases[time.base].loose || !dates && time.least.Type().OID == row.Date
 	})
 }

@@ -16,9 +16,10 @@ import (
 )
 
 // An event cannot be corrected, so a failing view waits for a corrected query. The event holds the view's watermark until then, which keeps
-// its window open here and in all readers. A view that computes each event by itself also remembers which events have no rows yet.
+// its window open here and in all readers. Where rows do not wait for that watermark, the view remembers which events have no rows yet. So it
+// does for a result whose last expressions fail, since nothing else depends on that.
 
-// EventID names an event. Equal rows of a view have the same id. The zero value stands for results that no correction can bring back.
+// EventID names an event or a result. Equal rows of a view have the same id. The zero value stands for results that no correction can bring back.
 type EventID [16]byte
 
 // idColumns returns the columns from which the ids of a relation's events are computed, among its first width columns.
@@ -41,11 +42,20 @@ func idOf(rel *catalog.Relation, rows arrow.Record, i int) EventID {
 	return xxh3.Hash128(text).Bytes()
 }
 
-func (t *timed) noteFailed(id EventID) {
+// idOfResult returns the id of row i of the results of a graph. Another query finds it again if it computes the same values there.
+func idOfResult(rows arrow.Record, i int) EventID {
+	var text []byte
+	for column, values := range rows.Columns() {
+		text = fmt.Appendf(text, " %q %v %q", rows.ColumnName(column), values.IsValid(i), values.ValueStr(i))
+	}
+	return xxh3.Hash128(text).Bytes()
+}
+
+func (t *timed) noteFailed(id EventID, count int64) {
 	if t.failed == nil {
 		t.failed = map[EventID]int64{}
 	}
-	t.failed[id]++
+	t.failed[id] += count
 }
 
 // stepGraph steps the graph, and notes the events on which it fails.
@@ -62,8 +72,10 @@ func (t *timed) stepGraph(ctx context.Context, inputs map[delta.RelationID]delta
 		case f.Weight <= 0:
 		case t.byEvent:
 			failed = true
-		case t.closer == nil || !t.closer.holdAt(f.Input) || !t.delaysAll:
-			t.noteFailed(EventID{})
+		case t.tumbles && f.Input.Relation != 0 && t.closer.hasClosed(f.Input):
+			return nil
+		default:
+			t.noteFault(f)
 		}
 		return sink(f)
 	}), inputs, to)
@@ -72,6 +84,37 @@ func (t *timed) stepGraph(ctx context.Context, inputs map[delta.RelationID]delta
 	}
 	return out, err
 }
+
+// noteFault prepares a view with state for the correction of a fault.
+func (t *timed) noteFault(f processors.Fault) {
+	in := f.Input
+	if in.Relation == 0 && in.Rows != nil {
+		t.noteFailed(idOfResult(in.Rows, in.Index), f.Weight)
+		return
+	}
+	held := t.closer.holdAt(in)
+	switch {
+	case held && t.delaysAll, t.tumbles && in.Relation != 0:
+	case held && t.scans[in.Relation] == 1 && t.closer.replayEnd == nil: // A second scan may have emitted rows of the event.
+		i := slices.IndexFunc(t.events, func(rel *catalog.Relation) bool { return rel.ID == in.Relation })
+		t.noteFailed(idOf(t.events[i], in.Rows, in.Index), 1)
+	default:
+		t.noteFailed(EventID{}, 1)
+	}
+}
+
+// hasClosed reports whether the windows of an event have their rows already, in a view that tumbles.
+func (c *closer) hasClosed(event processors.InputRow) bool {
+	s := c.streams[0]
+	time, watermark := op.TimeAt(event.Rows.Column(s.column), event.Index), s.watermark.Old
+	if c.replayEnd != nil {
+		watermark = c.replayEnd(s)
+	}
+	return time < watermark && !c.awaitsTime(time, func(*eventStream) int64 { return watermark })
+}
+
+// IgnoresClosedEvents reports whether a view that keeps its rows cannot fail on an event whose window has closed.
+func (p *Program) IgnoresClosedEvents() bool { return p.time.tumbles && p.time.correctable }
 
 // findFailed notes the failing events among some rows, by computing ever smaller parts of them again. The graph keeps nothing of an event.
 func (t *timed) findFailed(ctx context.Context, rel *catalog.Relation, rows processors.Batch) error {
@@ -91,9 +134,9 @@ func (t *timed) findFailed(ctx context.Context, rel *catalog.Relation, rows proc
 		}
 		return t.findFailed(ctx, rel, second)
 	case emits: // computing the event again would repeat its other rows
-		t.noteFailed(EventID{})
+		t.noteFailed(EventID{}, 1)
 	default:
-		t.noteFailed(idOf(rel, rows.Rows, 0))
+		t.noteFailed(idOf(rel, rows.Rows, 0), 1)
 		t.watermarks.holdAt(processors.InputRow{Relation: rel.ID, Rows: rows.Rows})
 	}
 	return nil
@@ -127,7 +170,7 @@ func (c *closer) holdAt(event processors.InputRow) (held bool) {
 		}
 		s.failed = min(s.failed, op.TimeAt(event.Rows.Column(s.column), event.Index))
 		held = held || s.failed >= s.watermark.Old
-		if !c.replaying {
+		if c.replayEnd == nil {
 			s.watermark.New = max(s.watermark.Old, min(s.watermark.New, s.failed))
 		}
 	}
@@ -138,6 +181,9 @@ func (c *closer) holdAt(event processors.InputRow) (held bool) {
 
 // noteEvents completes a compiled view with what its Progress needs to know of the plan.
 func (t *timed) noteEvents(node plan.Node, top *properties, o Options) {
+	t.scans = map[delta.RelationID]int{}
+	t.countScans(node, map[*plan.Binding]int{})
+	t.tumbles = t.closer != nil && len(t.closer.streams) == 1 && top.appendOnly() && isOneWindow(node)
 	visitNodes(node, func(n plan.Node) {
 		s, ok := n.(*plan.Scan)
 		if ok && s.Relation.OnlyAdds() && !s.Lookup && !slices.ContainsFunc(t.events, func(r *catalog.Relation) bool { return r.ID == s.Relation.ID }) {
@@ -149,4 +195,36 @@ func (t *timed) noteEvents(node plan.Node, top *properties, o Options) {
 	if c := t.watermarks; c != nil {
 		c.keepsProgress, c.notesCrossings = t.correctable, t.correctable && o.Final
 	}
+}
+
+// countScans sets t.scans. It follows a WITH query at most twice, which is enough to tell one scan from several.
+func (t *timed) countScans(n plan.Node, followed map[*plan.Binding]int) {
+	switch n := n.(type) {
+	case *plan.Scan:
+		t.scans[n.Relation.ID]++
+	case *plan.CTEScan:
+		followed[n.Binding]++
+		if followed[n.Binding] <= 2 && n.Binding.Query != nil {
+			t.countScans(n.Binding.Query, followed)
+		}
+	}
+	for _, in := range n.Inputs() {
+		t.countScans(in, followed)
+	}
+}
+
+// isOneWindow reports whether a plan has one aggregate over one input, and each event belongs to one of its groups.
+func isOneWindow(node plan.Node) bool {
+	aggregates, isPlain := 0, true
+	visitNodes(node, func(n plan.Node) {
+		switch n := n.(type) {
+		case *plan.Aggregate:
+			aggregates++
+			isPlain = isPlain && !n.Panes && n.Sets == nil
+		case *plan.Scan, *plan.Filter, *plan.Project, *plan.Sort:
+		default:
+			isPlain = false
+		}
+	})
+	return isPlain && aggregates == 1
 }

@@ -61,7 +61,8 @@ func (m *mergedSides) union(n plan.Node) plan.Node {
 func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[int]bool) (*stream, error) {
 	var both mergedSides
 	j := &asOfMachine{width: len(n.Left.Columns()), places: map[int]int{}, columns: len(n.Cols), lookahead: c.derived.lookahead(n)}
-	q := sequencing{label: fmt.Sprintf("as-of join; earlier %v strict %v", n.Order[0].Desc, n.Strict), read: map[int]bool{}, output: n.Cols, need: need, run: j.joinNext}
+	q := sequencing{label: fmt.Sprintf("as-of join; earlier %v strict %v", n.Order[0].Desc, n.Strict), read: map[int]bool{}, output: n.Cols, need: need, run: j.joinNext,
+		reach: op.Never}
 	for _, column := range sortedColumns(need) {
 		name, typ := n.Cols[column].Name, n.Cols[column].Type
 		if column < j.width {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -112,7 +113,7 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*stream, 
 	alone := n.WithInputs([]plan.Node{&plan.Values{Output: plan.Output{Cols: n.Input.Columns()}}})
 	numbered, zone := n.Uses(n.NumberColumn()), cmp.Or(c.time.zone, time.UTC)
 	return c.sequence(sequencing{label: "match_recognize; " + describeNode(alone), ahead: "a match", input: n.Input, partitionBy: n.PartitionBy, time: n.OrderBy[0].Expr,
-		order: n.OrderBy[1:], read: read, output: n.Cols, need: need, carryWidth: 3,
+		order: n.OrderBy[1:], read: read, output: n.Cols, need: need, carryWidth: 3, early: checkOfMatch(n), reach: op.Never,
 		run: func(ctx context.Context, p *partition) (err error) {
 			progress := exec.MatchProgress{Start: int(p.carry[0].Int()), Covered: int(p.carry[1].Int()), Matches: p.carry[2].Int()}
 			env := expr.InZone(zone)

@@ -143,6 +143,10 @@ func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) 
 	if w.following > 0 || w.followingRows > 0 {
 		q.ahead = fmt.Sprint("following ", w.following, w.followingRows)
 	}
+	q.reach = later(w.preceding, w.following)
+	if w.precedingRows > 0 || w.followingRows > 0 || w.keepsAll != "" {
+		q.reach = op.Never
+	}
 	var names []string
 	for i, call := range n.Calls {
 		call.PartitionBy, names = nil, append(names, call.Func.Name)
@@ -154,6 +158,9 @@ func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) 
 		}
 		if err := r.compile(width+i, q.carryWidth); err != nil {
 			return nil, err
+		}
+		if need[width+i] { // ORDER BY numbers its rows, and does not show the number.
+			q.reach = op.Never
 		}
 		m.running, q.carryWidth = append(m.running, r), q.carryWidth+len(r.steps)
 	}

@@ -392,7 +392,7 @@ func (h *history) warnings() (texts []string) {
 			time.UnixMicro(h.gap).UTC().Format(time.RFC3339), lacking)))
 	}
 	if h.setAside > 0 {
-		texts = append(texts, "gap: some results could not be continued exactly, because their input had expired, had failed, or was looked up again")
+		texts = append(texts, "gap: some results could not be continued exactly, because their input had expired, had failed, was late, or was looked up again")
 	}
 	return texts
 }

@@ -123,7 +123,7 @@ func (c *compiler) expiring(n *plan.Join, j *op.Join, sides [2]*stream, keys [2]
 		if err != nil {
 			return nil, err
 		}
-		x.Watermark = &g.Watermark
+		x.Watermark, c.time.reach = &g.Watermark, later(c.time.reach, max(b.slack, 0))
 		w.wakesAt(g, func(watermark int64) bool { return expiring.Due(side, watermark) })
 	}
 	return expiring, nil

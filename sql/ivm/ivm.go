@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -194,7 +195,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if err := cmp.Or(checkFunctions(node, o.Semantics), checkLookups(node, map[*plan.Binding]bool{})); err != nil {
 		return nil, err
 	}
-	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
+	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, sessionChecks: map[plan.Node][]expr.Expr{},
+		time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
 	c.time.watermarks.view, c.time.watermarks.shared = o.View, o.SharedTime
 	c.graph.Variant, c.released, c.stopsEarly = o.variant(), o.released, hasUnsortedLimit(node)
 	node = inOnePass(pushFunctions(node))
@@ -250,7 +252,7 @@ func (c *compiler) completeWatermarks(node plan.Node, top *properties) (columns 
 	}
 	if c.derived.streams {
 		if top.appendOnly() {
-			columns = top.exported()
+			columns = top.exported(c.derived.final && c.derived.isolates)
 		}
 		err = w.export(&top.eventTimes, columns)
 		w.complete(c.derived.final)

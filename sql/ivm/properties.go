@@ -225,6 +225,9 @@ func (d *deriver) aggregate(n *plan.Aggregate) properties {
 	closing := slices.DeleteFunc(d.closingGroups(n), func(group int) bool { return !inAllSets(n, group) })
 	p.retracts, p.held, p.eventTimes = "", true, groups.closedBy(closing)
 	p.delaysAll = true
+	if s := d.groupsSessions(n); s != nil && n.Sets == nil {
+		p.keys = uniqueBy(slices.DeleteFunc(indexes(len(n.Groups)), func(group int) bool { return slices.Contains(s.ends, group) })).keys
+	}
 	if d.streams && d.overWholeSessions(n) {
 		p.eventTimes = d.endsOfSessions(n)
 	}

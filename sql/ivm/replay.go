@@ -9,12 +9,74 @@ import (
 
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// replay is the first phase of a view with state. It takes the graph from crossing to crossing, and on to the stored watermarks.
-func (r *resumer) replay(ctx context.Context, crossings []crossing) error {
-	r.c.replaying = true
-	defer func() { r.c.replaying = false }()
+// replay is the first phase of a view with state. Of its results it emits only those that have failed. It leaves out the events that have
+// failed, as the old query did, and computes them at its end. They have held the watermark, so they are not late there.
+func (r *resumer) replay(ctx context.Context, crossings []crossing, yield func(processors.Batch) error) error {
+	if r.t.correctable && r.t.moment.AwaitsCorrection {
+		r.t.SelectResults(r.claimResults)
+		r.replayed = yield
+	}
+	withheld := make([][]arrow.Record, len(r.inputs))
+	for k, in := range r.inputs {
+		if len(r.unfound) > 0 && !r.t.delaysAll {
+			in.filter = func(b processors.Batch) processors.Batch { return r.withhold(r.t.events[k], b, &withheld[k]) }
+		}
+	}
+	err := r.passCrossings(ctx, crossings)
+	r.t.SelectResults(nil)
+	for k, in := range r.inputs {
+		in.filter = nil
+		for i := 0; i < len(withheld[k]) && err == nil; i++ {
+			err = r.t.stepStored(ctx, r.at, in.id, processors.Batch{Rows: withheld[k][i]}, stay, yield)
+		}
+	}
+	return err
+}
+
+// withhold returns some events without the failing ones, of which it appends a copy to withheld.
+func (r *resumer) withhold(rel *catalog.Relation, b processors.Batch, withheld *[]arrow.Record) processors.Batch {
+	var failed []int32
+	others := op.Where(b, func(i int) bool {
+		hasFailed := len(r.unfound) > 0 && r.claim(idOf(rel, b.Rows, i))
+		if hasFailed {
+			failed = append(failed, int32(i))
+		}
+		return !hasFailed
+	})
+	if len(failed) > 0 {
+		*withheld = append(*withheld, op.TakeRecord(b.Rows, failed))
+	}
+	return others
+}
+
+// claimResults returns the results that have failed.
+func (r *resumer) claimResults(b processors.Batch) processors.Batch {
+	var failed []int32
+	for i := 0; i < b.Len() && len(r.unfound) > 0; i++ {
+		id := idOfResult(b.Rows, i)
+		for left := b.Weight(i); left > 0 && r.claim(id); left-- {
+			failed = append(failed, int32(i))
+		}
+	}
+	if len(failed) == 0 {
+		return processors.Batch{}
+	}
+	r.hasEmittedLate = true
+	return processors.Batch{Rows: op.TakeRecord(b.Rows, failed)}
+}
+
+// passCrossings takes the graph from crossing to crossing, and on to the stored watermarks.
+func (r *resumer) passCrossings(ctx context.Context, crossings []crossing) error {
+	r.c.replayEnd = func(s *eventStream) int64 {
+		if _, isWrong := r.wrong[s]; isWrong {
+			return s.watermark.Old
+		}
+		return r.watermarkOf(s)
+	}
+	defer func() { r.c.replayEnd = nil }()
 	crossings, err := r.keepValid(crossings)
 	if err != nil {
 		return err
@@ -98,7 +160,7 @@ func (s *eventStream) plausibleAt(now int64) int64 {
 	case s.announced == op.Before:
 		return op.Never
 	}
-	return max(s.announced, now+clockTolerance)
+	return max(s.announced, (now+clockTolerance)/s.unit)
 }
 
 // findWrongClock adds a stream to r.wrong if its stored watermark is one that its options do not allow.

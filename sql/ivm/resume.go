@@ -31,6 +31,8 @@ type Resumption struct {
 	Empty bool
 	// Repeats says that the Progress is the same query's at the same Position, and that only its state is wanted.
 	Repeats bool
+	// IsAwaited says that a reader may close windows by the watermark that the view passes on.
+	IsAwaited bool
 	// Replicated is Moment.Replicated.
 	Replicated bool
 	Expiry     Expiry
@@ -57,6 +59,8 @@ type resumer struct {
 	wrong map[*eventStream]int64
 	// unfound are the failing events that the inputs have not shown yet.
 	unfound map[EventID]int64
+	// hasEmittedLate says that a result which had failed has been emitted, behind the watermark.
+	hasEmittedLate bool
 	// replayed takes the result of the first phase.
 	replayed func(processors.Batch) error
 }
@@ -77,6 +81,7 @@ func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Sour
 	r.replayed = discard
 	if r.Empty {
 		r.replayed, r.Failing = yield, false
+		t.moment.AwaitsCorrection = false // As in any other fill, a failing event holds nothing.
 	}
 	if r.Failing {
 		r.unfound = maps.Clone(r.Failed)
@@ -99,12 +104,14 @@ func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Sour
 	if t.byEvent {
 		err = r.retry(ctx, yield)
 	} else {
-		err = r.replay(ctx, crossings)
+		err = r.replay(ctx, crossings, yield)
 	}
 	if err != nil {
 		return err
 	}
-	r.noteGaps()
+	if err := r.noteGaps(); err != nil {
+		return err
+	}
 	return r.catchUp(ctx, yield)
 }
 
@@ -119,7 +126,7 @@ func (r *resumer) needsRows(in *storedRows) bool {
 // open prepares to read an input, and gives its streams the state that they have after all its rows.
 func (r *resumer) open(rel *catalog.Relation) (*storedRows, error) {
 	columns := []int{0}
-	if r.t.byEvent {
+	if !r.t.delaysAll {
 		columns = idColumns(rel, len(rel.Columns))
 	}
 	in, err := r.t.openStored(rel.ID, slices.Concat(columns, rel.Key), r.read)
@@ -184,7 +191,7 @@ func (r *resumer) watermarkOf(s *eventStream) int64 {
 	if i := r.stored.end.find(s); i >= 0 {
 		return places[i].watermark
 	}
-	if len(places) == 0 {
+	if len(places) == 0 || s.unit != 1 {
 		return op.Before
 	}
 	return slices.MinFunc(places, func(a, b place) int { return cmp.Compare(a.watermark, b.watermark) }).watermark
@@ -247,38 +254,4 @@ func (r *resumer) catchUp(ctx context.Context, yield func(processors.Batch) erro
 
 func (r *resumer) hasMissed() bool {
 	return slices.ContainsFunc(r.inputs, func(in *storedRows) bool { return r.Missed[in.id] > 0 })
-}
-
-// noteGaps gives the view a warning where its rows may differ from those of a view that has never lost its state.
-func (r *resumer) noteGaps() {
-	t, h := r.t, newHistory(r.t.program)
-	h.keys, h.floors = nil, nil
-	if !r.Empty {
-		h.gap, h.setAside = r.stored.gap, r.stored.setAside
-	}
-	if r.Lost || r.Interrupted && r.hasMissed() && (t.closer != nil || len(t.lookingUp) > 0) {
-		h.gap = r.now
-	}
-	wasHeld := slices.ContainsFunc(r.stored.streams, func(s *eventStream) bool { return s.failed != op.Never })
-	looksUpAgain := len(t.lookingUp) > 0 && (!t.byEvent || r.Failing)
-	if r.Failing && (len(r.unfound) > 0 || len(r.Failed) == 0 && !wasHeld) || r.lacksOpenRows() || looksUpAgain {
-		h.setAside++
-	}
-	if h.gap != 0 || h.setAside > 0 {
-		t.history = h
-	}
-}
-
-// lacksOpenRows reports whether an operator might still hold an event that has expired.
-func (r *resumer) lacksOpenRows() bool {
-	expired := op.Before
-	for _, s := range r.c.streams {
-		if newest, some := r.Expiry(s.relation, s.column); some && s.relation.Expires() {
-			expired = max(expired, newest)
-		}
-	}
-	if r.t.closer == nil || expired == op.Before {
-		return false
-	}
-	return r.t.sequenced || len(r.c.waits) == 0 && expired >= r.watermarkOf(r.c.streams[0]) || r.c.awaitsTime(expired)
 }

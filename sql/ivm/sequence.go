@@ -27,6 +27,7 @@ type sequencing struct {
 	// read are the columns that the machine reads; the other columns of its rows are NULL. Rows on which checks fail are faults.
 	read   map[int]bool
 	checks []expr.Expr
+	early  earlyCheck
 	// output are the columns of the rows that the machine emits, and need are those that are wanted.
 	output []plan.Column
 	need   map[int]bool
@@ -34,6 +35,8 @@ type sequencing struct {
 	sessions plan.Node
 	// ahead describes what a row waits for once the watermark has passed it; "" for nothing.
 	ahead string
+	// reach is what the machine adds to timed.reach.
+	reach int64
 	// carryWidth is the length of partition.carry.
 	carryWidth int
 	// run takes one turn of one partition. It sets failing rows aside if partition.isolates says so. Any other error that depends only on
@@ -110,11 +113,14 @@ func (c *compiler) addSequence(s *stream, q sequencing, spec op.SequenceSpec, f 
 		return nil, err
 	}
 	read, last := sortedColumns(q.read), len(keys)-1
-	if s, spec.Input, err = c.sorted(s, keys[:last], q.order, read, q.checks...); err != nil {
-		return nil, err
-	}
 	g, err := c.time.watermarks.gaugeOf(f)
 	if err != nil {
+		return nil, err
+	}
+	if s, err = c.checkEarly(s, q.early, keys[last], &g.Watermark); err != nil {
+		return nil, err
+	}
+	if s, spec.Input, err = c.sorted(s, keys[:last], q.order, read, q.checks...); err != nil {
 		return nil, err
 	}
 	m := &machine{sequencing: q, in: subplanInput{types: q.input.OutputTypes(), read: read}, shown: sortedColumns(q.need), schema: &row.Schema{},
@@ -130,7 +136,7 @@ func (c *compiler) addSequence(s *stream, q sequencing, spec op.SequenceSpec, f 
 		return nil, err
 	}
 	c.time.watermarks.wakesAt(g, operator.Due)
-	c.time.sequenced = true
+	c.time.sequenced, c.time.reach = true, later(c.time.reach, q.reach)
 	w := wait{kind: "in order", gauge: g}
 	if q.ahead != "" {
 		w.kind = q.ahead + " by " + describeByName(q.input, q.partitionBy)

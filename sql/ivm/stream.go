@@ -50,6 +50,8 @@ type compiler struct {
 	guard expr.Expr
 	// released is Options.released.
 	released bool
+	// sessionChecks are the earlyCheck.computed of final sessions, by their input.
+	sessionChecks map[plan.Node][]expr.Expr
 }
 
 // local rewrites a plan operator's expression to the stream's columns.

@@ -98,11 +98,16 @@ type timed struct {
 
 	// sequenced says that the graph has an op.Sequence.
 	sequenced bool
+	// reach is for how long an event may affect other rows after the watermark has closed its window; op.Never: for ever.
+	reach int64
 
 	// events are the inputs that only add rows. byEvent says that each row of the view comes from one of their rows, of which the graph
 	// keeps nothing, and delaysAll that each row waits for the watermark.
 	events             []*catalog.Relation
 	byEvent, delaysAll bool
+	// tumbles says that each event affects one window, and nothing else. scans counts the ways from each input to the result.
+	tumbles bool
+	scans   map[delta.RelationID]int
 	// correctable says that the view notes its failing events. failed has those that Program.TakeProgress has yet to return.
 	correctable bool
 	failed      map[EventID]int64

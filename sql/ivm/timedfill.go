@@ -52,6 +52,8 @@ type storedRows struct {
 	columns []int
 	next    func() (processors.Batch, bool)
 	stop    func()
+	// filter, unless it is nil, selects the rows that take returns.
+	filter func(processors.Batch) processors.Batch
 	// piece is the last result of next, of which the first used of size rows have been taken.
 	piece       processors.Batch
 	used, size  int
@@ -124,7 +126,12 @@ func (in *storedRows) take(end int) (processors.Batch, error) {
 	rows := in.piece.Slice(in.used, in.used+count)
 	defer rows.Release()
 	in.used, in.given = in.used+count, in.given+count
-	return processors.Batch{Rows: in.widen(rows.Rows)}, nil
+	wide := processors.Batch{Rows: in.widen(rows.Rows)}
+	if in.filter == nil {
+		return wide, nil
+	}
+	defer wide.Release()
+	return in.filter(wide), nil
 }
 
 var errFewerRows error = errs.New(errs.Internal, "an input of the view has lost rows while it was read")

@@ -28,7 +28,7 @@ func (c *closer) describeWaits() []string {
 		texts[i] = fmt.Sprint(w.kind, w.span)
 	}
 	for sample := range int64(samples) {
-		values := c.measure(func(*eventStream) int64 { return (2*samples + sample) * stride })
+		values := c.measure(func(s *eventStream) int64 { return (2*samples + sample) * stride / s.unit })
 		for i, w := range c.waits {
 			texts[i] += fmt.Sprint(" ", values[w.gauge.index]-w.shift)
 		}
@@ -37,14 +37,18 @@ func (c *closer) describeWaits() []string {
 	return slices.Compact(texts)
 }
 
-// awaitsTime reports whether an event of some time may belong to a result that is still open.
-func (c *closer) awaitsTime(time int64) bool {
-	now := c.measure(stay)
+// awaitsTime reports whether an event of some time may belong to a result that is still open at some watermarks.
+func (c *closer) awaitsTime(time int64, watermark func(*eventStream) int64) bool {
+	now := c.measure(watermark)
 	return slices.ContainsFunc(c.waits, func(w wait) bool {
 		// The frontier of overlapping windows is the earliest of them, so it is compared with the event's time too.
 		then := c.measure(func(*eventStream) int64 { return later(time, w.span) })[w.gauge.index]
 		return then >= now[w.gauge.index] || w.kind == byWindow && later(time, max(w.shift, 0)) >= now[w.gauge.index]
 	})
+}
+
+func (c *closer) hasSessions() bool {
+	return slices.ContainsFunc(c.waits, func(w wait) bool { return w.span > 0 })
 }
 
 // The kinds of windows. The frontier of those byDate is in days.

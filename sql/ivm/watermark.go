@@ -40,8 +40,8 @@ type closer struct {
 	keepsProgress, notesCrossings bool
 	firstCrossing, crossings      int64
 	unsaved                       map[uint16][]byte
-	// replaying says that the watermarks repeat those of a Progress.
-	replaying bool
+	// replayEnd is set while the watermarks repeat those of a Progress, and returns where they will end at least.
+	replayEnd func(*eventStream) int64
 	waits     []wait
 
 	// gauges are in an order in which each follows those that it is computed from.
@@ -115,7 +115,7 @@ func (c *closer) least(reached func(*eventStream) int64) int64 {
 	least := op.Never
 	for _, s := range c.streams {
 		if s.closes || len(c.awaited) == 0 {
-			least = min(least, earlier(s.behind(reached(s)), s.lag))
+			least = min(least, earlier(s.inMicros(s.behind(reached(s))), s.lag))
 		}
 	}
 	return least

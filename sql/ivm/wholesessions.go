@@ -15,11 +15,14 @@ type sessionGroups struct {
 	// sessions is the node that makes the sessions, and start the index of the expression that is their start.
 	sessions plan.Node
 	start    int
+	// ends are the expressions that follow from the end of the session, and so divide nothing.
+	ends []int
 }
 
 // findSessions returns nil unless expressions over the columns of n include the keys and the start of sessions that a watermark closes.
 func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 	groups = slices.Clone(groups)
+	var ends []int
 	for ; d.isolates && !plan.HasSubquery(n); n = n.Inputs()[0] {
 		switch n := n.(type) {
 		case *plan.Filter, *plan.Sort:
@@ -34,12 +37,15 @@ func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 				if start < 0 || slices.ContainsFunc(sessionsOf(n).PartitionBy, func(key expr.Expr) bool { return !containsExpr(groups, key) }) {
 					return nil
 				}
-				return &sessionGroups{n, start}
+				return &sessionGroups{n, start, ends}
 			}
 			if !d.of(n).bySession {
 				return nil
 			}
 			for i, e := range groups {
+				if read := columnsOf(nil, e); findsEnd(n) && len(read) == 1 && read[width] {
+					ends = append(ends, i)
+				}
 				if plan.ReadsFrom(width, []expr.Expr{e}) {
 					groups[i] = &expr.Const{Typ: e.Type()}
 				}

@@ -94,16 +94,21 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 }
 
 // chooseSemantics returns the version of the rules for a new definition of a materialized view. A replacement keeps
-// version 4 if the view is final or the query is the same, because the same query would otherwise count as another one.
+// version 4 if the query is the same, because it would otherwise count as another one.
 func (s *Changer) chooseSemantics(view *catalog.Relation) catalog.Semantics {
-	if !s.db.upgraded() {
-		return catalog.ReleasedSemantics
-	}
 	old, replaces := s.snapshot().Lookup(view.Schema, view.Name)
-	if !s.db.current() {
-		return catalog.StreamSemantics
+	if replaces && old.Semantics == catalog.StreamSemantics && old.Query == view.Query {
+		return min(catalog.StreamSemantics, s.newestSemantics())
 	}
-	if replaces && old.Semantics == catalog.StreamSemantics && (old.Final && view.Final || old.Query == view.Query) {
+	return s.newestSemantics()
+}
+
+// newestSemantics returns the newest rules for views that all members know.
+func (s *Changer) newestSemantics() catalog.Semantics {
+	switch {
+	case !s.db.upgraded():
+		return catalog.ReleasedSemantics
+	case !s.db.current():
 		return catalog.StreamSemantics
 	}
 	return catalog.WatermarkSemantics

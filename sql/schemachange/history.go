@@ -6,7 +6,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -103,20 +102,12 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 	if in != nil && !slices.Contains(rel.DependsOn, in.ID) {
 		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: the new query does not read %q.", in.Name)
 	}
-	if old.Retention > 0 && rel.Retention == 0 {
-		d.s.warn(codes.Warning, "materialized view %q loses its retention, because the statement specifies none", old.Name)
-	}
-	d.continued = map[delta.RelationID]bool{old.ID: true}
+	d.noteContinued(old, rel)
 	if err := d.continueReaders(old, successor, programOf); err != nil {
 		return err
 	}
 	if in != nil {
-		added := ""
-		if len(rel.Shown()) > len(old.Shown()) {
-			added = ", and NULL in the new columns"
-		}
-		added += d.describeOpenWindows(old)
-		d.s.warn(codes.Warning, "materialized view %q keeps the rows that cannot be computed from %q again: they have the values of the old query%s", old.Name, in.Name, added)
+		d.warnOfKeptRows(old, rel, fmt.Sprintf("from %q again", in.Name))
 	}
 	return nil
 }

@@ -84,13 +84,13 @@ func (d *definer) whySettled(view *catalog.Relation) string {
 	return ""
 }
 
-// mayRetract reports whether a view with emit = 'on_window_close' has rows that are not final, and all members compute such rows again.
+// mayRetract is ivm.Program.MayRetract for a committed view that would get a new definition.
 func (d *definer) mayRetract(view *catalog.Relation) bool {
-	if view.AppendOnly || !d.s.db.current() {
+	if view.AppendOnly {
 		return false
 	}
 	p := d.programs(d.s.db.o.Catalog.Current())(view)
-	return p != nil && p.NotFinal != ""
+	return p != nil && p.MayRetract(d.s.newestSemantics())
 }
 
 func settledError(view *catalog.Relation, why string) *errs.Error {
@@ -214,17 +214,9 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 	if reason != nil {
 		return settledError(old, why).WithDetail("Its stored rows cannot be kept: %v.", reason)
 	}
-	if old.Retention > 0 && rel.Retention == 0 {
-		d.s.warn(codes.Warning, "materialized view %q loses its retention, because the statement specifies none", old.Name)
-	}
-	added := ""
-	if len(rel.Shown()) > len(old.Shown()) {
-		added = ", and NULL in the new columns"
-	}
-	added += d.describeOpenWindows(old)
-	d.s.warn(codes.Warning, "materialized view %q keeps the rows that cannot be computed again: they have the values of the old query%s", old.Name, added)
+	d.noteContinued(old, rel)
+	d.warnOfKeptRows(old, rel, "again")
 	rel.KeepsRows, rel.Interleaved = true, rel.Interleaved || rel.AppendOnly && old.Interleaved
-	d.continued = map[delta.RelationID]bool{old.ID: true}
 	if sameID && old.AppendOnly { // its readers see no change
 		return nil
 	}
@@ -239,13 +231,25 @@ func (d *definer) checkContinuation(old *catalog.Relation, was, is *ivm.Program)
 	return is.Continues(was, len(old.Shown()))
 }
 
-// describeOpenWindows ends the warning of a replacement with what the new query cannot know of the state of a final view.
-func (d *definer) describeOpenWindows(old *catalog.Relation) (text string) {
+// noteContinued records that rel goes on from the stored rows of old.
+func (d *definer) noteContinued(old, rel *catalog.Relation) {
+	if old.Retention > 0 && rel.Retention == 0 {
+		d.s.warn(codes.Warning, "materialized view %q loses its retention, because the statement specifies none", old.Name)
+	}
+	d.continued = map[delta.RelationID]bool{old.ID: true}
+}
+
+// warnOfKeptRows says what the new query rel does not apply to, and what it cannot know of the state of a final view.
+func (d *definer) warnOfKeptRows(old, rel *catalog.Relation, again string) {
+	text := ""
+	if len(rel.Shown()) > len(old.Shown()) {
+		text = ", and NULL in the new columns"
+	}
 	if old.Final && d.s.snapshot().Outlived(old) != nil {
 		text += "; an open window loses its expired rows"
 	}
 	if old.Final && old.Temporal {
 		text += "; the events of an open window are looked up again"
 	}
-	return text
+	d.s.warn(codes.Warning, "materialized view %q keeps the rows that cannot be computed %s: they have the values of the old query%s", old.Name, again, text)
 }

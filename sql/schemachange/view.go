@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/dist"
@@ -169,7 +170,15 @@ func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
 		return nil
 	}
 	old := cmp.Or(rel.Replaces, rel.ID)
-	return s.db.o.Circuits.Try(ctx, old, func(ctx context.Context) error { return s.session.Try(ctx, rel.Query) })
+	failure := s.db.o.Circuits.Try(ctx, old, func(ctx context.Context) error { return s.session.Try(ctx, rel.Query) })
+	if !rel.KeepsRows || processors.DataError(failure) == nil {
+		return failure
+	}
+	if p, err := CompileView(rel, s.snapshot(), neverRun); err != nil || !p.IgnoresClosedEvents() {
+		return failure
+	}
+	s.warn(codes.Warning, "the query fails on a stored event (%v): materialized view %q fails too, unless the window of that event has closed", failure, rel.Name)
+	return nil
 }
 
 // prefersBackfill reports whether a view's query scans a relation for each row, and a backfill will find the same errors without doing so.

@@ -20,6 +20,8 @@ type State struct {
 	// Broken says why the view has stopped following. Readable says that its rows may be read all the same, because they exist nowhere else.
 	Broken   error
 	Readable bool
+	// HasPast says that a Broken view may have rows that do not follow from the present rows of its inputs.
+	HasPast bool
 	// Closing is what this shard has seen, for a sharded view that waits for a watermark.
 	Closing Closing
 	// Watermarks are those of the inputs of a view with final rows, and Exported those of its own event-time columns.

@@ -6,6 +6,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // CheckSplit fails if the stores could not be divided among smaller shards now. uneven is that of log.Split. Errors: 0A000.
@@ -38,6 +39,9 @@ func (c *source) split(ctx context.Context, t *tick.Tick) (err error) {
 	if from.Now, err = o.Log.(tick.DatedLog).TimeOf(c.pos); err != nil {
 		return err
 	}
+	c.time.streams.KeepTxns(func(stream *catalog.Relation, partition int32) bool {
+		return !c.catalog.Sharded(stream) || o.Shard.Holds(partition)
+	})
 	division, err := o.BeginDivision(ctx, from, t.To)
 	if err != nil {
 		return err

@@ -62,7 +62,7 @@ type Options struct {
 	Defined func(before, after *catalog.Relation)
 	// Rejected is told how many records could not enter a relation; Broken that a view is no longer maintained.
 	Rejected func(rel *catalog.Relation, records int)
-	Broken   func(rel *catalog.Relation, err error)
+	Broken   func(view *catalog.Relation, hasPast bool, cause error)
 	// Delayed is told what fails for want of file descriptors or space and is tried again.
 	Delayed func(err error)
 

@@ -25,7 +25,7 @@ func (panicking) Restore(io.Reader) error    { panic("in Restore") }
 
 func TestPanicInCheckpointStopsOneView(t *testing.T) {
 	var stopped []error
-	o := &Env{Options: tick.Options{FS: vfs.NewMem(), Broken: func(_ *catalog.Relation, err error) { stopped = append(stopped, err) }}}
+	o := &Env{Options: tick.Options{FS: vfs.NewMem(), Broken: func(_ *catalog.Relation, _ bool, err error) { stopped = append(stopped, err) }}}
 	o.Compile = func(rel *catalog.Relation, _ *catalog.Snapshot, _ ivm.Query) (*ivm.Program, error) {
 		p, err := ivm.Compile(t.Context(), &plan.Values{}, ivm.Options{})
 		switch rel.ID {

@@ -70,6 +70,6 @@ func (k *Task) stopView(err error) {
 	k.retryLater(err)
 	k.status.stale.Store(true)
 	if k.o.Broken != nil && err != watchdog.ErrSuperseded {
-		k.o.Broken(v.rel, err)
+		k.o.Broken(v.rel, v.hasPast(k.catalog), err)
 	}
 }

@@ -57,8 +57,10 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 		return err
 	}
 	// Closed windows cannot be computed again, because the inputs do not record which rows arrived too late for them.
-	mayRetract := v.program.NotFinal != "" && (v.origin == stateLost || v.rel.Semantics >= catalog.WatermarkSemantics)
-	keepsClosed := (v.origin == stateLost || v.keepsClosed) && !mayRetract
+	keepsClosed := v.keepsClosed && !v.program.MayRetract(v.rel.Semantics)
+	if v.origin == stateLost { // No replay has to repeat what an earlier release did here.
+		keepsClosed = !v.program.MayRetract(catalog.CurrentMapping)
+	}
 	closed := v.rel.Final && !v.rel.Staged() && v.program.Continuable() && (v.rel.KeepsRows || keepsClosed && hasRows)
 	if !closed && (v.origin == created || !k.preservesHistory(v) || !v.program.Lacks(from.Expiry)) {
 		return v.compare(ctx, from)

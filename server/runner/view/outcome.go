@@ -116,6 +116,7 @@ func (v *view) showsSeenTimes() bool { return v.rel.SharedTime || v.rel.Final &&
 // describeState returns the view's State, which is the same object for as long as it does not change.
 func (k *Task) describeState(o *Outcome, now time.Time) *version.State {
 	v, state := k.v, version.State{Changed: k.changed, Broken: o.Broken, Readable: o.readable}
+	state.HasPast = o.Broken != nil && v.hasPast(k.catalog)
 	timed := false
 	if v.isRunning() {
 		state.Watermarks, state.Exported = v.program.InputWatermarks(), v.program.Exported()
@@ -125,7 +126,7 @@ func (k *Task) describeState(o *Outcome, now time.Time) *version.State {
 		}
 	}
 	last := v.state
-	if last == nil || timed || last.Changed != state.Changed || last.Broken != state.Broken || last.Readable != state.Readable ||
+	if last == nil || timed || last.Changed != state.Changed || last.Broken != state.Broken || last.Readable != state.Readable || last.HasPast != state.HasPast ||
 		!slices.Equal(last.Watermarks, state.Watermarks) || !maps.Equal(last.Exported, state.Exported) {
 		v.state = new(state)
 	}

@@ -146,7 +146,7 @@ func (k *Task) prefers(t *Step, r *resumption) bool {
 func (k *Task) resume(ctx context.Context, t *Step, from *viewstore.Reading, r *resumption, yield func(delta.Delta) error) error {
 	v := k.v
 	v.program.Resume(ivm.Resumption{Progress: r.Progress.Progress, Missed: r.missed, Lost: r.lost, Interrupted: r.Interrupted, Failing: r.Failing,
-		Empty: r.empty, Replicated: k.o.Replicated, Expiry: from.Expiry})
+		Empty: r.empty, IsAwaited: v.hasOrderedReader && len(v.rel.EventTimes) > 0, Replicated: k.o.Replicated, Expiry: from.Expiry})
 	v.continued, t.resumed = true, r.Progress
 	err := v.compute(ctx, from, yield)
 	if v.program.Stateless && v.rel.SkipsFaults() && !r.Failing { // The events that were set aside have not been read again.

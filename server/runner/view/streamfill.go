@@ -76,7 +76,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		}
 		_, err := result.Match(ctx, from, h.Next-h.First-progress.Beyond)
 		return false, err
-	case progress != nil && h.Next == 0 && v.keepsClosed && v.rel.Final && v.program.IsCoveredBy(progress.Progress.Progress):
+	case progress != nil && !progress.lost && h.Next == 0 && v.keepsClosed && v.rel.Final && v.program.IsCoveredBy(progress.Progress.Progress):
 		progress.empty = true
 		return false, k.resume(ctx, t, from, progress, result.Add)
 	case keeps:

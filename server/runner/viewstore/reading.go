@@ -63,19 +63,31 @@ func ReadPast(o *tick.Options, snap *catalog.Snapshot, at log.Position, now time
 		return err
 	}
 	defer func() { _ = columns.Close() }()
-	var heaps [2]heap.Reader
-	for i, store := range []*heap.Store{o.Tables, o.Views} {
-		newest, err := store.Snapshot()
-		if err != nil {
-			return err
-		}
-		defer func() { _ = newest.Close() }()
-		if heaps[i], err = newest.AsOf(at); err != nil {
-			return err
-		}
+	tables, err := o.Tables.Snapshot()
+	if err != nil {
+		return err
 	}
-	return fn(&Reading{At: at, Now: now, Catalog: snap, Tables: heaps[0], RowsOf: func(delta.RelationID) heap.Reader { return heaps[1] },
-		ColumnsOf: columns.Relation, Undone: true, Ahead: true})
+	defer func() { _ = tables.Close() }()
+	views, err := o.Views.Snapshot()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = views.Close() }()
+	pastTables, err := tables.AsOf(at)
+	if err != nil {
+		return err
+	}
+	pastViews, err := views.AsOf(at)
+	if err != nil {
+		return err
+	}
+	rowsOf := func(id delta.RelationID) heap.Reader {
+		if rel, ok := snap.ByID(id); ok && rel.AppendOnly { // Its journal has Positions instead of undo records.
+			return views
+		}
+		return pastViews
+	}
+	return fn(&Reading{At: at, Now: now, Catalog: snap, Tables: pastTables, RowsOf: rowsOf, ColumnsOf: columns.Relation, Undone: true, Ahead: true})
 }
 
 // ScanInput reads the given columns (nil means all) of every row of a circuit's input, and passes them to yield in pieces of

@@ -150,13 +150,13 @@ func TestACorrectedQueryComputesTheFailingEvents(t *testing.T) {
 	p.stopFor(time.Minute)
 	nodetest.Refused(t, p.c, "TABLE closed", "55000")
 	// The first replacement looks the failing events up in the present table.
-	for _, round := range []struct{ share, gaps string }{{"6 / (k + 2)", "priced"}, {"6 / (k + 3)", ""}} {
-		define(round.share)
+	for _, share := range []string{"6 / (k + 2)", "6 / (k + 3)"} {
+		define(share)
 		nodetest.Expect(t, p.c, "SELECT string_agg(share::text, ' ' ORDER BY ts) FROM shares", "6 6 3 3 6 6 6")
 		nodetest.Expect(t, p.c, "SELECT string_agg(share::text, ' ' ORDER BY share) FROM priced", "3 3 6 6 6 6 6")
 		p.expect("closed", "1 4 1|0")
 		p.expect("summed", "1 4 1|0")
-		p.expectGaps(round.gaps)
+		p.expectGaps("priced")
 	}
 	p.s.CheckReplay(t)
 }
@@ -183,33 +183,42 @@ func TestSkippingAFailingEventLetsItsWindowClose(t *testing.T) {
 	p.expect("summed", "1 1|0")
 }
 
-// The window has closed when its result fails, so the view says that it lacks one.
-func TestAResultThatHasFailedIsAGap(t *testing.T) {
+// The window has closed when its result fails. A query with other aggregates cannot tell which result that was, and a reader has passed it.
+func TestAResultThatHasFailedMayBeAGap(t *testing.T) {
 	p := startPipeline(t, "partitions = 1")
-	const ratio = "SELECT window_start, 1 / %s n FROM tumble(s, ts, '1 min') GROUP BY 1"
-	p.exec(fmt.Sprintf(replaceFinal, "ratio", fmt.Sprintf(ratio, "sum(k)")))
+	define := func(view, divisor string) {
+		p.exec(fmt.Sprintf(replaceFinal, view, "SELECT window_start ts, 1 / "+divisor+" n FROM tumble(s, ts, '1 min') GROUP BY 1"))
+	}
+	corrections := map[string]string{"same": "nullif(sum(k), 0)", "awaited": "nullif(sum(k), 0)", "other": "sum(k + 1)"}
+	for view := range corrections {
+		define(view, "sum(k)")
+	}
+	p.count("closed", "awaited")
 	p.insert(1, 10)
 	p.insert(0, 70, 130)
-	p.exec(fmt.Sprintf(replaceFinal, "ratio", fmt.Sprintf(ratio, "nullif(sum(k), 0)")))
-	p.expectGaps("ratio")
+	for view, divisor := range corrections {
+		define(view, divisor)
+	}
+	nodetest.Expect(t, p.c, "SELECT (SELECT count(*) FROM same), (SELECT count(*) FROM awaited), count(*) FROM other", "2|2|1")
+	p.expectGaps("awaited\nother")
 }
 
-func TestAFailedEventThatNoWatermarkHoldsIsAGap(t *testing.T) {
+// The event has rows from the other side of the join already.
+func TestAFailedEventOfASelfJoinIsAGap(t *testing.T) {
 	p := startPipeline(t, "partitions = 1")
-	p.exec("CREATE MATERIALIZED VIEW other AS TABLE s")
 	define := func(divisor string) {
-		events := "(SELECT ts, 1 / " + divisor + " AS n FROM s) a"
-		const partner = "b.k = a.n + 5 AND b.ts BETWEEN a.ts AND a.ts + interval '9 s'"
-		p.exec(fmt.Sprintf(replaceFinal, "alone", "SELECT a.* FROM "+events+" WHERE NOT EXISTS (SELECT FROM other b WHERE "+partner+")"),
-			fmt.Sprintf(replaceFinal, "paired", "SELECT a.* FROM "+events+" LEFT JOIN other b ON "+partner),
-			fmt.Sprintf(replaceFinal, "summed", "SELECT window_start, sum(n) FROM tumble("+strings.TrimSuffix(events, " a")+", ts, '1 min') GROUP BY 1"))
+		p.exec(fmt.Sprintf(replaceFinal, "paired", "SELECT a.* FROM (SELECT ts, 1 / "+divisor+" AS n FROM s) a "+
+			"LEFT JOIN s b ON b.k = a.n + 5 AND b.ts BETWEEN a.ts AND a.ts + interval '9 s'"))
 	}
 	define("k")
 	p.insert(1, 10, 100)
 	p.insert(0, 130)
 	p.insert(1, 300)
 	define("greatest(k, 1)")
-	p.expectGaps("alone\npaired")
+	p.loseCheckpoint()
+	define("greatest(1, k)")
+	p.exec("TABLE paired")
+	p.expectGaps("paired")
 }
 
 func TestAReplacementUndoesAWrongClock(t *testing.T) {

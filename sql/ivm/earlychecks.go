@@ -1,0 +1,174 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/memory"
+
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/ivm/vector"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// A session or a match that lacks an event is final, and no correction can change it. So an event that is certain to fail behind the watermark
+// fails when it arrives, and holds the watermark.
+
+// earlyCheck has expressions over the input of an operator that waits. A row fails if computed does, unless it meets one of the excuses.
+type earlyCheck struct{ computed, excuses []expr.Expr }
+
+// noteSessionChecks records what a node computes of each event of the final sessions below it.
+func (c *compiler) noteSessionChecks(n plan.Node) {
+	computed := argumentsOf(n)
+	for c.derived.isolates && len(computed) > 0 && !plan.HasSubquery(n) {
+		n = n.Inputs()[0]
+		switch n := n.(type) {
+		case *plan.Sort:
+		case *plan.Filter:
+			for i, e := range computed {
+				computed[i] = guarded(n.Cond, e)
+			}
+		case *plan.Project:
+			for i, e := range computed {
+				computed[i] = plan.Substitute(e, func(c *expr.Column) expr.Expr { return n.Exprs[c.Index] })
+			}
+		case *plan.Window:
+			computed = slices.DeleteFunc(computed, func(e expr.Expr) bool { return plan.ReadsFrom(len(n.Input.Columns()), []expr.Expr{e}) })
+			if c.derived.closesSessions(n) {
+				c.sessionChecks[n.Input] = append(c.sessionChecks[n.Input], slices.DeleteFunc(computed, isPlain)...)
+			}
+			if !c.derived.of(n).bySession {
+				return
+			}
+		default:
+			return
+		}
+	}
+}
+
+func isPlain(e expr.Expr) bool { return len(expr.Children(e)) == 0 }
+
+// argumentsOf returns what an aggregate or a window function computes of each input row.
+func argumentsOf(n plan.Node) (list []expr.Expr) {
+	switch n := n.(type) {
+	case *plan.Aggregate:
+		list = slices.Clone(n.Groups)
+		for _, call := range n.Calls {
+			for _, e := range append([]expr.Expr{expr.Bigint(0)}, call.Args...) {
+				list = append(list, guarded(call.Filter, e))
+			}
+		}
+	case *plan.Window:
+		list = slices.Concat(n.Calls[0].PartitionBy, orderExprs(n.Calls[0].OrderBy), windowArguments(n.Calls))
+	}
+	return list
+}
+
+// checkOfMatch returns the check of a pattern whose conditions read only the current row. An attempt begins at each row that no other
+// variable takes.
+func checkOfMatch(n *plan.Match) (check earlyCheck) {
+	first := slices.IndexFunc(n.Steps, func(s plan.PatternStep) bool { return s.Kind != plan.StepEnter })
+	if first < 0 || n.Steps[first].Kind != plan.StepRow || slices.Contains(n.Define, nil) {
+		return check
+	}
+	for variable, cond := range n.Define {
+		isLocal := true
+		cond = plan.Substitute(cond, func(c *expr.Column) expr.Expr {
+			r := n.Reads[c.Index-n.ReadColumn(0)]
+			if r.Aggregate != nil || r.First || r.Offset != 0 || r.Shift != 0 || !slices.Contains(n.Sets[r.Set], variable) {
+				isLocal = false
+				return c
+			}
+			return r.Value
+		})
+		switch {
+		case !isLocal || plan.ReadsFrom(n.ClassifierColumn(), []expr.Expr{cond}):
+			return earlyCheck{}
+		case variable == n.Steps[first].Variable:
+			check.computed = append(check.computed, cond)
+		default:
+			check.excuses = append(check.excuses, cond)
+		}
+	}
+	return check
+}
+
+// checkEarly adds a check to a stream whose column time waits for a watermark.
+func (c *compiler) checkEarly(s *stream, check earlyCheck, time int, watermark *op.Watermark) (_ *stream, err error) {
+	if len(check.computed) == 0 || !s.appendOnly || !c.derived.isolates {
+		return s, nil
+	}
+	checker := &earlyChecker{time: time, watermark: watermark}
+	var computed []expr.Expr
+	for _, e := range check.computed {
+		computed = append(computed, &expr.IsNull{Arg: s.local(e)})
+	}
+	if checker.computed, err = c.vector(computed, make([]string, len(computed)), s); err != nil {
+		return nil, err
+	}
+	for _, e := range check.excuses {
+		excuse, err := c.vector([]expr.Expr{s.local(e)}, []string{"cond"}, s)
+		if err != nil {
+			return nil, err
+		}
+		checker.excuses = append(checker.excuses, excuse)
+	}
+	out := *s
+	out.wire = c.addFallible(&op.Filter{Keep: checker.keep}, "check "+describeAll(slices.Concat(computed, check.excuses)), s.naming, s.wire)
+	return &out, nil
+}
+
+// earlyChecker is a compiled earlyCheck.
+type earlyChecker struct {
+	computed  *vector.Program
+	excuses   []*vector.Program
+	time      int
+	watermark *op.Watermark
+}
+
+// keep is an op.Predicate that is true wherever it does not fail.
+func (e *earlyChecker) keep(rec arrow.Record) (*array.Boolean, error) {
+	if err := e.check(rec, 0, rec.NumRows()); err != nil {
+		return nil, err
+	}
+	all := slices.Repeat([]byte{0xff}, int(rec.NumRows()+7)/8)
+	return array.NewBoolean(int(rec.NumRows()), memory.NewBufferBytes(all), nil, 0), nil
+}
+
+// check returns the error of the first row in [from, to) that fails.
+func (e *earlyChecker) check(rec arrow.Record, from, to int64) error {
+	part := rec.NewSlice(from, to)
+	defer part.Release()
+	result, err := e.computed.Eval(part)
+	switch {
+	case err == nil:
+		result.Release()
+		return nil
+	case processors.DataError(err) == nil:
+		return err
+	case to-from > 1:
+		if err := e.check(rec, from, (from+to)/2); err != nil {
+			return err
+		}
+		return e.check(rec, (from+to)/2, to)
+	case to == from || e.isExcused(part):
+		return nil
+	}
+	return err
+}
+
+// isExcused reports whether the operator may never compute the expressions of one row. It may drop a row that is late or has no time.
+func (e *earlyChecker) isExcused(one arrow.Record) bool {
+	time := op.TimeAt(one.Column(e.time), 0)
+	return time < e.watermark.Old || time == op.Never || slices.ContainsFunc(e.excuses, func(excuse *vector.Program) bool {
+		holds, err := excuse.Where(one)
+		if err != nil {
+			return false
+		}
+		defer holds.Release()
+		return holds.IsValid(0) && holds.Value(0)
+	})
+}

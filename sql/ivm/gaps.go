@@ -1,0 +1,81 @@
+package ivm
+
+import (
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// noteGaps gives the view a warning where its rows may differ from those of a view that has never lost its state. The rows stay, so the
+// warning is a part of the Progress.
+func (r *resumer) noteGaps() error {
+	t, h := r.t, newHistory(r.t.program)
+	h.keys, h.floors = nil, nil
+	if !r.Empty {
+		h.gap, h.setAside = r.stored.gap, r.stored.setAside
+	}
+	mayBeLate, err := r.mayHaveMissedLateRows()
+	if r.Lost || mayBeLate || r.Interrupted && r.hasMissed() && len(t.lookingUp) > 0 {
+		h.gap = r.now
+	}
+	wasHeld := slices.ContainsFunc(r.stored.streams, func(s *eventStream) bool { return s.failed != op.Never })
+	lacksFailed := r.Failing && (len(r.unfound) > 0 || len(r.Failed) == 0 && !wasHeld)
+	looksUpAgain := len(t.lookingUp) > 0 && (!t.byEvent || r.Failing)
+	// The view of an earlier release has not recorded which events were late.
+	countsLate := t.closer != nil && r.stored.late > 0 && r.stored.end.number == 0 && (t.reach > 0 || r.c.hasSessions())
+	if lacksFailed || looksUpAgain || countsLate || r.hasEmittedLate && r.IsAwaited || r.lacksOpenRows() {
+		h.setAside++
+	}
+	if h.gap != 0 || h.setAside > 0 {
+		t.history = h
+	}
+	return err
+}
+
+// mayHaveMissedLateRows reports whether a final view that had stopped would have found one of the missed rows late.
+func (r *resumer) mayHaveMissedLateRows() (may bool, _ error) {
+	for _, in := range r.inputs {
+		for _, s := range in.streams {
+			if !r.Interrupted || r.t.closer == nil || r.Missed[in.id] == 0 || s.relation.Final {
+				continue
+			}
+			// Only the clock, or another view, takes the time beyond the newest event.
+			newest := s.reached
+			if i := r.stored.end.find(s); i >= 0 && !s.stage && !s.shared && s.rules.idle == 0 {
+				newest = max(r.stored.streams[i].whole.newest, r.stored.streams[i].reached)
+			}
+			err := r.eachRecord(in.id, []int{s.column}, func(rec arrow.Record, first int) {
+				for i := max(r.covered(in)-first, 0); i < int(rec.NumRows()); i++ {
+					if time := op.TimeAt(rec.Column(0), i); time != op.Never {
+						may = may || time < earlier(newest, s.delay)
+						newest = max(newest, time)
+					}
+				}
+			})
+			if err != nil {
+				return false, err
+			}
+		}
+	}
+	return may, nil
+}
+
+// lacksOpenRows reports whether an operator might still hold an event that has expired.
+func (r *resumer) lacksOpenRows() bool {
+	expired := op.Before
+	for _, s := range r.c.streams {
+		if newest, some := r.Expiry(s.relation, s.column); some && s.relation.Expires() {
+			expired = max(expired, newest)
+		}
+	}
+	if r.t.closer == nil || expired == op.Before {
+		return false
+	}
+	if r.t.reach == op.Never || r.c.hasSessions() { // An open session may have begun at any time.
+		return true
+	}
+	expired = later(expired, r.t.reach)
+	return r.c.awaitsTime(expired, stay) || slices.ContainsFunc(r.c.streams, func(s *eventStream) bool { return expired >= r.watermarkOf(s) })
+}
