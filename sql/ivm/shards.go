@@ -57,8 +57,10 @@ func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
 // clockStep is the least advance that is announced of a time that goes on by the clock alone.
 const clockStep = int64(time.Second / time.Microsecond)
 
-// Announce merges the SeenTimes of all shards for a view. waits reports that the passing of time may bring more announcements.
-func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time) (list []Announcement, waits bool) {
+// Announce merges the SeenTimes of all shards for a view. A partition that isAwaited is not silent. waits reports that the passing of time
+// may bring more announcements.
+func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time,
+	isAwaited func(stream *catalog.Relation, partition int32) bool) (list []Announcement, waits bool) {
 	c, now := newCloser(nil), at.UnixMicro()
 	lowest := map[*eventStream]int64{}
 	for _, t := range seen {
@@ -79,6 +81,13 @@ func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Sna
 		}
 		s.recent = []progress{s.whole}
 	}
+	for _, s := range c.streams {
+		for index := range int32(s.relation.Partitions) {
+			if isAwaited(s.relation, index) {
+				s.hear(index, now)
+			}
+		}
+	}
 	c.sources = c.streams
 	for _, s := range c.streams {
 		reached := max(s.reachedAt(now), c.lend(s, now))
@@ -88,6 +97,15 @@ func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Sna
 		waits = waits || reached < s.whole.newest || s.rules.idle > 0
 	}
 	return list, waits
+}
+
+// hear ends the silence of a partition, and so of the stream.
+func (s *eventStream) hear(partition int32, now int64) {
+	s.whole.heard = now
+	s.recent = []progress{s.whole}
+	if !s.isWhole(partition) {
+		s.partition(partition).heard = now
+	}
 }
 
 func (p progress) with(other [2]int64) progress {

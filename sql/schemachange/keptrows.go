@@ -248,6 +248,9 @@ func (d *definer) warnOfKeptRows(old, rel *catalog.Relation, again string) {
 	if old.Final && d.s.snapshot().Outlived(old) != nil {
 		text += "; an open window loses its expired rows"
 	}
+	if old.Final && old.Semantics < catalog.WatermarkSemantics && rel.Semantics >= catalog.WatermarkSemantics {
+		text += "; events that were late count in its running totals and open sessions"
+	}
 	if old.Final && old.Temporal {
 		text += "; the events of an open window are looked up again"
 	}

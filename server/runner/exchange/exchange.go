@@ -69,11 +69,13 @@ type exchange struct {
 	at      log.Position
 	written int
 	waits   bool
+	awaited awaited
 }
 
 // Run exchanges until ctx ends.
 func Run(ctx context.Context, o Options) error {
 	e := &exchange{Options: o, copied: map[delta.RelationID]log.Position{}, refused: map[int64]refusal{}}
+	e.awaited.offsets = map[log.Partition]int64{}
 	var snap *catalog.Snapshot
 	for needed := false; ctx.Err() == nil; {
 		if now := o.Catalog.Current(); now != snap {
@@ -162,6 +164,9 @@ func (e *exchange) survey(ctx context.Context) (s survey, err error) {
 }
 
 func (e *exchange) round(ctx context.Context) error {
+	if err := e.updateAwaited(ctx); err != nil {
+		return err
+	}
 	s, err := e.survey(ctx)
 	if err != nil {
 		return err
@@ -190,7 +195,7 @@ func (e *exchange) announcements(s survey) (all []ivm.Announcement) {
 	e.waits = false
 	for _, id := range slices.Sorted(maps.Keys(s.status)) {
 		if status := s.status[id]; status.Trouble.Stopped == "" { // a stopped view has not seen its shard's partitions
-			list, waits := ivm.Announce(id, status.Times, s.Version.Catalog, s.Version.Time)
+			list, waits := ivm.Announce(id, status.Times, s.Version.Catalog, s.Version.Time, e.awaited.has)
 			all, e.waits = append(all, list...), e.waits || waits
 		}
 	}

@@ -60,7 +60,8 @@ type Options struct {
 	Applied func(log.Position)
 	// Defined is told every change of a definition, before it takes effect.
 	Defined func(before, after *catalog.Relation)
-	// Rejected is told how many records could not enter a relation; Broken that a view is no longer maintained.
+	// Rejected is told how many records could not enter a relation; Broken that a view is no longer maintained, with its
+	// version.State.HasPast.
 	Rejected func(rel *catalog.Relation, records int)
 	Broken   func(view *catalog.Relation, hasPast bool, cause error)
 	// Delayed is told what fails for want of file descriptors or space and is tried again.

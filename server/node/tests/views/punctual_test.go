@@ -183,10 +183,12 @@ func TestALockIsNoSilence(t *testing.T) {
 func TestNewViewsBeginAtEachPartitionsProgress(t *testing.T) {
 	p := startPipeline(t, "partitions = 3, idle_timeout = '1 hour'")
 	p.produce("s", 2, 5)
-	p.now.Advance(2 * time.Hour) // partition 2 is silent
 	p.exec("CREATE MATERIALIZED VIEW clean AS SELECT * FROM s WHERE k <> 7")
 	p.produce("s", 0, 10, 200)
-	p.produce("s", 1, 10, 70)
+	p.produce("s", 1, 10)
+	p.now.Advance(40 * time.Minute)
+	p.produce("s", 1, 70)
+	p.now.Advance(40 * time.Minute) // Partition 2 is silent now, and partition 1 is not.
 	p.exec("CREATE OR REPLACE MATERIALIZED VIEW clean AS SELECT * FROM s WHERE k <> 8", "CREATE MATERIALIZED VIEW late AS SELECT * FROM late_rows(s)",
 		fmt.Sprintf(fixture.CreateFinal, "ordered", "SELECT lag(ts) OVER (ORDER BY ts) FROM s"))
 	p.count("closed", "s")

@@ -1,0 +1,62 @@
+package external
+
+import (
+	"context"
+	"errors"
+	"maps"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/miracledb/miracledb/log"
+)
+
+// UpdateAwaited keeps, for the partitions of some sharded topics, an offset that the cluster has and that no append names yet. It adds the first
+// offset of each open transaction of another producer, and with committed also the last committed offset. It reports whether it has removed
+// an offset, because an append names it now. After an error some offsets may be missing.
+func (l *Log) UpdateAwaited(ctx context.Context, topics []log.TopicID, awaited map[log.Partition]int64, committed bool) (arrived bool, fault error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	asked, byName := kadm.TopicsSet{}, map[string]log.TopicID{}
+	for _, t := range l.sharded(topics...) {
+		b, err := l.binding(log.Partition{Topic: t.ID})
+		if err != nil { // The topic has been dropped.
+			continue
+		}
+		byName[b.Name] = t.ID
+		for index := range t.Partitions {
+			asked.Add(b.Name, index)
+		}
+	}
+	if len(asked) > 0 {
+		described, err := l.cluster.admin.DescribeProducers(ctx, asked)
+		fault = err
+		described.EachProducer(func(d kadm.DescribedProducer) {
+			p := log.Partition{Topic: byName[d.Topic], Index: d.Partition}
+			if d.CurrentTxnStartOffset >= 0 && !l.isProducer(d.ProducerID) {
+				awaited[p] = max(awaited[p], d.CurrentTxnStartOffset)
+			}
+		})
+	}
+	if committed { // This comes second, so that a transaction which commits meanwhile is in one of the answers.
+		fault = errors.Join(fault, l.awaitCommitted(ctx, topics, awaited))
+	}
+	before := len(awaited)
+	maps.DeleteFunc(awaited, func(p log.Partition, offset int64) bool {
+		ps, _, err := l.state(p)
+		return err != nil || offset < ps.Ranged
+	})
+	return len(awaited) < before, fault
+}
+
+func (l *Log) awaitCommitted(ctx context.Context, topics []log.TopicID, awaited map[log.Partition]int64) (fault error) {
+	for _, t := range l.sharded(topics...) {
+		stable, err := l.listOffsets(ctx, t, l.cluster.admin.ListCommittedOffsets)
+		fault = errors.Join(fault, err)
+		for p, end := range stable {
+			if end > 0 {
+				awaited[p] = max(awaited[p], end-1)
+			}
+		}
+	}
+	return fault
+}
