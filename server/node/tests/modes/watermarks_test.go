@@ -25,7 +25,13 @@ type failingOver struct {
 var failovers = map[string]func(*testing.T) failingOver{
 	raftCluster: func(t *testing.T) failingOver {
 		c := nodetest.StartCluster(t, nodetest.ClusterOptions{Voters: 3})
-		return failingOver{brokers: c.Brokers(), connect: func() *pgx.Conn { return c.Connect(t) }, kill: func() { c.Leader(t).Kill() }}
+		return failingOver{brokers: c.Brokers(), connect: func() *pgx.Conn { return c.Connect(t) }, kill: func() {
+			old := c.Leader(t)
+			old.Kill()
+			c.Leader(t)
+			old.Start(t) // The client does not retry a commit whose coordinator refuses the connection.
+			old.Await(t)
+		}}
 	},
 	"kafka": func(t *testing.T) failingOver {
 		brokers, dir := kafkatest.Borrow(t).Brokers, filepath.Join(t.TempDir(), "data")
