@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -59,8 +60,6 @@ type Options struct {
 	Semantics catalog.Semantics
 	// SharedTime is catalog.Relation.SharedTime.
 	SharedTime bool
-	// Producing is catalog.Relation.Producing.
-	Producing map[delta.RelationID][]int32
 	// Arrivals is set for the second stage of a Final view with catalog.Stage.Streams.
 	Arrivals *Arrivals
 
@@ -196,8 +195,9 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if err := cmp.Or(checkFunctions(node, o.Semantics), checkLookups(node, map[*plan.Binding]bool{})); err != nil {
 		return nil, err
 	}
-	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
-	c.time.watermarks.view, c.time.watermarks.shared, c.time.watermarks.producing = o.View, o.SharedTime, o.Producing
+	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, sessionChecks: map[plan.Node][]expr.Expr{},
+		time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
+	c.time.watermarks.view, c.time.watermarks.shared = o.View, o.SharedTime
 	c.graph.Variant, c.released, c.stopsEarly = o.variant(), o.released, hasUnsortedLimit(node)
 	node = inOnePass(pushFunctions(node))
 	if o.Final && c.derived.isolates {
@@ -252,7 +252,7 @@ func (c *compiler) completeWatermarks(node plan.Node, top *properties) (columns 
 	}
 	if c.derived.streams {
 		if top.appendOnly() {
-			columns = top.exported()
+			columns = top.exported(c.derived.final && c.derived.isolates)
 		}
 		err = w.export(&top.eventTimes, columns)
 		w.complete(c.derived.final)

@@ -52,6 +52,8 @@ type storedRows struct {
 	columns []int
 	next    func() (processors.Batch, bool)
 	stop    func()
+	// filter, unless it is nil, selects the rows that take returns.
+	filter func(processors.Batch) processors.Batch
 	// piece is the last result of next, of which the first used of size rows have been taken.
 	piece       processors.Batch
 	used, size  int
@@ -67,8 +69,9 @@ func (t *timed) openStored(id delta.RelationID, columns []int, read circuit.Sour
 			continue
 		}
 		in.streams, in.columns, in.rows = append(in.streams, s), slices.Concat(in.columns, s.relation.Key, []int{s.column}), 0
-		err := read(id, s.oldColumns(), func(b processors.Batch) error {
-			s.noteStored(s.seeStored(b.Rows, t.now), in.rows)
+		err := read(id, []int{s.column}, func(b processors.Batch) error {
+			s.seeOld(b.Rows.Column(0), t.now)
+			s.noteStored(b.Rows.Column(0), in.rows)
 			in.rows += b.Len()
 			return nil
 		})
@@ -123,7 +126,12 @@ func (in *storedRows) take(end int) (processors.Batch, error) {
 	rows := in.piece.Slice(in.used, in.used+count)
 	defer rows.Release()
 	in.used, in.given = in.used+count, in.given+count
-	return processors.Batch{Rows: in.widen(rows.Rows)}, nil
+	wide := processors.Batch{Rows: in.widen(rows.Rows)}
+	if in.filter == nil {
+		return wide, nil
+	}
+	defer wide.Release()
+	return in.filter(wide), nil
 }
 
 var errFewerRows error = errs.New(errs.Internal, "an input of the view has lost rows while it was read")
@@ -171,7 +179,7 @@ func (t *timed) fillByTime(ctx context.Context, at delta.Position, read circuit.
 	}
 	return t.feedStored(ctx, at, inputs, stretch{
 		rows:  func(in *storedRows) int { return in.rows },
-		limit: func(s *eventStream) int64 { return max(s.behind(s.reachedByOld()), s.announced) },
+		limit: func(s *eventStream) int64 { return max(s.behind(s.reachedByOld(c.start, t.now)), s.announced) },
 	}, yield)
 }
 
