@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 const (
@@ -43,6 +44,9 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 			k, err = r.source.startBackfill(fill, old)
 			return err
 		}))
+		if err == nil && k == nil && fill.NeedsTrial(r.o.scheduler.Find(old)) {
+			return r.tryFill(ctx, fill)
+		}
 		if k == nil {
 			return err
 		}
@@ -55,6 +59,16 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 			return context.Cause(ctx)
 		}
 	})
+}
+
+// tryFill is view.Backfill.Try at the end of the log.
+func (r *Views) tryFill(ctx context.Context, fill *view.Backfill) error {
+	current, err := r.o.Versions.AcquireFor(ctx, views.Need{At: r.o.Log.End(), Views: version.IDs(fill.Definitions()...)})
+	if err != nil {
+		return err
+	}
+	defer release(current)
+	return fill.Try(ctx, current.Value)
 }
 
 // release abandons a backfill unless its definition has been committed. If the source is busy for longer than releasePatience, release

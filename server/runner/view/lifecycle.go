@@ -33,7 +33,7 @@ const (
 	serving role = iota
 	// backfilling is that of a view whose definition is not in the log yet.
 	backfilling
-	// verifying is that of a view which is computed only to be compared.
+	// verifying is that of a view which is computed only to be compared or tried.
 	verifying
 )
 

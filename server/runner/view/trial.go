@@ -1,0 +1,29 @@
+package view
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// NeedsTrial reports whether the view should be tried before it replaces old in the step of its definition. If it exceeded a bound there,
+// it would be too late to keep the old query. old may be nil.
+func (b *Backfill) NeedsTrial(old *Task) bool {
+	if old == nil || b.view.program.Stateless {
+		return false
+	}
+	was := old.Latest()
+	return was.Running && was.Rel.Query != b.Rel.Query
+}
+
+// Try computes the view at a version in the caller's goroutine, in place of Begin. It discards the rows and the faults, and returns an
+// error that would stop the view.
+func (b *Backfill) Try(ctx context.Context, at *version.Version) error {
+	v := b.view
+	v.role, v.account.Spared = verifying, true
+	defer v.release()
+	v.program.StartAt(nil, func(id delta.RelationID) map[int]int64 { return at.View(id).Exported })
+	return v.compute(ctx, viewstore.ReadingOf(at), func(delta.Delta) error { return nil })
+}
