@@ -2,6 +2,7 @@ package schemachange
 
 import (
 	"cmp"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -61,14 +62,43 @@ func (d *definer) keepsRoutines(r *catalog.Record) error {
 	}
 }
 
-// checksCallRoutines reports whether a check of a relation or a domain calls a routine, which need not be marked as immutable.
-func checksCallRoutines(snap *catalog.Snapshot) bool {
-	if !snap.HasRoutines() {
-		return false
+// allPinned returns the names that any pinned routine reaches, its own among them. No record of a routine may change those, so a
+// migration that defines many routines reads the stored texts once.
+func allPinned(snap *catalog.Snapshot) *bind.Reach {
+	type key struct{ database delta.RelationID }
+	return catalog.DerivedAcrossRoutines(snap, key{snap.Within()}, func() *bind.Reach {
+		all := &bind.Reach{Functions: map[[2]string]bool{}, Types: map[[2]string]bool{}}
+		for _, t := range pinningTexts(snap) {
+			for _, x := range pinnedBy(snap, t) {
+				maps.Copy(all.Functions, x.Functions)
+				maps.Copy(all.Types, x.Types)
+				all.Catches = all.Catches || x.Catches
+				for r := range x.Callees {
+					all.Functions[[2]string{r.Schema, r.Name}] = true
+				}
+			}
+		}
+		return all
+	})
+}
+
+// pinningTexts returns the stored texts of the domains, and of the relations that may pin a routine.
+func pinningTexts(snap *catalog.Snapshot) (all []bind.Text) {
+	for _, t := range snap.Types() {
+		if t.Domain != nil {
+			_, texts := bind.DomainTexts(t, snap.Enums())
+			all = append(all, texts...)
+		}
 	}
 	calls := func(c catalog.Check) bool { return catalog.CalledIn(c.Expr) != nil }
-	return slices.ContainsFunc(snap.Relations(), func(r *catalog.Relation) bool { return slices.ContainsFunc(r.Checks, calls) }) ||
-		slices.ContainsFunc(snap.Types(), func(t *catalog.UserType) bool { return t.Domain != nil && slices.ContainsFunc(t.Domain.Checks, calls) })
+	generated := func(c catalog.Column) bool { return c.Generated != "" }
+	for _, r := range snap.Relations() {
+		if r.Kind != catalog.System && (r.Query != "" || len(r.Exprs) > 0 || slices.ContainsFunc(r.Checks, calls) || slices.ContainsFunc(r.Columns, generated)) {
+			_, texts := bind.Texts(r)
+			all = append(all, texts...)
+		}
+	}
+	return all
 }
 
 func cannotChange(what, user string) error {
@@ -82,8 +112,7 @@ func cannotChange(what, user string) error {
 // unpinned fails if a pinned routine reaches something that is about to change.
 func (d *definer) unpinned(what string, concerned func(*bind.Reach) bool) error {
 	snap := d.s.snapshot()
-	marked := func(r *catalog.Routine) bool { return r.Volatility == "immutable" && concerned(bind.ReachOf(snap, r)) }
-	if !checksCallRoutines(snap) && !snap.AnyRoutine(marked) {
+	if !snap.HasRoutines() || !concerned(allPinned(snap)) {
 		return nil
 	}
 	user, _ := textUser(snap, 0, func(t bind.Text) bool {

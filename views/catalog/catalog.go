@@ -49,7 +49,9 @@ func New(system ...*Relation) *Catalog {
 		successors: newHashed[delta.RelationID, delta.RelationID](),
 		next:       FirstID,
 		scopes:     &scopes{},
-		enums:      Enums{committed: new(sync.Map)},
+
+		acrossRoutines: &sync.Map{},
+		enums:          Enums{committed: new(sync.Map)},
 	}
 	for id, n := range map[delta.RelationID]string{PublicID: "public", 11: "pg_catalog", 13000: "information_schema"} {
 		s.namespaces[name{schema: n}] = (&Namespace{ID: id, Name: n}).given()
@@ -191,7 +193,9 @@ type Snapshot struct {
 	// builtinTriggers is set once a relation has had a trigger that needs no routine.
 	builtinTriggers bool
 
-	routines  map[delta.RelationID]*Routine
+	acrossRoutines *sync.Map // see DerivedAcrossRoutines
+
+	routines  hashed[delta.RelationID, *Routine]
 	overloads hashed[name, []*Routine]
 	// successors leads from a relation to the one that Replaces it.
 	successors hashed[delta.RelationID, delta.RelationID]
@@ -206,7 +210,7 @@ func (s *Snapshot) clone() *Snapshot {
 	n := *s
 	n.referring = sync.OnceValue(n.references)
 	n.namespaces, n.databases = maps.Clone(s.namespaces), maps.Clone(s.databases)
-	n.scopes = &scopes{}
+	n.scopes, n.acrossRoutines = &scopes{}, &sync.Map{}
 	return &n
 }
 
@@ -224,7 +228,7 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	n.reserve(r)
 	switch {
 	case r.Routine != nil:
-		n.withRoutine(r)
+		n.withRoutine(s, r)
 	case r.Defaults != nil:
 		n.defaults = changed(s.defaults, r, r.Defaults)
 	case r.Builtin != nil:

@@ -22,12 +22,22 @@ type hashMap[K comparable, V any] interface {
 	Get(K) (V, bool)
 	With(K, V) hashMap[K, V]
 	Without(K) hashMap[K, V]
+	Len() int
+	Values(yield func(V) bool)
 }
 
 type hashTrie[K comparable, V any] struct{ *immutable.Map[K, V] }
 
 func (t hashTrie[K, V]) With(key K, value V) hashMap[K, V] { return hashTrie[K, V]{t.Set(key, value)} }
 func (t hashTrie[K, V]) Without(key K) hashMap[K, V]       { return hashTrie[K, V]{t.Delete(key)} }
+
+func (t hashTrie[K, V]) Values(yield func(V) bool) {
+	for it := t.Iterator(); !it.Done(); {
+		if _, value, _ := it.Next(); !yield(value) {
+			return
+		}
+	}
+}
 
 func newHashed[K comparable, V any]() hashed[K, V] {
 	return hashed[K, V]{hashTrie[K, V]{immutable.NewMap[K, V](hasher[K]{})}}
@@ -51,6 +61,19 @@ func (h hashed[K, V]) get(key K) (value V, ok bool) {
 func (h hashed[K, V]) at(key K) V {
 	value, _ := h.get(key)
 	return value
+}
+
+func (h hashed[K, V]) len() int {
+	if h.m == nil {
+		return 0
+	}
+	return h.m.Len()
+}
+
+func (h hashed[K, V]) values(yield func(V) bool) {
+	if h.m != nil {
+		h.m.Values(yield)
+	}
 }
 
 func (h *hashed[K, V]) set(key K, value V) {

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
@@ -170,6 +170,9 @@ func QualifiedRoutine(schema string) (delta.RelationID, bool) {
 
 // CalledIn lists the routines that a stored text calls.
 func CalledIn(text string) (ids []delta.RelationID) {
+	if !strings.Contains(text, routineQualifier) {
+		return nil
+	}
 	for _, m := range storedCall.FindAllStringSubmatch(text, -1) {
 		id, _ := QualifiedRoutine(routineQualifier + m[1])
 		ids = append(ids, id)
@@ -187,23 +190,30 @@ func (s *Snapshot) WithRoutineNames(text string, name func(*Routine) string) str
 	})
 }
 
-// withRoutine applies the record of a routine. The caller has its own copy of s.
-func (s *Snapshot) withRoutine(r *Record) {
-	if old := s.routines[r.ID]; old != nil {
+// withRoutine applies the record of a routine to s, which is the caller's own copy of before.
+func (s *Snapshot) withRoutine(before *Snapshot, r *Record) {
+	old := s.Routine(r.ID)
+	if old != nil {
 		s.overloads.set(old.key(), slices.DeleteFunc(slices.Clone(s.overloads.at(old.key())), func(o *Routine) bool { return o == old }))
 	}
-	if s.routines = changed(s.routines, r, r.Routine); !r.Dropped {
-		s.overloads.set(r.Routine.key(), append(slices.Clip(s.overloads.at(r.Routine.key())), r.Routine))
+	if r.Dropped {
+		s.routines.delete(r.ID)
+		return
+	}
+	s.routines.set(r.ID, r.Routine)
+	s.overloads.set(r.Routine.key(), append(slices.Clip(s.overloads.at(r.Routine.key())), r.Routine))
+	if old == nil || old.key() == r.Routine.key() && slices.Equal(old.Types(), r.Routine.Types()) {
+		s.acrossRoutines = before.acrossRoutines
 	}
 }
 
 func (r *Routine) key() name { return name{r.Database, r.Schema, r.Name} }
 
 // Routine returns the routine of an id, or nil.
-func (s *Snapshot) Routine(id delta.RelationID) *Routine { return s.routines[id] }
+func (s *Snapshot) Routine(id delta.RelationID) *Routine { return s.routines.at(id) }
 
 // HasRoutines reports whether any database may have a routine or a trigger.
-func (s *Snapshot) HasRoutines() bool { return len(s.routines) > 0 || s.builtinTriggers }
+func (s *Snapshot) HasRoutines() bool { return s.routines.len() > 0 || s.builtinTriggers }
 
 // Overloads returns the routines of a name. The caller must not change the list.
 func (s *Snapshot) Overloads(schema, routine string) []*Routine {
@@ -212,25 +222,25 @@ func (s *Snapshot) Overloads(schema, routine string) []*Routine {
 
 // Routines lists the routines of the snapshot's database by id.
 func (s *Snapshot) Routines() []*Routine {
-	list := slices.SortedFunc(maps.Values(s.routines), func(a, b *Routine) int { return cmp.Compare(a.ID, b.ID) })
+	list := slices.SortedFunc(s.routines.values, func(a, b *Routine) int { return cmp.Compare(a.ID, b.ID) })
 	return slices.DeleteFunc(list, func(r *Routine) bool { return r.Database != s.database })
-}
-
-// AnyRoutine reports whether one of Routines has a property, without the cost of their order.
-func (s *Snapshot) AnyRoutine(has func(*Routine) bool) bool {
-	for _, r := range s.routines {
-		if r.Database == s.database && has(r) {
-			return true
-		}
-	}
-	return false
 }
 
 // Derived returns what compute derives from the snapshot, and keeps it under a key for as long as the snapshot lives.
 func Derived[T any](s *Snapshot, key any, compute func() T) T {
-	v, ok := s.scopes.derived.Load(key)
+	return derive(&s.scopes.derived, key, compute)
+}
+
+// DerivedAcrossRoutines is Derived for what stays the same when a routine is created, or replaced by one with the same types. All
+// databases share the keys.
+func DerivedAcrossRoutines[T any](s *Snapshot, key any, compute func() T) T {
+	return derive(s.acrossRoutines, key, compute)
+}
+
+func derive[T any](known *sync.Map, key any, compute func() T) T {
+	v, ok := known.Load(key)
 	if !ok {
-		v, _ = s.scopes.derived.LoadOrStore(key, compute())
+		v, _ = known.LoadOrStore(key, compute())
 	}
 	return v.(T)
 }
