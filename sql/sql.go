@@ -213,7 +213,7 @@ type Copy struct {
 	In      bool
 	Format  CopyFormat
 	Columns []Column
-	// Write takes rows of Columns (COPY FROM); Done ends it well and makes the Result's Tag; Fail abandons it.
+	// Write takes rows of Columns (COPY FROM), and may change them; Done ends it well and makes the Result's Tag; Fail abandons it.
 	Write func(ctx context.Context, rows []row.Row) error
 	Done  func(ctx context.Context) error
 	Fail  func(err error)

@@ -58,6 +58,7 @@ func (b *Builder) AppendRow(r Row) {
 		case v.kind == KindNull:
 			c.add(b.rows, v)
 		case c.layout == ints64 && c.wide.tryPush(v.n), c.layout == ints32 && c.narrow.tryPush(int32(v.n)):
+		case c.layout == floats64 && c.wide.tryPush(v.n):
 		case c.layout == texts && v.kind == KindText:
 			c.addText(v.s)
 		default:

@@ -370,7 +370,7 @@ const hexDigits = "0123456789abcdef"
 func AppendJSONString(dst []byte, s string) []byte {
 	dst = append(dst, '"')
 	from := 0
-	for i := 0; i < len(s); i++ {
+	for i := unescapedWords(s); i < len(s); i++ {
 		c := s[i]
 		if c >= 0x20 && c != '"' && c != '\\' {
 			continue
@@ -396,6 +396,24 @@ func AppendJSONString(dst []byte, s string) []byte {
 		}
 	}
 	return append(append(dst, s[from:]...), '"')
+}
+
+// lowBits and highBits have one bit of each byte of a word.
+const lowBits, highBits = 0x0101010101010101, 0x8080808080808080
+
+// firstWord returns the first eight bytes of s.
+func firstWord(s string) uint64 { return binary.LittleEndian.Uint64([]byte(s[:8])) }
+
+// unescapedWords returns the length of a prefix of s that needs no escape in JSON. It tests eight bytes at once.
+func unescapedWords(s string) (n int) {
+	for ; len(s)-n >= 8; n += 8 {
+		w := firstWord(s[n:])
+		// The subtraction sets the high bit of the first byte that is a control character, or that the XOR has made zero.
+		if ((w-lowBits*0x20)|((w^lowBits*'"')-lowBits)|((w^lowBits*'\\')-lowBits))&^w&highBits != 0 {
+			break
+		}
+	}
+	return n
 }
 
 // The types of jsonb in PostgreSQL's order (jsonb.h).

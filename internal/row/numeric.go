@@ -441,17 +441,24 @@ func numericFromParts(neg bool, digits []byte, scale int) (Value, error) {
 	return numericFromDigits(neg, digits, int32(scale)), nil
 }
 
-// numericFast reads [-]digits[.digits] of up to 18 digits.
+// numericFast is shortDecimal as a Value.
 func numericFast(s string) (Value, bool) {
+	if n, scale, ok := shortDecimal(s); ok {
+		return Value{kind: KindNumeric, n: n, a: scale}, true
+	}
+	return Null, false
+}
+
+// shortDecimal reads [-]digits[.digits] of up to 18 digits.
+func shortDecimal(s string) (n int64, scale int32, ok bool) {
 	if len(s) == 0 || len(s) > 20 {
-		return Null, false
+		return 0, 0, false
 	}
 	i, neg := 0, s[0] == '-'
 	if neg {
 		i++
 	}
-	var n int64
-	count, scale, point := 0, int32(0), false
+	count, point := 0, false
 	for ; i < len(s); i++ {
 		c := s[i]
 		if c == '.' && !point {
@@ -459,7 +466,7 @@ func numericFast(s string) (Value, bool) {
 			continue
 		}
 		if !isDigit(c) {
-			return Null, false
+			return 0, 0, false
 		}
 		n = n*10 + int64(c-'0')
 		count++
@@ -468,12 +475,12 @@ func numericFast(s string) (Value, bool) {
 		}
 	}
 	if count == 0 || count > 18 {
-		return Null, false
+		return 0, 0, false
 	}
 	if neg {
 		n = -n
 	}
-	return Value{kind: KindNumeric, n: n, a: scale}, true
+	return n, scale, true
 }
 
 func numericSpecial(t string) (Value, bool) {

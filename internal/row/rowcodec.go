@@ -15,11 +15,13 @@ const rowVersion = 1
 func EncodeRow(dst []byte, r Row) []byte {
 	dst = binary.AppendUvarint(append(dst, rowVersion), uint64(len(r)))
 	for i := range r {
-		switch v := &r[i]; v.kind { // the commonest kinds are read in place, as in valueInto
+		switch v := &r[i]; v.kind { // the commonest kinds are read in place, as in plainValues
 		case KindInt, KindDate, KindTime, KindTimestamp:
 			dst = binary.AppendVarint(append(dst, byte(v.kind)), v.n)
 		case KindText:
 			dst = appendBytes(append(dst, byte(v.kind)), v.s)
+		case KindFloat:
+			dst = binary.LittleEndian.AppendUint64(append(dst, byte(v.kind)), uint64(v.n))
 		default:
 			dst = appendValue(dst, *v)
 		}
@@ -102,12 +104,15 @@ func decodeRow(r rowReader, into Row, want []int) (Row, int, error) {
 		into = make(Row, width)
 	}
 	into = into[:width]
-	for c, w := 0, 0; c < n && c < width && r.err == nil; c++ {
-		if want != nil && want[w] != c {
+	if want == nil {
+		r.valuesInto(into)
+	}
+	for c, w := 0, 0; c < n && w < len(want) && r.err == nil; c++ {
+		if want[w] != c {
 			r.skip(0)
 			continue
 		}
-		r.valueInto(&into[c])
+		r.valuesInto(into[c : c+1])
 		w++
 	}
 	for c := n; c < width; c++ {
@@ -184,28 +189,83 @@ const MaxNesting = 16
 // maxListDepth bounds lists in records in lists.
 const maxListDepth = (MaxNesting + 1) * (maxArrayDims + 1)
 
-// valueInto reads a column. The commonest kinds are written in place: to copy a Value costs as much as to decode it.
-func (r *rowReader) valueInto(v *Value) {
-	if r.i < len(r.b) {
-		switch kind := Kind(r.b[r.i]); kind {
-		case KindInt, KindDate, KindTime, KindTimestamp:
-			r.i++
-			v.kind, v.a, v.n, v.s, v.list = kind, 0, r.varint(), "", nil
-			return
-		case KindNumeric:
-			if r.i+1 < len(r.b) && r.b[r.i+1] < 0x80 { // a scale of one byte
-				scale := int32(r.b[r.i+1])
-				r.i += 2
-				v.kind, v.a, v.n, v.s, v.list = kind, scale, r.varint(), "", nil
-				return
-			}
-		case KindText:
-			r.i++
-			v.kind, v.a, v.n, v.s, v.list = kind, 0, 0, r.text(r.count()), nil
-			return
+// valuesInto reads as many columns as into has.
+func (r *rowReader) valuesInto(into []Value) {
+	for len(into) > 0 && r.err == nil {
+		into = into[r.plainValues(into):]
+		if len(into) > 0 {
+			into[0] = r.value(0)
+			into = into[1:]
 		}
 	}
-	*v = r.value(0)
+}
+
+// plainValues reads columns for as long as they are intact and of the commonest kinds, and returns their number. It writes them in
+// place: to copy a Value costs as much as to decode it.
+func (r *rowReader) plainValues(into []Value) int {
+	b, i := r.b, r.i
+	for c := range into {
+		r.i = i
+		if i+1 >= len(b) {
+			return c
+		}
+		kind := Kind(b[i])
+		var scale int32
+		var number uint64
+		var text string
+		switch kind {
+		case KindNull:
+			i++
+		case KindNumeric:
+			if b[i+1] >= 0x80 {
+				return c
+			}
+			i++
+			scale = int32(b[i])
+			fallthrough
+		case KindInt, KindDate, KindTime, KindTimestamp:
+			number, i = shortUvarint(b, i+1)
+			number = number>>1 ^ -(number & 1)
+		case KindFloat:
+			if len(b)-i <= 8 {
+				return c
+			}
+			number, i = binary.LittleEndian.Uint64(b[i+1:]), i+9
+		case KindText:
+			length, start := shortUvarint(b, i+1)
+			if start < 0 || length > uint64(len(b)-start) {
+				return c
+			}
+			i = start + int(length)
+			if r.borrow {
+				text = borrow(b[start:i])
+			} else {
+				text = string(b[start:i])
+			}
+		default:
+			return c
+		}
+		if i < 0 {
+			return c
+		}
+		v := &into[c]
+		v.kind, v.a, v.n, v.s, v.list = kind, scale, int64(number), text, nil
+	}
+	r.i = i
+	return len(into)
+}
+
+// shortUvarint reads a number of up to 63 bits at b[i]. end is -1 for anything else.
+func shortUvarint(b []byte, i int) (u uint64, end int) {
+	for shift := 0; shift < 63 && i < len(b); shift += 7 {
+		c := b[i]
+		i++
+		u |= uint64(c&0x7f) << (shift & 63)
+		if c < 0x80 {
+			return u, i
+		}
+	}
+	return 0, -1
 }
 
 func (r *rowReader) value(depth int) Value {

@@ -37,7 +37,7 @@ func (f *Format) ParseInto(v *Value, t Type, s string) (err error) {
 		}
 	case Text, VarChar, BPChar:
 		if n, bounded := t.Length(); (!bounded || len(s) <= int(n)) && plainASCII(s) {
-			if bounded && t.OID == BPChar {
+			if bounded && t.OID == BPChar && len(s) < int(n) {
 				s += strings.Repeat(" ", int(n)-len(s))
 			}
 			v.kind, v.a, v.n, v.s, v.list = KindText, 0, 0, s, nil
@@ -51,14 +51,16 @@ func (f *Format) ParseInto(v *Value, t Type, s string) (err error) {
 		*v, err = parseFloat(s, 64, "double precision")
 		return err
 	case Date, Timestamp, TimestampTZ:
-		if ok := t.Mod == 0 && !f.Released; ok {
-			if *v, ok = f.ParseISO(t.OID, s); ok {
-				return nil
+		if n, ok := f.ISONumber(t.OID, s); ok && t.Mod == 0 {
+			v.kind, v.a, v.n, v.s, v.list = KindTimestamp, 0, n, "", nil
+			if t.OID == Date {
+				v.kind = KindDate
 			}
+			return nil
 		}
 	case Numeric:
-		var ok bool
-		if *v, ok = numericFast(s); ok {
+		if n, scale, ok := shortDecimal(s); ok {
+			v.kind, v.a, v.n, v.s, v.list = KindNumeric, scale, n, "", nil
 			if !fitsNumeric(t, v) {
 				*v, err = applyNumeric(t, *v)
 			}
@@ -82,6 +84,11 @@ func fewDigits(s string) (n int64, ok bool) {
 
 // plainASCII reports whether s is ASCII without NUL.
 func plainASCII(s string) bool {
+	for ; len(s) >= 8; s = s[8:] {
+		if w := firstWord(s); (w|(w-lowBits))&highBits != 0 {
+			return false
+		}
+	}
 	for i := range len(s) {
 		if s[i]-1 >= 0x7f {
 			return false

@@ -187,10 +187,10 @@ func appendYMD(dst []byte, days int64) (out []byte, bc bool) {
 	if y <= 0 {
 		y, bc = 1-y, true
 	}
-	for w := 1000; w > 1 && y < w; w /= 10 {
-		dst = append(dst, '0')
+	if y >= 10000 {
+		dst = strconv.AppendInt(dst, int64(y/10000), 10)
 	}
-	dst = strconv.AppendInt(dst, int64(y), 10)
+	dst = append2(append2(dst, int64(y/100%100)), int64(y%100))
 	dst = append2(append(dst, '-'), int64(m))
 	return append2(append(dst, '-'), int64(d)), bc
 }

@@ -68,9 +68,9 @@ const ValueBytes = 40
 func (r Row) Bytes() int64 {
 	n := int64(24 + ValueBytes*len(r))
 	for i := range r {
-		switch r[i].Kind() {
+		switch r[i].kind {
 		case KindText, KindBytes, KindNumeric, KindExtended:
-			n += int64(len(r[i].Str()))
+			n += int64(len(r[i].s))
 		case KindList, KindRecord:
 			n += Row(r[i].List()).Bytes()
 		}

@@ -21,11 +21,13 @@ const (
 // A key above all others of its group needs neither a search nor a place in the hash table. One goroutine writes, and any may call Get.
 type Index struct {
 	sorter Sorter
-	// groups is nil while the Index is small. The sorter's mutex guards it.
+	// groups is nil while the Index is small. The sorter's mutex guards it, and recent, the one that was used last.
 	groups map[uint32]*keyGroup
+	recent *keyGroup
 }
 
 type keyGroup struct {
+	number  uint32
 	highest []byte
 	// rising has the offsets in the buffer of the pairs whose keys were the highest when they came. found is the one that was found last.
 	rising []int
@@ -64,6 +66,14 @@ func appendGroupKey(dst []byte, group uint32, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, group), key...)
 }
 
+// group returns nil for a group without keys.
+func (x *Index) group(number uint32) *keyGroup {
+	if x.recent == nil || x.recent.number != number {
+		x.recent = x.groups[number]
+	}
+	return x.recent
+}
+
 // isHighest reports whether a key is known to be above all others of its group g, which may be nil.
 func (x *Index) isHighest(g *keyGroup, key []byte) bool {
 	return x.groups != nil && (g == nil || bytes.Compare(key, g.highest) > 0)
@@ -71,9 +81,9 @@ func (x *Index) isHighest(g *keyGroup, key []byte) bool {
 
 // raise makes a key the highest of its group.
 func (x *Index) raise(group uint32, key []byte) *keyGroup {
-	g := x.groups[group]
+	g := x.group(group)
 	if g == nil {
-		g = &keyGroup{}
+		g = &keyGroup{number: group}
 		x.groups[group] = g
 	}
 	g.highest = append(g.highest[:0], key...)
@@ -89,7 +99,7 @@ func (x *Index) beginGroups() {
 	b := &x.sorter.mu.buffer
 	for _, ref := range b.refs {
 		key := b.key(ref)
-		if group := binary.BigEndian.Uint32(key); x.isHighest(x.groups[group], key[groupBytes:]) {
+		if group := binary.BigEndian.Uint32(key); x.isHighest(x.group(group), key[groupBytes:]) {
 			x.raise(group, key[groupBytes:])
 		}
 	}
@@ -114,7 +124,7 @@ func (x *Index) Get(group uint32, key []byte) (_ uint64, err error) {
 	s := &x.sorter
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := x.groups[group]
+	g := x.group(group)
 	if x.isHighest(g, key) {
 		return 0, nil
 	}
@@ -155,7 +165,7 @@ func (x *Index) Set(group uint32, key []byte, number uint64) {
 	if len(b.refs) == smallIndex {
 		x.beginGroups()
 	}
-	if g := x.groups[group]; x.isHighest(g, key) {
+	if g := x.group(group); x.isHighest(g, key) {
 		g = x.raise(group, key)
 		if n := len(g.rising); n == cap(g.rising) { // append would grow a long list by a quarter at a time.
 			g.rising = slices.Grow(g.rising, n)

@@ -59,7 +59,7 @@ func (b *copyBatch) parse(format row.Format, cols []sql.Column) (err error) {
 				return atLine(err, b.last-b.lines+1+line)
 			}
 		}
-		b.rows = append(b.rows, r)
+		b.rows = append(b.rows, slices.Clip(r))
 	}
 	return nil
 }

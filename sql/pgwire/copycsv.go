@@ -81,7 +81,10 @@ func (r *csvReader) plain(data []byte) (fields []field, n int, ok bool) {
 			for end < len(line) && line[end] != delimiter && line[end] != quote {
 				end++
 			}
-			fields = append(fields, r.field(len(fields), line[:end], false))
+			fields = append(fields, field{text: line[:end]})
+			if last := len(fields) - 1; isMarker(line[:end], f.Null) {
+				fields[last] = r.field(last, line[:end], false)
+			}
 		}
 		if end == len(line) {
 			r.fields = fields

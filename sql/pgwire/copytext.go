@@ -154,6 +154,11 @@ func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 	return t.tooLong()
 }
 
+// isMarker is text == marker without a call for most texts of the marker's length.
+func isMarker(text, marker string) bool {
+	return len(text) == len(marker) && (text == "" || text[0] == marker[0] && text == marker)
+}
+
 // split cuts a line at its delimiters and takes the escapes back.
 func (t *textReader) split(line string) {
 	t.fields = t.fields[:0]
@@ -166,13 +171,14 @@ func (t *textReader) split(line string) {
 			}
 		}
 		n = min(n, len(line))
-		f := field{text: line[:n], escaped: escaped}
-		if f.text == t.cp.Format.Null {
-			f = field{null: true}
-		} else if escaped {
-			f.text = string(unescape([]byte(f.text)))
+		switch text := line[:n]; {
+		case isMarker(text, t.cp.Format.Null):
+			t.fields = append(t.fields, field{null: true})
+		case escaped:
+			t.fields = append(t.fields, field{text: string(unescape([]byte(text))), escaped: true})
+		default:
+			t.fields = append(t.fields, field{text: text})
 		}
-		t.fields = append(t.fields, f)
 		if n == len(line) {
 			return
 		}

@@ -144,8 +144,13 @@ func (s *frame) copyIntoTable(st *plan.Copy, defaults []expr.Evaluator, ectx *ex
 		return copyTarget{}, err
 	}
 	l := &loader{w: w, columns: st.Columns, defaults: defaults}
+	// Rows that have all columns in their order need no copy.
+	inPlace := len(st.Columns) == len(w.Relation.Columns) && slices.IsSorted(st.Columns) && !l.isObserved()
 	return copyTarget{
 		write: func(ctx context.Context, rows []row.Row) error {
+			if inPlace {
+				return l.atLine(l.insertInPlace(ctx, rows), header)
+			}
 			for _, in := range rows {
 				if err := l.add(ctx, in); err != nil {
 					return l.atLine(err, header)
@@ -241,6 +246,23 @@ func (l *loader) add(ctx context.Context, in row.Row) error {
 func (l *loader) flush(ctx context.Context) error {
 	rs := l.rows
 	l.rows, l.bytes = l.rows[:0], 0
+	return l.insert(ctx, rs)
+}
+
+// insertInPlace is add and flush for complete rows, which it may change.
+func (l *loader) insertInPlace(ctx context.Context, rs []row.Row) (err error) {
+	for len(rs) > 0 && err == nil {
+		n := 0
+		for size := int64(0); n < len(rs) && size < loadBytes; n++ {
+			size += rs[n].Bytes()
+		}
+		err = l.insert(ctx, rs[:n])
+		rs = rs[n:]
+	}
+	return err
+}
+
+func (l *loader) insert(ctx context.Context, rs []row.Row) error {
 	skipped := l.w.Skipped
 	n, err := l.w.InsertAll(ctx, rs)
 	l.inserted, l.skipped = l.inserted+n, l.skipped+l.w.Skipped-skipped

@@ -13,14 +13,13 @@ import (
 // KeyDecoder would read as JSON, is written as a JSON string.
 func AppendCanonicalKey(dst []byte, s *row.Schema, r row.Row) []byte {
 	if len(s.Key) == 1 {
-		c := s.Columns[s.Key[0]]
-		v := Canonical(c.Type, r[s.Key[0]])
+		c, v := &s.Columns[s.Key[0]], &r[s.Key[0]]
 		if c.Type.Has(row.TextKey) {
-			if key := row.AppendText(dst, c.Type, v); !looksJSON(key[len(dst):]) {
+			if key := row.AppendText(dst, c.Type, Canonical(c.Type, *v)); !looksJSON(key[len(dst):]) {
 				return key
 			}
 		}
-		return AppendValue(dst, c.Type, v)
+		return appendCanonical(dst, c.Type, v)
 	}
 	return AppendKeyObject(dst, s, r)
 }
@@ -33,12 +32,22 @@ func AppendKeyObject(dst []byte, s *row.Schema, r row.Row) []byte {
 			sep = '{'
 		}
 		dst = append(row.AppendJSONString(append(dst, sep), s.Columns[k].Name), ':')
-		dst = AppendValue(dst, s.Columns[k].Type, Canonical(s.Columns[k].Type, r[k]))
+		dst = appendCanonical(dst, s.Columns[k].Type, &r[k])
 	}
 	return append(dst, '}')
 }
 
 func looksJSON(s []byte) bool { return len(s) != 0 && (s[0] == '"' || s[0] == '{') }
+
+// appendCanonical appends the canonical form of a value as JSON. An integer has no other form.
+func appendCanonical(dst []byte, t row.Type, v *row.Value) []byte {
+	if t.OID == row.Int4 || t.OID == row.Int8 {
+		if out, ok := row.AppendPlainJSON(dst, t.OID, v); ok {
+			return out
+		}
+	}
+	return AppendValue(dst, t, Canonical(t, *v))
+}
 
 // Canonical returns the one form of all values equal to v.
 func Canonical(t row.Type, v row.Value) row.Value {
