@@ -43,6 +43,9 @@ func TestOverloadsKeepDigits(t *testing.T) {
 		"CREATE UNIQUE INDEX ON places (bare(name))", "DROP SCHEMA extensions", "INSERT INTO places VALUES ('Hôtel')")
 	expect(t, c, "SELECT plain FROM places WHERE bare(name) = 'Hotel'", "Hotel")
 	nodetest.Refused(t, c, "INSERT INTO places VALUES ('Hotél')", "23505")
+	nodetest.Exec(t, c, "CREATE FUNCTION dumped(text) RETURNS text IMMUTABLE RETURN public.unaccent('public.unaccent'::regdictionary, $1)",
+		"CREATE TABLE words (word text)", "CREATE UNIQUE INDEX ON words (dumped(word))", "INSERT INTO words VALUES ('é')")
+	nodetest.Refused(t, c, "INSERT INTO words VALUES ('e')", "23505")
 	nodetest.Refused(t, c, "SELECT extensions.unaccent('é')", "3F000")
 	for _, sql := range []string{"CREATE COLLATION c (provider = icu, locale = 'und-u-ks-level2', deterministic = false)", "CREATE COLLATION c (locale = 'de_DE')",
 		"CREATE COLLATION c (provider = icu, locale = 'en-u-kr-grek')", "SELECT format_date(current_date, 'th-u-ca-buddhist')"} {

@@ -148,6 +148,9 @@ func (a *analyzer) arguments(s *scope, name string, fc *pg.FuncCall, in place) (
 		if len(byName) > 0 {
 			return nil, nil, a.at(parse.Location(n), errs.SQL(codes.Syntax, "positional argument cannot follow named argument"))
 		}
+		if cast := n.GetTypeCast(); cast != nil && cast == dictionaryCast(fc) {
+			n = cast.Arg
+		}
 		e, err := a.expression(s, n, in)
 		if err != nil {
 			return nil, nil, err
@@ -158,6 +161,17 @@ func (a *analyzer) arguments(s *scope, name string, fc *pg.FuncCall, in place) (
 		return args, locs, nil
 	}
 	return a.namedArguments(s, name, fc, args, locs, byName, in)
+}
+
+// dictionaryCast returns the cast in unaccent('name'::regdictionary, text), or nil. There is no such type: the function takes the name as text.
+func dictionaryCast(fc *pg.FuncCall) *pg.TypeCast {
+	if len(fc.Args) != 2 || parse.LastName(fc.Funcname) != "unaccent" {
+		return nil
+	}
+	if cast := fc.Args[0].GetTypeCast(); cast != nil && parse.LastName(cast.TypeName.Names) == "regdictionary" {
+		return cast
+	}
+	return nil
 }
 
 // parameter is a named parameter of a function, with the text of its default ("": none, "NULL": NULL).

@@ -234,7 +234,7 @@ func (x *Reach) addBody(r *catalog.Routine) {
 // addTree visits a statement whose functions are looked up along a path.
 func (x *Reach) addTree(r *catalog.Routine, tree *pg.Node, path []string) {
 	var relations []string
-	with := map[string]bool{}
+	with, ignored := map[string]bool{}, map[*pg.TypeName]bool{}
 	parse.Walk(tree.ProtoReflect(), func(m protoreflect.Message) {
 		switch n := m.Interface().(type) {
 		case *pg.CommonTableExpr:
@@ -249,8 +249,11 @@ func (x *Reach) addTree(r *catalog.Routine, tree *pg.Node, path []string) {
 				x.refuse(r, "reads the clock")
 			}
 		case *pg.TypeName:
-			x.addTypeName(r, n)
+			if !ignored[n] {
+				x.addTypeName(r, n)
+			}
 		case *pg.FuncCall:
+			ignored[dictionaryCast(n).GetTypeName()] = true
 			x.addCall(r, n, path)
 		}
 	})
@@ -395,4 +398,42 @@ func MayUseTables(in *catalog.Snapshot, r *catalog.Routine) (uses bool) {
 		})
 	}
 	return uses
+}
+
+// callsVolatile reports whether the body of a routine names a volatile routine of any schema, itself or through other routines.
+func callsVolatile(in *catalog.Snapshot, r *catalog.Routine) bool {
+	type key struct{ routine *catalog.Routine }
+	return catalog.Derived(in, key{r}, func() bool {
+		reached := []*catalog.Routine{r}
+		for i := 0; i < len(reached); i++ {
+			for _, callee := range namedIn(in, reached[i]) {
+				if callee.Volatility == "volatile" {
+					return true
+				}
+				if !slices.Contains(reached, callee) {
+					reached = append(reached, callee)
+				}
+			}
+		}
+		return false
+	})
+}
+
+// namedIn returns the routines that have the name of a call in a body.
+func namedIn(in *catalog.Snapshot, r *catalog.Routine) (named []*catalog.Routine) {
+	p, err := routine.Program(r)
+	if err != nil {
+		return nil
+	}
+	schemas := in.Namespaces()
+	for _, q := range p.SQL {
+		parse.Walk(q.Statement.Tree.ProtoReflect(), func(m protoreflect.Message) {
+			if call, ok := m.Interface().(*pg.FuncCall); ok {
+				for _, schema := range schemas {
+					named = append(named, in.Overloads(schema.Name, parse.LastName(call.Funcname))...)
+				}
+			}
+		})
+	}
+	return named
 }

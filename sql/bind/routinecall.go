@@ -159,6 +159,7 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 		}
 		a.o.Calls.Sets[c.f.Routine] = fn
 	}
+	c.f.Routine.CallsVolatile = c.f.Volat != expr.Volatile && !c.f.Routine.Sealed && callsVolatile(o.in, o.Routine)
 	a.o.Calls.Stable = a.o.Calls.Stable || c.f.Volat != expr.Volatile && !c.f.Routine.Sealed
 	return e, err
 }
@@ -339,6 +340,11 @@ func CheckBody(r *catalog.Routine, o Options) error {
 			t.Type = o.Catalog.ResolveType(r.Params[slot].Type)
 		} else if v.Type != nil {
 			if t, _, err = DeclaredType(v.Type, o); err != nil {
+				return err
+			}
+		}
+		if v.Collation != nil && v.Type != nil {
+			if _, err := newAnalyzer(nil, o).collation(v.Collation, -1, t.Type); err != nil {
 				return err
 			}
 		}

@@ -21,12 +21,17 @@ func (a *analyzer) subquery(s *scope, x *pg.SubLink, in place) (expr.Expr, error
 		return nil, err
 	}
 	e := &expr.Subquery{Plan: n, Correlated: plan.Outer(n)}
+	e.Effects = plan.HasEffects(e)
 	if (in == inReturning || in == inSet) && hasAggregate(e) { // over the columns of the written row
 		return nil, a.aggregateAllowed(in, "aggregate functions", x.Location)
 	}
 	switch x.SubLinkType {
 	case pg.SubLinkType_EXISTS_SUBLINK:
 		e.Kind, e.Typ = expr.Exists, row.T(row.Bool)
+		if e.Effects {
+			e.Plan = withoutSelectList(n)
+			e.Correlated = plan.Outer(e.Plan.(plan.Node))
+		}
 		return e, nil
 	case pg.SubLinkType_EXPR_SUBLINK, pg.SubLinkType_ARRAY_SUBLINK:
 		if len(n.Columns()) != 1 {
@@ -41,6 +46,28 @@ func (a *analyzer) subquery(s *scope, x *pg.SubLink, in place) (expr.Expr, error
 		return a.quantifiedSubquery(s, x, e, in)
 	}
 	return nil, a.at(x.Location, errs.SQL(codes.FeatureNotSupported, "this form of subquery is not supported"))
+}
+
+// withoutSelectList replaces the output of a plain query by NULLs, because PostgreSQL does not compute it for EXISTS.
+func withoutSelectList(query plan.Node) plan.Node {
+	switch n := query.(type) {
+	case *plan.Limit:
+		if n.Offset == nil && !n.WithTies {
+			limited := *n
+			limited.Input = withoutSelectList(n.Input)
+			return &limited
+		}
+	case *plan.Project:
+		if _, groups := n.Input.(*plan.Aggregate); !groups {
+			blank := *n
+			blank.Exprs = nil
+			for _, e := range n.Exprs {
+				blank.Exprs = append(blank.Exprs, &expr.Const{Typ: e.Type()})
+			}
+			return &blank
+		}
+	}
+	return query
 }
 
 func (a *analyzer) subplan(s *scope, x *pg.SubLink) (plan.Node, error) {

@@ -14,7 +14,7 @@ import (
 func HasEffects(root plan.Node) (effects bool) {
 	plan.EachNode(root, func(n plan.Node) {
 		_, locks := n.(*plan.LockRows)
-		effects = effects || locks || slices.ContainsFunc(plan.Exprs(n), plan.Volatile)
+		effects = effects || locks || slices.ContainsFunc(plan.Exprs(n), plan.HasEffects)
 	})
 	return effects
 }

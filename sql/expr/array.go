@@ -325,8 +325,10 @@ func arrayToString(types []row.Type, _ row.Type) evalFunc {
 	}
 }
 
-// maxElements bounds what array_fill makes.
+// maxElements bounds what array_fill or an assignment makes.
 const maxElements = 1 << 24
+
+var errArraySize = errs.SQL(codes.ProgramLimitExceeded, "array size exceeds the maximum allowed (%d)", maxElements)
 
 func arrayFill(args []row.Value) (row.Value, error) {
 	if args[1].IsNull() {
@@ -343,7 +345,7 @@ func arrayFill(args []row.Value) (row.Value, error) {
 	total := int64(1)
 	for _, d := range args[1].List() {
 		if total *= d.Int(); total > maxElements || d.Int() < 0 {
-			return row.Null, errs.SQL(codes.ProgramLimitExceeded, "array size exceeds the maximum allowed (%d)", maxElements)
+			return row.Null, errArraySize
 		}
 	}
 	if total == 0 || len(args[1].List()) == 0 {

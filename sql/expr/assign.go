@@ -62,6 +62,9 @@ func assignWithin(ctx *Ctx, array row.Value, subscripts []row.Value, value row.V
 	if at := subscripts[0]; !grows && !at.IsNull() && (at.Int() < 1 || at.Int() > int64(len(list))) {
 		return row.Null, errs.SQL(codes.ArraySubscript, "array subscript out of range")
 	}
+	if subscripts[0].Int() > int64(max(maxElements, len(list))) {
+		return row.Null, errArraySize
+	}
 	i, err := AssignedIndex(ctx, subscripts[0], len(list))
 	if err != nil {
 		return row.Null, err
@@ -140,7 +143,7 @@ func (a jsonAssignment) into(doc string, depth int, missing bool) (string, error
 		at += len(members)
 	}
 	added := max(0, at+1-len(members))
-	if err := a.ctx.Fits(int64(added) * row.ValueBytes); err != nil {
+	if err := a.ctx.Fits(int64(added) * pieceBytes); err != nil {
 		return "", err
 	}
 	members = append(members, slices.Repeat([]jsonMember{{key: step, value: "null"}}, added)...)

@@ -1,6 +1,8 @@
 package expr
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -145,7 +147,8 @@ func compileCall(e *Call) (Evaluator, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f.Strict && !e.VariadicArray && resultSize[f.Name] == nil {
+	eager := f.Strict && outlastsNull(e.Args...)
+	if f.Strict && !eager && !e.VariadicArray && resultSize[f.Name] == nil {
 		switch {
 		case len(args) == 1 && f.eval1 != nil:
 			return compileUnary(f, args[0]), nil
@@ -164,15 +167,18 @@ func compileCall(e *Call) (Evaluator, error) {
 	if eval == nil {
 		return nil, errs.SQL(codes.FeatureNotSupported, "function %s is not supported", f.Name).At(e.Pos)
 	}
-	strict, spread := f.Strict, e.VariadicArray
+	stopsAtNull, spread := f.Strict && !eager, e.VariadicArray
 	return func(ctx *Ctx, r row.Row) (row.Value, error) {
 		values := make([]row.Value, len(args))
 		for i, a := range args {
 			v, err := a(ctx, r)
-			if err != nil || strict && v.IsNull() {
+			if err != nil || stopsAtNull && v.IsNull() {
 				return row.Null, err
 			}
 			values[i] = v
+		}
+		if eager && slices.ContainsFunc(values, row.Value.IsNull) {
+			return row.Null, nil
 		}
 		if spread {
 			last := values[len(values)-1]
@@ -183,6 +189,31 @@ func compileCall(e *Call) (Evaluator, error) {
 		}
 		return eval(ctx, values)
 	}, nil
+}
+
+// outlastsNull reports whether operands must be computed even after one of them was NULL, because they have effects. As in PostgreSQL,
+// a constant NULL decides the result beforehand.
+func outlastsNull(operands ...Expr) (effects bool) {
+	for i, operand := range operands {
+		if c, ok := operand.(*Const); ok && c.Value.IsNull() {
+			return false
+		}
+		effects = effects || i > 0 && hasEffects(operand)
+	}
+	return effects
+}
+
+func hasEffects(root Expr) (found bool) {
+	Walk(root, func(e Expr) bool {
+		switch e := e.(type) {
+		case *Call:
+			found = found || e.Func.HasEffects()
+		case *Subquery:
+			found = found || e.Effects
+		}
+		return !found
+	})
+	return found
 }
 
 // Elements are the values of an array of any number of dimensions, in their order: what VARIADIC passes on.
@@ -477,13 +508,14 @@ func compileNullIf(e *NullIf) (Evaluator, error) {
 		return nil, err
 	}
 	equal := equality(e.Eq, e.Left, e.Right)
+	eager := outlastsNull(e.Left, e.Right)
 	return func(ctx *Ctx, r row.Row) (row.Value, error) {
 		a, err := args[0](ctx, r)
-		if err != nil || a.IsNull() {
+		if err != nil || a.IsNull() && !eager {
 			return row.Null, err
 		}
 		b, err := args[1](ctx, r)
-		if err != nil || b.IsNull() {
+		if err != nil || a.IsNull() || b.IsNull() {
 			return a, err
 		}
 		v, err := equal(ctx, a, b)

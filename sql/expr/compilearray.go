@@ -169,7 +169,7 @@ func compileSubscript(e *Subscript) (Evaluator, error) {
 	if oid := e.Arg.Type().OID; oid == row.Int2Vector || oid == row.OidVector {
 		base = 0
 	}
-	slice := e.Slice
+	slice, eager := e.Slice, slices.ContainsFunc(slices.Concat(e.Lower, e.Upper), hasEffects)
 	return func(ctx *Ctx, r row.Row) (row.Value, error) {
 		v, err := arg(ctx, r)
 		if err != nil || v.IsNull() {
@@ -179,15 +179,20 @@ func compileSubscript(e *Subscript) (Evaluator, error) {
 		if len(bounds) > maxDimensions {
 			return row.Null, errDimensions
 		}
+		null := false
 		for i, b := range bounds {
 			for side, to := range [2]*row.Value{&lo[i], &hi[i]} {
 				if b[side] == nil {
 					continue
 				}
-				if *to, err = b[side](ctx, r); err != nil || to.IsNull() {
+				if *to, err = b[side](ctx, r); err != nil || to.IsNull() && !eager {
 					return row.Null, err
 				}
+				null = null || to.IsNull()
 			}
+		}
+		if null {
+			return row.Null, nil
 		}
 		if slice {
 			return sliceArray(v, lo[:len(bounds)], hi[:len(bounds)], bounds, base), nil

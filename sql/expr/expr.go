@@ -182,6 +182,8 @@ type Subquery struct {
 	Plan Subplan
 	// Correlated is set when Plan has a column of Depth >= 1 that reaches out of it: else it runs once.
 	Correlated bool
+	// Effects says that Plan calls a function that HasEffects.
+	Effects bool
 	// Left and Ops: for AnyOf and AllOf, row-wise comparison of Left[i] with the plan's column i by Ops[i]; the row
 	// compares true when all do.
 	Left []Expr

@@ -9,6 +9,9 @@ const maxFolded = 64 << 10
 // maxFoldChecks bounds the time of folding, in calls of Ctx.Check.
 const maxFoldChecks = 16
 
+// maxFoldMemory bounds a value that Fold tries to compute, since no budget counts it.
+const maxFoldMemory = 16 << 20
+
 // Fold replaces what can be computed at plan time by constants: immutable functions and casts of constants. What would
 // raise an error is left, to raise it when (and if) it is executed, and what is large is. The input is not changed.
 func Fold(e Expr) Expr {
@@ -49,7 +52,7 @@ func Fold(e Expr) Expr {
 		return folded
 	}
 	checks := 0
-	v, err := eval(&Ctx{Check: func() error { // what takes long is left to the statement, which can be cancelled
+	v, err := eval(&Ctx{MaxValue: maxFoldMemory, Check: func() error { // what takes long is left to the statement, which can be cancelled
 		if checks++; checks > maxFoldChecks {
 			return errTooLarge
 		}

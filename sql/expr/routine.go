@@ -14,6 +14,8 @@ type Routine struct {
 	StoredName string
 	// Sealed says that it computes from its arguments alone, and so can run without a session.
 	Sealed bool
+	// CallsVolatile says that its body may call a volatile routine, whatever it is marked as itself.
+	CallsVolatile bool
 	// Collation is that of the call's arguments, or "".
 	Collation string
 }
@@ -28,6 +30,11 @@ type Resumable interface {
 // is reports whether two calls are of the same function.
 func (f *Func) is(other *Func) bool {
 	return f == other || f.Routine != nil && other.Routine != nil && f.OID == other.OID && f.Routine.Collation == other.Routine.Collation
+}
+
+// HasEffects reports whether the number and the order of a function's calls matter.
+func (f *Func) HasEffects() bool {
+	return f.Volat == Volatile || f.Routine != nil && f.Routine.CallsVolatile
 }
 
 // Polymorphic reports whether a declared type stands for a type that the arguments of a call decide.

@@ -140,3 +140,12 @@ func (j *Join) Conditions() []expr.Expr {
 	}
 	return append(out, expr.Conjuncts(j.Cond)...)
 }
+
+// HasEffects reports whether an expression calls a function with effects, in subqueries too.
+func HasEffects(e expr.Expr) (found bool) {
+	WalkExpr(e, 0, func(e expr.Expr, _ int) {
+		c, ok := e.(*expr.Call)
+		found = found || ok && c.Func.HasEffects()
+	})
+	return found
+}

@@ -17,11 +17,9 @@ func (s *Frame) Direct() bool {
 
 // Evaluate calls fn while ectx has the limits that a query would give its expressions.
 func (s *Frame) Evaluate(ctx context.Context, ectx *expr.Ctx, fn func() error) error {
-	check, most, places := ectx.Check, ectx.MaxValue, ectx.Places
-	defer func() { ectx.Check, ectx.MaxValue, ectx.Places = check, most, places }()
-	if ectx.Check, ectx.Places = ctx.Err, &s.places; s.o.Memory != nil {
-		ectx.MaxValue = s.o.Memory.MaxValue
-	}
+	check, places := ectx.Check, ectx.Places
+	defer func() { ectx.Check, ectx.Places = check, places }()
+	ectx.Check, ectx.Places = ctx.Err, &s.places
 	return fn()
 }
 

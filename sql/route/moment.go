@@ -8,7 +8,11 @@ import (
 )
 
 // Moment is the rows of tables, with the transaction's own changes, as a statement has found them. The queries of a stable function read it.
-type Moment struct{ src source }
+type Moment struct {
+	src source
+	// sharers counts the calls of Share that no Close has followed.
+	sharers int
+}
 
 // FixMoment fixes the present state. The caller must close it.
 func (s *Reader) FixMoment(ctx context.Context) (m *Moment, err error) {
@@ -30,8 +34,25 @@ func (s *Reader) FixMoment(ctx context.Context) (m *Moment, err error) {
 // Open reports whether the moment can be read. m may be nil.
 func (m *Moment) Open() bool { return m != nil && m.src.newest != nil }
 
-// Close releases the state.
-func (m *Moment) Close() { _ = m.src.close() }
+// Share keeps the moment open until one more Close. It returns nil if the moment is not open.
+func (m *Moment) Share() *Moment {
+	if !m.Open() {
+		return nil
+	}
+	m.sharers++
+	return m
+}
+
+// Close releases the state once nobody shares it. m may be nil.
+func (m *Moment) Close() {
+	switch {
+	case m == nil:
+	case m.sharers > 0:
+		m.sharers--
+	default:
+		_ = m.src.close()
+	}
+}
 
 // ReadAt makes the frame's queries read a moment, unless one of their relations was defined after it.
 func (s *Frame) ReadAt(m *Moment) { s.moment = m }

@@ -37,6 +37,8 @@ type cursor struct {
 	now      row.Row // the row on which it stands
 	// level is how many savepoints there were when it was declared: going back to one of them closes it.
 	level int
+	// changes is how many changes the transaction had made when it was declared.
+	changes int
 	// held says that the transaction that declared it has committed.
 	held bool
 	// source is the text with its DECLARE.
@@ -66,25 +68,45 @@ func (s *frame) declare(ctx context.Context, st *plan.DeclareCursor, source stri
 	// The cursor outlives this statement's context: it ends with the transaction.
 	query, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancelWith(ctx, cancel)()
+	endless := plan.Follows(st.Query)
+	if !endless && !locksRows(st.Query) {
+		s.reads.ReadAt(s.moment)
+	}
+	changes := tx.Count()
 	rows, err := s.reads.Open(query, r.Pinned(), args)
 	if err != nil {
 		return err
 	}
-	c := &cursor{st: st, columns: describeQuery(st.Query)[:st.Width], rows: cursorRows{rows, cancel}, level: tx.Savepoints(),
+	c := &cursor{st: st, columns: describeQuery(st.Query)[:st.Width], changes: changes, level: tx.Savepoints(),
 		source: source, created: s.db.o.Clock.Now()}
-	if plan.Follows(st.Query) {
+	if endless {
 		c.rows = newEndlessRows(s.Session, rows)
-	} else if !st.NoScroll {
+	} else {
+		c.rows = cursorRows{rows, cancel, s.moment.Share()}
+	}
+	if !endless && !st.NoScroll {
 		c.kept = exec.NewSpool(cursorMemory, s.db.o.Memory, s.reader.Spill())
 	}
 	s.cursors[st.Name] = c
 	return nil
 }
 
+func locksRows(query plan.Node) (locks bool) {
+	plan.EachNode(query, func(n plan.Node) { locks = locks || plan.LockOf(n) != plan.NoLock })
+	return locks
+}
+
 // cursorRows are the rows of a query that outlives statements. Canceling the statement that waits for them ends the query.
 type cursorRows struct {
 	batches
 	cancel context.CancelCauseFunc
+	// moment is what the query's stable functions read, or nil.
+	moment *route.Moment
+}
+
+func (r cursorRows) Close() error {
+	defer r.moment.Close()
+	return r.batches.Close()
 }
 
 func (r cursorRows) Next(ctx context.Context) ([]row.Row, error) {
@@ -330,6 +352,9 @@ func (s *frame) current(ctx context.Context, name string, rel *catalog.Relation)
 		} else {
 			key[j] = seen[slices.Index(slices.Sorted(slices.Values(rel.Key)), column)]
 		}
+	}
+	if key, err = s.tx.Follow(rel, key, c.changes); key == nil {
+		return nil, err
 	}
 	r, found, err := s.reads.Get(ctx, rel, key)
 	if err != nil || !found {

@@ -246,3 +246,14 @@ func TestCopyIntoAViewWithATrigger(t *testing.T) {
 	}
 	nodetest.Expect(t, c, "TABLE t ORDER BY id", "1|A\n2|\n100|BEFORE\n103|AFTER")
 }
+
+func TestValuesOfAWriteKeepToTheMemoryBudget(t *testing.T) {
+	t.Parallel()
+	c := nodetest.StartWith(t, node.Config{Data: t.TempDir(), Memory: 256 << 20}).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, a int[], j jsonb, n int)", "INSERT INTO t VALUES (1, '{1}', '[]')")
+	for _, set := range []string{"a[1000000] = 1", "j[1000000] = '1'", "n = length(repeat('x', 30000000 * t.id))"} {
+		nodetest.Refused(t, c, "UPDATE t SET "+set, "53200")
+		nodetest.Refused(t, c, "INSERT INTO t VALUES (1) ON CONFLICT (id) DO UPDATE SET "+set, "53200")
+		nodetest.Refused(t, c, "MERGE INTO t USING (SELECT) s ON true WHEN MATCHED THEN UPDATE SET "+set, "53200")
+	}
+}

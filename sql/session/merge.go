@@ -143,11 +143,11 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 	if err != nil {
 		return err
 	}
+	if s.firing != nil && (locked.Changed && locked.Own || s.tx.Touched(w.Relation.ID, key, sight.Changes)) {
+		return write.ErrTriggeredChange
+	}
 	if locked.Row == nil {
 		return cmp.Or(s.tx.AwaitSeen(ctx), errTargetDeleted)
-	}
-	if locked.Changed && locked.Own && s.firing != nil {
-		return write.ErrTriggeredChange
 	}
 	if locked.Changed {
 		return txn.ErrChanged

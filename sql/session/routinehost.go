@@ -186,11 +186,8 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	if p.statement == nil {
 		return s.newFrame().execute(ctx, p, nil)
 	}
-	if h.readOnly && !h.moment.Open() {
-		if h.moment, err = s.reader.FixMoment(ctx); err != nil {
-			return nil, err
-		}
-		h.restore = append(h.restore, h.moment.Close)
+	if err := h.fixMoment(ctx); err != nil {
+		return nil, err
 	}
 	if err := s.admit(ctx, p.plan); err != nil {
 		return nil, err
@@ -211,6 +208,18 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
+}
+
+// fixMoment gives all queries of a function that is not volatile one state, if its caller has none.
+func (h *host) fixMoment(ctx context.Context) (err error) {
+	if !h.readOnly || h.moment.Open() {
+		return nil
+	}
+	if h.moment, err = h.s.reader.FixMoment(ctx); err != nil {
+		return err
+	}
+	h.restore = append(h.restore, h.moment.Close)
+	return nil
 }
 
 // checkUndisturbed fails if a statement has redefined or truncated a relation that a statement around it is changing.
@@ -262,7 +271,14 @@ func (h *host) Open(name string, declare routine.Statement, args []row.Value) (s
 	}
 	st := *declare.Plan().(*plan.DeclareCursor)
 	st.Name = name
-	_, err := h.s.newFrame().execute(h.s.statementContext(), &prepared{plan: &st, statement: declare.(*prepared).statement}, args)
+	ctx, p := h.s.statementContext(), declare.(*prepared)
+	if err := h.fixMoment(ctx); err != nil {
+		return "", err
+	}
+	outer := h.s.routines.caller
+	h.s.routines.caller = h
+	defer func() { h.s.routines.caller = outer }()
+	_, err := h.s.runWithRoutines(ctx, &prepared{plan: &st, statement: p.statement, calls: p.calls}, args)
 	return name, err
 }
 

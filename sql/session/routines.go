@@ -112,9 +112,8 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 
 // endRoutines releases the statement's triggers, and the moment that it has fixed, which may be nil.
 func (s *frame) endRoutines(own *route.Moment) {
-	if s.firing.reset(); own != nil {
-		own.Close()
-	}
+	s.firing.reset()
+	own.Close()
 }
 
 // callProcedure is CALL and DO.

@@ -429,5 +429,8 @@ func (s *Session) expressionIn(args []row.Value, env *environment) *expr.Ctx {
 	c := expr.At(now, s.Location()).WithStyle(s.settings.Style())
 	c.Params, c.Env = args, env
 	c.StatementTime, c.Clock = s.statementTime(), s.db.o.Clock.Now
+	if pool := s.db.o.Memory; pool != nil {
+		c.MaxValue = pool.MaxValue
+	}
 	return c
 }

@@ -79,6 +79,27 @@ func (tx *Tx) Touched(rel delta.RelationID, key []byte, n int) bool {
 	return found && r.Number >= n
 }
 
+// Follow returns the present primary key of the row that had a key when there were n changes, or nil if the transaction has deleted it since.
+func (tx *Tx) Follow(rel *catalog.Relation, key []row.Value, n int) ([]row.Value, error) {
+	for {
+		r, found, err := tx.changes.Departure(rel.ID, rows.KeyOf(nil, rel, key), n)
+		if err != nil || found && r.Moved == nil {
+			return nil, err
+		}
+		if !found {
+			return key, nil
+		}
+		moved, err := rows.Decode(r.Relation, r.Moved)
+		if err != nil {
+			return nil, err
+		}
+		key, n = nil, r.Number+1
+		for _, column := range rel.Key {
+			key = append(key, moved[column])
+		}
+	}
+}
+
 // changedBefore reports whether one of the first n changes is of a row.
 func (tx *Tx) changedBefore(res Resource, n int) bool {
 	_, found := tx.lastRecord(res.ID, []byte(res.Key), n)

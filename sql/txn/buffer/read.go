@@ -114,6 +114,21 @@ func (b *Buffer) Row(rel delta.RelationID, key []byte, n int) (_ row.Row, change
 	return r, true, err
 }
 
+// Departure returns the first change from the number n on that has deleted the row at a key, or moved it to another key.
+func (b *Buffer) Departure(rel delta.RelationID, key []byte, n int) (first Record, found bool, _ error) {
+	r, changed, err := b.Last(rel, key, All)
+	for changed && err == nil && r.Number >= n {
+		if r.New == nil {
+			first, found = r, true
+		}
+		if r.previous == nowhere {
+			break
+		}
+		r, err = b.recordAt(r.previous)
+	}
+	return first, found, err
+}
+
 // Repeats reports whether a row of a relation may have several changes.
 func (b *Buffer) Repeats(rel delta.RelationID) bool {
 	for _, d := range b.definitionsOf(rel) {
