@@ -61,6 +61,7 @@ func (s *source) note(relation, key string) string {
 var changes = map[string]func(s *source, a, b, c int) change{
 	"put":      (*source).put,
 	"load":     (*source).load,
+	"tally":    (*source).tally,
 	"delete":   (*source).delete,
 	"raise":    (*source).raise,
 	"truncate": (*source).truncate,

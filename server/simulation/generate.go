@@ -173,6 +173,8 @@ func (g *generator) change() string {
 		return fmt.Sprintf("put(%d,%d,%d)", g.IntN(accounts), g.IntN(teams), g.IntN(22)-1)
 	case name == "load":
 		return fmt.Sprintf("load(%d,%d,%d)", g.IntN(2*accounts), 1+g.IntN(60), g.IntN(9))
+	case name == "tally":
+		return fmt.Sprintf("tally(%d,%d,%d)", g.IntN(accounts), 1+g.IntN(20), 1+g.IntN(8))
 	case name == "delete":
 		return fmt.Sprintf("delete(%d)", g.IntN(accounts))
 	case name == "admit", name == "expel":

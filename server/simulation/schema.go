@@ -42,6 +42,7 @@ func schemaOf(setup Operation) []string {
 		"CREATE FUNCTION is_member(wanted int) RETURNS boolean LANGUAGE plpgsql STABLE AS $$BEGIN RETURN EXISTS (SELECT FROM members WHERE team = wanted); END$$",
 		"CREATE FUNCTION link(int, int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT (31 * $1 + $2) % 1000003'",
 		"CREATE AGGREGATE chain(int) (sfunc = link, stype = int, initcond = '0')",
+		nextBalance,
 		"CREATE ROLE reader LOGIN",
 		"GRANT SELECT ON accounts, members TO reader",
 		"ALTER TABLE accounts ENABLE ROW LEVEL SECURITY",
