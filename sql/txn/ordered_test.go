@@ -162,3 +162,47 @@ func TestRollbackUnderAnOlderReader(t *testing.T) {
 		t.Errorf("the changes were indexed again: %d entries were computed", program.n-computed)
 	}
 }
+
+func TestEntriesOfDeletedRowsOnDisk(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	space, err := spill.Open(spill.Options{FS: vfs.NewMem(), Dir: "spill"})
+	must(err)
+	tx := New(Options{Space: space}).Begin(ReadCommitted)
+	defer tx.Rollback()
+	rel := &catalog.Relation{ID: 7, Kind: catalog.Table, Key: []int{0}, Columns: []catalog.Column{{Type: row.T(row.Int8)}}}
+	write := func(old, next row.Row) {
+		must(tx.Write(Change{Relation: rel, Key: []byte{1}, Old: old, New: next}))
+		must(tx.spill())
+	}
+	expect := func(when string, f Frozen, want int) {
+		defer f.Close()
+		if entries, err := f.Entries(rel, nil, nil, nil, false, 10); err != nil || len(entries) != want {
+			t.Errorf("%s: %d entries, want %d: %v", when, len(entries), want, err)
+		}
+	}
+	r := row.Row{row.NewInt(1)}
+	write(nil, r)
+	tx.Savepoint("s")
+	write(r, nil)
+	expect("deleted", tx.Freeze(), 0)
+	must(tx.RollbackTo("s"))
+	expect("rolled back", tx.Freeze(), 1)
+	older := tx.Freeze()
+	write(r, nil)
+	expect("for an older reader", older, 1)
+	for _, want := range []bool{true, false} {
+		f := tx.Freeze()
+		if f.Dense(rel.ID) != want {
+			t.Errorf("with %d versions of one row, Dense is not %v", f.Count(), want)
+		}
+		f.Close()
+		for range 300 {
+			write(r, r)
+		}
+	}
+}

@@ -14,10 +14,10 @@ import (
 type definition struct {
 	rel     *catalog.Relation // by which they are read now
 	dropped bool
-	// Its changes lie between first and the offset end, and are at most count.
-	first place
-	end   int64
-	count int
+	// Its changes lie between first and the offset end, and are at most count. At most rows of them are the first of their row.
+	first       place
+	end         int64
+	count, rows int
 	// repeats says that a row of the relation may have several changes.
 	repeats bool
 	// unsorted says that a key was not above lastKey, the one before it.
@@ -56,6 +56,7 @@ func (b *Buffer) noteChange(position int, key []byte, previous int64) {
 	d.unsorted = d.unsorted || bytes.Compare(key, d.lastKey) <= 0
 	d.lastKey = append(d.lastKey[:0], key...)
 	if previous == nowhere {
+		d.rows++
 		return
 	}
 	b.revise(previous)

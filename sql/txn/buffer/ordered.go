@@ -96,10 +96,10 @@ type memoryOrder struct {
 	bytes int64
 }
 
-// versions returns a row before and after a change. A version on disk counts as none.
-func (b *Buffer) versions(o order, r *Record) (before, after row.Row, err error) {
+// versions returns a row before and after a change. A version below the offset from counts as none.
+func (b *Buffer) versions(o order, r *Record, from int64) (before, after row.Row, err error) {
 	var previous Record
-	if r.previous >= b.records.Spilled() {
+	if r.previous >= from {
 		if previous, err = b.recordAt(r.previous); err != nil {
 			return nil, nil, err
 		}
@@ -126,7 +126,7 @@ func (b *Buffer) move(o *memoryOrder, to int64, keep bool) error {
 		slices.Reverse(changes)
 	}
 	for i := range changes {
-		before, after, err := b.versions(o.order, &changes[i])
+		before, after, err := b.versions(o.order, &changes[i], b.records.Spilled())
 		if err != nil {
 			return err
 		}
@@ -155,8 +155,11 @@ func (o *memoryOrder) replace(before, after row.Row, key []byte, keep bool) {
 
 // rollbackOrders comes before the records from an offset on are removed.
 func (b *Buffer) rollbackOrders(to int64) error {
-	for _, o := range b.orders.onDisk {
-		o.end = min(o.end, to)
+	for id, o := range b.orders.onDisk {
+		if to < o.removed && b.restoreEntries(o, to) != nil {
+			delete(b.orders.onDisk, id) // A rollback must work on a full disk. The next scan sorts again.
+		}
+		o.end, o.removed = min(o.end, to), min(o.removed, to)
 	}
 	if to < b.records.Spilled() {
 		b.orders.inMemory = nil
@@ -182,14 +185,16 @@ func (b *Buffer) memoryOrder(by order, end int64) (*memoryOrder, error) {
 	return o, b.move(o, max(o.end, end), len(b.snapshots) > 1)
 }
 
-// diskOrder has the entries of all versions of rows on disk up to an offset. They are in the ordered map, behind a prefix.
+// diskOrder has the entries of the changes on disk up to the offset end. They are in the ordered map, behind a prefix. A removed entry has
+// no key, and the changes that have removed one begin below the offset removed.
 type diskOrder struct {
-	prefix []byte
-	end    int64
+	order
+	prefix       []byte
+	end, removed int64
 }
 
-// diskOrder returns an order that has all changes on disk.
-func (b *Buffer) diskOrder(by order) (_ *diskOrder, err error) {
+// diskOrder returns an order that has all changes on disk, for the snapshot that ends at an offset.
+func (b *Buffer) diskOrder(by order, end int64) (_ *diskOrder, err error) {
 	all := &b.orders
 	if all.entries == nil {
 		if all.entries, err = b.space.NewMap(); err != nil {
@@ -200,12 +205,13 @@ func (b *Buffer) diskOrder(by order) (_ *diskOrder, err error) {
 	o := all.onDisk[by.id()]
 	if o == nil {
 		all.prefixes++
-		o = &diskOrder{binary.BigEndian.AppendUint32(nil, all.prefixes), b.first(by.rel.ID).offset}
+		o = &diskOrder{order: by, prefix: binary.BigEndian.AppendUint32(nil, all.prefixes), end: b.first(by.rel.ID).offset}
 		all.onDisk[by.id()] = o
 	}
+	o.order = by
 	for r, err := range b.scan(o.end, b.records.Spilled()) {
 		if err == nil && r.changes(by.rel.ID) {
-			err = o.add(all.entries, by, &r)
+			err = b.addEntries(o, &r, len(b.snapshots) > 1 || r.offset >= end)
 		}
 		if err != nil {
 			return nil, err
@@ -215,11 +221,45 @@ func (b *Buffer) diskOrder(by order) (_ *diskOrder, err error) {
 	return o, all.entries.Commit()
 }
 
-func (o *diskOrder) add(to *spill.Map, by order, r *Record) error {
-	version, err := by.version(r.New)
-	_, entries := by.difference(nil, version, r.Key)
+// addEntries adds a change to an order. With keep, replaced entries stay for the snapshots that lack the change.
+func (b *Buffer) addEntries(o *diskOrder, r *Record, keep bool) error {
+	from := b.first(o.rel.ID).offset
+	if keep {
+		from = r.offset
+	}
+	before, after, err := b.versions(o.order, r, from)
+	if err != nil {
+		return err
+	}
+	gone, come := o.difference(before, after, r.Key)
+	if len(gone) > 0 && before != nil {
+		o.removed = max(o.removed, r.offset+1)
+		if err := b.putEntries(o, gone, nil); err != nil {
+			return err
+		}
+	}
+	return b.putEntries(o, come, r.Key)
+}
+
+// restoreEntries puts back what the changes from an offset on have removed.
+func (b *Buffer) restoreEntries(o *diskOrder, from int64) error {
+	for r, err := range b.scan(from, o.removed) {
+		if err == nil && r.changes(o.rel.ID) && r.previous != nowhere && r.previous < from {
+			var previous Record
+			if previous, err = b.recordAt(r.previous); err == nil {
+				err = b.addEntries(o, &previous, true)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return b.orders.entries.Commit()
+}
+
+func (b *Buffer) putEntries(o *diskOrder, entries [][]byte, key []byte) (err error) {
 	for i := 0; i < len(entries) && err == nil; i++ {
-		err = to.Put(slices.Concat(o.prefix, entries[i]), r.Key)
+		err = b.orders.entries.Put(slices.Concat(o.prefix, entries[i]), key)
 	}
 	return err
 }
@@ -238,7 +278,7 @@ func (s *Snapshot) Entries(rel *catalog.Relation, x *catalog.Index, lower, upper
 	if !s.Large(rel.ID) {
 		return found, nil
 	}
-	o, err := s.b.diskOrder(order{rel, x})
+	o, err := s.b.diskOrder(order{rel, x}, s.end.offset)
 	if err != nil {
 		return nil, err
 	}
@@ -247,6 +287,9 @@ func (s *Snapshot) Entries(rel *catalog.Relation, x *catalog.Index, lower, upper
 	}
 	most := len(found) + n
 	err = s.b.orders.entries.Range(slices.Concat(o.prefix, lower), slices.Concat(o.prefix, upper), reverse, func(entry, key []byte) bool {
+		if len(key) == 0 {
+			return true
+		}
 		found = append(found, rows.Pair{Entry: bytes.Clone(entry[len(o.prefix):]), Key: bytes.Clone(key)})
 		return len(found) < most
 	})

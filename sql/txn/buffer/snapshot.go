@@ -43,6 +43,22 @@ func (s *Snapshot) Changed(rel delta.RelationID) bool {
 	return s != nil && s.b.first(rel).number < s.end.number
 }
 
+// Dense reports whether a relation is Large, and Read is cheaper than a seek for each row. It is not if the file has mostly replaced
+// versions or other relations.
+func (s *Snapshot) Dense(rel delta.RelationID) bool {
+	if !s.Large(rel) {
+		return false
+	}
+	var changed int64
+	for _, d := range s.b.definitionsOf(rel) {
+		changed += int64(d.rows)
+	}
+	return s.end.offset-s.b.first(rel).offset <= changed*seekBytes
+}
+
+// seekBytes is about how much of the file can be read in order in the time that it takes to find one row by its key.
+const seekBytes = 4 << 10
+
 // Large reports whether a relation has changes on disk.
 func (s *Snapshot) Large(rel delta.RelationID) bool {
 	return s != nil && s.b.first(rel).offset < min(s.end.offset, s.b.records.Spilled())
