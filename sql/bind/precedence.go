@@ -25,11 +25,18 @@ const retryRejected = "retry_rejected"
 
 // Yields reports whether a built-in function of a routine's name takes all unqualified calls of a role that fit it.
 func Yields(r *catalog.Routine, caller *auth.Who, in *catalog.Snapshot) bool {
-	administrator := caller.BecomesSuperuser() || caller.Role.CreateRole
-	if !isAdministrative(r.Name) && !(administrator && isOurs(r.Name)) {
+	if !isAdministrative(r.Name) && !(isAdministrator(caller) && isOurs(r.Name)) {
 		return false
 	}
 	return !ownerCanActAs(r, caller.Role.OID, caller.Roles, in)
+}
+
+func isAdministrator(who *auth.Who) bool { return who.BecomesSuperuser() || who.Role.CreateRole }
+
+// yieldsAlways reports whether a routine that Yields does so for any arguments. A slip in an administrator's arguments must give an error,
+// and not run the code of another role.
+func (a *analyzer) yieldsAlways(fc *pg.FuncCall) bool {
+	return a.o.As != nil && isAdministrator(a.o.As) && isAdministrative(builtinName(fc))
 }
 
 func ownerCanActAs(r *catalog.Routine, role uint32, roles *auth.Roles, in *catalog.Snapshot) bool {
@@ -82,7 +89,7 @@ func builtinName(fc *pg.FuncCall) string {
 // fitsRoutine reports whether a user's routine takes the arguments of a call whose built-in meaning has a syntax of its own.
 func (a *analyzer) fitsRoutine(s *scope, fc *pg.FuncCall, in place) bool {
 	list, _ := a.routinesNamed(parse.Names(fc.Funcname))
-	if len(list) > 0 && mayNameRelation(fc) {
+	if len(list) > 0 && (mayNameRelation(fc) || a.yieldsAlways(fc)) {
 		list = a.withoutYielding(fc, list)
 	}
 	if len(list) == 0 {

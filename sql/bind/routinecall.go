@@ -119,7 +119,7 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 	c := &calling{a: a, s: s, fc: fc, in: in}
 	first := a.withoutYielding(fc, list)
 	o, err := c.choose(first)
-	if o == nil && err == nil && len(first) < len(list) {
+	if o == nil && err == nil && len(first) < len(list) && !a.yieldsAlways(fc) {
 		if e, err := a.builtinCall(s, fc, in); state(err) != codes.UndefinedFunction {
 			return e, err
 		}

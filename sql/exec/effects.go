@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -56,4 +57,44 @@ func (c *singlyCursor) next() (first []row.Row, err error) {
 	}
 	first, c.rest = c.rest[:1:1], c.rest[1:]
 	return first, err
+}
+
+// gateOp opens its input only if a condition holds that is the same for all rows, like PostgreSQL's one-time filter.
+type gateOp struct {
+	input operator
+	cond  expr.Predicate
+}
+
+// gated puts a gateOp before the operator of a filter, if that may spare the call of a routine in FROM. A recursion ends that way.
+func (c *compiler) gated(n *plan.Filter, op operator) (operator, error) {
+	fixed := slices.DeleteFunc(slices.Clone(expr.Conjuncts(n.Cond)), func(e expr.Expr) bool {
+		read := make([]bool, len(n.Input.Columns()))
+		plan.MarkColumns(read, e)
+		return slices.Contains(read, true) || plan.HasEffects(e)
+	})
+	if len(fixed) == 0 || !scansRoutine(n.Input) {
+		return op, nil
+	}
+	cond, err := c.predicate(expr.Conjunction(fixed))
+	return gateOp{op, cond}, err
+}
+
+func scansRoutine(root plan.Node) (found bool) {
+	plan.Walk(root, func(n plan.Node) bool {
+		if f, ok := n.(*plan.Function); ok {
+			found = found || slices.ContainsFunc(f.Calls, func(e expr.Expr) bool {
+				call, ok := e.(*expr.Call)
+				return ok && call.Func.Routine != nil
+			})
+		}
+		return !found
+	})
+	return found
+}
+
+func (op gateOp) open(x *execution) (cursor, error) {
+	if ok, err := op.cond(x.ectx, nil); !ok || err != nil {
+		return &listCursor{}, err
+	}
+	return op.input.open(x)
 }

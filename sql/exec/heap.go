@@ -48,6 +48,9 @@ func (s *HeapSource) lock(ctx context.Context, rel *catalog.Relation, key []byte
 	return s.Lock(ctx, rel, key, strength, wait)
 }
 
+// firstOrderedRows is the first batch of an ordered scan, of which a cursor often fetches only the beginning.
+const firstOrderedRows = 16
+
 // Scan reads rows within bounds.
 func (s *HeapSource) Scan(ctx context.Context, q *ScanRequest) (Iterator, error) {
 	it := &heapIterator{source: s, ctx: ctx, q: *q, size: batchRows}
@@ -56,6 +59,8 @@ func (s *HeapSource) Scan(ctx context.Context, q *ScanRequest) (Iterator, error)
 	}
 	if q.Few {
 		it.size = 1
+	} else if q.Ordered {
+		it.size = firstOrderedRows
 	}
 	if q.Index != nil && q.Index.Inverted {
 		if groups := q.terms(); len(groups) > 0 {

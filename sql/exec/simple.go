@@ -90,7 +90,10 @@ func (c *compiler) filter(n *plan.Filter) (operator, error) {
 		return nil, err
 	}
 	cond, err := c.predicate(n.Cond)
-	return &filterOp{input, cond}, err
+	if err != nil {
+		return nil, err
+	}
+	return c.gated(n, &filterOp{input, cond})
 }
 
 func (op *filterOp) open(x *execution) (cursor, error) {

@@ -27,7 +27,9 @@ func (f *frame) assignExpression(t plpgsql.Target, q *plpgsql.SQL) error {
 	}
 	// The steps of a call without a session decide which records are rejected, so such a call keeps the cost of a copy.
 	if c.appended != nil && c.appendsTo == t.Slot && len(t.Path) == 0 && f.stack.MaxSteps == 0 && f.growsInPlace(t.Slot) {
-		return f.appendElement(c)
+		if done, err := f.appendInPlace(c); done || err != nil {
+			return err
+		}
 	}
 	v, from, err := f.compute(c)
 	if err != nil {
@@ -36,14 +38,17 @@ func (f *frame) assignExpression(t plpgsql.Target, q *plpgsql.SQL) error {
 	return f.assign(t, v, from)
 }
 
-// compileAppend compiles the element of an expression without effects that appends it to a variable, and returns that variable's slot.
+// compileAppend compiles the element or array of an expression without effects that appends it to a variable, and returns that variable's slot.
 func compileAppend(e expr.Expr) (element expr.Evaluator, slot int) {
 	call, ok := e.(*expr.Call)
-	if !ok || call.Func.Routine != nil || call.Func.Name != "||" && call.Func.Name != "array_append" || len(call.Args) != 2 || plan.Volatile(e) {
+	if !ok || call.Func.Routine != nil || !slices.Contains([]string{"||", "array_append", "array_cat"}, call.Func.Name) || len(call.Args) != 2 || plan.HasEffects(e) {
 		return nil, 0
 	}
 	array, ok := call.Args[0].(*expr.Param)
-	if !ok || !row.IsArray(array.Typ.OID) || call.Args[1].Type().OID != array.Typ.Element().OID || call.Args[1].Type().OID == row.Record {
+	if !ok || !row.IsArray(array.Typ.OID) || array.Typ.Element().OID == row.Record {
+		return nil, 0
+	}
+	if added := call.Args[1].Type().OID; added != array.Typ.OID && added != array.Typ.Element().OID {
 		return nil, 0
 	}
 	element, _ = expr.Compile(call.Args[1]) // Compiling the whole expression reports the error.
@@ -56,13 +61,23 @@ func (f *frame) growsInPlace(slot int) bool {
 	return v.elements != nil || row.IsArray(v.OID) && v.Check == nil && !nested(f.ctx.Params[slot])
 }
 
-// appendElement is a := a || x without a copy of the array.
-func (f *frame) appendElement(c *compiled) error {
+// appendInPlace is a := a || x without a copy of the array. It leaves to the operator what depends on the dimensions.
+func (f *frame) appendInPlace(c *compiled) (done bool, _ error) {
 	value, err := c.appended(&f.ctx, nil)
 	if err != nil {
-		return err
+		return false, err
 	}
-	return f.storeElement(c.appendsTo, len(f.ctx.Params[c.appendsTo].List()), value, c.element)
+	added, n := []row.Value{value}, len(f.ctx.Params[c.appendsTo].List())
+	if c.appendsArray {
+		if n == 0 || nested(value) {
+			return false, nil
+		}
+		added = value.List()
+	}
+	for i := 0; i < len(added) && err == nil; i++ {
+		err = f.storeElement(c.appendsTo, n+i, added[i], c.element)
+	}
+	return true, err
 }
 
 // assign assigns a value of any type to a variable or a part of it.

@@ -28,9 +28,10 @@ type compiled struct {
 	// integer is a faster eval for some expressions, or nil.
 	integer integerFunc
 	// appended computes x for an expression of the form a || x, where a is the array variable in appendsTo. It is nil for any other.
-	appended  expr.Evaluator
-	appendsTo int
-	element   row.Type // of x
+	appended     expr.Evaluator
+	appendsTo    int
+	element      row.Type // of x, or of its elements if appendsArray is set
+	appendsArray bool
 	// effects says that it may change the session, or keep a value beyond its result.
 	effects bool
 }
@@ -88,6 +89,7 @@ func (f *frame) prepare(st *parse.Statement, vars *Variables) (c *compiled, err 
 		c.appended, c.appendsTo = compileAppend(e)
 		if c.appended != nil {
 			c.element = e.Type().Element()
+			c.appendsArray = row.IsArray(expr.Children(e)[1].Type().OID)
 		}
 		c.eval, err = expr.Compile(e)
 	}

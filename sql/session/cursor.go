@@ -53,14 +53,14 @@ const implicitScroll = 4 * limit.MiB
 // cursorMemory is how much of its rows a cursor keeps in memory. The others are in a temporary file.
 const cursorMemory = 8 * limit.MiB
 
-func (s *frame) declare(ctx context.Context, st *plan.DeclareCursor, source string, args []row.Value) error {
+func (s *frame) declare(ctx context.Context, p *prepared, st *plan.DeclareCursor, args []row.Value) error {
 	if !s.inBlock() && !st.Hold {
 		return errs.SQL(codes.NoActiveSQLTransaction, "DECLARE CURSOR can only be used in transaction blocks")
 	}
 	if s.cursors[st.Name] != nil {
 		return errs.SQL(codes.DuplicateCursor, "cursor %q already exists", st.Name)
 	}
-	r, err := route.Prepare(ctx, st.Query)
+	r, err := p.route(ctx, st.Query)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (s *frame) declare(ctx context.Context, st *plan.DeclareCursor, source stri
 		return err
 	}
 	c := &cursor{st: st, columns: describeQuery(st.Query)[:st.Width], changes: changes, level: tx.Savepoints(),
-		source: source, created: s.db.o.Clock.Now()}
+		source: p.statement.Source, created: s.db.o.Clock.Now()}
 	if endless {
 		c.rows = newEndlessRows(s.Session, rows)
 	} else {

@@ -257,3 +257,30 @@ func TestValuesOfAWriteKeepToTheMemoryBudget(t *testing.T) {
 		nodetest.Refused(t, c, "MERGE INTO t USING (SELECT) s ON true WHEN MATCHED THEN UPDATE SET "+set, "53200")
 	}
 }
+
+func TestStatementWithLastingEffectsDoesNotStartAgain(t *testing.T) {
+	t.Parallel()
+	s := nodetest.Start(t)
+	holder, watcher := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, holder, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 1), (2, 2)",
+		"CREATE FUNCTION run(id int, q text) RETURNS int LANGUAGE plpgsql AS 'BEGIN IF id = 1 THEN EXECUTE q; END IF; RETURN 0; END'")
+	for effect, lasts := range map[string]bool{
+		"MOVE k": true, "CLOSE k": true, "PREPARE q AS SELECT": true, "DEALLOCATE p": true,
+		"DECLARE own CURSOR FOR SELECT 1; MOVE own": false,
+	} {
+		waiter := s.Connect(t)
+		nodetest.Exec(t, holder, "BEGIN", "UPDATE t SET n = n + 1 WHERE id = 2")
+		nodetest.Exec(t, waiter, "BEGIN", "PREPARE p AS SELECT", "DECLARE k CURSOR FOR TABLE t")
+		done := make(chan error)
+		go func() {
+			_, err := waiter.Exec(t.Context(), "UPDATE t SET n = step + run(id, $1) FROM (SELECT 1 AS step) s", effect)
+			done <- err
+		}()
+		nodetest.Eventually(t, watcher, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
+		nodetest.Exec(t, holder, "COMMIT")
+		if err := <-done; (err != nil) != lasts || lasts && !strings.Contains(err.Error(), "40001") {
+			t.Errorf("%s: %v", effect, err)
+		}
+		nodetest.Exec(t, waiter, "ROLLBACK")
+	}
+}

@@ -239,7 +239,7 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	case *plan.Deallocate:
 		return s.done(p, s.deallocate(st))
 	case *plan.DeclareCursor:
-		return s.done(p, s.declare(ctx, st, p.statement.Source, args))
+		return s.done(p, s.declare(ctx, p, st, args))
 	case *plan.Fetch:
 		return s.fetch(ctx, st)
 	case *plan.CloseCursor:

@@ -316,6 +316,7 @@ func (s *Session) keep(name string, p *prepared, source string) error {
 	if len(s.statements) >= maxPrepared {
 		return errs.SQL(codes.InsufficientResources, "more than %d prepared statements", maxPrepared).WithHint("Close those that are no longer used.")
 	}
+	s.preparations++
 	s.statements[name] = named{p, s.db.o.Clock.Now(), source}
 	return nil
 }
@@ -367,6 +368,7 @@ func (s *frame) bindNamed(ctx context.Context, st *plan.Execute, args []row.Valu
 }
 
 func (s *Session) deallocate(st *plan.Deallocate) error {
+	s.preparations++
 	if st.Name == "" {
 		clear(s.statements)
 		return nil

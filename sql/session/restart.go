@@ -18,6 +18,27 @@ import (
 // A statement starts again, with the locks of rows and tables that it has got, when it has waited for something that its plan or its rows are
 // older than. All its other effects are undone, except that sequences stay advanced.
 
+// lastingState is the state of a session that no rollback restores. A statement that has changed it fails instead of starting again.
+type lastingState struct {
+	preparations int
+	positions    map[*cursor]int64
+}
+
+func (s *Session) lastingState() lastingState {
+	l := lastingState{preparations: s.preparations}
+	if len(s.cursors) > 0 {
+		l.positions = make(map[*cursor]int64, len(s.cursors))
+	}
+	for _, c := range s.cursors {
+		l.positions[c] = c.at
+	}
+	return l
+}
+
+func (l lastingState) equal(other lastingState) bool {
+	return l.preparations == other.preparations && maps.Equal(l.positions, other.positions)
+}
+
 // statementStart names the savepoint of a statement. SQL cannot spell it.
 const statementStart = "\x00statement"
 
@@ -36,6 +57,7 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 	s.markEffects(statementStart)
 	// A rollback keeps these, but a statement that starts again would repeat them.
 	locks, notices := maps.Clone(s.advisoryOwn.held), len(s.notices)
+	before := s.lastingState()
 	defer func() {
 		s.restarts = false
 		_ = tx.Release(statementStart)
@@ -55,6 +77,9 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 		s.firing.reset()
 		s.advisoryOwn.restore(ctx, s.Session, locks)
 		s.notices = s.notices[:min(notices, len(s.notices))]
+		if !before.equal(s.lastingState()) {
+			return cmp.Or[error](undo, txn.ErrChanged)
+		}
 		if undo != nil || !again {
 			return cmp.Or(undo, err) // runReplanning takes over
 		}

@@ -275,10 +275,16 @@ func (h *host) Open(name string, declare routine.Statement, args []row.Value) (s
 	if err := h.fixMoment(ctx); err != nil {
 		return "", err
 	}
+	query, err := p.route(ctx, st.Query)
+	if err != nil {
+		return "", err
+	}
+	renamed := &prepared{plan: &st, statement: p.statement, calls: p.calls}
+	renamed.once.route = query
 	outer := h.s.routines.caller
 	h.s.routines.caller = h
 	defer func() { h.s.routines.caller = outer }()
-	_, err := h.s.runWithRoutines(ctx, &prepared{plan: &st, statement: p.statement, calls: p.calls}, args)
+	_, err = h.s.runWithRoutines(ctx, renamed, args)
 	return name, err
 }
 

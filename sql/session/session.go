@@ -70,9 +70,10 @@ type Session struct {
 	// party is who waits for locks, whichever of the three holds them.
 	party *txn.Party
 
-	statements map[string]named
-	cursors    map[string]*cursor
-	drawn      drawn
+	statements   map[string]named
+	preparations int // counts PREPARE and DEALLOCATE
+	cursors      map[string]*cursor
+	drawn        drawn
 
 	copying atomic.Pointer[copying] // the COPY FROM that runs; nil: none
 	running struct {
