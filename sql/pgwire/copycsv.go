@@ -103,6 +103,9 @@ func (r *csvReader) record(data []byte, end bool) (fields []field, n int, whole 
 	if fields, n, ok := r.plain(data); ok {
 		return fields, n, true, nil
 	}
+	if !end && !bytes.ContainsAny(data, "\r\n") {
+		return nil, 0, false, nil
+	}
 	var text []byte
 	quoted, wasQuoted := false, false
 	add := func() {

@@ -272,8 +272,10 @@ func (w *writer) assembleInto(r row.Row, columns []int, defaults []expr.Evaluato
 	for _, col := range columns {
 		given[col] = true
 	}
-	if i := rows.HasID(w.Relation); i >= 0 && !given[i] {
-		r[i], given[i] = rows.NewID(), true
+	for i := range given {
+		if c := &w.Relation.Columns[i]; !given[i] && c.Hidden && c.Name == rows.IDColumn {
+			r[i], given[i] = rows.NewID(), true
+		}
 	}
 	for col, f := range defaults {
 		if f == nil || given[col] {

@@ -178,7 +178,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 			}
 		}
 		if err == nil {
-			err = tx.changes.Write(&c, stored)
+			err = tx.changes.WriteUnused(&c, stored, buffer.Locks(newRowLock))
 		}
 		if err != nil {
 			return false, err

@@ -81,6 +81,15 @@ func (b *Buffer) Write(c *Change, stored Stored) (err error) {
 			return err
 		}
 	}
+	return b.write(c, stored, e)
+}
+
+// WriteUnused is Write without a search, for a row without a key or one whose key has nothing but the locks of LockUnused.
+func (b *Buffer) WriteUnused(c *Change, stored Stored, locks Locks) error {
+	return b.write(c, stored, entry{nowhere, locks})
+}
+
+func (b *Buffer) write(c *Change, stored Stored, e entry) error {
 	kind, owner := byte(plainChange), b.definitionOf(c.Relation)
 	if stored.Known && e.last == nowhere && (stored.Row == nil) == (c.Old == nil) {
 		kind = storedChange
