@@ -81,7 +81,10 @@ func (r *csvReader) plain(data []byte) (fields []field, n int, ok bool) {
 			for end < len(line) && line[end] != delimiter && line[end] != quote {
 				end++
 			}
-			fields = append(fields, r.field(len(fields), line[:end], false))
+			fields = append(fields, field{text: line[:end]})
+			if last := len(fields) - 1; isMarker(line[:end], f.Null) {
+				fields[last] = r.field(last, line[:end], false)
+			}
 		}
 		if end == len(line) {
 			r.fields = fields
@@ -99,6 +102,9 @@ func (r *csvReader) record(data []byte, end bool) (fields []field, n int, whole 
 	f := &r.cp.Format
 	if fields, n, ok := r.plain(data); ok {
 		return fields, n, true, nil
+	}
+	if !end && !bytes.ContainsAny(data, "\r\n") {
+		return nil, 0, false, nil
 	}
 	var text []byte
 	quoted, wasQuoted := false, false

@@ -70,9 +70,10 @@ type Session struct {
 	// party is who waits for locks, whichever of the three holds them.
 	party *txn.Party
 
-	statements map[string]named
-	cursors    map[string]*cursor
-	drawn      drawn
+	statements   map[string]named
+	preparations int // counts PREPARE and DEALLOCATE
+	cursors      map[string]*cursor
+	drawn        drawn
 
 	copying atomic.Pointer[copying] // the COPY FROM that runs; nil: none
 	running struct {
@@ -429,5 +430,8 @@ func (s *Session) expressionIn(args []row.Value, env *environment) *expr.Ctx {
 	c := expr.At(now, s.Location()).WithStyle(s.settings.Style())
 	c.Params, c.Env = args, env
 	c.StatementTime, c.Clock = s.statementTime(), s.db.o.Clock.Now
+	if pool := s.db.o.Memory; pool != nil {
+		c.MaxValue = pool.MaxValue
+	}
 	return c
 }
