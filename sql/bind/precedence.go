@@ -34,9 +34,13 @@ func Yields(r *catalog.Routine, caller *auth.Who, in *catalog.Snapshot) bool {
 func isAdministrator(who *auth.Who) bool { return who.BecomesSuperuser() || who.Role.CreateRole }
 
 // yieldsAlways reports whether a routine that Yields does so for any arguments. A slip in an administrator's arguments must give an error,
-// and not run the code of another role.
+// and not run the code of another role. So must a call of changes outside FROM.
 func (a *analyzer) yieldsAlways(fc *pg.FuncCall) bool {
-	return a.o.As != nil && isAdministrator(a.o.As) && isAdministrative(builtinName(fc))
+	if a.o.As == nil || !isAdministrator(a.o.As) {
+		return false
+	}
+	name := builtinName(fc)
+	return isAdministrative(name) || name == plan.ChangesFunc.Name && mayNameRelation(fc)
 }
 
 func ownerCanActAs(r *catalog.Routine, role uint32, roles *auth.Roles, in *catalog.Snapshot) bool {
