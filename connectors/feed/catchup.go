@@ -79,8 +79,9 @@ func (p *pass) run(ctx context.Context, v *version.Version) error {
 	w := &writer{span: span, relation: p.result.rel.Name, mark: p.result.mark, resumed: !p.request.Snapshot, most: share.batchBytes,
 		full: func(b *Batch) error { return p.add(ctx, b) }}
 	if err := p.result.readSpan(ctx, v, w); err != nil {
-		flushed := p.flush(ctx)                           // the events before a failing row are still due
-		return cmp.Or(flushed, p.checked.valid(ctx), err) // rows of another definition may be the cause
+		flushed := p.flush(ctx) // the events before a failing row are still due
+		validErr := p.checked.valid(ctx)
+		return cmp.Or(flushed, validErr, err) // rows of another definition may be the cause
 	}
 	b, err := w.end()
 	if err != nil {

@@ -124,7 +124,13 @@ func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (
 // same changes again. Errors: NotFound when they are no longer kept, and what fn returns.
 func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, from Place, fn func(Change) error) error {
 	r, n := &reader{o: &f.o, rel: shape.Relation}, &numbering{shape: shape, place: from, skip: from.Skip, fn: fn}
-	if err := cmp.Or(r.rel.RefuseMerged("reading changes"), r.running(v), f.Continues(r.rel, from)); err != nil {
+	if err := r.rel.RefuseMerged("reading changes"); err != nil {
+		return err
+	}
+	if err := r.running(v); err != nil {
+		return err
+	}
+	if err := f.Continues(r.rel, from); err != nil {
 		return err
 	}
 	if n.place.Skip = 0; from.Reread {

@@ -160,7 +160,10 @@ var errLarge = errors.New("too much to keep for all subscribers")
 // read returns what a version has changed, held in the share. large is set when that is too much to keep.
 func (c *channel) read(ctx context.Context, from log.Position, v *version.Version) (batches []*Batch, large bool, err error) {
 	r := c.result
-	if err := cmp.Or(r.valid(ctx), r.running(v)); err != nil {
+	if err := r.valid(ctx); err != nil {
+		return nil, false, err
+	}
+	if err := r.running(v); err != nil {
 		return nil, false, err
 	}
 	if changed := v.View(r.rel.ID).Changed; !changed.IsZero() && !from.Less(changed) && !r.gathers(v) {

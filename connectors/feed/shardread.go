@@ -1,7 +1,6 @@
 package feed
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -138,7 +137,10 @@ func (r *reader) ownKeys(fn visitor) visitor {
 
 // checkShard fails unless this node knows its shard's rows at both ends of a request.
 func (r *reader) checkShard(v *version.Version, q *shardRequest) error {
-	if err := cmp.Or(dist.Unreadable(r.o.Catalog, v.Catalog, r.rel), r.running(v)); err != nil || r.rel.Kind == catalog.Stream {
+	if err := dist.Unreadable(r.o.Catalog, v.Catalog, r.rel); err != nil {
+		return err
+	}
+	if err := r.running(v); err != nil || r.rel.Kind == catalog.Stream {
 		return err
 	}
 	first := q.first()
@@ -150,7 +152,10 @@ func (r *reader) checkShard(v *version.Version, q *shardRequest) error {
 	}
 	for _, at := range []log.Position{first, q.To} {
 		if _, unknown, err := r.o.findUnknown(r.rel, at); err != nil || unknown {
-			return cmp.Or(err, r.notKnown(at))
+			if err != nil {
+				return err
+			}
+			return r.notKnown(at)
 		}
 	}
 	if q.To == v.At {

@@ -1,7 +1,6 @@
 package feed
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -18,7 +17,10 @@ func (f *Feed) Stored(rel *catalog.Relation) Stored { return Stored{reader{o: &f
 
 // Readable fails when a query could not read the relation in a version.
 func (s Stored) Readable(v *version.Version) error {
-	return cmp.Or(s.r.o.Catalog.Incomplete(s.r.rel), s.r.running(v))
+	if err := s.r.o.Catalog.Incomplete(s.r.rel); err != nil {
+		return err
+	}
+	return s.r.running(v)
 }
 
 // Rows yields the rows of a version, each with the weight 1.
@@ -46,7 +48,10 @@ func (s Stored) Difference(ctx context.Context, from, to *version.Version, yield
 	if err == nil && s.r.rel.OnlyAdds() && s.living(from)+added != s.living(to) {
 		return errs.New(errs.NotFound, "rows of %q have been removed", s.r.rel.Name)
 	}
-	return cmp.Or(err, s.r.behindGap(from.At))
+	if err != nil {
+		return err
+	}
+	return s.r.behindGap(from.At)
 }
 
 // Differs reports whether the rows of two versions may differ.

@@ -1,7 +1,6 @@
 package feed
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -14,7 +13,13 @@ import (
 // StreamRows calls fn with the stored rows that a stream or append-only view got after a Position and up to a version; after the zero Position, with all that it has.
 // A row lasts until fn returns. Rows up to needed may have expired. Errors: NotFound when later ones have, and what fn returns.
 func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.Relation, after, needed log.Position, fn func(row.Row) error) error {
-	if err := cmp.Or(f.o.Catalog.Incomplete(rel), (&reader{o: &f.o, rel: rel}).running(v), Restarted(v, rel, after)); err != nil {
+	if err := f.o.Catalog.Incomplete(rel); err != nil {
+		return err
+	}
+	if err := (&reader{o: &f.o, rel: rel}).running(v); err != nil {
+		return err
+	}
+	if err := Restarted(v, rel, after); err != nil {
 		return err
 	}
 	of, ok := v.Columns(rel.ID)

@@ -169,7 +169,10 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	if !oldest.IsZero() && oldest.Less(r.readableSince()) {
 		return redefined(r.rel)
 	}
-	return cmp.Or(r.known(ctx, s.at.from), r.known(ctx, s.at.end()))
+	if err := r.known(ctx, s.at.from); err != nil {
+		return err
+	}
+	return r.known(ctx, s.at.end())
 }
 
 // reading calls fn with a version at or after a Position.

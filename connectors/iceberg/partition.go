@@ -1,7 +1,6 @@
 package iceberg
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -57,7 +56,10 @@ func (c *commit) evolveSpec(ctx context.Context) error {
 	for _, field := range spec.Fields() {
 		update.RemoveField(field.Name)
 	}
-	if err := cmp.Or(update.AddField(source.Name, transforms[c.target.PartitionBy], "_event_"+c.target.PartitionBy).Commit(), c.lake.confirm(ctx)); err != nil {
+	if err := update.AddField(source.Name, transforms[c.target.PartitionBy], "_event_"+c.target.PartitionBy).Commit(); err != nil {
+		return err
+	}
+	if err := c.lake.confirm(ctx); err != nil {
 		return err
 	}
 	next, err := tx.Commit(ctx)

@@ -1,7 +1,6 @@
 package iceberg
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -18,7 +17,10 @@ import (
 
 // exportStream appends the rows after a Position. The table may have rows that exist nowhere else, so it is replaced only while none has expired.
 func (c *commit) exportStream(ctx context.Context, v *version.Version, from log.Position) (rows int64, err error) {
-	if err := cmp.Or(c.evolveSpec(ctx), c.readManifests()); err != nil {
+	if err := c.evolveSpec(ctx); err != nil {
+		return 0, err
+	}
+	if err := c.readManifests(); err != nil {
 		return 0, err
 	}
 	operation := table.OpAppend

@@ -1,7 +1,6 @@
 package live
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -180,7 +179,10 @@ func (c *circuit) metered(ctx context.Context, causes []*result, work func(conte
 		return nil
 	})
 	if err := errs.Guard(func() error { return work(ctx) }); err != nil {
-		return cmp.Or(context.Cause(ctx), explainDiskError(err))
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
+		return explainDiskError(err)
 	}
 	return explainDiskError(c.fit(causes))
 }

@@ -1,7 +1,6 @@
 package live
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -127,7 +126,11 @@ func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
 	for _, s := range c.subscriptions {
 		s.write(at, idle, func(f *feed.Frame) {
 			if err == nil && batch.Size() >= batchBytes { // a large snapshot can outlast a privilege
-				if err = cmp.Or(context.Cause(ctx), s.query.Check(ctx)); err == nil {
+				err = context.Cause(ctx)
+				if err == nil {
+					err = s.query.Check(ctx)
+				}
+				if err == nil {
 					err, batch = c.o.Send(batch), feed.NewBatch()
 				}
 			}

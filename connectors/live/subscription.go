@@ -194,7 +194,10 @@ func (s *Subscription) token(at log.Position, digest uint64) string {
 
 // explain returns the error that the subscriber is told. A lost privilege or a new definition comes first, since it may be the cause.
 func (s *Subscription) explain(ctx context.Context, err error) error {
-	return cmp.Or(s.query.Check(ctx), version.Disclose(err, s.query.ReadsAll))
+	if err := s.query.Check(ctx); err != nil {
+		return err
+	}
+	return version.Disclose(err, s.query.ReadsAll)
 }
 
 // MustResnapshot reports whether a subscription that has ended with an error can begin again with a snapshot.

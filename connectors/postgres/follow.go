@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -98,7 +97,10 @@ func (w *worker) follow(ctx context.Context, t *table, def *definition, columns 
 	if before == nil {
 		return nil
 	}
-	if err := cmp.Or(w.settle(ctx), w.checkLabels(ctx, t)); err != nil { // the alteration may read the table
+	if err := w.settle(ctx); err != nil {
+		return err
+	}
+	if err := w.checkLabels(ctx, t); err != nil { // the alteration may read the table
 		return err
 	}
 	if t.Coverage == nil && def.Published { // what is omitted decides about alarms and copies from here on

@@ -79,7 +79,10 @@ func (p *Publisher) Unfit(ctx context.Context) (err error) {
 			if err := held.Await(ctx, rel.ID); err != nil {
 				return err
 			}
-			if err := cmp.Or(held.Value.View(rel.ID).Broken, p.o.Bus.Feed.Continues(rel, p.ledger.of(m).Place)); err != nil {
+			if err := held.Value.View(rel.ID).Broken; err != nil {
+				return fmt.Errorf("publication %q cannot continue with %q on this node: %w", pub.Name, rel.Name, err)
+			}
+			if err := p.o.Bus.Feed.Continues(rel, p.ledger.of(m).Place); err != nil {
 				return fmt.Errorf("publication %q cannot continue with %q on this node: %w", pub.Name, rel.Name, err)
 			}
 		}

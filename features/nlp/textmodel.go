@@ -227,14 +227,19 @@ func sentimentBy(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 			if err == nil && len(list) == 0 && strings.TrimSpace(piece) != "" {
 				return m.failure(errors.New("its answer has no label"))
 			}
-			return cmp.Or(err, add(list, len(strings.TrimSpace(piece))))
+			if err != nil {
+				return err
+			}
+			return add(list, len(strings.TrimSpace(piece)))
 		}
 		failed := m.windows(ctx, piece, func(words []bert.Word, probabilities [][]float32) {
 			var list []prediction
 			for i, p := range probabilities[0] {
 				list = append(list, prediction{Label: m.local.Labels[i], Score: float64(p)})
 			}
-			err = cmp.Or(err, add(list, len(words)))
+			if err == nil {
+				err = add(list, len(words))
+			}
 		})
 		return cmp.Or(failed, err)
 	})

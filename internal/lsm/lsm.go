@@ -171,7 +171,10 @@ func (db *DB) Apply(b *pebble.Batch) error {
 	if err := db.fatalError(); err != nil {
 		return err
 	}
-	return cmp.Or(db.DB.Apply(b, pebble.NoSync), db.fatalError())
+	if err := db.DB.Apply(b, pebble.NoSync); err != nil {
+		return err
+	}
+	return db.fatalError()
 }
 
 // Flush makes every committed batch durable. It gives up when the disk has refused flushAttempts times.

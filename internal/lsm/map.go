@@ -55,7 +55,10 @@ func (c *Cache) OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ..
 
 func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoint []string) (*Map, error) {
 	m := &Map{fs: fs, dir: dir, memTable: max(int(memory/3), 256<<10)}
-	err := cmp.Or(fs.RemoveAll(dir), fs.MkdirAll(dir, 0o700))
+	err := fs.RemoveAll(dir)
+	if err == nil {
+		err = fs.MkdirAll(dir, 0o700)
+	}
 	for _, path := range checkpoint {
 		if err == nil && strings.HasSuffix(path, ".sst") {
 			err = vfs.LinkInto(fs, dir, path)
@@ -238,7 +241,10 @@ func (m *Map) Checkpoint(dir string) error {
 	if err := m.Commit(); err != nil {
 		return err
 	}
-	if err := cmp.Or(m.db.Flush(), m.fs.RemoveAll(dir)); err != nil {
+	if err := m.db.Flush(); err != nil {
+		return mapError(err)
+	}
+	if err := m.fs.RemoveAll(dir); err != nil {
 		return mapError(err)
 	}
 	m.unflushed = 0

@@ -43,9 +43,16 @@ func (db *DB) flushDeletions(keys ...[]byte) (_ pebble.SeqNum, err error) {
 	b := db.NewBatch()
 	defer func() { _ = b.Close() }()
 	for _, key := range keys {
-		err = cmp.Or(err, b.Delete(key, nil))
+		if err == nil {
+			err = b.Delete(key, nil)
+		}
 	}
-	err = cmp.Or(err, db.Apply(b), db.Flush())
+	if err == nil {
+		err = db.Apply(b)
+	}
+	if err == nil {
+		err = db.Flush()
+	}
 	return b.SeqNum(), err
 }
 

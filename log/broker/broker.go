@@ -249,7 +249,9 @@ func (b *Broker) Close() error {
 	var err error
 	b.closing.Do(func() {
 		b.fail(errs.New(errs.Unavailable, "the log is closed"))
-		err = cmp.Or(b.closeFiles(), b.lock.Close())
+		closeFilesErr := b.closeFiles()
+		closeErr := b.lock.Close()
+		err = cmp.Or(closeFilesErr, closeErr)
 	})
 	return err
 }
@@ -258,7 +260,11 @@ func (b *Broker) closeFiles() error {
 	if b.commits == nil {
 		return nil // it is opened first
 	}
-	return cmp.Or(b.closeJournal(), b.commits.Close(), b.flusher.closeStores(), b.keys.close())
+	closeJournalErr := b.closeJournal()
+	commitsErr := b.commits.Close()
+	closeStoresErr := b.flusher.closeStores()
+	closeErr := b.keys.close()
+	return cmp.Or(closeJournalErr, commitsErr, closeStoresErr, closeErr)
 }
 
 func (b *Broker) closeJournal() error {

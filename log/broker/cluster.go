@@ -79,7 +79,9 @@ func (b *Broker) found() error {
 	c := b.cut()
 	c.member = &membership{Checkpoint: raft.Found(c.place, uint64(b.LeaderEpoch()), b.opts.Cluster.Self)}
 	b.flusher.applied = func() uint64 { return c.member.Index }
-	return cmp.Or(b.flusher.save(c), b.closeFiles())
+	saveErr := b.flusher.save(c)
+	closeFilesErr := b.closeFiles()
+	return cmp.Or(saveErr, closeFilesErr)
 }
 
 // IsMember reports whether the log in opts.Dir belongs to a member of a cluster.
@@ -136,7 +138,10 @@ func Reset(opts Options) (end log.Position, err error) {
 	if err != nil {
 		return end, err
 	}
-	defer func() { err = cmp.Or(err, b.Close()) }()
+	defer func() {
+		closeErr := b.Close()
+		err = cmp.Or(err, closeErr)
+	}()
 	node, s := b.member.node, b.durable.mu.state
 	if err := node.Replay(func() bool { return true }); err != nil {
 		return end, err

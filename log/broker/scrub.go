@@ -63,7 +63,8 @@ func (b *Broker) verifyAll(ctx context.Context, pace func(size int) error) (firs
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}
-				first = cmp.Or(first, b.durable.noteDamage(p, s.Base, err))
+				noteDamageErr := b.durable.noteDamage(p, s.Base, err)
+				first = cmp.Or(first, noteDamageErr)
 			}
 		}
 	}

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"slices"
 	"sort"
 	"sync"
@@ -53,7 +52,10 @@ func newSequencer(s *state, c clock.Clock, index *keyIndex, flushed func() uint6
 func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.Ticket, fresh bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := cmp.Or(q.acceptsLocked(l), log.Failed(a.After...)); err != nil {
+	if err := q.acceptsLocked(l); err != nil {
+		return nil, false, err
+	}
+	if err := log.Failed(a.After...); err != nil {
 		return nil, false, err
 	}
 	s := q.mu.state
@@ -69,7 +71,10 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 	if len(it.entry.Batches) == 0 {
 		return q.retryLocked(last, offsets), false, nil
 	}
-	if err := cmp.Or(q.checkExpectations(o, it, a.Expect), q.checkLocked(a)); err != nil {
+	if err := q.checkExpectations(o, it, a.Expect); err != nil {
+		return nil, false, err
+	}
+	if err := q.checkLocked(a); err != nil {
 		return nil, false, err
 	}
 	now := max(q.clock.Now().UnixNano(), s.time)

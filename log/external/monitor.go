@@ -236,7 +236,8 @@ func (l *Log) Alarms() (out []Alarm) {
 		fault := l.unreadable(b, nil)
 		for _, c := range l.scanner.of(t.ID) {
 			in := l.scanner.state(c)
-			if fault = cmp.Or(fault, l.unreadable(b, in.err)); fault == nil && in.err != nil && !outage && time.Since(in.since) > answerTime {
+			unreadableErr := l.unreadable(b, in.err)
+			if fault = cmp.Or(fault, unreadableErr); fault == nil && in.err != nil && !outage && time.Since(in.since) > answerTime {
 				fault = errs.New(errs.Unavailable, "partition %d of topic %s cannot be read: %w", c.partition.Index, b.Name, in.err).WithHint("Check its brokers.")
 			}
 		}

@@ -186,7 +186,8 @@ func (l *Log) fetchRanges(ctx context.Context, reads []*rangeRead) (fault error)
 	for _, r := range reads {
 		broker, err := l.cluster.leader(ctx, place{r.topic.Name, r.partition.Index})
 		if err != nil {
-			fault = cmp.Or(fault, l.takeFetch(ctx, r, fetched{err: err}))
+			takeFetchErr := l.takeFetch(ctx, r, fetched{err: err})
+			fault = cmp.Or(fault, takeFetchErr)
 			continue
 		}
 		byBroker[broker] = append(byBroker[broker], r)
@@ -204,7 +205,8 @@ func (l *Log) fetchRanges(ctx context.Context, reads []*rangeRead) (fault error)
 			got, err := l.cluster.fetch(ctx, l.cluster.client, broker, asks, true, 0)
 			moved := false
 			for n := range got {
-				err = cmp.Or(err, l.takeFetch(ctx, some[n], got[n]))
+				takeFetchErr := l.takeFetch(ctx, some[n], got[n])
+				err = cmp.Or(err, takeFetchErr)
 				moved = moved || some[n].next != asks[n].offset || some[n].window.to > asks[n].offset
 			}
 			if faults[i] = err; err == nil && !moved {

@@ -90,7 +90,10 @@ type offsetLister func(ctx context.Context, topics ...string) (kadm.ListedOffset
 // listOffsets returns an offset of each partition that the cluster has of a topic.
 func (l *Log) listOffsets(ctx context.Context, t log.Topic, list offsetLister) (map[log.Partition]int64, error) {
 	b, err := l.binding(log.Partition{Topic: t.ID})
-	if err = cmp.Or(err, l.unreadable(b, nil)); err != nil {
+	if err == nil {
+		err = l.unreadable(b, nil)
+	}
+	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTime)

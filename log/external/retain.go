@@ -117,7 +117,9 @@ func (l *Log) deletable(p log.Partition, sharded bool, at, stored log.Position) 
 	offset = min(offset, ordered, stable)
 	offset = int64(sort.Search(int(offset), func(o int) bool {
 		later := false
-		err = cmp.Or(err, l.index.below(p, classForeign, int64(o), func(value []byte) { later = decodeStretch(value).sequence > at.Sequence }))
+		if err == nil {
+			err = l.index.below(p, classForeign, int64(o), func(value []byte) { later = decodeStretch(value).sequence > at.Sequence })
+		}
 		return later
 	}))
 	if ps.Awaited != nil {

@@ -33,7 +33,10 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 		}
 		id, _ := topics.ParseID(r.ID)
 		t := log.Topic{ID: id, Name: cmp.Or(r.Becomes, r.Name), Partitions: r.Partitions, Config: r.Config, Sharded: r.Sharded}
-		if err := cmp.Or(checkReserved(t.Name), checkSettings(t)); err != nil {
+		if err := checkReserved(t.Name); err != nil {
+			return nil, nil, err
+		}
+		if err := checkSettings(t); err != nil {
 			return nil, nil, err
 		}
 		if before, known := l.TopicByID(id); known {
@@ -97,7 +100,10 @@ func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b 
 		begins = append(begins, ref{kind: refForeign, partition: p, base: starts[i]}, ref{kind: refAdopted, partition: p, base: ends[i]})
 	}
 	if b.Made {
-		return b, begins, cmp.Or(l.grow(ctx, b.Name, t.Partitions), l.configure(ctx, b.Name, l.config(t, d.replicas), nil))
+		if err := l.grow(ctx, b.Name, t.Partitions); err != nil {
+			return b, begins, err
+		}
+		return b, begins, l.configure(ctx, b.Name, l.config(t, d.replicas), nil)
 	}
 	if _, err := l.cluster.fetchOne(ctx, ask{b, 0, ends[0], 1}, false); errors.Is(err, kerr.TopicAuthorizationFailed) {
 		return b, nil, deniedError(b.Name)

@@ -268,7 +268,10 @@ func (c *core) remove(id uint64) (done bool, err error) {
 	case x.Voter:
 		err = c.survives(id)
 	}
-	if err = cmp.Or(err, c.mayChange()); err == nil && id == c.self.ID {
+	if err == nil {
+		err = c.mayChange()
+	}
+	if err == nil && id == c.self.ID {
 		err = c.transfer(0)
 	} else if err == nil {
 		c.change(id, c.members.without(id))

@@ -1,7 +1,6 @@
 package segment
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -125,5 +124,8 @@ func (s *Store) sweep(known map[string]bool) error {
 	for _, f := range s.mu.segments {
 		known[f.name()], known[f.indexName()] = true, true
 	}
-	return cmp.Or(vfs.Sweep(s.opts.FS, s.opts.Dir, known, ".log", ".index"), s.aborted.Sweep())
+	if err := vfs.Sweep(s.opts.FS, s.opts.Dir, known, ".log", ".index"); err != nil {
+		return err
+	}
+	return s.aborted.Sweep()
 }

@@ -1,7 +1,6 @@
 package circuit
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -119,10 +118,16 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 	}
 	if _, loaded := n.operator.(processors.Loader); loaded || n.inherited {
 		taken := f.meter.Taken()
-		return cmp.Or(n.operator.(processors.Replayer).Replay(func(b processors.Batch) error {
+		if err := n.operator.(processors.Replayer).Replay(func(b processors.Batch) error {
 			f.meter.Reset(taken) // what the operator has read from disk is state now
-			return cmp.Or(f.keep(w), push(b))
-		}), f.keep(w))
+			if err := f.keep(w); err != nil {
+				return err
+			}
+			return push(b)
+		}); err != nil {
+			return err
+		}
+		return f.keep(w)
 	}
 	if held := f.held[w]; held != nil {
 		delete(f.held, w)
@@ -224,7 +229,10 @@ func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int
 	}
 	defer out.Release()
 	f.meter.Reset(taken)
-	if err := cmp.Or(f.meter.Take(out.Bytes()), f.keep(w)); err != nil {
+	if err := f.meter.Take(out.Bytes()); err != nil {
+		return 0, err
+	}
+	if err := f.keep(w); err != nil {
 		return 0, err
 	}
 	return max(out.Bytes(), 8*out.Len()), f.pass(ctx, w, out)

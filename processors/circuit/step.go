@@ -53,7 +53,10 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 			return err
 		}
 		result, err = s.takeOutput()
-		return cmp.Or(err, c.partitionLarge())
+		if err != nil {
+			return err
+		}
+		return c.partitionLarge()
 	})
 	if c.broken != nil || !c.accumulated.incomplete {
 		c.accumulated.close()

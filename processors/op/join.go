@@ -1,7 +1,6 @@
 package op
 
 import (
-	"cmp"
 	"context"
 	"io"
 
@@ -492,7 +491,10 @@ func (j *Join) put(rec arrow.Record, weights []int64) error {
 	b := processors.Batch{Rows: rec, Weights: weights}
 	j.out, j.rows, j.held = append(j.out, b), j.rows+b.Len(), j.held+b.Footprint()
 	taken := j.meter.Taken()
-	err := cmp.Or(CheckJoinRows(j.rows), gather(j.meter, b))
+	err := CheckJoinRows(j.rows)
+	if err == nil {
+		err = gather(j.meter, b)
+	}
 	if j.counted += j.meter.Taken() - taken; err != nil || !j.overflows(j.held) {
 		return err
 	}

@@ -33,7 +33,10 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 		}
 		l.meter.Reset(taken)
 		rest, total = rest.Slice(n, rest.Len()), total+out.Len()
-		if err := cmp.Or(CheckJoinRows(total), lend(out, overflow.Take)); err != nil {
+		if err := CheckJoinRows(total); err != nil {
+			return processors.Batch{}, err
+		}
+		if err := lend(out, overflow.Take); err != nil {
 			return processors.Batch{}, err
 		}
 	}

@@ -124,7 +124,8 @@ func (p *Partitioned) Checkpoint(out io.Writer) error {
 		}
 		w := state.NewWriter(out)
 		w.Bytes(steps)
-		return cmp.Or(err, w.Close())
+		closeErr := w.Close()
+		return cmp.Or(err, closeErr)
 	})
 }
 

@@ -272,7 +272,8 @@ func (r *nexmarkRun) measureEngine(ctx context.Context, q nexmarkQuery, want dig
 		if err != nil {
 			return err
 		}
-		runs, wrong = append(runs, took), cmp.Or(wrong, again.differs(first))
+		differsErr := again.differs(first)
+		runs, wrong = append(runs, took), cmp.Or(wrong, differsErr)
 	}
 	r.result.checkCase("the engine's answers equal DuckDB's", q.name, wrong)
 	c := Case{Name: q.name + ", engine", Figures: medianElapsed(runs).figures(r.o.Events)}

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -61,11 +60,17 @@ func (p *pgBackRest) beginArchiving(ctx context.Context, s *side) error {
 	set := func(command string) error {
 		return s.exec(ctx, "ALTER SYSTEM SET archive_command = $command$"+command+"$command$", "SELECT pg_reload_conf()")
 	}
-	err := cmp.Or(set("true"), s.exec(ctx, "VACUUM orders", "CHECKPOINT", "SELECT pg_switch_wal()"))
+	err := set("true")
+	if err == nil {
+		err = s.exec(ctx, "VACUUM orders", "CHECKPOINT", "SELECT pg_switch_wal()")
+	}
 	for waiting := true; waiting && err == nil; time.Sleep(50 * time.Millisecond) {
 		err = s.conn.QueryRow(ctx, "SELECT count(*) > 0 FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'").Scan(&waiting)
 	}
-	return cmp.Or(err, set(fmt.Sprintf("%s --config=%s --stanza=bench archive-push %%p", p.program, p.config())))
+	if err != nil {
+		return err
+	}
+	return set(fmt.Sprintf("%s --config=%s --stanza=bench archive-push %%p", p.program, p.config()))
 }
 
 // restore returns a restored cluster that has ended its recovery. Close it, also after an error, unless it is nil.

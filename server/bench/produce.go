@@ -130,7 +130,10 @@ func (t *producedTable) load(ctx context.Context) error {
 			return err
 		}
 	}
-	return cmp.Or(t.scan(ctx), t.server.waitIdle(ctx, min(time.Since(began), idleWindow)))
+	if err := t.scan(ctx); err != nil {
+		return err
+	}
+	return t.server.waitIdle(ctx, min(time.Since(began), idleWindow))
 }
 
 // records returns n records, for new rows or for random stored rows.

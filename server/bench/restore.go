@@ -85,7 +85,10 @@ func Restore(ctx context.Context, o RestoreOptions) (_ *Result, err error) {
 }
 
 func (b *restoring) both(ctx context.Context, statement string) error {
-	return cmp.Or(b.sides[0].exec(ctx, statement), b.sides[1].exec(ctx, statement))
+	if err := b.sides[0].exec(ctx, statement); err != nil {
+		return err
+	}
+	return b.sides[1].exec(ctx, statement)
 }
 
 func (b *restoring) load(ctx context.Context) error {
@@ -95,7 +98,10 @@ func (b *restoring) load(ctx context.Context) error {
 		err = b.both(ctx, fmt.Sprintf(`INSERT INTO orders SELECT i, i * 7919 %% 100000, i * 31 %% 100000 / 100.0, timestamptz '2026-01-01Z' + i * interval '1 second',
 			'order ' || i || ' ' || md5(i::text) || md5((-i)::text) FROM generate_series(%d::bigint, %d) i`, from+1, min(from+restoreChunk, b.Rows)))
 	}
-	return cmp.Or(err, b.peer.beginArchiving(ctx, b.sides[1]))
+	if err != nil {
+		return err
+	}
+	return b.peer.beginArchiving(ctx, b.sides[1])
 }
 
 // miracledb runs a command of this program.

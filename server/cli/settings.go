@@ -253,7 +253,13 @@ func (s settings) apply(c *node.Config) error {
 			c.KafkaAuth = kafka.Authentication(e.Value)
 		}
 		e.setJWT(c)
-		if err := cmp.Or(e.parse(c, asked), e.parseResources(c), e.parseAccess(c)); err != nil {
+		if err := e.parse(c, asked); err != nil {
+			return err
+		}
+		if err := e.parseResources(c); err != nil {
+			return err
+		}
+		if err := e.parseAccess(c); err != nil {
 			return err
 		}
 	}

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -48,7 +47,10 @@ func (k *kafkaShard) awaitBackupSet(ctx context.Context, set string, snapshot lo
 		}
 	}
 	last := slices.MaxFunc(slices.Collect(maps.Values(taken)), log.Position.Compare)
-	if err := cmp.Or(k.catchUp(ctx), k.Runner.WaitApplied(ctx, last)); err != nil { // later appends may have the same time
+	if err := k.catchUp(ctx); err != nil {
+		return common, end, err
+	}
+	if err := k.Runner.WaitApplied(ctx, last); err != nil { // later appends may have the same time
 		return common, end, err
 	}
 	common, err = k.external.TimeOf(last)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -88,7 +87,10 @@ func (n *Node) unready(leader bool) error {
 	case !t.leads && leader:
 		return errs.New(errs.Unavailable, "this node is a follower")
 	case !t.leads:
-		return cmp.Or(n.replica.unready(), n.unfit())
+		if err := n.replica.unready(); err != nil {
+			return err
+		}
+		return n.unfit()
 	case n.outage() != nil:
 		return errs.New(errs.Unavailable, "the Kafka cluster is not available")
 	}

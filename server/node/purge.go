@@ -174,16 +174,27 @@ func (p *purger) purgeStores(ctx context.Context, erasures []*catalog.Erasure) (
 		case pub != nil && !rel.OnlyAdds() && !pub.Exports():
 			return errs.New(errs.Conflict, "publication %q has yet to send the deletions", pub.Name)
 		case rel.Kind == catalog.MaterializedView:
-			err = cmp.Or(err, p.Views.Forget(id, at, nil), p.Views.Forget(version.FaultsOf(id), at, nil))
+			if err == nil {
+				err = p.Views.Forget(id, at, nil)
+			}
+			if err == nil {
+				err = p.Views.Forget(version.FaultsOf(id), at, nil)
+			}
 		case rel.Kind == catalog.Rejected:
-			err = cmp.Or(err, p.Tables.Forget(id, at, nil))
+			if err == nil {
+				err = p.Tables.Forget(id, at, nil)
+			}
 		}
 	}
 	for rel, keys := range catalog.KeysByRelation(erasures) {
-		err = cmp.Or(err, p.Tables.Forget(rel.ID, last[rel.ID], func(at log.Position, key []byte) bool { return !keys[rows.DigestOfKey(rel, key)].Less(at) }))
+		if err == nil {
+			err = p.Tables.Forget(rel.ID, last[rel.ID], func(at log.Position, key []byte) bool { return !keys[rows.DigestOfKey(rel, key)].Less(at) })
+		}
 	}
 	for _, store := range []views.Store{p.Tables, p.Views, p.Columnar, p.Mirrors} {
-		err = cmp.Or(err, store.Purge(ctx))
+		if err == nil {
+			err = store.Purge(ctx)
+		}
 	}
 	return err
 }
@@ -191,7 +202,10 @@ func (p *purger) purgeStores(ctx context.Context, erasures []*catalog.Erasure) (
 // purgeSegments removes the erased records from their topics.
 func (p *purger) purgeSegments(ctx context.Context, erasures []*catalog.Erasure) error {
 	l := p.Log.(purgeableLog)
-	if err := cmp.Or(p.purgeCheckpoints(ctx, nil), l.Sweep(ctx)); err != nil { // a checkpoint moves the pins
+	if err := p.purgeCheckpoints(ctx, nil); err != nil {
+		return err
+	}
+	if err := l.Sweep(ctx); err != nil { // a checkpoint moves the pins
 		return err
 	}
 	var topics []log.TopicID
@@ -209,10 +223,12 @@ func (p *purger) purgeSegments(ctx context.Context, erasures []*catalog.Erasure)
 			if err != nil {
 				return err
 			}
-			failed = cmp.Or(failed, l.PurgeRecords(ctx, partition, below, erased.Remove))
+			purgeRecordsErr := l.PurgeRecords(ctx, partition, below, erased.Remove)
+			failed = cmp.Or(failed, purgeRecordsErr)
 		}
 	}
-	return cmp.Or(failed, l.Sweep(ctx, topics...))
+	sweepErr := l.Sweep(ctx, topics...)
+	return cmp.Or(failed, sweepErr)
 }
 
 func (p *purger) note(part int, through log.Position, obstacle error) {

@@ -62,7 +62,10 @@ type keptSplit struct {
 // sendSplit answers splitMethod.
 func (k *kafkaShard) sendSplit(ctx context.Context, body []byte, send func([]byte) error) error {
 	var request splitRequest
-	if err := cmp.Or(json.Unmarshal(body, &request), log.Recovering(k.ready)); err != nil {
+	if err := json.Unmarshal(body, &request); err != nil {
+		return err
+	}
+	if err := log.Recovering(k.ready); err != nil {
 		return err
 	}
 	kept, err := k.keepSplit(ctx, request)
@@ -156,7 +159,10 @@ func (k *kafkaShard) recordedSplit() log.Split {
 // recordSplit answers recordSplitMethod. The shared cut lets the child pass log.Split.Until before it publishes a version.
 func (k *kafkaShard) recordSplit(ctx context.Context, body []byte) ([]byte, error) {
 	var r splitRequest
-	if err := cmp.Or(json.Unmarshal(body, &r), log.Recovering(k.ready)); err != nil {
+	if err := json.Unmarshal(body, &r); err != nil {
+		return nil, err
+	}
+	if err := log.Recovering(k.ready); err != nil {
 		return nil, err
 	}
 	l := k.term().log
@@ -284,7 +290,8 @@ func (k *kafkaShard) splitFromParent(ctx context.Context, others []log.ShardMemb
 		}
 	}
 	k.incompleteLogHint = fmt.Sprintf("Shard %v has not given its stores: %v. Remove the cause, and start this node again. %s", parents[0].Shard, failure, k.incompleteLogHint)
-	return cmp.Or(ctx.Err(), k.dir.fs.RemoveAll(k.dir.dir(cloneFolder)))
+	removeAllErr := k.dir.fs.RemoveAll(k.dir.dir(cloneFolder))
+	return cmp.Or(ctx.Err(), removeAllErr)
 }
 
 func (k *kafkaShard) installSplit(ctx context.Context, c *clone) (err error) {

@@ -1,7 +1,6 @@
 package bind
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -41,7 +40,10 @@ func unlessNull(e expr.Expr) expr.Expr {
 }
 
 func (c *calling) gapFillBucket(given map[string]expr.Expr) (expr.Expr, error) {
-	if err := cmp.Or(c.bucketTypes(given), c.fixed(given, "bucket_width", "timezone", "start", "finish")); err != nil {
+	if err := c.bucketTypes(given); err != nil {
+		return nil, err
+	}
+	if err := c.fixed(given, "bucket_width", "timezone", "start", "finish"); err != nil {
 		return nil, err
 	}
 	e, err := c.marker(given["bucket_width"], given["ts"], given["timezone"], orNull(given["start"], row.Unknown), orNull(given["finish"], row.Unknown))
@@ -70,7 +72,10 @@ func (c *calling) interpolate(given map[string]expr.Expr) (expr.Expr, error) {
 
 // gapFill leaves the name of a method untyped, and gives a constant the type of the value.
 func (c *calling) gapFill(given map[string]expr.Expr) (expr.Expr, error) {
-	if err := cmp.Or(c.typed(given, row.Interval, "max_gap"), c.fixed(given, "method", "max_gap")); err != nil {
+	if err := c.typed(given, row.Interval, "max_gap"); err != nil {
+		return nil, err
+	}
+	if err := c.fixed(given, "method", "max_gap"); err != nil {
 		return nil, err
 	}
 	v, method := c.a.settle(given["value"]), given["method"]
@@ -152,7 +157,10 @@ func (q *selection) gapFilled(n plan.Node, exprs []expr.Expr) (_ plan.Node, _ []
 			return plan.ColumnAt(g, len(g.Cols)-1), true
 		})
 	}
-	return g, out, cmp.Or(err, strayMarker(slices.Concat(out, plan.Exprs(g), plan.Exprs(n))...))
+	if err != nil {
+		return g, out, err
+	}
+	return g, out, strayMarker(slices.Concat(out, plan.Exprs(g), plan.Exprs(n))...)
 }
 
 // takeBuckets reads the call of time_bucket_gapfill, and leaves time_bucket in its place.

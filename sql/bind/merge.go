@@ -1,8 +1,6 @@
 package bind
 
 import (
-	"cmp"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
@@ -106,7 +104,9 @@ func (a *analyzer) mergeAction(r *catalog.Relation, c *pg.MergeWhenClause, s *sc
 	case pg.CmdType_CMD_UPDATE:
 		out.Do = plan.MergeUpdate
 		out.Set, err = a.assignments(s, r, c.TargetList)
-		err = cmp.Or(err, refuseRepeatedRow(out.Set))
+		if err == nil {
+			err = refuseRepeatedRow(out.Set)
+		}
 		a.wants.and(catalog.Update)
 		a.wants.updates(assigned(out.Set))
 	case pg.CmdType_CMD_DELETE:

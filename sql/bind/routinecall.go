@@ -245,7 +245,10 @@ func SupportCall(name string, types []row.Type, collation string, o Options) (*e
 		o.Calls = a.o.Calls
 		a.o, a.keepsCalls = o, true
 		e, err := a.expression(s, n, inCheck)
-		return e, cmp.Or(err, a.allowed())
+		if err != nil {
+			return e, err
+		}
+		return e, a.allowed()
 	})
 	call, ok := e.(*expr.Call)
 	if err == nil && !ok {

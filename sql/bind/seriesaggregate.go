@@ -1,8 +1,6 @@
 package bind
 
 import (
-	"cmp"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -109,12 +107,24 @@ func (c *calling) candlestick(given map[string]expr.Expr) (expr.Expr, error) {
 
 func (c *calling) timeWeight(given map[string]expr.Expr) (expr.Expr, error) {
 	e, err := c.as(c.name, given["method"], given["ts"], given["value"])
-	return e, cmp.Or(err, c.fixed(given, "method"), c.checkOption(e, 0))
+	if err != nil {
+		return e, err
+	}
+	if err := c.fixed(given, "method"); err != nil {
+		return e, err
+	}
+	return e, c.checkOption(e, 0)
 }
 
 func (c *calling) lttb(given map[string]expr.Expr) (expr.Expr, error) {
 	e, err := c.as(c.name, given["ts"], given["value"], given["resolution"])
-	return e, cmp.Or(err, c.fixed(given, "resolution"), c.checkOption(e, 2))
+	if err != nil {
+		return e, err
+	}
+	if err := c.fixed(given, "resolution"); err != nil {
+		return e, err
+	}
+	return e, c.checkOption(e, 2)
 }
 
 // checkOption tries the constant argument i of an aggregate on a row of NULLs, so that a bad one is refused before there are rows.

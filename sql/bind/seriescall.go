@@ -1,7 +1,6 @@
 package bind
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -138,8 +137,13 @@ func (c *calling) bucketTypes(given map[string]expr.Expr) error {
 	case point == row.Unknown || given["timezone"] != nil:
 		point = row.TimestampTZ
 	}
-	return cmp.Or(c.typed(given, point, "ts", "origin", "start", "finish"), c.typed(given, length, "bucket_width", "offset"),
-		c.typed(given, row.Text, "timezone"))
+	if err := c.typed(given, point, "ts", "origin", "start", "finish"); err != nil {
+		return err
+	}
+	if err := c.typed(given, length, "bucket_width", "offset"); err != nil {
+		return err
+	}
+	return c.typed(given, row.Text, "timezone")
 }
 
 func (c *calling) timeBucket(given map[string]expr.Expr) (expr.Expr, error) {

@@ -31,7 +31,10 @@ type StatusRequest struct {
 
 // Unreadable returns why this node's rows of a sharded relation are not those of its shard, apart from the Trouble of a view. Errors: 55000.
 func Unreadable(c *catalog.Catalog, snap *catalog.Snapshot, rel *catalog.Relation) error {
-	return cmp.Or(CheckPlacement(snap, rel), c.Incomplete(rel))
+	if err := CheckPlacement(snap, rel); err != nil {
+		return err
+	}
+	return c.Incomplete(rel)
 }
 
 // CheckPlacement fails if a relation is, or is computed from, a view whose keys may by now be in several shards. Errors: 55000.
@@ -47,7 +50,10 @@ func CheckPlacement(snap *catalog.Snapshot, rel *catalog.Relation) error {
 
 // Stopped returns why a view does not follow its query, as far as a node knows without asking: on this node, or in the exchange.
 func Stopped(v *version.Version, view *catalog.Relation) error {
-	if err := cmp.Or(v.View(view.ID).Broken, CheckPlacement(v.Catalog, view)); err != nil {
+	if err := v.View(view.ID).Broken; err != nil {
+		return err
+	}
+	if err := CheckPlacement(v.Catalog, view); err != nil {
 		return err
 	}
 	for _, source := range v.Catalog.ExchangedSources(view) {

@@ -1,7 +1,6 @@
 package exec
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -62,7 +61,10 @@ func (m *Matcher) Continue(ctx context.Context, ectx *expr.Ctx, rows []row.Row, 
 		}
 		for _, r := range out {
 			time, err := s.timeOf(r)
-			if err = cmp.Or(err, emit(time, r)); err != nil {
+			if err == nil {
+				err = emit(time, r)
+			}
+			if err != nil {
 				return 0, 0, err
 			}
 		}

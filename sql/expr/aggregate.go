@@ -1,7 +1,6 @@
 package expr
 
 import (
-	"cmp"
 	"math"
 	"math/big"
 	"slices"
@@ -299,7 +298,10 @@ func (a *jsonAgg) Add(ctx *Ctx, args []row.Value) error {
 	if len(a.buf) > maxText {
 		return errTooLarge
 	}
-	return cmp.Or(err, ctx.Fits(int64(len(a.buf))))
+	if err != nil {
+		return err
+	}
+	return ctx.Fits(int64(len(a.buf)))
 }
 
 func (a *jsonAgg) Result(*Ctx) (row.Value, error) {

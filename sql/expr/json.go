@@ -1,7 +1,6 @@
 package expr
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -197,7 +196,10 @@ func jsonObject(binary bool) func([]row.Value) (row.Value, error) {
 	return func(args []row.Value) (row.Value, error) {
 		keys, values := args[0].List(), []row.Value(nil)
 		if len(args) > 1 {
-			if err := cmp.Or(oneDimensional(args[0]), oneDimensional(args[1])); err != nil {
+			if err := oneDimensional(args[0]); err != nil {
+				return row.Null, err
+			}
+			if err := oneDimensional(args[1]); err != nil {
 				return row.Null, err
 			}
 			if values = args[1].List(); len(values) != len(keys) {

@@ -77,7 +77,10 @@ func (r *pathRun) testSequences(n *row.PathNode, scope pathScope) (result pathTr
 	for _, a := range operands[0] {
 		for _, b := range operands[1] {
 			truth, err := r.testPair(n, a, b)
-			if err = cmp.Or(err, r.visit()); err != nil || truth == decisive {
+			if err == nil {
+				err = r.visit()
+			}
+			if err != nil || truth == decisive {
 				return truth, err
 			}
 			result = max(result, truth)

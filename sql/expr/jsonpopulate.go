@@ -1,8 +1,6 @@
 package expr
 
 import (
-	"cmp"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -86,7 +84,10 @@ func populateRecordset(types []row.Type, _ row.Type) func(*Ctx, []row.Value) ([]
 		return recordsetFromJSON("json_populate_recordset", func(ctx *Ctx, object string) (row.Row, error) {
 			v, err := populate(ctx, args[0], object)
 			size += int64(len(fields)+1) * row.ValueBytes
-			return row.Row{v}, cmp.Or(err, ctx.Fits(size))
+			if err != nil {
+				return row.Row{v}, err
+			}
+			return row.Row{v}, ctx.Fits(size)
 		})(ctx, args[1:])
 	}
 }

@@ -180,7 +180,11 @@ func numericLog(base, a row.Value) (row.Value, error) {
 	if base.IsNaN() || a.IsNaN() {
 		return row.NumericNaN, nil
 	}
-	switch err := cmp.Or(logDomain(base), logDomain(a)); {
+	err := logDomain(base)
+	if err == nil {
+		err = logDomain(a)
+	}
+	switch {
 	case err != nil:
 		return row.Null, err
 	case !finite(base) && !finite(a):

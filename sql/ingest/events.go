@@ -2,7 +2,6 @@ package ingest
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -126,7 +125,10 @@ func withRevision(headers []record.Header, revision int64) []record.Header {
 func Stamp(batches []byte, events []Event) (stamped []byte, _ error) {
 	var it record.Iterator
 	for b, err := range record.Batches(batches) {
-		if err := cmp.Or(err, b.ValidateProduced()); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		if err := b.ValidateProduced(); err != nil {
 			return nil, err
 		}
 		edited, err := record.Edit(b, &it, func(r *record.Record) bool {

@@ -1,7 +1,6 @@
 package ivm
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -28,7 +27,10 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 			s = described.named(n.Columns())
 		}
 	}()
-	if err := cmp.Or(c.enter(), checkRecords(n, need)); err != nil {
+	if err := c.enter(); err != nil {
+		return nil, err
+	}
+	if err := checkRecords(n, need); err != nil {
 		return nil, err
 	}
 	c.noteSessionChecks(c.derived.lower(n))

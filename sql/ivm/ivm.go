@@ -192,7 +192,10 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 		node = withReleasedExprs(node)
 	}
 	node = plan.Rewrite(optimize.Decorrelate(node), func(n plan.Node) plan.Node { return withClock(n, o.Zone != nil) })
-	if err := cmp.Or(checkFunctions(node, o.Semantics), checkLookups(node, map[*plan.Binding]bool{})); err != nil {
+	if err := checkFunctions(node, o.Semantics); err != nil {
+		return nil, err
+	}
+	if err := checkLookups(node, map[*plan.Binding]bool{}); err != nil {
 		return nil, err
 	}
 	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, sessionChecks: map[plan.Node][]expr.Expr{},

@@ -1,7 +1,6 @@
 package ivm
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -162,7 +161,10 @@ func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step st
 		hasLate := c.see(a) > 0
 		if hasLate && c.moved() {
 			out, err := c.advance(inputs, step)
-			if err := cmp.Or(err, c.output.add(out)); err != nil {
+			if err != nil {
+				return processors.Batch{}, err
+			}
+			if err := c.output.add(out); err != nil {
 				return processors.Batch{}, err
 			}
 		}

@@ -1,7 +1,6 @@
 package route
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -49,7 +48,10 @@ func (s *Reader) momentSince(ctx context.Context, name, text string, start time.
 		if err == nil && !reached {
 			err = errs.SQL(codes.InvalidParameterValue, "%s: position %s is in the future", name, text)
 		}
-		if err = cmp.Or(err, version.RefuseUndone(s.o.Log, p)); err != nil || start.IsZero() {
+		if err == nil {
+			err = version.RefuseUndone(s.o.Log, p)
+		}
+		if err != nil || start.IsZero() {
 			return p, err
 		}
 		if first, err := s.o.Log.PositionAt(start); err == nil && p.Less(first) { // without an answer, the stores decide

@@ -1,7 +1,6 @@
 package routine
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -46,7 +45,10 @@ func (a *accumulator) Add(ctx *expr.Ctx, args []row.Value) error {
 		a.state, err = a.Step(ctx, append(row.Row{before}, args...))
 	}
 	a.started = true
-	return cmp.Or(err, ctx.Fits(int64(len(a.state.List()))*row.ValueBytes))
+	if err != nil {
+		return err
+	}
+	return ctx.Fits(int64(len(a.state.List())) * row.ValueBytes)
 }
 
 func (a *accumulator) Result(ctx *expr.Ctx) (row.Value, error) {

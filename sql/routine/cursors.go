@@ -29,7 +29,9 @@ func (f *frame) performInSession(action any) error {
 		}
 		return err
 	case *plpgsql.EndTransaction:
-		return cmp.Or(s.EndTransaction(x.Commit, x.Chain), f.refresh())
+		endTransactionErr := s.EndTransaction(x.Commit, x.Chain)
+		refreshErr := f.refresh()
+		return cmp.Or(endTransactionErr, refreshErr)
 	}
 	return errs.New(errs.Internal, "a statement of kind %T", action)
 }

@@ -116,7 +116,10 @@ func (f *frame) try(b *plpgsql.Block) (how outcome, err error) {
 			continue
 		}
 		f.stack.nextCheck = 0 // a call that was canceled, or has no steps left, ends here
-		if err := cmp.Or(f.step(), f.refresh()); err != nil {
+		if err := f.step(); err != nil {
+			return completed, err
+		}
+		if err := f.refresh(); err != nil {
 			return completed, err
 		}
 		f.ctx.Params[b.State], f.ctx.Params[b.State+1] = row.NewText(string(e.State)), row.NewText(e.Message)
@@ -181,7 +184,10 @@ func (f *frame) raised(x *plpgsql.Raise) (*errs.Error, error) {
 			break
 		}
 		v, err := f.outputText(x.Args[i])
-		if err = cmp.Or(err, f.ctx.Fits(int64(message.Len()+len(v.Str())))); err != nil {
+		if err == nil {
+			err = f.ctx.Fits(int64(message.Len() + len(v.Str())))
+		}
+		if err != nil {
 			return nil, err
 		}
 		if message.WriteString(v.Str()); v.IsNull() {

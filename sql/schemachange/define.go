@@ -1,7 +1,6 @@
 package schemachange
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"maps"
@@ -100,13 +99,25 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.keepsReferred(r.Relation); err != nil {
 			return err
 		}
-		if err := cmp.Or(d.keepsShards(r), d.keepsWatermarks(r), d.placeKeptRows(r.Relation)); err != nil {
+		if err := d.keepsShards(r); err != nil {
+			return err
+		}
+		if err := d.keepsWatermarks(r); err != nil {
+			return err
+		}
+		if err := d.placeKeptRows(r.Relation); err != nil {
 			return err
 		}
 		if err := d.mayShadow(r.Relation); err != nil {
 			return err
 		}
-		if err := cmp.Or(d.s.db.checkViewSecurity(r.Relation), d.checkMetadata(r), d.keepsEvents(r)); err != nil {
+		if err := d.s.db.checkViewSecurity(r.Relation); err != nil {
+			return err
+		}
+		if err := d.checkMetadata(r); err != nil {
+			return err
+		}
+		if err := d.keepsEvents(r); err != nil {
 			return err
 		}
 		r.Owner = d.s.who().Role.Name

@@ -70,7 +70,10 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 			unreached(cmp.Or(kept[view.ID], "view of an unreached view"), view.Schema+"."+view.Name)
 		}
 		if kept[view.ID] == "" {
-			e.Views, err = append(e.Views, view.ID), cmp.Or(err, d.nextGeneration(view, repeated))
+			e.Views = append(e.Views, view.ID)
+			if err := d.nextGeneration(view, repeated); err != nil {
+				return err
+			}
 		}
 	}
 	for _, child := range snap.Referring(rel.ID) {
@@ -80,7 +83,10 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 		unreached("query history", history.Name)
 	}
 	e.ID, e.Role = d.id(), s.who().Role.Name
-	return cmp.Or(err, d.add(&catalog.Record{ID: e.ID, Erasure: e}))
+	if err != nil {
+		return err
+	}
+	return d.add(&catalog.Record{ID: e.ID, Erasure: e})
 }
 
 // RecordSkipped adds erasures to the transaction that a restore cannot repeat.

@@ -241,7 +241,10 @@ func (d *definer) lockCalled(r *catalog.Record) error {
 	var texts []bind.Text
 	switch {
 	case r.Routine != nil:
-		if err := cmp.Or(d.lockRoutine(snap.Routine(r.ID)), d.lockRoutine(r.Routine)); err != nil {
+		if err := d.lockRoutine(snap.Routine(r.ID)); err != nil {
+			return err
+		}
+		if err := d.lockRoutine(r.Routine); err != nil {
 			return err
 		}
 		ids, types = r.Routine.Needs(), r.Routine.Types()

@@ -1,7 +1,6 @@
 package schemachange
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -82,12 +81,16 @@ func (d *definer) keepsWatermarks(r *catalog.Record) (err error) {
 	case r.Member != nil:
 		for _, target := range snap.Relations() {
 			if target.TopicName == r.Member.Topic {
-				err = cmp.Or(err, keepsWatermark(snap, r.Member, target))
+				if err == nil {
+					err = keepsWatermark(snap, r.Member, target)
+				}
 			}
 		}
 	case r.Relation != nil && r.Relation.Kind == catalog.Stream:
 		for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic == r.Relation.TopicName }) {
-			err = cmp.Or(err, keepsWatermark(snap, m, r.Relation))
+			if err == nil {
+				err = keepsWatermark(snap, m, r.Relation)
+			}
 		}
 	}
 	return err

@@ -1,7 +1,6 @@
 package schemachange
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -74,7 +73,10 @@ func (d *definer) succeedView(old, rel *catalog.Relation) error {
 	if err := unpublished(snap, old); err != nil && !resent {
 		return err
 	}
-	if err := cmp.Or(d.recomputable(old), d.keepsExpired(old)); err != nil {
+	if err := d.recomputable(old); err != nil {
+		return err
+	}
+	if err := d.keepsExpired(old); err != nil {
 		return err
 	}
 	rel.ID, rel.Replaces = d.id(), old.ID

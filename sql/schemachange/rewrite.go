@@ -176,7 +176,10 @@ func (s *Changer) once(next *catalog.Relation, set []plan.SetColumn) error {
 // other; whatever names old names next afterwards. Its rows are written to the same topic: who follows that sees them in their new shape.
 func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalog.Relation) error {
 	s, before := d.s, d.s.snapshot()
-	if err := cmp.Or(d.freeze(old.ID), d.freezeChecked(st, old, next)); err != nil {
+	if err := d.freeze(old.ID); err != nil {
+		return err
+	}
+	if err := d.freezeChecked(st, old, next); err != nil {
 		return err
 	}
 	deferring := s.session.Writes().Deferring(old.ID) // the changes to old do not outlast the rewrite

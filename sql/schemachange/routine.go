@@ -1,7 +1,6 @@
 package schemachange
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -41,7 +40,10 @@ func (s *Changer) defineRoutine(ctx context.Context, st *plan.DefineRoutine) err
 	}
 	for _, setting := range next.Settings {
 		name, value, _ := strings.Cut(setting, "=")
-		if err := cmp.Or(MayChangeSetting(s.who(), name), settings.New().Set(name, value, true)); err != nil {
+		if err := MayChangeSetting(s.who(), name); err != nil {
+			return err
+		}
+		if err := settings.New().Set(name, value, true); err != nil {
 			return err
 		}
 	}

@@ -1,7 +1,6 @@
 package schemachange
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -85,7 +84,10 @@ func (d *definer) buildIndex(st *plan.CreateIndex, rel *catalog.Relation, x *cat
 	check := s.db.checkerOf(rel, x, computed)
 	if staged != nil {
 		// An acknowledged write may have corrected the rows that would fail.
-		if err := cmp.Or(s.db.o.Sequencer.Current(ctx, rel.ID), s.db.o.Sequencer.AwaitAcknowledged(ctx, rel)); err != nil {
+		if err := s.db.o.Sequencer.Current(ctx, rel.ID); err != nil {
+			return err
+		}
+		if err := s.db.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
 			return err
 		}
 		if err := catchUp(ctx, staged, check); err != nil {

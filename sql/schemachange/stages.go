@@ -257,7 +257,10 @@ func (d *definer) completeStages(r *catalog.Record) error {
 		return nil
 	}
 	// Another transaction may be creating the table.
-	if err := cmp.Or(d.s.lockDefinition(d.ctx, catalog.PartialsTopic, true), d.s.Refresh()); err != nil {
+	if err := d.s.lockDefinition(d.ctx, catalog.PartialsTopic, true); err != nil {
+		return err
+	}
+	if err := d.s.Refresh(); err != nil {
 		return err
 	}
 	if _, exists := d.s.snapshot().Partials(); exists {

@@ -150,7 +150,10 @@ func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
 	if err := d.add(&catalog.Record{ID: rel.ID, Relation: rel}); err != nil {
 		return err
 	}
-	return cmp.Or(checkMaterializedReaders(d.s.snapshot(), rel), d.checkDistributed(rel))
+	if err := checkMaterializedReaders(d.s.snapshot(), rel); err != nil {
+		return err
+	}
+	return d.checkDistributed(rel)
 }
 
 // triedRows bounds the rows over which a new view's query is tried before the view is made. triedRowsIfQuadratic is the bound for a

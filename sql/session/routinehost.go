@@ -251,7 +251,8 @@ func (h *host) Try(body func() error) (undone bool, _ error) {
 	err := body()
 	h.mayCommit = mayCommit
 	undone = err != nil && control(plan.RollbackTo) == nil
-	return undone, cmp.Or(err, control(plan.ReleaseSavepoint))
+	controlErr := control(plan.ReleaseSavepoint)
+	return undone, cmp.Or(err, controlErr)
 }
 
 func (h *host) Open(name string, declare routine.Statement, args []row.Value) (string, error) {

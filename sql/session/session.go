@@ -291,7 +291,15 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	s.party.SetWorking(true)
 	if s.writes != nil {
-		if err := cmp.Or(s.fireDeferred(ctx, true), s.writes.End(ctx), s.checkUndone(ctx)); err != nil {
+		if err := s.fireDeferred(ctx, true); err != nil {
+			s.endTx(false)
+			return err
+		}
+		if err := s.writes.End(ctx); err != nil {
+			s.endTx(false)
+			return err
+		}
+		if err := s.checkUndone(ctx); err != nil {
 			s.endTx(false)
 			return err
 		}
@@ -365,7 +373,10 @@ func (s *Session) completeChanges(ctx context.Context) error {
 		return err
 	}
 	s.party.SetWorking(true) // watch has ended that
-	return cmp.Or(s.admitSignals(), s.changer.PublishRewrites(ctx))
+	if err := s.admitSignals(); err != nil {
+		return err
+	}
+	return s.changer.PublishRewrites(ctx)
 }
 
 // append writes the transaction to the log.

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -97,7 +96,10 @@ func (s *Session) admit(ctx context.Context, st plan.Statement) error {
 		return nil
 	}
 	if !s.hasSnapshot() {
-		if err := cmp.Or(s.confirm(ctx), s.checkAge()); err != nil {
+		if err := s.confirm(ctx); err != nil {
+			return err
+		}
+		if err := s.checkAge(); err != nil {
 			return err
 		}
 	}

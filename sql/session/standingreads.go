@@ -1,7 +1,6 @@
 package session
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -41,7 +40,9 @@ func (r *Reads) add(n plan.Node, in *catalog.Snapshot) (err error) {
 		} else if !slices.ContainsFunc(r.Relations, func(known *catalog.Relation) bool { return known.ID == rel.ID }) {
 			r.Relations = append(r.Relations, rel)
 		}
-		err = cmp.Or(err, in.RefuseSharded(rel, "a live query that does more than filter rows and compute columns"))
+		if err == nil {
+			err = in.RefuseSharded(rel, "a live query that does more than filter rows and compute columns")
+		}
 	})
 	plan.WalkAll(n, func(e expr.Expr, _ int) {
 		if call, ok := e.(*expr.Call); ok && call.Func.Routine == nil && !call.Func.Repeatable() && !parametric.OfSubscriber(call.Func) {

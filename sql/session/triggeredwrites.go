@@ -1,7 +1,6 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -104,7 +103,10 @@ func compileViewWrite(m plan.Modification) (c *compiledWrite, err error) {
 	case *plan.Update:
 		source, sets := computed(st.Source, st.Set)
 		if c.set, err = expr.CompileAll(sets); st.CurrentOf == "" {
-			return c, cmp.Or(err, c.compileFound(st.With, source, st.Returning))
+			if err != nil {
+				return c, err
+			}
+			return c, c.compileFound(st.With, source, st.Returning)
 		}
 	case *plan.Delete:
 		if st.CurrentOf == "" {

@@ -42,7 +42,10 @@ func (tx *Tx) addBoundary(ctx context.Context, stream *catalog.Relation, conditi
 	case condition.After < 0 || uint64(condition.After) > s.o.Log.End().Sequence:
 		return errs.SQL(codes.InvalidParameterValue, "position %d is not in the log", condition.After)
 	}
-	if err := cmp.Or(checkTags(condition.Tags), s.AwaitAcknowledged(ctx, stream)); err != nil {
+	if err := checkTags(condition.Tags); err != nil {
+		return err
+	}
+	if err := s.AwaitAcknowledged(ctx, stream); err != nil {
 		return err
 	}
 	b := boundary{stream: stream, Boundary: condition, checked: uint64(condition.After)}
@@ -64,7 +67,8 @@ func (b *boundary) checkStored(stored heap.Reader) (err error) {
 		}
 	}
 	b.checked = max(b.checked, through)
-	return cmp.Or(err, it.Close())
+	closeErr := it.Close()
+	return cmp.Or(err, closeErr)
 }
 
 // check fails if an event has all the tags.

@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -47,12 +46,14 @@ func (tx *Tx) ForbidNewRows(rel delta.RelationID, refusal error) {
 
 func (tx *Tx) checkForbidden() (err error) {
 	for rel, refusal := range tx.forbidden {
-		err = cmp.Or(err, tx.Each(rel, func(c Change) error {
-			if c.New != nil {
-				return refusal
-			}
-			return nil
-		}))
+		if err == nil {
+			err = tx.Each(rel, func(c Change) error {
+				if c.New != nil {
+					return refusal
+				}
+				return nil
+			})
+		}
 	}
 	return err
 }

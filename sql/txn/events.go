@@ -74,7 +74,13 @@ func (tx *Tx) number(ctx context.Context, table *catalog.Relation, event row.Row
 	if e.ID >= 0 && !event[e.ID].IsNull() {
 		id = rows.Order(nil, table, []int{e.ID}, event)
 	}
-	if err := cmp.Or(checkLength("key", len(head)), checkLength("id", len(id)), checkTags(rows.Tags(table, event))); err != nil {
+	if err := checkLength("key", len(head)); err != nil {
+		return ingest.Receipt{}, err
+	}
+	if err := checkLength("id", len(id)); err != nil {
+		return ingest.Receipt{}, err
+	}
+	if err := checkTags(rows.Tags(table, event)); err != nil {
 		return ingest.Receipt{}, err
 	}
 	var stored []byte
@@ -104,7 +110,10 @@ func (tx *Tx) number(ctx context.Context, table *catalog.Relation, event row.Row
 	if event[e.Revision] = row.NewInt(current + 1); id != nil {
 		err = tx.Claim(e.IDs, id, rows.Key(nil, table, event))
 	}
-	return ingest.Receipt{Revision: current + 1}, cmp.Or(err, tx.Claim(e.Heads, head, rows.EncodeRevision(current+1)))
+	if err != nil {
+		return ingest.Receipt{Revision: current + 1}, err
+	}
+	return ingest.Receipt{Revision: current + 1}, tx.Claim(e.Heads, head, rows.EncodeRevision(current+1))
 }
 
 const decideAgain = "Read the newer events, and decide again."
@@ -145,7 +154,9 @@ func checkTags(tags []string) (err error) {
 		return errs.SQL(codes.ProgramLimitExceeded, "there are %d tags, and the limit is %d", len(tags), maxTags)
 	}
 	for _, tag := range tags {
-		err = cmp.Or(err, checkLength("tag", len(tag)))
+		if err == nil {
+			err = checkLength("tag", len(tag))
+		}
 	}
 	return err
 }

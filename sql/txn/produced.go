@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -116,7 +115,9 @@ func (c *producedCheck) checkLast(ctx context.Context, pending []log.Entry) erro
 			e.Commits = nil // checkEnding reads their records, which may not be durable either
 			err = c.checkAppend(ctx, &e)
 			for _, b := range e.Batches {
-				err = cmp.Or(err, c.checkEnding(ctx, b, pending[:i]))
+				if err == nil {
+					err = c.checkEnding(ctx, b, pending[:i])
+				}
 			}
 		}
 	}
@@ -140,7 +141,9 @@ func (c *producedCheck) checkEnding(ctx context.Context, b log.PartitionBatch, e
 	for _, e := range earlier {
 		for _, own := range e.Batches {
 			if h, _ := record.ParseHeader(own.Batch); own.Partition == b.Partition && h.ProducerID == txn.Producer && own.BaseOffset >= txn.First && !h.Control() {
-				err = cmp.Or(err, c.checkBatch(own))
+				if err == nil {
+					err = c.checkBatch(own)
+				}
 			}
 		}
 	}

@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"slices"
 	"sort"
 
@@ -126,7 +125,13 @@ func (tx *Tx) checkVersions(versions []pastVersion) error {
 		if set.rel.Keyed() {
 			before, _, err = tx.snapshot.rows.Get(v.res.ID, []byte(v.res.Key))
 		}
-		if err := cmp.Or(err, set.checkOutside(before), set.checkOutside(v.row)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := set.checkOutside(before); err != nil {
+			return err
+		}
+		if err := set.checkOutside(v.row); err != nil {
 			return err
 		}
 	}

@@ -2,7 +2,6 @@ package txn
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"time"
 
@@ -197,7 +196,13 @@ func (tx *Tx) checkBeforeCommit() error {
 	if tx.Truncates() {
 		return errs.New(errs.Internal, "a transaction commits without having deleted the rows that it has truncated")
 	}
-	return cmp.Or(tx.checkStreams(), tx.checkForbidden(), tx.CheckReads())
+	if err := tx.checkStreams(); err != nil {
+		return err
+	}
+	if err := tx.checkForbidden(); err != nil {
+		return err
+	}
+	return tx.CheckReads()
 }
 
 // keepsLocks reports whether the locks stay until the commit is applied. Otherwise they end as soon as it is ordered.
@@ -276,12 +281,21 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 
 // validate fails when tx cannot come after what was ordered before. The caller holds the sequencer's mutex.
 func (tx *Tx) validate() error {
-	if err := cmp.Or(tx.doomed, tx.broken, tx.checkBoundaries()); err != nil {
+	if err := tx.doomed; err != nil {
+		return err
+	}
+	if err := tx.broken; err != nil {
+		return err
+	}
+	if err := tx.checkBoundaries(); err != nil {
 		return err
 	}
 	if len(tx.reads) > 0 {
 		versions, _, err := tx.versionsSince(tx.readsChecked)
-		if err := cmp.Or(err, tx.checkVersions(versions)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := tx.checkVersions(versions); err != nil {
 			return err
 		}
 	}

@@ -43,7 +43,8 @@ func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte
 		}
 		err = cmp.Or(err, ctx.Err())
 	}
-	return cmp.Or(err, it.Close())
+	closeErr := it.Close()
+	return cmp.Or(err, closeErr)
 }
 
 // EndErasure is End for an erasure that is repeated after a restore. Rows may refer to the key that were gone when it was first erased.

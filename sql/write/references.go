@@ -2,7 +2,6 @@ package write
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"slices"
 
@@ -272,7 +271,10 @@ func (s *Statement) ownChildren(ctx context.Context, ref reference, keys loss, f
 	defer frozen.Close()
 	own, index := frozen.Table(ref.child), &catalog.Index{ID: ref.fk.ID, Columns: ref.fk.Key}
 	for key, c := range keys {
-		if err := cmp.Or(ctx.Err(), own.Lookup(index, []byte(key), func(child []byte) error { return fn(child, c) })); err != nil {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := own.Lookup(index, []byte(key), func(child []byte) error { return fn(child, c) }); err != nil {
 			return err
 		}
 	}

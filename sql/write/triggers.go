@@ -2,7 +2,6 @@ package write
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"slices"
 
@@ -155,7 +154,10 @@ func (t *Table) insertFiring(ctx context.Context, rs []row.Row) (n int, err erro
 			return places[i], err
 		}
 	}
-	return n, cmp.Or(invalid, t.checkSize())
+	if err := invalid; err != nil {
+		return n, err
+	}
+	return n, t.checkSize()
 }
 
 // Defers reports whether a trigger waits for the transaction's end.

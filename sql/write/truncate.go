@@ -2,7 +2,6 @@ package write
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -16,7 +15,10 @@ func (t *Table) Truncate(ctx context.Context) error {
 		if c.New == nil {
 			return nil
 		}
-		return cmp.Or(ctx.Err(), t.write(txn.Change{Relation: t.Relation, Key: c.Key, Old: c.New}))
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return t.write(txn.Change{Relation: t.Relation, Key: c.Key, Old: c.New})
 	})
 	t.tx.Truncate(t.Relation)
 	return err

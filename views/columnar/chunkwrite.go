@@ -72,7 +72,10 @@ func (c *columnWriter) encodeWaiting() error {
 		}
 		a.Release()
 	}
-	if err := cmp.Or(e.endPage(), e.endDictionary()); err != nil {
+	if err := e.endPage(); err != nil {
+		return err
+	}
+	if err := e.endDictionary(); err != nil {
 		return err
 	}
 	if s := &c.meta.Statistics; !e.least.IsNull() {

@@ -1,7 +1,6 @@
 package columnar
 
 import (
-	"cmp"
 	"encoding/binary"
 	"io"
 	"runtime"
@@ -76,7 +75,10 @@ func (w *segmentWriter) begin() error {
 		return err
 	}
 	empty := parquet.NewWriter(io.Discard, ps, parquet.CreatedBy("MiracleDB", "1", "")) // its footer describes the schema
-	if err := cmp.Or(empty.Close(), w.put([]byte(parquetMagic))); err != nil {
+	if err := empty.Close(); err != nil {
+		return err
+	}
+	if err := w.put([]byte(parquetMagic)); err != nil {
 		return err
 	}
 	w.footer = empty.File().Metadata()

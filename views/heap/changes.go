@@ -62,9 +62,13 @@ func (b *Batch) Write(rel delta.RelationID, r *Run) error {
 	for i, edits := range undo {
 		w.pos, b.undo = r.appends[i], b.undo+len(edits)
 		for _, at := range edits {
-			err = cmp.Or(err, w.add(r.Edits[at].Key, r.Edits[at].Old))
+			if err == nil {
+				err = w.add(r.Edits[at].Key, r.Edits[at].Old)
+			}
 		}
-		err = cmp.Or(err, w.flush())
+		if err == nil {
+			err = w.flush()
+		}
 	}
 	if cap(w.block) <= 4*undoBlockBytes {
 		b.buffers.block = w.block
@@ -106,7 +110,8 @@ func (b *Batch) readOld(rel delta.RelationID, r *Run) (size int, err error) {
 			size += 2*len(e.Key) + len(e.Old) + len(e.Row)
 		}
 	}
-	return size, cmp.Or(err, stored.close())
+	closeErr := stored.close()
+	return size, cmp.Or(err, closeErr)
 }
 
 // writeRows writes the last row of each key of a sorted run. For each append it returns the edits that need an undo record, in key order.
@@ -130,9 +135,13 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 			continue
 		}
 		if written.each = append(written.each, undoAt); last.Row == nil {
-			err = cmp.Or(err, b.b.Delete(full, nil))
+			if err == nil {
+				err = b.b.Delete(full, nil)
+			}
 		} else {
-			err = cmp.Or(err, b.b.Set(full, last.Row, nil))
+			if err == nil {
+				err = b.b.Set(full, last.Row, nil)
+			}
 		}
 	}
 	if written.to = b.b.Len(); sum.written > 0 {

@@ -2,7 +2,6 @@ package heap
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 
@@ -83,7 +82,10 @@ func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, 
 	defer func() { err = errors.Join(err, it.Close()) }()
 	more := it.Next()
 	if at.Less(s.pos) {
-		if err := cmp.Or(s.checkKept(at), s.checkRemembered(metaRowsFrom, rel, at)); err != nil {
+		if err := s.checkKept(at); err != nil {
+			return err
+		}
+		if err := s.checkRemembered(metaRowsFrom, rel, at); err != nil {
 			return err
 		}
 		err = s.eachUndone(rel, at, s.pos, func(key, then, _ []byte) error {

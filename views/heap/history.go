@@ -2,7 +2,6 @@ package heap
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -15,7 +14,10 @@ import (
 // keeps the versions of a row apart. A history larger than Options.Batch is prepared on disk. The bytes are fn's to keep.
 // Errors: NotFound when the past is no longer kept, and what fn returns.
 func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Position, fn func(delta.Position, Difference) error) (err error) {
-	if err := cmp.Or(snap.checkKept(from), snap.checkRemembered(metaChangesFrom, rel, from)); err != nil || !from.Less(snap.pos) {
+	if err := snap.checkKept(from); err != nil {
+		return err
+	}
+	if err := snap.checkRemembered(metaChangesFrom, rel, from); err != nil || !from.Less(snap.pos) {
 		return err
 	}
 	it, err := snap.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, after(from), nil), UpperBound: appendUndoKey(nil, rel, after(snap.pos), nil)})

@@ -1,7 +1,6 @@
 package heap
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -21,5 +20,8 @@ func (s *Store) Link(dir string) error {
 	for i := 0; i < len(ids) && err == nil; i++ {
 		err = vfs.LinkInto(s.opts.FS, dir, s.undoPath(ids[i]))
 	}
-	return wrap("link into "+dir, cmp.Or(err, vfs.SyncDir(s.opts.FS, dir)))
+	if err != nil {
+		return wrap("link into "+dir, err)
+	}
+	return wrap("link into "+dir, vfs.SyncDir(s.opts.FS, dir))
 }

@@ -46,7 +46,12 @@ func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func
 	var last delta.Position
 	if erased == nil && it.Last() {
 		last, err = delta.DecodePosition(it.Key()[prefixSize:])
-		err = cmp.Or(err, b.DeleteRange(lo, hi, nil), b.Set(relationKey(metaRowsFrom, rel), last.AppendBinary(nil), nil))
+		if err == nil {
+			err = b.DeleteRange(lo, hi, nil)
+		}
+		if err == nil {
+			err = b.Set(relationKey(metaRowsFrom, rel), last.AppendBinary(nil), nil)
+		}
 	}
 	for ok := erased != nil && it.First(); ok && err == nil; ok = it.Next() {
 		var at delta.Position
@@ -59,7 +64,8 @@ func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func
 			b = s.db.NewBatch()
 		}
 	}
-	if err = cmp.Or(err, it.Close()); err != nil || b.Empty() {
+	closeErr := it.Close()
+	if err = cmp.Or(err, closeErr); err != nil || b.Empty() {
 		return wrap("forget", err)
 	}
 	return s.applyForgetting(b, rel, last)

@@ -72,7 +72,8 @@ func (b *Batch) LookUp(rel, index delta.RelationID, edits []Edit, fn func(same [
 	for same := range byKey(SortByKey(nil, edits), edits) {
 		value, err := r.read(edits[same[0].Index].Key)
 		if err != nil {
-			return cmp.Or(err, r.close())
+			closeErr := r.close()
+			return cmp.Or(err, closeErr)
 		}
 		fn(same, value)
 	}

@@ -58,5 +58,7 @@ func (s *Store) readCounted(rel delta.RelationID, edits []Edit) error {
 			}
 		}
 	}
-	return cmp.Or(wrap("read", err), p.close())
+	wrapErr := wrap("read", err)
+	closeErr := p.close()
+	return cmp.Or(wrapErr, closeErr)
 }

@@ -142,7 +142,10 @@ func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(D
 		}
 		return fn(c)
 	})
-	return cmp.Or(err, wrap("read undo", now.Error()))
+	if err != nil {
+		return err
+	}
+	return wrap("read undo", now.Error())
 }
 
 // slab makes many small copies with few allocations.

@@ -2,7 +2,6 @@ package heap
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -215,9 +214,14 @@ func (s *Store) eraseUndo(b *pebble.Batch, rel delta.RelationID, it *pebble.Iter
 	w := undoWriter{rel: rel, pos: at, put: func(key, value []byte) error { return b.Set(key, value, nil) }}
 	err = b.Delete(it.Key(), nil)
 	for _, e := range kept {
-		err = cmp.Or(err, w.add(e.Key, e.Old))
+		if err == nil {
+			err = w.add(e.Key, e.Old)
+		}
 	}
-	return at, cmp.Or(err, w.flush())
+	if err != nil {
+		return at, err
+	}
+	return at, w.flush()
 }
 
 // cutPair reads a key and a value after their two lengths. key is nil when they are damaged.

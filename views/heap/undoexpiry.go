@@ -57,7 +57,8 @@ func (s *Store) loadUndoFiles() error {
 	paths, err := vfs.Matching(s.opts.FS, s.opts.Dir, "*"+undoSuffix)
 	for _, path := range paths {
 		if !used[path] {
-			err = cmp.Or(err, s.opts.FS.Remove(path))
+			removeErr := s.opts.FS.Remove(path)
+			err = cmp.Or(err, removeErr)
 		}
 	}
 	return wrap("open", err)
@@ -69,7 +70,9 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 	defer func() { _ = b.Close() }()
 	var err error
 	for id := range files {
-		err = cmp.Or(err, b.Delete(id.key(), nil))
+		if err == nil {
+			err = b.Delete(id.key(), nil)
+		}
 	}
 	if err == nil && len(files) > 0 {
 		err = s.apply(b)
@@ -154,7 +157,10 @@ func (s *Store) inlineUndo(files map[undoFileID]undoExtent, from []byte) (next [
 		}
 		if ref, ok := referenceIn(it.Value()); ok && files[ref.File].Size > 0 {
 			block, err := s.undoValue(it)
-			if err = cmp.Or(err, b.Set(it.Key(), block, nil)); err != nil {
+			if err == nil {
+				err = b.Set(it.Key(), block, nil)
+			}
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -1,7 +1,6 @@
 package heap
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -128,11 +127,16 @@ func (b *Batch) fileFramed(floor delta.Position) error {
 	}
 	set := func(key []byte, data any) error {
 		value, err := binary.Append(nil, binary.BigEndian, data)
-		return cmp.Or(err, b.b.Set(key, value, nil))
+		if err != nil {
+			return err
+		}
+		return b.b.Set(key, value, nil)
 	}
 	err := set(id.key(), extent)
 	for _, f := range b.framed {
-		err = cmp.Or(err, set(f.key, undoReference{undoReferenceTag, id, extent.Size - int64(len(b.frames)-f.offset)}))
+		if err == nil {
+			err = set(f.key, undoReference{undoReferenceTag, id, extent.Size - int64(len(b.frames)-f.offset)})
+		}
 	}
 	if cap(b.frames) <= int(b.store.opts.Batch/8) {
 		b.buffers.frames = b.frames[:0]

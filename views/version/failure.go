@@ -85,7 +85,10 @@ func (v *Version) Failure(view *catalog.Relation) error {
 	}
 	failing, err := FailingOf(v.View(view.ID).Rows(), view.ID)
 	if err != nil || failing.Origin == 0 {
-		return cmp.Or(err, v.exchangedFailure(view))
+		if err != nil {
+			return err
+		}
+		return v.exchangedFailure(view)
 	}
 	f := &Failure{View: view, catalog: v.Catalog}
 	faults := v.View(failing.Origin).Rows()

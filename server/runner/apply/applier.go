@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -289,7 +288,10 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	for _, b := range e.Batches {
 		t.Records += int64(b.Records)
 	}
-	if err := cmp.Or(a.splitRejected(e.Position), a.define(t, e)); err != nil {
+	if err := a.splitRejected(e.Position); err != nil {
+		return err
+	}
+	if err := a.define(t, e); err != nil {
 		return err
 	}
 	a.judged = false              // what a topic has from its past was produced

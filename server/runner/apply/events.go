@@ -1,8 +1,6 @@
 package apply
 
 import (
-	"cmp"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -31,7 +29,10 @@ func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBat
 	if a.watermarked[rel.ID] && !a.judged {
 		a.notePart(rel.ID, b.Partition.Index)
 	}
-	return cmp.Or(a.unreject(rel, d.Retried), a.reject(a.o.Catalog.Current(), rel, b.Partition.Index, d.Faults))
+	if err := a.unreject(rel, d.Retried); err != nil {
+		return err
+	}
+	return a.reject(a.o.Catalog.Current(), rel, b.Partition.Index, d.Faults)
 }
 
 // storeEvent writes an event and its index entries to the heap, or removes an erased event. An erasure removes all events of a key.
@@ -55,11 +56,15 @@ func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
 	err = write(e.Heads, rows.HeadEntry(table, event), rows.EncodeRevision(event[e.Revision].Int()))
 	for x := range table.IndexesWithEntries() {
 		for _, entry := range rows.Entries(table, x, event, c.Key) {
-			err = cmp.Or(err, write(x.ID, entry, c.Key))
+			if err == nil {
+				err = write(x.ID, entry, c.Key)
+			}
 		}
 	}
 	for _, tag := range rows.Tags(table, event) {
-		err = cmp.Or(err, write(e.Arrivals, rows.ArrivalEntry(tag, uint64(event[e.Position].Int()), c.Key), c.Key))
+		if err == nil {
+			err = write(e.Arrivals, rows.ArrivalEntry(tag, uint64(event[e.Position].Int()), c.Key), c.Key)
+		}
 	}
 	return err
 }
@@ -68,7 +73,9 @@ func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
 func (a *Applier) dropEvents(rel *catalog.Relation) error {
 	err := a.batch.Drop(rel.ID)
 	for _, id := range rel.Events.IndexIDs() {
-		err = cmp.Or(err, a.batch.DropIndex(id))
+		if err == nil {
+			err = a.batch.DropIndex(id)
+		}
 	}
 	return err
 }

@@ -96,7 +96,8 @@ func (a *Applier) restoreEntries(u newUnique) error {
 	if err == nil {
 		err = restoreBefore(nil, 0)
 	}
-	return cmp.Or(err, it.Close())
+	closeErr := it.Close()
+	return cmp.Or(err, closeErr)
 }
 
 func (a *Applier) restoreEntry(u newUnique, key, encoded []byte) error {

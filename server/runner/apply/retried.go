@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -53,7 +52,9 @@ func (a *Applier) noteErasures(t *tick.Tick, records []*catalog.Record) (err err
 		if e := r.Erasure; e != nil && e.Of != nil {
 			t.Erasures = append(t.Erasures, e)
 			if rejected, ok := a.o.Catalog.Current().RejectedOf(e.Of.ID); ok {
-				err = cmp.Or(err, a.removeRejected(rejected, e.Rejected))
+				if err == nil {
+					err = a.removeRejected(rejected, e.Rejected)
+				}
 			}
 		}
 	}

@@ -2,7 +2,6 @@ package checkpoint
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"io"
@@ -136,7 +135,9 @@ func (w *pieceWriter) Store(b []byte) (processors.Saved, error) {
 			synced, err = w.size, w.pack.SyncData()
 		}
 	}
-	err = cmp.Or(err, w.cut())
+	if err == nil {
+		err = w.cut()
+	}
 	stored := w.list
 	w.list = nil
 	return stored, err
@@ -202,7 +203,10 @@ func (p pieces) beginNext(fs vfs.FS, dir string) *pieceWriter {
 
 // finish makes the new pack durable, and links the reused packs.
 func (w *pieceWriter) finish() error {
-	err := cmp.Or(w.cut(), w.fs.MkdirAll(w.dir, 0o700))
+	err := w.cut()
+	if err == nil {
+		err = w.fs.MkdirAll(w.dir, 0o700)
+	}
 	if w.pack != nil {
 		err = errors.Join(err, vfs.WriteOut(w.pack, 0, w.size), w.pack.Sync(), w.pack.Close())
 		w.pack = nil
@@ -212,7 +216,10 @@ func (w *pieceWriter) finish() error {
 			err = vfs.LinkInto(w.fs, w.dir, w.fs.PathJoin(w.previous, name))
 		}
 	}
-	return cmp.Or(err, vfs.SyncDir(w.fs, w.dir))
+	if err != nil {
+		return err
+	}
+	return vfs.SyncDir(w.fs, w.dir)
 }
 
 // discard removes the new pack unless it is finished. w may be nil.

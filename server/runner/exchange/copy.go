@@ -214,7 +214,12 @@ func (c *copier) readPart(ctx context.Context, part *catalog.Relation, from log.
 func (c *copier) comparePart(ctx context.Context, part *catalog.Relation) error {
 	id, keys := int64(part.ID), c.Tally()
 	defer keys.Close()
-	err := c.readPart(ctx, part, log.Position{}, func(key, after []byte) error { return cmp.Or(keys.Add(key, 1), c.put(id, key, after)) })
+	err := c.readPart(ctx, part, log.Position{}, func(key, after []byte) error {
+		if err := keys.Add(key, 1); err != nil {
+			return err
+		}
+		return c.put(id, key, after)
+	})
 	if err == nil {
 		err = c.scan(c.keyOf(id, nil), c.keyOf(id+1, nil), func(r row.Row) error { return keys.Add([]byte(r[1].Str()), -1) })
 	}

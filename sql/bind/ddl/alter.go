@@ -1,7 +1,6 @@
 package ddl
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -432,7 +431,10 @@ func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	for k, v := range set {
 		x.rel.Options[k] = v
 	}
-	if err := cmp.Or(putInForce(x.rel, set), x.setSystemColumns(set[catalog.SystemColumnsOption])); err != nil {
+	if err := putInForce(x.rel, set); err != nil {
+		return err
+	}
+	if err := x.setSystemColumns(set[catalog.SystemColumnsOption]); err != nil {
 		return err
 	}
 	return eventTime(x.rel)
@@ -480,7 +482,10 @@ func (x *alteration) finishAlter() error {
 			return err
 		}
 	}
-	return parse.WithoutPosition(cmp.Or(shardKey(x.rel), eventTime(x.rel)))
+	if err := shardKey(x.rel); err != nil {
+		return parse.WithoutPosition(err)
+	}
+	return parse.WithoutPosition(eventTime(x.rel))
 }
 
 // rekey gives a table that has lost its primary key the hidden one, and takes that from one that has got a key.

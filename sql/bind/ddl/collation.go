@@ -122,7 +122,10 @@ func (a *checker) collationOwner(s *pg.AlterOwnerStmt) (plan.Statement, error) {
 	u := a.UserCollation(parse.Names(names))
 	if u == nil {
 		_, err := a.Collation(names, -1, row.T(row.Text))
-		return nil, cmp.Or(err, notOwner("collation", parse.LastName(names)))
+		if err != nil {
+			return nil, err
+		}
+		return nil, notOwner("collation", parse.LastName(names))
 	}
 	return &plan.SetOwner{Object: plan.Object{Class: catalog.ClassType, ID: u.ID, Name: u.Name}, To: roleSpec(s.Newowner), Word: "ALTER COLLATION"}, nil
 }

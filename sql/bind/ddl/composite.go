@@ -1,7 +1,6 @@
 package ddl
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -68,7 +67,13 @@ func (a *checker) addField(u *catalog.UserType, at int, name string, d *pg.Colum
 	if u.Fields = slices.Insert(u.Fields, at, f); countFields(u.Fields) > maxFields || f.Type.Nesting()+1 >= row.MaxNesting {
 		return errs.SQL(codes.TooManyColumns, "a composite type can have at most %d fields in %d levels", maxFields, row.MaxNesting-1)
 	}
-	return cmp.Or(err, a.storableComposite(f.Type), a.mayUseType(d.TypeName))
+	if err != nil {
+		return err
+	}
+	if err := a.storableComposite(f.Type); err != nil {
+		return err
+	}
+	return a.mayUseType(d.TypeName)
 }
 
 // storableComposite refuses the row type of a relation, because stored values could not follow its ALTER TABLE.

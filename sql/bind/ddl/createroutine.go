@@ -33,7 +33,10 @@ func (a *checker) typeRef(n *pg.TypeName) (catalog.TypeRef, error) {
 		return oid, nil
 	}
 	_, ref, err := bind.DeclaredType(&pg.TypeName{Names: n.Names, PctType: n.PctType, Typmods: n.Typmods, ArrayBounds: n.ArrayBounds}, a.o)
-	return ref, cmp.Or(err, a.mayUseType(n))
+	if err != nil {
+		return ref, err
+	}
+	return ref, a.mayUseType(n)
 }
 
 var paramModes = map[pg.FunctionParameterMode]catalog.ParamMode{pg.FunctionParameterMode_FUNC_PARAM_OUT: catalog.Out,
@@ -101,7 +104,10 @@ func (a *checker) createRoutine(n *pg.CreateFunctionStmt) (plan.Statement, error
 	}
 	r, err := a.newRoutine(kind, n.Funcname, n.Parameters)
 	if err == nil {
-		err = cmp.Or(a.routineResult(r, n.ReturnType), a.routineOptions(r, n.Options))
+		err = a.routineResult(r, n.ReturnType)
+		if err == nil {
+			err = a.routineOptions(r, n.Options)
+		}
 	}
 	hasText := slices.ContainsFunc(n.Options, func(o *pg.Node) bool { return o.GetDefElem().Defname == "as" })
 	switch {
@@ -113,7 +119,10 @@ func (a *checker) createRoutine(n *pg.CreateFunctionStmt) (plan.Statement, error
 	case r.Language == "":
 		err = invalidRoutine("no language specified")
 	}
-	if err = cmp.Or(err, bind.CheckLanguage(r.Language, a.o)); err != nil {
+	if err == nil {
+		err = bind.CheckLanguage(r.Language, a.o)
+	}
+	if err != nil {
 		return nil, err
 	}
 	for _, p := range r.Outputs() {

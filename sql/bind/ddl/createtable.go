@@ -1,7 +1,6 @@
 package ddl
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -154,7 +153,13 @@ func (a *checker) complete(rel *catalog.Relation) error {
 	if i, ok := rel.ShardKey(); ok { // as a primary key's
 		rel.Columns[i].NotNull = true
 	}
-	return cmp.Or(shardKey(rel), eventTime(rel), checkRecords(rel))
+	if err := shardKey(rel); err != nil {
+		return err
+	}
+	if err := eventTime(rel); err != nil {
+		return err
+	}
+	return checkRecords(rel)
 }
 
 // definition gathers the columns and constraints of a table that is created or altered.
@@ -260,7 +265,10 @@ func (d *definition) columnType(n *pg.ColumnDef) (row.Type, error) {
 		return t, err
 	}
 	if t.Composite() != 0 {
-		return t, cmp.Or(d.a.storableComposite(t), d.a.mayUseType(n.TypeName))
+		if err := d.a.storableComposite(t); err != nil {
+			return t, err
+		}
+		return t, d.a.mayUseType(n.TypeName)
 	}
 	if pseudo(t) {
 		return t, errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", n.Colname, expr.BaseName(t))

@@ -1,7 +1,6 @@
 package ddl
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -42,7 +41,10 @@ func (a *checker) renameRelation(n *pg.RenameStmt) (plan.Statement, error) {
 	if r == nil || err != nil {
 		return &plan.Utility{Word: tag}, err
 	}
-	if err := cmp.Or(a.SchemaAllows(r.Schema, catalog.Create), a.mayTakeName(r.Schema, n.Newname)); err != nil {
+	if err := a.SchemaAllows(r.Schema, catalog.Create); err != nil {
+		return nil, err
+	}
+	if err := a.mayTakeName(r.Schema, n.Newname); err != nil {
 		return nil, err
 	}
 	if a.relationTaken(r.Schema, n.Newname) {
@@ -84,7 +86,10 @@ func (a *checker) renameColumn(n *pg.RenameStmt) (plan.Statement, error) {
 		return nil, errs.SQL(codes.UndefinedColumn, "column %q does not exist", n.Subname)
 	}
 	x := &alteration{definition: definition{a: a, rel: copyOf(r), old: r}, out: &plan.Alter{Old: r}}
-	if err := cmp.Or(x.freeSystemName(n.Newname), x.freeColumn(n.Newname)); err != nil {
+	if err := x.freeSystemName(n.Newname); err != nil {
+		return nil, err
+	}
+	if err := x.freeColumn(n.Newname); err != nil {
 		return nil, err
 	}
 	renameIn(x.rel, i, n.Newname)
@@ -190,7 +195,10 @@ func (a *checker) setSchema(n *pg.AlterObjectSchemaStmt) (plan.Statement, error)
 	if err := a.userSchema(n.Newschema, r.Name); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(a.SchemaAllows(n.Newschema, catalog.Create), a.mayTakeName(n.Newschema, r.Name)); err != nil {
+	if err := a.SchemaAllows(n.Newschema, catalog.Create); err != nil {
+		return nil, err
+	}
+	if err := a.mayTakeName(n.Newschema, r.Name); err != nil {
 		return nil, err
 	}
 	if r.Schema == n.Newschema {

@@ -1,7 +1,6 @@
 package ddl
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -163,7 +162,10 @@ func (a *checker) dropRoutines(n *pg.DropStmt) (plan.Statement, error) {
 		case r == nil && n.MissingOk && (err == nil || errs.Is(err, errs.NotFound)):
 			out.Missing = append(out.Missing, joined(parse.Names(o.GetObjectWithArgs().Objname)))
 		case r == nil:
-			return nil, cmp.Or(err, missingRoutine(o.GetObjectWithArgs(), n.RemoveType))
+			if err != nil {
+				return nil, err
+			}
+			return nil, missingRoutine(o.GetObjectWithArgs(), n.RemoveType)
 		case r.Kind == catalog.Aggregate && n.RemoveType == pg.ObjectType_OBJECT_FUNCTION:
 			return nil, wrongRoutine(r, n.RemoveType)
 		case !a.ownedIn(r.Schema, &r.Access):

@@ -84,7 +84,16 @@ func (a *checker) createTrigger(n *pg.CreateTrigStmt) (plan.Statement, error) {
 	a.Require(r, catalog.Trigger)
 	t := catalog.TriggerDef{Name: n.Trigname, Timing: triggerTimings[n.Timing], Events: catalog.Event(n.Events), PerRow: n.Row, Columns: parse.Names(n.Columns),
 		Args: parse.Names(n.Args), Enabled: "O", Constraint: n.Isconstraint, Deferrable: n.Deferrable, Deferred: n.Initdeferred}
-	if err := cmp.Or(r.System(), triggerFits(&t, r, n), transitionTables(&t, r, n.TransitionRels), a.triggerCondition(&t, r, n.WhenClause)); err != nil {
+	if err := r.System(); err != nil {
+		return nil, err
+	}
+	if err := triggerFits(&t, r, n); err != nil {
+		return nil, err
+	}
+	if err := transitionTables(&t, r, n.TransitionRels); err != nil {
+		return nil, err
+	}
+	if err := a.triggerCondition(&t, r, n.WhenClause); err != nil {
 		return nil, err
 	}
 	name := &pg.ObjectWithArgs{Objname: n.Funcname}
@@ -94,7 +103,10 @@ func (a *checker) createTrigger(n *pg.CreateTrigStmt) (plan.Statement, error) {
 			return nil, errs.SQL(codes.InvalidObjectDefinition, "%s must be called BEFORE UPDATE and FOR EACH ROW", catalog.SuppressUpdatesName)
 		}
 	case f == nil:
-		return nil, cmp.Or(err, missingRoutine(name, pg.ObjectType_OBJECT_FUNCTION))
+		if err != nil {
+			return nil, err
+		}
+		return nil, missingRoutine(name, pg.ObjectType_OBJECT_FUNCTION)
 	case !a.o.As.May(&f.Access, catalog.ClassFunction, catalog.Execute):
 		return nil, errs.SQL(codes.InsufficientPrivilege, "permission denied for function %s", f.Name)
 	case f.Result != row.Trigger:

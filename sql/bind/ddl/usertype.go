@@ -130,7 +130,10 @@ func (a *checker) alterEnum(n *pg.AlterEnumStmt) (plan.Statement, error) {
 		}
 		next.Labels = slices.Clone(u.Labels)
 		next.Labels[at] = u.Labels[at].Renamed(n.NewVal)
-		return out, cmp.Or(labelName(n.NewVal), a.respell(out, true))
+		if err := labelName(n.NewVal); err != nil {
+			return out, err
+		}
+		return out, a.respell(out, true)
 	}
 	if err := labelName(n.NewVal); err != nil {
 		return nil, err
@@ -206,7 +209,10 @@ func (a *checker) renameType(path []string, schema, name string) (plan.Statement
 		next.StoredName = cmp.Or(u.StoredName, u.Name)
 	}
 	out := &plan.AlterType{Old: u, New: &next}
-	return out, cmp.Or(a.freeType(next.Schema, next.Name), a.respell(out, false))
+	if err := a.freeType(next.Schema, next.Name); err != nil {
+		return out, err
+	}
+	return out, a.respell(out, false)
 }
 
 // storedText is an expression as the catalog keeps it: relations and types are named by their ids, so that they may be renamed
