@@ -163,7 +163,8 @@ func (a *Archiver) Run(ctx context.Context) error {
 			backoff.Sleep(ctx)
 			continue
 		}
-		if backoff.Reset(); err != nil {
+		backoff.Reset()
+		if err != nil {
 			a.boundLag(ctx)
 		} else if a.snapshotDue() {
 			select {
@@ -298,11 +299,13 @@ func (a *Archiver) begin(ctx context.Context) error {
 	a.writing.Lock()
 	m, err := Create(ctx, o)
 	a.writing.Unlock()
-	if a.mu.chain, a.mu.active = nil, a.now(); errors.Is(err, errBegun) {
+	a.mu.chain, a.mu.active = nil, a.now()
+	if errors.Is(err, errBegun) {
 		return nil
 	}
 	a.mu.rebuild = err != nil && (o.Full || damagedRepository(err))
-	if a.snapshotted(ctx, m, err); err == nil {
+	a.snapshotted(ctx, m, err)
+	if err == nil {
 		a.status.change(func() { a.status.SnapshotErr = nil })
 	}
 	return err
@@ -343,7 +346,8 @@ func (a *Archiver) writeSegment(ctx context.Context) (end log.Position, err erro
 		}
 	}
 	a.status.change(func() {
-		if a.status.complete = c.Covered; c.To.Position == end {
+		a.status.complete = c.Covered
+		if c.To.Position == end {
 			a.status.complete = now
 		}
 	})

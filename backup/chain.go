@@ -202,7 +202,8 @@ func (c *chain) baseBlocks(ctx context.Context, s Store) ([]Block, error) {
 
 // beginAt makes the summary describe blocks that end at m.To.
 func (m *Manifest) beginAt(blocks []Block) {
-	if m.Raw, m.Stored = 0, 0; len(blocks) > 0 {
+	m.Raw, m.Stored = 0, 0
+	if len(blocks) > 0 {
 		m.From, m.FromTime, m.Appends = blocks[0].First, blocks[0].FirstTime, m.To.Sequence-blocks[0].First.Sequence+1
 	}
 	m.count(blocks)

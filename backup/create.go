@@ -210,7 +210,8 @@ func (o *CreateOptions) inherit(ctx context.Context, m, prev *Manifest) (*origin
 	for i := range x.Files {
 		from.files[x.Files[i].Name] = &x.Files[i]
 	}
-	if m.Previous, m.Points = prev.ID, slices.Clone(prev.Points); prev.chain != nil {
+	m.Previous, m.Points = prev.ID, slices.Clone(prev.Points)
+	if prev.chain != nil {
 		m.Previous = prev.chain.base.ID
 	}
 	m.From, m.Prior, m.To = prev.From, prev.Prior, prev.To
@@ -336,7 +337,8 @@ func (m *Manifest) count(blocks []Block) {
 
 // note counts one append.
 func (m *Manifest) note(e *log.Entry) {
-	if m.Appends++; m.Appends == 1 {
+	m.Appends++
+	if m.Appends == 1 {
 		m.From, m.FromTime = Position{e.Position}, e.Time
 	}
 	m.Prior, m.To, m.ToTime = m.To, Position{e.Position}, e.Time

@@ -115,7 +115,8 @@ func (q *planner) periods(ctx context.Context, m *Manifest, blocks []Block, topi
 	for _, b := range bases {
 		p := period{m.FromTime, m.Covered}
 		if b != nil {
-			if p.since = b.Covered; q.damaged && !q.snapshotIsWhole(ctx, b) {
+			p.since = b.Covered
+			if q.damaged && !q.snapshotIsWhole(ctx, b) {
 				continue
 			}
 		}
@@ -202,7 +203,8 @@ func describePeriods(periods []period) string {
 				p.until = periods[i].until
 			}
 		}
-		if texts = append(texts, instant(p.since)); p.until.After(p.since) {
+		texts = append(texts, instant(p.since))
+		if p.until.After(p.since) {
 			texts[len(texts)-1] += " to " + instant(p.until)
 		}
 	}

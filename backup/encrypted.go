@@ -133,7 +133,8 @@ func Unlock(ctx context.Context, s Store, key Key, create bool) (Store, error) {
 			WithHint("Check --repo-key-file. If that is the right key, the repository's objects %q and %q are damaged.", keyObject, keyCopyObject)
 	}
 	e := &encrypted{Store: s, key: own}
-	if e.mu.wrapped = wrapped; create {
+	e.mu.wrapped = wrapped
+	if create {
 		_, _ = e.mendKey(ctx) // a full volume must not keep a prune out, and the next write reports a store that fails
 	}
 	return e, nil

@@ -37,7 +37,8 @@ func timelineOf(l log.Log) string {
 func (o *CreateOptions) beginChain(m *Manifest, r *inventory) error {
 	m.Archive = &Link{SHA256: hexSum([]byte(m.ID))}
 	if c := r.chains[timelineOf(o.Log)]; c != nil {
-		if m.Archive.Number = c.highest; c.damage == nil && !o.Full {
+		m.Archive.Number = c.highest
+		if c.damage == nil && !o.Full {
 			return errBegun
 		}
 	}

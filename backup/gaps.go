@@ -99,7 +99,8 @@ func (g *gapFinder) add(t *Topic, gap Gap) {
 		t.Gaps, g.found[t] = append(t.Gaps, gap), true
 	}
 	last := &t.Gaps[len(t.Gaps)-1]
-	if last.To = gap.To; gap.From < last.From {
+	last.To = gap.To
+	if gap.From < last.From {
 		last.From, last.Time = gap.From, gap.Time
 	}
 }

@@ -55,7 +55,8 @@ func (o *RestoreOptions) install(ctx context.Context, p *plan, folder string, pr
 func (w *installer) fetch(ctx context.Context, blocks []Block) iter.Seq[contents] {
 	return func(yield func(contents) bool) {
 		for c := range fetchAll(ctx, w.o.Store, blocks) {
-			if w.progress(c.block); !yield(c) {
+			w.progress(c.block)
+			if !yield(c) {
 				return
 			}
 		}

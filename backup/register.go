@@ -237,7 +237,8 @@ func Retire(ctx context.Context, s Store, name string, undo bool) (follows strin
 		}
 		c := g.find(timeline)
 		changed := c.Retired == undo
-		if c.Retired = !undo; undo && !c.Archives {
+		c.Retired = !undo
+		if undo && !c.Archives {
 			g.Claims = slices.DeleteFunc(g.Claims, func(c claim) bool { return c.Timeline == timeline })
 		}
 		return changed, nil

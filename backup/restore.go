@@ -217,7 +217,8 @@ func (o *RestoreOptions) inspect(ctx context.Context, opts broker.Options, p *pl
 func (p *plan) topics(l log.Log) (out []Topic, err error) {
 	for _, t := range p.manifest.Topics {
 		id, _ := parseTopicID(t.ID) // the manifest was validated
-		if t.Gaps = nil; t.Dropped != nil && !p.at.Less(t.Dropped.Position) {
+		t.Gaps = nil
+		if t.Dropped != nil && !p.at.Less(t.Dropped.Position) {
 			out = append(out, t)
 		} else if live, ok := l.TopicByID(id); ok {
 			t.Dropped, t.Partitions = nil, nil

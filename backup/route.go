@@ -81,7 +81,8 @@ func (q *planner) chooseBase(ctx context.Context, p *plan, x *Index, until log.S
 		if err == nil {
 			err = q.chooseFiles(ctx, p, x, force)
 		}
-		if p.detoured = damage; !errs.Is(err, errs.Corrupt) {
+		p.detoured = damage
+		if !errs.Is(err, errs.Corrupt) {
 			return err
 		}
 		q.damage.note(err)

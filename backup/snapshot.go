@@ -92,7 +92,8 @@ func (image *Image) describe(e vfs.Extent) (f File, err error) {
 	if err != nil {
 		return f, err
 	}
-	if f.Size, f.Modified = e.Size, info.ModTime().UTC(); e.Derived {
+	f.Size, f.Modified = e.Size, info.ModTime().UTC()
+	if e.Derived {
 		f.Size = min(f.Size, info.Size())
 	}
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
@@ -129,7 +130,8 @@ func (o *CreateOptions) copySnapshot(ctx context.Context, m *Manifest, x *Index,
 			return end, err
 		}
 	}
-	if x.History = o.Log.History(); !image.Log {
+	x.History = o.Log.History()
+	if !image.Log {
 		x.History.Moves = append(slices.Clone(x.History.Moves), starts(o.Log, log.Stamp{After: end.Sequence, Time: m.Covered})...)
 	}
 	slices.Sort(image.CoveredPaths)
@@ -166,7 +168,8 @@ func (o *CreateOptions) fileProgress(files []vfs.Extent) func(bytes int64) {
 		total += e.Size
 	}
 	return func(bytes int64) {
-		if done += bytes; o.FileProgress != nil {
+		done += bytes
+		if o.FileProgress != nil {
 			o.FileProgress(done, total)
 		}
 	}

@@ -42,14 +42,16 @@ func (o *PruneOptions) sweep(ctx context.Context, unused []Object, p *Pruned) er
 				due = append(due, obj)
 				continue
 			}
-			if p.Pending += obj.Size; !listed {
+			p.Pending += obj.Size
+			if !listed {
 				fresh = append(fresh, obj.Name)
 			}
 		}
 	}
 	var names []string
 	for _, obj := range due {
-		if names = append(names, obj.Name); strings.HasSuffix(obj.Name, blockSuffix) {
+		names = append(names, obj.Name)
+		if strings.HasSuffix(obj.Name, blockSuffix) {
 			p.Blocks, p.Bytes = p.Blocks+1, p.Bytes+obj.Size
 		}
 	}
@@ -126,7 +128,8 @@ func (o *PruneOptions) remove(ctx context.Context, names ...string) error {
 		if err := inParallel(ctx, len(part), func(ctx context.Context, i int) error { return o.Store.Delete(ctx, part[i]) }); err != nil {
 			return err
 		}
-		if done += int64(len(part)); o.Progress != nil {
+		done += int64(len(part))
+		if o.Progress != nil {
 			o.Progress(done, int64(len(names)))
 		}
 	}

@@ -233,7 +233,8 @@ func (o *CreateOptions) rebuildBlock(ctx context.Context, of *Block, full func(B
 			return
 		}
 		for i := 0; i < len(entries) && at.Sequence < of.Last.Sequence; i++ {
-			if at = entries[i].Position; b.add(&entries[i]) != nil {
+			at = entries[i].Position
+			if b.add(&entries[i]) != nil {
 				return
 			}
 		}

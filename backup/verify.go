@@ -233,7 +233,8 @@ func (v *verifying) need(m *Manifest, blocks []Block, appends bool, file string)
 			v.Blocks++
 			v.Bytes += b.Size
 		}
-		if offset += b.Raw; n.last != m {
+		offset += b.Raw
+		if n.last != m {
 			n.backups, n.last = n.backups+1, m
 		}
 	}
@@ -308,7 +309,8 @@ func (v *verifying) contents(ctx context.Context, reads func(*Block) bool) error
 			v.damage(v.needed[c.block.object()], err)
 		}
 		v.whole[c.block.object()] = err == nil
-		if done += c.block.Size; v.progress != nil {
+		done += c.block.Size
+		if v.progress != nil {
 			v.progress(done, v.Bytes)
 		}
 	}

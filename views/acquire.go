@@ -47,7 +47,8 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 			if !h.shared && n.Shared {
 				continue
 			}
-			if first = h; h.findArrival(n, false) == nil {
+			first = h
+			if h.findArrival(n, false) == nil {
 				h.refs++
 				l.mu.Unlock()
 				return h, nil

@@ -67,7 +67,8 @@ func (d *Diagram) layout() (boxes []box, width, height float64) {
 			widest = max(widest, boxes[i].w)
 		}
 		height = max(height, y-rowSpace+margin)
-		if x += widest; level < deepest {
+		x += widest
+		if level < deepest {
 			x += columnSpace
 		}
 	}

@@ -98,7 +98,8 @@ func (s *Shape) Project(r row.Row) row.Row {
 	}
 	out := make(row.Row, len(s.visible))
 	for i, column := range s.visible {
-		if out[i] = r[column]; s.Relation.OnlyAdds() {
+		out[i] = r[column]
+		if s.Relation.OnlyAdds() {
 			out[i] = row.Own(out[i]) // it borrows from a record or a column
 		}
 	}
@@ -133,7 +134,8 @@ func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, fr
 	if err := f.Continues(r.rel, from); err != nil {
 		return err
 	}
-	if n.place.Skip = 0; from.Reread {
+	n.place.Skip = 0
+	if from.Reread {
 		n.skip = 0
 	}
 	if from.Snapshot {
@@ -149,7 +151,8 @@ func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, fr
 		from.After, n.place.After, n.place.Within = at, at, at
 		if err := r.rowsAt(ctx, v, at, func(o origin, _, one row.Row) error {
 			if r.rel.Kind == catalog.Stream {
-				if n.place.Skip = max(n.place.Skip, n.skip); resumed && cmp.Or(o.at.Compare(from.Last.At), cmp.Compare(o.n, from.Last.Index)) <= 0 {
+				n.place.Skip = max(n.place.Skip, n.skip)
+				if resumed && cmp.Or(o.at.Compare(from.Last.At), cmp.Compare(o.n, from.Last.Index)) <= 0 {
 					return nil
 				}
 				n.place.Last = columnar.Origin{At: o.at, Index: o.n}
@@ -184,7 +187,8 @@ func (n *numbering) add(at log.Position, before, after row.Row) error {
 		}
 		n.place.Within = at
 	}
-	if n.place.Skip++; n.place.Skip <= n.skip {
+	n.place.Skip++
+	if n.place.Skip <= n.skip {
 		return nil
 	}
 	c := Change{Op: Update, Shape: n.shape, Before: n.shape.Project(before), After: n.shape.Project(after), Position: at, Resume: n.place}
@@ -218,7 +222,8 @@ func (n *numbering) endPosition() error {
 // hold passes on the change that is held, and holds the next.
 func (n *numbering) hold(next Change) error {
 	c := n.held
-	if n.held = next; c.Op == "" {
+	n.held = next
+	if c.Op == "" {
 		return nil
 	}
 	return n.fn(c)

@@ -214,7 +214,8 @@ func (r *reader) inserted(fn visitor) columnar.Visitor {
 func numbered(fn visitor) func(log.Position, row.Row) error {
 	var o origin
 	return func(at log.Position, one row.Row) error {
-		if o.n++; at != o.at {
+		o.n++
+		if at != o.at {
 			o = origin{at: at}
 		}
 		return fn(o, nil, one)

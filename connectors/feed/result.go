@@ -108,7 +108,8 @@ func (r *result) key(o origin, out row.Row) []byte {
 		return key
 	}
 	b := make([]byte, 0, 32)
-	if b = append(b, '"'); r.rel.AppendOnly { // the members of a cluster agree on a row's ordinal, but not on its Position
+	b = append(b, '"')
+	if r.rel.AppendOnly { // the members of a cluster agree on a row's ordinal, but not on its Position
 		if r.rel.Spread != nil { // see gather
 			b = append(append(b, o.at.String()...), ':')
 		}

@@ -41,10 +41,12 @@ func (r *reader) gather(ctx context.Context, q shardRequest, fn visitor) (err er
 	for range dist.Retries + 1 {
 		seen := 0
 		err = r.merge(ctx, &q, func(o origin, before, after row.Row) error {
-			if seen++; seen <= visited {
+			seen++
+			if seen <= visited {
 				return nil
 			}
-			if visited++; r.rel.AppendOnly && q.Kind != readHistory { // no later change names the row, so its place in the answer identifies it
+			visited++
+			if r.rel.AppendOnly && q.Kind != readHistory { // no later change names the row, so its place in the answer identifies it
 				o = origin{at: q.To, n: int64(seen)}
 			}
 			return fn(o, before, after)

@@ -193,12 +193,14 @@ func (r *reader) byPartition(read func(visitor) error, fn visitor) error {
 		if o.at != at && len(counts) > 0 {
 			err := flush()
 			sorted.Close()
-			if sorted, counts = r.o.Tally(), map[int32]int64{}; err != nil {
+			sorted, counts = r.o.Tally(), map[int32]int64{}
+			if err != nil {
 				return err
 			}
 		}
 		partition := r.o.Shards.Shard().Index - 1
-		if at = o.at; placed {
+		at = o.at
+		if placed {
 			partition = ingest.PartitionOfKey(placement, r.rel.Columns[key].Type, one[key])
 		}
 		entry = row.EncodeRow(binary.BigEndian.AppendUint64(entry[:0], uint64(int64(partition)<<ordinalBits|counts[partition])), one)

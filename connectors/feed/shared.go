@@ -24,7 +24,8 @@ func (b *Batch) Shared(f *Format) *os.File {
 	if e == nil || len(e.bytes) < sharedBytes || !b.newest {
 		return nil
 	}
-	if e.asked++; e.asked == sharedAfter {
+	e.asked++
+	if e.asked == sharedAfter {
 		e.file = memoryFile(e.bytes)
 	}
 	return e.file

@@ -82,7 +82,8 @@ func (w *writer) end() (*Batch, error) {
 		w.batch, w.pending = &Batch{}, Frame{Type: "progress", Relation: w.relation}
 	}
 	w.batch.after, w.pending.End = token{from: w.span.end()}, "transaction"
-	if w.pending.Token = w.batch.after.String() + w.mark; w.span.snapshot {
+	w.pending.Token = w.batch.after.String() + w.mark
+	if w.span.snapshot {
 		w.pending.End = "snapshot"
 	}
 	w.batch.Add(&w.pending)

@@ -31,7 +31,8 @@ func (s *standby) try(w http.ResponseWriter, r *http.Request) {
 	a.follower = s.Follower
 	local := r.WithContext(context.WithValue(r.Context(), attemptKey{}, a))
 	local.Body = io.NopCloser(io.TeeReader(r.Body, &body))
-	if s.query(a, local); !a.release() {
+	s.query(a, local)
+	if !a.release() {
 		local.Body = io.NopCloser(io.MultiReader(&body, r.Body))
 		s.forward(w, local)
 	}
@@ -41,7 +42,8 @@ func (s *standby) try(w http.ResponseWriter, r *http.Request) {
 func (s *standby) cancel(w http.ResponseWriter, r *http.Request) {
 	a := newAttempt(w)
 	a.mu.held = true
-	if s.always(a, r); a.mu.status == http.StatusNotFound && s.Leader().ID != 0 {
+	s.always(a, r)
+	if a.mu.status == http.StatusNotFound && s.Leader().ID != 0 {
 		if leader, err := s.DialLeader(r); err == nil {
 			s.proxy(w, r, leader)
 			return
@@ -122,7 +124,8 @@ func holdAnswer(ctx context.Context) {
 func (a *attempt) release() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.mu.held = false; a.mu.timer != nil {
+	a.mu.held = false
+	if a.mu.timer != nil {
 		a.mu.timer.Stop()
 	}
 	a.setStatusLocked(http.StatusOK)
@@ -141,7 +144,8 @@ func (a *attempt) beginLocked() bool {
 }
 
 func (a *attempt) setStatusLocked(status int) {
-	if a.mu.status = cmp.Or(a.mu.status, status); a.mu.header == nil {
+	a.mu.status = cmp.Or(a.mu.status, status)
+	if a.mu.header == nil {
 		a.mu.header = a.header.Clone()
 	}
 }
@@ -163,7 +167,8 @@ func (a *attempt) WriteHeader(status int) {
 func (a *attempt) Write(b []byte) (int, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.setStatusLocked(http.StatusOK); a.beginLocked() {
+	a.setStatusLocked(http.StatusOK)
+	if a.beginLocked() {
 		return a.client.Write(b)
 	}
 	a.mu.body = append(a.mu.body, b...)

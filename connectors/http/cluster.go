@@ -113,7 +113,8 @@ func registerCluster(api huma.API, o Options) {
 			// The change may end this node's term, and with it the request's context. It has a time limit of its own.
 			err = change(context.WithoutCancel(ctx))
 		}
-		if s = new(status); err == nil {
+		s = new(status)
+		if err == nil {
 			s.Body, err = o.Cluster.Status(ctx)
 		}
 		if err != nil {

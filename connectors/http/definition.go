@@ -79,7 +79,8 @@ func (d *definer) rows(ctx context.Context, query string) (out [][]string) {
 		return nil
 	}
 	r, err := execute(ctx, d.session, strings.ReplaceAll(query, "$rel", fmt.Sprintf("%d::oid", d.rel.ID)))
-	if d.err = err; err != nil {
+	d.err = err
+	if err != nil {
 		return nil
 	}
 	for {
@@ -186,7 +187,8 @@ func (d *definer) columns(ctx context.Context) (out []string) {
 		case expression != "":
 			rule = " DEFAULT " + expression
 		}
-		if typ += optionList("OPTIONS", " ", c.Options); c.Collation != "" {
+		typ += optionList("OPTIONS", " ", c.Options)
+		if c.Collation != "" {
 			name := sql.Quote(c.Collation)
 			if id := catalog.CollationID(c.Collation); id != 0 {
 				name = strings.Join(d.list(ctx, fmt.Sprintf("SELECT pg_catalog.concat(collnamespace::regnamespace, '.', pg_catalog.quote_ident(collname)) FROM pg_collation WHERE oid = %d", id)), "")

@@ -99,7 +99,8 @@ func (s *standby) query(w http.ResponseWriter, r *http.Request) {
 func (s *standby) redirect(w http.ResponseWriter, r *http.Request) {
 	leader, origin := s.Leader().Addresses, ""
 	if leader.HTTP != "" {
-		if origin = "http://" + leader.HTTP; r.TLS != nil || leader.HTTPS && r.Header.Get("X-Forwarded-Proto") == "https" {
+		origin = "http://" + leader.HTTP
+		if r.TLS != nil || leader.HTTPS && r.Header.Get("X-Forwarded-Proto") == "https" {
 			origin = "https://" + leader.HTTP
 		}
 	}

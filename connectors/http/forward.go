@@ -76,7 +76,8 @@ func (s *standby) proxy(w http.ResponseWriter, r *http.Request, leader net.Conn)
 			}
 			return nil
 		}}
-	if p.ServeHTTP(w, r.WithContext(ctx)); streamed {
+	p.ServeHTTP(w, r.WithContext(ctx))
+	if streamed {
 		catchUp()
 	}
 }

@@ -196,7 +196,8 @@ func firstRow(ctx context.Context, s sql.Session, text string) (row.Row, error) 
 func (i *importing) copy(ctx context.Context, format row.Format, to *sql.Copy, counters []*counter) error {
 	types := make([]row.Type, len(to.Columns))
 	for n, c := range to.Columns {
-		if types[n] = c.Type; c.Type.OID != i.table.Columns[n].Type.OID {
+		types[n] = c.Type
+		if c.Type.OID != i.table.Columns[n].Type.OID {
 			return errs.SQL(codes.SerializationFailure, "the type of column %s changed while the file was read", c.Name).WithHint("Import the file again.")
 		}
 	}

@@ -24,7 +24,8 @@ func shareParameters(list []sql.Statement, given int) ([][]row.Type, error) {
 			continue
 		}
 		used, last := bind.Parameters(parsed)
-		if highest = max(highest, last); last > given || last == len(used) {
+		highest = max(highest, last)
+		if last > given || last == len(used) {
 			continue
 		}
 		declared[i] = make([]row.Type, last)

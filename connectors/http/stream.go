@@ -151,7 +151,8 @@ func (l *lines) take(ctx context.Context, r sql.Result) error {
 	l.rows += stats.Rows
 	stats.Command, stats.Ms = r.Tag(), float64(time.Since(l.began).Microseconds())/1000
 	engine, at := r.Answered()
-	if stats.Engine = engine; engine != "" {
+	stats.Engine = engine
+	if engine != "" {
 		fresh := notAfterCurrent(ctx, l.began)
 		if !at.IsZero() {
 			fresh = FreshnessOf(ctx, l.log, at).FreshAt

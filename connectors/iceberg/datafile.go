@@ -58,7 +58,8 @@ func (c *commit) createParquet(schema *ice.Schema, kind string) (*parquetFile, e
 
 // endRow follows the values of each row.
 func (f *parquetFile) endRow() error {
-	if f.rows++; f.builder.Field(0).Len() < groupRows && f.size < groupBytes {
+	f.rows++
+	if f.builder.Field(0).Len() < groupRows && f.size < groupBytes {
 		return nil
 	}
 	return f.flush()
@@ -67,7 +68,8 @@ func (f *parquetFile) endRow() error {
 func (f *parquetFile) flush() error {
 	group := f.builder.NewRecordBatch()
 	defer group.Release()
-	if f.size = 0; group.NumRows() == 0 {
+	f.size = 0
+	if group.NumRows() == 0 {
 		return nil
 	}
 	return f.writer.Write(group)
@@ -164,14 +166,16 @@ func (w *rowWriter) convert(b array.Builder, c *column, v row.Value) (int, error
 // close ends the open file, if there is one.
 func (w *rowWriter) close() error {
 	f := w.open
-	if w.open = nil; f == nil {
+	w.open = nil
+	if f == nil {
 		return nil
 	}
 	described, err := f.close(w.partition, nil)
 	if err != nil {
 		return err
 	}
-	if w.added = append(w.added, described); w.closed != nil {
+	w.added = append(w.added, described)
+	if w.closed != nil {
 		return w.closed(described)
 	}
 	return nil

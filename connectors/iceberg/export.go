@@ -105,7 +105,8 @@ func NewExporter(lake *Lake, changes *feed.Feed, target Target) *Exporter {
 // it was. A view's rows at the version must be durable. shards is nil if this node has all rows.
 func (e *Exporter) Export(ctx context.Context, v *version.Version, rel *catalog.Relation, shards Shards) (changes int64, err error) {
 	checked := e.checked
-	if e.checked = (time.Time{}); rel == e.rel && time.Since(checked) < recheckEvery && (v.At == e.at || shards == nil && e.unchanged(ctx, v)) {
+	e.checked = (time.Time{})
+	if rel == e.rel && time.Since(checked) < recheckEvery && (v.At == e.at || shards == nil && e.unchanged(ctx, v)) {
 		err = e.mirror.advance(e.target.Dir, v.At)
 	} else {
 		e.rel, checked = rel, time.Now()

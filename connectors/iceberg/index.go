@@ -111,7 +111,8 @@ func (s *mirrorState) advance(dir string, at log.Position) error {
 	if s == nil {
 		return nil
 	}
-	if s.Position = at; time.Since(s.saved) < saveEvery {
+	s.Position = at
+	if time.Since(s.saved) < saveEvery {
 		return nil
 	}
 	return s.save(dir)

@@ -74,12 +74,14 @@ func (c *commit) writeMirror(ctx context.Context, v *version.Version, s mirrorSt
 	w := &mirrorWriter{files: slices.Clone(s.Files), places: map[rowHash]int{}}
 	w.rowWriter = rowWriter{commit: c, closed: w.index}
 	err = c.feed.Changes(ctx, v, feed.ShapeOf(c.rel), from, func(change feed.Change) error {
-		if changes++; change.Op == feed.Snapshot {
+		changes++
+		if change.Op == feed.Snapshot {
 			w.hashes = append(w.hashes, hashOf(&w.buffer, change.After))
 			return w.add(change.After)
 		}
 		w.note(change.Before, -1)
-		if w.note(change.After, 1); w.size < pendingBytes {
+		w.note(change.After, 1)
+		if w.size < pendingBytes {
 			return nil
 		}
 		return errors.Join(ctx.Err(), w.apply())

@@ -96,7 +96,8 @@ func (c *commit) addPartitioned(read func(add func(row.Row) error) error) error 
 	var entry []byte
 	var count uint64
 	err := read(func(r row.Row) error {
-		if count++; count%groupRows == 0 {
+		count++
+		if count%groupRows == 0 {
 			c.alive()
 		}
 		entry = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(entry[:0], uint64(c.ordinalOf(r[at]))), count)

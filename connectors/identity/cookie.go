@@ -124,7 +124,8 @@ func (l logouts) expire() bool {
 func withLogout(value []byte, s session) []byte {
 	l := readLogouts(value)
 	l.expire()
-	if l.Ended[s.began] = time.Now().Unix(); len(l.Ended) > maxLogouts {
+	l.Ended[s.began] = time.Now().Unix()
+	if len(l.Ended) > maxLogouts {
 		oldest := slices.Min(slices.Collect(maps.Keys(l.Ended)))
 		l.Before = max(l.Before, oldest)
 		delete(l.Ended, oldest)

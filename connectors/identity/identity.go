@@ -56,7 +56,8 @@ func New(o Options, next http.Handler) http.Handler {
 	if name, err := os.Hostname(); err == nil {
 		d.hosts[strings.ToLower(name)] = true
 	}
-	if d.admitted = http.HandlerFunc(d.route); o.Admit != nil {
+	d.admitted = http.HandlerFunc(d.route)
+	if o.Admit != nil {
 		d.admitted = o.Admit(d.admitted)
 	}
 	for _, name := range o.Names {

@@ -34,7 +34,8 @@ func (p *places) take(role *access.Role, most int) (release func(), err error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.mu.all--
-		if p.mu.of[role.OID]--; p.mu.of[role.OID] == 0 {
+		p.mu.of[role.OID]--
+		if p.mu.of[role.OID] == 0 {
 			delete(p.mu.of, role.OID)
 		}
 	}, nil

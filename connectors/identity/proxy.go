@@ -39,7 +39,8 @@ func (d *handler) visit(r *http.Request) (access.Visit, access.Client) {
 		if !ok {
 			break
 		}
-		if v.From = a; !d.trusts(a) {
+		v.From = a
+		if !d.trusts(a) {
 			break
 		}
 	}

@@ -64,7 +64,8 @@ func (c *collector) add(r row.Row, weight int64) {
 func (c *collector) take() delta.Delta {
 	d := delta.Delta{Relation: c.rel.ID}
 	if c.builder != nil {
-		if d.Rows = c.builder.NewRecord(); slices.Contains(c.weights, -1) {
+		d.Rows = c.builder.NewRecord()
+		if slices.Contains(c.weights, -1) {
 			d.Weights = c.weights
 		}
 		c.builder.Release()
@@ -90,7 +91,8 @@ func (g *group) readDifferences(ctx context.Context, from, to *version.Version) 
 			if keys != nil && !keys.admits(r) {
 				return nil
 			}
-			if c.add(r, weight); c.bytes > maxDifference {
+			c.add(r, weight)
+			if c.bytes > maxDifference {
 				return errLarge
 			}
 			return nil
@@ -161,7 +163,8 @@ func (c *circuit) read(ctx context.Context, v *version.Version, id delta.Relatio
 		return c.fit(nil)
 	}
 	if err := c.group.hub.o.Feed.Stored(piece.rel).Rows(ctx, v, func(r row.Row, weight int64) error {
-		if piece.add(r, weight); piece.bytes < pieceBytes {
+		piece.add(r, weight)
+		if piece.bytes < pieceBytes {
 			return nil
 		}
 		return flush()

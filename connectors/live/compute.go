@@ -174,7 +174,8 @@ func (g *group) follow(ctx context.Context, from, to *version.Version) (changed 
 		g.computed = time.Now()
 	}
 	c, leaving := g.circuit, g.leaving
-	if g.leaving = nil; c == nil {
+	g.leaving = nil
+	if c == nil {
 		return changed
 	}
 	if err == nil {
@@ -281,7 +282,8 @@ func (g *group) runWhole(ctx context.Context, r *result, v held, past log.Positi
 	r.reads, r.ran = session.Reads{}, time.Now()
 	return r.query.RunNoting(ctx, v, past, &r.reads, func(values row.Row) error {
 		e := g.renderer.render(values)
-		if r.add(e, 1); work.Work() > room {
+		r.add(e, 1)
+		if work.Work() > room {
 			return errMemory
 		}
 		return work.Take(e.bytes())

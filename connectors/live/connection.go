@@ -142,7 +142,8 @@ func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
 	if err != nil || batch.Idle() && !idle {
 		return err
 	}
-	if c.sent = time.Now(); c.o.Commits {
+	c.sent = time.Now()
+	if c.o.Commits {
 		batch.Add(&feed.Frame{Type: "commit", Token: at.String()})
 	}
 	return c.o.Send(batch)
@@ -164,7 +165,8 @@ func (c *Connection) align(ctx context.Context) (at log.Position, failed map[*Su
 	}
 	failed = map[*Subscription]error{}
 	for _, s := range c.subscriptions {
-		if s.dequeue(at); s.shared.err != nil {
+		s.dequeue(at)
+		if s.shared.err != nil {
 			failed[s] = s.shared.err
 		}
 	}

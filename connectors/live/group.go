@@ -117,7 +117,8 @@ func (g *group) next(ctx context.Context) (held, error) {
 	wait, cancel := context.WithTimeout(ctx, beat)
 	defer cancel()
 	g.hub.mu.Lock()
-	if g.shared.interrupt = cancel; g.shared.nudged || len(g.shared.stops) > 0 {
+	g.shared.interrupt = cancel
+	if g.shared.nudged || len(g.shared.stops) > 0 {
 		cancel()
 	}
 	g.hub.mu.Unlock()

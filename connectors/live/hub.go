@@ -93,13 +93,15 @@ func (h *Hub) leave(s *Subscription) (last bool) {
 	s.forgetUnsent()
 	u.hold(-s.bytes)
 	for level := range u.levels {
-		if level.groups[g]--; level.groups[g] == 0 {
+		level.groups[g]--
+		if level.groups[g] == 0 {
 			delete(level.groups, g)
 			delete(g.shared.roles, level)
 		}
 	}
 	if u.role != nil && u.groups[g] == 0 {
-		if delete(g.shared.caused, u); len(u.groups) == 0 {
+		delete(g.shared.caused, u)
+		if len(u.groups) == 0 {
 			delete(h.mu.usages, u.holder)
 		}
 	}

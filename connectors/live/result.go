@@ -135,7 +135,8 @@ func (r *result) growth() limit.Bytes {
 // commit applies the pending changes and returns them; nil if there are none.
 func (r *result) commit(at log.Position) *change {
 	pending := r.pending
-	if r.pending = nil; len(pending) == 0 {
+	r.pending = nil
+	if len(pending) == 0 {
 		return nil
 	}
 	c := &change{at: at}
@@ -144,13 +145,15 @@ func (r *result) commit(at log.Position) *change {
 		is := was + weight
 		for n := min(was, is); n < max(was, is); n++ {
 			one := e.numbered(n)
-			if c.bytes += one.bytes(); weight > 0 {
+			c.bytes += one.bytes()
+			if weight > 0 {
 				c.added, r.digest = append(c.added, one), r.digest+one.hash()
 			} else {
 				c.removed, r.digest = append(c.removed, one), r.digest-one.hash()
 			}
 		}
-		if r.rows[e] = is; is == 0 {
+		r.rows[e] = is
+		if is == 0 {
 			delete(r.rows, e)
 		}
 	}

@@ -116,7 +116,8 @@ func (h *Hub) open(ctx context.Context, r Request, apart bool) (*Subscription, e
 	}
 	present, err := s.await(ctx)
 	if err == nil {
-		if s.digest = present.digest; r.Snapshot || resumes && from.IsZero() {
+		s.digest = present.digest
+		if r.Snapshot || resumes && from.IsZero() {
 			s.beginWith(present)
 		} else if resumes {
 			err = s.resume(ctx, r.From, from, present)
@@ -171,7 +172,8 @@ func (s *Subscription) resume(ctx context.Context, token string, at log.Position
 		return errOtherRows
 	}
 	past.bytes = past.growth()
-	if past.commit(at); token != s.token(at, past.digest) {
+	past.commit(at)
+	if token != s.token(at, past.digest) {
 		return errOtherRows
 	}
 	s.beginWith(&change{removed: past.snapshot().added, bytes: past.bytes}, present)
@@ -265,7 +267,8 @@ func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) 
 		return
 	}
 	if first {
-		if put(&feed.Frame{Type: "progress", ID: s.id, Columns: s.group.renderer.Columns}); s.wantsSnapshot {
+		put(&feed.Frame{Type: "progress", ID: s.id, Columns: s.group.renderer.Columns})
+		if s.wantsSnapshot {
 			end = "snapshot"
 		}
 	}
@@ -274,19 +277,22 @@ func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) 
 		if last.Key != nil {
 			put(&last)
 		}
-		if last = changeFrame(before, after); end == "snapshot" {
+		last = changeFrame(before, after)
+		if end == "snapshot" {
 			last.Type, last.Op = "snapshot", ""
 		}
 		if s.group.plan.ByArrival { // the subscriber may not be allowed to read the revisions
 			last.Sort = ""
 		}
-		if last.ID = s.id; s.id == "" { // a client that applies each frame at once must not resume from the token before
+		last.ID = s.id
+		if s.id == "" { // a client that applies each frame at once must not resume from the token before
 			last.Token = feed.PartialToken(at)
 		} else if last.Key[0] == '{' { // a client's JSON parser may round the numbers of two keys to one
 			last.Key = row.AppendJSONString(nil, string(last.Key))
 		}
 	}
-	if last.Token = s.signer.Sign(s.token(at, s.digest)); first || last.Key != nil {
+	last.Token = s.signer.Sign(s.token(at, s.digest))
+	if first || last.Key != nil {
 		last.End = end
 	}
 	put(&last)

@@ -26,7 +26,8 @@ func Local(h http.Handler) API {
 	return func(r *http.Request) (*http.Response, error) {
 		a := &answer{header: http.Header{}, status: http.StatusOK}
 		r.RequestURI = r.URL.RequestURI()
-		if h.ServeHTTP(a, r); a.full {
+		h.ServeHTTP(a, r)
+		if a.full {
 			return nil, errTooLong
 		}
 		return &http.Response{StatusCode: a.status, Header: a.header, Body: io.NopCloser(&a.body)}, nil

@@ -97,7 +97,8 @@ func (o *Options) relations(ctx context.Context) (relations, error) {
 		if err := json.Unmarshal(raw, r); err != nil {
 			return nil, fmt.Errorf("reading the schema: %w", err)
 		}
-		if r.place = slices.Index(out.SearchPath, r.Schema); !r.Internal {
+		r.place = slices.Index(out.SearchPath, r.Schema)
+		if !r.Internal {
 			list = append(list, r)
 		}
 	}

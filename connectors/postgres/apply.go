@@ -100,7 +100,8 @@ func (w *worker) target(ctx context.Context, oid uint32) (_ target, ok bool, err
 		if err := w.followStream(ctx, t); err != nil {
 			return target{}, false, err
 		}
-		if t.followed = true; w.leftToCopy(t) {
+		t.followed = true
+		if w.leftToCopy(t) {
 			return target{}, false, nil
 		}
 	}
@@ -348,7 +349,8 @@ func (to target) reselect(ctx context.Context, tuple []field) (exists bool, err 
 		if k := slices.IndexFunc(to.t.Columns, func(known column) bool { return known.Name == c.Name }); k >= 0 {
 			name = names[to.t.Columns[k].Number-1]
 		}
-		switch selected = append(selected, "NULL"); {
+		selected = append(selected, "NULL")
+		switch {
 		case tuple[i].kind == fieldUnchanged:
 			selected[i] = name
 		case !c.identity || to.byKey && len(to.identity) == len(to.columns) && !slices.Contains(to.rel.Key, to.places[i]):
@@ -364,7 +366,8 @@ func (to target) reselect(ctx context.Context, tuple []field) (exists bool, err 
 	if result.Err != nil {
 		return false, result.Err
 	}
-	if to.w.touch(to.t); len(result.Rows) == 0 {
+	to.w.touch(to.t)
+	if len(result.Rows) == 0 {
 		to.t.Reselected, err = src.queryLSN(ctx, "pg_current_wal_insert_lsn()")
 		return false, err
 	}
@@ -385,7 +388,8 @@ func (w *worker) truncate(ctx context.Context, oids []uint32) error {
 			w.abandonPass(to.t)
 			err = to.each(ctx, func(key []byte, _ row.Row) error { return to.removeKey(ctx, key) })
 			to.t.index, to.t.Truncated = nil, w.tx.xid
-			if w.touch(to.t); !to.t.Stale { // a stale table may wait for the values of a rewrite that comes after this
+			w.touch(to.t)
+			if !to.t.Stale { // a stale table may wait for the values of a rewrite that comes after this
 				w.markReady(to.t) // the stream has every row that the table gets from here on
 			}
 		}

@@ -189,7 +189,8 @@ func (w *worker) postpone(p *pass, err error) {
 	if stateOf(err) != codes.LockNotAvailable {
 		w.answer(p.t, fmt.Sprintf("cannot be compared with its source: %v", explain(err)))
 	}
-	if p.t.altered = false; !p.t.Ready {
+	p.t.altered = false
+	if !p.t.Ready {
 		w.status.setDelay(p.t, fmt.Sprintf("the copy of table %q is delayed: %v", p.rel.Name, explain(err)))
 	}
 }
@@ -350,7 +351,8 @@ const fieldOverhead = 32
 
 // abandonPass ends the pass over a table, if there is one.
 func (w *worker) abandonPass(t *table) {
-	if w.resting = false; w.passOf(t) != nil {
+	w.resting = false
+	if w.passOf(t) != nil {
 		w.stopCopying()
 		t.index = nil // it lacks the unconfirmed rows
 	}
@@ -366,7 +368,8 @@ func (w *worker) endPass() {
 }
 
 func (w *worker) stopCopying() {
-	if w.endPass(); w.reader != nil {
+	w.endPass()
+	if w.reader != nil {
 		hangUp(w.reader)
 		w.reader = nil
 	}
@@ -394,7 +397,8 @@ func (w *worker) applyChunk(ctx context.Context, c chunk) (err error) {
 		w.abandonPass(t)
 		return nil
 	}
-	if p.rel = rel; !p.followed {
+	p.rel = rel
+	if !p.followed {
 		p.followed, t.altered = true, false
 		if err := w.checkCoverage(ctx, p); err != nil {
 			return err
@@ -445,7 +449,8 @@ func (to target) copyRow(ctx context.Context, p *pass, tuple []field) error {
 	if err != nil {
 		return to.rejectUnparsed(ctx, found{}, tuple, err)
 	}
-	if to.confirm(r); p.supersedes(r) {
+	to.confirm(r)
+	if p.supersedes(r) {
 		return nil
 	}
 	if len(p.owed) > 0 {

@@ -85,7 +85,8 @@ const partitionRewritten = "a partition was truncated or rewritten on the source
 // checkCoverage raises an alarm when the source has changed rows without sending them. The stream has passed the snapshot of the pass.
 func (w *worker) checkCoverage(ctx context.Context, p *pass) (err error) {
 	t, was, now := p.t, p.t.Coverage, p.def.Coverage
-	if t.Coverage = now; was == nil {
+	t.Coverage = now
+	if was == nil {
 		return nil
 	}
 	reason := "its publication was changed, or did not include it for a while"

@@ -117,7 +117,8 @@ func (d *definer) matchLabels(ctx context.Context, l enumLink, labels []label) (
 			stale = stale || l.Local == 0 || slices.ContainsFunc(labels, func(now label) bool { return now.Name == was.Name })
 		}
 	}
-	if l.Labels = slices.Clone(labels); l.Local == 0 {
+	l.Labels = slices.Clone(labels)
+	if l.Local == 0 {
 		return l, stale, nil
 	}
 	blocked, err := d.renameLabels(ctx, l.Local, renames)

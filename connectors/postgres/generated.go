@@ -79,7 +79,8 @@ func (a *alteration) followGenerated(ctx context.Context) error {
 		case now.Dropped || now.Published || now.Formula != g.Formula:
 			change = "DROP COLUMN " + name
 		default:
-			if kept = append(kept, generated{g.Number, now.Name, g.Formula, g.Computed}); now.Name != g.Name {
+			kept = append(kept, generated{g.Number, now.Name, g.Formula, g.Computed})
+			if now.Name != g.Name {
 				change = "RENAME COLUMN " + name + " TO " + now.quoted()
 			}
 		}

@@ -66,7 +66,8 @@ func (w *worker) examineNext() bool {
 			}
 			w.queue = append(w.queue, <-w.stream.batches...)
 		}
-		if size += len(w.queue[i].data); m.decode(w.queue[i].data) != nil || (i == 0) != (m.kind == pglogrepl.MessageTypeBegin) {
+		size += len(w.queue[i].data)
+		if m.decode(w.queue[i].data) != nil || (i == 0) != (m.kind == pglogrepl.MessageTypeBegin) {
 			return false
 		}
 		switch m.kind {

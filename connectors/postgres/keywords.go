@@ -38,7 +38,8 @@ func takeKeywords(config *pgx.ConnConfig) error {
 			continue
 		}
 		n, err := strconv.ParseUint(value, 10, 16)
-		if numbers[name] = int(n); err != nil {
+		numbers[name] = int(n)
+		if err != nil {
 			return errs.SQL(codes.Syntax, "invalid integer value for connection parameter %q", name)
 		}
 	}

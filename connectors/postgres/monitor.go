@@ -95,7 +95,8 @@ func (m *monitor) lookAtSlot(ctx context.Context, src *source) error {
 			v.complete = now
 		}
 	})
-	if m.walAlarm = ""; retained < src.sub.WALAlarm && (safe == nil || *safe > retained) {
+	m.walAlarm = ""
+	if retained < src.sub.WALAlarm && (safe == nil || *safe > retained) {
 		return nil
 	}
 	holder := fmt.Sprintf("subscription %q (%s), which is %d MiB behind. Here: let it catch up (ALTER SUBSCRIPTION %s ENABLE), or DROP SUBSCRIPTION %[4]s;",

@@ -36,7 +36,8 @@ func newLayout(rel *catalog.Relation, columns []column) (l *layout, err error) {
 	l = &layout{rel: rel, columns: columns, blank: make(row.Row, len(rel.Columns))}
 	for _, c := range columns {
 		place := placeOf(rel, c.Name)
-		if l.places = append(l.places, place); place < 0 {
+		l.places = append(l.places, place)
+		if place < 0 {
 			err = misfit(rel, "it lacks column %q", c.Name)
 		} else if c.identity {
 			l.identity = append(l.identity, place)

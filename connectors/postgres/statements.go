@@ -130,7 +130,8 @@ func (x *statement) configure() error {
 	if x.Flag("two_phase", false) {
 		x.notice("two_phase has no effect: a prepared transaction is applied when the source commits it")
 	}
-	if sub.Publications = slices.Clone(sub.Publications); x.What == plan.SetPublications {
+	sub.Publications = slices.Clone(sub.Publications)
+	if x.What == plan.SetPublications {
 		sub.Publications = nil
 	}
 	for _, name := range x.Publications {

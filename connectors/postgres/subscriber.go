@@ -115,12 +115,14 @@ func (s *Subscriber) replica(sub *catalog.Subscription) *session.Replica {
 // start runs a subscription that is not running. Its tables are in its status when start returns.
 func (s *Subscriber) start(ctx context.Context, sub *catalog.Subscription) {
 	run := &running{done: make(chan struct{}), comparing: make(chan struct{}, 1)}
-	if run.status.mu.State = stateDisabled; sub.Enabled {
+	run.status.mu.State = stateDisabled
+	if sub.Enabled {
 		run.status.mu.State = stateConnecting
 	}
 	r := s.replica(sub)
 	p, err := loadProgress(ctx, r, sub)
-	if r.Close(); err == nil { // the worker reports an error
+	r.Close()
+	if err == nil { // the worker reports an error
 		run.status.load(p)
 	}
 	// A subscription that was created with connect = false does not connect until it is told to.
@@ -185,7 +187,8 @@ func (s *Subscriber) supervise(ctx context.Context, sub *catalog.Subscription, s
 		if ctx.Err() != nil {
 			return
 		}
-		if st.update(func(v *statusValues) { v.verified = false }); st.read().Durable != before {
+		st.update(func(v *statusValues) { v.verified = false })
+		if st.read().Durable != before {
 			backoff.Reset()
 			logged = ""
 		}

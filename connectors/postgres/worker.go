@@ -222,7 +222,8 @@ func (w *worker) takeMessage(ctx context.Context, data string) (err error) {
 		}
 		w.root = w.tables[m.relation]
 	case pglogrepl.MessageTypeInsert, pglogrepl.MessageTypeUpdate, pglogrepl.MessageTypeDelete, pglogrepl.MessageTypeTruncate:
-		if w.root = nil; w.tx.commit >= w.reached { // an earlier one was sent again for verifying
+		w.root = nil
+		if w.tx.commit >= w.reached { // an earlier one was sent again for verifying
 			w.tx.changes++
 			w.size += int64(len(data))
 			return w.apply(ctx, m)

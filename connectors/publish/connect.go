@@ -200,7 +200,8 @@ func appendDuration(dst []byte, v row.Value) []byte {
 	months, days, micros := v.Interval()
 	n := big.NewInt(micros)
 	n.Add(n, new(big.Int).Mul(big.NewInt(int64(months)), big.NewInt(monthMicros)))
-	if n.Add(n, new(big.Int).Mul(big.NewInt(int64(days)), big.NewInt(dayMicros))); !n.IsInt64() {
+	n.Add(n, new(big.Int).Mul(big.NewInt(int64(days)), big.NewInt(dayMicros)))
+	if !n.IsInt64() {
 		return append(dst, "null"...)
 	}
 	return n.Append(dst, 10)

@@ -59,7 +59,8 @@ func (p *Publisher) SettleDeadLetters(ctx context.Context, pub *catalog.Publicat
 		if slices.ContainsFunc(r.Headers, others) || !slices.ContainsFunc(r.Headers, reason) {
 			return nil
 		}
-		if n, at.Settled, at.DeadOffset = n+1, min(at.Settled+1, at.Dead), r.Offset+1; replay {
+		n, at.Settled, at.DeadOffset = n+1, min(at.Settled+1, at.Dead), r.Offset+1
+		if replay {
 			out.add(log.Partition{Topic: queue.ID}, r.Key, r.Value, headers...)
 			size += len(r.Value)
 		}

@@ -71,7 +71,8 @@ func (j *job) export(ctx context.Context) error {
 			return err
 		}
 		wait := duration(pub, "commit_every") - time.Since(began)
-		if j.report(&j.writeFault, err); err == nil {
+		j.report(&j.writeFault, err)
+		if err == nil {
 			backoff.Reset()
 		} else {
 			e.lake.Close()

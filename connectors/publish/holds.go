@@ -70,7 +70,8 @@ func (p *Publisher) Awaits(snap *catalog.Snapshot, id delta.RelationID, at log.P
 		return place.Snapshot || place.After.Less(at)
 	}
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return isWritten(m) && m.Relation == id && behind(m) }) {
-		if p.follow(); behind(m) {
+		p.follow()
+		if behind(m) {
 			return snap.PublicationByID(m.Publication)
 		}
 	}

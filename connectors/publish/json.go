@@ -73,7 +73,8 @@ func newDebezium(t *target, database, topic string) *debeziumEncoder {
 		source = row.AppendJSONString(append(source, `,"`+field[0]+`":`...), field[1])
 	}
 	e := &debeziumEncoder{jsonEncoder: newJSON(t.keySchema, t.valueSchema), tag: m.Tag, source: source, timeOf: t.timeOf}
-	if e.former = e; pub.Option("types") == "debezium" {
+	e.former = e
+	if pub.Option("types") == "debezium" {
 		e.typed, e.typedKey = newConnectRows(t.valueSchema, pub.Option("decimals")), newConnectRows(t.keySchema, pub.Option("decimals"))
 	}
 	if pub.Is("schemas") {
@@ -83,7 +84,8 @@ func newDebezium(t *target, database, topic string) *debeziumEncoder {
 }
 
 func (e *debeziumEncoder) key(dst []byte, r row.Row) ([]byte, error) {
-	if dst = append(dst, e.keySchema...); e.typed == nil {
+	dst = append(dst, e.keySchema...)
+	if e.typed == nil {
 		dst = jsonrow.AppendKeyObject(dst, e.schema, r)
 	} else {
 		r = slices.Clone(r)

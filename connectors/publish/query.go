@@ -53,10 +53,13 @@ func (q *rowQuery) evaluate(ctx context.Context, input row.Row) ([]row.Row, erro
 	var err error
 	if q.view != nil {
 		err = q.runView(ctx, env)
-	} else if err = q.keep(env, input); len(q.rows) > 0 {
-		q.rows[0] = make(row.Row, len(q.visible))
-		for n, i := range q.visible {
-			q.rows[0][n] = input[i]
+	} else {
+		err = q.keep(env, input)
+		if len(q.rows) > 0 {
+			q.rows[0] = make(row.Row, len(q.visible))
+			for n, i := range q.visible {
+				q.rows[0][n] = input[i]
+			}
 		}
 	}
 	if err != nil && ctx.Err() == nil && !errs.Is(err, errs.Internal) {

@@ -29,7 +29,8 @@ func (o *output) add(p log.Partition, key, value []byte, headers ...record.Heade
 
 func (o *output) addAt(p log.Partition, timestamp int64, key, value []byte, headers ...record.Header) {
 	list, size := o.batches[p], recordSize(key, value, headers)
-	if o.size += size; len(list) == 0 || list[len(list)-1].Size()+size > batchBytes {
+	o.size += size
+	if len(list) == 0 || list[len(list)-1].Size()+size > batchBytes {
 		list = append(list, &record.Builder{})
 		o.batches[p] = list
 	}

@@ -45,7 +45,8 @@ func (p *Publisher) Configure(pub *catalog.Publication, e *catalog.Endpoint, add
 		if err != nil {
 			return err
 		}
-		if e.Key, e.Secret = nil, secret; len(keys.Private) == 0 && len(keys.Shared) == 1 {
+		e.Key, e.Secret = nil, secret
+		if len(keys.Private) == 0 && len(keys.Shared) == 1 {
 			e.Key, e.Secret = keys.Shared[0], ""
 		}
 	}
@@ -148,7 +149,8 @@ func (s *sender) catchUp(ctx context.Context, topic log.Topic) error {
 				s.o.Logger.Warn("retention has removed records before the webhook got them", "publication", s.publication.Name, "records", r.Offset-next)
 			}
 		}
-		if next = r.Offset + 1; r.Value == nil || !slices.ContainsFunc(r.Headers, ours) {
+		next = r.Offset + 1
+		if r.Value == nil || !slices.ContainsFunc(r.Headers, ours) {
 			return nil
 		}
 		at, _ := delta.ParsePosition(string(r.Headers[0].Value)) // see recordHeaders
@@ -212,7 +214,8 @@ func (s *sender) commit(ctx context.Context, out *output) error {
 	s.hooks.Lock()
 	defer s.hooks.Unlock()
 	stored := s.ledger.get(s.publication.ID)
-	if s.progress.DeadTopic, s.progress.DeadOffset = stored.DeadTopic, stored.DeadOffset; stored.Topic == s.progress.Topic {
+	s.progress.DeadTopic, s.progress.DeadOffset = stored.DeadTopic, stored.DeadOffset
+	if stored.Topic == s.progress.Topic {
 		s.progress.Settled = stored.Settled
 	}
 	return s.ledger.commit(ctx, s.term.Log, out, map[delta.RelationID]*progress{s.publication.ID: &s.progress})

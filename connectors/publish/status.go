@@ -38,7 +38,8 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 			s.State = "copying"
 		}
 		s.Skipped += stored.Skipped
-		if s.Changes += stored.Changes; at.Less(s.Position) {
+		s.Changes += stored.Changes
+		if at.Less(s.Position) {
 			s.Position = at
 		}
 	}

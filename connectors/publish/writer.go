@@ -97,7 +97,8 @@ func (w *writer) catchUp(ctx context.Context) error {
 		if err := w.writeBatch(ctx, batch); err != nil {
 			return err
 		}
-		if w.report(&w.writeFault, nil); len(batch) == 0 {
+		w.report(&w.writeFault, nil)
+		if len(batch) == 0 {
 			return nil
 		}
 	}
@@ -198,7 +199,8 @@ func (w *writer) encode(ctx context.Context, batch []bus.Event) (part, error) {
 		if !skips {
 			return err
 		}
-		if p.made[e.Source].Skipped++; time.Since(w.warned) >= storeEvery {
+		p.made[e.Source].Skipped++
+		if time.Since(w.warned) >= storeEvery {
 			w.warned = time.Now()
 			w.o.Logger.Warn("a publication skips rows that it cannot send", "publication", w.publication.Name, "error", w.named(e, err))
 		}
@@ -213,7 +215,8 @@ func (w *writer) encode(ctx context.Context, batch []bus.Event) (part, error) {
 			made = &progress{}
 			p.made[e.Source] = made
 		}
-		if made.Place = e.Resume; !t.wanted[e.Op] {
+		made.Place = e.Resume
+		if !t.wanted[e.Op] {
 			continue
 		}
 		sent, err := t.send(ctx, add, &e.Change, p.now, faulty)
@@ -241,7 +244,8 @@ func (w *writer) commit(ctx context.Context, p part, whole bool) error {
 			continue
 		}
 		next, before := *cmp.Or(p.made[i], &progress{}), w.ledger.of(m)
-		if next.Changes, next.Skipped = next.Changes+before.Changes, next.Skipped+before.Skipped; whole {
+		next.Changes, next.Skipped = next.Changes+before.Changes, next.Skipped+before.Skipped
+		if whole {
 			next.Place = w.events.Place(i)
 		}
 		made[m.ID] = &next

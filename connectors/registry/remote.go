@@ -157,11 +157,13 @@ func (r *Remote) withReferences(ctx context.Context, versions []*schemas.Version
 		if slices.ContainsFunc(versions, func(v *schemas.Version) bool { return v.Subject == ref.Subject && int(v.Number) == ref.Version }) {
 			continue
 		}
-		if *requests++; *requests > maxReferences {
+		*requests++
+		if *requests > maxReferences {
 			return nil, fmt.Errorf("it refers to more than %d schemas", maxReferences)
 		}
 		used, err := r.client.SchemaByVersion(ctx, ref.Subject, ref.Version)
-		if used.Subject, used.Version = ref.Subject, ref.Version; err == nil {
+		used.Subject, used.Version = ref.Subject, ref.Version
+		if err == nil {
 			versions, err = r.withReferences(ctx, versions, used, requests)
 		}
 		if err != nil {

@@ -131,7 +131,8 @@ func readClock(s string) (clockText, zone string, ok bool) {
 		if hour < 1 || hour > 12 {
 			return "", "", false
 		}
-		if hour %= 12; strings.EqualFold(p[5], "p") {
+		hour %= 12
+		if strings.EqualFold(p[5], "p") {
 			hour += 12
 		}
 	}

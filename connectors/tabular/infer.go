@@ -56,7 +56,8 @@ func (c *column) observe(at int64, v cell, dates *convention) {
 		}
 		return
 	}
-	if c.values++; c.values == 1 && v.is != binary {
+	c.values++
+	if c.values == 1 && v.is != binary {
 		c.example = excerpt(s)
 	}
 	if c.given == unknown {
@@ -185,7 +186,8 @@ func (t *Table) infer(ctx context.Context, o *Options) error {
 		list[i].mostlyTyped = ok && f.typed[i]
 	}
 	if err := t.source.forEach(ctx, func(at int64, cells []cell) error {
-		if t.Rows++; t.Rows%4096 == 0 && o.Progress != nil {
+		t.Rows++
+		if t.Rows%4096 == 0 && o.Progress != nil {
 			o.Progress(t.Rows)
 		}
 		for i := range min(len(list), len(cells)) {

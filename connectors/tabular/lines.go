@@ -82,7 +82,8 @@ func (f *framed) forEach(ctx context.Context, do func(int64, []cell) error) erro
 	}
 	seen := 0
 	err := f.grid.scan(func(r *record) error {
-		if seen++; seen%1024 == 0 && ctx.Err() != nil {
+		seen++
+		if seen%1024 == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		return take(r)

@@ -184,7 +184,8 @@ func (p *parquetFile) forEach(ctx context.Context, do func(int64, []cell) error)
 			l.begin(p.file, p.size, &group.Columns[c].MetaData)
 		}
 		for range group.NumRows {
-			if n++; n%1024 == 0 && ctx.Err() != nil {
+			n++
+			if n%1024 == 0 && ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
 			if err := p.readRow(cells); err != nil {

@@ -78,7 +78,8 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 		if c.socket != nil {
 			out = out[c.sendFile(batches[0].Shared(socketFormat), len(out)):]
 		}
-		if batches = batches[1:]; len(out) == 0 {
+		batches = batches[1:]
+		if len(out) == 0 {
 			continue
 		}
 		if len(batches) > 0 && len(out) < joined {

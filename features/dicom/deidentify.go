@@ -65,7 +65,8 @@ func deidentify(b []byte, o options, check func() error) ([]byte, pixelRisk, err
 	}
 	var list []element // writeFile takes the first of a tag
 	pseudonym, days, err := o.patient(f)
-	if d.days = days; err != nil {
+	d.days = days
+	if err != nil {
 		return nil, 0, err
 	}
 	if o.pseudonyms {

@@ -137,12 +137,14 @@ func (s shape) native(data []byte) ([][]byte, error) {
 	out := make([][]byte, s.count)
 	for i := range out {
 		first, shift := uint64(i)*s.bits/8, uint64(i)*s.bits%8
-		if out[i] = data[first : first+size]; s.bits%8 == 0 {
+		out[i] = data[first : first+size]
+		if s.bits%8 == 0 {
 			continue
 		}
 		out[i] = make([]byte, size)
 		for j := range size {
-			if out[i][j] = data[first+j] >> shift; first+j+1 < uint64(len(data)) {
+			out[i][j] = data[first+j] >> shift
+			if first+j+1 < uint64(len(data)) {
 				out[i][j] |= data[first+j+1] << (8 - shift)
 			}
 		}

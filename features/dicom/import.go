@@ -100,7 +100,8 @@ func (m *importer) list(dir string) (files []string, err error) {
 			if info, err = os.Stat(path); err == nil && info.Mode().IsRegular() {
 				files = append(files, path)
 			} else if err == nil {
-				if m.others++; info.IsDir() {
+				m.others++
+				if info.IsDir() {
 					m.report(path, "warning: a link to a folder is not followed")
 				}
 			}
@@ -254,7 +255,8 @@ func (m *importer) load(path string) (b []byte, size int64, end ending, err erro
 		return nil, 0, 0, err
 	}
 	most := maxRead
-	if size = info.Size(); m.deidentify {
+	size = info.Size()
+	if m.deidentify {
 		if most = maxDeidentified; size > int64(most) {
 			return nil, 0, 0, fmt.Errorf("it is larger than the %s that can be de-identified", most)
 		}
@@ -306,7 +308,8 @@ func (m *importer) read(path string) (in instance, err error) {
 	}
 	in.fields = [][]byte{[]byte(in.uid), field("StudyInstanceUID"), field("SeriesInstanceUID"), field("PatientID"), field("Modality"), date,
 		[]byte(shown), fmt.Append(nil, size), text}
-	if in.digest = fmt.Sprintf("%x", md5.Sum(b)); size <= int64(maxContent) {
+	in.digest = fmt.Sprintf("%x", md5.Sum(b))
+	if size <= int64(maxContent) {
 		in.content = b
 	}
 	return in, nil

@@ -93,14 +93,16 @@ func shifted(e element, days int) (value []byte, ok bool) {
 		if e.vr == "DA" {
 			s = strings.ReplaceAll(s, ".", "") // ACR-NEMA
 		}
-		if s = strings.TrimSpace(s); e.vr != "TM" {
+		s = strings.TrimSpace(s)
+		if e.vr != "TM" {
 			day, err := time.Parse("20060102", s[:min(8, len(s))])
 			if err != nil || day.Year() < 1000 || e.vr == "DA" && len(s) > 8 {
 				return nil, false
 			}
 			s = day.AddDate(0, 0, days).Format("20060102") + s[8:]
 		}
-		if list[i] = s; strings.Trim(s, "0123456789.:+-") != "" {
+		list[i] = s
+		if strings.Trim(s, "0123456789.:+-") != "" {
 			return nil, false
 		}
 	}

@@ -367,8 +367,11 @@ func (f *file) choose(data []byte) {
 	}
 	if f.form, f.deflated = formOf(f.syntax); f.deflated {
 		f.packed = data
-	} else if f.data = data; len(data) >= 6 {
-		f.implicit = seen.implicit // some programs name the wrong syntax
+	} else {
+		f.data = data
+		if len(data) >= 6 {
+			f.implicit = seen.implicit // some programs name the wrong syntax
+		}
 	}
 }
 

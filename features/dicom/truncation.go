@@ -33,7 +33,8 @@ func endingOf(b []byte, r io.ReaderAt, size int64) (ending, error) {
 	}
 	c, end := &cursor{form: f.form, data: f.data}, withoutPixels
 	err = f.walk(func(read *cursor, e element) error {
-		switch c.at = read.at; {
+		c.at = read.at
+		switch {
 		case e.tag == tag.FloatPixelData, e.tag == tag.DoubleFloatPixelData:
 			end = withPixels
 		case e.tag == tag.Rows, e.tag == tag.SOPClassUID && slices.Contains(imageClasses, strings.TrimPrefix(trimUID(e.value), storageClasses)):

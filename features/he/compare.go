@@ -150,7 +150,8 @@ func masked(result kind, a, b ciphertext, count uint32) ([]byte, error) {
 	mask, offset := make([]uint64, 1<<s.logN), make([]uint64, 1<<s.logN)
 	newStream(maskSeed(result, a, b)).uniform(s.t-1, mask)
 	for i := range mask {
-		if mask[i]++; !used(result, i, count) {
+		mask[i]++
+		if !used(result, i, count) {
 			mask[i] = 0
 		} else if result == lessKind && i%packedStride != highSlot {
 			offset[i] = mask[i]

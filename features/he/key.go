@@ -127,7 +127,8 @@ func (c *client) encrypt(k kind, count uint32, slots []uint64) ([]byte, error) {
 		return nil, err
 	}
 	random := make(polynomial, c.scheme.coefficients())
-	if c.scheme.expand(from, random); !slices.Equal(c.scheme.flat(ct.Value[1]), random) {
+	c.scheme.expand(from, random)
+	if !slices.Equal(c.scheme.flat(ct.Value[1]), random) {
 		return nil, errs.New(errs.Internal, "the library samples otherwise than the format says")
 	}
 	return encode(k, c.key, count, from, c.scheme.flat(ct.Value[0]), nil), nil

@@ -27,7 +27,8 @@ type options struct {
 // find returns the elements of a text of one or more characters, and whether a longer entry begins with it.
 func (c *collator) find(text string) (elements []element, found, continues bool) {
 	t, e, root := c.own, c.own.lookup(text), c.root.lookup(text)
-	if continues = e.continues || root.continues; !e.present {
+	continues = e.continues || root.continues
+	if !e.present {
 		t, e = c.root, root
 	}
 	return t.elements[e.first : e.first+uint32(e.count)], e.present, continues
@@ -68,7 +69,8 @@ func (c *collator) contraction(s string, n int, best []element) (_ []element, re
 		_, size := utf8.DecodeRuneInString(s[end:])
 		end += size
 		elements, found, continues := c.find(s[:end])
-		if more = continues; found {
+		more = continues
+		if found {
 			best, n, open = elements, end, continues
 		}
 	}

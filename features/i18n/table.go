@@ -96,7 +96,8 @@ func readTable(data []byte) *table {
 	for i := range texts {
 		n := next()
 		first += n >> 1
-		if texts[i] = string(rune(first)); n&1 == 1 {
+		texts[i] = string(rune(first))
+		if n&1 == 1 {
 			for range next() {
 				texts[i] += string(rune(next()))
 			}

@@ -86,7 +86,8 @@ func newCollator(locale string) (*collator, string, error) {
 		}
 	}
 	c := &collator{root: tableOf("root"), own: tableOf(file)}
-	if c.options = (options{backwards: c.own.backwards, shifted: c.own.shifted, normalizes: c.own.normalizes, strength: 3}); c.own.upperFirst {
+	c.options = (options{backwards: c.own.backwards, shifted: c.own.shifted, normalizes: c.own.normalizes, strength: 3})
+	if c.own.upperFirst {
 		c.caseFirst = "upper"
 	}
 	separator := "-u-"

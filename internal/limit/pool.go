@@ -79,7 +79,8 @@ func (a *Account) State() Bytes { return a.state }
 // SetWork records the account's working memory, and reports whether the pool is short and this account should give way. That is an
 // account with at least the average, or any but a very small one once the pool is a quarter over.
 func (a *Account) SetWork(n Bytes) (short bool) {
-	if a.work, a.peak = n, max(a.peak, n); n-a.reported >= granule || n < a.reported {
+	a.work, a.peak = n, max(a.peak, n)
+	if n-a.reported >= granule || n < a.reported {
 		a.report()
 	}
 	return a.short
@@ -109,7 +110,8 @@ func (a *Account) Take(n Bytes) error {
 // SetState records the account's state, and reports whether all state fits. The state of a very small account always does.
 func (a *Account) SetState(n Bytes) (fits bool) {
 	p, grown := a.Pool, n-a.state
-	if a.state = n; p == nil {
+	a.state = n
+	if p == nil {
 		return true
 	}
 	return Bytes(p.state.Add(int64(grown))) <= p.MaxState() || n <= 4*granule
@@ -117,7 +119,8 @@ func (a *Account) SetState(n Bytes) (fits bool) {
 
 // Close returns all memory to the pool. The account may be used again.
 func (a *Account) Close() {
-	if a.SetWork(0); a.state != 0 {
+	a.SetWork(0)
+	if a.state != 0 {
 		a.SetState(0)
 	}
 }

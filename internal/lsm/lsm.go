@@ -95,7 +95,8 @@ func BaseLevel(memTable limit.Bytes) int64 { return int64(min(4*memTable, 64*lim
 func (db *DB) endJob(err error, flush bool) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	if db.mu.jobFailure = err; flush && err == nil {
+	db.mu.jobFailure = err
+	if flush && err == nil {
 		db.mu.failure = nil
 	}
 }
@@ -235,7 +236,8 @@ func (db *DB) WaitForSpace(write func() error) error {
 		if !vfs.Scarce(err) || !db.waits.Load() {
 			return err
 		}
-		if db.noteFailure(err); !db.sleep(retryPause) {
+		db.noteFailure(err)
+		if !db.sleep(retryPause) {
 			return err
 		}
 	}

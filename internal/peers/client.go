@@ -74,7 +74,8 @@ func (p *Peers) connect(address string, use purpose) (c *connection, err error) 
 	if err != nil {
 		return nil, errs.New(errs.Internal, "connect to %s: %w", address, err)
 	}
-	if p.mu.open[c] = true; use != forOneStream {
+	p.mu.open[c] = true
+	if use != forOneStream {
 		p.mu.shared[key] = c
 	}
 	return c, nil

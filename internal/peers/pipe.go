@@ -84,7 +84,8 @@ func (p *Peers) Pipe(ctx context.Context, address, method string, greeting []byt
 		} else if err != nil {
 			return fromStatus(ctx, s, address, err)
 		}
-		if missed.Store(0); !accepted {
+		missed.Store(0)
+		if !accepted {
 			workers.Go(func() { feed(ctx, func(parts [][]byte) error { return s.SendMsg(parts) }) })
 		}
 	}

@@ -220,7 +220,8 @@ func (m *matcher) step(a *automaton, s *state, c int32) *state {
 
 // follow sets m.moved to where the instructions of s are after a character, and reports whether one accepts before it.
 func (m *matcher) follow(a *automaton, s *state, ahead class) (matched bool) {
-	if m.visit++; m.visit == 0 {
+	m.visit++
+	if m.visit == 0 {
 		clear(m.visited)
 		m.visit++
 	}
@@ -235,7 +236,8 @@ func (m *matcher) follow(a *automaton, s *state, ahead class) (matched bool) {
 	work := 0
 	for ; len(m.stack) > 0; work++ {
 		pc := m.stack[len(m.stack)-1]
-		if m.stack = m.stack[:len(m.stack)-1]; m.visited[pc] == m.visit {
+		m.stack = m.stack[:len(m.stack)-1]
+		if m.visited[pc] == m.visit {
 			continue
 		}
 		m.visited[pc] = m.visit
@@ -250,7 +252,8 @@ func (m *matcher) follow(a *automaton, s *state, ahead class) (matched bool) {
 			}
 		case consume:
 			set := m.re.sets[in.arg]
-			if work += len(set.ranges); ahead.side != edge && set.has(ahead.example) {
+			work += len(set.ranges)
+			if ahead.side != edge && set.has(ahead.example) {
 				m.moved = append(m.moved, in.next)
 			}
 		}
@@ -282,8 +285,11 @@ func (m *matcher) scan(a *automaton, from, to int, found func(at int) bool) {
 		}
 		if int(c) < len(s.next) && s.next[c] != nil {
 			s = s.next[c]
-		} else if s = m.step(a, s, c); m.err != nil {
-			return
+		} else {
+			s = m.step(a, s, c)
+			if m.err != nil {
+				return
+			}
 		}
 		if s.matched && !found(i) || (to-i)*direction <= 0 || s.waiting == "" {
 			m.spend((i-from)*direction + 1)

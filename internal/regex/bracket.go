@@ -35,7 +35,8 @@ func (p *parser) bracket() *node {
 			p.fail("regular expression is too complex")
 		}
 	}
-	if p.weight += len(s.ranges) + len(s.classes); negated {
+	p.weight += len(s.ranges) + len(s.classes)
+	if negated {
 		p.complement(s)
 	}
 	return p.oneOf(s)
@@ -75,7 +76,8 @@ func (p *parser) member(s *set) (r rune, single bool) {
 
 func (p *parser) until(end string) string {
 	name, rest, ok := strings.Cut(p.s, end)
-	if p.s = rest; !ok {
+	p.s = rest
+	if !ok {
 		p.fail(badBrackets)
 	}
 	return name

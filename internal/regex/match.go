@@ -73,7 +73,8 @@ func (re *Regexp) matcher(text string, check func() error) *matcher {
 
 func (m *matcher) release() error {
 	err := m.err
-	if m.text, m.check, m.err = "", nil, nil; m.cached <= maxCached {
+	m.text, m.check, m.err = "", nil, nil
+	if m.cached <= maxCached {
 		m.re.matchers.Put(m)
 	}
 	return err
@@ -111,7 +112,8 @@ func (re *Regexp) Each(text string, start int, groups bool, check func() error, 
 		if to < 0 {
 			break
 		}
-		if match = append(match[:0], from, to); groups {
+		match = append(match[:0], from, to)
+		if groups {
 			for range 2 * re.groups {
 				match = append(match, -1)
 			}

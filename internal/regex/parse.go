@@ -108,7 +108,8 @@ type node struct {
 func compound(op operator, t traits, subs ...*node) *node {
 	n := &node{op: op, traits: t, subs: subs}
 	for _, s := range subs {
-		if n.size += s.size; op == opChoice {
+		n.size += s.size
+		if op == opChoice {
 			n.size++
 		}
 	}
@@ -161,7 +162,8 @@ func (p *parser) atDigit() bool { return p.s != "" && isDigit(rune(p.s[0])) }
 // skipBlanks passes over the white space and comments of the expanded syntax.
 func (p *parser) skipBlanks() {
 	for p.expanded {
-		if p.s = strings.TrimLeftFunc(p.s, isSpace); !p.eat("#") {
+		p.s = strings.TrimLeftFunc(p.s, isSpace)
+		if !p.eat("#") {
 			return
 		}
 		_, p.s, _ = strings.Cut(p.s, "\n")
@@ -262,7 +264,8 @@ func (p *parser) branch() *node {
 			endRun()
 			parts, all = append(parts, atom), all.then(atom.traits)
 		}
-		if p.weight++; p.weight > maxSize {
+		p.weight++
+		if p.weight > maxSize {
 			p.fail("regular expression is too complex")
 		}
 	}
@@ -276,7 +279,8 @@ func (p *parser) branch() *node {
 // quantified reads the quantifier behind an atom, if there is one.
 func (p *parser) quantified(atom *node) *node {
 	least, most, prefer := 0, unbounded, longest
-	switch p.skip(); {
+	p.skip()
+	switch {
 	case p.eat("*"):
 	case p.syntax != basic && p.eat("+"):
 		least = 1
@@ -308,7 +312,8 @@ func (p *parser) opensBound() bool {
 	}
 	before := p.s
 	if p.eat("{") {
-		if p.skipBlanks(); p.atDigit() {
+		p.skipBlanks()
+		if p.atDigit() {
 			return true
 		}
 	}
@@ -324,9 +329,11 @@ func (p *parser) bound() (least, most int, prefer traits) {
 		return n
 	}
 	least = count()
-	if most = least; p.eat(",") {
+	most = least
+	if p.eat(",") {
 		most, prefer = unbounded, longest
-		if p.skipBlanks(); p.atDigit() {
+		p.skipBlanks()
+		if p.atDigit() {
 			most = count()
 		}
 	}
@@ -392,7 +399,8 @@ func (p *parser) basicAtom(first, afterAnchor bool) *node {
 		return p.escapedAtom()
 	}
 	c := p.next()
-	switch p.skip(); {
+	p.skip()
+	switch {
 	case c == '^' && first, c == '$' && (p.s == "" || strings.HasPrefix(p.s, `\)`)):
 		return p.anchor(c)
 	case c == '*' && !first && !afterAnchor:
@@ -427,11 +435,13 @@ func (p *parser) group() *node {
 	default:
 		p.fail("quantifier operand invalid")
 	}
-	if p.depth++; p.depth > maxNesting {
+	p.depth++
+	if p.depth > maxNesting {
 		p.fail("regular expression is too complex")
 	}
 	inner := p.choice()
-	if p.depth--; !p.eat(p.closer()) {
+	p.depth--
+	if !p.eat(p.closer()) {
 		p.fail("parentheses () not balanced")
 	}
 	if index == 0 {
@@ -459,7 +469,8 @@ func (p *parser) char(r rune) *node {
 }
 
 func (p *parser) complement(s *set) *set {
-	if s.negated = true; p.stopAtLines {
+	s.negated = true
+	if p.stopAtLines {
 		s.add('\n', false)
 	}
 	return s

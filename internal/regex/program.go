@@ -63,7 +63,8 @@ func (p *program) repeat(n *node, next int32) int32 {
 	if n.max == unbounded {
 		start = p.add(fork, next, 0)
 		body := p.emit(n.subs[0], start)
-		if p.code[start].arg = body; required > 0 {
+		p.code[start].arg = body
+		if required > 0 {
 			start, required = body, required-1
 		}
 	}

@@ -46,7 +46,8 @@ func (f Format) parseArray(t Type, s string) (Value, error) {
 	if err != nil {
 		return Null, err
 	}
-	if p.space(); p.i < len(s) {
+	p.space()
+	if p.i < len(s) {
 		return Null, malformedArray(s, "Junk after closing right brace.")
 	}
 	if p.declared != nil && !slices.Equal(p.declared, p.dims) && !f.Released {
@@ -140,7 +141,8 @@ func (p *arrayParser) list(depth int) (Value, error) {
 		}
 		nested = c == '{'
 		elems = append(elems, v)
-		if p.space(); p.i >= len(p.s) {
+		p.space()
+		if p.i >= len(p.s) {
 			return Null, malformedArray(p.s, "Unexpected end of input.")
 		}
 		p.i++
@@ -150,7 +152,8 @@ func (p *arrayParser) list(depth int) (Value, error) {
 		if p.s[p.i-1] != ',' {
 			return Null, malformedArray(p.s, "Unexpected array element.")
 		}
-		if p.space(); p.i < len(p.s) && p.s[p.i] == '}' {
+		p.space()
+		if p.i < len(p.s) && p.s[p.i] == '}' {
 			return Null, malformedArray(p.s, "Unexpected \"}\" character.")
 		}
 	}
@@ -211,13 +214,15 @@ func (p *arrayParser) quoted() (Value, error) {
 		c := p.s[p.i]
 		if c == '"' {
 			p.i++
-			if p.space(); p.i < len(p.s) && p.s[p.i] != ',' && p.s[p.i] != '}' {
+			p.space()
+			if p.i < len(p.s) && p.s[p.i] != ',' && p.s[p.i] != '}' {
 				return Null, malformedArray(p.s, "Unexpected array element.")
 			}
 			return p.f.parse(p.elem, string(out))
 		}
 		if c == '\\' {
-			if p.i++; p.i >= len(p.s) {
+			p.i++
+			if p.i >= len(p.s) {
 				break
 			}
 			c = p.s[p.i]

@@ -176,7 +176,8 @@ func ToDecimal128(v Value, scale int32) (d decimal128.Num, ok bool) {
 		if text[i] == '.' {
 			continue
 		}
-		if digits++; digits > 38 {
+		digits++
+		if digits > 38 {
 			return d, false
 		}
 		d = d.Mul(ten).Add(decimal128.FromI64(int64(text[i] - '0')))

@@ -118,7 +118,8 @@ func (b *Builder) finish(loan *Loan) arrow.Record {
 func (b *Builder) Release() {
 	for i := range b.columns {
 		c := &b.columns[i]
-		if c.release(); c.arrow != nil {
+		c.release()
+		if c.arrow != nil {
 			c.arrow.Release()
 		}
 	}

@@ -50,7 +50,8 @@ func (t Type) CatalogOID() OID {
 // compositeInfo is the row of pg_type of a composite type or its array type.
 func compositeInfo(t Type) *TypeInfo {
 	info, name := *typeByOID[t.OID], t.shape.composite
-	if info.OID = t.CatalogOID(); t.OID == RecordArray {
+	info.OID = t.CatalogOID()
+	if t.OID == RecordArray {
 		info.Name, info.Kind, info.Category, info.Elem = Clip("_"+name.Name, 63), 'b', 'A', name.OID
 	} else {
 		info.Name, info.Kind, info.Category, info.Array = name.Name, 'c', 'C', name.OID+1

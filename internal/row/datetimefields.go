@@ -129,7 +129,8 @@ func (p *timeReader) delimited(i int) (timeFields, timeFault) {
 		return hasDate | hasTime | hasZone, fault
 	case label == "" && !isDigit(s[0]):
 		loc, ok := LoadZone(s)
-		if p.zone = ZoneOf(loc); !ok {
+		p.zone = ZoneOf(loc)
+		if !ok {
 			p.unknownZone = s
 			return 0, timeUnknownZone
 		}
@@ -273,7 +274,8 @@ func (p *timeReader) labelled(s string) (got timeFields, fault timeFault) {
 	if fault != timeOK {
 		return 0, fault
 	}
-	if p.label, p.special = "", ""; rest != "" && label != "j" && label != "t" && label != "s" {
+	p.label, p.special = "", ""
+	if rest != "" && label != "j" && label != "t" && label != "s" {
 		return 0, timeSyntax
 	}
 	switch {
@@ -288,13 +290,15 @@ func (p *timeReader) labelled(s string) (got timeFields, fault timeFault) {
 	case label == "h":
 		p.clock.hour, got = min(n, 1<<24), hasHour
 	case label == "s":
-		if p.clock.second, got = n, hasSecond; rest != "" {
+		p.clock.second, got = n, hasSecond
+		if rest != "" {
 			p.clock.micros, fault = fractionMicros(rest)
 			got |= hasFraction
 		}
 	case label == "j":
 		p.setDay(n + minDate)
-		if got = hasDate; rest != "" {
+		got = hasDate
+		if rest != "" {
 			part, _ := fraction(rest)
 			micros := int64(part * float64(microsPerDay))
 			seconds := micros / microsPerSecond
@@ -311,7 +315,8 @@ func (p *timeReader) labelled(s string) (got timeFields, fault timeFault) {
 func (p *timeReader) word(i int) (timeFields, timeFault) {
 	w := p.tokens[i].text
 	if a, ok := zoneAbbreviations[w]; ok {
-		if p.zone = a.zone(); a.Summer && a.history == "" {
+		p.zone = a.zone()
+		if a.Summer && a.history == "" {
 			return hasZone | hasSummerZone, timeOK
 		}
 		return hasZone, timeOK
@@ -348,7 +353,8 @@ func (p *timeReader) word(i int) (timeFields, timeFault) {
 		}
 	}
 	loc, ok := LoadZone(w)
-	if p.zone = ZoneOf(loc); !ok {
+	p.zone = ZoneOf(loc)
+	if !ok {
 		return 0, timeSyntax
 	}
 	return hasZone, timeOK

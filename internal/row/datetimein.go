@@ -133,7 +133,8 @@ func (p *timeReader) check() timeFault {
 		if p.clock.hour > 12 {
 			return timeOverflow
 		}
-		if p.clock.hour %= 12; p.afternoon {
+		p.clock.hour %= 12
+		if p.afternoon {
 			p.clock.hour += 12
 		}
 	}

@@ -60,7 +60,8 @@ func timeTokens(tokens []timeToken, s string, room int) ([]timeToken, bool) {
 			shape, i = lettersToken(s, i)
 		case c == '+' || c == '-':
 			sign, start = s[i:i+1], skipWhile(s, i+1, isSpace, "")
-			if shape, i = wordToken, skipWhile(s, start, isLetter, ""); start < len(s) && isDigit(s[start]) {
+			shape, i = wordToken, skipWhile(s, start, isLetter, "")
+			if start < len(s) && isDigit(s[start]) {
 				shape, i = signedToken, skipWhile(s, start, isDigit, ":.-")
 			}
 			if i == start {
@@ -192,7 +193,8 @@ func readOffset(s string) (east int, fault timeFault) {
 	if parts == 1 && rest == "" && len(s) > 3 {
 		n[0], n[1] = n[0]/100, n[0]%100
 	}
-	switch east = int(n[0]*3600 + n[1]*60 + n[2]); {
+	east = int(n[0]*3600 + n[1]*60 + n[2])
+	switch {
 	case n[0] > 15 || n[1] > 59 || n[2] > 59:
 		return 0, timeDisplacement
 	case rest != "":

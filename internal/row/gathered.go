@@ -65,7 +65,8 @@ func (g *gathered[T]) bytes() []byte {
 // take returns the values and empties the list. They are in memory of their own, or else in the list's buffer, which is added to loan.
 func (g *gathered[T]) take(loan *Loan) *memory.Buffer {
 	own := *g
-	if g.last = min(len(g.values), 1<<mostClass/int(unsafe.Sizeof(T(0)))); cap(g.bytes()) > 1<<mostClass {
+	g.last = min(len(g.values), 1<<mostClass/int(unsafe.Sizeof(T(0))))
+	if cap(g.bytes()) > 1<<mostClass {
 		g.values = nil
 	} else if loan != nil && 2*len(g.values) > cap(g.values) {
 		loan.buffers, g.values = append(loan.buffers, gathered[byte]{values: g.bytes()}), nil

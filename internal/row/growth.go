@@ -88,7 +88,8 @@ func (g *Growth) Element() error {
 	if g == nil {
 		return nil
 	}
-	if g.elements--; g.elements < 0 {
+	g.elements--
+	if g.elements < 0 {
 		return errs.SQL(codes.ProgramLimitExceeded, "the record's arrays have too many elements")
 	}
 	return nil

@@ -224,7 +224,8 @@ func (p *intervalSum) number(s string, unit *byte, negative bool) (got uint64, f
 		whole, part = min(whole, -whole), -part
 	}
 	p.add(whole, part, *unit)
-	switch got = 1 << (*unit - 'A'); {
+	got = 1 << (*unit - 'A')
+	switch {
 	case *unit == 'h':
 		*unit = 'd'
 	case *unit == 's' && part != 0:

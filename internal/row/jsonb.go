@@ -67,7 +67,8 @@ func (p *jsonParser) parse() (jsonNode, error) {
 	if err != nil {
 		return n, err
 	}
-	if p.space(); p.i < len(p.s) {
+	p.space()
+	if p.i < len(p.s) {
 		return n, p.unexpected()
 	}
 	return n, nil
@@ -83,7 +84,8 @@ func (p *jsonParser) value() (jsonNode, error) {
 		s, err := p.str()
 		return jsonNode{kind: 's', text: s}, err
 	case c == '{' || c == '[':
-		if p.depth++; p.depth > maxJSONDepth {
+		p.depth++
+		if p.depth > maxJSONDepth {
 			return jsonNode{}, errs.SQL(codes.StatementTooComplex, "stack depth limit exceeded").WithHint("JSON may be nested %d deep.", maxJSONDepth)
 		}
 		defer func() { p.depth-- }()
@@ -127,7 +129,8 @@ func (p *jsonParser) array() (jsonNode, error) {
 		} else if p.keep {
 			n.items = append(n.items, item)
 		}
-		if p.space(); p.i >= len(p.s) || p.s[p.i] != ',' && p.s[p.i] != ']' {
+		p.space()
+		if p.i >= len(p.s) || p.s[p.i] != ',' && p.s[p.i] != ']' {
 			return n, p.unexpected()
 		}
 		p.i++
@@ -150,14 +153,16 @@ func (p *jsonParser) object() (jsonNode, error) {
 		return n, nil
 	}
 	for members := 1; ; members++ {
-		if p.space(); p.i >= len(p.s) || p.s[p.i] != '"' {
+		p.space()
+		if p.i >= len(p.s) || p.s[p.i] != '"' {
 			return n, p.unexpected()
 		}
 		key, err := p.str()
 		if err != nil {
 			return n, err
 		}
-		if p.space(); p.i >= len(p.s) || p.s[p.i] != ':' {
+		p.space()
+		if p.i >= len(p.s) || p.s[p.i] != ':' {
 			return n, p.unexpected()
 		}
 		p.i++
@@ -171,12 +176,14 @@ func (p *jsonParser) object() (jsonNode, error) {
 		} else if p.keep {
 			n.keys, n.items = append(n.keys, key), append(n.items, item)
 		}
-		if p.space(); p.i >= len(p.s) || p.s[p.i] != ',' && p.s[p.i] != '}' {
+		p.space()
+		if p.i >= len(p.s) || p.s[p.i] != ',' && p.s[p.i] != '}' {
 			return n, p.unexpected()
 		}
 		p.i++
 		if p.s[p.i-1] == '}' {
-			if n.sortKeys(); p.out != nil {
+			n.sortKeys()
+			if p.out != nil {
 				p.out.endObject(members)
 			}
 			return n, nil

@@ -98,7 +98,8 @@ func (f Format) parsePath(s string, maxBytes int) (Path, error) {
 	}
 	f.Growth = f.Growth.orOwn(len(s))
 	p, mode := pathParser{f: f, s: s}, ""
-	if p.skip(); p.s == "" && p.err == nil {
+	p.skip()
+	if p.s == "" && p.err == nil {
 		return Path{}, syntaxError("jsonpath", s)
 	}
 	if p.keyword("strict") {
@@ -159,7 +160,8 @@ func (p *pathParser) text() string {
 	var quoted bool
 	for p.s, quoted = strings.CutPrefix(p.s, `"`); p.s != "" && p.s[0] != '"' && (quoted || p.s[0] == '\\' || inPathName(p.s[0])); {
 		c := p.s[0]
-		if p.s = p.s[1:]; c != '\\' {
+		p.s = p.s[1:]
+		if c != '\\' {
 			out = append(out, c)
 		} else {
 			out = utf8.AppendRune(out, p.escape())
@@ -288,7 +290,8 @@ func (p *pathParser) signed() pathPart {
 		return part
 	}
 	operand := p.signed()
-	if p.require(!operand.predicate); !operand.number || operand.accessors != "" {
+	p.require(!operand.predicate)
+	if !operand.number || operand.accessors != "" {
 		return pathPart{node: pathOperator(sign, operand.node), head: sign + operand.within(bindsSign), binding: bindsSign, operator: true}
 	}
 	if sign == "-" && strings.Trim(operand.head, "0.") != "" {
@@ -364,7 +367,8 @@ func (p *pathParser) number() pathPart {
 		}
 	}
 	v, err := p.f.ParseText(T(Numeric), p.s[:end])
-	if p.s = p.s[end:]; err != nil {
+	p.s = p.s[end:]
+	if err != nil {
 		p.fail(err)
 	}
 	p.require(p.peekName() == "")
@@ -407,7 +411,8 @@ func (p *pathParser) subscriptList() (*PathNode, string) {
 	}
 	p.subscripts++
 	for more := true; more; more = p.symbol(",") != "" {
-		if list += "," + index(); p.keyword("to") {
+		list += "," + index()
+		if p.keyword("to") {
 			list += " to " + index()
 		} else {
 			node.Args = append(node.Args, node.Args[len(node.Args)-1])
@@ -459,7 +464,8 @@ func (p *pathParser) levels() (*PathNode, string) {
 		to = level()
 	}
 	node := pathLeaf("**", from, to)
-	switch p.expect("}"); {
+	p.expect("}")
+	switch {
 	case from == to:
 		return node, ".**{" + from + "}"
 	case from == "0" && to == "last":

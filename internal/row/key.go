@@ -44,7 +44,8 @@ func AppendSortKey(dst []byte, t Type, v Value, desc bool) []byte {
 	}
 	elements, dimensions := flatten(nil, v.List(), 1)
 	// The shape goes between the array of one dimension with these elements and every array with a further element.
-	if dst = AppendKey(dst, t, NewList(elements), desc); desc {
+	dst = AppendKey(dst, t, NewList(elements), desc)
+	if desc {
 		const longestRun = 32 // of bytes 0xff at the start of an element
 		dst = append(append(dst[:len(dst)-1], ^byte(keyValue)), bytes.Repeat([]byte{0xff}, longestRun)...)
 	} else {

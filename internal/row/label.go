@@ -69,7 +69,8 @@ func InsertLabel(labels []Label, at int, name string, after bool) (out []Label, 
 	}
 	n := low + (high-low)/2
 	if at > 0 && at < len(labels) {
-		if n = low + (high-low)/4; after {
+		n = low + (high-low)/4
+		if after {
 			n = high - (high-low)/4
 		}
 	}

@@ -128,7 +128,8 @@ func abbreviatedNetwork(s string, bits int) netip.Prefix {
 		return netip.Prefix{}
 	}
 	if bits < 0 {
-		switch bits = 8 * n; {
+		bits = 8 * n
+		switch {
 		case b[0] >= 240:
 			bits = 32
 		case b[0] == 224 && n == 1:
@@ -153,7 +154,8 @@ func AppendHost(dst []byte, a netip.Addr) []byte {
 
 func appendNetwork(_ Format, dst []byte, t Type, v Value) []byte {
 	p := v.Network()
-	if dst = AppendHost(dst, p.Addr()); t.OID == Inet && p.IsSingleIP() {
+	dst = AppendHost(dst, p.Addr())
+	if t.OID == Inet && p.IsSingleIP() {
 		return dst
 	}
 	return strconv.AppendInt(append(dst, '/'), int64(p.Bits()), 10)

@@ -239,7 +239,8 @@ func RoundNumeric(v Value, scale int32) Value {
 		}
 	}
 	for i := len(out) - 1; up; i-- {
-		if out[i]++; out[i] <= '9' {
+		out[i]++
+		if out[i] <= '9' {
 			up = false
 		} else {
 			out[i] = '0'
@@ -430,7 +431,8 @@ func numericFromParts(neg bool, digits []byte, scale int) (Value, error) {
 		up := digits[len(digits)-drop] >= '5'
 		kept := append([]byte{'0'}, digits[:len(digits)-drop]...)
 		for i := len(kept) - 1; up; i-- {
-			if kept[i]++; kept[i] <= '9' {
+			kept[i]++
+			if kept[i] <= '9' {
 				up = false
 			} else {
 				kept[i] = '0'

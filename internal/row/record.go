@@ -82,7 +82,8 @@ func (f Format) parseRecord(t Type, s string) (Value, error) {
 		if n == len(rest) {
 			return malformed("Unexpected end of input.")
 		}
-		if rest = rest[n:]; n == 0 {
+		rest = rest[n:]
+		if n == 0 {
 			continue
 		}
 		var err error

@@ -289,7 +289,8 @@ func (p *releasedTime) fields() dateFault {
 							if end > from {
 								nums = append(nums, s[from:end])
 							}
-							if from = end + 1; end == len(s) || s[end] != '-' {
+							from = end + 1
+							if end == len(s) || s[end] != '-' {
 								break
 							}
 						}

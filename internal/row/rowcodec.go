@@ -51,7 +51,8 @@ func appendValue(dst []byte, v Value) []byte {
 	case KindInterval, KindUUID:
 		return append(append(dst, byte(v.kind)), v.s...)
 	case KindList, KindRecord:
-		if dst = append(dst, byte(v.kind)); v.n != 0 { // only in temporary files: no column may have an Open type
+		dst = append(dst, byte(v.kind))
+		if v.n != 0 { // only in temporary files: no column may have an Open type
 			dst[len(dst)-1] |= 1 << 4
 			dst = binary.AppendVarint(dst, v.n)
 		}

@@ -76,7 +76,8 @@ func intern(fields []Field, relation bool, composite compositeName) *shape {
 	runtime.AddCleanup(s, func(id int64) {
 		shapes.Lock()
 		defer shapes.Unlock()
-		if delete(shapes.byID, id); shapes.byKey[key] == p {
+		delete(shapes.byID, id)
+		if shapes.byKey[key] == p {
 			delete(shapes.byKey, key)
 		}
 	}, s.id)
@@ -196,7 +197,8 @@ func (t *Type) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &s); err != nil {
 		return err
 	}
-	switch *t = (Type{OID: s.OID, Mod: s.Mod}); {
+	*t = (Type{OID: s.OID, Mod: s.Mod})
+	switch {
 	case s.Fields != nil:
 		t.shape = intern(s.Fields, s.Relation, s.Composite)
 	case t.HoldsRecords():

@@ -68,7 +68,8 @@ func (z Zone) meaning(micros int64) (east int, ok bool) {
 			if later && end.IsZero() || !later && start.IsZero() {
 				break
 			}
-			if t = end; !later {
+			t = end
+			if !later {
 				t = start.Add(-time.Second)
 			}
 		}
@@ -142,7 +143,8 @@ func zoneSpellings(name string) []string {
 // posixPart reads a name and an offset, if there is one.
 func posixPart(s string) (name string, west int, hasOffset bool, rest string) {
 	end := strings.IndexAny(s+",", "0123456789,+-")
-	if name, rest = s[:end], s[end:]; strings.HasPrefix(s, "<") {
+	name, rest = s[:end], s[end:]
+	if strings.HasPrefix(s, "<") {
 		name, rest, _ = strings.Cut(s[1:], ">")
 	}
 	digits := rest
@@ -156,7 +158,8 @@ func posixPart(s string) (name string, west int, hasOffset bool, rest string) {
 			return name, 0, false, rest
 		}
 		west += n * [3]int{3600, 60, 1}[i]
-		if digits = after; i == 2 || !strings.HasPrefix(after, ":") {
+		digits = after
+		if i == 2 || !strings.HasPrefix(after, ":") {
 			break
 		}
 		digits = after[1:]

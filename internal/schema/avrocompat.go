@@ -50,7 +50,8 @@ func (c avroComparison) compare(reader, writer avro.Schema) (faults []fault) {
 		}
 	case *avro.FixedSchema:
 		if w, ok := writer.(*avro.FixedSchema); ok {
-			if faults = named(r, w); r.Size() != w.Size() {
+			faults = named(r, w)
+			if r.Size() != w.Size() {
 				faults = add(faults, here(r.FullName()+" reader and writer fixed sizes do not match"))
 			}
 			return faults

@@ -83,7 +83,8 @@ func (c *defaultCheck) all(t avro.Schema) error {
 
 // fits reports whether JSON is a value of a type.
 func (c *defaultCheck) fits(t avro.Schema, v any) bool {
-	if c.steps++; c.steps > maxDefaultSteps {
+	c.steps++
+	if c.steps > maxDefaultSteps {
 		return false
 	}
 	object, isObject := v.(map[string]any)

@@ -124,7 +124,8 @@ func (t *avroTypes) object(m map[string]any, namespace string) any {
 			field, _ := f.(map[string]any)
 			one := attributes(field)
 			one["type"], list[i] = t.canonical(field["type"], namespace), one
-			if sortAliases(one, ""); one["order"] == "ascending" {
+			sortAliases(one, "")
+			if one["order"] == "ascending" {
 				delete(one, "order")
 			}
 		}
@@ -138,7 +139,8 @@ func sortAliases(m map[string]any, namespace string) {
 	for _, alias := range texts(list(m, "aliases")) {
 		names = append(names, fullName(alias, namespace))
 	}
-	if delete(m, "aliases"); len(names) > 0 {
+	delete(m, "aliases")
+	if len(names) > 0 {
 		m["aliases"] = slices.Compact(slices.Sorted(slices.Values(names)))
 	}
 }
@@ -146,7 +148,8 @@ func sortAliases(m map[string]any, namespace string) {
 // attributes copies those of a type or field, without a doc that is null. Fractions such as 1.50 and 15e-1 are written alike.
 func attributes(m map[string]any) map[string]any {
 	out := make(map[string]any, len(m))
-	if maps.Copy(out, m); out["doc"] == nil {
+	maps.Copy(out, m)
+	if out["doc"] == nil {
 		delete(out, "doc")
 	}
 	for k, v := range m {

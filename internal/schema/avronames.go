@@ -25,7 +25,8 @@ var (
 func (r nameRules) check(t avro.Schema) error {
 	var names, dotted []string
 	if named, ok := t.(avro.NamedSchema); ok {
-		if names, dotted = []string{named.Name()}, slices.Clone(named.Aliases()); named.Namespace() != "" {
+		names, dotted = []string{named.Name()}, slices.Clone(named.Aliases())
+		if named.Namespace() != "" {
 			dotted = append(dotted, named.Namespace())
 		}
 	}
@@ -34,7 +35,8 @@ func (r nameRules) check(t avro.Schema) error {
 		names = append(names, t.Symbols()...)
 	case *avro.RecordSchema:
 		for _, f := range t.Fields() {
-			if names = append(names, f.Name()); r == releasedNames {
+			names = append(names, f.Name())
+			if r == releasedNames {
 				names = append(names, f.Aliases()...)
 			}
 		}

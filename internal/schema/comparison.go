@@ -112,7 +112,8 @@ func (c *comparison) once(p pair, compare func() []fault) []fault {
 	if !c.spend(pairWork) {
 		return given
 	}
-	if c.nesting++; c.nesting > maxNesting {
+	c.nesting++
+	if c.nesting > maxNesting {
 		c.err = errs.New(errs.Limit, "the schemas are nested more than %d deep", maxNesting)
 	}
 	defer func() { c.nesting-- }()

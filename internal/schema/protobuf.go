@@ -48,7 +48,8 @@ func (s *Schema) readProtobuf() (err error) {
 	}
 	text := withMetaImport(s.Text)
 	d, written := withEntryTypes(text)
-	if files.main = (protocompile.SearchResult{Proto: d}); d == nil {
+	files.main = (protocompile.SearchResult{Proto: d})
+	if d == nil {
 		files.main.Source = strings.NewReader(text)
 	}
 	if s.File, err = files.compile(mainFile); err == nil && d != nil {

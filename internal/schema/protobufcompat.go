@@ -77,7 +77,8 @@ func fieldsRead(work *comparison, reader, writer protoreflect.MessageDescriptor)
 			faults = add(faults, importedRead(work, r, w)...)
 		}
 		if o := realOneof(r); o != nil && realOneof(w) == nil {
-			if moved[o]++; moved[o] == 2 {
+			moved[o]++
+			if moved[o] == 2 {
 				faults = add(faults, here(fmt.Sprintf("several fields were moved into oneof %s", o.FullName())))
 			}
 		}

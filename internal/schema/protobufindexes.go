@@ -125,7 +125,8 @@ func sortDeclarations(d *descriptorpb.FileDescriptorProto) {
 			})
 		}
 	}
-	if sortEnums(d.EnumType); len(d.PublicDependency)+len(d.WeakDependency) == 0 {
+	sortEnums(d.EnumType)
+	if len(d.PublicDependency)+len(d.WeakDependency) == 0 {
 		slices.Sort(d.Dependency)
 	}
 	eachMessage("", d.MessageType, func(_ protoreflect.FullName, m *descriptorpb.DescriptorProto) {

@@ -118,7 +118,8 @@ func check(text string) error {
 		case c == '"':
 			quote = c
 		case c == '{' || c == '[' || c == '<' || c == '(':
-			if depth++; depth > limit.SchemaDepth {
+			depth++
+			if depth > limit.SchemaDepth {
 				return errs.New(errs.Limit, "the schema is nested more than %d deep", limit.SchemaDepth)
 			}
 		case c == '}' || c == ']' || c == '>' || c == ')':

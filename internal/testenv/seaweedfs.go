@@ -85,7 +85,8 @@ func startSeaweedFS(t testing.TB, weed, dir string) (s ObjectStore, err error) {
 	t.Cleanup(func() { _ = cmd.Process.Kill(); <-ended })
 	for _, step := range [][3]string{{"s3", "/bucket"}, {"s3", "/bucket/ready", "yes"}, {"s3tables", "/buckets", `{"name":"warehouse"}`}} {
 		for err = s.put(ctx, step[0], step[1], step[2]); err != nil; err = s.put(ctx, step[0], step[1], step[2]) {
-			if time.Sleep(100 * time.Millisecond); ctx.Err() != nil {
+			time.Sleep(100 * time.Millisecond)
+			if ctx.Err() != nil {
 				return s, err
 			}
 		}

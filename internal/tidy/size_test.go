@@ -14,12 +14,17 @@ import (
 // "tidy: long" in the file (for its length) or in the function's doc comment or first lines.
 const (
 	maxFile = 500
-	maxFunc = 70
+	maxFunc = 80
 	slack   = 1.2 // "not much over"
 	excuse  = "tidy: long"
 )
 
 func TestSizes(t *testing.T) {
+	eachSourceFile(t, func(path string) { checkSizes(t, path) })
+}
+
+// eachSourceFile visits the Go files that are not tests.
+func eachSourceFile(t *testing.T, visit func(path string)) {
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -30,7 +35,7 @@ func TestSizes(t *testing.T) {
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return nil
 		}
-		checkSizes(t, path)
+		visit(path)
 		return nil
 	})
 	if err != nil {

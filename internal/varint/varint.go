@@ -27,7 +27,8 @@ func (d *Decoder) Done() bool { return d.err == nil && len(d.rest) == 0 }
 
 // Fail records a fault.
 func (d *Decoder) Fail() {
-	if d.rest = nil; d.err == nil {
+	d.rest = nil
+	if d.err == nil {
 		d.err = errs.New(errs.Corrupt, "truncated or malformed")
 	}
 }

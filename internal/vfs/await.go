@@ -16,8 +16,11 @@ func AwaitRemoval(ctx context.Context, in FS, paths []string) error {
 	for len(paths) > 0 {
 		if _, err := in.Stat(paths[0]); errors.Is(err, fs.ErrNotExist) {
 			paths = paths[1:]
-		} else if clock.Sleep(ctx, 20*time.Millisecond); err != nil || ctx.Err() != nil {
-			return cmp.Or(err, ctx.Err())
+		} else {
+			clock.Sleep(ctx, 20*time.Millisecond)
+			if err != nil || ctx.Err() != nil {
+				return cmp.Or(err, ctx.Err())
+			}
 		}
 	}
 	return nil

@@ -32,7 +32,8 @@ func (q *Query) Add(t Txn) (more bool) {
 	if t.First < q.to {
 		q.txns = append(q.txns, t.AbortedTxn)
 	}
-	if q.room--; q.room == 0 {
+	q.room--
+	if q.room == 0 {
 		q.to = min(q.to, t.Last+1)
 	}
 	return t.Stable < q.to

@@ -58,7 +58,8 @@ func (e *Exchange) Step(token []byte) (reply []byte, err error) {
 			user = e.scram.user
 		}
 	}
-	if e.steps++; !ok {
+	e.steps++
+	if !ok {
 		e.over = true
 		return nil, errs.New(errs.Denied, "%w", ErrAuthentication)
 	}

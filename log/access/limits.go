@@ -157,7 +157,8 @@ func (g *Gate) byUser(listener, name string, owes func() bool) *Limited {
 	if wait == 0 {
 		return nil
 	}
-	if g.limiter.count(Refusals{listener, "user", counted}); counted {
+	g.limiter.count(Refusals{listener, "user", counted})
+	if counted {
 		return nil
 	}
 	if owes() {
@@ -178,7 +179,8 @@ func (g *Gate) byAddress(listener, name string, from netip.Addr, owes func() boo
 	if wait == 0 {
 		return nil
 	}
-	if g.limiter.count(Refusals{listener, "address", l.CountOnly}); l.CountOnly {
+	g.limiter.count(Refusals{listener, "address", l.CountOnly})
+	if l.CountOnly {
 		return nil
 	}
 	return limited(l.Address, wait, "%s may send %g requests a second", hostOf(from), l.Address)

@@ -132,7 +132,8 @@ func (t *turns) take(ctx context.Context, key string) (release func(), err error
 	leave := func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if one.users--; one.users == 0 {
+		one.users--
+		if one.users == 0 {
 			delete(t.mu.of, key)
 		}
 	}

@@ -93,7 +93,8 @@ func (s *Snapshot) BecomesSuperuser(name string) bool {
 		if seen[r] {
 			continue
 		}
-		if seen[r] = true; r.Superuser {
+		seen[r] = true
+		if r.Superuser {
 			return true
 		}
 		for _, m := range r.MemberOf {

@@ -170,7 +170,8 @@ func (g *Gate) Token(v Visit, text string) (*Role, error) {
 	if t := now.tokens[id]; hmac.Equal(hash[:], t.Hash) {
 		var role *Role
 		if role, err = now.TokenRole(id); err == nil {
-			if v.Name = role.Name; g.uses.first(id + v.origin()) {
+			v.Name = role.Name
+			if g.uses.first(id + v.origin()) {
 				g.audit(v, "token", "used token "+id)
 			}
 			return role, nil

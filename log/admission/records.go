@@ -214,7 +214,8 @@ func (in *inspection) refuse(index int, message string) {
 }
 
 func (in *inspection) refuseTime(index int, ms int64, direction string, most int64) {
-	if in.misdated = true; len(in.faults) == maxRecordErrors {
+	in.misdated = true
+	if len(in.faults) == maxRecordErrors {
 		return
 	}
 	in.refuse(index, fmt.Sprintf("its timestamp of %d ms is %s; the server's time is %s, and the topic has message.timestamp.%s.max.ms=%d",

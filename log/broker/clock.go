@@ -139,7 +139,8 @@ func (w *watchedClock) share(shared bool) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.mu.shared = shared; shared {
+	w.mu.shared = shared
+	if shared {
 		w.mu.Jump = ClockJump{} // the members must expire the same rows
 	}
 }

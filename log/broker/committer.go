@@ -44,7 +44,8 @@ func (b *Broker) commitLoop(ctx context.Context, failed <-chan struct{}, w write
 		if err != nil {
 			return err
 		}
-		if b.checkpointWanted(); wrote {
+		b.checkpointWanted()
+		if wrote {
 			idle.Reset(idleMark)
 		}
 		select {

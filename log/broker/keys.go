@@ -278,7 +278,8 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *keyed
 	}
 	// A linked index must have no entry that its snapshot's segments lack.
 	for durable := b.End().Sequence; bounds.Start < bounds.End && b.durable.flushedTo() < durable; {
-		if clock.Sleep(ctx, flushPace); ctx.Err() != nil {
+		clock.Sleep(ctx, flushPace)
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}

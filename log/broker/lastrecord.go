@@ -32,7 +32,8 @@ func (l lastRecord) fits(u *log.Unmet) bool {
 func (n *pending) check(s *state, u *log.Unmet, producer int64) (holds bool, err error) {
 	topic, name := u.Expect.Partition.Topic, keys.NameOf(u.Expect.Key)
 	lasts, err := n.lastRecords(s, topic, name)
-	if u.Actual = -1; err != nil {
+	u.Actual = -1
+	if err != nil {
 		return false, err
 	}
 	if len(lasts) == 0 {

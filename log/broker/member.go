@@ -185,7 +185,8 @@ func (m *member) replay(e *raft.Entry) error {
 
 // advance notes an entry as applied. whole says that it leaves no append unfinished.
 func (m *member) advance(e *raft.Entry, whole bool) {
-	if m.applied.Store(e.Index); whole {
+	m.applied.Store(e.Index)
+	if whole {
 		m.whole = e.Index
 	}
 }
@@ -211,7 +212,8 @@ func (m *member) apply(e *raft.Entry) error {
 		return err
 	}
 	for size > 0 && b.budget.acquire(m.stopping, size) != nil { // the disk is full
-		if clock.Sleep(m.stopping, fullRetry); m.stopping.Err() != nil {
+		clock.Sleep(m.stopping, fullRetry)
+		if m.stopping.Err() != nil {
 			return errStopped
 		}
 	}

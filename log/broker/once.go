@@ -46,7 +46,8 @@ type batchOf struct {
 func (o *Options) findLarge(items []*item) map[log.Partition][]batchOf {
 	least, total := int64(cmp.Or(o.onceFrom, o.JournalFileSize/onceShare)), int64(0)
 	for _, it := range items {
-		if total += it.size; len(it.topics) > 0 { // new settings may move the batches to other segments
+		total += it.size
+		if len(it.topics) > 0 { // new settings may move the batches to other segments
 			return nil
 		}
 	}
@@ -74,7 +75,8 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 	}
 	f.working.Lock()
 	defer f.working.Unlock()
-	if f.wantsFence = true; f.number > 0 && !f.fenced {
+	f.wantsFence = true
+	if f.number > 0 && !f.fenced {
 		w.broker.requestCheckpoint()
 		return w.commit(items)
 	}
@@ -157,11 +159,13 @@ func encodeReferring(p []byte, items []*item, written int) ([]byte, error) {
 	rest := len(p)
 	p = append(p, bodyVersion)
 	for _, it := range items {
-		if p = append(p, it.encoded...); it.isAppend() {
+		p = append(p, it.encoded...)
+		if it.isAppend() {
 			p = encodeAppendFields(p, kindAppend, &it.entry, len(it.entry.Batches))
 		}
 		for i, b := range it.entry.Batches {
-			if p = encodeBatchFields(p, &b); it.parts[i].written == nil {
+			p = encodeBatchFields(p, &b)
+			if it.parts[i].written == nil {
 				p = append(p, b.Batch...)
 			} else {
 				refs = append(refs, reference{uint32(len(p) - rest), b.Partition, *it.parts[i].written, uint32(len(b.Batch)), segment.Checksum(b.Batch)})

@@ -27,7 +27,8 @@ func (c propertiesChanged) apply(s *state) {
 
 // setProperties replaces the properties, and with them the defaults that broker settings give to topics.
 func (s *state) setProperties(p *log.Properties) {
-	if s.properties = p; s.topics.SetDefaults(p.TopicDefaults()) {
+	s.properties = p
+	if s.topics.SetDefaults(p.TopicDefaults()) {
 		s.changes++
 	}
 }

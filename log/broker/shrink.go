@@ -20,7 +20,8 @@ const (
 // shrinkJournal is a pass of the cleaner of a single node.
 func (c *cleaner) shrinkJournal(ctx context.Context) error {
 	b := c.broker
-	if c.passes++; c.passes%shrinkPasses != 0 {
+	c.passes++
+	if c.passes%shrinkPasses != 0 {
 		return nil
 	}
 	recent, file := limit.Bytes(b.written.Swap(0)), b.opts.JournalFileSize

@@ -206,7 +206,8 @@ func (e *ending) decide(s *state, now int64) (batches []log.PartitionBatch, even
 	epoch := e.producer.Epoch
 	if e.bump {
 		epoch, h.previous = epoch+1, e.producer
-		if h.producer.Epoch = epoch; epoch > lastEpoch {
+		h.producer.Epoch = epoch
+		if epoch > lastEpoch {
 			if e.fresh < 0 {
 				return nil, nil, errNeedsID
 			}
@@ -380,7 +381,8 @@ func (b *Broker) expireTxns(ctx context.Context) {
 			if !again {
 				at = now
 			}
-			if met[begun] = at; now.Sub(t.Started) > t.Timeout || now.Sub(at) > t.Timeout {
+			met[begun] = at
+			if now.Sub(t.Started) > t.Timeout || now.Sub(at) > t.Timeout {
 				_ = b.abortLate(ctx, t) // tried again at the next tick
 			}
 		}

@@ -76,7 +76,8 @@ func (b *Broker) usage(holder string, kept, pinned uint64) (all []Usage) {
 			infos, _ := store.Segments()
 			start := max(bounds.Start, expired(infos))
 			for _, s := range infos {
-				if u.Bytes += s.Size; s.Next <= start && s.Last > kept {
+				u.Bytes += s.Size
+				if s.Next <= start && s.Last > kept {
 					u.Held, u.Holder = u.Held+s.Size, holder
 				}
 			}

@@ -185,7 +185,8 @@ func cut(b record.Batch, from, to int64, of log.TxnProducer) (out []byte, err er
 		}
 		builder.Add(r.Timestamp, r.Key, r.Value, r.Headers...)
 	}
-	if flush(); err == nil {
+	flush()
+	if err == nil {
 		err = it.Err()
 	}
 	return out, err

@@ -155,7 +155,8 @@ func (c *cluster) metadata(ctx context.Context, names ...string) (map[string]des
 	for _, t := range resp.Topics {
 		d := described{id: t.TopicID, partitions: int32(len(t.Partitions)), leaders: map[int32]int32{}, err: kerr.ErrorForCode(t.ErrorCode)}
 		for _, p := range t.Partitions {
-			if d.replicas = len(p.Replicas); p.Leader >= 0 {
+			d.replicas = len(p.Replicas)
+			if p.Leader >= 0 {
 				d.leaders[p.Partition] = p.Leader
 			}
 		}
@@ -204,7 +205,8 @@ func (c *cluster) retry(ctx context.Context, f func() error) error {
 		if err == nil || !retriable(err) {
 			return err
 		}
-		if c.forget(); !clock.Sleep(ctx, retryPause) {
+		c.forget()
+		if !clock.Sleep(ctx, retryPause) {
 			return canceled(ctx)
 		}
 		if time.Now().After(until) {
@@ -252,7 +254,8 @@ func (c *cluster) produce(ctx context.Context, txn string, batches map[place][]b
 	out, first := map[place]produced{}, error(nil)
 	for broker, topics := range byBroker {
 		req := kmsg.NewPtrProduceRequest()
-		if req.Acks, req.TimeoutMillis = -1, int32(requestTimeout.Milliseconds()); txn != "" {
+		req.Acks, req.TimeoutMillis = -1, int32(requestTimeout.Milliseconds())
+		if txn != "" {
 			req.TransactionID = &txn
 		}
 		for name, ps := range topics {

@@ -77,7 +77,8 @@ func (w *writer) writeCommits(ctx context.Context, commits []commit) error {
 			return err
 		}
 		got, err := w.producer.produce(ctx, map[place][]byte{at: batch})
-		if next = got[at].base + n; err == nil && got[at].base < w.offset {
+		next = got[at].base + n
+		if err == nil && got[at].base < w.offset {
 			w.log.scanner.lostCommits.Store(true)
 		}
 		return err
@@ -240,7 +241,8 @@ func (w *writer) publish(ctx context.Context) error {
 			l.mu.Unlock()
 			return err
 		}
-		if l.addTailLocked(o); o.entry != nil && slices.ContainsFunc(o.commit.refs, func(r ref) bool { return r.partition.Topic == log.CatalogTopicID }) {
+		l.addTailLocked(o)
+		if o.entry != nil && slices.ContainsFunc(o.commit.refs, func(r ref) bool { return r.partition.Topic == log.CatalogTopicID }) {
 			l.mu.defined = o.commit.position
 		}
 	}
@@ -249,7 +251,8 @@ func (w *writer) publish(ctx context.Context) error {
 			ps.scanned, moved = next, true
 		}
 	}
-	if l.mu.Offset = w.offset; moved {
+	l.mu.Offset = w.offset
+	if moved {
 		l.changedLocked()
 	}
 	l.mu.Unlock()
@@ -259,12 +262,14 @@ func (w *writer) publish(ctx context.Context) error {
 		w.emptyReplaced(ctx)
 	}
 	for _, o := range w.ordered {
-		if o.ticket.Complete(nil); o.entry != nil {
+		o.ticket.Complete(nil)
+		if o.entry != nil {
 			l.notify.Send(o.entry)
 		}
 	}
 	w.unsaved += len(w.ordered)
-	if w.ordered, w.bytes = nil, 0; w.unsaved < saveEvery {
+	w.ordered, w.bytes = nil, 0
+	if w.unsaved < saveEvery {
 		return nil
 	}
 	w.unsaved = 0

@@ -182,7 +182,8 @@ func (e *election) writes() bool {
 func (e *election) lost(unfit bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.mu.fresh, e.mu.revision = false, e.mu.revision+1; unfit {
+	e.mu.fresh, e.mu.revision = false, e.mu.revision+1
+	if unfit {
 		e.mu.chosen, e.mu.unfitUntil = false, time.Now().Add(unfitTime)
 	}
 }

@@ -167,7 +167,8 @@ func open(ctx context.Context, o Options, recover func(*Log, context.Context) er
 		o.Warn("the password of the Kafka cluster's user is sent unencrypted: PLAIN without TLS")
 	}
 	if err := recover(l, ctx); err != nil {
-		if l.cluster.close(); l.index != nil {
+		l.cluster.close()
+		if l.index != nil {
 			_ = l.index.db.Close()
 		}
 		return nil, err

@@ -57,7 +57,8 @@ func (c *cluster) fetchAfter(ctx context.Context, via brokers, broker int32, ask
 	out, asked, topics := make([]fetched, len(asks)), map[key]int{}, map[binding]int{}
 	for i, a := range asks {
 		k, err := key{place: place{a.topic.Name, a.partition}}, error(nil)
-		if out[i].err = errSilent; c.byID {
+		out[i].err = errSilent
+		if c.byID {
 			if k = (key{a.topic.Cluster, place{"", a.partition}}); k.id.IsZero() {
 				k.id, err = c.idOf(ctx, a.topic.Name)
 			}
@@ -98,7 +99,8 @@ func (c *cluster) fetchAfter(ctx context.Context, via brokers, broker int32, ask
 				err: kerr.ErrorForCode(p.ErrorCode)}
 			if errors.Is(out[i].err, kerr.OffsetOutOfRange) { // such an answer does not say where the partition is
 				starts, ends, err := c.offsets(ctx, asks[i].topic.Name)
-				if out[i].start, out[i].end = starts[p.Partition], ends[p.Partition]; err != nil {
+				out[i].start, out[i].end = starts[p.Partition], ends[p.Partition]
+				if err != nil {
 					out[i].err = err
 				}
 			}
@@ -168,7 +170,8 @@ func (c *cluster) each(ctx context.Context, topic binding, partition int32, from
 			return err
 		}
 		for _, b := range batches {
-			if from = b.LastOffset() + 1; b.BaseOffset < to {
+			from = b.LastOffset() + 1
+			if b.BaseOffset < to {
 				visit(b)
 			}
 		}

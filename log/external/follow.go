@@ -101,7 +101,8 @@ func (l *Log) findOwn(ctx context.Context) (commits, catalog binding, err error)
 	commits, catalog = l.opts.ownTopics()
 	for _, b := range []*binding{&commits, &catalog} {
 		d, err := l.cluster.find(ctx, b.Name)
-		if b.Cluster = d.id; err == nil && d.partitions == 0 {
+		b.Cluster = d.id
+		if err == nil && d.partitions == 0 {
 			err = errs.New(errs.NotFound, "%w %q to follow: topic %s does not exist", ErrNoDatabase, l.opts.Name, b.Name).
 				WithHint("Start a server without --follow first, or check --brokers-name.")
 		}

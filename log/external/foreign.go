@@ -56,7 +56,8 @@ func (w *writer) take(ctx context.Context, c *scan, a arrival) (err error) {
 	if a.Bytes != nil {
 		w.remember(c, a.Batch)
 	}
-	if w.log.scanner.pop(c); a.end > c.next {
+	w.log.scanner.pop(c)
+	if a.end > c.next {
 		c.next, c.afterOwn = a.end, false
 	}
 	w.picks++
@@ -80,7 +81,8 @@ func (w *writer) addToRun(ctx context.Context, c *scan, a arrival) error {
 	var err error
 	if a.what == arrivedUnreadable {
 		kind = refUnreadable
-		if data, err = unreadableBatch(a.Batch); w.wantsMark(c, UnreadableMark) {
+		data, err = unreadableBatch(a.Batch)
+		if w.wantsMark(c, UnreadableMark) {
 			w.mark(c, log.Marks{UnreadableMark: log.SetMark})
 		}
 	} else {
@@ -95,7 +97,8 @@ func (w *writer) addToRun(ctx context.Context, c *scan, a arrival) error {
 		*r = foreignRun{scan: c, producer: of.ID, ref: ref{kind: kind, partition: c.partition, base: a.base}}
 	}
 	r.data, r.ref.count, r.ref.records = append(r.data, data...), a.end-r.ref.base, r.ref.records+countRecords(data)
-	if w.bytes += int64(len(data)); of.ID < 0 {
+	w.bytes += int64(len(data))
+	if of.ID < 0 {
 		return nil
 	}
 	t := c.open[of.ID]
@@ -122,7 +125,8 @@ func countRecords(batches []byte) (n int64) {
 // flush assigns the run a Position, through the topic's hook if it has one.
 func (w *writer) flush(ctx context.Context) {
 	r := w.run
-	if w.run = (foreignRun{}); r.scan == nil {
+	w.run = (foreignRun{})
+	if r.scan == nil {
 		return
 	}
 	batches := []log.PartitionBatch{{Partition: r.ref.partition, Batch: r.data, BaseOffset: r.ref.base, Records: int32(r.ref.count)}}
@@ -240,7 +244,8 @@ func (w *writer) noteProgress(now bool) {
 			refs, c.noted = append(refs, ref{kind: refScanned, partition: c.partition, base: c.next}), c.next
 		}
 	}
-	if w.notedAt = time.Now(); len(refs) > 0 {
+	w.notedAt = time.Now()
+	if len(refs) > 0 {
 		w.note(commit{refs: refs})
 	}
 }

@@ -262,7 +262,8 @@ func (f *forker) add(ctx context.Context, c commit) error {
 // flush commits the pending records of __commits and some more, and reads them into the index.
 func (f *forker) flush(ctx context.Context, more ...commit) error {
 	all := append(f.pending, more...)
-	if f.pending = nil; len(all) == 0 {
+	f.pending = nil
+	if len(all) == 0 {
 		return nil
 	}
 	for i := range all {

@@ -77,12 +77,14 @@ func (f *forker) findOrCreate(ctx context.Context, t log.Topic) (b binding, crea
 	d, err := f.cluster.find(ctx, b.Name)
 	if err == nil && d.partitions == 0 {
 		d, err = f.create(ctx, b.Name, log.Topic{Partitions: t.Partitions}) // records cannot be deleted from a compacted topic
-		if b.Cluster = d.id; err == nil {
+		b.Cluster = d.id
+		if err == nil {
 			f.claimTopics(ctx, b)
 		}
 		return b, true, err
 	}
-	if b.Cluster = d.id; err == nil && d.partitions < t.Partitions {
+	b.Cluster = d.id
+	if err == nil && d.partitions < t.Partitions {
 		err = errOtherTopic("it has %d partitions, not %d", d.partitions, t.Partitions)
 	}
 	claimedBy := func(database string) bool {

@@ -87,7 +87,8 @@ type commit struct {
 func (c *commit) ranges() bool { return len(c.refs) > 0 && c.refs[0].kind == refRange }
 
 func (c *commit) encode(p []byte) []byte {
-	if p = append(p, formatVersion); c.ranges() {
+	p = append(p, formatVersion)
+	if c.ranges() {
 		p[len(p)-1] = rangeVersion
 	}
 	p = binary.AppendUvarint(p, uint64(c.position.Epoch))

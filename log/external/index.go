@@ -137,7 +137,8 @@ func decodeStretch(p []byte) (s stretch) {
 func (x *index) add(sum *summary, c *commit) error {
 	b := x.db.NewBatch()
 	defer b.Close()
-	if sum.apply(c); c.position.Sequence > 0 {
+	sum.apply(c)
+	if c.position.Sequence > 0 {
 		_ = b.Set(commitKey(c.position.Sequence), c.encode(nil), nil) // a batch without an index cannot fail
 	}
 	for _, r := range c.refs {

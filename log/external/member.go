@@ -185,7 +185,8 @@ func (m *Member) Role() (log.Role, <-chan struct{}) {
 	defer m.role.Unlock()
 	_, writer := m.Writer()
 	r, h := log.Role{Term: m.role.terms, Self: m.election.self.ID, Leader: writer, Leads: m.role.leads}, &handle{Member: m}
-	if r.Log = h; r.Leads {
+	r.Log = h
+	if r.Leads {
 		h.term = r.Term
 	}
 	return r, m.role.changed

@@ -235,7 +235,8 @@ func (w *writer) reach(ctx context.Context, c *scan, offset int64) error {
 		case w.bytes > reachBytes || polled > 2 || ok && a.base >= c.fence:
 			return errBehind
 		case !ok:
-			if polled++; w.log.scanner.poll(ctx, []*scan{c}) != nil {
+			polled++
+			if w.log.scanner.poll(ctx, []*scan{c}) != nil {
 				return errBehind
 			}
 			continue

@@ -119,7 +119,8 @@ func (l *Log) compare(ctx context.Context, b binding, d described) bool {
 	for i := 0; i < 4 && before == nil && verdict() != nil; i++ {
 		clock.Sleep(ctx, faultPause)
 		all, err := l.cluster.metadata(ctx, b.Name)
-		if d = all[b.Name]; err != nil {
+		d = all[b.Name]
+		if err != nil {
 			return false
 		}
 	}
@@ -129,10 +130,12 @@ func (l *Log) compare(ctx context.Context, b binding, d described) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if delete(l.mu.gone, b.ID); now == nil || l.mu.topics.ByID[b.ID] == nil {
+	delete(l.mu.gone, b.ID)
+	if now == nil || l.mu.topics.ByID[b.ID] == nil {
 		return now != nil
 	}
-	if l.mu.gone[b.ID] = now; before == nil {
+	l.mu.gone[b.ID] = now
+	if before == nil {
 		l.opts.Warn(now.Error())
 		l.changedLocked()
 		signal(l.queue.wake)

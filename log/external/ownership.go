@@ -31,7 +31,8 @@ func (l *Log) ensureOwn(ctx context.Context) (commits, catalog binding, err erro
 				err = l.opts.Follow(id, d.id)
 			}
 		}
-		if b.Cluster = d.id; err == nil {
+		b.Cluster = d.id
+		if err == nil {
 			err = l.keep(ctx, b.Name)
 		}
 		if err != nil {
@@ -69,7 +70,8 @@ func (l *Log) claimTopics(ctx context.Context, bindings ...binding) {
 	}
 	var b record.Builder
 	for i, made := range bindings {
-		if b.Add(time.Now().UnixMilli(), []byte(made.Name), made.Cluster[:]); err == nil && (b.Size() > maxBatch/2 || i == len(bindings)-1) {
+		b.Add(time.Now().UnixMilli(), []byte(made.Name), made.Cluster[:])
+		if err == nil && (b.Size() > maxBatch/2 || i == len(bindings)-1) {
 			err = l.cluster.append(ctx, place{name, 0}, &b)
 		}
 	}
@@ -129,7 +131,8 @@ func (l *Log) Describe(ctx context.Context, name string) (log.ClusterTopic, erro
 	}
 	d, err := l.cluster.find(ctx, b.Name)
 	t := log.ClusterTopic{Name: name, Partitions: d.partitions}
-	if b.Cluster = d.id; err != nil || d.partitions == 0 {
+	b.Cluster = d.id
+	if err != nil || d.partitions == 0 {
 		return t, err
 	}
 	if t.Own = l.made(b); !t.Own {

@@ -113,12 +113,14 @@ func (k *peeked) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 			continue
 		}
 		batches, damage := wholeBatches(got.data)
-		if err = cmp.Or(k.unreadable(k.topic, err), err, damage); len(batches) == 0 {
+		err = cmp.Or(k.unreadable(k.topic, err), err, damage)
+		if len(batches) == 0 {
 			break
 		}
 		aborted := newAbortedSet(got.aborted)
 		for _, b := range batches {
-			if offset = b.LastOffset() + 1; err == nil && !aborted.has(b) && readable(&it, b) {
+			offset = b.LastOffset() + 1
+			if err == nil && !aborted.has(b) && readable(&it, b) {
 				var shown []byte
 				shown, err = cut(b, b.BaseOffset, offset, log.NoProducer)
 				out = append(out, shown...)

@@ -118,7 +118,8 @@ func (c *cluster) checkEnds(ctx context.Context, broker int32, places []place) m
 			topics[at.topic], req.Topics = len(req.Topics), append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: at.topic})
 		}
 		p, t := kmsg.NewListOffsetsRequestTopicPartition(), &req.Topics[topics[at.topic]]
-		if p.Partition, p.Timestamp = at.partition, -1; faults[at] == nil {
+		p.Partition, p.Timestamp = at.partition, -1
+		if faults[at] == nil {
 			t.Partitions, faults[at] = append(t.Partitions, p), errSilent
 		}
 	}

@@ -150,7 +150,8 @@ func (q *queue) await(ctx context.Context, it *item) (*log.Ticket, error) {
 	if term, ok := ctx.Value(termKey{}).(uint64); ok && closed == nil && term != q.mu.term {
 		closed = errNotWriter
 	}
-	if q.mu.items = slices.DeleteFunc(q.mu.items, (*item).isAnswered); closed == nil {
+	q.mu.items = slices.DeleteFunc(q.mu.items, (*item).isAnswered)
+	if closed == nil {
 		q.mu.items = append(q.mu.items, it)
 	}
 	q.mu.Unlock()
@@ -201,7 +202,8 @@ func inspect(a log.Append) (*item, error) {
 		}
 	}
 	for _, e := range a.Expect {
-		if it.alone = true; e.Key != nil {
+		it.alone = true
+		if e.Key != nil {
 			return nil, errs.New(errs.Unsupported, "an expectation on a key needs a key index, which a log on a Kafka cluster does not have")
 		}
 	}

@@ -107,7 +107,8 @@ func (l *Log) readRanges(ctx context.Context, e *log.Entry, refs []ref) error {
 		}
 	}
 	for _, r := range reads {
-		if l.ahead.keep(r.partition, r.window); r.removed || r.compacted {
+		l.ahead.keep(r.partition, r.window)
+		if r.removed || r.compacted {
 			if err := l.lackOfSharded(ctx, e, r.ref, !r.removed); err != nil {
 				return err
 			}
@@ -209,7 +210,8 @@ func (l *Log) fetchRanges(ctx context.Context, reads []*rangeRead) (fault error)
 				err = cmp.Or(err, takeFetchErr)
 				moved = moved || some[n].next != asks[n].offset || some[n].window.to > asks[n].offset
 			}
-			if faults[i] = err; err == nil && !moved {
+			faults[i] = err
+			if err == nil && !moved {
 				faults[i] = kerr.OffsetNotAvailable // a new leader's stable offset may lag
 			}
 		})
@@ -244,7 +246,8 @@ func committedWindow(got fetched, from int64) (rangeWindow, error) {
 		if b.BaseOffset > w.to || !b.Control() && b.Count < b.Offsets() {
 			w.hole = b.LastOffset() + 1
 		}
-		if w.to = max(w.to, b.LastOffset()+1); !aborted.has(b) {
+		w.to = max(w.to, b.LastOffset()+1)
+		if !aborted.has(b) {
 			w.batches = append(w.batches, b)
 		}
 	}
@@ -328,7 +331,8 @@ func (l *Log) readSharded(ctx context.Context, p log.Partition, offset, end int6
 			got, err = l.cluster.fetchOne(ctx, ask{b, p.Index, offset, int32(min(maxBytes, fetchBytes))}, true)
 			return err
 		})
-		if l.cut(p, got.start); errors.Is(err, kerr.OffsetOutOfRange) {
+		l.cut(p, got.start)
+		if errors.Is(err, kerr.OffsetOutOfRange) {
 			return nil, admission.OutOfRange(p, offset, got.start, got.end)
 		} else if err == nil {
 			w, err = committedWindow(got, offset)

@@ -266,7 +266,8 @@ func (l *Log) takeRanges() (refs []ref, more bool) {
 func (w *writer) orderRanges() bool {
 	read := w.log.ranger.read.Load()
 	w.backlog = slices.DeleteFunc(w.backlog, func(sequence uint64) bool { return sequence <= read })
-	if w.log.ranger.waits.Store(len(w.backlog) >= rangesAhead); len(w.backlog) >= rangesAhead {
+	w.log.ranger.waits.Store(len(w.backlog) >= rangesAhead)
+	if len(w.backlog) >= rangesAhead {
 		return false
 	}
 	refs, more := w.log.takeRanges()
@@ -277,7 +278,8 @@ func (w *writer) orderRanges() bool {
 	for _, r := range refs {
 		e.Batches = append(e.Batches, log.PartitionBatch{Partition: r.partition})
 	}
-	if w.order(e, refs, nil); more {
+	w.order(e, refs, nil)
+	if more {
 		w.backlog = append(w.backlog, w.sequence)
 	}
 	return true
@@ -290,7 +292,8 @@ func (l *Log) catchUpRanges(ctx context.Context, topics []log.Topic, strict, bac
 	for _, t := range topics {
 		for {
 			some, err := l.rangeGoals(ctx, t)
-			if maps.Copy(goals, some); err == nil || !l.isSharded(t.ID) {
+			maps.Copy(goals, some)
+			if err == nil || !l.isSharded(t.ID) {
 				break
 			}
 			if errs.Is(err, errs.NotFound) || errs.Is(err, errs.Denied) {
@@ -355,7 +358,8 @@ func (r *ranger) settle(ends, stable map[log.Partition]int64, waited time.Durati
 		}
 	}
 	for p, end := range ends {
-		if delete(r.mu.held, p); stable[p] < end {
+		delete(r.mu.held, p)
+		if stable[p] < end {
 			ends[p], r.mu.held[p] = stable[p], stable[p]
 		}
 	}

@@ -76,7 +76,8 @@ func (l *Log) Read(ctx context.Context, p log.Partition, offset int64, lim log.R
 		return nil, err
 	}
 	if lim.GivenUp && offset <= ps.End && (!ps.Named || offset < ps.First) { // nothing below took effect
-		if offset = ps.First; !ps.Named {
+		offset = ps.First
+		if !ps.Named {
 			return nil, nil
 		}
 	}
@@ -252,7 +253,8 @@ func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) (
 		if size += entryBytes(&e); len(out) > 0 && size > int64(maxBytes) && !c.ranges() { // ranges would be fetched again
 			break
 		}
-		if out = append(out, e); size > int64(maxBytes) {
+		out = append(out, e)
+		if size > int64(maxBytes) {
 			break
 		}
 	}
@@ -293,7 +295,8 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	want := r.records
 	switch r.kind {
 	case refCommit, refAbort, refPiecesEnd:
-		if want = 0; err == nil && len(pb.Batch) == 0 { // __commits has all that a marker says
+		want = 0
+		if err == nil && len(pb.Batch) == 0 { // __commits has all that a marker says
 			pb, err = endBatch(r, record.Batch{})
 		}
 		if r.kind != refAbort {
@@ -340,7 +343,8 @@ func (h *history) read(ctx context.Context, r ref, ps *partition) (out []byte, e
 				}
 				return out, nil
 			}
-			if w.from = next; err != nil || len(w.batches) == 0 {
+			w.from = next
+			if err != nil || len(w.batches) == 0 {
 				return out, err
 			}
 			continue

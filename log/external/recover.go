@@ -62,7 +62,8 @@ func (l *Log) resumeIndex(ctx context.Context, commits, catalog binding) error {
 		return err
 	}
 	l.commits = &scan{topic: commits, inbox: inbox{fetched: l.mu.Offset}}
-	if l.mu.Bindings[log.CatalogTopicID] = catalog; l.mu.Offset == 0 {
+	l.mu.Bindings[log.CatalogTopicID] = catalog
+	if l.mu.Offset == 0 {
 		return nil
 	}
 	var ends map[int32]int64
@@ -83,7 +84,8 @@ func (l *Log) openIndex(commits log.TopicID) (err error) {
 		l.mu.summary = sum
 		return nil
 	}
-	if l.mu.summary = newSummary(commits); l.opts.Dir == "" {
+	l.mu.summary = newSummary(commits)
+	if l.opts.Dir == "" {
 		return err
 	}
 	if err != nil {
@@ -161,13 +163,15 @@ func (l *Log) checkCommits() (accepted map[string][]byte, err error) {
 	}
 	accepted = map[string][]byte{}
 	if l.mu.Thinned && l.mu.properties.Values[thinnedProperty] == nil {
-		if accepted[thinnedProperty] = []byte("accepted"); !l.opts.AcceptLoss {
+		accepted[thinnedProperty] = []byte("accepted")
+		if !l.opts.AcceptLoss {
 			return nil, errs.New(errs.Corrupt, "the cluster has compacted %s, which may have removed roles, passwords and sequences", l.commits.topic.Name).
 				WithHint("Restore a backup. Or start once with --brokers-accept-loss, and set the roles and passwords again: without them every client is a superuser.")
 		}
 	}
 	if damaged := fmt.Append(nil, l.mu.Damaged); l.mu.Damaged > 0 && string(l.mu.properties.Values[damagedProperty]) != string(damaged) {
-		if accepted[damagedProperty] = damaged; !l.opts.AcceptLoss {
+		accepted[damagedProperty] = damaged
+		if !l.opts.AcceptLoss {
 			return nil, errs.New(errs.Corrupt, "the record at offset %d of %s is damaged, and may have held a commit, roles or passwords", l.mu.Damaged, l.commits.topic.Name).
 				WithHint("Restore a backup. Or start once with --brokers-accept-loss, and check the roles and passwords: without them every client is a superuser.")
 		}

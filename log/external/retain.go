@@ -128,7 +128,8 @@ func (l *Log) deletable(p log.Partition, sharded bool, at, stored log.Position) 
 	// A replay reads a transaction's records again at its commit.
 	for next := ps.End; err == nil && next >= 0; {
 		marker := stretch{}
-		if err = l.index.below(p, classMarker, next, func(value []byte) { marker = decodeStretch(value) }); marker.sequence <= stored.Sequence {
+		err = l.index.below(p, classMarker, next, func(value []byte) { marker = decodeStretch(value) })
+		if marker.sequence <= stored.Sequence {
 			break
 		}
 		offset, next = min(offset, marker.first), marker.base-1

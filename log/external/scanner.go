@@ -222,7 +222,8 @@ func (s *scanner) wanted() (out []*scan, wait time.Duration) {
 		case c.bytes >= s.room():
 			wait = backlogWait
 		default:
-			if out = append(out, c); !c.seen && c.err == nil {
+			out = append(out, c)
+			if !c.seen && c.err == nil {
 				wait = 0
 			}
 		}
@@ -265,7 +266,8 @@ func (s *scanner) fetch(ctx context.Context, via brokers, broker int32, scans []
 	asks, epochs := make([]ask, len(scans)), make([]int32, len(scans))
 	s.mu.Lock()
 	for i, c := range scans {
-		if epochs[i] = -1; c.epochEnd > 0 && c.epochEnd == c.fetched {
+		epochs[i] = -1
+		if c.epochEnd > 0 && c.epochEnd == c.fetched {
 			epochs[i] = c.epoch
 		}
 		asks[i] = ask{topic: c.topic, partition: c.partition.Index, offset: c.fetched, maxBytes: int32(max(s.room()-c.bytes, 1))}
@@ -315,7 +317,8 @@ func (s *scanner) put(c *scan, from int64, got fetched, at time.Time) error {
 		if a.Bytes != nil {
 			c.epoch, c.epochEnd = a.LeaderEpoch, a.end
 		}
-		if c.fetched = max(c.fetched, a.end); c == s.log.commits {
+		c.fetched = max(c.fetched, a.end)
+		if c == s.log.commits {
 			if a.what == arrivedTruncated {
 				s.lostCommits.Store(true)
 			} else if a.Bytes != nil && !a.Control() {

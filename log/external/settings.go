@@ -141,7 +141,8 @@ func (l *Log) checkAtStart(ctx context.Context) {
 		if !b.Made || l.writable(t.ID) != nil {
 			continue
 		}
-		if own = append(own, b.Name); claims[b.Name] == nil && !isInternal(b.Name) {
+		own = append(own, b.Name)
+		if claims[b.Name] == nil && !isInternal(b.Name) {
 			unclaimed = append(unclaimed, b)
 		}
 		// An earlier release left the policy of streams to the brokers.

@@ -70,7 +70,8 @@ func newSummary(commits log.TopicID) *summary {
 func (s *summary) restore() {
 	s.properties = s.properties.With(s.History.Properties)
 	for _, ps := range s.Partitions {
-		if ps.scanned = ps.Mark; ps.Open == nil {
+		ps.scanned = ps.Mark
+		if ps.Open == nil {
 			ps.Open = map[int64]int64{}
 		}
 	}
@@ -93,7 +94,8 @@ func (s *summary) partition(p log.Partition) *partition {
 
 // apply takes in all of a record but its refs.
 func (s *summary) apply(c *commit) {
-	if s.Claimed = s.Claimed || c.version != 1; c.position.Sequence > 0 {
+	s.Claimed = s.Claimed || c.version != 1
+	if c.position.Sequence > 0 {
 		s.Sequence, s.Time = c.position.Sequence, c.time
 	}
 	if c.writer != 0 && c.writer != resumption {
@@ -159,7 +161,8 @@ func (s *summary) place(r *stretch) {
 }
 
 func (s *summary) noteEnded(producer int64, how refKind) {
-	if s.Ended[producer] = log.TxnAborted; how == refCommit {
+	s.Ended[producer] = log.TxnAborted
+	if how == refCommit {
 		s.Ended[producer] = log.TxnCommitted
 	}
 	if len(s.Ended) > maxEnded {

@@ -28,7 +28,8 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 	}
 	for _, r := range it.topics {
 		r, ok := last[r.ID]
-		if delete(last, r.ID); !ok || r.Dropped {
+		delete(last, r.ID)
+		if !ok || r.Dropped {
 			continue
 		}
 		id, _ := topics.ParseID(r.ID)
@@ -67,9 +68,11 @@ func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b 
 	if err != nil {
 		return b, nil, err
 	}
-	if b.Cluster = d.id; d.partitions == 0 {
+	b.Cluster = d.id
+	if d.partitions == 0 {
 		d, err = l.create(ctx, b.Name, t)
-		if b.Cluster = d.id; err == nil && (vacant || !isInternal(b.Name)) {
+		b.Cluster = d.id
+		if err == nil && (vacant || !isInternal(b.Name)) {
 			l.claimTopics(ctx, b)
 		}
 		return b, nil, err
@@ -129,7 +132,8 @@ func (l *Log) isEmpty(ctx context.Context, b binding, partitions int32) bool {
 			}
 			aborted := newAbortedSet(got.aborted)
 			for _, batch := range batches {
-				if next = batch.LastOffset() + 1; !aborted.has(batch) {
+				next = batch.LastOffset() + 1
+				if !aborted.has(batch) {
 					return false
 				}
 			}

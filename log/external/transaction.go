@@ -59,7 +59,8 @@ func (w *writer) write(ctx context.Context, group []*item) (err error) {
 	}
 	for _, it := range group {
 		if errors.Is(err, errBehind) {
-			if it.tries++; it.tries >= maxTries {
+			it.tries++
+			if it.tries >= maxTries {
 				it.refuse(errs.New(errs.Conflict, "could not serialize access: other producers write faster than their records are read").WithHint("Retry the transaction."))
 			}
 		}
@@ -72,7 +73,8 @@ func (t *transaction) send(ctx context.Context, batches []log.PartitionBatch, mo
 	left, err := t.pack(batches, more)
 	if err != nil {
 		for _, it := range t.items {
-			if it.alone = true; len(t.items) == 1 {
+			it.alone = true
+			if len(t.items) == 1 {
 				it.refuse(err)
 			}
 		}
@@ -90,7 +92,8 @@ func (t *transaction) send(ctx context.Context, batches []log.PartitionBatch, mo
 		}
 		done := t.log.status.writing()
 		got, err := t.producer.produce(ctx, now)
-		if done(); err != nil {
+		done()
+		if err != nil {
 			t.blame(ctx, round, got)
 			return err
 		}
@@ -155,7 +158,8 @@ func (t *transaction) blame(ctx context.Context, sent map[place]*sending, got ma
 			kind = errs.Denied
 		case errors.Is(fault, kerr.MessageTooLarge), errors.Is(fault, kerr.RecordListTooLarge):
 			before := t.log.batchLimit(at.topic)
-			if _, _ = t.log.describe(ctx, at.topic); t.log.batchLimit(at.topic) < before {
+			_, _ = t.log.describe(ctx, at.topic)
+			if t.log.batchLimit(at.topic) < before {
 				continue // the next try sends smaller ones
 			}
 			kind, fault = errs.Limit, fmt.Errorf("%w: %w", log.ErrTooLarge, fault)
@@ -165,7 +169,8 @@ func (t *transaction) blame(ctx context.Context, sent map[place]*sending, got ma
 			refusal = refusal.WithHint("The topic is compacted, so it takes only records with keys. SQL writes none for a stream.")
 		}
 		for _, sp := range s.spans {
-			if sp.item.alone = true; s.spans[0].item == s.spans[len(s.spans)-1].item {
+			sp.item.alone = true
+			if s.spans[0].item == s.spans[len(s.spans)-1].item {
 				sp.item.refuse(refusal)
 			}
 		}
@@ -178,7 +183,8 @@ func (t *transaction) orderBelow(ctx context.Context) error {
 	split, ends := map[log.Partition]bool{}, map[log.Partition]int64{}
 	for _, s := range t.sendings {
 		end, again := ends[s.partition]
-		if ends[s.partition] = s.end(); !again {
+		ends[s.partition] = s.end()
+		if !again {
 			t.fence(s.partition, s.base)
 		}
 		split[s.partition] = split[s.partition] || again && end != s.base

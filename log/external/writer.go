@@ -84,7 +84,8 @@ func (w *writer) work(ctx context.Context) error {
 
 // round orders what others have produced, then one group of ours, and commits both. An error ends the log.
 func (w *writer) round(ctx context.Context, scanning bool) (busy bool, err error) {
-	if w.awaitMarkers(); w.log.scanner.watched() > w.offset {
+	w.awaitMarkers()
+	if w.log.scanner.watched() > w.offset {
 		if err := w.lookForRival(ctx); err != nil {
 			return false, err
 		}
@@ -122,7 +123,8 @@ func (w *writer) order(e *log.Entry, refs []ref, offsets []int64) *ordered {
 
 // note adds a record that is not an append.
 func (w *writer) note(c commit) *log.Ticket {
-	if c.time = w.log.opts.Clock.Now().UnixNano(); c.properties != nil {
+	c.time = w.log.opts.Clock.Now().UnixNano()
+	if c.properties != nil {
 		w.properties = w.properties.With(c.properties)
 	}
 	o := &ordered{commit: c, ticket: log.NewTicket(log.Appended{})}

@@ -25,7 +25,8 @@ func (s *Server) alterShareGroupOffsets(ctx context.Context, r *request, q *kmsg
 			if fault == nil && (one.Partition < 0 || one.Partition >= topic.Partitions) {
 				fault = kerr.UnknownTopicOrPartition
 			}
-			if p.ErrorCode, p.ErrorMessage = errorCode(fault), message(fault); fault == nil {
+			p.ErrorCode, p.ErrorMessage = errorCode(fault), message(fault)
+			if fault == nil {
 				to[log.Partition{Topic: topic.ID, Index: one.Partition}] = max(-1, one.StartOffset)
 			}
 			t.Partitions = append(t.Partitions, p)
@@ -38,7 +39,8 @@ func (s *Server) alterShareGroupOffsets(ctx context.Context, r *request, q *kmsg
 	if err == nil {
 		err = s.shares.move(ctx, q.GroupID, to)
 	}
-	if a.ErrorCode, a.ErrorMessage = errorCode(err), message(err); err != nil {
+	a.ErrorCode, a.ErrorMessage = errorCode(err), message(err)
+	if err != nil {
 		a.Topics = nil
 	}
 	return answer{response: a}

@@ -124,7 +124,8 @@ func quotaChange(e *kmsg.AlterClientQuotasRequestEntry) (c access.QuotaChange, e
 		*to = name
 	}
 	for _, op := range e.Ops {
-		if c.Set[op.Key] = &op.Value; op.Remove {
+		c.Set[op.Key] = &op.Value
+		if op.Remove {
 			c.Set[op.Key] = nil
 		}
 	}

@@ -22,7 +22,8 @@ func (s *Server) consumerGroupDescribe(_ context.Context, r *request, q *kmsg.Co
 		g := kmsg.NewConsumerGroupDescribeResponseGroup()
 		g.Group = name
 		d, err := s.describeMembers(r, name, group.Consumer)
-		if g.ErrorCode, g.ErrorMessage = errorCode(err), message(err); err != nil {
+		g.ErrorCode, g.ErrorMessage = errorCode(err), message(err)
+		if err != nil {
 			a.Groups = append(a.Groups, g)
 			continue
 		}

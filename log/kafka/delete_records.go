@@ -36,7 +36,8 @@ func (s *Server) deleteRecords(ctx context.Context, r *request, q *kmsg.DeleteRe
 				p.ErrorCode = absent
 			} else if p.ErrorCode = s.epochFault(-1); p.ErrorCode == 0 {
 				start, err := s.deleteBefore(ctx, topic, want.Partition, offset)
-				if p.ErrorCode = errorCode(err); err == nil {
+				p.ErrorCode = errorCode(err)
+				if err == nil {
 					p.LowWatermark = start
 				}
 			}

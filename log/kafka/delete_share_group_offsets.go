@@ -34,7 +34,8 @@ func (s *Server) deleteShareGroupOffsets(ctx context.Context, r *request, q *kms
 	if err == nil {
 		err = s.shares.move(ctx, q.GroupID, gone)
 	}
-	if a.ErrorCode, a.ErrorMessage = errorCode(err), message(err); err != nil {
+	a.ErrorCode, a.ErrorMessage = errorCode(err), message(err)
+	if err != nil {
 		a.Topics = nil
 	}
 	return answer{response: a}

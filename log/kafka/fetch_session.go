@@ -97,7 +97,8 @@ func (c *fetchSessions) begin(q *kmsg.FetchRequest) (*fetchSession, []*sessionPa
 		c.remove(s)
 		return nil, nil, kerr.FetchSessionIDNotFound.Code
 	}
-	if s.epoch++; s.epoch <= 0 {
+	s.epoch++
+	if s.epoch <= 0 {
 		s.epoch = 1
 	}
 	s.used = c.clock.Now()

@@ -59,7 +59,8 @@ func (c *coordinator) restoreMembers(ctx context.Context) error {
 		switch {
 		case !ok:
 		case r.Value == nil:
-			if delete(groups[name], member); len(groups[name]) == 0 {
+			delete(groups[name], member)
+			if len(groups[name]) == 0 {
 				delete(groups, name)
 			}
 		case len(r.Headers) == 1 && bytes.Equal(r.Headers[0].Value, c.timeline):
@@ -91,7 +92,8 @@ func (c *coordinator) saveMembers(ctx context.Context) error {
 	if ctx.Err() != nil || errors.Is(err, log.ErrNotLeader) || errors.Is(err, log.ErrUndecided) {
 		return err
 	}
-	if c.mu.saveAfter = time.Now().Add(savePause); c.mu.saving == ticket {
+	c.mu.saveAfter = time.Now().Add(savePause)
+	if c.mu.saving == ticket {
 		c.mu.saving = nil
 	}
 	return nil

@@ -115,7 +115,8 @@ func (s *Server) clusterMetrics(out *Metrics) {
 		return
 	}
 	l := s.layout(&conn{})
-	switch out.Brokers = len(l.brokers); {
+	out.Brokers = len(l.brokers)
+	switch {
 	case s.options.leads():
 		out.Controllers, out.UnderReplicated = 1, min(len(l.offline), 1)*out.NumPartitions
 	case l.leader.id == noNode:
@@ -136,7 +137,8 @@ func (s *Server) groupMetrics(out *Metrics) {
 		m := GroupMetrics{Name: g.Name, Members: s.coordinator.members(g)}
 		room--
 		for _, o := range s.lags(g) {
-			if room--; room < 0 {
+			room--
+			if room < 0 {
 				out.LeftOut++
 				continue
 			}

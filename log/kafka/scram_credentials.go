@@ -24,7 +24,8 @@ func (s *Server) describeScramCredentials(_ context.Context, _ *request, q *kmsg
 	current := s.access.Current()
 	names, times := []string{}, map[string]int{}
 	for _, u := range q.Users {
-		if times[u.Name]++; times[u.Name] == 1 {
+		times[u.Name]++
+		if times[u.Name] == 1 {
 			names = append(names, u.Name)
 		}
 	}

@@ -220,7 +220,8 @@ func (c *conn) push(parts []part, end time.Time) (rest []part, sent int, err err
 		n := len(together)
 		left, err := c.sendBytes(together, until, end)
 		if err != nil {
-			if parts = parts[n-len(left):]; len(left) > 0 {
+			parts = parts[n-len(left):]
+			if len(left) > 0 {
 				sent = parts[0].size() - len(left[0])
 			}
 			return parts, sent, err

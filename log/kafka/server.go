@@ -170,7 +170,8 @@ func Open(ctx context.Context, o Options) (*Server, error) {
 	s := &Server{options: o, log: o.Log, access: access.NewStore(o.Log), frames: newBudget(int64(o.InflightBytes)), fetches: newBudget(int64(o.InflightBytes)),
 		decoding: newBudget(decodeFactor * otherRequest), meters: newMeters(), parting: parting,
 		stopping: make(chan struct{})}
-	if s.logins = o.Gate; o.Gate == nil {
+	s.logins = o.Gate
+	if o.Gate == nil {
 		s.logins = access.NewGate(s.access, nil)
 	}
 	s.sessions = newFetchSessions(o.Clock)

@@ -51,7 +51,8 @@ func (f *sharing) parse(q *kmsg.ShareFetchRequest) (named, forgotten []log.Parti
 	for i := range q.Topics {
 		for _, p := range q.Topics[i].Partitions {
 			partition := log.Partition{Topic: q.Topics[i].TopicID, Index: p.Partition}
-			if named = append(named, partition); len(p.AcknowledgementBatches) > 0 {
+			named = append(named, partition)
+			if len(p.AcknowledgementBatches) > 0 {
 				f.acked[partition] = &acked{partition: partition, acks: acksOf(p.AcknowledgementBatches)}
 			}
 		}
@@ -100,7 +101,8 @@ func (f *sharing) resolve(ctx context.Context, partitions []log.Partition) {
 	var known []log.Partition
 	for _, p := range partitions {
 		one := &shared{partition: p, err: f.server.mayShare(f.frame, p)}
-		if f.shared = append(f.shared, one); one.err == nil {
+		f.shared = append(f.shared, one)
+		if one.err == nil {
 			known = append(known, p)
 		}
 	}

@@ -17,7 +17,8 @@ func (s *Server) shareGroupDescribe(_ context.Context, r *request, q *kmsg.Share
 		g := kmsg.NewShareGroupDescribeResponseGroup()
 		g.GroupID = name
 		d, err := s.describeMembers(r, name, group.Share)
-		if g.ErrorCode, g.ErrorMessage = errorCode(err), message(err); err != nil {
+		g.ErrorCode, g.ErrorMessage = errorCode(err), message(err)
+		if err != nil {
 			a.Groups = append(a.Groups, g)
 			continue
 		}

@@ -74,7 +74,8 @@ func (s *shares) move(ctx context.Context, name string, to map[log.Partition]int
 		for partition, start := range to {
 			before[partition] = s.mu.places[name][partition]
 			p := newPlace(placeOf{name, partition}, start)
-			if s.drop(p.of); start < 0 {
+			s.drop(p.of)
+			if start < 0 {
 				p.gone = true
 			} else {
 				s.put(p)
@@ -88,7 +89,8 @@ func (s *shares) move(ctx context.Context, name string, to map[log.Partition]int
 		if err == nil || ctx.Err() != nil {
 			break
 		}
-		if s.drop(placeOf{name, partition}); p != nil {
+		s.drop(placeOf{name, partition})
+		if p != nil {
 			s.put(p)
 		}
 	}

@@ -88,7 +88,8 @@ func (s *shares) drop(of placeOf) {
 	}
 	s.mu.count--
 	delete(s.mu.busy, p)
-	if delete(s.mu.places[of.group], of.partition); len(s.mu.places[of.group]) == 0 {
+	delete(s.mu.places[of.group], of.partition)
+	if len(s.mu.places[of.group]) == 0 {
 		delete(s.mu.places, of.group)
 	}
 }

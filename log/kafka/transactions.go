@@ -58,7 +58,8 @@ func (s *Server) initProducerID(ctx context.Context, r *request, q *kmsg.InitPro
 			current = log.TxnProducer{ID: q.ProducerID, Epoch: q.ProducerEpoch}
 		}
 		p, err := s.log.InitTxn(ctx, *q.TransactionalID, time.Duration(q.TransactionTimeoutMillis)*time.Millisecond, current)
-		if a.ErrorCode = txnCode(err, r.version >= 4); err == nil {
+		a.ErrorCode = txnCode(err, r.version >= 4)
+		if err == nil {
 			a.ProducerID, a.ProducerEpoch = p.ID, p.Epoch
 		}
 		return answer{response: a}
@@ -118,7 +119,8 @@ func (s *Server) endTxn(ctx context.Context, r *request, q *kmsg.EndTxnRequest) 
 	a := kmsg.NewPtrEndTxnResponse()
 	a.ProducerID, a.ProducerEpoch = -1, -1
 	p, err := s.coordinator.endTxn(ctx, s.log, q, r.version >= 5)
-	if a.ErrorCode = txnCode(err, r.version >= 2); err == nil {
+	a.ErrorCode = txnCode(err, r.version >= 2)
+	if err == nil {
 		a.ProducerID, a.ProducerEpoch = p.ID, p.Epoch
 	}
 	return answer{response: a}

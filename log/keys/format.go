@@ -38,7 +38,8 @@ func entryKey(p log.Partition, name Name, offset int64) []byte {
 func after(prefix []byte) []byte {
 	k := append([]byte(nil), prefix...)
 	for i := len(k) - 1; i >= 0; i-- {
-		if k[i]++; k[i] != 0 {
+		k[i]++
+		if k[i] != 0 {
 			break
 		}
 	}

@@ -244,7 +244,8 @@ func (x *Index) scan(stop func() error, lower, upper []byte, visit func(key, val
 	defer it.Close()
 	n := 0
 	for ok := it.First(); ok; ok = it.Next() {
-		if n++; stop != nil && n%1024 == 0 {
+		n++
+		if stop != nil && n%1024 == 0 {
 			if err := stop(); err != nil {
 				return err
 			}

@@ -163,7 +163,8 @@ func testAdmission(s *suite) {
 	refuse := errs.New(errs.Constraint, "not today")
 	calls := 0
 	s.Admit(t.ID, func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-		if calls++; calls == 1 {
+		calls++
+		if calls == 1 {
 			return nil, refuse
 		}
 		a.Txn = 42

@@ -278,7 +278,8 @@ func (c *core) unapplied() (entries []*pb.Entry, first, last uint64) {
 // checkStorage handles a failed read for another member. Damage in a released file costs that member a clone; elsewhere it is final.
 func (c *core) checkStorage() {
 	err := c.storage.failure
-	if c.storage.failure = nil; err == nil {
+	c.storage.failure = nil
+	if err == nil {
 		return
 	}
 	if damaged, ok := err.(damagedAt); ok && damaged.id.Index > c.released {

@@ -113,7 +113,8 @@ func (c *core) judgeClocks() {
 	voters, most := 0, 0
 	for _, x := range c.members.Members {
 		if offset, known := c.offset(x.ID); x.Voter {
-			if voters++; known {
+			voters++
+			if known {
 				offsets = append(offsets, offset)
 			}
 		}
@@ -191,7 +192,8 @@ func (c *core) shortage(freesSpace bool) error {
 		return nil
 	}
 	e := errs.New(errs.Unavailable, "the disk is full on %s, so no majority can write", strings.Join(names, " and "))
-	if e.State = codes.DiskFull; reserves {
+	e.State = codes.DiskFull
+	if reserves {
 		return e.WithHint("Free space there, or DROP or TRUNCATE a table; no restart is needed.")
 	}
 	return e.WithHint("Free space there, or start the members that are down. Not even a DROP can be written until then.")

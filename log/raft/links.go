@@ -106,7 +106,8 @@ func (l *link) run(ctx context.Context) {
 			return
 		}
 		// A broken connection proves nothing of the member. The failure of the next attempt does, so that follows at once.
-		if backoff.Next(); accepted && time.Since(began) > n.timing.tick {
+		backoff.Next()
+		if accepted && time.Since(began) > n.timing.tick {
 			backoff.Reset()
 		}
 		for len(l.queue) > 0 {

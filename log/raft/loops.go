@@ -140,7 +140,8 @@ func (n *Node) applyLoop(ctx context.Context) error {
 		var entries []*pb.Entry
 		var first, last uint64
 		var err error
-		if n.locked(func(c *core) { entries, first, last = c.unapplied() }); first > last {
+		n.locked(func(c *core) { entries, first, last = c.unapplied() })
+		if first > last {
 			select {
 			case <-n.toApply:
 			case <-ctx.Done():

@@ -97,7 +97,8 @@ func (m membership) confState() *pb.ConfState {
 
 // decide is told of each committed and synced entry in turn, and reports whether it has changed the members.
 func (c *core) decide(e *pb.Entry) bool {
-	if c.decided = max(c.decided, e.GetIndex()); e.GetType() != pb.EntryConfChangeV2 {
+	c.decided = max(c.decided, e.GetIndex())
+	if e.GetType() != pb.EntryConfChangeV2 {
 		return false
 	}
 	var m membership
@@ -211,7 +212,8 @@ func (c *core) maintainMembers() {
 			}
 			now = p.note.Self
 		}
-		switch now.ID, now.Voter = x.ID, x.Voter; {
+		now.ID, now.Voter = x.ID, x.Voter
+		switch {
 		case x.Voter && now.Follow && x.ID != c.self.ID && c.survives(x.ID) == nil:
 			now.Voter = false
 		case !x.Voter && !now.Follow && c.deadVoter() == nil && c.caughtUp(x.ID) == nil:
@@ -303,7 +305,8 @@ func (c *core) admit(x log.Member, nonce string, skew time.Duration) (id uint64,
 		}
 	}
 	if old, _ := c.members.find(x.ID); old == (member{x, nonce}) {
-		if c.peers[x.ID].awaited = c.now; c.applied < c.changes[len(c.changes)-1].index {
+		c.peers[x.ID].awaited = c.now
+		if c.applied < c.changes[len(c.changes)-1].index {
 			return 0, nil
 		}
 		return x.ID, nil

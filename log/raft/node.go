@@ -109,7 +109,8 @@ func recoverCore(o Options, t timing, run uint64) (*core, *journal.Log, error) {
 func apply(m Machine, entries []*pb.Entry) (last uint64, err error) {
 	list := make([]Entry, len(entries))
 	for i, e := range entries {
-		if list[i] = (Entry{Term: e.GetTerm(), Index: e.GetIndex()}); e.GetType() == pb.EntryNormal {
+		list[i] = (Entry{Term: e.GetTerm(), Index: e.GetIndex()})
+		if e.GetType() == pb.EntryNormal {
 			list[i].Payload = e.GetData()
 		}
 	}
@@ -134,7 +135,8 @@ func (n *Node) Replay(more func() bool) error {
 				return err
 			}
 		}
-		if n.locked(func(c *core) { err = c.replay(entries[:1]) }); err != nil {
+		n.locked(func(c *core) { err = c.replay(entries[:1]) })
+		if err != nil {
 			return err
 		}
 		last, err := apply(n.opts.Machine, entries[:1])
@@ -220,7 +222,8 @@ func (n *Node) stepLocked(f func(*core)) bool {
 		return false
 	}
 	panicked := errs.Guard(func() error {
-		if f(c); c.failure != nil {
+		f(c)
+		if c.failure != nil {
 			return nil
 		}
 		n.carryOut(c)

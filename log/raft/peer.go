@@ -151,7 +151,8 @@ func (c *core) connected(id uint64, err error) {
 	if err != nil && p.down == nil && id == c.leader {
 		c.loseLeader()
 	}
-	if p.down = err; errs.Is(err, errs.Denied) || errs.Is(err, errs.Unsupported) || errs.Is(err, errs.Invalid) {
+	p.down = err
+	if errs.Is(err, errs.Denied) || errs.Is(err, errs.Unsupported) || errs.Is(err, errs.Invalid) {
 		c.warn(err)
 	}
 }
@@ -211,7 +212,8 @@ func (c *core) receive(m message, clock time.Time) error {
 		return c.failure
 	}
 	p := c.peer(m.from)
-	if p.heard = c.now; m.note != nil {
+	p.heard = c.now
+	if m.note != nil {
 		c.noted(m.from, p, m.note, clock)
 		return nil
 	}
@@ -259,7 +261,8 @@ func (c *core) noted(id uint64, p *peer, n *note, clock time.Time) {
 	if p.samples == 0 || p.offset > p.highestSample {
 		p.highestSample = p.offset
 	}
-	if p.samples++; p.samples < skewSamples {
+	p.samples++
+	if p.samples < skewSamples {
 		return
 	}
 	if p.skew, p.samples = p.highestSample, 0; p.skew.Abs() >= WarnSkew {

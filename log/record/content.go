@@ -37,7 +37,8 @@ func NewContent(key, value []byte) (c Content) {
 
 // Bytes returns the key and value that NewContent was given.
 func (c *Content) Bytes() (key, value []byte) {
-	if key = c.KeyBinary; c.Key != nil {
+	key = c.KeyBinary
+	if c.Key != nil {
 		key = []byte(*c.Key)
 	}
 	var text string

@@ -98,7 +98,8 @@ func (it *Iterator) Next() bool {
 // predecessor, so their cache misses would come one after the other, whereas these overlap.
 func (it *Iterator) prefetch(at int) {
 	const ahead, cacheLine, largeRecord = 8 << 10, 64, 1 << 10
-	if it.fetched = len(it.body); len(it.body) > largeRecord*int(it.batch.Count) {
+	it.fetched = len(it.body)
+	if len(it.body) > largeRecord*int(it.batch.Count) {
 		return // the caller may not need the values
 	}
 	p, touched := it.body[:min(at+ahead, len(it.body))], byte(0)

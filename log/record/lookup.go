@@ -61,7 +61,8 @@ func AsOf(ctx context.Context, l log.Log, t log.Topic, at time.Time, transaction
 		if c.End, err = l.EndAt(p, position); err != nil {
 			return position, nil, err
 		}
-		if c.Stable = c.End; !transactions {
+		c.Stable = c.End
+		if !transactions {
 			continue
 		}
 		from, err := l.EndAt(p, before)

@@ -157,7 +157,8 @@ func (r *Reader) read(ctx context.Context) error {
 		}
 		data, err := r.log.Read(ctx, r.partition, r.next, log.ReadLimit{MaxBytes: r.size, GivenUp: r.givenUp})
 		if err == nil {
-			if r.data, r.size = data, min(2*r.size, maxRead); len(data) == 0 {
+			r.data, r.size = data, min(2*r.size, maxRead)
+			if len(data) == 0 {
 				r.end = r.next // compaction has left nothing from here on
 			}
 			return nil

@@ -45,7 +45,8 @@ func (it *Iterator) Skim() (s Summary, ok bool) {
 		}
 		oldest, newest, s.Keyless = min(oldest, base+timestamp), max(newest, base+timestamp), s.Keyless || key < 0
 	}
-	if s.Oldest, s.Newest = oldest, newest; it.batch.LogAppendTime() {
+	s.Oldest, s.Newest = oldest, newest
+	if it.batch.LogAppendTime() {
 		s.Oldest, s.Newest = it.batch.MaxTimestamp, it.batch.MaxTimestamp
 	}
 	return s, at == len(p)

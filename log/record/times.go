@@ -48,7 +48,8 @@ func (it *Iterator) Recompress(dst []byte, c Codec, level int) ([]byte, error) {
 // Release drops the iterator's references to a batch, and its buffer if that has grown beyond keep bytes.
 func (it *Iterator) Release(keep int) {
 	buffer := it.buffer
-	if *it = (Iterator{}); cap(buffer) <= keep {
+	*it = (Iterator{})
+	if cap(buffer) <= keep {
 		it.buffer = buffer
 	}
 }

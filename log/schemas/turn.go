@@ -55,7 +55,8 @@ func (b *basis) texts(p *Proposal) int {
 	n := len(p.Text) + b.referred
 	for _, v := range slices.Backward(b.versions) {
 		if !v.Deleted {
-			if n += len(v.Text); !b.level.Transitive() {
+			n += len(v.Text)
+			if !b.level.Transitive() {
 				break
 			}
 		}

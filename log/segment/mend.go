@@ -52,7 +52,8 @@ func Pad(opts Options, state State) (base int64, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if base = st.Base; st.Size > 0 {
+		base = st.Base
+		if st.Size > 0 {
 			_, err = data.WriteAt([]byte{0}, st.Size-1)
 		}
 		if err := errors.Join(err, data.Sync(), data.Close()); err != nil {

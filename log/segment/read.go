@@ -103,7 +103,8 @@ func (f *file) section(o *offsets, offset, maxBytes int64, memory func(n int) []
 func (f *file) seek(o *offsets, offset, piece int64, memory func(n int) []byte) (p []byte, at int64, err error) {
 	entry, size := f.search(func(e indexEntry) bool { return e.offset <= offset }), o.size
 	at, o.next = int64(entry.position), entry.offset
-	if piece = min(piece, size-at); memory != nil {
+	piece = min(piece, size-at)
+	if memory != nil {
 		p = memory(int(piece))
 	}
 	if p, err = f.readAt(p, at, piece); err != nil {

@@ -106,7 +106,8 @@ func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch)
 			}
 			return feedHead(derivedRows, b)
 		})
-		if frontier.close(); err != nil {
+		frontier.close()
+		if err != nil {
 			return err
 		}
 	}

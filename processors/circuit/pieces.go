@@ -19,7 +19,8 @@ func (c *Circuit) planPieces() {
 			in := &c.nodes[w]
 			in.needsWhole = in.needsWhole || n.needsWhole || !acceptsPieces(n.operator)
 			in.reachesState = in.reachesState || n.reachesState || stateful
-			if follows[w] = max(follows[w], follows[i]); k == 0 && takesRightFirst(n.operator) {
+			follows[w] = max(follows[w], follows[i])
+			if k == 0 && takesRightFirst(n.operator) {
 				follows[w] = max(follows[w], places[n.inputs[1]])
 			}
 		}

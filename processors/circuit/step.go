@@ -96,7 +96,8 @@ func (s *stepper) run(ctx context.Context, wires []processors.Batch, whole bool,
 		}
 		n.rows += int64(wires[i].Len())
 		for _, w := range n.inputs {
-			if left[w]--; left[w] == 0 {
+			left[w]--
+			if left[w] == 0 {
 				wires[w].Release()
 				wires[w] = processors.Batch{}
 				s.meter.Reset(s.meter.Taken() - sizes[w])
@@ -154,7 +155,8 @@ func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.
 			return b, err
 		}
 		err = s.push(ctx, i, b, laps)
-		if b.Release(); err != nil {
+		b.Release()
+		if err != nil {
 			return processors.Batch{}, err
 		}
 	}
@@ -171,7 +173,8 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 		defer in[0].Release()
 	}
 	if takesRightFirst(n.operator) && (whole || in[0].Len() > 0) {
-		if in[1] = s.wires[n.inputs[1]]; n.hasRight {
+		in[1] = s.wires[n.inputs[1]]
+		if n.hasRight {
 			in[1] = processors.Batch{}
 		}
 		n.hasRight = !whole
@@ -238,7 +241,8 @@ func (s *stepper) stepSide(ctx context.Context, i, side int, all processors.Batc
 		read, count := n.read, min(size, all.Len()-from)
 		in[side] = all.Slice(from, from+count)
 		out, pushed, err := s.stepOnce(ctx, i, in)
-		if in[side].Release(); err != nil {
+		in[side].Release()
+		if err != nil {
 			return err
 		}
 		from, size = from+count, n.nextSlice(count, n.read-read, pushed+out.Footprint(), int(s.sizes.Piece))
@@ -254,7 +258,8 @@ func (s *stepper) passOn(ctx context.Context, i int, out processors.Batch) error
 	defer out.Release()
 	taken := s.meter.Taken()
 	err := s.account(i, out.Bytes())
-	if s.meter.Reset(taken); err != nil {
+	s.meter.Reset(taken)
+	if err != nil {
 		return err
 	}
 	return s.push(ctx, i, out, &laps{})

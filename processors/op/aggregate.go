@@ -225,7 +225,8 @@ func (a *Aggregate) resolve(rec arrow.Record, from, n int, weights []int64) {
 		a.store.fetch(&a.keys, a.ids)
 		a.groups.Upsert(&a.keys, a.ids)
 	}
-	if a.extendGroups(); a.showCodec == nil || rec == nil {
+	a.extendGroups()
+	if a.showCodec == nil || rec == nil {
 		return
 	}
 	a.showCodec.Encode(columns(rec, a.spec.Show), from, from+n, &a.shows)
@@ -303,7 +304,8 @@ func (a *Aggregate) callWeights(c *Call, rec arrow.Record, from, n int, weights 
 	}
 	if c.Filter >= 0 {
 		f := rec.Column(c.Filter).(*array.Boolean)
-		if keepWhereSet(a.weights, f.Data(), 1, from); f.NullN() > 0 {
+		keepWhereSet(a.weights, f.Data(), 1, from)
+		if f.NullN() > 0 {
 			keepWhereSet(a.weights, f.Data(), 0, from)
 		}
 	}

@@ -78,7 +78,8 @@ func releaseColumns(cols []arrow.Array) {
 func (a *Aggregate) withoutFailing(groups []uint32, cause error) (good, failed []uint32, err error) {
 	err = a.isolate(0, len(groups), cause, func(from, to int) error {
 		cols, err := a.resultsOf(groups[from:to])
-		if releaseColumns(cols); err == nil {
+		releaseColumns(cols)
+		if err == nil {
 			good = append(good, groups[from:to]...)
 		}
 		return err

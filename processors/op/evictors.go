@@ -66,7 +66,8 @@ func (a *Aggregate) appendGroup(dst []byte, g uint32) []byte {
 			}
 		}
 	}
-	if dst = appendPlace(dst, &a.bytes, a.emitted[g]); a.showCodec == nil {
+	dst = appendPlace(dst, &a.bytes, a.emitted[g])
+	if a.showCodec == nil {
 		return dst
 	}
 	return appendSpellings(appendPlace(dst, &a.bytes, a.shown[g]), &a.spellings, g)
@@ -88,7 +89,8 @@ func (a *Aggregate) readGroup(g uint32, r *record) {
 			}
 		}
 	}
-	if a.emitted[g] = r.place(&a.bytes); a.showCodec != nil {
+	a.emitted[g] = r.place(&a.bytes)
+	if a.showCodec != nil {
 		a.shown[g] = r.place(&a.bytes)
 		r.spellings(&a.spellings, g)
 	}

@@ -55,7 +55,8 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 			}
 			rows, out, total, held = rows[n:], append(out, b), total+b.Len(), held+b.Footprint()
 			used := max(b.Footprint(), (meter.Taken()-taken)/2)
-			if meter.Reset(taken); overflow.Take != nil {
+			meter.Reset(taken)
+			if overflow.Take != nil {
 				size = min(NextSlice(n, used, overflow.Bytes), chunkRows)
 			}
 			if overflow.Take == nil || held < overflow.Bytes {

@@ -175,7 +175,8 @@ func (x *Expiry) timesOf(s *side, n int, key, row func(i int) []byte) []int64 {
 	defer releaseColumns(cols)
 	times := make([]int64, n)
 	for i := range times {
-		if times[i] = TimeAt(cols[at], i); cols[at].IsNull(i) {
+		times[i] = TimeAt(cols[at], i)
+		if cols[at].IsNull(i) {
 			times[i] = Before
 		}
 	}

@@ -269,7 +269,8 @@ func (f *fold) add(s *slab, groups []uint32, col arrow.Array, from int, weights 
 	w := int64(1)
 	add := func(element []byte, count int64) { words[0] = int64(f.values.Add(uint32(words[0]), element, w*count)) }
 	for i := 0; i < len(groups) && err == nil; i++ {
-		if words = s.of(groups[i]); weights != nil {
+		words = s.of(groups[i])
+		if weights != nil {
 			w = weights[i]
 		}
 		switch {

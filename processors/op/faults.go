@@ -141,7 +141,8 @@ func (f *Faults) isolate(from, to int, cause error, try func(from, to int) error
 	for size := (to - from + isolateParts - 1) / isolateParts; from < to; from += size {
 		end, taken := min(from+size, to), f.Step.Meter.Taken()
 		err := try(from, end)
-		if f.Step.Meter.Reset(taken); err != nil {
+		f.Step.Meter.Reset(taken)
+		if err != nil {
 			if err := f.isolate(from, end, err, try, failed); err != nil {
 				return err
 			}

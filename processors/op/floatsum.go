@@ -123,7 +123,8 @@ func exactSum(arena *state.Arena, words []int64) *big.Int {
 		return sum
 	}
 	p := placeOf(uint64(words[1]))
-	if sum.SetBytes(arena.At(p.ref, int(p.length))); words[2] < 0 {
+	sum.SetBytes(arena.At(p.ref, int(p.length)))
+	if words[2] < 0 {
 		sum.Neg(sum)
 	}
 	return sum

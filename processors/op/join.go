@@ -402,7 +402,8 @@ func (j *Join) flush(s, other *side, b processors.Batch) error {
 	}
 	j.entries, j.takes, j.weights = j.entries[:0], j.takes[:0], j.weights[:0]
 	j.bytes = 0
-	if j.meter.Reset(taken); j.pairless() || n == 0 {
+	j.meter.Reset(taken)
+	if j.pairless() || n == 0 {
 		return nil
 	}
 	if ones {
@@ -495,13 +496,15 @@ func (j *Join) put(rec arrow.Record, weights []int64) error {
 	if err == nil {
 		err = gather(j.meter, b)
 	}
-	if j.counted += j.meter.Taken() - taken; err != nil || !j.overflows(j.held) {
+	j.counted += j.meter.Taken() - taken
+	if err != nil || !j.overflows(j.held) {
 		return err
 	}
 	piece, err := concat(j.out)
 	releaseAll(j.out)
 	j.meter.Reset(j.meter.Taken() - j.counted)
-	if j.out, j.held, j.counted = nil, 0, 0; err != nil {
+	j.out, j.held, j.counted = nil, 0, 0
+	if err != nil {
 		return err
 	}
 	return lend(piece, j.overflow.Take)

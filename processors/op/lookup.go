@@ -19,7 +19,8 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 	overflow := processors.OverflowOf(ctx)
 	ctx = processors.WithOverflow(ctx, processors.Overflow{}) // the pieces of a Join have no order
 	none, err := l.Join.Step(ctx, to, []processors.Batch{{}, in[1]})
-	if none.Release(); err != nil || in[0].Len() == 0 {
+	none.Release()
+	if err != nil || in[0].Len() == 0 {
 		return processors.Batch{}, err
 	}
 	for rest, total := in[0], 0; ; {

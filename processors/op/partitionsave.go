@@ -51,7 +51,8 @@ func (s *savedPartition) record(inputs []keyedInput, in []processors.Batch, outp
 			*s = savedPartition{}
 			return
 		}
-		if s.steps = binary.AppendVarint(s.steps, int64(b.Len())); b.Len() > 0 {
+		s.steps = binary.AppendVarint(s.steps, int64(b.Len()))
+		if b.Len() > 0 {
 			inputs[k].rowCodec.Encode(b.Rows.Columns(), 0, b.Len(), &rows)
 		}
 		for i := range b.Len() {
@@ -70,7 +71,8 @@ func (p *Partitioned) SaveImages(ctx context.Context, to processors.Splicer) err
 		if size == 0 || ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if image.Reset(); image.Cap() < size {
+		image.Reset()
+		if image.Cap() < size {
 			image = *bytes.NewBuffer(make([]byte, 0, size+size/8))
 			// No step waits for these page faults. One large clear could not be preempted, and would hold up the collector's pauses.
 			for room, at := image.AvailableBuffer()[:image.Cap()], 0; at < len(room); at += 4096 {
@@ -165,7 +167,8 @@ func (p *Partitioned) repeat(part *partition, steps *record) error {
 			}
 		}
 		out, err := part.operator.Step(context.Background(), delta.Position{}, in)
-		if releaseAll(append(in, out)); err != nil {
+		releaseAll(append(in, out))
+		if err != nil {
 			return err
 		}
 	}

@@ -100,7 +100,8 @@ func (f *rankedFold) move(words []int64, cursor int, rank int64) []byte {
 	var found uint32
 	if rank >= *before {
 		f.values.AscendFrom(root, from, func(n uint32, count int64) bool {
-			if found = n; *before+count > rank {
+			found = n
+			if *before+count > rank {
 				return false
 			}
 			*before += count

@@ -274,7 +274,8 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 	for i := range r.inputs {
 		least -= len(r.before[i].rows) + len(r.after[i].rows)
 		size := max(r.before[i].bytes, r.after[i].bytes)
-		if bytes += size; size > r.before[i].most {
+		bytes += size
+		if size > r.before[i].most {
 			return meter.Pool().Exhausted("one group", limit.Bytes(size))
 		}
 	}
@@ -312,7 +313,8 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 			rows = append(rows, results.Key(uint32(id)))
 		}
 	}
-	if meter.Reset(taken); len(rows) == 0 {
+	meter.Reset(taken)
+	if len(rows) == 0 {
 		return nil
 	}
 	r.out = append(r.out, processors.Batch{Rows: decodeRows(r.outCodec, rows), Weights: weights[:len(rows)]})

@@ -283,7 +283,8 @@ func (s *Sequence) noteOf(g uint32) note {
 	n := note{through: Before, wake: Never}
 	s.notes.rows.Ascend(s.notes.roots[g], func(node uint32, _ int64) bool {
 		entry := s.notes.entry(node)
-		if n.through, n.wake = timeOf(entry), timeOf(entry[8:]); len(entry) > 16 {
+		n.through, n.wake = timeOf(entry), timeOf(entry[8:])
+		if len(entry) > 16 {
 			n.carry = entry[16:]
 		}
 		return false

@@ -119,7 +119,8 @@ func (q *Recompute) noteFailure(cause error) error {
 		return nil
 	}
 	for id := range uint32(q.rows.IDs()) {
-		if q.counts[2*id+1] = 0; q.counts[2*id] == 0 && q.rows.Has(id) {
+		q.counts[2*id+1] = 0
+		if q.counts[2*id] == 0 && q.rows.Has(id) {
 			q.rows.Delete(id)
 		}
 	}

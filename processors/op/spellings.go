@@ -50,7 +50,8 @@ func (s *spellings) choose(touched []uint32, shown []place, arena *state.Arena, 
 	for _, g := range touched {
 		own, least, found := rows(g), "", false
 		for spelling, count := range s.others[g] {
-			if own -= count; count > 0 && (!found || spelling < least) {
+			own -= count
+			if count > 0 && (!found || spelling < least) {
 				least, found = spelling, true
 			}
 		}

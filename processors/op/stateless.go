@@ -34,7 +34,8 @@ type Map struct {
 
 // Step implements processors.Operator.
 func (m *Map) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	if m.kept = nil; in[0].Len() == 0 {
+	m.kept = nil
+	if in[0].Len() == 0 {
 		return processors.Batch{}, nil
 	}
 	rec, err := m.F(in[0].Rows)
@@ -65,7 +66,8 @@ type Filter struct {
 
 // Step implements processors.Operator.
 func (f *Filter) Step(_ context.Context, _ delta.Position, in []processors.Batch) (_ processors.Batch, err error) {
-	if f.kept = nil; in[0].Len() == 0 {
+	f.kept = nil
+	if in[0].Len() == 0 {
 		return processors.Batch{}, nil
 	}
 	if f.kept, err = f.selection(in[0].Rows, f.Keep, f.ofInput(in[0])); err != nil {

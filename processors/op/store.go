@@ -266,7 +266,8 @@ func (c *store) replay(t *state.Table, emit func(groups []uint32, first bool) er
 	}
 	keys.Reset(0)
 	c.Peek(nil, nil, func(key, _ []byte) bool {
-		if keys.Append(c.keyOf(key)); keys.Len() == replayGroups {
+		keys.Append(c.keyOf(key))
+		if keys.Len() == replayGroups {
 			flush()
 		}
 		return err == nil

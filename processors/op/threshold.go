@@ -256,7 +256,8 @@ func (t *Threshold) Checkpoint(out io.Writer) error {
 func (t *Threshold) Restore(in io.Reader) error {
 	r := state.NewReader(in)
 	t.cut, t.root = r.Bytes(int(limit.GiB)), uint32(r.Uint(state.None))
-	if t.rows.Restore(r); !t.rows.Valid(t.root) {
+	t.rows.Restore(r)
+	if !t.rows.Valid(t.root) {
 		r.Fail("a threshold's rows are outside their set")
 	}
 	return r.Close()

@@ -182,7 +182,8 @@ func (a *Arrangement) Restore(r *Reader) {
 		prev := uint32(chainEnd)
 		for l >= linkOffset {
 			e := l - linkOffset
-			if seen++; seen > a.rows.Len() || !a.rows.Has(e) || a.prev[e] != prev || len(a.rows.Key(e)) < RowPrefix ||
+			seen++
+			if seen > a.rows.Len() || !a.rows.Has(e) || a.prev[e] != prev || len(a.rows.Key(e)) < RowPrefix ||
 				binary.LittleEndian.Uint32(a.rows.Key(e)) != uint32(key) {
 				r.fail("an arrangement's chain is broken")
 				return

@@ -106,7 +106,8 @@ func (c *Cold) Delete(key []byte) { must(c.backing.Delete(c.full(key))) }
 // Add evicts the change of a key's counter, which has two sums. Commit must follow before the same counter changes again.
 func (c *Cold) Add(key, name []byte, a, b int64) {
 	full := c.counter(key, name)
-	if c.used = true; a < 0 { // a counter that reaches zero must go
+	c.used = true
+	if a < 0 { // a counter that reaches zero must go
 		value, err := c.backing.Get(full)
 		must(err)
 		if stored, _ := sumsOf(value); stored+a == 0 {
@@ -167,7 +168,8 @@ func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte) bool) (
 // TakeCounter removes one counter and returns its first sum. Commit must follow.
 func (c *Cold) TakeCounter(key, name []byte) int64 {
 	value, err := c.backing.Get(c.counter(key, name))
-	if must(err); value == nil {
+	must(err)
+	if value == nil {
 		return 0
 	}
 	c.count(len(c.key))

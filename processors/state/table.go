@@ -302,7 +302,8 @@ func (t *Table) Restore(r *Reader) {
 		if s == 0 {
 			continue
 		}
-		if seen++; uint32(s) == 0 || !t.Has(uint32(s)-1) {
+		seen++
+		if uint32(s) == 0 || !t.Has(uint32(s)-1) {
 			r.fail("a hash table slot refers to no key")
 			return
 		}

@@ -47,7 +47,8 @@ func CDC(ctx context.Context, o CDCOptions) (*Result, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	if o.Rows = cmp.Or(o.Rows, 1_000_000); o.Progress == nil {
+	o.Rows = cmp.Or(o.Rows, 1_000_000)
+	if o.Progress == nil {
 		o.Progress = func(string, int64, int64) {}
 	}
 	r := &Result{Bench: "cdc"}

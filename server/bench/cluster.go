@@ -173,7 +173,8 @@ func (b *clusterBench) inTurn(ctx context.Context, what string, part func(*serve
 			if err != nil {
 				return cluster, single, err
 			}
-			if settle(); side == 1 {
+			settle()
+			if side == 1 {
 				s = b.single
 			}
 			f, err := part(s)

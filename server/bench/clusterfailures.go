@@ -78,7 +78,8 @@ func (b *clusterBench) replaceLeader(ctx context.Context, fail, repair func(*ser
 		return 0, err
 	}
 	last, err := b.insertEvent(ctx, conn)
-	if _ = conn.Close(ctx); err != nil {
+	_ = conn.Close(ctx)
+	if err != nil {
 		return 0, err
 	}
 	trying, stop := context.WithTimeout(ctx, readyTimeout)
@@ -101,7 +102,8 @@ func (b *clusterBench) replaceLeader(ctx context.Context, fail, repair func(*ser
 	// The answer to a transfer may be lost with the role of the member that was asked, so an error counts only without a new leader.
 	err = fail(leader)
 	writers.Wait()
-	if stop(); took == 0 {
+	stop()
+	if took == 0 {
 		return 0, errs.New(errs.Unavailable, "no other member has accepted a commit: %v, %v", err, ctx.Err())
 	}
 	return took, repair(leader)

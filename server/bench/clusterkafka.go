@@ -47,7 +47,8 @@ func createReplicated(ctx context.Context, brokers []string, partitions int32, c
 func (t *replicated) leaders(ctx context.Context) (led map[string][]int32, err error) {
 	err = until(ctx, "the replicas of "+t.name, func() bool {
 		m, err := t.admin.Metadata(ctx, t.name)
-		if led = map[string][]int32{}; err != nil || len(m.Topics[t.name].Partitions) == 0 {
+		led = map[string][]int32{}
+		if err != nil || len(m.Topics[t.name].Partitions) == 0 {
 			return false
 		}
 		for _, p := range m.Topics[t.name].Partitions {

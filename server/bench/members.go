@@ -52,7 +52,8 @@ func (m *members) add(ctx context.Context, flags ...string) (time.Duration, erro
 	if err != nil {
 		return 0, err
 	}
-	if m.all = append(m.all, s); m.founder == "" {
+	m.all = append(m.all, s)
+	if m.founder == "" {
 		m.founder = a[3]
 	}
 	return took, nil

@@ -175,7 +175,8 @@ func (b *pgbench) compare(ctx context.Context, script string, clients int) (Case
 			if err != nil {
 				return Case{}, err
 			}
-			if runs[i] = append(runs[i], run); script != "select-only" {
+			runs[i] = append(runs[i], run)
+			if script != "select-only" {
 				b.transfers[i] += run.transactions
 			}
 		}

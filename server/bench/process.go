@@ -70,7 +70,8 @@ func (s *server) start(ctx context.Context) (time.Duration, error) {
 		kafka = "--brokers"
 	}
 	s.cmd = exec.Command(cmp.Or(s.program, self), "serve", "--data", s.dir, kafka, s.kafka, "--pg", s.pg, "--http", s.http)
-	if s.cmd.Args = append(s.cmd.Args, s.flags...); s.pprof != "" {
+	s.cmd.Args = append(s.cmd.Args, s.flags...)
+	if s.pprof != "" {
 		s.cmd.Args = append(s.cmd.Args, "--pprof", s.pprof)
 	}
 	s.cmd.Stderr = &s.output

@@ -41,7 +41,8 @@ func Produce(ctx context.Context, o ProduceOptions) (*Result, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	if o.Records, o.Runs = cmp.Or(o.Records, 500_000), cmp.Or(o.Runs, 3); len(o.Rows) == 0 {
+	o.Records, o.Runs = cmp.Or(o.Records, 500_000), cmp.Or(o.Runs, 3)
+	if len(o.Rows) == 0 {
 		o.Rows = []int{1_000_000, 10_000_000}
 	}
 	if o.Progress == nil {

@@ -54,7 +54,8 @@ func Restore(ctx context.Context, o RestoreOptions) (_ *Result, err error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	if o.Rows = cmp.Or(o.Rows, 1_000_000); o.Progress == nil {
+	o.Rows = cmp.Or(o.Rows, 1_000_000)
+	if o.Progress == nil {
 		o.Progress = func(string, int64, int64) {}
 	}
 	b := &restoring{RestoreOptions: o, result: &Result{Bench: "restore"}, sides: [2]*side{{name: "MiracleDB"}, {name: "PostgreSQL"}}}
@@ -123,7 +124,8 @@ func (b *restoring) timed(name string, ours, theirs func() error) error {
 	if err := ours(); err != nil {
 		return err
 	}
-	if c.Seconds, began = seconds(time.Since(began)), time.Now(); theirs != nil {
+	c.Seconds, began = seconds(time.Since(began)), time.Now()
+	if theirs != nil {
 		if err := theirs(); err != nil {
 			return err
 		}
@@ -198,7 +200,8 @@ func (b *restoring) copyOnce(ctx context.Context, name, want string, beside bool
 		if own != nil {
 			own.kill()
 		}
-		if _ = os.RemoveAll(data); peer != nil {
+		_ = os.RemoveAll(data)
+		if peer != nil {
 			peer.close()
 		}
 	}()
@@ -228,7 +231,8 @@ func (b *restoring) copyOnce(ctx context.Context, name, want string, beside bool
 		}
 		b.result.checkCase("copies have the rows", who, err)
 	}
-	if check(name, own.connect); beside {
+	check(name, own.connect)
+	if beside {
 		check("pgBackRest", peer.connect)
 	}
 	return nil

@@ -130,7 +130,8 @@ func Shards(ctx context.Context, o ShardsOptions) (_ *Result, err error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	if o.Records = cmp.Or(o.Records, 2_000_000); o.Progress == nil {
+	o.Records = cmp.Or(o.Records, 2_000_000)
+	if o.Progress == nil {
 		o.Progress = func(string, int64, int64) {}
 	}
 	if o.Jars == "" {

@@ -57,7 +57,8 @@ func State(ctx context.Context, o StateOptions) (*Result, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	if o.Ticks = cmp.Or(o.Ticks, 41); len(o.Keys) == 0 {
+	o.Ticks = cmp.Or(o.Ticks, 41)
+	if len(o.Keys) == 0 {
 		o.Keys = []int{1e6, 5e6, 20e6}
 	}
 	e, err := newEngine(stateSchema)
@@ -82,7 +83,8 @@ func State(ctx context.Context, o StateOptions) (*Result, error) {
 			result.checkCase("each view's checksum equals that of its events", c.Name, digest{sum: r.got}.differs(digest{sum: r.want}))
 			first = cmp.Or(first, c.EventsPerSecond)
 			c.Ratio = round(first / c.EventsPerSecond)
-			if result.Cases = append(result.Cases, c); c.Ratio > result.Ratio {
+			result.Cases = append(result.Cases, c)
+			if c.Ratio > result.Ratio {
 				result.Figures, result.Ratio = c.Figures, c.Ratio
 			}
 		}

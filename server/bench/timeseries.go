@@ -160,7 +160,8 @@ func (r *cpuRun) measure(ctx context.Context, t cpuTarget) (all Figures, cases [
 			q := typ.query(r.data.choose(rng, typ.metrics, typ.hosts, typ.hours))
 			began := time.Now()
 			got, err := answerRows(ctx, t.conn, t.text(q))
-			if times = append(times, time.Since(began)); err != nil {
+			times = append(times, time.Since(began))
+			if err != nil {
 				return all, cases, err
 			}
 			if err := q.verify(got); err != nil && wrong == nil {

@@ -125,7 +125,8 @@ func (s *tpccSide) run(ctx context.Context, o TPCCOptions, size tpccSize, round 
 				if err != nil {
 					return errors.Join(err, c.conn.Close(ctx)) // others may wait for its locks
 				}
-				if tallies[i].latencies[kind] = append(tallies[i].latencies[kind], time.Since(began)); committed {
+				tallies[i].latencies[kind] = append(tallies[i].latencies[kind], time.Since(began))
+				if committed {
 					tallies[i].committed[kind]++
 				}
 			}

@@ -56,7 +56,8 @@ func (c *tpccClient) transact(ctx context.Context, kind int) (committed bool, er
 		c.err = nil
 		c.query(ctx, "BEGIN")
 		tpccMix[kind].run(c, ctx)
-		if c.query(ctx, "COMMIT"); c.err == nil {
+		c.query(ctx, "COMMIT")
+		if c.err == nil {
 			return true, nil
 		}
 		if _, err := c.conn.Exec(ctx, "ROLLBACK"); err != nil || c.err == errUnusedItem {

@@ -90,7 +90,8 @@ func TPCHViews(ctx context.Context, o TPCHViewsOptions) (_ *Result, err error) {
 	if err = r.recompute(ctx); err == nil && chosen(o.Parts, "engine") {
 		err = r.measureEngine(ctx)
 	}
-	if r.load = nil; err == nil && chosen(o.Parts, "server") {
+	r.load = nil
+	if err == nil && chosen(o.Parts, "server") {
 		err = onFreshServer(ctx, o.Pprof, func(s *server, conn *pgx.Conn) error { return r.measureServer(ctx, s, conn) })
 	}
 	if err != nil {
@@ -128,7 +129,8 @@ func (r *tpchViewsRun) read(t engineTable) error {
 		if slice := int(values[0].Int() % orderSlices); slice <= r.o.Runs && refreshedTables[t.name] != "" {
 			bySlice[slice] = append(bySlice[slice], slices.Clone(values))
 		}
-		if b.AppendRow(values); b.Len() == tickRows {
+		b.AppendRow(values)
+		if b.Len() == tickRows {
 			flush()
 		}
 	}

@@ -52,7 +52,8 @@ func (s *sighting) note(writer, last int, at time.Time) {
 	defer s.mu.Unlock()
 	for ; s.next[writer] <= last; s.next[writer]++ {
 		s.times[writer][s.next[writer]] = at
-		if s.left--; s.left == 0 {
+		s.left--
+		if s.left == 0 {
 			close(s.done)
 		}
 	}

@@ -46,7 +46,8 @@ func backupShards(cmd *cobra.Command, repo string, full bool) error {
 		})
 	}
 	err = all.Wait()
-	if p.end(); err != nil {
+	p.end()
+	if err != nil {
 		return err
 	}
 	if wantsJSON(cmd) {

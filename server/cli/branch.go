@@ -28,7 +28,8 @@ cluster id and a signing key of its own, and starts paused: it runs no subscript
 			}
 			p := newProgress(cmd.ErrOrStderr(), "branching")
 			b, err := askForBranch(cmd, r)
-			if p.end(); err != nil {
+			p.end()
+			if err != nil {
 				return err
 			}
 			for _, warning := range b.Warnings {

@@ -113,7 +113,8 @@ func reportFindings(cmd *cobra.Command, found []finding, relations int, repair b
 		} else if f.Unchecked {
 			state = "not compared"
 		}
-		if t.add(f.Relation, strings.TrimSpace(f.Part+" "+f.Index), state, f.Problem); f.open() {
+		t.add(f.Relation, strings.TrimSpace(f.Part+" "+f.Index), state, f.Problem)
+		if f.open() {
 			damaged, repairable = damaged+1, repairable || f.Repairable
 		}
 	}

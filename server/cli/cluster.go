@@ -101,7 +101,8 @@ func writeClusterStatus(w io.Writer, s httpapi.ClusterStatus) error {
 	}
 	_ = t.write(&b) // a Builder takes everything
 	for _, a := range s.Warnings {
-		if fmt.Fprintf(&b, "\n%s: %s\n", a.Severity, a.Message); a.Hint != "" {
+		fmt.Fprintf(&b, "\n%s: %s\n", a.Severity, a.Message)
+		if a.Hint != "" {
 			fmt.Fprintf(&b, "hint: %s\n", a.Hint)
 		}
 	}

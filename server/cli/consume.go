@@ -248,7 +248,8 @@ func (c *consumption) poll(ctx context.Context, client *kgo.Client, spans map[in
 	for {
 		fetches, idle := c.next(ctx, client)
 		if idle {
-			if c.passOver(ctx, client, spans); len(spans) == 0 {
+			c.passOver(ctx, client, spans)
+			if len(spans) == 0 {
 				return nil
 			}
 			continue

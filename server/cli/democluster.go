@@ -75,7 +75,8 @@ func demoCluster(ctx context.Context, c node.Config, keep bool, flags []string, 
 	if err = d.form(ctx); err == nil {
 		err = d.show(ctx, rate)
 	}
-	if stopNodes(d.nodes, stop); ctx.Err() == nil {
+	stopNodes(d.nodes, stop)
+	if ctx.Err() == nil {
 		return err
 	}
 	fmt.Fprintln(out, "\nstopped; "+farewell)
@@ -139,7 +140,8 @@ func (d *clusterDemo) status(ctx context.Context) (newest httpapi.ClusterStatus)
 		if n.running() {
 			_, _ = askCluster(ctx, "http://"+reachable(n.http), http.MethodGet, "", nil, &s) // a node that does not answer does not lead
 		}
-		if cancel(); s.Leader != 0 && s.Leader == s.Self && s.Term > newest.Term {
+		cancel()
+		if s.Leader != 0 && s.Leader == s.Self && s.Term > newest.Term {
 			newest = s
 		}
 	}

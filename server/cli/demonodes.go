@@ -128,7 +128,8 @@ func (n *demoNode) start(others []*demoNode) error {
 		runtime.LockOSThread() // Pdeathsig is sent when the parent's thread ends
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
-		if started <- err; err == nil {
+		started <- err
+		if err == nil {
 			_ = cmd.Wait() // ProcessState has the outcome
 		}
 	}()

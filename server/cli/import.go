@@ -182,7 +182,8 @@ func (in *imported) print(w io.Writer) error {
 	for _, r := range in.Sample[:min(len(in.Sample), 5)] {
 		cells := make([]string, len(r))
 		for i, v := range r {
-			if cells[i] = "NULL"; v != nil {
+			cells[i] = "NULL"
+			if v != nil {
 				cells[i] = strconv.Quote(*v) // control characters must not reach the terminal
 				cells[i] = strings.ReplaceAll(cells[i][1:len(cells[i])-1], `\"`, `"`)
 			}

@@ -60,7 +60,8 @@ func restoreTable(cmd *cobra.Command, o backup.RestoreOptions, table, into strin
 		rows, err = copyTable(ctx, from, conn, table, into)
 		return err
 	})
-	if p.end(); err != nil {
+	p.end()
+	if err != nil {
 		return err
 	}
 	for _, warning := range r.Warnings {

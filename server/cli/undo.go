@@ -89,7 +89,8 @@ func undo(cmd *cobra.Command, conn *pgconn.PgConn, dry bool, query string, args 
 	}
 	p := newProgress(cmd.ErrOrStderr(), "undoing")
 	err := queryJSON(cmd.Context(), conn, &counts, query, args...)
-	if p.end(); err != nil {
+	p.end()
+	if err != nil {
 		return err
 	}
 	if dry {

@@ -66,7 +66,8 @@ func (c changeMetrics) Collect(to chan<- prometheus.Metric) {
 		st := c.n.publisher.Status(pub)
 		labels = []string{database.Name, pub.Name}
 		gauge(publicationState, 1, st.State)
-		if gauge(publicationLag, st.Lag.Seconds()); pub.Endpoint != "" {
+		gauge(publicationLag, st.Lag.Seconds())
+		if pub.Endpoint != "" {
 			gauge(publicationPending, float64(st.Pending))
 			gauge(publicationDead, float64(st.Unsettled))
 			to <- prometheus.MustNewConstMetric(publicationDelivered, prometheus.CounterValue, float64(st.Delivered), labels...)

@@ -298,7 +298,8 @@ func (r *cloneReceiver) take(message []byte) error {
 		return errs.New(errs.Corrupt, "a piece of the clone is damaged")
 	}
 	written, err := r.file.Write(message[crc32.Size:])
-	if r.left, r.bytes = r.left-int64(written), r.bytes+int64(written); err != nil {
+	r.left, r.bytes = r.left-int64(written), r.bytes+int64(written)
+	if err != nil {
 		return err
 	}
 	return r.advance()

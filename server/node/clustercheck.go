@@ -114,7 +114,8 @@ func (p *peerSet) gatherDigests(ctx context.Context, at log.Position, members []
 	var asking sync.WaitGroup
 	for i, m := range members {
 		r := &results[i]
-		switch r.id = m.ID; {
+		r.id = m.ID
+		switch {
 		case m.ID == role.Self:
 			asking.Go(func() { r.relations, r.err = p.checkedAt(ctx, at) })
 		default:

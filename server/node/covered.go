@@ -96,7 +96,8 @@ func checkOmitted(ctx context.Context, l log.Log, o *backup.Omitted) error {
 			if r.Relation == nil || known[r.ID] {
 				continue
 			}
-			if known[r.ID] = true; !declaredOver(r, o.Starts) {
+			known[r.ID] = true
+			if !declaredOver(r, o.Starts) {
 				continue
 			}
 			if at, err := reader.Position(); err != nil {

@@ -252,7 +252,8 @@ func (d *dataDir) followsCommits(id log.TopicID) error {
 		return errs.New(errs.Invalid, "the data directory %s follows another log: its topic %s was deleted in the cluster", d.path, external.CommitsTopic).
 			WithHint("Choose a new directory with --data.")
 	}
-	if d.meta.Commits = id.String(); id.IsZero() {
+	d.meta.Commits = id.String()
+	if id.IsZero() {
 		d.meta.Commits = ""
 	}
 	return d.writeMeta()

@@ -41,7 +41,8 @@ func (n *Node) appendOwn(ctx context.Context, topic string, batch []byte) error 
 		} else if err = n.forward(ctx, topic, batch); err == nil || errors.Is(err, errNoPeers) {
 			return err
 		}
-		if clock.Sleep(ctx, forwardPause); ctx.Err() != nil {
+		clock.Sleep(ctx, forwardPause)
+		if ctx.Err() != nil {
 			return err
 		}
 	}

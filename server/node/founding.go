@@ -35,7 +35,8 @@ func (r *raftMember) checkFounder() (err error) {
 	for view, reason := range schemachange.Unreplicable(definitions.Current()) {
 		stopped = append(stopped, fmt.Sprintf("%s.%s (%v)", view.Schema, view.Name, reason))
 	}
-	if slices.Sort(stopped); len(stopped) == 0 {
+	slices.Sort(stopped)
+	if len(stopped) == 0 {
 		return nil
 	}
 	return errs.New(errs.Unsupported, "--cluster would stop these materialized views, and the views that read them: %s", strings.Join(stopped, "; ")).

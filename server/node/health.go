@@ -116,7 +116,8 @@ func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 		}
 	}
 	if !v.Monitors() {
-		if h.Disk.Path = ""; h.Backup != nil {
+		h.Disk.Path = ""
+		if h.Backup != nil {
 			h.Backup.Repo = ""
 		}
 	}

@@ -75,7 +75,8 @@ func (k *overKafka) noteLack(missing external.Lack) {
 	if after := (log.Position{Epoch: missing.Position.Epoch, Sequence: missing.Position.Sequence - 1}); !known || after.Less(now.After) {
 		now.After = after
 	}
-	if k.dir.meta.Lacks[key] = now; !known || now.After != before.After || now.Cut != before.Cut || now.Deletes != before.Deletes {
+	k.dir.meta.Lacks[key] = now
+	if !known || now.After != before.After || now.Cut != before.Cut || now.Deletes != before.Deletes {
 		if err := k.dir.writeMeta(); err != nil {
 			k.fatal(err)
 		}
@@ -226,7 +227,8 @@ func (k *overKafka) judgeLacks(ctx context.Context, lacking map[string]lack, ref
 		if _, sharded := rel.ShardKey(); err == nil && why != "" && rel.Kind == catalog.Stream && (sharded || k.stopsAnyStream) && !k.rebuilding() {
 			err = k.stopStream(rel.Topic, "it "+why)
 		} else if err == nil && why != "" {
-			if lost = append(lost, fmt.Sprintf("%s %q %s", rel.Kind, rel.Name, why)); !refuse {
+			lost = append(lost, fmt.Sprintf("%s %q %s", rel.Kind, rel.Name, why))
+			if !refuse {
 				err = k.external.RaiseLoss(ctx, rel.Topic, lost[len(lost)-1])
 			}
 		}
@@ -234,7 +236,8 @@ func (k *overKafka) judgeLacks(ctx context.Context, lacking map[string]lack, ref
 			return err
 		}
 	}
-	if slices.Sort(lost); refuse && len(lost) > 0 {
+	slices.Sort(lost)
+	if refuse && len(lost) > 0 {
 		return errs.New(errs.Corrupt, "cannot rebuild the data directory from the Kafka cluster: %s", strings.Join(lost, "; ")).WithHint("%s", k.incompleteLogHint)
 	}
 	return nil

@@ -53,7 +53,8 @@ func (n *Node) handler(t *term) http.Handler {
 	name, _, _ := net.SplitHostPort(n.addresses().HTTP)
 	o := identity.Options{Gate: n.gate, Sessions: n.sessions, Provider: n.provider,
 		Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Connections: connections(maxHTTP)}
-	if o.Admit = requireSameRole; !t.leads {
+	o.Admit = requireSameRole
+	if !t.leads {
 		o.Admit = func(next http.Handler) http.Handler { return httpapi.OnFollower(n.replica, next) }
 	}
 	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, websocket.Reconnecting(httpapi.AfterRecovery(t.ready, identity.New(o, n.routes(t))))))

@@ -116,7 +116,8 @@ func (r *raftMember) enterCluster(ctx context.Context) error {
 		r.slog.Info("admitted to the cluster", "member", a.ID)
 		c, err := r.pullFromAny(ctx, a.ID, cloneSources(a, r.config.Join))
 		if err != nil {
-			if r.pauseAfter(ctx, err); ctx.Err() != nil {
+			r.pauseAfter(ctx, err)
+			if ctx.Err() != nil {
 				return err
 			}
 			continue

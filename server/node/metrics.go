@@ -69,7 +69,8 @@ func (r resources) Collect(to chan<- prometheus.Metric) {
 		to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
 	}
 	var h httpapi.Health
-	if n.healthOfDisk(&h); h.Disk.Total > 0 {
+	n.healthOfDisk(&h)
+	if h.Disk.Total > 0 {
 		gauge(diskSizeMetric, h.Disk.Total)
 		gauge(diskFreeMetric, h.Disk.Free)
 	}

@@ -178,7 +178,8 @@ func differences(members []raft.MemberStatus) (texts []string) {
 		for value, ids := range values[name] {
 			groups = append(groups, fmt.Sprintf("on %s it is %s", strings.Join(ids, " and "), value))
 		}
-		if slices.Sort(groups); len(groups) > 1 {
+		slices.Sort(groups)
+		if len(groups) > 1 {
 			texts = append(texts, fmt.Sprintf("%s differs between members: %s", name, strings.Join(groups, ", ")))
 		}
 	}

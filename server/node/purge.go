@@ -234,7 +234,8 @@ func (p *purger) purgeSegments(ctx context.Context, erasures []*catalog.Erasure)
 func (p *purger) note(part int, through log.Position, obstacle error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.progress[part] = (session.PurgeProgress{Part: purgeParts[part], Through: through}); obstacle != nil {
+	p.mu.progress[part] = (session.PurgeProgress{Part: purgeParts[part], Through: through})
+	if obstacle != nil {
 		p.mu.progress[part].Reason = obstacle.Error()
 	}
 }

@@ -92,7 +92,8 @@ func dispensable(s raft.Status) bool {
 	for _, m := range s.Members {
 		fitness := m.Verdict.Fitness
 		stays := m.ID != s.Self && m.Reachable && (fitness == raft.Fit || fitness == raft.Damaged && m.ID > s.Self)
-		if led = led || stays && m.ID == s.Leader && fitness == raft.Fit; m.Voter && stays {
+		led = led || stays && m.ID == s.Leader && fitness == raft.Fit
+		if m.Voter && stays {
 			balance++
 		} else if m.Voter {
 			balance--

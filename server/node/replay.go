@@ -70,7 +70,8 @@ func (l logPrefix) ReadFrom(ctx context.Context, after log.Position, maxBytes in
 	}
 	entries, err := l.Log.ReadFrom(ctx, after, maxBytes)
 	for i := range entries {
-		if entries[i].Attachment = nil; l.end.Less(entries[i].Position) {
+		entries[i].Attachment = nil
+		if l.end.Less(entries[i].Position) {
 			return entries[:i], err
 		}
 	}

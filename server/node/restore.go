@@ -52,7 +52,8 @@ func forServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 				return err
 			}
 			m.Format = max(m.Format, d.meta.Format)
-			if m.Lost, m.Split = d.meta.Lost, d.meta.Split; o.Target.Latest && r.Omitted == nil {
+			m.Lost, m.Split = d.meta.Lost, d.meta.Split
+			if o.Target.Latest && r.Omitted == nil {
 				m.Restored = d.meta.origin
 			}
 			if !r.Shard.IsZero() {

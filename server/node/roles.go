@@ -133,10 +133,12 @@ func (n *Node) openTerm() *term {
 		Publisher: n.publisher, Purges: n.purger, Storage: n.storage, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.leads, Shard: n.config.Shard, Shards: n.shards, Frozen: n.traits.frozen || n.sandbox,
 		QueryMemory: n.config.Spill.Query, Memory: n.budget.statements, Spill: n.spill,
 		Features: n.dir.dir("features"), Audit: n.auditStatement, Slow: n.logSlow, Settings: n.config.TextModels.addTo(n.config.LLM.settings()), MaxSessions: maxSessions(), Meter: n.metrics.sql}
-	if o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions); n.tls.pg != nil {
+	o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions)
+	if n.tls.pg != nil {
 		o.Settings["ssl"] = "on"
 	}
-	if o.RecoveryPatience = n.recoveryPatience(); n.sandbox {
+	o.RecoveryPatience = n.recoveryPatience()
+	if n.sandbox {
 		o.Engine = nil
 	}
 	if least := n.config.LogMinDuration; least != nil {
@@ -205,7 +207,8 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 		failed(err)
 	}
 	<-lasts.Done()
-	if parts.cancel(); ctx.Err() != nil {
+	parts.cancel()
+	if ctx.Err() != nil {
 		n.closeListeners() // clients go to another node at once
 	}
 	drained := make(chan struct{})

@@ -112,7 +112,8 @@ func (n *Node) healthOfAccess(h *httpapi.Health, v httpapi.Viewer) {
 		return
 	}
 	open, shared := n.openings()
-	if h.Open = open; shared {
+	h.Open = open
+	if shared {
 		h.Alarms = append(h.Alarms, open...)
 	}
 }

@@ -117,7 +117,8 @@ func missingShards(members []log.ShardMember) (missing []shardList, complete boo
 				lacking = append(lacking, s)
 			}
 		}
-		if complete = complete || lacking == nil; lacking != nil {
+		complete = complete || lacking == nil
+		if lacking != nil {
 			missing = append(missing, lacking)
 		}
 	}

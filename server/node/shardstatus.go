@@ -150,7 +150,8 @@ func (s *shardSet) askMember(ctx context.Context, m log.ShardMember) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := r.mu.heard[m.ID]
-	if h.asking, h.fault = false, err; err == nil {
+	h.asking, h.fault = false, err
+	if err == nil {
 		h.shardReport, h.at = report, time.Now()
 	}
 	r.mu.heard[m.ID] = h

@@ -237,7 +237,8 @@ func (k *kafkaShard) latestCatalog() (*catalog.Catalog, error) {
 
 // settleSplit follows cloneShard, before the stores open.
 func (k *kafkaShard) settleSplit() error {
-	if k.split = k.dir.meta.Split; splitsOf(k.Log.Properties(), k.config.Shard.Count) == nil {
+	k.split = k.dir.meta.Split
+	if splitsOf(k.Log.Properties(), k.config.Shard.Count) == nil {
 		return nil
 	}
 	c, err := k.latestCatalog()
@@ -304,7 +305,8 @@ func (k *kafkaShard) installSplit(ctx context.Context, c *clone) (err error) {
 		for _, m := range others { // only the writer can
 			asking, cancel := context.WithTimeout(ctx, recordPatience/4)
 			err = k.set.call(asking, m.Member, recordSplitMethod, splitRequest{k.config.Shard.Count, c.Split}, &c.At)
-			if cancel(); err == nil {
+			cancel()
+			if err == nil {
 				return k.install(ctx, c)
 			}
 		}

@@ -43,7 +43,8 @@ func (n *Node) storage() (all []pgcatalog.Stored) {
 		if !ok {
 			i, all = len(all), append(all, pgcatalog.Stored{Kind: "topic", Name: u.Topic.Name})
 		}
-		if all[i].Log, all[i].Held, all[i].HeldBy = u.Bytes, u.Held, u.Holder; u.Dropped {
+		all[i].Log, all[i].Held, all[i].HeldBy = u.Bytes, u.Held, u.Holder
+		if u.Dropped {
 			all[i].Kind = "dropped topic"
 		}
 		if strings.HasPrefix(u.Holder, log.TransientPrefix) {

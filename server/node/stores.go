@@ -40,7 +40,8 @@ func (n *Node) openRowStores() error {
 		err = n.beginRebuild()
 	}
 	if err == nil && n.traits.externalLog && (together || n.Tables.Position().IsZero() || n.Columnar.DurablePosition().IsZero()) {
-		if n.dir.meta.Rebuilding = true; together || n.Tables.Position().IsZero() {
+		n.dir.meta.Rebuilding = true
+		if together || n.Tables.Position().IsZero() {
 			n.dir.meta.Begun, n.dir.meta.Fresh = orSystem(n.config.Log.Clock).Now(), true
 		}
 		err = n.dir.writeMeta()

@@ -50,7 +50,8 @@ type tunneledClient struct {
 func describeClient(protocol string, o pgwire.Origin) tunneledClient {
 	c := tunneledClient{Protocol: protocol, Address: o.Address, Binding: o.Binding, Untrusted: o.Untrusted}
 	if o.TLS != nil {
-		if c.TLSVersion, c.CipherSuite = o.TLS.Version, o.TLS.CipherSuite; len(o.TLS.PeerCertificates) > 0 {
+		c.TLSVersion, c.CipherSuite = o.TLS.Version, o.TLS.CipherSuite
+		if len(o.TLS.PeerCertificates) > 0 {
 			c.Certificate = o.TLS.PeerCertificates[0].Raw
 		}
 	}

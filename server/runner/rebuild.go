@@ -33,7 +33,8 @@ func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 	empty := map[string]bool{"tables": o.Tables.Position().IsZero(), "views": o.Views.Position().IsZero(),
 		"columnar": o.Columnar.DurablePosition().IsZero(), "circuits": !saved}
 	stores := len(empty)
-	if maps.DeleteFunc(empty, func(_ string, is bool) bool { return !is }); len(empty) == 0 {
+	maps.DeleteFunc(empty, func(_ string, is bool) bool { return !is })
+	if len(empty) == 0 {
 		return false, nil
 	}
 	c, err := readLineage(ctx, o.Log)
@@ -63,7 +64,8 @@ func CheckAges(ctx context.Context, o Options) error {
 	keepBefore := func(p log.Position) {
 		maps.DeleteFunc(old, func(_ string, at log.Position) bool { return at.IsZero() || !at.Less(p) })
 	}
-	if keepBefore(o.Log.End()); len(old) == 0 {
+	keepBefore(o.Log.End())
+	if len(old) == 0 {
 		return nil
 	}
 	var thinned log.Position
@@ -78,7 +80,8 @@ func CheckAges(ctx context.Context, o Options) error {
 	} else if err != nil && !errs.Is(err, errs.Corrupt) { // the replay reports damage, with its remedy
 		return err
 	}
-	if keepBefore(thinned); len(old) == 0 {
+	keepBefore(thinned)
+	if len(old) == 0 {
 		return nil
 	}
 	c, err := readLineage(ctx, o.Log)
@@ -154,7 +157,8 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 	for id, dropped := range decided {
 		lost = append(lost, fmt.Sprintf("rows of table %q were decided by a foreign key with the dropped table %q", c.topics[id].name, dropped))
 	}
-	if slices.Sort(lost[others:]); err != nil || len(lost) == 0 {
+	slices.Sort(lost[others:])
+	if err != nil || len(lost) == 0 {
 		return err
 	}
 	return errs.New(errs.NotFound, "%w: %s", ErrIncompleteLog, strings.Join(lost[:min(len(lost), 10)], "; "))
@@ -209,14 +213,16 @@ func (c *lineage) define(r *catalog.Record) bool {
 	case rel == nil:
 		return false
 	default:
-		if c.alive[r.ID] = rel; r.Topic != nil {
+		c.alive[r.ID] = rel
+		if r.Topic != nil {
 			rel.Topic, _ = catalog.ParseTopicID(r.Topic.ID) // the log has checked it
 		}
 		if (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) && (c.topics[rel.Topic] == nil || old == nil && rel.Replaces == 0) {
 			c.topics[rel.Topic] = &origin{starts: rel.Starts, partitions: 1}
 		}
 		if o := c.topics[rel.Topic]; o != nil {
-			if o.name = rel.Name; r.Topic != nil {
+			o.name = rel.Name
+			if r.Topic != nil {
 				o.partitions = r.Topic.Partitions
 			}
 		}

@@ -180,7 +180,8 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 		case <-changed:
 		case <-ctx.Done():
 		}
-		if r.waiters.Add(-1); ctx.Err() != nil && !r.HasApplied(p) {
+		r.waiters.Add(-1)
+		if ctx.Err() != nil && !r.HasApplied(p) {
 			return ctx.Err()
 		}
 	}

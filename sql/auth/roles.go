@@ -47,7 +47,8 @@ func NewRoles(list []*access.Role) *Roles {
 	r := &Roles{byName: map[string]*access.Role{}, byOID: map[uint32]*access.Role{}}
 	for oid, name := range predefined {
 		p := access.NewRole(name)
-		if p.OID = oid; oid == monitor {
+		p.OID = oid
+		if oid == monitor {
 			for _, m := range []uint32{readAllSettings, readAllStats, 3377} {
 				p.MemberOf = append(p.MemberOf, access.Membership{Role: m, Grantor: access.BootstrapOID})
 			}

@@ -278,7 +278,8 @@ func (c *calling) resolve() error {
 	if err != nil {
 		return c.unresolved(types, err)
 	}
-	if c.f, c.result = f, result; f == nil {
+	c.f, c.result = f, result
+	if f == nil {
 		return nil
 	}
 	for i, e := range c.args {
@@ -339,7 +340,8 @@ func (c *calling) errorf(state codes.Code, format string, args ...any) error {
 func setColumns(c *expr.Call) []plan.Column {
 	cols := make([]plan.Column, len(c.Func.SetColumns))
 	for i, col := range c.Func.SetColumns {
-		switch cols[i] = (plan.Column{Name: col.Name, Type: col.Type}); {
+		cols[i] = (plan.Column{Name: col.Name, Type: col.Type})
+		switch {
 		case len(cols) == 1:
 			cols[i].Type = c.Typ
 		case col.Type.OID == expr.AnyElement:

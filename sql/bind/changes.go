@@ -111,7 +111,8 @@ func (a *analyzer) changedRelation(n *pg.Node) (*catalog.Relation, error) {
 // readsAllChanges notes that the statement gets every row and column of a relation.
 func (a *analyzer) readsAllChanges(r *catalog.Relation) error {
 	if n := a.needs(r, catalog.Select); n != nil {
-		if n.whole = true; !a.o.As.Bypasses(r) {
+		n.whole = true
+		if !a.o.As.Bypasses(r) {
 			n.refused = errs.SQL(codes.InsufficientPrivilege, "row-level security hides rows of %q from role %q, so it cannot follow their changes", r.Name, a.o.As.Role.Name)
 		}
 	}

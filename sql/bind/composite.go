@@ -66,7 +66,8 @@ func DeclaredType(name *pg.TypeName, o Options) (routine.Type, catalog.TypeRef, 
 func (a *analyzer) declaredType(name *pg.TypeName) (t row.Type, _ catalog.TypeRef, err error) {
 	path := parse.Names(name.Names)
 	if !name.PctType {
-		if t, err = a.typeName(name); a.domainOf(name) != nil {
+		t, err = a.typeName(name)
+		if a.domainOf(name) != nil {
 			return t, a.domainOf(name).OID(), err
 		}
 		return t, t.CatalogOID(), err
@@ -87,7 +88,8 @@ func (a *analyzer) declaredType(name *pg.TypeName) (t row.Type, _ catalog.TypeRe
 	if i < 0 {
 		return t, 0, errs.SQL(codes.UndefinedColumn, "column %q of relation %q does not exist", column, r.Name)
 	}
-	if t = r.Columns[i].Type; r.Columns[i].Domain != nil {
+	t = r.Columns[i].Type
+	if r.Columns[i].Domain != nil {
 		return t, row.OID(r.Columns[i].Domain.ID), nil
 	}
 	return t, t.CatalogOID(), nil

@@ -70,7 +70,8 @@ func (c *cipherCheck) statement(s plan.Statement) {
 	case *plan.Explain:
 		c.statement(s.Statement)
 	case *plan.Insert:
-		if c.exprs(s.Returning, inputRows{c.relation(s.Table)}); s.Conflict != nil {
+		c.exprs(s.Returning, inputRows{c.relation(s.Table)})
+		if s.Conflict != nil {
 			// Upserts compare a row with its replacement to skip unchanged ones, for which the bytes are what counts.
 			set(s.Conflict.Set, nil)
 			c.expr(s.Conflict.Where, nil)
@@ -249,7 +250,8 @@ func (c *cipherCheck) overInput(n plan.Node, in inputRows) []lineage {
 
 func (c *cipherCheck) aggregate(call *plan.AggregateCall, in inputRows) lineage {
 	c.expr(call.Filter, in)
-	if c.keys(call.OrderBy, in); call.Distinct {
+	c.keys(call.OrderBy, in)
+	if call.Distinct {
 		c.operands(call.Args, in, "apply DISTINCT to")
 	}
 	return c.call(call.Func, call.Args, call.Typ, in)

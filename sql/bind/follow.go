@@ -120,7 +120,8 @@ func (c Change) respell(b *Bound, t *textEdits, how spelling) {
 			if u.of(c.Old) {
 				of, q.changed = c.New, c.moved()
 			}
-			if q.text, q.wanted = parse.QuoteName(of.Name), how != renamed; own && how == aliased {
+			q.text, q.wanted = parse.QuoteName(of.Name), how != renamed
+			if own && how == aliased {
 				q.text = fullName(of) // a subquery may have its name as an alias
 			}
 		}
@@ -182,7 +183,8 @@ func (c Change) relation(t *textEdits, n *pg.RangeVar, how spelling) {
 		if t.tokens[i].Token == pg.Token_AS {
 			i++
 		}
-		if alias, to = n.Alias.Aliasname, t.tokens[i].End; len(n.Alias.Colnames) > 0 {
+		alias, to = n.Alias.Aliasname, t.tokens[i].End
+		if len(n.Alias.Colnames) > 0 {
 			to = t.closing(to).End
 		}
 	}
@@ -208,13 +210,17 @@ func (c Change) oldNames(text string, given []string) string {
 			for n := 1; n == 1 || taken(name) || strings.Contains(strings.ToLower(text), strings.ToLower(name)); n++ {
 				name = clipped(col.Name) + "_" + strconv.Itoa(n)
 			}
-		} else if name = c.Old.Columns[i].Name; len(given) > 0 && !c.Old.Columns[i].Hidden {
-			name, given = given[0], given[1:]
+		} else {
+			name = c.Old.Columns[i].Name
+			if len(given) > 0 && !c.Old.Columns[i].Hidden {
+				name, given = given[0], given[1:]
+			}
 		}
 		if col.Hidden {
 			continue
 		}
-		if names = append(names, parse.QuoteName(name)); name != col.Name {
+		names = append(names, parse.QuoteName(name))
+		if name != col.Name {
 			needed = len(names)
 		}
 	}

@@ -177,7 +177,8 @@ func takeBuckets(g *plan.GapFill, agg *plan.Aggregate) error {
 	plain := len(call.Args) - 2
 	agg.Groups = slices.Clone(agg.Groups)
 	agg.Groups[g.Bucket] = &expr.Call{Func: expr.Lookup("time_bucket", call.Func.Args[:plain]...), Args: call.Args[:plain], Typ: call.Typ, Pos: call.Pos}
-	if g.Width = call.Args[0]; plain > 2 {
+	g.Width = call.Args[0]
+	if plain > 2 {
 		g.Zone = call.Args[2]
 	}
 	for i, end := range []struct{ name, op string }{{"start", ">="}, {"finish", "<"}} {

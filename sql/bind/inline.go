@@ -35,7 +35,8 @@ func (a *analyzer) inline(call *expr.Call, fn *routine.Function, in *catalog.Sna
 	o.Variables, o.Calls, o.ParamTypes = fn.Variables(p, p.SQL[0]), calls, nil
 	calls.inlining, calls.inlined = append(calls.inlining, r), calls.inlined+1
 	st, _, err := Analyze(p.SQL[0].Statement, o)
-	if calls.inlining = calls.inlining[:len(calls.inlining)-1]; err != nil {
+	calls.inlining = calls.inlining[:len(calls.inlining)-1]
+	if err != nil {
 		return nil
 	}
 	body := plan.SoleExpression(st)

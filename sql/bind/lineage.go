@@ -86,7 +86,8 @@ func (c *cipherCheck) converted(e *expr.Expr, in inputRows) lineage {
 		return nil
 	}
 	return &provenance{compute: from.secrecy, wrap: func() {
-		if from.guard(); from.secrecy() == maybeEncrypted {
+		from.guard()
+		if from.secrecy() == maybeEncrypted {
 			c.guard(e)
 		}
 	}}

@@ -50,7 +50,8 @@ func (a *analyzer) sessionLiteral(text row.Value, to row.Type, loc int32) (v row
 		}
 		l.Timed = true
 	}
-	if l.Used = true; a.spelled != nil {
+	l.Used = true
+	if a.spelled != nil {
 		a.spelled[loc] = string(row.Format{Location: l.Session.Location}.AppendText(nil, to, v))
 	}
 	return v, true, nil

@@ -85,7 +85,8 @@ func openJoin(n *plan.Join, leaves []leaf) (plan.Node, []leaf) {
 		right[i].from += leftWidth
 	}
 	gained := n.Left.Columns()[leftWidth:]
-	if n.Cols = slices.Concat(n.Cols, n.Right.Columns()[rightWidth:]); len(gained) == 0 {
+	n.Cols = slices.Concat(n.Cols, n.Right.Columns()[rightWidth:])
+	if len(gained) == 0 {
 		return n, append(left, right...)
 	}
 	ordered := &plan.Project{Output: plan.Output{Cols: slices.Concat(n.Cols, gained)}, Input: n}

@@ -13,7 +13,8 @@ func Named(st *parse.Statement, o Options) (list []*catalog.Relation) {
 	w.walk(st.Tree.ProtoReflect(), nil)
 	for ids := w.ids; len(ids) > 0; ids = ids[1:] {
 		if r, ok := o.Catalog.ByID(ids[0]); ok && !slices.Contains(list, r) {
-			if list = append(list, r); r.Kind == catalog.View {
+			list = append(list, r)
+			if r.Kind == catalog.View {
 				ids = append(ids, r.DependsOn...)
 			}
 		}

@@ -140,7 +140,8 @@ func (r *recognizer) checkNavigation(fc *pg.FuncCall, read plan.PatternRead) (ex
 		}
 		return r.checkValue(fc.Args[0], read)
 	}
-	if read.Shift = offset; name == "prev" {
+	read.Shift = offset
+	if name == "prev" {
 		read.Shift = -offset
 	}
 	if inner := fc.Args[0].GetFuncCall(); isLogicalNavigation(inner) {

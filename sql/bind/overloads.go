@@ -94,7 +94,8 @@ func (o *overload) match(c *calling) bool {
 		p := o.Params[open[at]]
 		t := o.in.ResolveType(p.Type)
 		if p.Mode == catalog.Variadic && !c.fc.FuncVariadic {
-			if o.spread, t = true, cmp.Or(t.Element(), row.T(elementOfPolymorphic[t.OID])); named != nil {
+			o.spread, t = true, cmp.Or(t.Element(), row.T(elementOfPolymorphic[t.OID]))
+			if named != nil {
 				return false
 			}
 		}
@@ -207,7 +208,8 @@ func (o *overload) function(args []row.Type) (fn *routine.Function, err error) {
 			outputs = append(outputs, row.Field{Name: cmp.Or(p.Name, "column"+strconv.Itoa(len(outputs)+1)), Type: fn.Params[i].Type})
 		}
 	}
-	if fn.Result, err = o.typeOf(o.Result, args); len(outputs) > 1 || len(outputs) == 1 && o.Kind == catalog.Procedure {
+	fn.Result, err = o.typeOf(o.Result, args)
+	if len(outputs) > 1 || len(outputs) == 1 && o.Kind == catalog.Procedure {
 		fn.Result.Type = row.RelationRecordOf(outputs)
 	}
 	return fn, err
@@ -239,12 +241,16 @@ func (c *calling) complete(o *overload) (fn *routine.Function, args []expr.Expr,
 	for i, at := range o.places {
 		to := fn.Params[at].Type
 		c.noteConverted(o, i, to)
-		if args[at] = c.args[i]; o.spread && o.Params[at].Mode == catalog.Variadic {
+		args[at] = c.args[i]
+		if o.spread && o.Params[at].Mode == catalog.Variadic {
 			args[at], err = c.a.coerce(c.args[i], to.Element(), expr.Implicit, c.locs[i], "")
 			rest.Elems, rest.Typ = append(rest.Elems, args[at]), to
 			args[at] = rest
-		} else if args[at], err = c.a.coerce(c.args[i], to, expr.Assignment, c.locs[i], ""); !o.Params[at].IsInput() {
-			args[at] = nil
+		} else {
+			args[at], err = c.a.coerce(c.args[i], to, expr.Assignment, c.locs[i], "")
+			if !o.Params[at].IsInput() {
+				args[at] = nil
+			}
 		}
 		if err != nil {
 			return nil, nil, err

@@ -47,7 +47,8 @@ func (c *patternCompiler) add(kind plan.StepKind) int {
 }
 
 func (c *patternCompiler) compile(t *parse.Pattern) {
-	if c.visited++; c.tooLarge() {
+	c.visited++
+	if c.tooLarge() {
 		return
 	}
 	switch t.Kind {
@@ -91,7 +92,8 @@ func (c *patternCompiler) compileChoice(n int, compileOne func(i int)) {
 
 // compilePermutations compiles the chosen parts followed by each order of the rest, in lexicographic order.
 func (c *patternCompiler) compilePermutations(chosen, rest []*parse.Pattern) {
-	if c.visited += len(rest); len(rest) == 0 || c.tooLarge() {
+	c.visited += len(rest)
+	if len(rest) == 0 || c.tooLarge() {
 		c.compile(&parse.Pattern{Kind: parse.PatternConcatenation, Parts: chosen})
 		return
 	}
@@ -123,7 +125,8 @@ func (c *patternCompiler) compileRepetition(t *parse.Pattern) {
 	}
 	for _, i := range splits {
 		split := &c.steps[i]
-		if split.Else = len(c.steps); t.Reluctant {
+		split.Else = len(c.steps)
+		if t.Reluctant {
 			split.To, split.Else = split.Else, split.To
 		}
 	}

@@ -280,7 +280,8 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 			if len(f.Args) != len(fc.Args) && f.Variadic == 0 || len(names) == 1 && x.isHidden(f, path) {
 				continue
 			}
-			if x.builtins[r] = append(x.builtins[r], f); !f.Repeatable() {
+			x.builtins[r] = append(x.builtins[r], f)
+			if !f.Repeatable() {
 				x.refuse(r, "calls %s()", name)
 			}
 		}
@@ -318,7 +319,8 @@ func (x *Reach) addTypeName(r *catalog.Routine, n *pg.TypeName) {
 		x.refuse(r, "is invalid: %v", err)
 		return
 	}
-	if x.addType(r, ref); n.PctType {
+	x.addType(r, ref)
+	if n.PctType {
 		names = names[:len(names)-1]
 	}
 	if _, builtin := BuiltinType(names); builtin && !n.PctType {
@@ -345,7 +347,8 @@ func (x *Reach) addType(r *catalog.Routine, ref catalog.TypeRef) {
 	if rel := x.in.RelationOfType(ref); rel != nil {
 		x.relation, x.Types[[2]string{rel.Schema, rel.Name}] = rel, true
 	} else if u := x.in.UserTypeOf(ref); u != nil {
-		if x.Types[[2]string{u.Schema, u.Name}] = true; u.Domain != nil {
+		x.Types[[2]string{u.Schema, u.Name}] = true
+		if u.Domain != nil {
 			x.addType(r, t.CatalogOID())
 		}
 	}

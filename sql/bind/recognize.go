@@ -123,7 +123,8 @@ func (r *recognizer) checkWithin() error {
 func (r *recognizer) checkPattern() error {
 	c, n := &patternCompiler{}, r.node
 	c.declareVariables(r.clause.Pattern)
-	if c.compile(r.clause.Pattern); c.tooLarge() || len(c.variables) > maxPatternVariables {
+	c.compile(r.clause.Pattern)
+	if c.tooLarge() || len(c.variables) > maxPatternVariables {
 		return r.errorf(r.clause.Location, codes.StatementTooComplex, "the row pattern is too large").
 			WithDetail("A pattern has at most %d variables, and at most %d steps once its quantifiers and permutations are written out.", maxPatternVariables, maxPatternSteps).
 			WithHint("Use + or * with a condition on count(), instead of a large bound.")
@@ -189,7 +190,8 @@ func (r *recognizer) checkSkip() (err error) {
 	case c.SkipToNext:
 		n.Skip = plan.SkipToNextRow
 	case c.SkipTo != nil:
-		if n.Skip = plan.SkipToLast; c.SkipToFirst {
+		n.Skip = plan.SkipToLast
+		if c.SkipToFirst {
 			n.Skip = plan.SkipToFirst
 		}
 		n.SkipSet, err = r.variable(*c.SkipTo, true)

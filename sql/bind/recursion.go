@@ -173,7 +173,8 @@ func (a *analyzer) recursiveForm(c *pg.CommonTableExpr, sel *pg.SelectStmt) erro
 	count := 0
 	(&references{names, func(rv *pg.RangeVar, _ string) { fail(rv, "within its non-recursive term") }}).walk(sel.Larg.ProtoReflect(), "")
 	(&references{names, func(rv *pg.RangeVar, forbidden string) {
-		switch count++; {
+		count++
+		switch {
 		case forbidden != "":
 			fail(rv, "within "+forbidden)
 		case count > 1:

@@ -78,7 +78,8 @@ func (a *analyzer) inItsZone(view *catalog.Relation, query plan.Node) error {
 	if l == nil {
 		return nil
 	}
-	if l.Used = true; ZoneOfView(l.Session.Location) == view.TimeZone || !plan.ReadsZone(query) {
+	l.Used = true
+	if ZoneOfView(l.Session.Location) == view.TimeZone || !plan.ReadsZone(query) {
 		return nil
 	}
 	return errs.SQL(codes.FeatureNotSupported, "materialized view %q is computed in time zone %q, and this transaction has changed it", view.Name, zone).
@@ -90,7 +91,8 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 	if a.nesting >= maxViews {
 		return nil, errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", r.Name)
 	}
-	if *a.expanded++; *a.expanded > maxExpanded {
+	*a.expanded++
+	if *a.expanded > maxExpanded {
 		return nil, errs.SQL(codes.StatementTooComplex, "the views in this statement read more than %d others", maxExpanded)
 	}
 	inner, sel, err := a.viewAnalyzer(r)
@@ -113,7 +115,8 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 		if err := a.inItsZone(r, n); err != nil {
 			return nil, err
 		}
-		if n = optimize.WithPartials(n); r.Merged() {
+		n = optimize.WithPartials(n)
+		if r.Merged() {
 			n = dist.Padded(n, r)
 		}
 	}
@@ -136,7 +139,8 @@ func (a *analyzer) mergedView(r *catalog.Relation, alias string, inner *analyzer
 		return nil, err
 	}
 	if l := a.o.Literals; l != nil && plan.ReadsZone(n) {
-		if l.Used = true; ZoneOfView(l.Session.Location) != r.TimeZone {
+		l.Used = true
+		if ZoneOfView(l.Session.Location) != r.TimeZone {
 			return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q is merged from its shards in time zone %q", r.Name, cmp.Or(r.TimeZone, "UTC")).
 				WithHint("SET TIME ZONE to that zone, or leave the expressions over the view's groups to the query.")
 		}

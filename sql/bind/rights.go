@@ -241,7 +241,8 @@ func (a *analyzer) inTheNameOf(v *catalog.Relation) error {
 		return errs.SQL(codes.UndefinedObject, "the owner of %s %q does not exist any more", v.Kind.Word(), v.Name).
 			WithHint("Assign a new owner with ALTER VIEW ... OWNER TO.")
 	}
-	if a.o.reader, a.o.As = cmp.Or(a.o.reader, a.o.As), owner; v.Kind == catalog.MaterializedView {
+	a.o.reader, a.o.As = cmp.Or(a.o.reader, a.o.As), owner
+	if v.Kind == catalog.MaterializedView {
 		a.o.reader = nil
 	}
 	return nil

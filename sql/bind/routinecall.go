@@ -97,7 +97,8 @@ func (a *analyzer) needsExecute(who *auth.Who, r *catalog.Routine, reach *Reach,
 	if seen[r] || reach == nil || !reach.Sealed() {
 		return
 	}
-	if seen[r] = true; r.SecurityDefiner || r.Kind == catalog.Aggregate {
+	seen[r] = true
+	if r.SecurityDefiner || r.Kind == catalog.Aggregate {
 		who = who.Roles.Who(r.OwnerID(), a.o.Catalog.OwnDatabase())
 	}
 	for _, callee := range reach.Callees[r] {
@@ -141,7 +142,8 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 		return nil, errs.SQL(codes.FeatureNotSupported, "trigger functions can only be called as triggers")
 	}
 	fn.Seals = a.seals(a.reach(o.in, o.Routine))
-	if c.f = funcOf(fn); o.Kind == catalog.Aggregate {
+	c.f = funcOf(fn)
+	if o.Kind == catalog.Aggregate {
 		if err := o.aggregate(c.f, fn, typesOfExprs(c.args)); err != nil {
 			return nil, err
 		}
@@ -189,8 +191,11 @@ func funcOf(fn *routine.Function) *expr.Func {
 	}
 	if !r.Set {
 		f.Eval = fn.Call
-	} else if f.Kind, f.Set = expr.SetFunc, fn.CallSet; f.SetColumns == nil {
-		f.SetColumns = []row.Column{{Name: r.Name, Type: fn.Result.Type}}
+	} else {
+		f.Kind, f.Set = expr.SetFunc, fn.CallSet
+		if f.SetColumns == nil {
+			f.SetColumns = []row.Column{{Name: r.Name, Type: fn.Result.Type}}
+		}
 	}
 	return f
 }

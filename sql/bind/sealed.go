@@ -83,7 +83,8 @@ func (h *sealedHost) Notice(n sql.Notice) {
 type sealedScopeKey struct{}
 
 func (h *sealedHost) Refresh(ctx *expr.Ctx) *routine.Scope {
-	if h.ctx, ctx.Sealed = ctx, h; h.session == nil {
+	h.ctx, ctx.Sealed = ctx, h
+	if h.session == nil {
 		ctx.Env, ctx.Clock, ctx.Now, ctx.StatementTime, ctx.MaxValue = nil, nil, time.Time{}, time.Time{}, sealedMemory
 	} else if ctx.Check == nil { // the call is not part of a query, which would have set its limits
 		h.session.Refresh(ctx)

@@ -59,7 +59,8 @@ func (t *textEdits) closing(at int32) *pg.ScanToken {
 		case pg.Token_ASCII_40:
 			depth++
 		case pg.Token_ASCII_41:
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return k
 			}
 		}

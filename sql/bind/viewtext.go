@@ -119,7 +119,8 @@ func (w *nameWalker) walk(m protoreflect.Message, hidden []string) {
 		return
 	case *pg.RangeFunction:
 		if rv := windowRelation(t); rv != nil && w.a.called[windowCall(t).Location] == nil {
-			if w.name(rv, hidden); w.write && rv.Schemaname != "" {
+			w.name(rv, hidden)
+			if w.write && rv.Schemaname != "" {
 				windowCall(t).Args[0].GetColumnRef().Fields = []*pg.Node{pg.MakeStrNode(rv.Schemaname), pg.MakeStrNode(rv.Relname)}
 			}
 		}

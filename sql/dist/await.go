@@ -95,7 +95,8 @@ func (c *Cluster) AwaitExchange(ctx context.Context, l log.Log, versions *views.
 		if next, err := versions.AcquireFor(patient, views.Need{At: log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}}); err == nil {
 			_ = next.Release() // nothing is written through it
 		}
-		if cancel(); ctx.Err() != nil {
+		cancel()
+		if ctx.Err() != nil {
 			return at, errs.New(errs.Canceled, "waiting for materialized view %q: %w", view.Name, ctx.Err())
 		}
 	}

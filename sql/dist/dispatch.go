@@ -143,7 +143,8 @@ func (c *Cluster) At(p log.Position) *Cut {
 func (cut *Cut) Release() {
 	cut.c.mu.Lock()
 	defer cut.c.mu.Unlock()
-	if cut.users--; cut.users == 0 {
+	cut.users--
+	if cut.users == 0 {
 		cut.idle.Reset(linger)
 	}
 }
@@ -226,7 +227,8 @@ func (c *Cluster) setsAmong(members []log.ShardMember, partitions []int32, whole
 		s := set{replicas: replicas, complete: true, own: working}
 		for i := range count {
 			shard := log.ShardOf(i, count)
-			if s.complete = s.complete && serving[shard]; partitions == nil || slices.ContainsFunc(partitions, shard.Holds) {
+			s.complete = s.complete && serving[shard]
+			if partitions == nil || slices.ContainsFunc(partitions, shard.Holds) {
 				s.shards = append(s.shards, shard)
 			}
 		}
@@ -267,7 +269,8 @@ func (cut *Cut) keep(m member, h *hold) {
 	began := time.Now()
 	err := cut.c.keep(cut.ctx, m, cut.at, func() {
 		cut.update(func() {
-			if h.held = true; time.Since(began) < patience {
+			h.held = true
+			if time.Since(began) < patience {
 				delete(cut.c.mu.slow, m)
 			}
 		})

@@ -71,7 +71,8 @@ func (c *Cluster) get(ctx context.Context, m member, at log.Position, task []byt
 // accepted waits until the worker has begun. An error of the stream is left to Next.
 func (r *remote) accepted() error {
 	timer := time.AfterFunc(patience, func() { r.cancel(errSilent) })
-	if _, _ = r.stream.Header(); !timer.Stop() {
+	_, _ = r.stream.Header()
+	if !timer.Stop() {
 		return errSilent
 	}
 	return nil
@@ -108,7 +109,8 @@ func (r *remote) Next() (rows []row.Row, err error) {
 func (r *remote) Effort() Effort { return r.effort }
 
 func (r *remote) Close() error {
-	if r.cancel(nil); r.reader != nil {
+	r.cancel(nil)
+	if r.reader != nil {
 		r.reader.Release()
 		r.reader = nil
 	}

@@ -38,7 +38,8 @@ func (cut *Cut) Run(ctx context.Context, v Version, part *Part, task Task, repor
 			g.report = report
 			return g, nil
 		}
-		if _ = g.Close(); !errors.Is(err, ErrLost) {
+		_ = g.Close()
+		if !errors.Is(err, ErrLost) {
 			break
 		}
 	}
@@ -74,7 +75,8 @@ func (g *gathered) start(v Version, part *Part, task *Task) error {
 	var ticket []byte
 	for _, w := range workers {
 		in := &input{assignment: w}
-		if g.all = append(g.all, in); w.address == "" {
+		g.all = append(g.all, in)
+		if w.address == "" {
 			continue
 		}
 		if ticket == nil {
@@ -179,7 +181,8 @@ func (g *gathered) merge() []row.Row {
 		if g.out, in.batch = append(g.out, in.batch[0]), in.batch[1:]; len(in.batch) == 0 {
 			return g.out
 		}
-		if heap.Fix(g, 0); len(g.out) == batchRows {
+		heap.Fix(g, 0)
+		if len(g.out) == batchRows {
 			return g.out
 		}
 	}

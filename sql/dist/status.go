@@ -85,7 +85,8 @@ func statusStream(c *catalog.Catalog) Stream {
 			if s.Faults, err = v.View(rel.ID).Rows().Count(version.FaultsOf(rel.ID)); s.Faults > 0 && request.View == cmp.Or(rel.PartOf, rel.ID) {
 				s.Listed, err = version.Faults(v.View(rel.ID).Rows(), rel.ID, request.Faults)
 			}
-			if all[rel.ID] = s; err != nil {
+			all[rel.ID] = s
+			if err != nil {
 				return err
 			}
 		}

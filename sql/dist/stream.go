@@ -76,7 +76,8 @@ func (c *Cluster) Convene(ctx context.Context, versions *views.Latest[*version.V
 
 // Release ends the holds.
 func (t *Team) Release() {
-	if _ = t.held.Release(); t.cut != nil { // nothing is written through a version
+	_ = t.held.Release()
+	if t.cut != nil { // nothing is written through a version
 		t.cut.Release()
 	}
 }

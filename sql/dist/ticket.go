@@ -43,7 +43,8 @@ var dialect = sync.OnceValue(func() uint64 {
 	h := xxh3.New()
 	var describe func(reflect.Type)
 	describe = func(t reflect.Type) {
-		switch fmt.Fprint(h, t, t.Kind()); {
+		fmt.Fprint(h, t, t.Kind())
+		switch {
 		case t.Kind() == reflect.Slice:
 			describe(t.Elem())
 		case t.Kind() == reflect.Struct && t != reflect.TypeFor[row.Type]() && t != reflect.TypeFor[row.Value]():
@@ -87,7 +88,8 @@ func (e *encoder) leaf(v any) bool {
 		e.text(string(row.EncodeRow(nil, row.Row{v})))
 	case row.Type:
 		e.number(int64(v.OID))
-		if e.number(int64(v.Mod)); v.HoldsRecords() {
+		e.number(int64(v.Mod))
+		if v.HoldsRecords() {
 			fields, _ := v.MarshalJSON() // names and numbers
 			e.text(string(fields))
 		}
@@ -166,7 +168,8 @@ func (d *decoder) leaf(into any) bool {
 			*into = r[0]
 		}
 	case *row.Type:
-		if *into = (row.Type{OID: row.OID(d.Int()), Mod: int32(d.Int())}); into.HoldsRecords() {
+		*into = (row.Type{OID: row.OID(d.Int()), Mod: int32(d.Int())})
+		if into.HoldsRecords() {
 			err = json.Unmarshal(d.bytes(), into)
 		}
 		*into = d.catalogs[0].Enums().Bind(*into)

@@ -21,14 +21,16 @@ import (
 // It sets its Spread, and adds the hidden columns of a merged one. It returns the
 // query that each shard stores. A view over no sharded relation stays as it is. Errors: 0A000.
 func DefineView(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot) (plan.Node, error) {
-	if view.Spread = nil; !snap.ReadsSharded(view) {
+	view.Spread = nil
+	if !snap.ReadsSharded(view) {
 		return query, nil
 	}
 	spread, d, err := divideView(view, query, snap, func(rel *catalog.Relation) bool { return snap.PlacedByKey(rel.ID) })
 	if err != nil {
 		return nil, err
 	}
-	if view.Spread = spread; d == nil {
+	view.Spread = spread
+	if d == nil {
 		return query, nil
 	}
 	for i, c := range d.lower.Columns() {

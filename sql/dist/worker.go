@@ -153,7 +153,8 @@ func (c *Cluster) lend(v Version) (end func()) {
 	c.mu.lent[v]++
 	return func() {
 		c.mu.Lock()
-		if c.mu.lent[v]--; c.mu.lent[v] == 0 {
+		c.mu.lent[v]--
+		if c.mu.lent[v] == 0 {
 			delete(c.mu.lent, v)
 		}
 		c.mu.Unlock()

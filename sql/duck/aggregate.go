@@ -110,7 +110,8 @@ func (t *translator) aggregateCall(a plan.AggregateCall, s *scope) value {
 		fail("an aggregate over the surrounding row") // DuckDB would compute it in the surrounding query
 	}
 	args, filter := t.filtered(a.Args, a.Filter, s)
-	if c.suffix = filter; a.Star {
+	c.suffix = filter
+	if a.Star {
 		return value{sql: "count(*)" + c.suffix, typ: a.Typ}
 	}
 	return t.aggregateOver(a.Func, args, a.Args, c, a.Typ)
@@ -124,7 +125,8 @@ func readsOnlyOuterRow(es []expr.Expr) bool {
 // filtered translates the arguments of a call and its FILTER clause. DuckDB computes the arguments first, so one that may raise an
 // error gets the filter as a guard.
 func (t *translator) filtered(es []expr.Expr, filter expr.Expr, s *scope) (args []value, clause string) {
-	if args = t.exprs(es, s); filter == nil {
+	args = t.exprs(es, s)
+	if filter == nil {
 		return args, ""
 	}
 	for i, v := range args {

@@ -56,7 +56,8 @@ func (t *translator) comparable(v value) value {
 	if v.opaque {
 		fail("comparing %s", v.typ)
 	}
-	switch v.num.display = ""; v.typ.OID {
+	v.num.display = ""
+	switch v.typ.OID {
 	case row.BPChar:
 		return value{sql: "rtrim(" + v.sql + ", ' ')", typ: row.T(row.Text), raises: v.raises}
 	case row.Interval: // DuckDB compares field by field, which is wrong for fields of different signs

@@ -63,7 +63,8 @@ func (e *Engine) Run(ctx context.Context) error {
 		p, err := startProcess(ctx, e.options)
 		if err != nil {
 			// A child that cannot start (no memory, no descriptors) is tried again, ever more slowly.
-			if e.fail(err); backoff.Last() == 0 && ctx.Err() == nil {
+			e.fail(err)
+			if backoff.Last() == 0 && ctx.Err() == nil {
 				e.options.Report(err)
 			}
 			if !backoff.Sleep(ctx) {

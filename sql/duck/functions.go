@@ -89,7 +89,8 @@ func fill(text string, args []value) string {
 		}
 		b.WriteByte(text[i])
 	}
-	if b.WriteByte(')'); b.Len() > maxCall {
+	b.WriteByte(')')
+	if b.Len() > maxCall {
 		fail("an expression of more than 1 MiB")
 	}
 	return b.String()

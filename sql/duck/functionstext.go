@@ -119,17 +119,20 @@ func plainRegex(p string) bool {
 		case c >= 0x80 || c < ' ':
 			return false
 		case c == '\\':
-			if i++; i >= len(p) || !strings.ContainsRune(`.*+?()[]{}|^$\-/`, rune(p[i])) {
+			i++
+			if i >= len(p) || !strings.ContainsRune(`.*+?()[]{}|^$\-/`, rune(p[i])) {
 				return false
 			}
 		case c == '{' || c == '}':
 			return false
 		case c == '(':
-			if depth++; i+1 < len(p) && (p[i+1] == '?' || p[i+1] == '*') {
+			depth++
+			if i+1 < len(p) && (p[i+1] == '?' || p[i+1] == '*') {
 				return false
 			}
 		case c == ')':
-			if depth--; depth < 0 {
+			depth--
+			if depth < 0 {
 				return false
 			}
 		case c == '*' || c == '+' || c == '?':

@@ -52,7 +52,8 @@ func (d decimal) product(o decimal) (_ decimal, fits bool) {
 
 // limited is the form that DuckDB chooses for a result of this size. With narrow operands it stays within 64 bits.
 func limited(precision, scale int, narrow bool) (d decimal, fits bool) {
-	if d = fixed(precision, scale); narrow {
+	d = fixed(precision, scale)
+	if narrow {
 		d.precision = min(d.precision, narrowDigits)
 	}
 	return d, d.precision >= precision

@@ -22,7 +22,8 @@ func (t *translator) overReadings(name string, args []value, es []expr.Expr, c c
 		if err != nil {
 			fail("%v", err)
 		}
-		if reading, unit, term = args[2], 1, "p[1][2]"; linear {
+		reading, unit, term = args[2], 1, "p[1][2]"
+		if linear {
 			term = "(p[1][2] + p[2][2]) / 2"
 		}
 		term += " * (p[2][1] - p[1][1])"

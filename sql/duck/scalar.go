@@ -152,7 +152,8 @@ func (t *translator) boolTest(e *expr.BoolTest, s *scope) value {
 	}
 	word := "NULL"
 	if !e.Value.IsNull() {
-		if word = "FALSE"; e.Value.Bool() {
+		word = "FALSE"
+		if e.Value.Bool() {
 			word = "TRUE"
 		}
 		return value{sql: fmt.Sprintf("(%s IS %sDISTINCT FROM %s)", v.sql, map[string]string{"": "NOT ", "NOT ": ""}[not], word), typ: boolType}

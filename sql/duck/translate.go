@@ -237,7 +237,8 @@ func (r *rel) writeColumns(b *strings.Builder, column string) {
 		if c.sql == "" {
 			continue
 		}
-		if n++; n > 1 {
+		n++
+		if n > 1 {
 			b.WriteString(", ")
 		}
 		fmt.Fprintf(b, column+" AS x%d", c.sql, i)

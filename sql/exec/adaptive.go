@@ -53,7 +53,8 @@ func (c *adaptiveCursor) next() (rows []row.Row, err error) {
 	for {
 		l.mark = l.x.read
 		rows, err = c.join.next()
-		if l.read += l.x.read - l.mark; err != nil || len(rows) > 0 || !l.impatient {
+		l.read += l.x.read - l.mark
+		if err != nil || len(rows) > 0 || !l.impatient {
 			return rows, err
 		}
 		c.join.close()
@@ -90,7 +91,8 @@ func (l *meteredLeft) next() (rows []row.Row, err error) {
 	if len(l.rest) == 0 {
 		l.rest, err = l.in.next()
 	}
-	if l.mark = l.x.read; err != nil || len(l.rest) == 0 {
+	l.mark = l.x.read
+	if err != nil || len(l.rest) == 0 {
 		return nil, err
 	}
 	if l.impatient = physical.LookupCost(l.given, l.read) >= l.patience; l.impatient {

@@ -147,7 +147,8 @@ func (c *spillingCollector) Add(ctx *expr.Ctx, args []row.Value) error {
 }
 
 func (c *spillingCollector) spill() error {
-	if c.bytes = 0; c.items == nil {
+	c.bytes = 0
+	if c.items == nil {
 		c.items = newSpool(c.x.shared)
 		if types := c.SortTypes(); types != nil {
 			c.sorter = newSorter(c.x, ascending(types...))

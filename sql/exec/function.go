@@ -54,7 +54,8 @@ func (s *setCall) open(x *execution, in row.Row) (c setCursor, err error) {
 	if s.spread {
 		args = append(args[:len(args)-1:len(args)-1], expr.Elements(args[len(args)-1])...)
 	}
-	if c.x = x; s.series != nil {
+	c.x = x
+	if s.series != nil {
 		c.series, err = s.series(ectx, args)
 	} else {
 		c.rows, err = s.set(ectx, args)

@@ -79,7 +79,8 @@ func (s *HeapSource) Scan(ctx context.Context, q *ScanRequest) (Iterator, error)
 		it.it = s.Reader.Scan(q.Relation.ID, lower, upper, q.Reverse)
 	}
 	stored := storedRows{it.it, q.Index != nil}
-	if it.rows = stored; s.Own != nil {
+	it.rows = stored
+	if s.Own != nil {
 		it.rows = &overlaidRows{ctx: ctx, q: q, stored: stored, own: s.Own, lower: lower, upper: upper, take: fewEntries}
 	}
 	return it, nil

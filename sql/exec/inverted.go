@@ -55,12 +55,14 @@ func (c *candidates) next() (hit, bool, error) {
 			if key == nil {
 				return hit{}, false, err
 			}
-			if agreed++; !bytes.Equal(key, c.from) {
+			agreed++
+			if !bytes.Equal(key, c.from) {
 				c.from, agreed = key, 1
 			}
 		}
 		h, changed := hit{key: c.from}, false
-		if c.from = append(slices.Clip(c.from), 0); rows.Digested(c.q.Relation) {
+		c.from = append(slices.Clip(c.from), 0)
+		if rows.Digested(c.q.Relation) {
 			return c.locate(h.key)
 		}
 		if c.own != nil {
@@ -75,7 +77,8 @@ func (c *candidates) next() (hit, bool, error) {
 // locate finds the row of a digest.
 func (c *candidates) locate(digest []byte) (hit, bool, error) {
 	entry := rows.Locator(digest)
-	if c.it.Restart(entry, row.After(entry)); !c.it.Next() {
+	c.it.Restart(entry, row.After(entry))
+	if !c.it.Next() {
 		return hit{}, false, cmp.Or[error](c.it.Err(), errs.New(errs.Corrupt, "index %q lacks the entry %x", c.q.Index.Name, entry))
 	}
 	return hit{key: c.it.Value()}, true, nil
@@ -120,7 +123,8 @@ func (c *candidates) seek(u *union) ([]byte, error) {
 		}
 		passed, _ := slices.BinarySearchFunc(p.keys, c.from, bytes.Compare)
 		p.keys = p.keys[passed:]
-		if p.used++; len(p.keys) == 0 && !p.ended {
+		p.used++
+		if len(p.keys) == 0 && !p.ended {
 			if err := c.read(p); err != nil {
 				return nil, err
 			}

@@ -121,7 +121,8 @@ func (op *joinOp) over(x *execution, left cursor) (cursor, error) {
 		return op.inBlocks(x, c.left, right)
 	}
 	right.close()
-	if c.rows = rows; err == nil {
+	c.rows = rows
+	if err == nil {
 		err = c.build()
 	}
 	if err != nil {
@@ -301,7 +302,8 @@ func (c *joinCursor) joinRow(out []row.Row, l row.Row) ([]row.Row, error) {
 		return nil, err
 	}
 	if c.blocks != nil {
-		if found = c.blocks.note(found); !c.blocks.last {
+		found = c.blocks.note(found)
+		if !c.blocks.last {
 			return out, nil
 		}
 	}
@@ -370,7 +372,8 @@ func (c *joinCursor) leftKey(l row.Row) (row.Row, error) {
 // lateralRows tries the rows that the right side has for l, and pauses when the batch is full.
 func (c *joinCursor) lateralRows(l row.Row, try func(r row.Row, index int) (bool, error), full func() bool) (err error) {
 	right := c.paused
-	if c.paused = nil; right == nil {
+	c.paused = nil
+	if right == nil {
 		c.inner.ectx.Outer[len(c.inner.ectx.Outer)-1] = l
 		if right, err = c.op.right.open(c.inner); err != nil {
 			return err

@@ -69,7 +69,8 @@ func (m *Matcher) Continue(ctx context.Context, ectx *expr.Ctx, rows []row.Row, 
 			}
 		}
 	}
-	if wake = math.MaxInt64; m.node.Within != 0 && s.Start < len(rows) {
+	wake = math.MaxInt64
+	if m.node.Within != 0 && s.Start < len(rows) {
 		var deadline int64
 		if deadline, err = s.deadline(); deadline > watermark {
 			wake = deadline - 1
@@ -163,7 +164,8 @@ func (m *Matcher) findMemoizedSteps() []bool {
 	}
 	for len(dependent) > 0 {
 		i := dependent[0]
-		if dependent = dependent[1:]; memoized[i] {
+		dependent = dependent[1:]
+		if memoized[i] {
 			memoized[i], dependent = false, append(dependent, before[i]...)
 		}
 	}

@@ -36,7 +36,8 @@ func (s *shared) in(p expr.Subplan, values row.Row) (_ row.Value, known bool, _ 
 	if anyNull(values) {
 		return row.Null, len(values) == 1 && all.count > 0, nil
 	}
-	if m.asked++; m.asked < scansBeforeHash {
+	m.asked++
+	if m.asked < scansBeforeHash {
 		return row.Null, false, nil
 	}
 	if m.whole == nil {

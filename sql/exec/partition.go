@@ -50,7 +50,8 @@ func (p *partition) valueOf(i int) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
-	if p.current = *r; i == p.peers.to {
+	p.current = *r
+	if i == p.peers.to {
 		p.peers.from = i
 		if p.peers.to, err = p.groupStart(i+1, p.current.group+1); err != nil {
 			return row.Null, err
@@ -166,7 +167,8 @@ func (p *partition) offset(i int) (row.Value, error) {
 				return row.Null, err
 			}
 			if !v.IsNull() {
-				if by--; by == 0 {
+				by--
+				if by == 0 {
 					return v, nil
 				}
 			}

@@ -87,7 +87,8 @@ type passes struct {
 func (p *passes) start(x *execution, op *rangeOp, base ScanRequest) error {
 	p.x, p.op, p.base, p.lists, p.at, p.mem.s = x, op, base, nil, nil, x.shared
 	p.base.Index, p.base.Ordered = op.Index, op.Order != nil
-	if p.cond = op.cond; op.Places != nil {
+	p.cond = op.cond
+	if op.Places != nil {
 		return p.startPlaces()
 	}
 	var empty bool
@@ -151,7 +152,8 @@ func (p *passes) valuesOf(m physical.Match, value expr.Evaluator) (values []row.
 		})
 	} else {
 		values = make([]row.Value, 1)
-		if values[0], err = value(p.x.ectx, nil); m.List {
+		values[0], err = value(p.x.ectx, nil)
+		if m.List {
 			values = flatList(nil, values[0])
 		}
 	}
@@ -204,7 +206,8 @@ func (p *passes) combination() ScanRequest {
 		q.Equal = append(q.Equal, values[p.at[i]])
 	}
 	for i := len(p.at) - 1; i >= 0; i-- {
-		if p.at[i]++; p.at[i] < len(p.lists[i]) {
+		p.at[i]++
+		if p.at[i] < len(p.lists[i]) {
 			return q
 		}
 		p.at[i] = 0
@@ -227,7 +230,8 @@ func (p *passes) direct(q *ScanRequest) (ok bool, err error) {
 	group, rest := *q, *q
 	group.Low, group.High, group.Equal = nil, nil, append(slices.Clip(q.Equal), row.Null)
 	if !bounded {
-		if rest.High = belowNull; order[0].NullsFirst {
+		rest.High = belowNull
+		if order[0].NullsFirst {
 			p.parts = append(p.parts, rest, group)
 		} else {
 			p.parts = append(p.parts, group, rest)
@@ -239,7 +243,8 @@ func (p *passes) direct(q *ScanRequest) (ok bool, err error) {
 		return false, err
 	}
 	value := q.Relation.Value(q.Key()[len(q.Equal)], first)
-	if group.Equal[len(q.Equal)] = value; q.Reverse {
+	group.Equal[len(q.Equal)] = value
+	if q.Reverse {
 		rest.High = &Bound{value, true}
 	} else {
 		rest.Low = &Bound{value, true}
@@ -250,7 +255,8 @@ func (p *passes) direct(q *ScanRequest) (ok bool, err error) {
 
 // first returns the first row of a request, or nil.
 func (p *passes) first(q ScanRequest) (row.Row, error) {
-	if q.Few, q.Columns = true, nil; q.Key()[len(q.Equal)] >= 0 {
+	q.Few, q.Columns = true, nil
+	if q.Key()[len(q.Equal)] >= 0 {
 		q.Columns = []int{q.Key()[len(q.Equal)]}
 	}
 	it, err := p.x.src.Scan(p.x.ctx, &q)

@@ -52,7 +52,8 @@ func (r *recursion) round() error {
 		r.spare.reset()
 	}
 	r.fresh, r.ended = span{from, r.rows.count}, from == r.rows.count
-	if r.rounds++; err == nil && x.finite && r.rounds > freeRounds {
+	r.rounds++
+	if err == nil && x.finite && r.rounds > freeRounds {
 		if x.recursed += roundWork + x.scanned - scanned + r.rows.count - from; x.recursed > maxRecursionWork {
 			return errEndless(c.binding.Name, r.rounds)
 		}

@@ -44,7 +44,8 @@ func (s *rowSet) add(r row.Row) error {
 	if err := s.rows.add(r); err != nil {
 		return err
 	}
-	if s.mem.grow(tableEntryBytes); s.rows.disk != nil {
+	s.mem.grow(tableEntryBytes)
+	if s.rows.disk != nil {
 		s.mem.grow(r.Bytes())
 	}
 	if s.mem.full() && s.mem.s.canSpill() {

@@ -232,7 +232,8 @@ func (s *shared) canceled(err error) error {
 
 // tick counts one step of a loop over rows, and checks the context once in a batch.
 func (s *shared) tick() error {
-	if s.ticks++; s.ticks%batchRows == 0 {
+	s.ticks++
+	if s.ticks%batchRows == 0 {
 		return s.check()
 	}
 	return nil

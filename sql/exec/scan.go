@@ -143,7 +143,8 @@ func (c *scanCursor) keep(in []row.Row) (_ []row.Row, err error) {
 			return nil, err
 		}
 		if ok {
-			if c.out = append(c.out, r); c.singly {
+			c.out = append(c.out, r)
+			if c.singly {
 				c.untested = in[i+1:]
 				break
 			}
@@ -199,7 +200,8 @@ func (c *compiler) pointPlan(node plan.Node) (*pointPlan, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.key, p.cond = r.equal, r.cond; project == nil {
+	p.key, p.cond = r.equal, r.cond
+	if project == nil {
 		return p, nil
 	}
 	if p.lock == plan.NoLock {

@@ -99,7 +99,8 @@ func (s *search) advance(out []row.Row) (_ []row.Row, decided bool, _ error) {
 	}
 	all, next := out, s.Start+1
 	found, err := s.attempt()
-	if s.steps = min(s.steps+refillPerRow*(s.reach+1), searchSteps); s.expired {
+	s.steps = min(s.steps+refillPerRow*(s.reach+1), searchSteps)
+	if s.expired {
 		s.failed = nil // a later start has more time
 	}
 	switch {
@@ -165,7 +166,8 @@ func (s *search) attempt() (found bool, err error) {
 		if !ok && err == nil {
 			next, ok = s.backtrack()
 		}
-		if at = next; !ok || err != nil {
+		at = next
+		if !ok || err != nil {
 			return false, err
 		}
 	}
@@ -173,7 +175,8 @@ func (s *search) attempt() (found bool, err error) {
 }
 
 func (s *search) spendStep() error {
-	if s.steps--; s.steps < 0 || len(s.choices) > maxChoices {
+	s.steps--
+	if s.steps < 0 || len(s.choices) > maxChoices {
 		return errs.SQL(codes.StatementTooComplex, "the row pattern backtracks too much").
 			WithDetail("The search for (%s) has tried too many ways to match the same rows.", s.node.Pattern).
 			WithHint("Make the conditions of adjacent variables exclude each other, avoid nested quantifiers, or bound the match with WITHIN.")

@@ -60,12 +60,14 @@ func (c *compiler) seek(written operator, s *physical.Seek) (_ operator, err err
 func (op *seekOp) open(x *execution) (cursor, error) {
 	index := x.seeks[op]
 	if index == nil {
-		if index = new(seekIndex); x.seeks == nil {
+		index = new(seekIndex)
+		if x.seeks == nil {
 			x.seeks = map[*seekOp]*seekIndex{}
 		}
 		x.seeks[op] = index
 	}
-	if index.opened++; index.opened == op.patience+1 {
+	index.opened++
+	if index.opened == op.patience+1 {
 		mem := &reservation{s: x.shared}
 		if err := op.build(x, index, mem); err != nil {
 			if x.canSpill() && errs.KindOf(err) == errs.Limit {
@@ -109,7 +111,8 @@ func (op *seekOp) build(x *execution, index *seekIndex, mem *reservation) error 
 		index.disk, err = newSeekFile(op, x, &prefixed{rows: rows, cursor: in})
 		return err
 	}
-	if in.close(); err != nil {
+	in.close()
+	if err != nil {
 		return err
 	}
 	index.keys = newTable(op.keyTypes)

@@ -47,7 +47,8 @@ func (c *skipScanCursor) next() (out []row.Row, _ error) {
 		}
 		c.x.scanned += len(rows)
 		for _, r := range rows {
-			if c.passed++; c.last.IsNull() || row.CompareTyped(typ, r[c.op.column], c.last) != 0 {
+			c.passed++
+			if c.last.IsNull() || row.CompareTyped(typ, r[c.op.column], c.last) != 0 {
 				out, c.last, c.passed = append(out, r), r[c.op.column], 0
 			}
 		}

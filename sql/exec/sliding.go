@@ -147,7 +147,8 @@ var (
 )
 
 func (s *slidingSum) add(_ int, v row.Value, sign int64) (err error) {
-	switch s.count += sign; {
+	s.count += sign
+	switch {
 	case s.agg.fn.Name == "count":
 	case s.agg.typ.OID == row.Int8:
 		s.integers += sign * v.Int()

@@ -64,7 +64,8 @@ func (s *sorter) add(keys, values row.Row) error {
 		return s.addExternal(keys, values)
 	}
 	s.list = append(s.list, keyed{keys, values, len(s.list)})
-	if s.mem.grow(keys.Bytes() + values.Bytes() + 24); s.mem.full() {
+	s.mem.grow(keys.Bytes() + values.Bytes() + 24)
+	if s.mem.full() {
 		return s.spill()
 	}
 	return nil

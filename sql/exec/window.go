@@ -265,7 +265,8 @@ func (call *windowCall) firstPartition(list windowRows) windowRows {
 	list[0].group = 0
 	end := 1
 	for ; end < len(list) && call.partition.compare(list[0].part, list[end].part) == 0; end++ {
-		if list[end].group = list[end-1].group; call.order.compare(list[end-1].keys, list[end].keys) != 0 {
+		list[end].group = list[end-1].group
+		if call.order.compare(list[end-1].keys, list[end].keys) != 0 {
 			list[end].group++
 		}
 	}

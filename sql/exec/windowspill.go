@@ -53,7 +53,8 @@ func (w *windowPass) begin(in cursor) error {
 				return err
 			}
 		}
-		if place++; !w.first {
+		place++
+		if !w.first {
 			place = r[w.width].Int()
 		}
 		keys[len(exprs)] = row.NewInt(place)
@@ -125,7 +126,8 @@ func (w *windowPass) next() (row.Row, bool, error) {
 	}
 	w.done++
 	current := w.parts[0].current
-	if copy(out, current.in); !w.last {
+	copy(out, current.in)
+	if !w.last {
 		out = append(out, current.keys[len(current.keys)-1])
 	}
 	return out, true, nil

@@ -53,7 +53,8 @@ func Fold(e Expr) Expr {
 	}
 	checks := 0
 	v, err := eval(&Ctx{MaxValue: maxFoldMemory, Check: func() error { // what takes long is left to the statement, which can be cancelled
-		if checks++; checks > maxFoldChecks {
+		checks++
+		if checks > maxFoldChecks {
 			return errTooLarge
 		}
 		return nil

@@ -23,7 +23,8 @@ func formatText(types []row.Type, _ row.Type) evalFunc {
 				out.WriteString(f[i : i+1])
 				continue
 			}
-			if i++; i >= len(f) {
+			i++
+			if i >= len(f) {
 				return row.Null, errs.SQL(codes.InvalidParameterValue, "unterminated format() type specifier").WithHint("For a single \"%%\" use \"%%%%\".")
 			}
 			if f[i] == '%' {
@@ -115,7 +116,8 @@ func parseFormat(f string, i int) (s formatSpec, end int, err error) {
 	}
 	start := i
 	if n := number(); i < len(f) && f[i] == '$' && i > start {
-		if s.position = n; n == 0 {
+		s.position = n
+		if n == 0 {
 			return s, 0, errFormatZero
 		}
 		i++
@@ -131,7 +133,8 @@ func parseFormat(f string, i int) (s formatSpec, end int, err error) {
 		i++
 		mark := i
 		if n := number(); i < len(f) && f[i] == '$' {
-			if s.starPosition = n; n == 0 {
+			s.starPosition = n
+			if n == 0 {
 				return s, 0, errFormatZero
 			}
 			i++

@@ -20,7 +20,8 @@ func checkEscapes(ctx *Ctx, doc string) error {
 		if doc[i] != '\\' {
 			continue
 		}
-		if i++; doc[i] != 'u' {
+		i++
+		if doc[i] != 'u' {
 			continue
 		}
 		switch r := hex4(doc, i+1); {

@@ -119,7 +119,8 @@ type pathRun struct {
 
 // visit counts an item, and fails if the statement was cancelled or the path has visited too many.
 func (r *pathRun) visit() error {
-	if r.visited++; r.visited%256 != 0 {
+	r.visited++
+	if r.visited%256 != 0 {
 		return nil
 	}
 	if most := leastPathItems + pathItemsPerByte*int64(len(r.target)+len(r.variables)); r.visited > most {
@@ -171,7 +172,8 @@ func (r *pathRun) exists(n *row.PathNode, scope pathScope) (found bool, err erro
 		return found, err
 	}
 	err = r.evaluate(n, scope, func(pathItem) error {
-		if found = true; r.Strict {
+		found = true
+		if r.Strict {
 			return nil
 		}
 		return errPathFound

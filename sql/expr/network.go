@@ -116,7 +116,8 @@ func addressOutOfRange() error {
 func networkOffset(v, offset row.Value, op func(z, x, y *big.Int) *big.Int) (row.Value, error) {
 	p := v.Network()
 	n := addressNumber(p)
-	if op(n, n, big.NewInt(offset.Int())); n.Sign() < 0 || n.BitLen() > p.Addr().BitLen() {
+	op(n, n, big.NewInt(offset.Int()))
+	if n.Sign() < 0 || n.BitLen() > p.Addr().BitLen() {
 		return row.Null, addressOutOfRange()
 	}
 	addr, _ := netip.AddrFromSlice(n.FillBytes(p.Addr().AsSlice()))
@@ -130,7 +131,8 @@ func networkDistance(x, y row.Value) (row.Value, error) {
 		return row.Null, differentSizes("subtract")
 	}
 	n := addressNumber(a)
-	if n.Sub(n, addressNumber(b)); n.BitLen() == 128 {
+	n.Sub(n, addressNumber(b))
+	if n.BitLen() == 128 {
 		n.Sub(n, new(big.Int).Lsh(big.NewInt(int64(n.Sign())), 128))
 	}
 	if !n.IsInt64() {

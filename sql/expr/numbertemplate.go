@@ -74,7 +74,8 @@ func (t *numberTemplate) add(word string) {
 			t.zeroTo = t.before + t.after
 		}
 	case "S":
-		if t.sign = true; !t.point {
+		t.sign = true
+		if !t.point {
 			t.signAt = t.before
 		}
 	case "B":

@@ -95,7 +95,8 @@ func (s search) nth(ctx *Ctx, n, group int64) (from, to int, err error) {
 	}
 	from = -1
 	err = s.each(ctx, group > 0, func(m []int) bool {
-		if n--; n == 0 && 2*group < int64(len(m)) {
+		n--
+		if n == 0 && 2*group < int64(len(m)) {
 			from, to = m[2*group], m[2*group+1]
 		}
 		return n > 0
@@ -149,7 +150,8 @@ func replacement(dst *longText, template, s string, m []int) {
 func (s search) replace(ctx *Ctx, template string, n int64) (row.Value, error) {
 	out, last := longText{ctx: ctx}, 0
 	err := s.each(ctx, strings.Contains(template, `\`), func(m []int) bool {
-		if n--; n > 0 {
+		n--
+		if n > 0 {
 			return true
 		}
 		out.WriteString(s.text[last:m[0]])

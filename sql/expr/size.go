@@ -128,7 +128,8 @@ func Substitutable(readers, definitions []Expr) bool {
 		Walk(e, func(x Expr) bool {
 			if c, ok := x.(*Column); ok && c.Depth == 0 {
 				size, again := sizes[c.Index]
-				if repeated = min(repeated+size, math.MaxInt32); !again {
+				repeated = min(repeated+size, math.MaxInt32)
+				if !again {
 					sizes[c.Index] = nodes(definitions[c.Index]) - 1
 				}
 			}

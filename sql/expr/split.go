@@ -22,7 +22,8 @@ func splitPart(args []row.Value) (row.Value, error) {
 	}
 	for more := sep != ""; more && n > 0; n-- {
 		var part string
-		if part, s, more = strings.Cut(s, sep); n == 1 {
+		part, s, more = strings.Cut(s, sep)
+		if n == 1 {
 			return row.NewText(part), nil
 		}
 	}

@@ -24,7 +24,8 @@ func compileSubquery(e *Subquery) (Evaluator, error) {
 			var v row.Value
 			n := 0
 			err := ctx.runSubplan(e, r, func(out row.Row) (bool, error) {
-				if n++; n > 1 {
+				n++
+				if n > 1 {
 					return false, errs.SQL(codes.CardinalityViolation, "more than one row returned by a subquery used as an expression")
 				}
 				if len(out) == 1 {

@@ -262,7 +262,8 @@ func (w *timeWriter) dated(p templatePart) {
 			sign = '-'
 		}
 		w.out = append(w.out, sign)
-		if w.number(abs(w.east)/3600, 2, p.fill && p.word == "OF"); p.word == "OF" && w.east%3600 != 0 {
+		w.number(abs(w.east)/3600, 2, p.fill && p.word == "OF")
+		if p.word == "OF" && w.east%3600 != 0 {
 			w.out = append(w.out, ':')
 			w.number(abs(w.east)/60%60, 2, false)
 		}

@@ -222,13 +222,15 @@ func (w *numberWriter) digit(forced bool) bool {
 	onlyZero := w.last >= 0 && w.digits[w.last] == '.'
 	leadingZero := w.zeros && w.place >= w.zeroFrom
 	if w.needsSign && (w.place >= w.padding || leadingZero) && (!loneZero || onlyZero) && !w.signTrails {
-		if w.needsSign = false; w.brackets {
+		w.needsSign = false
+		if w.brackets {
 			w.bracket('<')
 		} else {
 			w.put(w.symbol, w.sign || w.symbol == '-')
 		}
 	}
-	if w.inNumber = false; w.place < w.padding {
+	w.inNumber = false
+	if w.place < w.padding {
 		w.put('0', leadingZero)
 		w.inNumber = leadingZero
 	} else {

@@ -287,7 +287,8 @@ func (r *timeReader) numberField(p templatePart, fixed bool) error {
 	case p.word == "HH", p.word == "HH12":
 		r.twelve = true
 	case p.word == "ID":
-		if r.weekday++; r.weekday > 7 {
+		r.weekday++
+		if r.weekday > 7 {
 			r.weekday = 1
 		}
 	case p.word == "TZM":
@@ -295,11 +296,13 @@ func (r *timeReader) numberField(p templatePart, fixed bool) error {
 	case field == &r.millis:
 		r.millis *= int(powersOf10[max(3-taken, 0)])
 	case field == &r.micros:
-		if r.micros *= int(powersOf10[max(6-taken, 0)]); p.word != "US" {
+		r.micros *= int(powersOf10[max(6-taken, 0)])
+		if p.word != "US" {
 			r.precision = width
 		}
 	case field == &r.year:
-		if r.yearDigits = width; width < 4 && taken < 4 {
+		r.yearDigits = width
+		if width < 4 && taken < 4 {
 			r.year = yearNear2020(r.year)
 		}
 	}
@@ -314,7 +317,8 @@ func (r *timeReader) readZoneSign() {
 	} else if r.spare > 0 {
 		sign = r.text[done-1]
 	}
-	if r.zoneSign = 1; sign == '-' {
+	r.zoneSign = 1
+	if sign == '-' {
 		r.zoneSign = -1
 	}
 }
@@ -385,7 +389,8 @@ func (r *timeReader) date() (int64, error) {
 	} else if r.week != 0 {
 		yearDay = (r.week-1)*7 + 1
 	}
-	if month, day = cmp.Or(r.month, month), cmp.Or(r.day, day); r.monthWeek != 0 {
+	month, day = cmp.Or(r.month, month), cmp.Or(r.day, day)
+	if r.monthWeek != 0 {
 		day = (r.monthWeek-1)*7 + 1
 	}
 	if yearDay != 0 && (month <= 1 || day <= 1) {

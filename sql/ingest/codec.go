@@ -259,7 +259,8 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decod
 			ch.Key = rows.Key(nil, table, row)
 		}
 		if does == writes {
-			if ch.Row, ch.Encoded = row, rows.Encode(row); c.borrowed != nil {
+			ch.Row, ch.Encoded = row, rows.Encode(row)
+			if c.borrowed != nil {
 				ch.Row = c.borrowed[:0:0]
 			}
 			size += valueBytes(row) // a replay decodes it
@@ -324,7 +325,8 @@ func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults 
 
 // begin prepares for the records of one append.
 func (c *Codec) begin(at Place) {
-	if c.retried = nil; c.mapped != nil {
+	c.retried = nil
+	if c.mapped != nil {
 		c.mapped.begin(at)
 	}
 }

@@ -68,7 +68,8 @@ func (c *Committed) Decode(batches []byte, at Place) (*Decoded, error) {
 	d := &Decoded{}
 	return d, c.it.Each(batches, func(index int32, r record.Record) error {
 		ch, reason := c.change(r, at)
-		if ch.Index = index; reason != "" {
+		ch.Index = index
+		if reason != "" {
 			d.Faults = append(d.Faults, NewFault(index, r, reason))
 		} else {
 			d.Changes = append(d.Changes, ch)

@@ -239,7 +239,8 @@ func (e *Encoder) Finish() ([]log.PartitionBatch, *Decoded, error) {
 			return nil, nil, err
 		}
 		batches = append(batches, log.PartitionBatch{Partition: p, Batch: join(s.batches)})
-		if delete(e.streams, p); e.size <= batchBytes {
+		delete(e.streams, p)
+		if e.size <= batchBytes {
 			s.batches, s.records = nil, 0
 			idleStreams.Put(s)
 		}

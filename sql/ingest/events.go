@@ -103,7 +103,8 @@ func (e *Event) readCondition(h record.Header, revision *row.Value) (want string
 	case ExpectNoEventsHeader:
 		var b Boundary
 		decoder := json.NewDecoder(bytes.NewReader(h.Value))
-		if decoder.DisallowUnknownFields(); decoder.Decode(&b) != nil {
+		decoder.DisallowUnknownFields()
+		if decoder.Decode(&b) != nil {
 			return `{"tags": [...], "after": POSITION}`
 		}
 		e.Boundaries = append(e.Boundaries, b)

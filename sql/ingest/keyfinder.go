@@ -55,7 +55,8 @@ func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 	}
 	reader := f.readers[i]
 	found := reader.read(r, effect)
-	if f.err = cmp.Or(reader.produced.broken(), reader.lenient.broken()); !reader.hasKey(found) {
+	f.err = cmp.Or(reader.produced.broken(), reader.lenient.broken())
+	if !reader.hasKey(found) {
 		return log.KeyDigest{}
 	}
 	return rows.DigestAs(f.rel, then, key, found)

@@ -64,7 +64,8 @@ func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
 		if !c.spells(own, into, r.Key) {
 			form = c.formOf(into, r.Key)
 		}
-		if marks.Add(keyForm, form); form != "own" || PartitionBy(c.Relation.Options[mapping.Partitioner], r.Key, n) != b.Partition.Index {
+		marks.Add(keyForm, form)
+		if form != "own" || PartitionBy(c.Relation.Options[mapping.Partitioner], r.Key, n) != b.Partition.Index {
 			marks.Set(KeysRespelled)
 		}
 		return nil

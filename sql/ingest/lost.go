@@ -36,7 +36,8 @@ func FindLost(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int
 		if err != nil {
 			return nil, err
 		}
-		if first.Sequence--; first.Less(at) {
+		first.Sequence--
+		if first.Less(at) {
 			at = first
 		}
 	}

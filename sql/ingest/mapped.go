@@ -38,7 +38,8 @@ func newMapped(c *Codec, defaults row.Row, w Writers) *mapped {
 	o := mapping.Options{Relation: rel.Options, Defaults: defaults, RowID: c.rowID >= 0, Released: rel.Mapping < catalog.TextSemantics}
 	m := &mapped{Codec: c}
 	for i, col := range rel.Columns {
-		if o.Columns = append(o.Columns, col.Options); col.NotNull {
+		o.Columns = append(o.Columns, col.Options)
+		if col.NotNull {
 			m.notNull = append(m.notNull, i)
 		}
 		if c.system.has(i) {

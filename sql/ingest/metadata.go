@@ -262,7 +262,8 @@ func AppendHeaders(dst []record.Header, column string, v row.Value) ([]record.He
 	}
 	var object map[string]any
 	decoder := json.NewDecoder(strings.NewReader(v.Str()))
-	if decoder.UseNumber(); decoder.Decode(&object) != nil {
+	decoder.UseNumber()
+	if decoder.Decode(&object) != nil {
 		return nil, errs.SQL(codes.InvalidParameterValue, "the headers in column %q are not a JSON object", column)
 	}
 	for name, value := range object {

@@ -57,7 +57,8 @@ func Propose(ctx context.Context, l log.Log, registry *schemas.Store, topic log.
 		return Proposal{}, err
 	}
 	for _, r := range slices.Backward(records) {
-		if p.add(r); p.schemas.broken != nil {
+		p.add(r)
+		if p.schemas.broken != nil {
 			return Proposal{}, p.schemas.broken
 		}
 	}
@@ -127,7 +128,8 @@ func (p *proposer) open(b []byte) (*mapping.Writer, schema.Type, []byte, error) 
 }
 
 func (p *proposer) add(r record.Record) {
-	if p.Sampled++; r.Value == nil {
+	p.Sampled++
+	if r.Value == nil {
 		p.deletes = p.deletes || r.Key != nil
 		return
 	}
@@ -246,8 +248,11 @@ func (p *proposer) statement(topic log.Topic) string {
 	}
 	if len(key) > 0 && !slices.Contains(key, "") {
 		lines = append(lines, "  PRIMARY KEY ("+strings.Join(key, ", ")+")")
-	} else if options = append(options, "append_only"); len(key) > 0 {
-		p.note("This is a stream, which rejects deletes: a field of the records' key has no column.")
+	} else {
+		options = append(options, "append_only")
+		if len(key) > 0 {
+			p.note("This is a stream, which rejects deletes: a field of the records' key has no column.")
+		}
 	}
 	options = append(options, "topic = '"+topic.Name+"'", catalog.KeepTopic) // a topic's name has no quotes
 	if p.format != "" {

@@ -111,7 +111,8 @@ func CountMisplaced(ctx context.Context, l log.Log, topic log.Topic, rel *catalo
 	}
 	_ = sample(ctx, l, topic, func(partition int32, r record.Record) { // what has been read until a fault is still a sample
 		if want, ok := c.Route(r); ok {
-			if sampled++; want != partition {
+			sampled++
+			if want != partition {
 				misplaced++
 			}
 		}

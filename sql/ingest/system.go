@@ -66,7 +66,8 @@ func (s *systemColumns) fill(into row.Row, r *record.Record, at Place) (reason s
 	set(s.partition, row.KindInt, int64(at.Partition))
 	set(s.offset, row.KindInt, r.Offset)
 	set(s.position, row.KindInt, int64(at.Position.Sequence))
-	if set(s.timestamp, row.KindTimestamp, r.Timestamp*1000); r.Timestamp < 0 || r.Timestamp > maxTimestamp {
+	set(s.timestamp, row.KindTimestamp, r.Timestamp*1000)
+	if r.Timestamp < 0 || r.Timestamp > maxTimestamp {
 		set(s.timestamp, row.KindNull, 0)
 	}
 	if s.revision < 0 || at.Position.IsZero() {
@@ -89,7 +90,8 @@ func WithPlaces(rel *catalog.Relation, blocks []arrow.Record, batches []byte, at
 	next := 0
 	err := new(record.Iterator).Each(batches, func(_ int32, r record.Record) error {
 		all.fill(one, &r, at)
-		if places.AppendRow(one); next == len(blocks) || int64(places.Len()) < blocks[next].NumRows() {
+		places.AppendRow(one)
+		if next == len(blocks) || int64(places.Len()) < blocks[next].NumRows() {
 			return nil
 		}
 		columns := slices.Clone(blocks[next].Columns())

@@ -55,7 +55,8 @@ func (a *Arrivals) unpack(changes delta.Delta) (map[delta.RelationID]delta.Delta
 	deltas := map[delta.RelationID]delta.Delta{}
 	for _, part := range a.Parts {
 		added, watermarks, err := decodeArrived(part, batchOf(changes))
-		if deltas[part.ID] = (delta.Delta{Relation: part.ID, Rows: added.Rows}); err != nil {
+		deltas[part.ID] = (delta.Delta{Relation: part.ID, Rows: added.Rows})
+		if err != nil {
 			return deltas, err
 		}
 		before, after := row.Row{row.NewInt(int64(added.Len()))}, row.Row{row.NewInt(0)}

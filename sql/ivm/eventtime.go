@@ -230,7 +230,8 @@ func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTime
 	inputs, sides := n.Inputs(), [2]*properties{l, r}
 	var times [2]eventTimes
 	for side, b := range bounds {
-		if times[side] = sides[side].loosened(); b != nil && l.appendOnly() && r.appendOnly() {
+		times[side] = sides[side].loosened()
+		if b != nil && l.appendOnly() && r.appendOnly() {
 			partners := sides[1-side].frontierOf(inputs[1-side], b.otherTime)
 			times[side] = sides[side].awaiting(inputs[side], b.ownTime, partners.lagging(b.slack))
 		}

@@ -86,7 +86,8 @@ func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[i
 		k.Expr = both.add("", k.Expr.Type(), nil, k.Expr)
 		q.order = append(q.order, k)
 	}
-	if q.input = both.union(n); n.Order[0].Desc {
+	q.input = both.union(n)
+	if n.Order[0].Desc {
 		q.run, q.carryWidth = j.joinLatest, len(both.cols)
 	} else {
 		q.ahead = fmt.Sprint("the next row within ", j.lookahead)

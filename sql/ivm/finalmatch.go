@@ -129,7 +129,8 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*stream, 
 			if !numbered {
 				progress.Matches = 0
 			}
-			if clear(p.carry); progress != (exec.MatchProgress{}) {
+			clear(p.carry)
+			if progress != (exec.MatchProgress{}) {
 				copy(p.carry, row.Row{row.NewInt(int64(progress.Start)), row.NewInt(int64(progress.Covered)), row.NewInt(progress.Matches)})
 			}
 			return nil

@@ -360,7 +360,8 @@ func (m *windowMachine) forget(p *partition, next int) {
 	for _, r := range m.running {
 		p.Wake = min(p.Wake, r.expire(p.carry, p.watermark))
 	}
-	if p.carry[0] = row.Null; next > p.Drop {
+	p.carry[0] = row.Null
+	if next > p.Drop {
 		p.carry[0] = row.NewInt(int64(next - p.Drop))
 	}
 	if m.window != nil {

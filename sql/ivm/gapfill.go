@@ -22,7 +22,8 @@ func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*stream, error) 
 	}
 	columns, read := references(input), allColumns(input)
 	p, part := &subplan{zone: c.time.zone}, *n
-	if part.Input = p.input(input.Columns(), read); len(n.Series) == 0 {
+	part.Input = p.input(input.Columns(), read)
+	if len(n.Series) == 0 {
 		part.Input = &plan.Project{Output: plan.Output{Cols: n.Cols[:width]}, Exprs: columns[:width],
 			Input: &plan.Filter{Input: part.Input, Cond: columns[width]}}
 	}

@@ -61,7 +61,8 @@ func risingFunction(least expr.Expr, zone *time.Location) (func(int64) int64, er
 		if time == op.Before {
 			return time
 		}
-		if arg[0] = row.NewTimestamp(time); dated {
+		arg[0] = row.NewTimestamp(time)
+		if dated {
 			arg[0] = row.NewDate(time)
 		}
 		if v, err := f(env, arg); err == nil && !v.IsNull() {
@@ -133,7 +134,8 @@ func (c *closer) awaitSources(g *gauge, seen map[*gauge]bool) {
 	if seen[g] {
 		return
 	}
-	if seen[g] = true; g.stream != nil {
+	seen[g] = true
+	if g.stream != nil {
 		c.await(g.stream, 0)
 	}
 	for _, in := range g.of {

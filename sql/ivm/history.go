@@ -63,7 +63,8 @@ func newHistory(p *Program) *history {
 	if t := p.time.tier; t != nil {
 		h.timeColumn = t.column
 	}
-	if h.merger = newMerger(h.continuation, p); h.shape == finalRows {
+	h.merger = newMerger(h.continuation, p)
+	if h.shape == finalRows {
 		h.floors, h.closes = slices.Repeat([]int64{op.Before}, len(h.keys)), len(p.time.closer.awaited) > 0
 	}
 	return h
@@ -71,7 +72,8 @@ func newHistory(p *Program) *history {
 
 // missing tells whether the inputs lack rows, and the newest time that those have on a timeline; op.Never: any.
 func (p *Program) missing(expiry Expiry, line *timeline) (newest int64, some bool) {
-	if newest = op.Before; p.node == nil {
+	newest = op.Before
+	if p.node == nil {
 		return newest, false
 	}
 	visitNodes(p.node, func(n plan.Node) {
@@ -84,7 +86,8 @@ func (p *Program) missing(expiry Expiry, line *timeline) (newest int64, some boo
 			column = line.column
 		}
 		if until, lacks := p.missingFrom(s, column, expiry); lacks {
-			if some = true; column < 0 {
+			some = true
+			if column < 0 {
 				until = op.Never
 			}
 			newest = max(newest, until)
@@ -127,7 +130,8 @@ func (p *Program) Lacks(expiry Expiry) bool {
 // and Fill follows. gap is the log's time if the view has missed ticks.
 func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 	h := newHistory(p)
-	if p.time.history, h.incomplete = h, func(row.Row) bool { return true }; !gap.IsZero() {
+	p.time.history, h.incomplete = h, func(row.Row) bool { return true }
+	if !gap.IsZero() {
 		h.gap = gap.UnixMicro()
 	}
 	newest, _ := p.missing(expiry, h.line)
@@ -204,7 +208,8 @@ func (h *history) add(r row.Row) {
 	key := h.keyOf(func(c int) row.Value { return r[c] })
 	g := h.groups[string(key)]
 	if g == nil {
-		if g = (&storedGroup{key: string(key), time: op.Never}); h.timeColumn >= 0 {
+		g = (&storedGroup{key: string(key), time: op.Never})
+		if h.timeColumn >= 0 {
 			g.time = timeOf(r[h.timeColumn])
 		}
 		h.groups[g.key], h.ordered, h.sorted = g, append(h.ordered, g), false

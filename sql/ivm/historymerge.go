@@ -112,7 +112,8 @@ func summed(column int, t row.Type) mergeRule {
 		return nil
 	}
 	return func(m *merger, stored, old, now row.Row) (v row.Value, err error) {
-		if v = stored[column]; !old[column].IsNull() {
+		v = stored[column]
+		if !old[column].IsNull() {
 			v, err = minus(m.ctx, row.Row{v, old[column]})
 		}
 		if err == nil && !now[column].IsNull() {

@@ -110,7 +110,8 @@ func (c *compiler) expiring(n *plan.Join, j *op.Join, sides [2]*stream, keys [2]
 			continue
 		}
 		x := &op.Expiry{Own: sides[side].at[columnOf(b.ownTime)], Other: sides[1-side].at[columnOf(b.otherTime)], Slack: b.slack, Open: unchanged}
-		if expiring.Expiry[side] = x; b.key >= 0 {
+		expiring.Expiry[side] = x
+		if b.key >= 0 {
 			x.Own, x.Other = keys[side][b.key], keys[1-side][b.key]
 		}
 		if !c.derived.streams {

@@ -232,7 +232,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	p := &Program{Circuit: c.time.over(g), time: c.time, graph: g, Output: node.Columns(), Schema: out.schema, node: node,
 		Key: top.key(), AppendOnly: top.appendOnly(), EventTimes: eventTimes, Interleaved: !top.ordered, Stateless: top.rowByRow && len(c.time.lookingUp) == 0}
 	c.time.noteEvents(node, top, o)
-	if c.time.program = p; c.derived.waits() && !top.appendOnly() {
+	c.time.program = p
+	if c.derived.waits() && !top.appendOnly() {
 		p.NotFinal = fmt.Sprintf("the rows are not final, because they depend on %s: compute that in a view over this one", top.retracts)
 	}
 	p.Selections = c.completeSelections()

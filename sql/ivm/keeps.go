@@ -121,8 +121,10 @@ func (p *Program) Keeps(id delta.RelationID) bool { return p.time.keptInput(id) 
 // at the same time.
 func (p *Program) StandOn(id delta.RelationID, finer *Program) {
 	k := p.time.keptInput(id)
-	if k.finer = nil; finer != nil && finer.time.tier != nil {
-		if k.finer = finer.time; k.findsFloor {
+	k.finer = nil
+	if finer != nil && finer.time.tier != nil {
+		k.finer = finer.time
+		if k.findsFloor {
 			k.floor = k.finer.tier.horizon
 		}
 	}
@@ -136,7 +138,8 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 			finer.meter = processors.Meter{}
 			rows, err := finer.retractions(op.Before, finer.tier.horizon, finer.stepper(ctx, finer.Position()))
 			k.unseen = finer.owned(negated(rows))
-			if rows.Release(); err != nil {
+			rows.Release()
+			if err != nil {
 				return err
 			}
 		}

@@ -33,7 +33,8 @@ func (g *grouping) numericSum(call op.Call, arg row.Type, average bool) {
 	sum.Kind, sum.Elements, sum.Fold, sum.Result = op.Fold, numericTerms(arg), addTerms, row.ArrowField(row.Column{Type: row.T(row.Numeric)})
 	g.folds = append(g.folds, "; sum of numerics by limbs")
 	r := result{[]int{g.add(sum)}, only}
-	if call.Kind = op.Count; average {
+	call.Kind = op.Count
+	if average {
 		r = result{append(r.calls, g.add(call)), quotient(row.Numeric)}
 	}
 	g.results = append(g.results, r)

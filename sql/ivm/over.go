@@ -129,7 +129,8 @@ func distance(b plan.Bound) (rows int64, ok bool) {
 		return 0, b.Kind == plan.CurrentRow
 	}
 	v, err := constantOf(b.Offset, nil)
-	if rows = v.Int(); b.Kind == plan.Preceding {
+	rows = v.Int()
+	if b.Kind == plan.Preceding {
 		rows = -rows
 	}
 	return rows, err == nil && rows == int64(int32(rows))

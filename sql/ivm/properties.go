@@ -261,7 +261,8 @@ func (d *deriver) window(n *plan.Window) properties {
 	}
 	p.delaysAll = true
 	p.held, p.ordered = true, w.followingRows == 0 && w.following == 0
-	if p.eventTimes = p.releasedAt(n.Input, w.time, w.following); w.followingRows > 0 {
+	p.eventTimes = p.releasedAt(n.Input, w.time, w.following)
+	if w.followingRows > 0 {
 		p.eventTimes = eventTimes{} // a row may wait for the next row of its partition for any time
 	}
 	d.warnOfFinalWindow(n, w, p.endless)

@@ -83,7 +83,8 @@ func releasedCovers(n plan.Node, e expr.Expr) bool {
 // releasedExpiry sets the watermark by which one side of a join forgets its rows.
 func (c *closer) releasedExpiry(n *plan.Join, side int, b *joinBound, j *op.ExpiringJoin) (err error) {
 	x, line, watermarkAt := j.Expiry[side], timelineOf(n.Inputs()[1-side], b.otherTime), c.watermarkAt
-	if x.Watermark = &c.watermark; line.wait == waitsNot {
+	x.Watermark = &c.watermark
+	if line.wait == waitsNot {
 		s := c.add(line.relation, line.column)
 		s.joins, x.Watermark = true, &s.watermark
 		c.holds = append(c.holds, hold{own: eventsIn(n.Inputs()[side]), other: s, lag: max(b.slack, 0)})

@@ -55,7 +55,8 @@ func (s *Selection) match(cond expr.Expr) bool {
 	if !ok || s.Column >= 0 && s.Column != column {
 		return false
 	}
-	if s.Column = column; value.Kind() == row.KindInt {
+	s.Column = column
+	if value.Kind() == row.KindInt {
 		s.Integers = append(s.Integers, value.Int())
 	} else {
 		s.Texts = append(s.Texts, value.Str())

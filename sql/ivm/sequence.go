@@ -191,7 +191,8 @@ func (m *machine) run(ctx context.Context, groups op.Groups, turns []op.Turn, wa
 }
 
 func (m *machine) takeTurn(ctx context.Context, p *partition) (err error) {
-	if clear(p.carry); p.Carry != nil {
+	clear(p.carry)
+	if p.Carry != nil {
 		if _, _, err := row.DecodeRow(p.Carry, p.carry, nil); err != nil {
 			return err
 		}
@@ -205,7 +206,8 @@ func (m *machine) takeTurn(ctx context.Context, p *partition) (err error) {
 	if p.places != nil {
 		p.Drop = p.places[p.Drop]
 	}
-	if p.Carry = nil; slices.ContainsFunc(p.carry, func(v row.Value) bool { return !v.IsNull() }) {
+	p.Carry = nil
+	if slices.ContainsFunc(p.carry, func(v row.Value) bool { return !v.IsNull() }) {
 		p.Carry = row.EncodeRow(nil, p.carry)
 	}
 	return nil

@@ -14,7 +14,8 @@ import (
 func (c *closer) link(running Running) {
 	c.running, c.sources = running, c.sources[:0]
 	for _, s := range c.streams {
-		if s.sources = s.sources[:0]; c.several {
+		s.sources = s.sources[:0]
+		if c.several {
 			s.sources = s.appendSources(s.sources, running)
 			c.sources = append(c.sources, s.sources...)
 		}

@@ -70,7 +70,8 @@ type gatheredOutput struct {
 
 // begin starts a tick, and returns the context for the steps of the graph.
 func (g *gatheredOutput) begin(ctx context.Context) context.Context {
-	if *g = (gatheredOutput{overflow: processors.OverflowOf(ctx)}); g.overflow.Take == nil {
+	*g = (gatheredOutput{overflow: processors.OverflowOf(ctx)})
+	if g.overflow.Take == nil {
 		return ctx
 	}
 	return processors.WithOverflow(ctx, processors.Overflow{Bytes: g.overflow.Bytes, Take: func(b processors.Batch) error {

@@ -53,7 +53,8 @@ func tierOf(n plan.Node) *tier {
 			return &tier{node: n, key: key, column: slices.Index(shown, key), line: line, horizon: op.Before, forgotten: op.Before}
 		case *plan.Project:
 			for i, at := range shown {
-				if shown[i] = -1; at < 0 {
+				shown[i] = -1
+				if at < 0 {
 					continue
 				}
 				if c, ok := n.Exprs[at].(*expr.Column); ok {

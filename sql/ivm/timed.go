@@ -153,7 +153,8 @@ func (t *timed) over(graph *circuit.Circuit) *timed {
 
 // At gives the moment of the next Step or Fill, and the view's options then.
 func (p *Program) At(m Moment, timing catalog.Timing) {
-	if p.time.moment, p.time.timing = m, timing; p.time.tier != nil {
+	p.time.moment, p.time.timing = m, timing
+	if p.time.tier != nil {
 		p.time.tier.reprieve = m.Reprieve
 	}
 }
@@ -174,7 +175,8 @@ func (t *timed) Inputs() []delta.RelationID {
 
 // Step implements processors.Circuit.
 func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
-	if t.meter = processors.MeterOf(ctx); !t.clocked && t.watermarks == nil && len(t.kept) == 0 && t.history == nil && t.own == nil {
+	t.meter = processors.MeterOf(ctx)
+	if !t.clocked && t.watermarks == nil && len(t.kept) == 0 && t.history == nil && t.own == nil {
 		return t.stepGraph(ctx, deltas, to)
 	}
 	ctx = processors.WithOverflow(ctx, t.graphOverflow(processors.OverflowOf(ctx)))
@@ -189,7 +191,8 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 		for _, d := range arrived {
 			defer d.Release()
 		}
-		if deltas = arrived; err != nil {
+		deltas = arrived
+		if err != nil {
 			return delta.Delta{}, err
 		}
 	}
@@ -261,7 +264,8 @@ func joined(batches ...processors.Batch) (processors.Batch, error) {
 func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	t.now, t.meter = t.moment.Now.UnixMicro(), processors.MeterOf(ctx)
 	t.moment.AwaitsCorrection = false // a member with a backfill would not note the same events
-	if read = t.withUnseen(read); t.tier != nil {
+	read = t.withUnseen(read)
+	if t.tier != nil {
 		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.shown(yield)
 	}
 	if t.history != nil {

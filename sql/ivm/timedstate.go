@@ -147,10 +147,12 @@ func (t *timed) version() byte {
 
 func (t *timed) fields(f fields, version byte) error {
 	outline := t.outline()
-	if f.words(&outline[0], &outline[1], &outline[2]); outline != t.outline() {
+	f.words(&outline[0], &outline[1], &outline[2])
+	if outline != t.outline() {
 		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
 	}
-	if f.words(&t.now); t.tier != nil {
+	f.words(&t.now)
+	if t.tier != nil {
 		f.words(&t.tier.horizon, &t.tier.forgotten)
 	}
 	for _, k := range t.kept {
@@ -268,7 +270,8 @@ func (t *timed) restoreFirstVersion(f fields, ahead *bufio.Reader) {
 	const clockAndSum = 16
 	next, _ := ahead.Peek(clockAndSum + len(graphMagic))
 	onlyClock := len(next) > clockAndSum && string(next[clockAndSum:]) == graphMagic
-	if f.words(&t.now); t.tier != nil && !onlyClock {
+	f.words(&t.now)
+	if t.tier != nil && !onlyClock {
 		f.words(&t.tier.horizon, &t.tier.forgotten)
 	}
 	if c := t.watermarks; c != nil {

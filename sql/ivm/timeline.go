@@ -178,7 +178,8 @@ func groupTimeline(n *plan.Aggregate, i int) *timeline {
 	if t == nil {
 		return nil
 	}
-	if t.grouped, t.wait = t.bucketed, max(t.wait, waitsToClose); !t.bucketed {
+	t.grouped, t.wait = t.bucketed, max(t.wait, waitsToClose)
+	if !t.bucketed {
 		t.wait = waitsUnknown
 	}
 	return t

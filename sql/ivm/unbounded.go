@@ -31,7 +31,8 @@ func (p *Program) Under(timing catalog.Timing) *Program {
 	if timing.Retention != 0 {
 		described.Unbounded = p.unboundedRetained
 	}
-	if described.Unbounded = slices.Concat(described.Unbounded, p.time.history.warnings()); p.NotFinal != "" {
+	described.Unbounded = slices.Concat(described.Unbounded, p.time.history.warnings())
+	if p.NotFinal != "" {
 		described.Unbounded = append(described.Unbounded, p.NotFinal)
 	}
 	return &described
@@ -95,7 +96,8 @@ func (d *deriver) warnOfJoin(bounds [2]*joinBound, streams [2]*catalog.Relation)
 // warnOfWindow warns of window functions that no watermark closes.
 func (d *deriver) warnOfWindow(n *plan.Window, stream *catalog.Relation) {
 	final := *d
-	if final.final = true; stream != nil && !d.final && final.finalWindow(n) != nil {
+	final.final = true
+	if stream != nil && !d.final && final.finalWindow(n) != nil {
 		d.warn("a window function keeps rows of stream %q for ever: the watermark frees them in a view WITH (emit = 'on_window_close')", stream.Name)
 		return
 	}

@@ -89,7 +89,8 @@ func (c *closer) complete(final bool) {
 }
 
 func (c *closer) await(s *eventStream, lag int64) {
-	if s.lag = max(s.lag, lag); !s.closes {
+	s.lag = max(s.lag, lag)
+	if !s.closes {
 		s.closes, c.awaited = true, append(c.awaited, s)
 	}
 }
@@ -102,7 +103,8 @@ func (c *closer) follows(id delta.RelationID) bool {
 // inputs returns what the closer reads beside the inputs of the graph.
 func (c *closer) inputs() (ids []delta.RelationID) {
 	for _, s := range c.streams {
-		if ids = append(ids, s.id); s.stage {
+		ids = append(ids, s.id)
+		if s.stage {
 			ids = append(ids, watermarksOf(s.id))
 		}
 	}
@@ -235,7 +237,8 @@ func (c *closer) see(a Append) (late int64) {
 			s.noteTxn(a)
 		}
 		if watermark, ok := a.watermarks[s.column]; ok {
-			if s.announced = max(s.announced, watermark); !c.filling {
+			s.announced = max(s.announced, watermark)
+			if !c.filling {
 				s.reached = max(s.reached, s.announced)
 			}
 		}
@@ -285,7 +288,8 @@ func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) 
 		s.watermark = op.Watermark{Old: s.watermark.New, New: max(s.watermark.New, s.behind(s.reached))}
 	}
 	for _, s := range c.streams {
-		if delete(inputs, s.id); s.given == s.seen {
+		delete(inputs, s.id)
+		if s.given == s.seen {
 			continue
 		}
 		rows := processors.Batch{Rows: s.rows.Rows}.Slice(s.given, s.seen)

@@ -151,7 +151,8 @@ func (e *eagerStage) insertInJoin(j *plan.Join, use columnUse) plan.Node {
 	}
 	staged, left, all := *j, len(j.Left.Columns()), len(j.Cols)
 	first := left // of the states among the columns of the new join
-	switch use = use.computing(j.Cond); {
+	use = use.computing(j.Cond)
+	switch {
 	case e.large(j.Left) && (j.Kind == plan.Inner || j.Kind == plan.Left):
 		staged.Left = e.insert(j.Left, use.within(0, left).reading(j.LeftKeys...), true)
 	case e.large(j.Right) && (j.Kind == plan.Inner || j.Kind == plan.Right):

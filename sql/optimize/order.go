@@ -61,7 +61,8 @@ func separateOrder(n plan.Node) (rows plan.Node, keys []plan.SortKey) {
 		}
 		return n.WithInputs([]plan.Node{&plan.Sort{Input: rows, Keys: keys}}), keys
 	case *plan.Distinct:
-		if rows, keys = separateOrder(n.Input); n.On != nil {
+		rows, keys = separateOrder(n.Input)
+		if n.On != nil {
 			return n.WithInputs([]plan.Node{&plan.Sort{Input: rows, Keys: keys}}), keys
 		}
 	case *plan.Join:

@@ -39,7 +39,8 @@ func GroupOf(j *plan.Join) *JoinGroup {
 		return nil
 	}
 	g := &JoinGroup{output: j.Output}
-	if g.columns = g.group.flatten(j); slices.ContainsFunc(g.group.conds, plan.Volatile) {
+	g.columns = g.group.flatten(j)
+	if slices.ContainsFunc(g.group.conds, plan.Volatile) {
 		return nil
 	}
 	g.group.chain()

@@ -41,7 +41,8 @@ func splitDownsample(c plan.AggregateCall, ts expr.Expr) (*staged, error) {
 	var s *staged
 	switch {
 	case method == "mean" || method == "avg":
-		if method = "mean"; expr.CanCast(v.Type().OID, row.Float8, expr.Implicit) {
+		method = "mean"
+		if expr.CanCast(v.Type().OID, row.Float8, expr.Implicit) {
 			s = splitIntoStages(AggregateOf("avg", c.Filter, expr.Convert(v, row.T(row.Float8))))
 		}
 	case method == "sum" || method == "count" || method == "min" || method == "max":

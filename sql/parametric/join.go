@@ -103,7 +103,8 @@ func (j *joiner) withArguments(n plan.Node, conds ...expr.Expr) plan.Node {
 // overLifted returns a copy of an operator over its lifted input, which also has the arguments if the operator reads any. id is the id's column there.
 func overLifted[N plan.Node](j *joiner, n N) (_ N, id int) {
 	in := n.Inputs()[0]
-	if id = width(in); slices.ContainsFunc(plan.Exprs(n), readsArguments) {
+	id = width(in)
+	if slices.ContainsFunc(plan.Exprs(n), readsArguments) {
 		in = j.withArguments(in)
 	} else {
 		in = j.lift(in)
@@ -132,7 +133,8 @@ func (j *joiner) lift(n plan.Node) plan.Node {
 		return narrow(s, id)
 	case *plan.Distinct:
 		d, id := overLifted(j, n)
-		if j.failed = j.failed || width(d) > id+1; d.On != nil { // a join with the arguments would lose the order
+		j.failed = j.failed || width(d) > id+1
+		if d.On != nil { // a join with the arguments would lose the order
 			d.On = append(slices.Clip(d.On), idAt(id))
 		}
 		return narrow(d, id)
@@ -234,7 +236,8 @@ func (j *joiner) join(n *plan.Join) plan.Node {
 	if width(left) == id {
 		ownID = rightID
 	} else if width(right) > width(n.Right) {
-		if conds = append(conds, expr.Apply("=", ownID, rightID)); n.Kind == plan.Right || n.Kind == plan.Full {
+		conds = append(conds, expr.Apply("=", ownID, rightID))
+		if n.Kind == plan.Right || n.Kind == plan.Full {
 			ownID = &expr.Coalesce{Args: []expr.Expr{ownID, rightID}, Typ: ownID.Type()}
 		}
 	}
@@ -256,7 +259,8 @@ func (j *joiner) aggregate(n *plan.Aggregate) plan.Node {
 		rows := project(a.Input, append(plan.Identity(a.Input), &expr.Const{Value: row.NewBool(true), Typ: row.T(row.Bool)})...)
 		a.Input, a.Calls = unionAll(rows, project(j.arguments(), blank...)), slices.Clone(a.Calls)
 		for i, c := range a.Calls {
-			if a.Calls[i].Filter = plan.ColumnAt(rows, width(rows)-1); c.Filter != nil {
+			a.Calls[i].Filter = plan.ColumnAt(rows, width(rows)-1)
+			if c.Filter != nil {
 				a.Calls[i].Filter = &expr.And{Args: []expr.Expr{a.Calls[i].Filter, c.Filter}}
 			}
 		}

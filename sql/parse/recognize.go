@@ -102,7 +102,8 @@ func parseWithClauses(sql string) (*pg.ParseResult, map[int32]*Recognize, error)
 			continue
 		}
 		p.out.keep(done, p.peek().from)
-		if p.parseClause(); p.err != nil {
+		p.parseClause()
+		if p.err != nil {
 			return nil, nil, p.err
 		}
 		clauses[p.clause.Location], done = p.clause, p.tokens[p.at-1].to
@@ -203,7 +204,8 @@ func (p *clauseParser) refuse(what string) {
 }
 
 func (p *clauseParser) fail(err error) {
-	if p.at = len(p.tokens) - 1; p.err == nil {
+	p.at = len(p.tokens) - 1
+	if p.err == nil {
 		p.err = err
 	}
 }
@@ -272,7 +274,8 @@ func (p *clauseParser) parseClause() {
 	}
 	p.expect("pattern", "(")
 	c.Pattern = p.parseAlternation()
-	if p.expect(")"); p.accept("within") {
+	p.expect(")")
+	if p.accept("within") {
 		p.parseArgument(p.endOfExpression("subset", "define"), func(n *pg.Node) { c.Within = n })
 	}
 	p.parseSubsets()
@@ -293,7 +296,8 @@ func (p *clauseParser) openingBefore() int {
 		if p.seesAt(at, ")") {
 			depth++
 		} else if p.seesAt(at, "(") {
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return p.tokens[at].from
 			}
 		}
@@ -366,7 +370,8 @@ func (p *clauseParser) parseSkip() {
 	if !p.accept("after") {
 		return
 	}
-	if p.expect("match", "skip"); p.accept("past") {
+	p.expect("match", "skip")
+	if p.accept("past") {
 		p.expect("last", "row")
 		return
 	}

@@ -61,7 +61,8 @@ func (r *rewritten) parse() (*pg.ParseResult, error) {
 	}
 	for _, raw := range tree.Stmts {
 		end := r.sourceOffset(raw.StmtLocation + raw.StmtLen)
-		if raw.StmtLocation = r.sourceOffset(raw.StmtLocation); raw.StmtLen > 0 {
+		raw.StmtLocation = r.sourceOffset(raw.StmtLocation)
+		if raw.StmtLen > 0 {
 			raw.StmtLen = end - raw.StmtLocation
 		}
 		Walk(raw.Stmt.ProtoReflect(), func(m protoreflect.Message) {
@@ -117,7 +118,8 @@ func scanLexemes(sql string) (list []lexeme) {
 	}
 	for _, t := range scan.Tokens {
 		l := lexeme{from: int(t.Start), to: int(max(t.Start, t.End))}
-		switch l.text = sql[l.from:l.to]; {
+		l.text = sql[l.from:l.to]
+		switch {
 		case t.Token == pg.Token_SQL_COMMENT || t.Token == pg.Token_C_COMMENT:
 			continue
 		case t.Token == pg.Token_Op:

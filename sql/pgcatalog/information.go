@@ -97,7 +97,8 @@ func isColumns(c *scan) {
 				f["collation_catalog"], f["collation_schema"], f["collation_name"] = c.here(), text(schema), text(name)
 			}
 			f["is_generated"], f["is_updatable"] = text("NEVER"), yesNo(i < len(writable) && writable[i])
-			if f["generation_expression"] = row.Null; col.Generated != "" {
+			f["generation_expression"] = row.Null
+			if col.Generated != "" {
 				f["column_default"], f["is_generated"], f["generation_expression"] = row.Null, text("ALWAYS"), text(d.defaultOf(r, col).plain)
 			}
 			c.add(f)

@@ -71,7 +71,8 @@ func objectsOf(s *catalog.Snapshot) *objects {
 		if r.Kind == catalog.System || internal(r) {
 			continue
 		}
-		if o.users = append(o.users, r); standard(r) {
+		o.users = append(o.users, r)
+		if standard(r) {
 			o.standard = append(o.standard, r)
 		}
 		for _, x := range indexesOf(r) {
@@ -212,7 +213,8 @@ func isCall(s string) bool {
 		case c == '(':
 			depth++
 		case c == ')':
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return i == len(s)-1
 			}
 		}

@@ -34,7 +34,8 @@ func pgStatReplication(c *scan) {
 		// A member is no session, so its pid is a number that no session has.
 		f := fields{"pid": num(-int64(s.ID)), "usesysid": num(ownerOID), "application_name": text("member " + strconv.FormatUint(s.ID, 10))}
 		owner := c.roles().ByOID(ownerOID)
-		if f["usename"] = text(owner.Name); c.who().SeesStatistics(owner) {
+		f["usename"] = text(owner.Name)
+		if c.who().SeesStatistics(owner) {
 			s.addProgress(f)
 		}
 		c.add(f)

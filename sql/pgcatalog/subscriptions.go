@@ -120,7 +120,8 @@ func miracledbSubscriptions(c *scan) {
 			if rel, ok := c.snapshot.ByTopic(t.Topic); ok {
 				f["table_schema"], f["table_name"], f["table_state"] = text(rel.Schema), text(rel.Name), text(t.State)
 				f["rows_copied"], f["rows_left"] = num(t.Copied), num(t.Left)
-				if f["table_differs"] = boolean(t.Alarm != ""); c.session.Who().Super {
+				f["table_differs"] = boolean(t.Alarm != "")
+				if c.session.Who().Super {
 					f["alarm"] = some(strings.TrimSpace(st.Alarm + "\n" + t.Alarm))
 				}
 				c.add(f)

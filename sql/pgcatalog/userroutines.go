@@ -66,7 +66,8 @@ func (c *scan) paramFields(r *catalog.Routine, f fields) {
 	var modes, labels, defaults []string
 	for _, p := range r.Params {
 		t := c.snapshot.CurrentType(p.Type)
-		if all, modes, labels = append(all, t), append(modes, string(p.Mode)), append(labels, p.Name); p.IsInput() {
+		all, modes, labels = append(all, t), append(modes, string(p.Mode)), append(labels, p.Name)
+		if p.IsInput() {
 			inputs = append(inputs, t)
 		}
 		if p.Mode == catalog.Variadic {
@@ -239,7 +240,8 @@ func (c *scan) routineDependencies(depend func(class int, oid delta.RelationID, 
 		}
 		onCalled(rewriteOID, ruleOID(r), r.Query)
 		for i, col := range visibleColumns(r) {
-			if onType(classOID, r.ID, col.Type.CatalogOID()); col.Domain != nil {
+			onType(classOID, r.ID, col.Type.CatalogOID())
+			if col.Domain != nil {
 				onType(classOID, r.ID, row.OID(col.Domain.ID))
 			}
 			onCalled(attrdefOID, delta.RelationID(defaultOID(r, int16(i+1))), col.Expression())

@@ -110,7 +110,8 @@ func (l *copyLoad) feed(ctx context.Context, data []byte, end bool) error {
 
 // write gives a batch's rows to the session and empties it.
 func (l *copyLoad) write(ctx context.Context, b *copyBatch) (err error) {
-	if b.parsing.Wait(); len(b.rows) > 0 {
+	b.parsing.Wait()
+	if len(b.rows) > 0 {
 		err = l.cp.Write(ctx, b.rows)
 	}
 	b.fields, b.rows, b.lines, b.bytes = b.fields[:0], b.rows[:0], 0, 0

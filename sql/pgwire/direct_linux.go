@@ -48,7 +48,8 @@ func direct(c net.Conn) net.Conn {
 func (t *transfer) attempt(fd uintptr) bool {
 	for {
 		n, _, errno := syscall.RawSyscall6(t.call, fd, uintptr(unsafe.Pointer(&t.buffer[0])), uintptr(len(t.buffer)), syscall.MSG_NOSIGNAL, 0, 0)
-		if t.moved, t.errno = int(n), errno; errno != syscall.EINTR {
+		t.moved, t.errno = int(n), errno
+		if errno != syscall.EINTR {
 			return errno != syscall.EAGAIN
 		}
 	}
@@ -61,7 +62,8 @@ const directBytes = 256 << 10
 func (t *transfer) move(wait func(func(uintptr) bool) error, p []byte) (int, error) {
 	t.buffer = p[:min(len(p), directBytes)]
 	err := wait(t.try)
-	switch t.buffer = nil; {
+	t.buffer = nil
+	switch {
 	case err != nil:
 		return 0, err
 	case t.errno != 0:

@@ -26,7 +26,8 @@ func (c *conn) poll() {
 	if c.server.answered.Swap(c.watch) != c.watch {
 		p.streak = 0
 	}
-	if p.streak++; p.streak < pollAfter || c.watch.conn == nil || runtime.GOMAXPROCS(0) < 2 {
+	p.streak++
+	if p.streak < pollAfter || c.watch.conn == nil || runtime.GOMAXPROCS(0) < 2 {
 		return
 	}
 	hit := false

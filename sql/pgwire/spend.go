@@ -38,7 +38,8 @@ func (c *conn) spend(ctx context.Context, more bool, rest ...sql.Statement) erro
 		return nil
 	}
 	before := c.spent
-	if c.spent.begun = true; rest[0].Resets() {
+	c.spent.begun = true
+	if rest[0].Resets() {
 		return nil
 	}
 	c.spent.paid = true

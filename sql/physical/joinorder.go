@@ -145,7 +145,8 @@ func (s *search) estimateLookup(input int, set uint64, edges []edge) float64 {
 	if known {
 		return cost
 	}
-	if cost = math.Inf(1); hasIndex(in) && s.canAffordAlternative(in) && isRepeatable(in) {
+	cost = math.Inf(1)
+	if hasIndex(in) && s.canAffordAlternative(in) && isRepeatable(in) {
 		var conds []expr.Expr
 		for _, e := range edges {
 			if !expr.HasSubquery(e.cond) {

@@ -100,7 +100,8 @@ func (p *planner) choose(n plan.Node) *Plan {
 	})
 	best := p.plan(n, all(plan.AllColumns(n)))
 	for b, planned := range p.bindings {
-		if b.Query = planned[0].node; planned[1] != nil {
+		b.Query = planned[0].node
+		if planned[1] != nil {
 			b.Recursive = planned[1].node
 		}
 	}
@@ -118,7 +119,8 @@ func (p *planner) keep(out *Plan, root plan.Node) {
 		if s == nil || out.steps[n] != nil {
 			return
 		}
-		if out.steps[n] = s; s.Adaptive != nil {
+		out.steps[n] = s
+		if s.Adaptive != nil {
 			p.keep(out, s.Adaptive.Lookups)
 			p.keep(out, s.Adaptive.Hash)
 		}
@@ -345,7 +347,8 @@ func (p *planner) planWith(n *plan.With, w want) *option {
 			}
 			p.bindings[b] = planned
 		}
-		if cost += planned[0].cost; planned[1] != nil {
+		cost += planned[0].cost
+		if planned[1] != nil {
 			cost += defaultList * planned[1].cost
 		}
 	}

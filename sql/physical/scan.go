@@ -185,7 +185,8 @@ func (p *planner) chooseRange(s *plan.Scan, conjuncts []expr.Expr, w want) (best
 func (p *planner) makeRange(rel *catalog.Relation, x *catalog.Index, terms []term) (r *Range, bounding, exact []expr.Expr, passes float64) {
 	r, passes = &Range{Index: x}, 1
 	use := func(t *term) {
-		if bounding = append(bounding, t.of); !t.Loose {
+		bounding = append(bounding, t.of)
+		if !t.Loose {
 			exact = append(exact, t.of)
 		}
 	}

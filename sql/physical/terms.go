@@ -134,7 +134,8 @@ func findLikePrefix(pattern string) string {
 	var prefix strings.Builder
 	for i := 0; i < len(pattern) && pattern[i] != '%' && pattern[i] != '_'; i++ {
 		if pattern[i] == '\\' {
-			if i++; i == len(pattern) {
+			i++
+			if i == len(pattern) {
 				break
 			}
 		}

@@ -22,7 +22,8 @@ func (p *planner) accessByUnion(s *plan.Scan, before []expr.Expr, or *expr.Or, a
 	a := &access{overlap: true, sorted: len(w.order)}
 	if w.order != nil {
 		common := collectTerms(s.Relation, slices.Concat(before, after))
-		if a.overlap = false; len(branches) > maxSequence || !sortAlternatives(s.Relation, common, branches, w.order) {
+		a.overlap = false
+		if len(branches) > maxSequence || !sortAlternatives(s.Relation, common, branches, w.order) {
 			return nil
 		}
 	} else {

@@ -189,7 +189,8 @@ func connect(or bool, terms []formula) formula {
 type prover struct{ steps int }
 
 func (p *prover) implies(given, goal formula) bool {
-	if p.steps--; p.steps < 0 {
+	p.steps--
+	if p.steps < 0 {
 		return false
 	}
 	follows := func(term formula) bool { return p.implies(given, term) }

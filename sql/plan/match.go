@@ -144,7 +144,8 @@ func (n *Match) MapExprs(f func(expr.Expr) expr.Expr) Node {
 	c.PartitionBy, c.OrderBy, c.Reads = m.list(n.PartitionBy), m.keys(n.OrderBy), slices.Clone(n.Reads)
 	for i := range c.Reads {
 		r := &c.Reads[i]
-		if r.Value = m.one(r.Value); r.Aggregate != nil {
+		r.Value = m.one(r.Value)
+		if r.Aggregate != nil {
 			a := *r.Aggregate
 			a.Args, a.Filter, a.OrderBy, a.Direct = m.list(a.Args), m.one(a.Filter), m.keys(a.OrderBy), m.list(a.Direct)
 			r.Aggregate = &a

@@ -20,7 +20,8 @@ func (p *parser) declarePrefix() string {
 func (p *parser) boundCursor(v *Var) {
 	defer p.enter(v.Name, false)()
 	prefix := p.declarePrefix()
-	if p.expect("cursor"); p.take("(") {
+	p.expect("cursor")
+	if p.take("(") {
 		for more := true; more; more = p.take(",") {
 			arg := &Var{Name: p.newName(), Line: p.line()}
 			p.dataType(arg, ",", ")")
@@ -100,14 +101,16 @@ func (p *parser) fetch(move bool) *Fetch {
 		if !p.take("forward") && p.take("backward") {
 			f.How.Direction = plan.Backward
 		}
-		if several = !p.sees("from", "in"); p.take("all") {
+		several = !p.sees("from", "in")
+		if p.take("all") {
 			f.How.Count = math.MaxInt64
 		} else if several {
 			f.Count = p.expression("from", "in")
 		}
 	}
 	_ = p.take("from") || p.take("in")
-	if f.Cursor = p.cursor(); move {
+	f.Cursor = p.cursor()
+	if move {
 		return f
 	}
 	if several {

@@ -94,7 +94,8 @@ func (p *parser) declareImplicit() {
 			p.bind(param.Name, slot)
 		}
 	}
-	if p.Vars = append(p.Vars, &Var{Name: "found", Builtin: row.Bool}); !procedural {
+	p.Vars = append(p.Vars, &Var{Name: "found", Builtin: row.Bool})
+	if !procedural {
 		return
 	}
 	p.bind("found", len(p.Vars)-1)
@@ -191,7 +192,8 @@ func (p *parser) block(label string) *Block {
 		if declared[name] {
 			p.fail(codes.Syntax, "duplicate declaration at or near %q", name)
 		}
-		if declared[name] = true; p.take("alias", "for") {
+		declared[name] = true
+		if p.take("alias", "for") {
 			p.bind(name, p.variable())
 		} else {
 			b.Vars = append(b.Vars, p.declare(p.declaration(name)))
@@ -199,7 +201,8 @@ func (p *parser) block(label string) *Block {
 		p.expect(";")
 	}
 	p.expect("begin")
-	if b.Body = p.statements(); p.take("exception") {
+	b.Body = p.statements()
+	if p.take("exception") {
 		p.Catches = true
 		b.State = p.declare(&Var{Name: "sqlstate", Builtin: row.Text, Constant: true})
 		p.declare(&Var{Name: "sqlerrm", Builtin: row.Text, Constant: true})
@@ -264,7 +267,8 @@ func (p *parser) declaration(name string) *Var {
 			v.Collation = append(v.Collation, pg.MakeStrNode(name))
 		}
 	}
-	if v.NotNull = p.take("not", "null"); p.take("default") || p.take(":=") || p.take("=") {
+	v.NotNull = p.take("not", "null")
+	if p.take("default") || p.take(":=") || p.take("=") {
 		v.Default = p.expression(";")
 	} else if v.NotNull {
 		p.fail(codes.NullValueNotAllowed, "variable %q must have a default value, since it's declared NOT NULL", name)
@@ -333,7 +337,8 @@ func (p *parser) target() Target {
 			t.Path = append(t.Path, Step{Field: p.name()})
 			continue
 		}
-		if t.Path = append(t.Path, Step{Index: p.expression("]", ":")}); p.next() == ":" {
+		t.Path = append(t.Path, Step{Index: p.expression("]", ":")})
+		if p.next() == ":" {
 			p.fail(codes.FeatureNotSupported, "assignment to a slice of an array is not supported")
 		}
 	}

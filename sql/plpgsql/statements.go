@@ -12,7 +12,8 @@ import (
 )
 
 func (p *parser) statements() (list []Statement) {
-	if p.depth++; p.depth > maxNesting {
+	p.depth++
+	if p.depth > maxNesting {
 		p.fail(codes.StatementTooComplex, "statements are nested deeper than %d", maxNesting)
 	}
 	for p.assigns() || !p.sees("end", "else", "elsif", "elseif", "when", "exception") {
@@ -191,7 +192,8 @@ func (p *parser) loop(label string) (what string, l *Loop) {
 		what = p.forHeader(l)
 	case p.take("foreach"):
 		each := &Elements{}
-		if l.Into = p.targets(); p.take("slice") {
+		l.Into = p.targets()
+		if p.take("slice") {
 			var err error
 			if each.Slice, err = strconv.Atoi(p.next()); err != nil {
 				p.unexpected()
@@ -215,20 +217,24 @@ func (p *parser) forHeader(l *Loop) (what string) {
 	overCursor := p.seesBoundCursor()
 	p.until("..", "loop")
 	overRange := p.sees("..")
-	if p.at = from; !overRange && !overCursor {
+	p.at = from
+	if !overRange && !overCursor {
 		l.Into = p.targets()
 		p.expect("in")
 		q := p.query("", "loop")
-		if l.Over = q; q.Dynamic {
+		l.Over = q
+		if q.Dynamic {
 			return "FOR over EXECUTE statement"
 		}
 		return "FOR over SELECT rows"
 	}
 	v := &Var{Name: p.name(), Builtin: row.Record}
-	if p.expect("in"); overRange {
+	p.expect("in")
+	if overRange {
 		r := &Range{Reverse: p.take("reverse"), From: p.expression("..")}
 		p.next()
-		if r.To = p.expression("by", "loop"); p.take("by") {
+		r.To = p.expression("by", "loop")
+		if p.take("by") {
 			r.By = p.expression("loop")
 		}
 		what, l.Over, v.Builtin = "FOR with integer loop variable", r, row.Int4
@@ -267,8 +273,11 @@ func (p *parser) returnStatement() (what string, r *Return) {
 	if p.sees("next", "query") {
 		if _, isVar := p.lookup([]string{p.token(0).word}); isVar && !p.routine.Set {
 			r.Next = false
-		} else if what += " " + strings.ToUpper(p.next()); !p.routine.Set {
-			p.fail(codes.DatatypeMismatch, "cannot use %s in a non-SETOF function", what)
+		} else {
+			what += " " + strings.ToUpper(p.next())
+			if !p.routine.Set {
+				p.fail(codes.DatatypeMismatch, "cannot use %s in a non-SETOF function", what)
+			}
 		}
 	}
 	without, state := "", codes.DatatypeMismatch

@@ -80,7 +80,8 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	total := int64(0)
 	for _, rel := range r.relations {
 		n := s.Estimate(rel)
-		if total += n; rel.Temporary() && n > maxImage {
+		total += n
+		if rel.Temporary() && n > maxImage {
 			return choice{reason: "a temporary table is too large for an image in memory"}, nil
 		}
 	}

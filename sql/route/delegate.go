@@ -45,7 +45,8 @@ func (s *Frame) chooseCut(r *Route, args []row.Value, reason string) choice {
 		return choice{reason: reason}
 	}
 	d := s.newDelegation(r, r.optimized, args)
-	if d.plan = d.cut(d.plan, false); len(d.parts) == 0 {
+	d.plan = d.cut(d.plan, false)
+	if len(d.parts) == 0 {
 		return choice{reason: reason}
 	}
 	return choice{reason: reason, delegation: d}

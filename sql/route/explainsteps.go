@@ -122,7 +122,8 @@ func otherMethod(run *explainedRun, n plan.Node, d plan.Display) *plan.Step {
 func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, executor string) *step {
 	out := &step{Step: s, executor: executor, counted: e.options.Analyze && executor == rowExecutor}
 	if s.Modify != nil {
-		if out.counted = false; e.runs[s.Modify] != nil {
+		out.counted = false
+		if e.runs[s.Modify] != nil {
 			out.inputs = []*step{e.steps(e.runs[s.Modify])}
 		}
 		return out

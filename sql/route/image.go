@@ -98,7 +98,8 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation) 
 			values, err = rows.DecodeBorrowed(rel, encoded, values)
 		}
 		for ; times > 0 && err == nil; times-- {
-			if b.AppendRow(values); b.Len() == imageRows {
+			b.AppendRow(values)
+			if b.Len() == imageRows {
 				m.Records, err = append(m.Records, b.NewRecord()), ctx.Err()
 			}
 		}

@@ -20,7 +20,8 @@ func (s *source) withOwn(ctx context.Context, h *exec.HeapSource, q *exec.ScanRe
 	if !s.own.Changed(rel.ID) {
 		return h.Scan(ctx, q)
 	}
-	if h.Own = s.own.Table(rel); q.Ordered || !q.Whole() || !s.own.Dense(rel.ID) {
+	h.Own = s.own.Table(rel)
+	if q.Ordered || !q.Whole() || !s.own.Dense(rel.ID) {
 		return h.Scan(ctx, q)
 	}
 	// All rows in any order: those on disk are read as the file has them, which needs no sort.

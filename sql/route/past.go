@@ -311,7 +311,8 @@ func (s *source) pastStream(ctx context.Context, rel *catalog.Relation, all exec
 	it := &withoutIterator{Iterator: all, since: map[xxh3.Uint128]int{}}
 	n := 0
 	err := s.appendedSince(ctx, rel, func(_ log.Position, r row.Row) error {
-		if n++; n > maxSince {
+		n++
+		if n > maxSince {
 			return errs.SQL(codes.ProgramLimitExceeded, "more than %d rows were appended to stream %q since then", maxSince, rel.Name)
 		}
 		it.since[it.hash(r)]++
@@ -370,7 +371,8 @@ func (it *withoutIterator) Next() ([]row.Row, error) {
 		kept := rows[:0:0]
 		for _, r := range rows {
 			if h := it.hash(r); len(it.since) > 0 && it.since[h] > 0 {
-				if it.since[h]--; it.since[h] == 0 {
+				it.since[h]--
+				if it.since[h] == 0 {
 					delete(it.since, h)
 				}
 				continue

@@ -128,7 +128,8 @@ func (e *environment) Indexed(rel *catalog.Relation, index *catalog.Index) bool 
 func (e *environment) Context() *expr.Ctx {
 	if e.ectx == nil {
 		own := *e.s.statement.Expression(e.args, nil)
-		if own.Check = e.ctx.Err; e.s.o.Memory != nil {
+		own.Check = e.ctx.Err
+		if e.s.o.Memory != nil {
 			own.MaxValue = e.s.o.Memory.MaxValue
 		}
 		e.ectx = &own

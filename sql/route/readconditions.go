@@ -33,7 +33,8 @@ func (s *Reader) readConditions(ctx context.Context, r *Route) *readConditions {
 		return c
 	}
 	c := &readConditions{catalog: snap, viewQuery: s.o.ViewQuery, filters: map[delta.RelationID][]expr.Predicate{}}
-	if c.addPlan(ctx, r.optimized); ctx.Err() == nil {
+	c.addPlan(ctx, r.optimized)
+	if ctx.Err() == nil {
 		r.conditions.Store(c)
 	}
 	return c
@@ -86,7 +87,8 @@ func (c *readConditions) addScan(ctx context.Context, rel *catalog.Relation, ter
 
 // expand returns the plan of the rows of a materialized view that meet all terms, or nil if its query alone does not determine them.
 func (c *readConditions) expand(ctx context.Context, view *catalog.Relation, terms []expr.Expr) plan.Node {
-	if c.expanded++; c.expanded > maxExpanded || view.Expires() || slices.ContainsFunc(c.catalog.WithSources(view), dependsOnArrival) {
+	c.expanded++
+	if c.expanded > maxExpanded || view.Expires() || slices.ContainsFunc(c.catalog.WithSources(view), dependsOnArrival) {
 		return nil
 	}
 	query, err := c.viewQuery(view, c.catalog)

@@ -108,7 +108,8 @@ type narrowing struct {
 
 func (n *narrowing) Next() ([]row.Row, error) {
 	batch, err := n.Iterator.Next()
-	if n.read.last = nil; err == nil && len(batch) > 0 {
+	n.read.last = nil
+	if err == nil && len(batch) > 0 {
 		n.read.last = n.read.keyOf(batch[len(batch)-1])
 	}
 	return batch, err

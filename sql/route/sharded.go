@@ -205,7 +205,8 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *gathering {
 			return src.cut.Run(ctx, src.held, filled, g.task, func(share dist.Share) { s.noteShare(number, share, r.secured) })
 		}}
 	}
-	if g.plan = splitter.Split(s.withOwnRows(r.optimized, src)); g.task.Route != "row" && !r.secured && len(s.given) == 0 && s.cuttable(r) {
+	g.plan = splitter.Split(s.withOwnRows(r.optimized, src))
+	if g.task.Route != "row" && !r.secured && len(s.given) == 0 && s.cuttable(r) {
 		g.plan = g.cut(g.plan, false)
 	}
 	return g

@@ -74,7 +74,8 @@ func (f *frame) perform(action any) (outcome, error) {
 		if ok, err := f.holds(x.When); !ok {
 			return completed, err
 		}
-		if f.label = x.Label; x.Continue {
+		f.label = x.Label
+		if x.Continue {
 			return continued, nil
 		}
 		return exited, nil

@@ -90,7 +90,8 @@ func (f *frame) fetch(s Session, x *plpgsql.Fetch) (err error) {
 		fetched = r
 		return nil
 	})
-	if f.setFound(f.rowCount > 0); err != nil || how.Move {
+	f.setFound(f.rowCount > 0)
+	if err != nil || how.Move {
 		return err
 	}
 	return f.assignRow(x.Into, fetched, recordOf(st))

@@ -36,7 +36,8 @@ func withContext(err error, line string) error {
 		return err
 	}
 	e = new(*e)
-	if e.Position = 0; len(e.Where) < maxContext {
+	e.Position = 0
+	if len(e.Where) < maxContext {
 		e.Where = strings.TrimPrefix(e.Where+"\n"+line, "\n")
 	}
 	return e
@@ -152,7 +153,8 @@ func (f *frame) outputText(q *plpgsql.SQL) (row.Value, error) {
 
 func (f *frame) raise(x *plpgsql.Raise) error {
 	if x.Again {
-		if f.located = f.caught; f.caught == nil {
+		f.located = f.caught
+		if f.caught == nil {
 			return errs.SQL(noActiveHandler, "RAISE without parameters cannot be used outside an exception handler")
 		}
 		return f.caught
@@ -166,7 +168,8 @@ func (f *frame) raise(x *plpgsql.Raise) error {
 	if err != nil {
 		return err
 	}
-	if e.State = states[0]; x.Format == nil && x.Options["message"] == nil {
+	e.State = states[0]
+	if x.Format == nil && x.Options["message"] == nil {
 		e.Message = condition
 	}
 	if x.Level == "EXCEPTION" {
@@ -180,7 +183,8 @@ func (f *frame) raise(x *plpgsql.Raise) error {
 func (f *frame) raised(x *plpgsql.Raise) (*errs.Error, error) {
 	var message strings.Builder
 	for i, part := range x.Format {
-		if message.WriteString(part); i == len(x.Args) {
+		message.WriteString(part)
+		if i == len(x.Args) {
 			break
 		}
 		v, err := f.outputText(x.Args[i])
@@ -190,7 +194,8 @@ func (f *frame) raised(x *plpgsql.Raise) (*errs.Error, error) {
 		if err != nil {
 			return nil, err
 		}
-		if message.WriteString(v.Str()); v.IsNull() {
+		message.WriteString(v.Str())
+		if v.IsNull() {
 			message.WriteString("<NULL>")
 		}
 	}

@@ -179,7 +179,8 @@ func (f *frame) call(caller *expr.Ctx, args []row.Value) (err error) {
 // leave ends a call. operand is that of the calling statement, which gets the result as another.
 func (f *frame) leave(operand int64) {
 	last := len(f.stack.frames) - 1
-	if f.stack.operand = 0; last > 0 {
+	f.stack.operand = 0
+	if last > 0 {
 		f.stack.operand = max(operand, sizeOf(f.result))
 	}
 	f.stack.frames = slices.Delete(f.stack.frames, last, last+1)
@@ -215,7 +216,8 @@ func (f *frame) bindArguments(args []row.Value) error {
 		f.vars[slot].OID, f.vars[slot].anyRecord = v.Builtin, v.Builtin == row.Record
 	}
 	for slot, p := range f.def.Params {
-		if f.vars[slot].declare(f.fn.Params[slot]); !p.IsInput() {
+		f.vars[slot].declare(f.fn.Params[slot])
+		if !p.IsInput() {
 			continue
 		}
 		if err := f.set(slot, args[0], f.fn.Params[slot].Type); err != nil {
@@ -255,7 +257,8 @@ func (f *frame) outputs() row.Value {
 	for slot, p := range f.def.Params {
 		if v := &f.vars[slot]; p.IsOutput() {
 			value := f.ctx.Params[slot]
-			if v.elements = nil; v.anyRecord {
+			v.elements = nil
+			if v.anyRecord {
 				value = f.withOwnFields(v.Type.Type, value)
 			}
 			values = append(values, value)

@@ -79,7 +79,8 @@ func (f *frame) prepare(st *parse.Statement, vars *Variables) (c *compiled, err 
 	if c.Statement, err = f.host.Prepare(st, vars); err != nil {
 		return nil, err
 	}
-	if c.record = recordOf(c); len(c.Columns()) > 0 {
+	c.record = recordOf(c)
+	if len(c.Columns()) > 0 {
 		c.typ = c.Columns()[0].Type
 	}
 	if e := plan.SoleExpression(c.Plan()); e != nil {
@@ -290,7 +291,8 @@ func (f *frame) executeSQL(x *plpgsql.Execute) error {
 		switch {
 		case into == nil:
 		case first == nil:
-			if first = append(row.Row{}, r...); !single && !x.Dynamic && ExtraCheck(f.ctx.Env, "too_many_rows") == "" {
+			first = append(row.Row{}, r...)
+			if !single && !x.Dynamic && ExtraCheck(f.ctx.Env, "too_many_rows") == "" {
 				return ErrEnough
 			}
 		case single:

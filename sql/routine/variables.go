@@ -111,7 +111,8 @@ func (f *frame) declare(slot int) error {
 	if err != nil {
 		return err
 	}
-	switch f.vars[slot].declare(t); {
+	f.vars[slot].declare(t)
+	switch {
 	case v.Cursor != nil:
 		return f.set(slot, row.NewText(v.Name), t.Type)
 	case v.Default != nil:

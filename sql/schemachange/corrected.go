@@ -37,7 +37,8 @@ func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.R
 		if !corrected(x.Where) && !slices.ContainsFunc(x.Columns, corrected) {
 			continue
 		}
-		if x.ID = d.id(); !x.Unique {
+		x.ID = d.id()
+		if !x.Unique {
 			continue
 		}
 		// A unique entry leads to one row only. Where two rows have become equal, the index must give up uniqueness or lose one.

@@ -106,7 +106,8 @@ func (s *Changer) stableOffsets(rel *catalog.Relation) []int64 {
 
 // beginAtRekey has a table that is declared over a topic begin at rekeyed, the topic's Relation.Rekeyed.
 func (s *Changer) beginAtRekey(rel *catalog.Relation, rekeyed []int64) {
-	if rel.Rekeyed = rekeyed; rel.Kind != catalog.Table {
+	rel.Rekeyed = rekeyed
+	if rel.Kind != catalog.Table {
 		return
 	}
 	skipped := int64(0)
@@ -129,7 +130,8 @@ func (s *Changer) foreignRecords(ctx context.Context, rel *catalog.Relation, t l
 	for i := range t.Partitions {
 		p := log.Partition{Topic: t.ID, Index: i}
 		b, err := l.Bounds(p)
-		if total += b.End - b.Start; err != nil {
+		total += b.End - b.Start
+		if err != nil {
 			continue
 		}
 		n := min(b.End-b.Start, int64(max(maxProbes/t.Partitions, 2)))

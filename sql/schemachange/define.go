@@ -121,7 +121,8 @@ func (d *definer) add(rs ...*catalog.Record) error {
 			return err
 		}
 		r.Owner = d.s.who().Role.Name
-		if d.place(r); r.Relation != nil && hasRecords(r.Relation) {
+		d.place(r)
+		if r.Relation != nil && hasRecords(r.Relation) {
 			r.Relation.Mapping = d.s.db.chooseMapping(r.Relation)
 		}
 		if err := d.completeStages(r); err != nil {
@@ -259,7 +260,8 @@ func (s *Changer) comment(ctx context.Context, st *plan.Comment) error {
 		if next.Comments == nil {
 			next.Comments = map[string]string{}
 		}
-		if next.Comments[st.Part] = st.Text; st.Text == "" {
+		next.Comments[st.Part] = st.Text
+		if st.Text == "" {
 			delete(next.Comments, st.Part)
 		}
 	case st.Column < 0:

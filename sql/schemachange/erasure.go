@@ -83,9 +83,6 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 		unreached("query history", history.Name)
 	}
 	e.ID, e.Role = d.id(), s.who().Role.Name
-	if err != nil {
-		return err
-	}
 	return d.add(&catalog.Record{ID: e.ID, Erasure: e})
 }
 

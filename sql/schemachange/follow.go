@@ -108,7 +108,8 @@ func (d *definer) followView(c *bind.Change, view *catalog.Relation) (whole bool
 		// A circuit keeps its state if its checkpoint can be opened with the new text, under the definitions that it was compiled with.
 		// Where computing the view again could change its rows, the checkpoint is opened with the old text, which earlier releases cannot do.
 		lasting := view.Final || view.AppendOnly || view.Temporal || view.KeepsRows || c.Before.Outlived(view) != nil
-		if next.Respelled = 0; b.MeansThe(texts[0], c.Before) == nil || lasting && view.Kind == catalog.MaterializedView && d.s.db.upgraded() {
+		next.Respelled = 0
+		if b.MeansThe(texts[0], c.Before) == nil || lasting && view.Kind == catalog.MaterializedView && d.s.db.upgraded() {
 			next.Respelled = cmp.Or(view.Respelled, view.Version)
 		}
 		if err := d.add(&catalog.Record{ID: view.ID, Relation: next}); err != nil {

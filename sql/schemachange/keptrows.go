@@ -152,7 +152,8 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		rel.AppendOnly, rel.Interleaved, rel.EventTimes = false, false, nil
 	}
 	same := *rel
-	if same.Generation = max(rel.Generation, old.Generation); reliedOn {
+	same.Generation = max(rel.Generation, old.Generation)
+	if reliedOn {
 		same.Semantics = old.Semantics
 	}
 	if streams && same.SameRows(old) && len(old.Columns) == len(rel.Columns) && slices.Equal(old.EventTimes, rel.EventTimes) &&
@@ -161,7 +162,8 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		rel.AppendOnly, rel.Interleaved, rel.KeepsRows, rel.EventTimes = old.AppendOnly, old.Interleaved, old.KeepsRows, old.EventTimes
 		return true, nil
 	}
-	if same.Semantics = old.Semantics; !streams && rel.Stage == nil && same.SameRows(old) && len(old.Columns) == len(rel.Columns) {
+	same.Semantics = old.Semantics
+	if !streams && rel.Stage == nil && same.SameRows(old) && len(old.Columns) == len(rel.Columns) {
 		if snap := d.s.snapshot(); ivm.Preserves(old, snap, d.programs(snap)) != nil { // only the old circuit has the state of expired events
 			rel.Semantics = old.Semantics
 		}

@@ -308,7 +308,8 @@ func alterLocks(snap *catalog.Snapshot, st *plan.Alter) []txn.TableLock {
 			locks = append(locks, parentLocks(st.Old, fk)...)
 		}
 	}
-	if locks[0].Mode = txn.AccessExclusive; writesAlike(st.Old, rest) && !st.Rewrites() {
+	locks[0].Mode = txn.AccessExclusive
+	if writesAlike(st.Old, rest) && !st.Rewrites() {
 		locks[0].Mode = txn.ShareRowExclusive
 	}
 	if st.Rewrites() { // the foreign keys of other tables will name its successor
@@ -353,7 +354,8 @@ func (s *Changer) AwaitDefiners(ctx context.Context, names []string) error {
 			mark := tx.MarkLocks()
 			_, err := tx.LockDefinition(ctx, objectLock(rel.ID), false, s.session.LockTimeout())
 			tx.ReleaseLocks(mark)
-			if tx.ForgetMark(); err != nil {
+			tx.ForgetMark()
+			if err != nil {
 				return err
 			}
 		}

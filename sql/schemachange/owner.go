@@ -459,7 +459,8 @@ func without(o object, roles map[uint32]bool) (object, bool) {
 	for _, p := range o.relation.Policies {
 		left := slices.DeleteFunc(slices.Clone(p.Roles), func(r uint32) bool { return roles[r] })
 		changed = changed || len(left) < len(p.Roles)
-		if p.Roles = left; len(left) > 0 {
+		p.Roles = left
+		if len(left) > 0 {
 			next.Policies = append(next.Policies, p)
 		}
 	}

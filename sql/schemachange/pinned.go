@@ -168,7 +168,8 @@ func (d *definer) keepsRowType(r *catalog.Record) error {
 		if err := checkComposites(snap, next); err != nil {
 			return err
 		}
-		if forgetDroppedIndexes(next); old == nil {
+		forgetDroppedIndexes(next)
+		if old == nil {
 			old, _ = snap.Lookup(next.Schema, next.Name)
 		}
 	} else if old != nil {

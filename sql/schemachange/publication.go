@@ -104,7 +104,8 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 // defineRecords gives a publication the row filters and column lists of a statement, and checks the options that name columns.
 func (d *definer) defineRecords(p *catalog.Publication, st *plan.DefinePublication) error {
 	before := p.Selections
-	if p.Selections = map[delta.RelationID]*catalog.Selection{}; st.Only {
+	p.Selections = map[delta.RelationID]*catalog.Selection{}
+	if st.Only {
 		p.Lost = nil
 	} else {
 		maps.Copy(p.Selections, before)

@@ -108,7 +108,8 @@ func (r *Records) resolveOptions() (err error) {
 		{catalog.ValueColumn, "", &r.Bare, anyType},
 	} {
 		name := r.Publication.Options[o.name]
-		if *o.column = -1; name == "" {
+		*o.column = -1
+		if name == "" {
 			continue
 		}
 		if *o.column, err = r.column(o.name, name); err != nil {
@@ -154,7 +155,8 @@ func (r *Records) resolveSelection(s *catalog.Selection) (err error) {
 			WithHint("Publish a materialized view with these rows and columns.")
 	}
 	if s.Columns != nil {
-		if r.Value = s.Columns; slices.ContainsFunc(s.Columns, func(i int) bool { return i >= len(rel.Columns) || rel.Columns[i].Hidden }) {
+		r.Value = s.Columns
+		if slices.ContainsFunc(s.Columns, func(i int) bool { return i >= len(rel.Columns) || rel.Columns[i].Hidden }) {
 			return errs.SQL(codes.UndefinedColumn, "a column in the column list of %q does not exist", rel.Name)
 		}
 	}

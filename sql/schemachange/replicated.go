@@ -67,7 +67,8 @@ func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relat
 	if err != nil {
 		return err
 	}
-	if rel.Generation = old.Generation; held.Value.View(old.ID).Broken != nil {
+	rel.Generation = old.Generation
+	if held.Value.View(old.ID).Broken != nil {
 		rel.Generation++
 	}
 	return held.Release()

@@ -53,7 +53,8 @@ func (d *definer) timed(r *catalog.Record) error {
 		next.Expired = d.expiredOf(next.Replaces)
 		old = &catalog.Relation{Timing: catalog.Timing{Expired: next.Expired}}
 	}
-	if next.Expired = old.Expired; old.Timing == next.Timing {
+	next.Expired = old.Expired
+	if old.Timing == next.Timing {
 		return nil
 	}
 	if old.Retention > 0 {
@@ -74,7 +75,8 @@ func (d *definer) timed(r *catalog.Record) error {
 			return nil
 		}
 	}
-	if next.Retention = 0; next.Staged() {
+	next.Retention = 0
+	if next.Staged() {
 		d.s.warn(codes.Warning, "retention has no effect on materialized view %q: a view that merges the results of shards expires only as a tier, or as a stream of closed windows", next.Name)
 		return nil
 	}
@@ -103,7 +105,8 @@ func setRetention(t *log.TopicRecord, retention time.Duration) {
 	}
 	config := map[string]string{}
 	maps.Copy(config, t.Config)
-	if config[retentionMS] = strconv.FormatInt(retention.Milliseconds(), 10); retention == 0 {
+	config[retentionMS] = strconv.FormatInt(retention.Milliseconds(), 10)
+	if retention == 0 {
 		delete(config, retentionMS)
 	}
 	t.Config = config
@@ -124,7 +127,8 @@ func followTopic(rel *catalog.Relation, config map[string]string) {
 		return
 	}
 	rel.Retention, rel.Options = retention, maps.Clone(rel.Options)
-	if rel.Options["retention"] = fmt.Sprintf("%d milliseconds", retention.Milliseconds()); retention == 0 {
+	rel.Options["retention"] = fmt.Sprintf("%d milliseconds", retention.Milliseconds())
+	if retention == 0 {
 		delete(rel.Options, "retention")
 	}
 }

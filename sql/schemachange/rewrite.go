@@ -245,7 +245,8 @@ func (d *definer) renumber(old, next *catalog.Relation) {
 	}
 	for i := range next.ForeignKeys {
 		k := &next.ForeignKeys[i]
-		if k.ID = 0; k.Table == old.ID {
+		k.ID = 0
+		if k.Table == old.ID {
 			k.Table, k.Index = next.ID, 0
 		}
 	}

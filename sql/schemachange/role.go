@@ -56,7 +56,8 @@ func (s *Changer) editRoles(ctx context.Context) (*roleEditor, error) {
 		return nil, err
 	}
 	e := &roleEditor{s: s, roleChanges: &roleChanges{roles: s.roles(), passwords: map[uint32]access.Password{}}, list: map[uint32]*access.Role{}}
-	if e.base = e.roles; s.defining != nil {
+	e.base = e.roles
+	if s.defining != nil {
 		e.base = s.defining.base
 		maps.Copy(e.passwords, s.defining.passwords)
 	}
@@ -195,7 +196,8 @@ func (e *roleEditor) options(r *access.Role, o *plan.RoleOptions) error {
 		return errs.SQL(codes.InvalidParameterValue, "%v", err)
 	}
 	e.passwords[r.OID] = p
-	if r.Password = p.Main(); len(p) == 1 {
+	r.Password = p.Main()
+	if len(p) == 1 {
 		e.s.notice(codes.SuccessfulCompletion, "Kafka clients can log in as role %q by PLAIN and %s only: the other SCRAM mechanism needs the password itself", r.Name, r.Password.Mechanism())
 	}
 	return nil

@@ -32,7 +32,8 @@ func (e *roleEditor) set(r *access.Role, st *plan.AlterRole) (err error) {
 	if next.DatabaseSettings == nil {
 		next.DatabaseSettings = map[uint32]map[string]string{}
 	}
-	if next.DatabaseSettings[id] = defaults; len(defaults) == 0 {
+	next.DatabaseSettings[id] = defaults
+	if len(defaults) == 0 {
 		delete(next.DatabaseSettings, id)
 	}
 	return err

@@ -102,7 +102,8 @@ func (d *definer) defineParts(ctx context.Context, view *catalog.Relation, query
 		return dist.ErrNotSplit(view, "With emit = 'on_window_close', each shard must reduce its own rows to closed windows, and the rest may read only those windows.").
 			WithHint("Create a view of the windows first, and compute the rest in a view over it.")
 	}
-	if view.Stage.Gathers = stages.Gathers; stages.Gathers {
+	view.Stage.Gathers = stages.Gathers
+	if stages.Gathers {
 		d.s.warn(codes.Warning, "materialized view %q needs the rows of all shards in one place: every node keeps them, and more shards do not make it faster", view.Name)
 	}
 	for _, part := range stages.Parts {
@@ -181,7 +182,8 @@ func MergedQuery(view *catalog.Relation, snap *catalog.Snapshot) (plan.Node, err
 	var parts []*catalog.Relation
 	for _, p := range view.Stage.Parts {
 		part, ok := snap.ByID(p.ID)
-		if parts = append(parts, part); !ok {
+		parts = append(parts, part)
+		if !ok {
 			return nil, dist.ErrRedivided(view)
 		}
 	}

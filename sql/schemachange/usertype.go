@@ -29,11 +29,13 @@ func (s *Changer) createType(ctx context.Context, st *plan.CreateType) error {
 	if _, taken := find(next.Schema, next.Name); taken {
 		return errs.SQL(codes.DuplicateObject, "%s %q already exists", next.Class(), next.Name)
 	}
-	if next.ID = 0; next.IsComposite() {
+	next.ID = 0
+	if next.IsComposite() {
 		next.ID = delta.RelationID(row.CompositeOID(uint32(d.id())))
 	}
 	for next.ID == 0 || s.snapshot().Version(next.ID) != 0 {
-		if next.ID = delta.RelationID(row.EnumOID(rand.Uint32())); next.Domain != nil {
+		next.ID = delta.RelationID(row.EnumOID(rand.Uint32()))
+		if next.Domain != nil {
 			next.ID = catalog.DomainID(rand.Uint32())
 		}
 	}

@@ -56,7 +56,8 @@ func (l *advisoryLocks) take(ctx context.Context, s *Session, h advisoryHold, ti
 			return err
 		}
 	}
-	if l.held[h]++; l == &s.advisoryTx && len(s.signals.marks) > 0 {
+	l.held[h]++
+	if l == &s.advisoryTx && len(s.signals.marks) > 0 {
 		l.inSavepoints = append(l.inSavepoints, savepointHold{h, len(s.signals.marks)})
 	}
 	return nil
@@ -67,7 +68,8 @@ func (l *advisoryLocks) give(h advisoryHold) bool {
 	if l.held[h] == 0 {
 		return false
 	}
-	if l.held[h]--; l.held[h] == 0 {
+	l.held[h]--
+	if l.held[h] == 0 {
 		delete(l.held, h)
 		l.holder.Unlock(h.key.resource(), h.mode)
 	}

@@ -122,7 +122,8 @@ func (c *counter) reserve(ctx context.Context, d *Database, rel *catalog.Relatio
 				return errs.SQL(codes.SequenceGeneratorLimitExceeded, "nextval: reached %s value of sequence %q (%d)", word, rel.Name, bound)
 			}
 			// The turn is written as a value that is yet to come, so that it holds whatever ends the server.
-			if first = info.Min; info.Increment < 0 {
+			first = info.Min
+			if info.Increment < 0 {
 				first = info.Max
 			}
 			c.mu.last, c.mu.called = first, false

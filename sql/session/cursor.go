@@ -220,7 +220,8 @@ func (f *fetching) Next(ctx context.Context) ([]row.Row, error) {
 		if err != nil {
 			return nil, err
 		}
-		if f.left--; r == nil {
+		f.left--
+		if r == nil {
 			f.done = true
 			break
 		}

@@ -41,7 +41,8 @@ func (d *deferredTriggers) savepoint(depth int, timing write.Timing) {
 
 // rewindWrites follows a rollback to a moment at which some triggers were deferred.
 func (s *Session) rewindWrites(deferred []deferredTrigger) {
-	if s.deferred.events = deferred; s.writes != nil {
+	s.deferred.events = deferred
+	if s.writes != nil {
 		s.writes.Rewind()
 	}
 }

@@ -210,7 +210,8 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		if err := w.seen(c.checks, r); err != nil {
 			return err
 		}
-		if n++; conflict != nil && c.returning != nil {
+		n++
+		if conflict != nil && c.returning != nil {
 			r = append(r[:len(r):len(r)], row.NewBool(updated))
 		}
 		return ret.add(r)

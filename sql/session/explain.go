@@ -32,7 +32,8 @@ func (s *frame) explain(ctx context.Context, p *prepared, st *plan.Explain, args
 		e.AddView(create.Relation.Name, circuit)
 	}
 	planned := s.db.o.Clock.Now()
-	if e.Outcome.Planning = planned.Sub(start); st.Analyze {
+	e.Outcome.Planning = planned.Sub(start)
+	if st.Analyze {
 		r, err := s.execute(ctx, inner, args)
 		if err == nil {
 			err = drain(ctx, r, func(row.Row) error { return nil })

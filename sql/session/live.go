@@ -241,7 +241,8 @@ func (l *Live) compile(n plan.Node, withPolicies bool) error {
 			}
 			return nil
 		case *plan.Secured:
-			if n = at.Input; !withPolicies {
+			n = at.Input
+			if !withPolicies {
 				return ErrNeedsState
 			}
 		case *plan.Sort:

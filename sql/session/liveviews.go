@@ -93,7 +93,8 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 			err = nil
 		}
 		err = s.reason(watched, err)
-		if done(); err != nil {
+		done()
+		if err != nil {
 			return started, err
 		}
 	}
@@ -136,7 +137,8 @@ func (e *environment) LiveViews() (list []version.Status) {
 	}
 	for i := range list {
 		v := &list[i]
-		if v.Lag = max(v.Lag, waiting); v.Broken != nil || v.Backfilling {
+		v.Lag = max(v.Lag, waiting)
+		if v.Broken != nil || v.Backfilling {
 			continue
 		}
 		version.Inspect(o.Versions, v.Relation, func(at *version.Version) {

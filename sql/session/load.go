@@ -229,7 +229,8 @@ func (l *loader) add(ctx context.Context, in row.Row) error {
 	}
 	next := slices.Grow(l.rows, 1)[:len(l.rows)+1]
 	r := &next[len(l.rows)]
-	if clear(*r); *r == nil {
+	clear(*r)
+	if *r == nil {
 		*r = make(row.Row, len(l.w.Relation.Columns))
 	}
 	if err := l.w.assembleInto(*r, l.columns, l.defaults, in); err != nil {

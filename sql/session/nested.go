@@ -22,7 +22,8 @@ const nestedBytes = 64 * limit.MiB
 // Query runs a read-only query for a function of the running statement: see expr.Env.
 func (e *environment) Query(text string, params []string) ([]row.Column, []row.Row, error) {
 	s := e.s.newFrame()
-	if s.nested = true; e.nested {
+	s.nested = true
+	if e.nested {
 		return nil, nil, errs.SQL(codes.FeatureNotSupported, "a query that a function runs cannot run another")
 	}
 	p, args, err := s.prepareNested(text, params)

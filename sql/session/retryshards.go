@@ -39,7 +39,8 @@ func (s *Session) retrySharded(ctx context.Context, st *plan.RetryRejected) (*re
 		if err := s.commit(ctx); err != nil {
 			return nil, err
 		}
-		if total += accepted; err == nil {
+		total += accepted
+		if err == nil {
 			counts := row.Row{row.NewInt(total), row.NewInt(0), row.NewInt(left)}
 			return &result{tag: "CALL", columns: describe(st.ResultColumns()), rows: &list{[]row.Row{counts}}}, nil
 		}

@@ -96,7 +96,8 @@ func (h *host) Leave() {
 func (h *host) Refresh(ctx *expr.Ctx) *routine.Scope {
 	s := h.s
 	ctx.Dates, ctx.Style = s.settings.Style()
-	if ctx.Env, ctx.Location = &h.environment, s.Location(); s.tx != nil {
+	ctx.Env, ctx.Location = &h.environment, s.Location()
+	if s.tx != nil {
 		ctx.Now = s.txStart
 	}
 	if ctx.Check == nil {
@@ -198,7 +199,8 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	if r, err = s.runReplanning(ctx, p, args); err != nil {
 		return nil, err
 	}
-	if s.audit(r.tag, p.statement.Text()); s.tx.Count() > changes {
+	s.audit(r.tag, p.statement.Text())
+	if s.tx.Count() > changes {
 		s.routines.writes++
 	}
 	if s.writes != nil {
@@ -321,7 +323,8 @@ func (h *host) EndTransaction(commit, chain bool) (err error) {
 	s.running.Lock() // a long commit is watched as a statement of its own
 	s.running.ctx, s.running.cancel, s.running.seen = ctx, cancel, seen
 	s.running.Unlock()
-	if s.begin(); chain {
+	s.begin()
+	if chain {
 		s.tx.Isolation, s.level, s.readOnly = isolation(level), level, readOnly
 	}
 	return err

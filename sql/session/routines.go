@@ -102,7 +102,8 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 		s.begin() // so that defaults and triggers have one now()
 	}
 	r, err = f.run(ctx, p, args)
-	if s.routines.writing = s.routines.writing[:outer]; err != nil || r.rows == nil && r.copy == nil {
+	s.routines.writing = s.routines.writing[:outer]
+	if err != nil || r.rows == nil && r.copy == nil {
 		f.endRoutines(own)
 	} else {
 		r.finish = func(error) { f.endRoutines(own) }

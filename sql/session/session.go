@@ -273,7 +273,8 @@ func (s *Session) Sync(ctx context.Context) error {
 	began := time.Now()
 	err := s.commit(ctx)
 	took := time.Since(began)
-	if s.db.o.Meter.Committed(took); s.slow(took) {
+	s.db.o.Meter.Committed(took)
+	if s.slow(took) {
 		s.logSlow(took, 0, "COMMIT", err)
 	}
 	if err != nil {

@@ -33,7 +33,8 @@ func (e *environment) askShards(request dist.StatusRequest) (all map[delta.Relat
 		defer team.Release()
 		all, err = team.Status(ctx, o.Catalog, request)
 	}
-	if e.noShards = err; err != nil {
+	e.noShards = err
+	if err != nil {
 		s.warn(codes.Warning, "the state of views over sharded streams is that of this node alone: %v", err)
 	}
 	return all
@@ -67,7 +68,8 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 			late += all.Late
 			v.Faults, v.Late = v.Faults+all.Faults, late
 			if err := all.Trouble.Err(snap, v.Relation); err != nil {
-				if v.Backfilling = false; !errors.As(err, &v.Failure) {
+				v.Backfilling = false
+				if !errors.As(err, &v.Failure) {
 					v.Broken = errors.New(all.Trouble.Stopped)
 				}
 			}

@@ -66,7 +66,8 @@ func (t *statistics) makeRoom() {
 	}
 	t.mu.evictions++
 	for i, e := range slices.SortedFunc(maps.Values(t.mu.entries), func(a, b *statementEntry) int { return cmp.Compare(a.usage, b.usage) }) {
-		if e.usage /= 2; i < maxStatistics/20 {
+		e.usage /= 2
+		if i < maxStatistics/20 {
 			delete(t.mu.entries, e.StatementKey)
 		}
 	}

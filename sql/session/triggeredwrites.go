@@ -102,7 +102,8 @@ func compileViewWrite(m plan.Modification) (c *compiledWrite, err error) {
 		}
 	case *plan.Update:
 		source, sets := computed(st.Source, st.Set)
-		if c.set, err = expr.CompileAll(sets); st.CurrentOf == "" {
+		c.set, err = expr.CompileAll(sets)
+		if st.CurrentOf == "" {
 			if err != nil {
 				return c, err
 			}

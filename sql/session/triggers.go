@@ -64,7 +64,8 @@ func (t *trigger) compile(def *catalog.TriggerDef, rel *catalog.Relation, snap *
 	}
 	for _, name := range def.Columns {
 		i := rel.ColumnIndex(name)
-		if t.columns = append(t.columns, i); rel.Columns[i].Generated == "" {
+		t.columns = append(t.columns, i)
+		if rel.Columns[i].Generated == "" {
 			continue
 		}
 		e, err := bind.Generated(rel, i)

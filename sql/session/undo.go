@@ -196,7 +196,8 @@ func (s *Session) undo(ctx context.Context, tables []*catalog.Relation, changes 
 		if err == nil {
 			writers[i], err = st.Table(rel)
 		}
-		if counts[i].Table = rel.Schema + "." + rel.Name; err == nil {
+		counts[i].Table = rel.Schema + "." + rel.Name
+		if err == nil {
 			err = changes(rel, func(d heap.Difference) error { return takeBack(ctx, writers[i], d, &counts[i], &conflicts) })
 		}
 		if err != nil && err != errFound {
@@ -283,7 +284,8 @@ func (s *Session) endUndo(ctx context.Context, st *write.Statement) error {
 
 // deferUndoChecks is the part of SET CONSTRAINTS ALL that concerns undo.
 func (s *Session) deferUndoChecks(ctx context.Context, deferred bool) error {
-	if s.undoChecksOfTransaction().deferred = deferred; deferred {
+	s.undoChecksOfTransaction().deferred = deferred
+	if deferred {
 		return nil
 	}
 	return s.checkUndone(ctx)

@@ -31,7 +31,8 @@ func (s *Session) written() *write.Transaction {
 			s.writeSettings = write.Settings{Catalog: s.snapshot, LockTimeout: s.lockTimeout, Lock: s.use, Replica: s.isReplica, Warn: s.warn,
 				Expr: func() *expr.Ctx { return s.expression(nil) }}
 		}
-		if s.writes = s.db.writes.Transaction(tx, s.writeSettings); s.ready().Route != "row" {
+		s.writes = s.db.writes.Transaction(tx, s.writeSettings)
+		if s.ready().Route != "row" {
 			tx.CommitTime = s.txStart
 		}
 	}
@@ -138,7 +139,8 @@ func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, 
 			}
 			next[set.Column] = v
 		}
-		if *updated = true; rel.HasTrigger(catalog.Before, catalog.OnUpdate) {
+		*updated = true
+		if rel.HasTrigger(catalog.Before, catalog.OnUpdate) {
 			return next, nil
 		} // insertRows checks what the trigger makes of it
 		return next, s.permits(ctx, rel, c.policies, ectx, next, false)

@@ -79,7 +79,8 @@ func (c *Cache) entry(id delta.RelationID) *entry {
 	if found {
 		return e.(*entry)
 	}
-	if e, _ = c.entries.LoadOrStore(id, &entry{}); c.added.Add(1)%64 == 0 {
+	e, _ = c.entries.LoadOrStore(id, &entry{})
+	if c.added.Add(1)%64 == 0 {
 		c.entries.Range(func(key, _ any) bool {
 			if _, exists := c.catalog.Current().ByID(key.(delta.RelationID)); !exists && !catalog.IsTemporary(key.(delta.RelationID)) {
 				c.entries.Delete(key)

@@ -82,7 +82,8 @@ func distinctAmong(counts []commonValue, fraction float64) float64 {
 			frequent++
 			continue
 		}
-		if values, rows = values+1, rows+v.share; v.share == 1 {
+		values, rows = values+1, rows+v.share
+		if v.share == 1 {
 			once++
 		}
 	}

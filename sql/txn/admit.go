@@ -126,7 +126,8 @@ func (in *admission) decode(p *part) error {
 	if f := p.rows.FirstFault(); f != nil && refuses {
 		return refuse(&log.RecordError{Index: int(f.Index), Message: f.Reason})
 	}
-	if p.final = r.Kind == catalog.Table && codec.Final(p.rows); r.Events != nil {
+	p.final = r.Kind == catalog.Table && codec.Final(p.rows)
+	if r.Events != nil {
 		if p.events, err = codec.Events(b.Batch, p.rows); err != nil {
 			return refuse(err)
 		}
@@ -159,7 +160,8 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 	}
 	// Rows are attached only to a single batch, which is what Kafka clients send. After a new definition, of the table or of its types,
 	// the applier decodes the batch again.
-	if a.Attachment = nil; len(a.Batches) > 1 {
+	a.Attachment = nil
+	if len(a.Batches) > 1 {
 		a.Attachment = admitted{}
 	} else if in.parts[0].final && !in.applied.Less(s.mu.written[0]) {
 		a.Attachment = in.parts[0].rows
@@ -206,7 +208,8 @@ func ofTransaction(a log.Append) bool {
 func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange, t *log.Ticket) {
 	s.producedTo(r, t)
 	defer s.setBarrier(t.Position)
-	if s.mu.producedAt = t.Position; s.concernsNobody(r, changes) {
+	s.mu.producedAt = t.Position
+	if s.concernsNobody(r, changes) {
 		s.mu.unlisted[r.ID] = append(s.mu.unlisted[r.ID], producedRows{changes, t})
 		return
 	}
@@ -223,7 +226,8 @@ func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange,
 				s.contest(r, c, t)
 			}
 		}
-		if cascades = cascades || removable && c.Row == nil || referred; c.Generated {
+		cascades = cascades || removable && c.Row == nil || referred
+		if c.Generated {
 			s.mu.history.addUntracked(r.ID, t.Position)
 			continue // its key is known when it is applied; nobody else can mean it
 		}
@@ -248,7 +252,8 @@ func (s *Sequencer) mayCascade(r *catalog.Relation, at log.Position) {
 			if !acts(fk.OnDelete) && !acts(fk.OnUpdate) {
 				continue
 			}
-			if s.wroteUntracked(child.ID, at); !slices.Contains(parents, child) {
+			s.wroteUntracked(child.ID, at)
+			if !slices.Contains(parents, child) {
 				parents = append(parents, child)
 			}
 		}

@@ -148,7 +148,8 @@ func (tx *Tx) numberAll(ctx context.Context, p part, together bool, added *inges
 		if err != nil {
 			return nil, refusal(i, err)
 		}
-		if receipts = append(receipts, e.Receipt); e.Duplicate {
+		receipts = append(receipts, e.Receipt)
+		if e.Duplicate {
 			continue // its conditions held the first time
 		}
 		for _, b := range e.Boundaries {

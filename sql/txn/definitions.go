@@ -40,7 +40,8 @@ func stampOf(name string) uint64 { return maphash.String(stampSeed, name) % stam
 func (tx *Tx) LockDefinition(ctx context.Context, name string, exclusive bool, timeout time.Duration) (changed log.Position, err error) {
 	s, want := tx.seq, Share.set()
 	stamp := &s.mu.stamps.exclusive[stampOf(name)]
-	if tx.defines = true; exclusive {
+	tx.defines = true
+	if exclusive {
 		want, stamp = want|Exclusive.set(), &s.mu.stamps.any[stampOf(name)]
 	}
 	if added, err := tx.lock(ctx, Resource{definitionSpace, name}, want, timeout); err != nil || added == 0 {

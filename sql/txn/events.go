@@ -107,7 +107,8 @@ func (tx *Tx) number(ctx context.Context, table *catalog.Relation, event row.Row
 	case !stated.IsNull() && stated.Int() != current+1:
 		return ingest.Receipt{}, tx.conflictAt(ctx, table, table.KeyName, current, "cannot append revision %d to %q", stated.Int(), table.Name)
 	}
-	if event[e.Revision] = row.NewInt(current + 1); id != nil {
+	event[e.Revision] = row.NewInt(current + 1)
+	if id != nil {
 		err = tx.Claim(e.IDs, id, rows.Key(nil, table, event))
 	}
 	if err != nil {

@@ -70,7 +70,8 @@ func (tx *Tx) end(ctx context.Context, k log.Bulk, rows *Committed, now time.Tim
 	}
 	return tx.order(ctx, log.Append{Txn: tx.ID, Batches: batches, Attachment: rows}, k.Commit, func(t *log.Ticket) {
 		for r := range tx.Relations() {
-			if tx.seq.wroteUntracked(r.ID, t.Position); r.Events != nil {
+			tx.seq.wroteUntracked(r.ID, t.Position)
+			if r.Events != nil {
 				tx.seq.mu.written[r.Events.Arrivals] = t.Position
 			}
 		}

@@ -55,7 +55,8 @@ func newKeys(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (sets
 			continue
 		}
 		set.sorted = slices.Clone(set.sorted)
-		if slices.SortFunc(set.sorted, bytes.Compare); !rise(set.sorted) {
+		slices.SortFunc(set.sorted, bytes.Compare)
+		if !rise(set.sorted) {
 			return nil, false
 		}
 	}

@@ -116,7 +116,8 @@ func (t *lockTable) reportWait(w *waiter) ReportedLock {
 	l := ReportedLock{PID: w.tx.party.PID, Kind: w.res.kind(), Mode: Share, Since: w.since}
 	for tx := range t.locks.at(w.res).blockers(w) {
 		if !slices.Contains(l.Blockers, tx.party.PID) {
-			if l.Blockers = append(l.Blockers, tx.party.PID); l.Kind == TransactionLock {
+			l.Blockers = append(l.Blockers, tx.party.PID)
+			if l.Kind == TransactionLock {
 				l.Transaction = tx.ID
 			}
 		}

@@ -24,7 +24,8 @@ func (tx *Tx) MarkLocks() LockMark {
 
 // ForgetMark ends the newest mark. Its locks stay.
 func (tx *Tx) ForgetMark() {
-	if tx.taken.open--; tx.taken.open == 0 {
+	tx.taken.open--
+	if tx.taken.open == 0 {
 		tx.taken.list = tx.taken.list[:0]
 		if tx.buffered != nil {
 			tx.buffered.chunks = nil

@@ -39,7 +39,8 @@ func (tx *Tx) checkProduced(ctx context.Context) (func([]log.Entry) error, error
 		if !ok || rel.Topic.IsZero() {
 			continue
 		}
-		if topics = append(topics, rel.Topic); rel.AsTable().Keyed() {
+		topics = append(topics, rel.Topic)
+		if rel.AsTable().Keyed() {
 			continue
 		}
 		if c == nil {

@@ -141,7 +141,8 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 			if before := stalls[h.tx]; before.activity == now.activity && (now.activity&1 == 0 || h.tx.party.waits != nil) {
 				now.checks = before.checks + 1
 			}
-			if stalls[h.tx] = now; now.checks >= checks && !h.tx.committed || h.tx.doomed != nil {
+			stalls[h.tx] = now
+			if now.checks >= checks && !h.tx.committed || h.tx.doomed != nil {
 				h.tx.overtake(rel)
 				s.mu.locks.drop(h.tx, res, steady.set()) // it keeps the lock that excludes writers
 			}

@@ -88,7 +88,8 @@ func (tx *Tx) TryLock(ctx context.Context, rel *catalog.Relation, key []byte, in
 		tx.unlock(heldLock{res, added})
 		return nil, err
 	}
-	if tx.noteLocked(res, intent, &v); r != nil {
+	tx.noteLocked(res, intent, &v)
+	if r != nil {
 		return r, nil
 	}
 	return v.Row(rel)
@@ -128,7 +129,8 @@ func (tx *Tx) lockedVersion(ctx context.Context, rel *catalog.Relation, key []by
 	if err != nil {
 		return v, err
 	}
-	if tx.noteLocked(granted.Resource, intent, &v); !v.Exists && !v.Own {
+	tx.noteLocked(granted.Resource, intent, &v)
+	if !v.Exists && !v.Own {
 		tx.unlock(granted)
 	}
 	if err = tx.CheckVisible(rel, key, &v); err != ErrChanged || intent != ToRead(plan.ForKeyShare) || !v.Exists {
@@ -211,7 +213,8 @@ func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, s
 			return l, err
 		}
 		tx.buildsOn(d.ticket)
-		if tx.unlock(heldLock{res, added}); d.to == nil {
+		tx.unlock(heldLock{res, added})
+		if d.to == nil {
 			return Locked{Changed: true}, nil
 		}
 		key, at, followed = d.to, d.ticket.Position, true

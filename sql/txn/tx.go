@@ -265,7 +265,8 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 		}
 		tx.setEntriesPending(decoded, t)
 		s.mu.departures.add(departures, t)
-		if tx.early = s.acknowledgesEarly(tx, t.Position); !tx.keepsLocks() {
+		tx.early = s.acknowledgesEarly(tx, t.Position)
+		if !tx.keepsLocks() {
 			s.mu.locks.release(tx)
 			s.leave(tx)
 		}

@@ -73,7 +73,8 @@ func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 		graced, cancel := WithGrace(ctx)
 		err = o.WaitApplied(graced, t.Position)
 		canceled = graced.Err() != nil
-		if cancel(); err != nil && canceled && o.DiskFull != nil && o.DiskFull() {
+		cancel()
+		if err != nil && canceled && o.DiskFull != nil && o.DiskFull() {
 			tx.detach(ctx, t)
 			return &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the commit is in the log, but cannot take effect while the disk is full",
 				Hint: "Free some space, and do not repeat the transaction."}
@@ -91,7 +92,8 @@ func (tx *Tx) detach(ctx context.Context, t *log.Ticket) {
 	tx.decided = make(chan struct{})
 	go func() { // the log completes every ticket, at the latest when it stops
 		defer close(tx.decided)
-		if <-t.Done(); t.Err() != nil {
+		<-t.Done()
+		if t.Err() != nil {
 			s.refused(tx.records)
 		} else {
 			_ = s.o.WaitApplied(context.WithoutCancel(ctx), t.Position) // it fails only when the node stops

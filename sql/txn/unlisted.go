@@ -67,7 +67,8 @@ func (s *Sequencer) dropUnlisted() {
 		for len(batches) > 0 && s.isOver(batches[0].ticket) {
 			batches[0], batches = producedRows{}, batches[1:]
 		}
-		if s.mu.unlisted[table] = batches; len(batches) == 0 {
+		s.mu.unlisted[table] = batches
+		if len(batches) == 0 {
 			delete(s.mu.unlisted, table)
 		}
 	}

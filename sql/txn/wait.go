@@ -110,7 +110,8 @@ func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, pass
 			}
 			seen[tx.party] = true
 			if tx.party == start.tx.party || tx.party.waits != nil && follow(tx.party.waits) {
-				if cycle = append(cycle, w); queued {
+				cycle = append(cycle, w)
+				if queued {
 					passer = w
 				}
 				return true

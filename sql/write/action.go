@@ -192,7 +192,8 @@ func (s *Statement) skipAction(ref reference) bool {
 	if s.origin != SQL || !ref.parent.ActionsDisabled && (s.o.Replica == nil || !s.o.Replica()) {
 		return false
 	}
-	if s.putOff = true; !slices.Contains(s.skipped, ref.fk.ID) {
+	s.putOff = true
+	if !slices.Contains(s.skipped, ref.fk.ID) {
 		s.skipped = append(s.skipped, ref.fk.ID)
 	}
 	return true

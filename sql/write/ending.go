@@ -135,7 +135,8 @@ type span struct{ from, to int }
 // Rewind follows a rollback to a savepoint.
 func (t *Transaction) Rewind() {
 	for n := len(t.ended); n > 0 && t.ended[n-1].to > t.tx.Count(); n = len(t.ended) {
-		if t.ended[n-1].to = t.tx.Count(); t.ended[n-1].from >= t.tx.Count() {
+		t.ended[n-1].to = t.tx.Count()
+		if t.ended[n-1].from >= t.tx.Count() {
 			t.ended = t.ended[:n-1]
 		}
 	}

@@ -160,7 +160,8 @@ func (t *Table) resolve(ctx context.Context, c *Conflict, key []byte, there *txn
 		return nil, true, t.db.o.Sequencer.AwaitReadable(ctx, t.Relation.ID, key)
 	}
 	skipped := t.Skipped
-	if err = t.Update(ctx, key, old, next); t.Skipped > skipped {
+	err = t.Update(ctx, key, old, next)
+	if t.Skipped > skipped {
 		next = nil
 	}
 	return next, true, err

@@ -61,7 +61,8 @@ func computedFrom(rel *catalog.Relation) (map[int]bool, error) {
 		return err
 	}
 	for i, c := range rel.Columns {
-		if used[i] = used[i] || c.NotNull || c.Domain != nil; c.Generated != "" {
+		used[i] = used[i] || c.NotNull || c.Domain != nil
+		if c.Generated != "" {
 			if err := note(bind.Generated(rel, i)); err != nil {
 				return nil, err
 			}

@@ -292,7 +292,8 @@ func (s *Snapshot) Prepare(r *Relation) (err error) {
 
 func (s *Snapshot) put(r *Relation) {
 	s.builtinTriggers = s.builtinTriggers || slices.ContainsFunc(r.Triggers, func(t TriggerDef) bool { return t.Function == SuppressUpdates })
-	if s.byID.add(r); !r.Internal() {
+	s.byID.add(r)
+	if !r.Internal() {
 		s.byName.set(r.key(), r)
 		s.editParts(r, func(set *relationSet) { set.add(r) })
 	} else if r.Kind == Table {

@@ -47,7 +47,8 @@ func (s *Snapshot) UserTypeOf(oid TypeRef) *UserType {
 func (s *Snapshot) ResolveType(oid TypeRef) row.Type {
 	var t row.Type
 	if u := s.UserTypeOf(oid); u != nil {
-		if t = s.enums.Bind(u.Type()); u.Domain != nil {
+		t = s.enums.Bind(u.Type())
+		if u.Domain != nil {
 			return t
 		}
 	} else if r := s.RelationOfType(oid); r != nil {

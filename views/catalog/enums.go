@@ -60,7 +60,8 @@ func (e *Enums) define(t *UserType, version uint64) *row.Enum {
 
 // BindRelation binds a definition that is not part of a snapshot yet. It does not write to slices, which an older definition may share.
 func (e Enums) BindRelation(r *Relation) {
-	if r.Enums = e; !r.mentions(`"`+routineQualifier) && !r.mentions(`"1`) {
+	r.Enums = e
+	if !r.mentions(`"`+routineQualifier) && !r.mentions(`"1`) {
 		r.Enums.snapshot = nil
 	}
 	if slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Type != e.Bind(c.Type) }) {
@@ -105,7 +106,8 @@ func (r *Relation) mentions(name string) bool {
 // withEnum binds the snapshot's definitions to a new version of an enum. They keep their own versions.
 func (s *Snapshot) withEnum(t *UserType, version uint64) {
 	known := s.enums.Lookup(t.OID()) != nil
-	if t.enum = s.enums.define(t, version); !known {
+	t.enum = s.enums.define(t, version)
+	if !known {
 		return
 	}
 	for r := range s.byID.all() {

@@ -13,7 +13,8 @@ func changed[T any](old map[delta.RelationID]*T, r *Record, to *T) map[delta.Rel
 	if out == nil {
 		out = map[delta.RelationID]*T{}
 	}
-	if out[r.ID] = to; r.Dropped {
+	out[r.ID] = to
+	if r.Dropped {
 		delete(out, r.ID)
 	}
 	return out

@@ -146,7 +146,8 @@ func (c *Catalog) Redefined(relations []*Relation, path []string, types []row.Ty
 		}
 		for _, schema := range path {
 			other := nameIn(r.Database, schema, r.Name)
-			if raise(h.vacated[other]); schema != r.Schema && now.byName.at(other) != nil {
+			raise(h.vacated[other])
+			if schema != r.Schema && now.byName.at(other) != nil {
 				raise(h.taken[r.key()]) // the name may have meant the other one until then
 			}
 		}

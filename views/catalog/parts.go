@@ -22,7 +22,8 @@ func (s *Snapshot) editParts(r *Relation, edit func(*relationSet)) {
 	for _, part := range parts {
 		key := nameIn(r.Database, r.Schema, part)
 		set := s.byPart.at(key)
-		if edit(&set); set.len() > 0 {
+		edit(&set)
+		if set.len() > 0 {
 			s.byPart.set(key, set)
 		} else {
 			s.byPart.delete(key)

@@ -90,7 +90,8 @@ func (s *Snapshot) withType(r *Record) {
 		delete(s.types, r.ID)
 		return
 	}
-	if s.types[r.ID] = r.Type; r.Type.Domain != nil {
+	s.types[r.ID] = r.Type
+	if r.Type.Domain != nil {
 		s.enums.bindDomain(r.Type)
 		return
 	}

@@ -123,7 +123,8 @@ func (s *Store) noteChange(r *relation) {
 		memory = r.memory()
 	}
 	a.changed[r.id], a.memory, r.measured = true, a.memory+memory-r.measured, memory
-	if delete(a.due, r.id); len(r.frozen) == 0 && memory >= int64(s.opts.RelationTail) {
+	delete(a.due, r.id)
+	if len(r.frozen) == 0 && memory >= int64(s.opts.RelationTail) {
 		a.due[r.id] = true
 	}
 }
@@ -255,7 +256,8 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 	for _, key := range c.Deletes {
 		r.kill(hashKey(s.apply.seed, key))
 	}
-	if s.finishKills(r); c.Rows == nil {
+	s.finishKills(r)
+	if c.Rows == nil {
 		return nil
 	}
 	return s.addRows(pos, r, c, tails)

@@ -57,7 +57,8 @@ func (s *Store) postpone(r *relation, c *RelationChange) error {
 	b.shape, b.decode = c.Rows, c.Decode
 	for e := range c.Edits {
 		b.edits = append(b.edits, waitingEdit{hashKey(s.apply.seed, e.Key), len(b.rows), len(b.rows) + len(e.Row), e.New})
-		if b.rows = append(b.rows, e.Row...); len(b.edits) >= backlogEdits || b.memory() >= int64(s.opts.RelationTail/4) {
+		b.rows = append(b.rows, e.Row...)
+		if len(b.edits) >= backlogEdits || b.memory() >= int64(s.opts.RelationTail/4) {
 			if err := s.feed(r); err != nil {
 				return err
 			}
@@ -121,7 +122,8 @@ func (s *Store) feedEdits(r *relation, edits []waitingEdit) error {
 			rows = append(rows, encoded)
 		}
 	}
-	if s.finishKills(r); len(rows) == 0 {
+	s.finishKills(r)
+	if len(rows) == 0 {
 		return nil
 	}
 	rec, err := r.backlog.decode(rows)

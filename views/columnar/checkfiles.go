@@ -18,7 +18,8 @@ func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path str
 	for _, r := range m.Relations {
 		for _, stored := range r.Segments {
 			g := s.newSegment(r.ID, stored.Number, nil, stored.Rows)
-			if sums[g.path] = stored.Data; stored.Keys != nil {
+			sums[g.path] = stored.Data
+			if stored.Keys != nil {
 				sums[g.keyPath] = *stored.Keys
 			}
 			if stored.Appends != nil {

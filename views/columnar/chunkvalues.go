@@ -41,7 +41,8 @@ func (l *valueList) at(i int) []byte {
 }
 
 func (l *valueList) add(value []byte) {
-	if l.data = append(l.data, value...); l.width == 0 {
+	l.data = append(l.data, value...)
+	if l.width == 0 {
 		l.offsets = append(l.offsets, int32(len(l.data)))
 	}
 }
@@ -90,7 +91,8 @@ func (l *valueList) borrow(a arrow.Array, from, to int) valueList {
 		return valueList{data: a.(arrow.Array).Data().Buffers()[2].Bytes(), offsets: a.ValueOffsets()[from : to+1]}
 	case *array.Boolean:
 		for i := from; i < to; i++ {
-			if l.data = append(l.data, 0); a.Value(i) {
+			l.data = append(l.data, 0)
+			if a.Value(i) {
 				l.data[i-from] = 1
 			}
 		}
@@ -219,7 +221,8 @@ func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 		}
 		d.values.add(values.at(i))
 		dst, d.keys = append(dst, int32(len(d.keys))), append(d.keys, key)
-		if *s = (dictionarySlot{key, int32(len(d.keys))}); 2*len(d.keys) > len(d.slots) {
+		*s = (dictionarySlot{key, int32(len(d.keys))})
+		if 2*len(d.keys) > len(d.slots) {
 			d.resize(64 - d.shift + 2)
 		}
 	}

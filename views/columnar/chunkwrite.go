@@ -126,7 +126,8 @@ func (e *chunkEncoder) add(a arrow.Array) error {
 		} else {
 			e.addScalars(a, from, to, a.NullN() > 0)
 		}
-		if e.rows += to - from; len(e.plain.data)+4*len(e.numbers) >= pageBytes {
+		e.rows += to - from
+		if len(e.plain.data)+4*len(e.numbers) >= pageBytes {
 			if err := e.endPage(); err != nil {
 				return err
 			}
@@ -159,10 +160,12 @@ func (e *chunkEncoder) addScalars(a arrow.Array, from, to int, mayBeNull bool) {
 			for end = from; end < to && a.IsValid(end); end++ {
 			}
 		}
-		if e.definitions = appendRepeated(e.definitions, level, end-from); end < to {
+		e.definitions = appendRepeated(e.definitions, level, end-from)
+		if end < to {
 			e.definitions = append(e.definitions, level-1)
 		}
-		switch e.values += end - from; {
+		e.values += end - from
+		switch {
 		case end == from:
 		case e.encoding == &parquet.RLEDictionary:
 			e.numbers = e.dictionary.appendNumbers(e.numbers, e.converted.borrow(a, from, end))

@@ -89,7 +89,8 @@ func (s *sketch) count() int64 {
 	const m = 1 << sketchBits
 	sum, empty := 0.0, 0.0
 	for _, rank := range s {
-		if sum += math.Ldexp(1, -int(rank)); rank == 0 {
+		sum += math.Ldexp(1, -int(rank))
+		if rank == 0 {
 			empty++
 		}
 	}

@@ -304,7 +304,8 @@ func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error
 	if j.unhurried { // a commit would wait up to 10 ms for a core at each of its steps
 		w.cores--
 	}
-	if w.groupBytes = int64(s.opts.RelationTail); j.r.keyed {
+	w.groupBytes = int64(s.opts.RelationTail)
+	if j.r.keyed {
 		entries = make([]keyEntry, 0, j.segment.rows)
 	}
 	put := func(first int64, rec arrow.Record, dead *roaring.Bitmap) error {

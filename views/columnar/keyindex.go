@@ -193,7 +193,8 @@ func findAll(searches []keySearch) {
 }
 
 func (s *keySearch) guess(interpolate bool) {
-	if s.mid = s.lo + (s.hi-s.lo)/2; interpolate && s.hiHash > s.loHash {
+	s.mid = s.lo + (s.hi-s.lo)/2
+	if interpolate && s.hiHash > s.loHash {
 		share := float64(s.hash.hi-s.loHash) / float64(s.hiHash-s.loHash)
 		s.mid = min(max(s.lo+int(share*float64(s.hi-s.lo)), s.lo), s.hi-1)
 	}

@@ -17,7 +17,8 @@ func (s *Store) Link(dir string) error {
 	for _, r := range m.Relations {
 		for _, stored := range r.Segments {
 			g := s.newSegment(r.ID, stored.Number, nil, stored.Rows)
-			if paths = append(paths, g.path); r.Keyed {
+			paths = append(paths, g.path)
+			if r.Keyed {
 				paths = append(paths, g.keyPath)
 			} else if stored.Appends != nil {
 				paths = append(paths, g.appendsPath)

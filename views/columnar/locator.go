@@ -34,7 +34,8 @@ func (l *locator) home(h keyHash) int {
 }
 
 func (l *locator) next(at int) int {
-	if at++; at == len(l.slots) {
+	at++
+	if at == len(l.slots) {
 		return 0
 	}
 	return at
@@ -78,7 +79,8 @@ func (l *locator) kill(hashes []keyHash) (killed int) {
 	}
 	for i, h := range hashes {
 		for at, slot := l.home(h), first[i]; slot != 0; slot = l.slots[at] {
-			if at = l.next(at); (slot^h.lo)&^locatorMask == 0 && l.segment(slot) != nil {
+			at = l.next(at)
+			if (slot^h.lo)&^locatorMask == 0 && l.segment(slot) != nil {
 				try(l.segment(slot), i)
 			}
 		}
@@ -151,7 +153,8 @@ func (s *Store) locate(r *relation) {
 	l := &r.locator
 	for len(r.segments) > fewSegments && len(l.outside) > 0 && l.wasted*rowsPerSearch >= l.outside[0].rows {
 		g := l.outside[0]
-		if l.wasted -= g.rows/rowsPerSearch + 1; !l.fits(g.rows) {
+		l.wasted -= g.rows/rowsPerSearch + 1
+		if !l.fits(g.rows) {
 			s.renewLocator(r)
 			return
 		}
@@ -170,11 +173,13 @@ func (s *Store) renewLocator(r *relation) {
 		}
 	}
 	for _, g := range r.segments {
-		if rows += g.rows; g.located > 0 {
+		rows += g.rows
+		if g.located > 0 {
 			located += g.rows
 		}
 	}
-	if l.wasted = 0; room < 7*rows/4 && room <= 2*int64(len(l.slots)) && 2*located >= l.used {
+	l.wasted = 0
+	if room < 7*rows/4 && room <= 2*int64(len(l.slots)) && 2*located >= l.used {
 		return
 	}
 	for _, g := range r.segments {

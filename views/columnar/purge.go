@@ -82,7 +82,8 @@ func (s *Store) Purge(ctx context.Context) error {
 	for left := true; left && err == nil; {
 		left, err = false, cmp.Or(s.Flush(), ctx.Err())
 		s.eachSegment(func(_ *relation, g *placed) {
-			if left = left || g.purging; g.purging && g.damage.Load() != nil {
+			left = left || g.purging
+			if g.purging && g.damage.Load() != nil {
 				err = *g.damage.Load()
 			}
 		})

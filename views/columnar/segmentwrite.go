@@ -53,7 +53,8 @@ func newSegmentWriter(to io.Writer, schema *arrow.Schema) *segmentWriter {
 
 // write adds the rows of rec.
 func (w *segmentWriter) write(rec arrow.Record) error {
-	if w.rows += rec.NumRows(); w.footer != nil {
+	w.rows += rec.NumRows()
+	if w.footer != nil {
 		return w.encode(rec)
 	}
 	rec.Retain()
@@ -130,7 +131,8 @@ func (w *segmentWriter) endGroup() error {
 	}
 	for i := range w.columns {
 		c := &w.columns[i]
-		if c.meta.DataPageOffset = w.size; c.hasDictionary() {
+		c.meta.DataPageOffset = w.size
+		if c.hasDictionary() {
 			c.meta.DictionaryPageOffset, c.meta.DataPageOffset = w.size, w.size+int64(c.pages[0].Len())
 		}
 		group.Columns = append(group.Columns, format.ColumnChunk{MetaData: c.meta})

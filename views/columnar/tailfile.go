@@ -50,7 +50,8 @@ func (f *tailFile) write(schema *arrow.Schema, batches []arrow.Record) (end int6
 		}
 		n, err := f.file.Write(m.buf.Bytes())
 		m.written += int64(n)
-		if m.buf.Next(n); err != nil {
+		m.buf.Next(n)
+		if err != nil {
 			return 0, fileError("write", f.path, err)
 		}
 	}

@@ -49,7 +49,8 @@ func (c *blockCache) resize(change func()) {
 func (s *Store) Frugal() (release func()) {
 	c := s.cache
 	c.resize(func() {
-		if c.mu.frugal++; c.mu.frugal == 1 {
+		c.mu.frugal++
+		if c.mu.frugal == 1 {
 			c.mu.frozenAt = max(frugalCache, s.Cached()-c.memTables)
 		}
 	})

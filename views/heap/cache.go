@@ -69,7 +69,8 @@ func (e cacheEntry) room() []byte       { return e[entryHeader+e.field(entryKey)
 // set stores a value that fits; nil: the key is absent.
 func (e cacheEntry) set(epoch uint64, value []byte) {
 	binary.LittleEndian.PutUint64(e[entryEpoch:], epoch)
-	if e.setField(entryValue, 0); value != nil {
+	e.setField(entryValue, 0)
+	if value != nil {
 		e.setField(entryValue, 1+copy(e.room(), value))
 	}
 }
@@ -258,7 +259,8 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 			s.readAhead(loaded, id, key)
 		}
 	default:
-		if s.rows.add(loaded, full, nil); !hasCeiling {
+		s.rows.add(loaded, full, nil)
+		if !hasCeiling {
 			s.findCeiling(space, id, key)
 		}
 	}

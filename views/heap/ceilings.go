@@ -93,7 +93,8 @@ func (c *ceilings) add(top *ceiling) {
 func (c *ceilings) evict() {
 	for prefix, list := range c.mu.byPrefix {
 		kept := slices.Clone(slices.DeleteFunc(list, func(*ceiling) bool { return rand.IntN(2) == 0 }))
-		if c.mu.byPrefix[prefix], c.mu.count = kept, c.mu.count-len(list)+len(kept); len(kept) == 0 {
+		c.mu.byPrefix[prefix], c.mu.count = kept, c.mu.count-len(list)+len(kept)
+		if len(kept) == 0 {
 			delete(c.mu.byPrefix, prefix)
 		}
 	}

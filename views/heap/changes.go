@@ -47,7 +47,8 @@ func (b *Batch) Write(rel delta.RelationID, r *Run) error {
 	if err := b.wrote(nil); err != nil || len(r.Edits) == 0 {
 		return err
 	}
-	if r.order = SortByKey(nil, r.Edits); b.spilled != nil {
+	r.order = SortByKey(nil, r.Edits)
+	if b.spilled != nil {
 		return b.writeSingly(rel, r)
 	}
 	size, err := b.readOld(rel, r)
@@ -81,7 +82,8 @@ func (b *Batch) writeSingly(rel delta.RelationID, r *Run) (err error) {
 	defer func(pos delta.Position) { b.pos = pos }(b.pos)
 	for i := 0; i < len(r.order) && err == nil; i++ {
 		e := &r.Edits[r.order[i].Index]
-		if b.pos = r.appends[r.origins[r.order[i].Index].append]; e.Row == nil {
+		b.pos = r.appends[r.origins[r.order[i].Index].append]
+		if e.Row == nil {
 			e.Old, _, err = b.Delete(rel, e.Key)
 		} else {
 			e.Old, _, err = b.Set(rel, e.Key, e.Row)
@@ -134,7 +136,8 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 		if sum.written == before {
 			continue
 		}
-		if written.each = append(written.each, undoAt); last.Row == nil {
+		written.each = append(written.each, undoAt)
+		if last.Row == nil {
 			if err == nil {
 				err = b.b.Delete(full, nil)
 			}
@@ -144,7 +147,8 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 			}
 		}
 	}
-	if written.to = b.b.Len(); sum.written > 0 {
+	written.to = b.b.Len()
+	if sum.written > 0 {
 		b.runs[rel], b.undone[rel] = written, struct{}{}
 		st := b.countsOf(rel)
 		st.Rows, st.Bytes, st.written = st.Rows+sum.Rows, st.Bytes+sum.Bytes, st.written+sum.written
@@ -157,7 +161,8 @@ func (c *counts) add(e *Edit) bool {
 	if e.Old == nil && e.Row == nil {
 		return false
 	}
-	if c.written++; e.Old != nil {
+	c.written++
+	if e.Old != nil {
 		c.Rows, c.Bytes = c.Rows-1, c.Bytes-int64(len(e.Key)+len(e.Old))
 	}
 	if e.Row != nil {

@@ -37,7 +37,8 @@ func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path str
 			}
 		}
 	}
-	if s.db = db; err != nil {
+	s.db = db
+	if err != nil {
 		return err
 	}
 	extents, err := s.listUndoFiles()

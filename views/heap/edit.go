@@ -69,7 +69,8 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 		if err != nil {
 			return b.fail(err)
 		}
-		if total += rows; e.Old != nil {
+		total += rows
+		if e.Old != nil {
 			grown -= len(e.Key) + len(e.Old)
 		}
 		if e.Weight != 0 && value != nil {

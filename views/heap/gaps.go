@@ -71,7 +71,8 @@ func (g *gap) appendPart(list []*gap, s span) []*gap {
 	}
 	part := &gap{extent: extent{s, g.since}, steps: g.steps}
 	for _, e := range g.earlier {
-		if e.span = e.intersect(s); !e.empty() {
+		e.span = e.intersect(s)
+		if !e.empty() {
 			part.earlier = append(part.earlier, e)
 		}
 	}

@@ -132,7 +132,8 @@ func (it *Iterator) Next() bool {
 		}
 		it.over = it.over[1:]
 		if it.disk != nil {
-			if it.fetch(); it.err != nil {
+			it.fetch()
+			if it.err != nil {
 				return false
 			}
 		}

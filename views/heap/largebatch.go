@@ -105,7 +105,8 @@ func (b *Batch) ingest() error {
 	err := b.store.db.WaitForSpace(func() error {
 		w := b.sortedFiles("ingest")
 		err := errors.Join(b.writeSorted(w), w.close())
-		if paths = w.paths; err != nil {
+		paths = w.paths
+		if err != nil {
 			for _, path := range paths {
 				_ = b.store.opts.FS.Remove(path)
 			}

@@ -27,7 +27,8 @@ func (b *Batch) newRisingReader(space byte, id delta.RelationID) risingReader {
 func (r *risingReader) read(key []byte) (value []byte, err error) {
 	b := r.batch
 	full := b.fullKey(r.space, r.id, key)
-	if r.reads++; r.reads <= probeAfter || b.spilled != nil {
+	r.reads++
+	if r.reads <= probeAfter || b.spilled != nil {
 		value, _, err = b.read(full)
 		return value, err
 	}

@@ -50,7 +50,8 @@ func (s *Store) readCounted(rel delta.RelationID, edits []Edit) error {
 	}
 	for i := 0; i < len(edits) && err == nil; i++ {
 		if e := &edits[i]; e.Weight != 0 {
-			if e.Old = nil; p.find(e.Key) {
+			e.Old = nil
+			if p.find(e.Key) {
 				e.Old, err = p.it.ValueAndErr()
 				e.Old = bytes.Clone(e.Old)
 			} else {

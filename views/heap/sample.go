@@ -72,7 +72,8 @@ func (m *sampler) take() {
 func (m *sampler) pass(probability float64) {
 	for ok := m.it.First(); ok; ok = m.it.Next() {
 		if m.random.Float64() < probability {
-			if m.take(); m.done() {
+			m.take()
+			if m.done() {
 				return
 			}
 		}

@@ -75,7 +75,8 @@ func appendRow(b, row []byte) []byte {
 
 func cutRow(b []byte) (row, rest []byte) {
 	size, n := binary.Uvarint(b)
-	if b = b[n:]; size == 0 {
+	b = b[n:]
+	if size == 0 {
 		return nil, b
 	}
 	return b[: size-1 : size-1], b[size-1:]

@@ -241,7 +241,8 @@ func (s *Store) load() error {
 		}
 		s.mu.Lock() // a compaction may be running: see fileEnd
 		s.mu.stats[id], err = decodeStats(v)
-		if s.mu.Unlock(); err != nil {
+		s.mu.Unlock()
+		if err != nil {
 			return err
 		}
 	}

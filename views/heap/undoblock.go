@@ -38,7 +38,8 @@ func (b *Batch) newUndoWriter(rel delta.RelationID, buffer []byte, put func(key,
 
 // add adds the record of a key. old is nil if the key was absent.
 func (w *undoWriter) add(key, old []byte) error {
-	if w.records++; w.records == 1 {
+	w.records++
+	if w.records == 1 {
 		w.key, w.block = appendUndoKey(w.key[:0], w.rel, w.pos, key), append(w.block[:0], undoBlockTag)
 	}
 	w.block = binary.AppendUvarint(binary.AppendUvarint(w.block, uint64(len(key))), uint64(1+len(old)))
@@ -51,7 +52,8 @@ func (w *undoWriter) add(key, old []byte) error {
 // flush stores the open block. A lone record is stored as a single record.
 func (w *undoWriter) flush() error {
 	records, value := w.records, w.block
-	if w.records = 0; records == 0 {
+	w.records = 0
+	if records == 0 {
 		return nil
 	}
 	if records == 1 {
@@ -122,7 +124,8 @@ func (c *undoCursor) advance() error {
 	if len(value) == 0 || value[0] > 1 || value[0] == 0 && len(value) > 1 {
 		return errs.New(errs.Corrupt, "heap: a block of undo records at %v is damaged", c.pos)
 	}
-	if c.key, c.old, c.rest = key, nil, rest; value[0] == 1 {
+	c.key, c.old, c.rest = key, nil, rest
+	if value[0] == 1 {
 		c.old = value[1:]
 	}
 	return nil

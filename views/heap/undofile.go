@@ -158,7 +158,8 @@ func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ 
 	}
 	if !f.refused {
 		_, err := f.open.Write(frames)
-		if f.refused = err != nil; err == nil {
+		f.refused = err != nil
+		if err == nil {
 			f.extents[f.id] = undoExtent{f.extents[f.id].Size + int64(len(frames)), later(f.extents[f.id].Last, at)}
 		}
 	}

@@ -66,7 +66,8 @@ func (w *walker) move() {
 		return
 	}
 	passed := w.rest
-	if w.jumps = 0; w.reverse {
+	w.jumps = 0
+	if w.reverse {
 		w.valid = w.backward()
 	} else {
 		w.valid = w.forward()
@@ -96,7 +97,8 @@ func (w *walker) forward() bool {
 			} else {
 				reached = w.SeekGEWithLimit(from, next.lo)
 			}
-			if w.stepping = true; reached != pebble.IterAtLimit {
+			w.stepping = true
+			if reached != pebble.IterAtLimit {
 				return reached == pebble.IterValid
 			}
 		}
@@ -116,7 +118,8 @@ func (w *walker) backward() bool {
 			} else {
 				reached = w.SeekLTWithLimit(to, next.hi)
 			}
-			if w.stepping = true; reached != pebble.IterAtLimit {
+			w.stepping = true
+			if reached != pebble.IterAtLimit {
 				return reached == pebble.IterValid
 			}
 		}
@@ -179,7 +182,8 @@ func (w *walker) watch(rest span) {
 		}
 		now.watched = 0
 		now.move()
-		if found = now.passed(found); now.Close() != nil {
+		found = now.passed(found)
+		if now.Close() != nil {
 			return
 		}
 	}

@@ -16,7 +16,8 @@ func Describe(names []string, types []row.Type, values row.Row) string {
 	}
 	texts := make([]string, len(values))
 	for i, v := range values {
-		if texts[i] = "null"; !v.IsNull() {
+		texts[i] = "null"
+		if !v.IsNull() {
 			texts[i] = Clip(v.Text(types[i]), describedBytes)
 		}
 	}

@@ -34,7 +34,8 @@ func termOf(column int, hash uint64) (t Term) {
 // End is the upper bound of the term's entries.
 func (t Term) End() []byte {
 	for i := len(t) - 1; i >= 0; i-- {
-		if t[i]++; t[i] != 0 {
+		t[i]++
+		if t[i] != 0 {
 			break
 		}
 	}
@@ -90,7 +91,8 @@ func invertedEntries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []b
 		switch t, v := rel.TypeOf(place), rel.Value(place, r); {
 		case v.IsNull() || !HasTerms(t):
 		case t.OID == row.JSONB:
-			if hashes, keys = jsonbHashes(v); hasKeys(x, column) {
+			hashes, keys = jsonbHashes(v)
+			if hasKeys(x, column) {
 				hashes = append(hashes, keys...)
 			}
 		default:
@@ -175,13 +177,15 @@ func (m Match) Terms(rel *catalog.Relation, x *catalog.Index) (groups [][]Term) 
 	case m.Value.IsNull():
 		return [][]Term{nil}
 	case m.Operator == HasKey || m.Operator == HasAnyKey || m.Operator == HasAllKeys:
-		if groups = m.appendKeys(nil, m.Value); m.Operator == HasAnyKey {
+		groups = m.appendKeys(nil, m.Value)
+		if m.Operator == HasAnyKey {
 			return [][]Term{slices.Concat(groups...)}
 		}
 		return groups
 	case t.OID == row.JSONB:
 		leaves, keys := jsonbHashes(m.Value)
-		if all = leaves; len(leaves) == 0 && hasKeys(x, m.Column) {
+		all = leaves
+		if len(leaves) == 0 && hasKeys(x, m.Column) {
 			all = keys
 		}
 	case m.Operator == Contains:
@@ -190,7 +194,8 @@ func (m Match) Terms(rel *catalog.Relation, x *catalog.Index) (groups [][]Term) 
 			return [][]Term{nil}
 		}
 	default:
-		if one, _ = elementHashes(nil, t.Element(), m.Value); m.Operator == ContainedBy {
+		one, _ = elementHashes(nil, t.Element(), m.Value)
+		if m.Operator == ContainedBy {
 			one = append(one, hashEmpty)
 		}
 		var group []Term

@@ -37,7 +37,8 @@ func readsSources(snap *catalog.Snapshot, sources []delta.RelationID, reads Read
 		if !ok || seen[id] {
 			return !ok
 		}
-		if seen[id] = true; rel.Kind == catalog.View {
+		seen[id] = true
+		if rel.Kind == catalog.View {
 			return !readsSources(snap, rel.DependsOn, reads, seen)
 		}
 		return !reads(rel)
@@ -99,7 +100,8 @@ func (v *Version) Failure(view *catalog.Relation) error {
 	if f.Origin, _ = v.Catalog.ByID(failing.Origin); f.Origin == nil || len(first) == 0 { // in the past, and dropped since
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q had an error at position %v", view.Name, v.At)
 	}
-	if f.Fault = first[0]; v.Of == nil {
+	f.Fault = first[0]
+	if v.Of == nil {
 		f.Count, err = faults.Count(FaultsOf(failing.Origin))
 	}
 	return cmp.Or[error](err, f)

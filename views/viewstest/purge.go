@@ -22,7 +22,8 @@ type forgetter interface {
 func testPurge(t *testing.T, open opener) {
 	const secret = "!Qz7#xW9" // compression finds nothing to shorten, and it sorts first, so the files' bounds have it too
 	must := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -30,7 +30,8 @@ func NewSubscriber(c Config) (*Subscriber, error) {
 	if len(c.Brokers) == 0 {
 		return nil, errNoBrokers
 	}
-	if c.NackDelay = cmp.Or(c.NackDelay, 100*time.Millisecond); c.Logger == nil {
+	c.NackDelay = cmp.Or(c.NackDelay, 100*time.Millisecond)
+	if c.Logger == nil {
 		c.Logger = watermill.NopLogger{}
 	}
 	s := &Subscriber{config: c}

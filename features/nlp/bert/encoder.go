@@ -48,7 +48,8 @@ func (m *Model) Classify(words []Word, check func() error) ([][]float32, error) 
 	if !m.PerToken {
 		x, firsts = m.pool.apply(x[:m.width]), []int{0}
 		for i, v := range x {
-			if x[i] = max(v, 0); m.segment != nil { // BERT pools with tanh, DistilBERT with ReLU
+			x[i] = max(v, 0)
+			if m.segment != nil { // BERT pools with tanh, DistilBERT with ReLU
 				x[i] = float32(math.Tanh(float64(v)))
 			}
 		}

@@ -99,7 +99,8 @@ func Open(folder string) (*Model, error) {
 	if err != nil {
 		return nil, fmt.Errorf("model.safetensors: %w", err)
 	}
-	if m.connect(t, c); t.err == nil && (len(m.words) < size*m.width || len(m.positions) < 8*m.width) {
+	m.connect(t, c)
+	if t.err == nil && (len(m.words) < size*m.width || len(m.positions) < 8*m.width) {
 		t.err = errors.New("the embeddings are too few")
 	}
 	if t.err != nil {

@@ -127,7 +127,8 @@ func readNamed(ts []token, now time.Time) (span, int) {
 		if day = dayOf(ts[0]); day == 0 {
 			return span{}, 0
 		}
-		if i++; ts[i].word == "of" {
+		i++
+		if ts[i].word == "of" {
 			i++
 		}
 	}

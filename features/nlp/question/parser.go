@@ -221,7 +221,8 @@ func (p *parser) text(i, words int) string {
 // readings.
 func (p *parser) cellAt(a at) cell {
 	p.farthest = max(p.farthest, a.i)
-	if p.work++; p.work > maxWork {
+	p.work++
+	if p.work > maxWork {
 		return cell{}
 	}
 	return p.chart[a.i]
@@ -282,7 +283,8 @@ func (p *parser) readMentions(a at) (out []read[*mention]) {
 }
 
 func (p *parser) readNumbers(a at) []read[string] {
-	if p.cellAt(a); a.i == len(p.tokens) || p.tokens[a.i].number == "" {
+	p.cellAt(a)
+	if a.i == len(p.tokens) || p.tokens[a.i].number == "" {
 		return nil
 	}
 	return []read[string]{{a.skip(1), p.tokens[a.i].number}}

@@ -262,7 +262,8 @@ func (p *parser) readTimeConditions(l read[link], r rows) (out []read[condition]
 		return l.v.verb != "" && (c.Kind == Time || c.isYear()) && hasRoot(c.words, l.v.verb)
 	})
 	if c, trust := r.table.findDate(); len(dated) == 0 && c != nil && (l.v.verb == "" || l.v.class == "event") {
-		if dated, a = []*Column{c}, a.doubt(trust).pay(0.5); r.parent && l.v.verb == "" {
+		dated, a = []*Column{c}, a.doubt(trust).pay(0.5)
+		if r.parent && l.v.verb == "" {
 			a = a.doubt(guess).pay(1) // "orders of customers in 2024" is about the orders
 		}
 	}

@@ -300,7 +300,8 @@ func (r *resolver) groupByColumns() {
 	}
 	if k := main.rank; k != nil && k.measure != nil {
 		o := aggregate(k.measure)
-		if r.order = []sortKey{{o, k.desc}}; !slices.ContainsFunc(r.shown, o.equal) {
+		r.order = []sortKey{{o, k.desc}}
+		if !slices.ContainsFunc(r.shown, o.equal) {
 			r.shown = append(r.shown, o)
 		}
 		if sparse && (!k.desc || main.limit == everything) {
@@ -404,7 +405,8 @@ func (r *resolver) rankAndSort() {
 	main := &r.filters[r.q.main].rows
 	if k := main.rank; k != nil && !r.aggregates() && len(r.q.order) == 0 && !r.multiplies() {
 		o := output{field: k.field, measure: k.measure}
-		if r.order = []sortKey{{o, k.desc}}; k.measure != nil && len(r.shown) == 1 && r.shown[0].column == nil {
+		r.order = []sortKey{{o, k.desc}}
+		if k.measure != nil && len(r.shown) == 1 && r.shown[0].column == nil {
 			r.shown = append(r.shown, o)
 		}
 		r.applyLimit(*main)
@@ -438,7 +440,8 @@ func (r *resolver) resolveSortKey(s sorting) (o output) {
 	switch t := s.term; {
 	case t == nil && s.byTime:
 		c, trust := r.base.findDate()
-		if o.column = c; c == nil {
+		o.column = c
+		if c == nil {
 			r.fail("(which date)")
 		}
 		r.doubt(trust)
@@ -454,7 +457,8 @@ func (r *resolver) resolveSortKey(s sorting) (o output) {
 			r.doubt(guess)
 		}
 	case t.mention == nil:
-		if o.op = "count"; t.counted != nil && t.counted != r.base || !r.aggregates() {
+		o.op = "count"
+		if t.counted != nil && t.counted != r.base || !r.aggregates() {
 			r.fail("(what is counted)")
 		}
 	default:

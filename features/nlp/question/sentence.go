@@ -48,7 +48,8 @@ func (p *parser) readAttributeQuestions(s read[query]) (out []read[query]) {
 			columns, ends := n.v.table.findHinted(ask.v.hints, Number), []at{n.at}
 			if ask.v.hints == "date" {
 				c, trust := n.v.table.findDate()
-				if columns, ends = nil, []at{n.doubt(trust)}; c != nil {
+				columns, ends = nil, []at{n.doubt(trust)}
+				if c != nil {
 					columns = []*Column{c}
 				}
 				for _, v := range p.readSenses(ends[0], "verb") {

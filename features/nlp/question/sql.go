@@ -189,7 +189,8 @@ func (s *scope) formatCondition(at path, c condition, t *Table) (text string) {
 		text = s.formatColumn(plus(at, c.path...), c.column) + " " + c.op + " (SELECT avg(" + all.formatColumn(nil, c.column) + ")" + all.formatBody(nil) + ")"
 	case c.op == "empty":
 		column := s.formatColumn(plus(at, c.path...), c.column)
-		switch text = column + " IS NULL"; {
+		text = column + " IS NULL"
+		switch {
 		case c.column.Kind == Text:
 			text = "(" + text + " OR length(" + column + "::text) = 0)"
 		case c.column.Kind == Number && !c.column.mentions("id") && !c.column.mentions("balance"):
@@ -343,7 +344,8 @@ func (st *statement) print(p *printer) string {
 	s := p.newScope(nil, st.base)
 	shown := s.formatOutputs(st.shown, st.base, true)
 	if o := st.shown[0]; len(st.shown) == 1 && o.column == nil && o.op == "" {
-		if shown = []string{"*"}; p.qualified {
+		shown = []string{"*"}
+		if p.qualified {
 			shown[0] = s.join(o.path) + ".*"
 		}
 	}

@@ -86,7 +86,8 @@ func tokenize(question string) []token {
 func appendWord(out []token, t token, word string) []token {
 	t.word, t.stem = word, stem(word)
 	if m := numberPattern().FindStringSubmatch(word); m != nil {
-		if t.number = scale(strings.ReplaceAll(m[1], ",", ""), 1, 1); m[2] != "" {
+		t.number = scale(strings.ReplaceAll(m[1], ",", ""), 1, 1)
+		if m[2] != "" {
 			t.number = scale(t.number, 1000, 1)
 		}
 	} else if n, ok := numberWords[word]; ok {

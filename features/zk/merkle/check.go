@@ -238,7 +238,8 @@ func (c *leafCursor) nextRun() (err error) {
 }
 
 func (c *leafCursor) advance() error {
-	if c.index++; c.index == c.end && c.index < c.tree.head.Records {
+	c.index++
+	if c.index == c.end && c.index < c.tree.head.Records {
 		return c.nextRun()
 	}
 	return nil

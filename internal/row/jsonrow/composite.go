@@ -24,7 +24,8 @@ func (d *Decoder) composite(c *column) (row.Value, error) {
 		if !first && !d.take(',') {
 			return row.Null, d.unexpected("',' or '}'")
 		}
-		if d.space(); d.i >= len(d.b) || d.b[d.i] != '"' {
+		d.space()
+		if d.i >= len(d.b) || d.b[d.i] != '"' {
 			return row.Null, d.unexpected("a field's name")
 		}
 		name, err := d.str()
@@ -56,7 +57,8 @@ func (d *Decoder) composite(c *column) (row.Value, error) {
 
 // take passes a character if it comes next.
 func (d *Decoder) take(c byte) bool {
-	if d.space(); d.i >= len(d.b) || d.b[d.i] != c {
+	d.space()
+	if d.i >= len(d.b) || d.b[d.i] != c {
 		return false
 	}
 	d.i++

@@ -139,7 +139,8 @@ func (d *Decoder) DecodeRow(record []byte) (row.Row, error) {
 // Decode decodes one record without copying: the row and its values are good until the next call, and while record is
 // unchanged.
 func (d *Decoder) Decode(record []byte) (row.Row, error) {
-	if d.record++; d.record == 0 { // wrapped: old marks would count again
+	d.record++
+	if d.record == 0 { // wrapped: old marks would count again
 		clear(d.seen)
 		d.record = 1
 	}
@@ -149,7 +150,8 @@ func (d *Decoder) Decode(record []byte) (row.Row, error) {
 		return nil, errs.SQL(codes.CharacterNotInRepertoire, "the record is not valid UTF-8")
 	}
 	given, err := d.object(plain)
-	if d.given = given; err != nil {
+	d.given = given
+	if err != nil {
 		return nil, err
 	}
 	if given == 0 && isEnvelope(record) {
@@ -194,7 +196,8 @@ func (d *Decoder) object(plain bool) (given int, err error) {
 	}
 	d.i++
 	d.depth = 1
-	if d.space(); d.i < len(d.b) && d.b[d.i] == '}' {
+	d.space()
+	if d.i < len(d.b) && d.b[d.i] == '}' {
 		d.i++
 		return 0, d.end()
 	}
@@ -205,14 +208,16 @@ func (d *Decoder) object(plain bool) (given int, err error) {
 				return given, d.end()
 			}
 		}
-		if d.space(); d.i >= len(d.b) || d.b[d.i] != '"' {
+		d.space()
+		if d.i >= len(d.b) || d.b[d.i] != '"' {
 			return 0, d.unexpected("a field's name")
 		}
 		col := d.field(*expect)
 		if col == badName {
 			return 0, d.unexpected("a field's name")
 		}
-		if d.space(); d.i >= len(d.b) || d.b[d.i] != ':' {
+		d.space()
+		if d.i >= len(d.b) || d.b[d.i] != ':' {
 			return 0, d.unexpected("':'")
 		}
 		d.i++
@@ -232,7 +237,8 @@ func (d *Decoder) object(plain bool) (given int, err error) {
 			}
 			*expect, expect = col, &f.next
 		}
-		if d.space(); d.i >= len(d.b) {
+		d.space()
+		if d.i >= len(d.b) {
 			return 0, d.unexpected("',' or '}'")
 		}
 		switch d.b[d.i] {
@@ -248,7 +254,8 @@ func (d *Decoder) object(plain bool) (given int, err error) {
 }
 
 func (d *Decoder) end() error {
-	if d.space(); d.i < len(d.b) {
+	d.space()
+	if d.i < len(d.b) {
 		return errs.SQL(codes.InvalidTextRepresentation, "the record has bytes after its JSON object, at byte %d", d.i)
 	}
 	return nil

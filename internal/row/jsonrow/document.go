@@ -12,18 +12,21 @@ import (
 // the whole document, which must be valid UTF-8, but not whether a text column can hold its strings. Errors are a Decoder's, and fn's.
 func Members(document []byte, fn func(name string, value []byte) error) error {
 	d := Decoder{b: document, depth: 1, lenient: true}
-	if d.space(); d.i >= len(d.b) || d.b[d.i] != '{' && d.b[d.i] != '[' {
+	d.space()
+	if d.i >= len(d.b) || d.b[d.i] != '{' && d.b[d.i] != '[' {
 		return errs.SQL(codes.InvalidTextRepresentation, "the record is not a JSON object")
 	}
 	end := d.b[d.i] + '}' - '{'
 	d.i++
-	if d.space(); d.i < len(d.b) && d.b[d.i] == end {
+	d.space()
+	if d.i < len(d.b) && d.b[d.i] == end {
 		d.i++
 		return d.end()
 	}
 	for {
 		var name string
-		if d.space(); end == '}' {
+		d.space()
+		if end == '}' {
 			var err error
 			if name, err = d.memberName(); err != nil {
 				return err
@@ -36,10 +39,12 @@ func Members(document []byte, fn func(name string, value []byte) error) error {
 		if err := fn(name, document[from:d.i]); err != nil {
 			return err
 		}
-		if d.space(); d.i >= len(d.b) || d.b[d.i] != ',' && d.b[d.i] != end {
+		d.space()
+		if d.i >= len(d.b) || d.b[d.i] != ',' && d.b[d.i] != end {
 			return d.unexpected("',' or '" + string(end) + "'")
 		}
-		if d.i++; d.b[d.i-1] == end {
+		d.i++
+		if d.b[d.i-1] == end {
 			return d.end()
 		}
 	}
@@ -60,7 +65,8 @@ func (d *Decoder) memberName() (string, error) {
 			name = exact
 		}
 	}
-	if d.space(); d.i >= len(d.b) || d.b[d.i] != ':' {
+	d.space()
+	if d.i >= len(d.b) || d.b[d.i] != ':' {
 		return "", d.unexpected("':'")
 	}
 	d.i++

@@ -46,7 +46,8 @@ func (e *Encoder) append(dst []byte, r row.Row, strings bool) []byte {
 			continue
 		}
 		plain := false
-		if dst = append(dst, name...); !strings {
+		dst = append(dst, name...)
+		if !strings {
 			dst, plain = row.AppendPlainJSON(dst, e.schema.Columns[i].Type.OID, &r[i])
 		}
 		if !plain {
@@ -99,7 +100,8 @@ func appendValue(dst []byte, t row.Type, v row.Value, strings bool) []byte {
 		return row.AppendText(dst, t, v)
 	case row.JSONInline:
 		at := len(dst)
-		if dst = append(dst, v.Str()...); strings { // for protocols that have a line for each object: breaks are only between tokens
+		dst = append(dst, v.Str()...)
+		if strings { // for protocols that have a line for each object: breaks are only between tokens
 			for i, c := range dst[at:] {
 				if c == '\n' || c == '\r' {
 					dst[at+i] = ' '

@@ -211,7 +211,8 @@ func (d *Decoder) word(w string) bool {
 
 // enter counts one more nesting.
 func (d *Decoder) enter() error {
-	if d.depth++; d.depth > limit.JSONDepth {
+	d.depth++
+	if d.depth > limit.JSONDepth {
 		return errs.SQL(codes.StatementTooComplex, "the record is nested more than %d deep", limit.JSONDepth)
 	}
 	return nil
@@ -252,7 +253,8 @@ func (d *Decoder) skipAll(end byte) error {
 		return err
 	}
 	d.i++
-	if d.space(); d.i < len(d.b) && d.b[d.i] == end {
+	d.space()
+	if d.i < len(d.b) && d.b[d.i] == end {
 		d.i++
 		d.depth--
 		return nil
@@ -266,7 +268,8 @@ func (d *Decoder) skipAll(end byte) error {
 			if err := d.skipString(); err != nil {
 				return err
 			}
-			if d.space(); d.i >= len(d.b) || d.b[d.i] != ':' {
+			d.space()
+			if d.i >= len(d.b) || d.b[d.i] != ':' {
 				return d.unexpected("':'")
 			}
 			d.i++
@@ -275,7 +278,8 @@ func (d *Decoder) skipAll(end byte) error {
 		if err := d.skip(); err != nil {
 			return err
 		}
-		if d.space(); d.i >= len(d.b) || d.b[d.i] != ',' && d.b[d.i] != end {
+		d.space()
+		if d.i >= len(d.b) || d.b[d.i] != ',' && d.b[d.i] != end {
 			return d.unexpected("',' or '" + string(end) + "'")
 		}
 		d.i++

@@ -50,7 +50,8 @@ func (d *Decoder) valueInto(v *row.Value, c *column) (err error) {
 	case d.i >= len(d.b):
 	case d.b[d.i] == '"' && !c.json:
 		s, err := d.str()
-		if v.SetText(s); err == nil && !c.plainText {
+		v.SetText(s)
+		if err == nil && !c.plainText {
 			*v, err = d.fromString(c, s)
 		}
 		return err
@@ -242,7 +243,8 @@ func (d *Decoder) array(c *column, dims int) (v row.Value, inner int, err error)
 	d.i++
 	var elems []row.Value
 	inner = -1
-	if d.space(); d.i < len(d.b) && d.b[d.i] == ']' {
+	d.space()
+	if d.i < len(d.b) && d.b[d.i] == ']' {
 		d.i++
 		d.depth--
 		if dims > 0 {
@@ -272,7 +274,8 @@ func (d *Decoder) array(c *column, dims int) (v row.Value, inner int, err error)
 		}
 		inner = n
 		elems = append(elems, row.Own(x))
-		if d.space(); d.i >= len(d.b) || d.b[d.i] != ',' && d.b[d.i] != ']' {
+		d.space()
+		if d.i >= len(d.b) || d.b[d.i] != ',' && d.b[d.i] != ']' {
 			return row.Null, 0, d.unexpected("',' or ']'")
 		}
 		d.i++

@@ -117,7 +117,8 @@ func (c *avroCompiler) compile(x avro.Schema) *shape {
 	case *avro.UnionSchema:
 		values := 0
 		for _, b := range x.Types() {
-			if s.branches = append(s.branches, c.compile(b)); b.Type() != avro.Null {
+			s.branches = append(s.branches, c.compile(b))
+			if b.Type() != avro.Null {
 				values++
 			}
 		}
@@ -170,7 +171,8 @@ type avroReader struct {
 }
 
 func (r *avroReader) fail(err error) {
-	if r.b = nil; r.err == nil {
+	r.b = nil
+	if r.err == nil {
 		r.err = err
 	}
 }
@@ -231,7 +233,8 @@ func (r *avroReader) end() error {
 
 // avroValue reads one value into d.
 func (m *Mapper) avroValue(r *avroReader, s *shape, d *datum) {
-	if m.budget--; m.budget < 0 {
+	m.budget--
+	if m.budget < 0 {
 		r.fail(errEmptyValues)
 	}
 	branch := s.several
@@ -245,7 +248,8 @@ func (m *Mapper) avroValue(r *avroReader, s *shape, d *datum) {
 		d.value = row.NewBool(b != nil && b[0] != 0)
 	case avroInt, avroLong:
 		n := r.long()
-		if d.value = row.NewInt(n); s.avro == avroInt && n != int64(int32(n)) {
+		d.value = row.NewInt(n)
+		if s.avro == avroInt && n != int64(int32(n)) {
 			r.fail(malformed("the Avro int %d has more than 32 bits", n))
 		}
 	case avroFloat:
@@ -265,7 +269,8 @@ func (m *Mapper) avroValue(r *avroReader, s *shape, d *datum) {
 	case avroEnum:
 		n := r.long()
 		name, ok := s.symbols[n]
-		if d.value = row.NewText(name); !ok {
+		d.value = row.NewText(name)
+		if !ok {
 			r.fail(malformed("invalid symbol %d of an enum with %d symbols", n, len(s.symbols)))
 		}
 	case avroRecord, avroArray, avroMap:
@@ -289,7 +294,8 @@ func (m *Mapper) avroMembers(d *datum, fn visit) error {
 func (m *Mapper) avroStructure(r *avroReader, s *shape, fn visit) {
 	var d datum
 	member := func(f *field, name string, s *shape) {
-		if m.avroValue(r, s, &d); r.err == nil && fn != nil {
+		m.avroValue(r, s, &d)
+		if r.err == nil && fn != nil {
 			if err := fn(f, name, d); err != nil {
 				r.fail(err)
 			}

@@ -262,7 +262,8 @@ func (m *Mapper) array(c *column, list datum, dimension int) (row.Value, error) 
 		if err == nil && len(elems) > 0 && !sameDimensions(elems[0], v) {
 			err = ragged(c)
 		}
-		if m.budget--; err == nil && m.budget < 0 {
+		m.budget--
+		if err == nil && m.budget < 0 {
 			err = errEmptyValues
 		}
 		elems = append(elems, v)

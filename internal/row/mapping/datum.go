@@ -139,7 +139,8 @@ func (m *Mapper) pick(d *datum, names ...string) (picked [2]datum, err error) {
 
 // enter counts one more level of nesting. The caller undoes it.
 func (m *Mapper) enter() error {
-	if m.depth++; m.depth > limit.JSONDepth {
+	m.depth++
+	if m.depth > limit.JSONDepth {
 		return errs.SQL(codes.StatementTooComplex, "the record is nested more than %d deep", limit.JSONDepth)
 	}
 	return nil

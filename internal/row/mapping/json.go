@@ -16,7 +16,8 @@ func jsonDatum(raw []byte, f format, s *shape) datum {
 	case '"':
 		d.kind = kindString
 	case '{':
-		if d.kind = kindRecord; f == formatMongo {
+		d.kind = kindRecord
+		if f == formatMongo {
 			return mongoValue(d)
 		}
 	case '[':
@@ -35,7 +36,8 @@ func jsonMembers(d *datum, fn visit) error {
 	return jsonrow.Members(d.raw, func(name string, value []byte) error {
 		var s *shape
 		if d.shape != nil {
-			if s = d.shape.items; d.shape.byName[name] != nil {
+			s = d.shape.items
+			if d.shape.byName[name] != nil {
 				s = d.shape.byName[name].shape
 			}
 		}

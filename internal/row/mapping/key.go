@@ -29,7 +29,8 @@ func NewKeys(s *row.Schema, o Options) *Keys {
 	key, keyOptions := &row.Schema{}, Options{Relation: o.Relation, Released: o.Released}
 	for n, i := range s.Key {
 		key.Columns, key.Key = append(key.Columns, s.Columns[i]), append(key.Key, n)
-		if keyOptions.Columns = append(keyOptions.Columns, nil); i < len(o.Columns) {
+		keyOptions.Columns = append(keyOptions.Columns, nil)
+		if i < len(o.Columns) {
 			keyOptions.Columns[n] = o.Columns[i]
 		}
 	}

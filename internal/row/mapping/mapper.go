@@ -93,7 +93,8 @@ func New(s *row.Schema, o Options) *Mapper {
 
 // SetDefault sets what column i takes when it has no field, from the next record on.
 func (m *Mapper) SetDefault(i int, v row.Value) {
-	if m.defaults[i] = v; m.flat != nil {
+	m.defaults[i] = v
+	if m.flat != nil {
 		m.flat.SetDefault(i, v)
 	}
 }

@@ -122,7 +122,8 @@ func (m *Mapper) match(d *datum, s *matched) error {
 	s.has, s.fields, s.filled, s.own = 0, 0, 0, 0
 	return m.members(d, func(f *field, name string, v datum) error {
 		b := m.bind(f, name)
-		if s.fields++; b.mark != markNone {
+		s.fields++
+		if b.mark != markNone {
 			s.marked[b.mark] = v
 			s.has |= 1 << b.mark
 		}

@@ -54,7 +54,8 @@ func (c *protobufCompiler) message(md protoreflect.MessageDescriptor) *shape {
 		return s
 	}
 	s := &shape{kind: kindRecord, name: string(md.FullName()), logical: wellKnownTypes[md.FullName()], numbers: map[protowire.Number]int{}}
-	if c.messages[md.FullName()] = s; s.meaning == anyMessage {
+	c.messages[md.FullName()] = s
+	if s.meaning == anyMessage {
 		s.packed = c
 	}
 	fields := make([]protoreflect.FieldDescriptor, md.Fields().Len())
@@ -264,7 +265,8 @@ func gather(s *shape, message []byte, found []occurrence) error {
 		if size < 0 {
 			return errProtobuf
 		}
-		if at += n + size; known && s.fields[i].shape.items != nil {
+		at += n + size
+		if known && s.fields[i].shape.items != nil {
 			o := &found[i]
 			if o.kind == kindAbsent {
 				o.datum, o.from = s.fields[i].absent, from
@@ -296,7 +298,8 @@ func (m *Mapper) protobufItems(d *datum, fn visit) error {
 		b = b[n:] // gather has checked the framing
 		size := protowire.ConsumeFieldValue(number, wire, b)
 		values := b[:size]
-		switch b = b[size:]; {
+		b = b[size:]
+		switch {
 		case number != s.number:
 			continue
 		case wire == protowire.BytesType && s.wire != wire && s.items.kind == kindScalar:

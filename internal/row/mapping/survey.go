@@ -55,14 +55,16 @@ func (s *Survey) open(w *Writer, payload []byte) (d datum, wrapped bool, err err
 	} else if d, err = jsonObject(payload); err == nil {
 		s.begin(len(payload))
 	}
-	if s.outer.has = 0; err == nil && d.hasFields() {
+	s.outer.has = 0
+	if err == nil && d.hasFields() {
 		err = s.match(&d, &s.outer)
 	}
 	if err != nil || !isConnect(&d, &s.outer) {
 		return d, false, err
 	}
 	d, err = s.connectPayload(&s.outer)
-	if s.outer.has = 0; err == nil && d.hasFields() {
+	s.outer.has = 0
+	if err == nil && d.hasFields() {
 		err = s.match(&d, &s.outer)
 	}
 	return d, true, err

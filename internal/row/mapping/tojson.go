@@ -88,7 +88,8 @@ func (m *Mapper) appendStructure(c *column, d datum) error {
 		if !first {
 			m.arena = append(m.arena, ',')
 		}
-		if first = false; d.kind != kindList {
+		first = false
+		if d.kind != kindList {
 			if err := checkText(name); err != nil {
 				return err
 			}

@@ -44,7 +44,8 @@ func (m *Mapper) wellKnown(d datum) (out datum, err error) {
 	var offset, zone datum
 	n := map[string]int64{}
 	err = m.members(&d, func(_ *field, name string, v datum) error {
-		switch n[name] = v.value.Int(); name {
+		n[name] = v.value.Int()
+		switch name {
 		case "utc_offset":
 			offset = v
 		case "time_zone":

@@ -174,7 +174,8 @@ func (r *avroReader) column(i int, n *node) error {
 
 // branch begins a value: it reads which type of a union comes.
 func (r *avroReader) branch(n *node) (*node, error) {
-	if r.budget--; r.budget < 0 {
+	r.budget--
+	if r.budget < 0 {
 		return nil, errs.SQL(codes.ProgramLimitExceeded, "the record has too many values that take no bytes")
 	}
 	for n.kind == avro.Union {

@@ -161,7 +161,8 @@ func (d *Decoder) byName(name string) int {
 
 // enter counts one more nesting.
 func (d *Decoder) enter() error {
-	if d.depth++; d.depth > limit.JSONDepth {
+	d.depth++
+	if d.depth > limit.JSONDepth {
 		return errs.SQL(codes.StatementTooComplex, "the record is nested more than %d deep", limit.JSONDepth)
 	}
 	return nil

@@ -155,7 +155,8 @@ func (f *protoField) one(b []byte) int {
 	default:
 		var x []byte
 		if x, n = protowire.ConsumeBytes(b); n >= 0 {
-			if v = row.NewText(view(x)); f.kind == protoreflect.BytesKind {
+			v = row.NewText(view(x))
+			if f.kind == protoreflect.BytesKind {
 				v = row.NewBytes(x)
 			}
 		}

@@ -52,7 +52,8 @@ func (c *Cluster) Until(action func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	for err := action(ctx); err != nil; err = action(ctx) {
-		if time.Sleep(20 * time.Millisecond); ctx.Err() != nil {
+		time.Sleep(20 * time.Millisecond)
+		if ctx.Err() != nil {
 			c.t.Fatal(err)
 		}
 	}

@@ -246,7 +246,8 @@ func (c *Cluster) Check(t testing.TB) {
 // killAll also shows what the members have logged if the test has failed.
 func killAll(t testing.TB, members []*Member) {
 	for _, m := range members {
-		if m.Kill(); t.Failed() {
+		m.Kill()
+		if t.Failed() {
 			messages := m.Messages()
 			t.Logf("the %v has logged:\n%s", m, messages[max(0, len(messages)-6000):])
 		}

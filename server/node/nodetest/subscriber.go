@@ -83,7 +83,8 @@ func (s *Subscriber) take(text string) {
 	_ = json.Unmarshal([]byte(text), &f) // the body of an error is kept as it is
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.token = cmp.Or(f.Token, s.mu.token); f.End == "snapshot" {
+	s.mu.token = cmp.Or(f.Token, s.mu.token)
+	if f.End == "snapshot" {
 		s.mu.snapshots++
 	}
 	before, after := strings.TrimPrefix(string(f.Before), "null"), strings.TrimPrefix(string(f.After), "null")

@@ -77,7 +77,8 @@ func (w *Writers) write(t testing.TB, conn *pgx.Conn, statement string) {
 		t.Errorf("%s: %v", statement, err)
 	}
 	w.mu.Lock()
-	if w.mu.outcomes[number] = OutcomeOf(err); err == nil {
+	w.mu.outcomes[number] = OutcomeOf(err)
+	if err == nil {
 		w.mu.acknowledged++
 	}
 	w.mu.Unlock()

@@ -213,7 +213,8 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 // takeChanges moves the gathered rows of streams to the tick.
 func (a *Applier) takeChanges(t *tick.Tick) {
 	for _, c := range a.active {
-		if c.Active = false; a.open[c.Rel.ID] == c && c.Len() > 0 {
+		c.Active = false
+		if a.open[c.Rel.ID] == c && c.Len() > 0 {
 			t.TakeStream(c)
 		}
 	}
@@ -442,7 +443,8 @@ func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err erro
 			a.touch(c.Relation)
 			continue
 		}
-		if a.supersede(c); produced && (passes == nil || !passes[i]) && a.mayReject(c) {
+		a.supersede(c)
+		if produced && (passes == nil || !passes[i]) && a.mayReject(c) {
 			if err := a.judge(c, b.Partition.Index); err != nil {
 				return err
 			}

@@ -246,7 +246,8 @@ func (a *Applier) refer(x *catalog.Index, entry, key []byte, n int) {
 		return
 	}
 	to := entry[:len(entry)-len(key)]
-	if a.referring[place(x.ID, to)] += n; n < 0 {
+	a.referring[place(x.ID, to)] += n
+	if n < 0 {
 		a.free(x.ID, to)
 	}
 }

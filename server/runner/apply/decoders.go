@@ -100,7 +100,8 @@ func (b *decodedBatch) decode(o *tick.Options, own map[delta.RelationID]*streamD
 func (a *Applier) decodeStream(rel *catalog.Relation, b log.PartitionBatch) (faults []ingest.Fault, retried []ingest.Retried, err error) {
 	id := batchID{b.Partition, b.BaseOffset}
 	ahead := a.decoders.decoded[id]
-	if delete(a.decoders.decoded, id); ahead != nil && ahead.rows != nil {
+	delete(a.decoders.decoded, id)
+	if ahead != nil && ahead.rows != nil {
 		a.changes(rel).AddPiece(ahead.rows)
 		return ahead.faults, ahead.retried, nil
 	}

@@ -17,7 +17,8 @@ func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBat
 	}
 	for i := range d.Changes {
 		c := &d.Changes[i]
-		if c.Relation = rel.AsTable(); c.Row != nil && len(t.Bulk.Commits) == 0 { // the source of the views reads a bulk from the log
+		c.Relation = rel.AsTable()
+		if c.Row != nil && len(t.Bulk.Commits) == 0 { // the source of the views reads a bulk from the log
 			a.changes(rel).Add(c.Row, 1)
 		}
 		if a.batch != nil {

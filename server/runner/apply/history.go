@@ -39,7 +39,8 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 		if err != nil {
 			return err
 		}
-		if p.start = b.Start; int(i) < len(rel.Starts) {
+		p.start = b.Start
+		if int(i) < len(rel.Starts) {
 			p.start = rel.Starts[i] // the partition's start may have moved since
 		}
 		p.reader = record.NewReader(p.log, p.partition, p.start, end).GivenUp()

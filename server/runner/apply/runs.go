@@ -33,7 +33,8 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 		a.runs[r.rel.ID] = r
 	}
 	r.Add(a.batch.Position(), heap.Edit{Key: c.Key, Row: c.Encoded, Old: c.Old}, c.OldKnown)
-	if a.gathered += len(c.Key) + len(c.Encoded); a.large && c.OldKnown {
+	a.gathered += len(c.Key) + len(c.Encoded)
+	if a.large && c.OldKnown {
 		a.gathered += len(c.Old)
 	} else if a.large {
 		a.gathered += unknownWidth // for the old row

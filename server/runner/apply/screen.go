@@ -68,7 +68,8 @@ func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
 func (a *Applier) screenable(cs []ingest.RecordChange) bool {
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), cs[0].Relation) {
-		if referred = true; fk.Index != 0 {
+		referred = true
+		if fk.Index != 0 {
 			return false
 		}
 	}

@@ -70,7 +70,8 @@ func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot)
 
 // noteCut tells a tick whether its last append is a shared cut, and the leader's orders.
 func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
-	if t.Moment.Replicated = a.o.Replicated; !a.o.Replicated {
+	t.Moment.Replicated = a.o.Replicated
+	if !a.o.Replicated {
 		return a.noteAnnouncements(t, last)
 	}
 	t.Moment.Shared = a.o.Frozen && last.Position == a.o.Log.End()

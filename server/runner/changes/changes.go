@@ -95,7 +95,8 @@ func (b *Buffer) Add(relation delta.RelationID, c Chunk, deltas Deltas) error {
 		}
 	}
 	return b.o.Retry(func() (err error) {
-		if c.deltas = deltas; c.Bytes > 0 && !b.fits(c.Bytes) {
+		c.deltas = deltas
+		if c.Bytes > 0 && !b.fits(c.Bytes) {
 			c.deltas = nil
 			if c.stored, err = b.files.write(deltas); err != nil {
 				return err

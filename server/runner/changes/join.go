@@ -88,7 +88,8 @@ func (b *Buffer) join(chunks []*Chunk) (*Joined, error) {
 }
 
 func concatenate(list []delta.Delta) (d delta.Delta, err error) {
-	if d = list[len(list)-1]; len(list) == 1 {
+	d = list[len(list)-1]
+	if len(list) == 1 {
 		return d, nil
 	}
 	d.From, d.Weights = list[0].From, nil

@@ -135,9 +135,7 @@ func (w *pieceWriter) Store(b []byte) (processors.Saved, error) {
 			synced, err = w.size, w.pack.SyncData()
 		}
 	}
-	if err == nil {
-		err = w.cut()
-	}
+	err = errors.Join(err, w.cut())
 	stored := w.list
 	w.list = nil
 	return stored, err

@@ -31,7 +31,8 @@ const keyBytes = 32
 // appendKey appends the column key: the row's key, with a hash for the end of a long key; the shard; and the row's number among equal rows.
 // It keeps the order of the groups, so new time buckets go to the end of the table.
 func appendKey(key []byte, shard int, change feed.ShardChange) []byte {
-	if key = append(key, change.Key[:min(len(change.Key), keyBytes)]...); len(change.Key) > keyBytes {
+	key = append(key, change.Key[:min(len(change.Key), keyBytes)]...)
+	if len(change.Key) > keyBytes {
 		sum := sha256.Sum256(change.Key)
 		key = append(key, sum[:16]...)
 	}
@@ -154,7 +155,8 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 		}
 		return c.putProgress(id, now)
 	}
-	if c.mostWritten = 0; mayPause {
+	c.mostWritten = 0
+	if mayPause {
 		c.mostWritten = c.written + busyRows
 	}
 	for i := 0; i < len(parts) && now.Trouble == (version.Trouble{}); i++ {

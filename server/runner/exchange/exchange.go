@@ -89,7 +89,8 @@ func Run(ctx context.Context, o Options) error {
 		if active {
 			err = errs.Guard(func() error { return e.round(ctx) })
 		}
-		if o.Failed(err); err != nil || !active {
+		o.Failed(err)
+		if err != nil || !active {
 			clock.Sleep(ctx, lookEvery)
 			continue
 		}
@@ -153,7 +154,8 @@ func (e *exchange) survey(ctx context.Context) (s survey, err error) {
 	if s.Team, err = e.Shards.Convene(ctx, e.Versions, e.at); err != nil {
 		return s, err
 	}
-	if e.at = s.Version.At; s.Size() != e.shards {
+	e.at = s.Version.At
+	if s.Size() != e.shards {
 		e.shards = s.Size()
 		clear(e.copied)
 	}

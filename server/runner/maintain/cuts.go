@@ -75,7 +75,8 @@ func (c *cutting) noteTick(t *tick.Tick) {
 		c.expired = map[delta.RelationID]int64{}
 	}
 	maps.Copy(c.expired, t.Orders.Expire)
-	if c.wanted = !t.Moment.Shared; t.Moment.Shared {
+	c.wanted = !t.Moment.Shared
+	if t.Moment.Shared {
 		c.applied = time.Now()
 	}
 }

@@ -78,7 +78,8 @@ func withoutParts(list []version.Status) []version.Status {
 		v := &list[i]
 		v.Entries, v.Memory, v.Disk = v.Entries+part.Entries, v.Memory+part.Memory, v.Disk+part.Disk
 		v.CPU, v.Load, v.OwnLag = v.CPU+part.CPU, v.Load+part.Load, v.OwnLag+part.OwnLag
-		if v.Unbounded = slices.Concat(v.Unbounded, part.Unbounded); part.Closing {
+		v.Unbounded = slices.Concat(v.Unbounded, part.Unbounded)
+		if part.Closing {
 			v.Watermark, v.Late, v.Closing = part.Watermark, part.Late, true
 		}
 	}

@@ -212,7 +212,8 @@ func (r *Views) Taken(id delta.RelationID) log.Position {
 	visit = func(id delta.RelationID) {
 		for place := range s.mu.plan.Readers(id) {
 			if k := place.Value; k.Fill == nil && !seen[k] {
-				if seen[k] = true; place.Awake() && k.from.At.Less(at) {
+				seen[k] = true
+				if place.Awake() && k.from.At.Less(at) {
 					at = k.from.At
 				}
 				visit(k.id)

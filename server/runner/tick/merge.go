@@ -83,7 +83,8 @@ func (c *Changes) Len() int { return c.inPieces + c.Rows.Len() }
 
 // AddPiece adds rows of a stream that were decoded elsewhere, and takes the record over.
 func (c *Changes) AddPiece(rec arrow.Record) {
-	if c.endPiece(); rec.NumRows() > 0 {
+	c.endPiece()
+	if rec.NumRows() > 0 {
 		c.pieces, c.inPieces = append(c.pieces, rec), c.inPieces+int(rec.NumRows())
 	}
 }

@@ -98,7 +98,8 @@ func (t *Step) addOutput(d delta.Delta) {
 // flushOutput makes the output so far a chunk of the view's change.
 func (k *Task) flushOutput(t *Step) error {
 	output := t.output
-	if t.output = nil; output == nil {
+	t.output = nil
+	if output == nil {
 		return nil
 	}
 	return k.o.Changes.Add(k.v.rel.ID, changes.Chunk{Tick: t.Ticks.To}, output)
@@ -152,7 +153,8 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 		err = k.refill(ctx, t)
 	}
 	pending := v.pending
-	if v.pending = nil; pending == nil || err != nil {
+	v.pending = nil
+	if pending == nil || err != nil {
 		pending.Close()
 		return err
 	}

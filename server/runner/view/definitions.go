@@ -17,7 +17,8 @@ import (
 func AppendDefinitionsRead(list []*catalog.Relation, view *catalog.Relation, snap *catalog.Snapshot) []*catalog.Relation {
 	for _, id := range view.DependsOn {
 		if in, ok := snap.ByID(id); ok && in.PartOf == 0 && !slices.Contains(list, in) {
-			if list = append(list, in); in.Kind == catalog.View {
+			list = append(list, in)
+			if in.Kind == catalog.View {
 				list = AppendDefinitionsRead(list, in, snap)
 			}
 		}

@@ -164,7 +164,8 @@ func (k *Task) inherit(ctx context.Context, t *Step, old *catalog.Relation, b *v
 			for to, from := range places {
 				r[to] = was[from]
 			}
-			if pending.Add(r, weight); pending.Rows.Len() < k.o.PieceRows() && size < tick.MaxPieceBytes {
+			pending.Add(r, weight)
+			if pending.Rows.Len() < k.o.PieceRows() && size < tick.MaxPieceBytes {
 				size += r.Bytes()
 				return nil
 			}

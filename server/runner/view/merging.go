@@ -30,7 +30,8 @@ type merging struct {
 }
 
 func (m *merging) start(pool *limit.Pool) {
-	if m.initial = math.MaxInt32; pool != nil {
+	m.initial = math.MaxInt32
+	if pool != nil {
 		m.initial = int64(pool.Size / unknownRecord)
 		m.records.Store(m.initial)
 	}

@@ -98,7 +98,8 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	hidden := false
 	for _, id := range v.inputs {
 		if in := t.outcomeOf(id); in != nil && in.Broken != nil {
-			if hidden = hidden || !in.readable; o.Broken == nil {
+			hidden = hidden || !in.readable
+			if o.Broken == nil {
 				o.Broken = errReadsStopped(in.Broken)
 			}
 		}

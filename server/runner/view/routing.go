@@ -66,7 +66,8 @@ func (r *routes) remove(p *ivm.Program) {
 		key := routeKey{s.Relation, s.Column}
 		if g := r.mu.byColumn[key]; g != nil {
 			delete(g.selections, p)
-			if g.route = nil; len(g.selections) == 0 {
+			g.route = nil
+			if len(g.selections) == 0 {
 				delete(r.mu.byColumn, key)
 			}
 		}

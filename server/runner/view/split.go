@@ -59,7 +59,8 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 			continue
 		}
 		why := ""
-		switch ways[v.rel.ID] = byKey; {
+		ways[v.rel.ID] = byKey
+		switch {
 		case !running:
 			why = "it is not running"
 		case slices.ContainsFunc(from.Catalog.WithSources(v.rel), func(in *catalog.Relation) bool { return in.Kind == catalog.Rejected }):

@@ -128,7 +128,8 @@ func (d *described) measure(now time.Time) []ivm.Activity {
 			before = first.nodes[i]
 		}
 		own := usage(n.Usage, before.Usage)
-		if nodes[i] = (ivm.Activity{Rate: float64(n.Rows-before.Rows) / seconds, OwnLag: own.OwnLag}); len(n.Inputs) > 0 {
+		nodes[i] = (ivm.Activity{Rate: float64(n.Rows-before.Rows) / seconds, OwnLag: own.OwnLag})
+		if len(n.Inputs) > 0 {
 			d.Operators = append(d.Operators, version.OperatorUsage{Number: i, Usage: own})
 		}
 	}

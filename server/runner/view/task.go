@@ -216,7 +216,8 @@ func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 	} else if t.Ticks.To > t.Ticks.From+1 {
 		u.Cause = heap.Passed
 	}
-	if u.Cause = max(u.Cause, gap); t.lostState {
+	u.Cause = max(u.Cause, gap)
+	if t.lostState {
 		u.Cause = heap.Lost
 	}
 	switch {

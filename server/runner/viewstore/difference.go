@@ -41,7 +41,8 @@ func (d *Difference) Add(change delta.Delta, sign int64) error {
 	r := make(row.Row, len(d.schema.Columns))
 	for i := range change.Len() {
 		key := rows.Key(d.entry[:0], d.rel, Peek(change.Rows, i, d.schema, r))
-		if d.added++; d.Ordered {
+		d.added++
+		if d.Ordered {
 			key = binary.BigEndian.AppendUint64(key[:0], d.added)
 		}
 		d.entry = binary.BigEndian.AppendUint32(row.EncodeRow(key, r), uint32(len(key)))

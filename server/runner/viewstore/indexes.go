@@ -95,7 +95,8 @@ func CheckExpressions(rel *catalog.Relation, x *catalog.Index, r row.Row) error 
 				_, err = plan.ProgramOf(rel).Try(-1-place, r)
 			}
 		}
-		if try(x.Where); err != nil || !rel.In(x, r) {
+		try(x.Where)
+		if err != nil || !rel.In(x, r) {
 			return err
 		}
 		for _, place := range x.Columns {

@@ -73,10 +73,12 @@ func (s *Sequence) Add(d delta.Delta) error {
 	r := make(row.Row, len(s.schema.Columns))
 	for i := 0; i < d.Len() && err == nil; i++ {
 		start := len(s.open)
-		if s.open = appendRow(s.open, Peek(d.Rows, i, s.schema, r)); s.hashes != nil {
+		s.open = appendRow(s.open, Peek(d.Rows, i, s.schema, r))
+		if s.hashes != nil {
 			err = s.hashes.Add(binary.BigEndian.AppendUint64(hashRow(s.open[start+4:]), s.rows), 1)
 		}
-		if s.rows++; err == nil && len(s.open) >= chunkBytes {
+		s.rows++
+		if err == nil && len(s.open) >= chunkBytes {
 			err = s.endChunk()
 		}
 	}
@@ -140,7 +142,8 @@ func (s *Sequence) EmitPieces(fn func(piece delta.Delta, last bool) error) error
 		}
 		size += len(entry)
 		return eachInChunk(s.rel, entry[8:], func(r row.Row) error {
-			if number++; !s.stored.Contains(number - 1) {
+			number++
+			if !s.stored.Contains(number - 1) {
 				b.AppendRow(r)
 			}
 			return nil

@@ -99,14 +99,16 @@ func (a *checker) resolveFold(r *catalog.Routine) error {
 	if err == nil && fold.Combine != "" {
 		_, err = a.supportFunction(&fold.Combine, types[0], types[0])
 	}
-	if r.Result = fold.State; err != nil || fold.Final == "" {
+	r.Result = fold.State
+	if err != nil || fold.Final == "" {
 		return err
 	}
 	final, err := a.supportFunction(&fold.Final, types[0])
 	if err != nil {
 		return err
 	}
-	if r.Result = final.Typ.CatalogOID(); expr.Polymorphic(fold.State) {
+	r.Result = final.Typ.CatalogOID()
+	if expr.Polymorphic(fold.State) {
 		if f := a.o.Catalog.Routine(delta.RelationID(final.Func.OID)); f != nil {
 			r.Result = f.Result
 		} else {

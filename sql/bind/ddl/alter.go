@@ -288,7 +288,8 @@ func (x *alteration) columnDefault(c *pg.AlterTableCmd) error {
 	if col.Generated != "" {
 		return errs.SQL(codes.Syntax, "column %q of relation %q is a generated column", col.Name, x.rel.Name)
 	}
-	if col.Default, col.Const = "", nil; c.Def != nil {
+	col.Default, col.Const = "", nil
+	if c.Def != nil {
 		err = parse.WithoutPosition(x.a.setDefault(col, c.Def))
 	}
 	x.a.domainDefaultOf(col, c.Def != nil)

@@ -57,7 +57,8 @@ func (a *checker) collationLocale(definition []*pg.Node) (string, error) {
 		default:
 			return "", errs.SQL(codes.Syntax, "collation attribute %q not recognized", d.Defname)
 		}
-		if options[d.Defname] = cmp.Or(d.Arg.GetString_().GetSval(), strings.Join(parse.Names(names), ".")); d.Arg.GetInteger() != nil {
+		options[d.Defname] = cmp.Or(d.Arg.GetString_().GetSval(), strings.Join(parse.Names(names), "."))
+		if d.Arg.GetInteger() != nil {
 			options[d.Defname] = strconv.Itoa(int(d.Arg.GetInteger().Ival))
 		}
 	}

@@ -109,7 +109,8 @@ func (a *checker) alterComposite(n *pg.AlterTableStmt) (plan.Statement, error) {
 		case c.Subtype == pg.AlterTableType_AT_AddColumn:
 			err = a.addField(u, len(u.Fields), d.Colname, d)
 		case at >= 0:
-			if u.Fields = slices.Delete(u.Fields, at, at+1); c.Subtype == pg.AlterTableType_AT_AlterColumnType {
+			u.Fields = slices.Delete(u.Fields, at, at+1)
+			if c.Subtype == pg.AlterTableType_AT_AlterColumnType {
 				err = a.addField(u, at, c.Name, d)
 			}
 		case !c.MissingOk:

@@ -168,7 +168,8 @@ func (a *checker) routineOptions(r *catalog.Routine, options []*pg.Node) (err er
 		if seen[d.Defname] && d.Defname != "set" {
 			return errs.SQL(codes.Syntax, "conflicting or redundant options").At(a.pos(d.Location))
 		}
-		if seen[d.Defname] = true; r.Kind == catalog.Procedure && !slices.Contains([]string{"as", "language", "security", "set"}, d.Defname) {
+		seen[d.Defname] = true
+		if r.Kind == catalog.Procedure && !slices.Contains([]string{"as", "language", "security", "set"}, d.Defname) {
 			return invalidRoutine("invalid attribute in procedure definition").At(a.pos(d.Location))
 		}
 		switch text, _ := parse.DefText(d); d.Defname {
@@ -187,7 +188,8 @@ func (a *checker) routineOptions(r *catalog.Routine, options []*pg.Node) (err er
 		case "cost":
 			r.Cost, err = positiveNumber("COST", text)
 		case "rows":
-			if r.Rows, err = positiveNumber("ROWS", text); !r.Set {
+			r.Rows, err = positiveNumber("ROWS", text)
+			if !r.Set {
 				err = errs.SQL(codes.InvalidParameterValue, "ROWS is not applicable when function does not return a set")
 			}
 		case "leakproof":
@@ -204,7 +206,8 @@ func (a *checker) routineOptions(r *catalog.Routine, options []*pg.Node) (err er
 }
 
 func setParallel(r *catalog.Routine, text string) error {
-	if r.Parallel = text; text != "safe" && text != "restricted" && text != "unsafe" {
+	r.Parallel = text
+	if text != "safe" && text != "restricted" && text != "unsafe" {
 		return errs.SQL(codes.Syntax, "parameter \"parallel\" must be SAFE, RESTRICTED, or UNSAFE")
 	}
 	return nil

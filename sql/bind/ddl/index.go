@@ -141,7 +141,8 @@ func (a *checker) indexKey(r *catalog.Relation, x *catalog.Index, n int, el *pg.
 		}
 		name = "expr"
 		if call, ok := e.(*expr.Call); ok && el.Expr.GetFuncCall() != nil {
-			if name = call.Func.Name; call.Func.Routine != nil {
+			name = call.Func.Name
+			if call.Func.Routine != nil {
 				name = parse.LastName(el.Expr.GetFuncCall().Funcname)
 			}
 		}

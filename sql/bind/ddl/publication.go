@@ -110,7 +110,8 @@ func (a *checker) definePublication(out *plan.DefinePublication, options, object
 			if err := a.RequireChanges(r); err != nil {
 				return nil, err
 			}
-			if out.Add = append(out.Add, r); selection != nil {
+			out.Add = append(out.Add, r)
+			if selection != nil {
 				out.Selections[r.ID] = selection
 			}
 		}

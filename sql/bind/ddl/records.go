@@ -53,7 +53,8 @@ func setColumnOptions(col *catalog.Column, list []*pg.Node, reset bool) error {
 			return err
 		}
 	}
-	if col.Options = options; len(options) == 0 {
+	col.Options = options
+	if len(options) == 0 {
 		col.Options = nil
 	}
 	return nil

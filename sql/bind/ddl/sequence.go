@@ -78,7 +78,8 @@ func (a *checker) sequenceOptions(r *catalog.Relation, list []*pg.Node, fresh bo
 		}
 		least, most := row.IntegerRange(info.Type)
 		newLeast, newMost := row.IntegerRange(t.OID)
-		if info.Type = t.OID; info.Min == least { // a bound that is the old type's becomes the new type's
+		info.Type = t.OID
+		if info.Min == least { // a bound that is the old type's becomes the new type's
 			info.Min = newLeast
 		}
 		if info.Max == most {
@@ -153,7 +154,8 @@ func sequenceBounds(info *catalog.SequenceInfo, given map[string]*pg.DefElem, fr
 			return err
 		}
 	} else if info.Start == 0 && info.First == 0 && info.Counter == 0 { // a new one
-		if info.Start = info.Min; info.Increment < 0 {
+		info.Start = info.Min
+		if info.Increment < 0 {
 			info.Start = info.Max
 		}
 	}

@@ -100,12 +100,14 @@ func setSubscriptionOption(s *plan.Subscription, d *pg.DefElem) error {
 		}
 		s.Slot = &v
 	case "schema":
-		if s.Schema = v; v == "" || len(v) > 63 || strings.HasPrefix(v, "pg_") || v == "information_schema" {
+		s.Schema = v
+		if v == "" || len(v) > 63 || strings.HasPrefix(v, "pg_") || v == "information_schema" {
 			return errs.SQL(codes.InvalidParameterValue, "a subscription cannot create tables in schema %q", v)
 		}
 	case "wal_alarm_mb":
 		n, err := strconv.ParseInt(v, 10, 32)
-		if s.WALAlarm = limit.Bytes(n) * limit.MiB; err != nil || n <= 0 {
+		s.WALAlarm = limit.Bytes(n) * limit.MiB
+		if err != nil || n <= 0 {
 			return errs.SQL(codes.InvalidParameterValue, "invalid value for wal_alarm_mb: %q", v).WithHint("Give a positive number of MiB.")
 		}
 	case "origin":

@@ -37,7 +37,8 @@ func (a *checker) triggerStatement(n *pg.Node) (plan.Statement, error) {
 	case rename.GetRenameType() == trigger:
 		st, i, err := a.ownTrigger(append(pathOf(rename.Relation), rename.Subname), "ALTER TRIGGER")
 		if err == nil {
-			if st.Triggers[i].Name = rename.Newname; st.Table.TriggerIndex(rename.Newname) >= 0 {
+			st.Triggers[i].Name = rename.Newname
+			if st.Table.TriggerIndex(rename.Newname) >= 0 {
 				err = duplicateTrigger(rename.Newname, st.Table)
 			}
 		}
@@ -99,7 +100,8 @@ func (a *checker) createTrigger(n *pg.CreateTrigStmt) (plan.Statement, error) {
 	name := &pg.ObjectWithArgs{Objname: n.Funcname}
 	switch f, err := a.findRoutine(name, pg.ObjectType_OBJECT_FUNCTION); {
 	case f == nil && strings.TrimPrefix(joined(parse.Names(n.Funcname)), "pg_catalog.") == catalog.SuppressUpdatesName:
-		if t.Function = catalog.SuppressUpdates; t.Timing != catalog.Before || t.Events != catalog.OnUpdate || !t.PerRow {
+		t.Function = catalog.SuppressUpdates
+		if t.Timing != catalog.Before || t.Events != catalog.OnUpdate || !t.PerRow {
 			return nil, errs.SQL(codes.InvalidObjectDefinition, "%s must be called BEFORE UPDATE and FOR EACH ROW", catalog.SuppressUpdatesName)
 		}
 	case f == nil:

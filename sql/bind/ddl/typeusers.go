@@ -71,7 +71,8 @@ func respellAll(change bind.TypeChange, texts []bind.Text) (changed bool, labels
 		if err != nil {
 			continue
 		}
-		if changed, *t.SQL = changed || out.Text != *t.SQL, out.Text; out.LabelsAsText {
+		changed, *t.SQL = changed || out.Text != *t.SQL, out.Text
+		if out.LabelsAsText {
 			labelsAsText = append(labelsAsText, t)
 		}
 	}

@@ -194,10 +194,12 @@ func (a *checker) renameType(path []string, schema, name string) (plan.Statement
 		return nil, err
 	}
 	next := *u
-	if next.Name = name; name == "" {
+	next.Name = name
+	if name == "" {
 		next.Name = u.Name
 	}
-	if next.Schema = schema; schema == "" {
+	next.Schema = schema
+	if schema == "" {
 		next.Schema = u.Schema
 	} else if err := a.SchemaExists(schema); err != nil {
 		return nil, err

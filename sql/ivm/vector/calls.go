@@ -54,7 +54,8 @@ func (c *boundCall) row(b *batch, args []*vec, result *vec, i int) error {
 		c.values[k] = v.value(i, c.types[k])
 	}
 	x, err := c.eval(b.ctx, c.values)
-	if clear(c.values); err != nil {
+	clear(c.values)
+	if err != nil {
 		return err
 	}
 	result.set(i, x)

@@ -99,7 +99,8 @@ func (p *Program) compileReplace(e *expr.Call, from, to string) (node, error) {
 			}
 			s := in.texts[i&in.mask]
 			at := strings.Index(s, from)
-			if out.texts[i] = s; at < 0 {
+			out.texts[i] = s
+			if at < 0 {
 				continue
 			}
 			if chunk.Cap()-chunk.Len() < len(s) {

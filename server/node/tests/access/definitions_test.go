@@ -51,6 +51,7 @@ func TestNoFunctionTakesAnAdministrativeCall(t *testing.T) {
 	nodetest.Exec(t, admin, "CALL retry_rejected('t')")
 	fixture.WantOutcomes(t, bob, "SELECT public.verify_view('v')", "P0001", "SELECT erase_key(1)", "P0001")
 	fixture.WantOutcomes(t, admin, "SELECT verify_view(matviewname) FROM pg_matviews", "42883", "SELECT erase_key(1)", "42883", "SELECT public.erase_key(1)", "P0001")
+	nodetest.Exec(t, ann, trap("changes(text)"))
 	fixture.WantOutcomes(t, admin, "SELECT changes('t')", "42883", "SELECT public.changes('t')", "P0001")
 }
 

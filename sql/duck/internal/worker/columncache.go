@@ -130,7 +130,8 @@ func (c *columnCache) charge(misses []miss, took time.Duration) {
 		}
 	}
 	for d := range charged {
-		if d.spent, d.used = d.spent+took, time.Now(); c.due(d) {
+		d.spent, d.used = d.spent+took, time.Now()
+		if c.due(d) {
 			select {
 			case c.wake <- struct{}{}:
 			default:

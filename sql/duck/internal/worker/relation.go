@@ -119,7 +119,8 @@ func (c *composer) scan(b *strings.Builder, s wire.Scan) error {
 	b.WriteByte('(')
 	parts := 0
 	next := func() {
-		if parts++; parts > 1 {
+		parts++
+		if parts > 1 {
 			b.WriteString(" UNION ALL ")
 		}
 	}
