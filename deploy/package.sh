@@ -17,7 +17,7 @@ gzip -9n "$share"/man/man1/*.1
 cp deploy/miracledb.service "$root/deb/lib/systemd/system/"
 cp LICENSE "$share/doc/miracledb/copyright"
 deploy/notices.sh > "$share/doc/miracledb/THIRD_PARTY_NOTICES"
-cp -r docs README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md "$share/doc/miracledb/"
+cp -r docs changelog README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md "$share/doc/miracledb/"
 # What the manual links to or tells the reader to load, at the same relative paths.
 cp --parents deploy/alerts.yaml deploy/alerts-cluster.yaml deploy/grafana.json server/bench/nexmark/queries.sql \
   log/DESIGN.md log/*/DESIGN.md backup/DESIGN.md "$share/doc/miracledb/"
