@@ -1,4 +1,4 @@
-// Package clock is the only place where wall time enters: code that needs the time holds a Clock, so that tests can control it.
+// Package clock gives a Clock to the code whose results depend on the time, so that tests can control it.
 package clock
 
 import (

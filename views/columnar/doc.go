@@ -14,7 +14,7 @@
 // caller's encoding until somebody reads the table (backlog.go).
 // A flush folds in small segments and those with many dead rows, so compaction is not a second mechanism.
 //
-// One goroutine, the applier, calls Apply once per tick with everything that changed. The store is at one Position
+// One goroutine, the source of the views, calls Apply once per tick with everything that changed. The store is at one Position
 // while it runs; on disk each relation has its own, that of its last flush. After a restart the applier replays from
 // DurablePosition and ends a tick at each of Positions; what a relation already has is skipped here.
 //
