@@ -208,6 +208,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	cleaned.Go(func() { b.scrub(cleaning) })
 	if b.clock != nil {
 		cleaned.Go(func() { b.clock.run(cleaning) })
+		cleaned.Go(func() { b.watchPauses(cleaning) })
 	}
 	var err error
 	if b.member == nil {

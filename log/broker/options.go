@@ -25,6 +25,9 @@ type Options struct {
 	Clock clock.Clock
 	// WatchClock keeps a jump of the system's clock from expiring data: see Broker.ClockJump. It has no effect with another Clock.
 	WatchClock bool
+	// AfterPause returns a batch for partition 0 of a topic, or nil. That batch is the first append after the process has stood still, as in a
+	// suspended machine. It needs WatchClock, and must not call the log.
+	AfterPause func(now time.Time) (topic string, batch []byte) `json:"-"`
 	// SystemTime replaces time.Now as the clock that is watched, and that members compare. Tests make it jump.
 	SystemTime func() time.Time `json:"-"`
 	// Uptime names the machine's last start, and returns the time since then. Default: the kernel's.

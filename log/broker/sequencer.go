@@ -30,6 +30,7 @@ type sequencer struct {
 		// ordered and not yet durable, in order.
 		durable uint64
 		waiting []retry
+		pauses  pauses
 		closed  error // why nothing is taken any more
 	}
 }
@@ -55,6 +56,7 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 	if err := q.acceptsLocked(l); err != nil {
 		return nil, false, err
 	}
+	now := q.stampLocked()
 	if err := log.Failed(a.After...); err != nil {
 		return nil, false, err
 	}
@@ -77,7 +79,6 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 	if err := q.checkLocked(a); err != nil {
 		return nil, false, err
 	}
-	now := max(q.clock.Now().UnixNano(), s.time)
 	if it.events, err = s.joinTxns(it, now); err != nil {
 		return nil, false, err
 	}
@@ -142,11 +143,11 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 	if err := q.acceptsLocked(l); err != nil {
 		return nil, err
 	}
+	now := q.stampLocked()
 	if err := q.checkLocked(&a); err != nil {
 		return nil, err
 	}
 	s := q.mu.state
-	now := max(q.clock.Now().UnixNano(), s.time)
 	batches, events, err := decide(s, now)
 	if err != nil {
 		return nil, err

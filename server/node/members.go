@@ -48,6 +48,7 @@ func (r *raftMember) enter(ctx context.Context) error {
 		return err
 	}
 	r.peers.HandleStream(cloneMethod, r.sendClone)
+	r.peers.Handle(pingMethod, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	r.peers.Handle(kafkaMethod, r.takeKafkaRequest)
 	return r.enterCluster(ctx)
 }
@@ -77,8 +78,17 @@ func (r *raftMember) run(ground, stores *group) {
 }
 
 func (r *raftMember) beginTerm(ctx context.Context, t *term) error { return r.local.beginTerm(ctx, t) }
-func (r *raftMember) runTerm(*term, *group)                        {}
 func (r *raftMember) finish() error                                { return r.adoptClone() }
+
+func (r *raftMember) runTerm(t *term, parts *group) {
+	if t.leads {
+		parts.run("former leader", func(ctx context.Context) error {
+			r.awaitFormerLeader(ctx)
+			<-ctx.Done()
+			return nil
+		})
+	}
+}
 
 // alarms raises the warnings of the cluster's status. They have addresses, flags and names, so they are for roles that monitor.
 func (r *raftMember) alarms(ctx context.Context, v httpapi.Viewer, raise raiseAlarm) {

@@ -77,6 +77,8 @@ type Node struct {
 	archive    archiveState
 
 	present atomic.Pointer[term]
+	// formerLeader is the member that this node has last followed, or nil.
+	formerLeader atomic.Pointer[log.Member]
 	// waitMarked is when markWait last appended an event.
 	waitMarked  atomic.Pointer[time.Time]
 	temporaries *temporary.Store

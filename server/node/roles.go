@@ -175,6 +175,9 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	defer watching.Wait()
 	watching.Go(func() {
 		for role, changed := n.role(); t.continues(role); role, changed = n.role() {
+			if leader := role.Leader; leader.ID != 0 && leader.ID != role.Self {
+				n.formerLeader.Store(&leader)
+			}
 			select {
 			case <-changed:
 			case <-ctx.Done():

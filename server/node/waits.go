@@ -2,16 +2,20 @@ package node
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // Watermarks follow from the log alone, so the log must tell a producer that is kept waiting from one that is silent. A start marks the end of
-// a stop or a failover. This file marks the rest of the start, and the time for which a lock or --max-view-lag holds a produced batch back.
+// a stop or a failover. This file marks the rest of the start, a pause of the process, the time for which a former leader hangs, and the
+// time for which a lock or --max-view-lag holds a produced batch back.
 
 // waitMarkEvery is the time between two events with catalog.WaitKey during a wait. It is well below any useful idle_timeout.
 const waitMarkEvery = 250 * time.Millisecond
@@ -40,7 +44,7 @@ func (n *Node) markWait(ctx context.Context) {
 	if last != nil && now.Sub(*last) < waitMarkEvery/2 || !n.waitMarked.CompareAndSwap(last, &now) {
 		return
 	}
-	if slices.ContainsFunc(n.Catalog.Current().Relations(), func(r *catalog.Relation) bool { return r.Options["watermark"] != "" }) {
+	if n.hasWatermarks() {
 		_, _ = n.term().database.MarkTime(ctx, catalog.WaitKey) // a log that refuses appends has reported why
 	}
 }
@@ -54,4 +58,55 @@ func (n *Node) markingWaits(throttle log.AdmissionHook) log.AdmissionHook {
 		}
 		return throttle(ctx, a, submit)
 	}
+}
+
+func (n *Node) hasWatermarks() bool {
+	return slices.ContainsFunc(n.Catalog.Current().Relations(), func(r *catalog.Relation) bool { return r.Options["watermark"] != "" })
+}
+
+// markPause is broker.Options.AfterPause.
+func (n *Node) markPause(now time.Time) (topic string, batch []byte) {
+	if n.hasWatermarks() {
+		batch, _ = session.TimeEvent(catalog.WaitKey, now) // One small record cannot fail.
+	}
+	return catalog.TimeTopic, batch
+}
+
+const (
+	// producerPatience is more than the time for which Kafka's clients wait for an answer by default: 30 seconds in Java, and 60 in librdkafka.
+	producerPatience = 65 * time.Second
+	// pingMethod has an empty answer. An earlier release answers with an error, which serves as well.
+	pingMethod   = "ping"
+	pingPatience = time.Second
+)
+
+// awaitFormerLeader marks a wait while the former leader neither answers nor refuses a call. Its producers learn of the failover only when
+// their requests time out.
+func (r *raftMember) awaitFormerLeader(ctx context.Context) {
+	former := r.formerLeader.Swap(nil)
+	if former == nil || !r.hasWatermarks() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, producerPatience)
+	defer cancel()
+	defer r.beginWait(ctx)()
+	for waits := true; waits; waits = clock.Sleep(ctx, waitMarkEvery) {
+		if r.responds(ctx, former) {
+			return
+		}
+	}
+}
+
+// responds reports whether a member answers or refuses two calls. The first may end only because this node gives its connection up.
+func (r *raftMember) responds(ctx context.Context, m *log.Member) bool {
+	ctx, cancel := context.WithTimeout(ctx, pingPatience)
+	defer cancel()
+	deadline, _ := ctx.Deadline()
+	for range 2 {
+		_, err := r.peers.Call(ctx, m.Addresses.Cluster, pingMethod, nil)
+		if !time.Now().Before(deadline) || errors.Is(err, syscall.EHOSTUNREACH) {
+			return false
+		}
+	}
+	return true
 }

@@ -167,7 +167,7 @@ func (p *Program) Continues(old *Program, columns int) error {
 	case was.shape == groupedRows && was.filtered:
 		return fmt.Errorf("the groups that its HAVING leaves out have no stored row, and would be lost")
 	case was.shape == finalRows && is.shape == finalRows && p.time.correctable && old.Resumable() && old.options.Semantics >= catalog.StreamSemantics:
-		if !slices.Equal(p.time.closer.describeWaits(), old.time.closer.describeWaits()) {
+		if !p.time.closer.hasWaitsOf(old.time.closer) {
 			return fmt.Errorf("the new query has other windows, or its rows wait for other events")
 		}
 	case was.shape == finalRows && (old.time.sequenced || p.time.sequenced):

@@ -97,6 +97,8 @@ type eventStream struct {
 	// closes says that windows wait for the stream, joins that its rows are late by its own watermark and not by the view's.
 	closes, joins bool
 	watermark     op.Watermark
+	// floor is StreamProgress.Floor. A new view begins there if it reads late rows, so that it lists what older views drop.
+	floor int64
 	// pinned is nil unless the watermark is given: see Program.PinWatermarks.
 	pinned *int64
 	// failed is the earliest time of an event that awaits a corrected query, or op.Never.
@@ -133,7 +135,7 @@ func newEventStream(rel *catalog.Relation, column int) *eventStream {
 		unit = microsPerDay
 	}
 	return &eventStream{relation: rel, id: rel.ID, name: rel.Name, column: column, delay: delay.Microseconds(), rules: rulesOf(rel), stage: rel.Kind != catalog.Stream,
-		unit: unit, failed: op.Never, taken: counted{last: op.Before}, crossed: op.Before,
+		unit: unit, failed: op.Never, taken: counted{last: op.Before}, crossed: op.Before, floor: op.Before,
 		watermark: op.Watermark{Old: op.Before, New: op.Before}, streamState: noState, reached: op.Before, announced: op.Before}
 }
 
@@ -333,6 +335,9 @@ func (s *eventStream) begin(streams Streams, now int64) {
 	known, incomplete := streams.decode(s.id)
 	if incomplete && stored > known.whole.newest {
 		known.settled, known.whole.newest = stored, stored
+	}
+	if s.readsLate && !s.shared && s.pinned == nil {
+		s.floor = streams.floorOf(s.id)
 	}
 	known.whole.heard = now
 	s.streamState, s.early, s.reached = known, nil, max(s.reached, s.announced)

@@ -112,7 +112,8 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*stream, 
 	}
 	alone := n.WithInputs([]plan.Node{&plan.Values{Output: plan.Output{Cols: n.Input.Columns()}}})
 	numbered, zone := n.Uses(n.NumberColumn()), cmp.Or(c.time.zone, time.UTC)
-	return c.sequence(sequencing{label: "match_recognize; " + describeNode(alone), ahead: "a match", input: n.Input, partitionBy: n.PartitionBy, time: n.OrderBy[0].Expr,
+	return c.sequence(sequencing{label: "match_recognize; " + describeNode(alone), ahead: "a match within " + n.Within.String(),
+		input: n.Input, partitionBy: n.PartitionBy, time: n.OrderBy[0].Expr,
 		order: n.OrderBy[1:], read: read, output: n.Cols, need: need, carryWidth: 3, early: checkOfMatch(n), reach: op.Never,
 		run: func(ctx context.Context, p *partition) (err error) {
 			progress := exec.MatchProgress{Start: int(p.carry[0].Int()), Covered: int(p.carry[1].Int()), Matches: p.carry[2].Int()}

@@ -79,3 +79,19 @@ func (r *resumer) lacksOpenRows() bool {
 	expired = later(expired, r.t.reach)
 	return r.c.awaitsTime(expired, stay) || slices.ContainsFunc(r.c.streams, func(s *eventStream) bool { return expired >= r.watermarkOf(s) })
 }
+
+// HoldsExpired reports whether a view that can be corrected has events which have expired before its InputWatermarks have passed them.
+func (p *Program) HoldsExpired(watermarks []int64, expiry Expiry) bool {
+	c := p.time.closer
+	if c == nil || !p.time.correctable || len(watermarks) != len(c.streams) {
+		return false
+	}
+	least := op.Never
+	for i, s := range c.streams {
+		least = min(least, s.inMicros(watermarks[i]))
+	}
+	return slices.ContainsFunc(c.streams, func(s *eventStream) bool {
+		newest, some := expiry(s.relation, s.column)
+		return some && newest >= least
+	})
+}

@@ -38,6 +38,10 @@ type place struct {
 	watermark int64
 }
 
+func (p place) isOf(s *eventStream) bool {
+	return p.relation == int64(s.id) && p.column == int64(s.column)
+}
+
 // counted is the number of rows that a view has read of an input, from any beginning, and the event time of the last of them.
 type counted struct{ rows, last int64 }
 
@@ -54,7 +58,34 @@ func (x *crossing) fields(f fields) {
 
 // find returns the index of a stream's place, or -1.
 func (x *crossing) find(s *eventStream) int {
-	return slices.IndexFunc(x.places, func(p place) bool { return p.relation == int64(s.id) && p.column == int64(s.column) })
+	return slices.IndexFunc(x.places, func(p place) bool { return p.isOf(s) })
+}
+
+// watermarksFor returns the watermarks that the streams of a query have at a crossing, which may be that of a query with other inputs.
+// New inputs take the least watermark of the removed ones, or else of all. An input that is only removed holds the others back, as it has
+// held the results back.
+func (x *crossing) watermarksFor(streams []*eventStream) func(*eventStream) int64 {
+	var all, removed []int64
+	for _, p := range x.places {
+		all = append(all, p.watermark)
+		if !slices.ContainsFunc(streams, p.isOf) {
+			removed = append(removed, p.watermark)
+		}
+	}
+	hasNew := len(streams) > len(all)-len(removed)
+	return func(s *eventStream) int64 {
+		switch i := x.find(s); {
+		case i >= 0 && (len(removed) == 0 || hasNew):
+			return all[i]
+		case i >= 0:
+			return min(all[i], slices.Min(removed))
+		case len(removed) > 0:
+			return slices.Min(removed)
+		case len(all) > 0 && s.unit == 1:
+			return slices.Min(all)
+		}
+		return op.Before
+	}
 }
 
 // here returns the view's present point.

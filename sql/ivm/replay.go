@@ -85,7 +85,7 @@ func (r *resumer) passCrossings(ctx context.Context, crossings []crossing) error
 	for _, x := range crossings {
 		stretches = append(stretches, stretch{
 			rows:  func(in *storedRows) int { return r.indexAt(&x, in) },
-			limit: func(s *eventStream) int64 { return x.places[x.find(s)].watermark },
+			limit: x.watermarksFor(r.c.streams),
 		})
 	}
 	for _, next := range append(stretches, stretch{r.covered, r.watermarkOf}) {

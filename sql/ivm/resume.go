@@ -55,6 +55,8 @@ type resumer struct {
 	read   circuit.Source
 	stored storedTimes
 	inputs []*storedRows
+	// watermarkOf returns the watermark at which the first phase ends.
+	watermarkOf func(*eventStream) int64
 	// wrong has the streams whose watermark comes from a wrong clock, each with the earliest time that this clock has given.
 	wrong map[*eventStream]int64
 	// unfound are the failing events that the inputs have not shown yet.
@@ -73,7 +75,7 @@ func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Sour
 		return err
 	}
 	r := &resumer{Resumption: *t.resumption, t: t, c: cmp.Or(t.watermarks, &closer{}), at: at, now: t.moment.Now.UnixMicro(), read: t.withUnseen(read),
-		stored: stored, wrong: map[*eventStream]int64{}}
+		stored: stored, watermarkOf: stored.end.watermarksFor(t.streams()), wrong: map[*eventStream]int64{}}
 	t.resumption, t.meter, t.now = nil, processors.MeterOf(ctx), r.now
 	if stored.clock != op.Before && !r.Replicated { // members have taken their last steps at different times
 		t.now = stored.clock
@@ -183,18 +185,6 @@ func (r *resumer) restore(s *eventStream) error {
 		s.open = known.open
 	}
 	return nil
-}
-
-// watermarkOf returns the stored watermark of a stream. An input that is new to the view takes the least of the others.
-func (r *resumer) watermarkOf(s *eventStream) int64 {
-	places := r.stored.end.places
-	if i := r.stored.end.find(s); i >= 0 {
-		return places[i].watermark
-	}
-	if len(places) == 0 || s.unit != 1 {
-		return op.Before
-	}
-	return slices.MinFunc(places, func(a, b place) int { return cmp.Compare(a.watermark, b.watermark) }).watermark
 }
 
 // retry is the first phase of a view that computes each event by itself. It has no state to rebuild, and computes only the failing events.

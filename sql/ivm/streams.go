@@ -20,6 +20,8 @@ type StreamProgress struct {
 	// Incomplete says that the stream may have events which State does not reflect, such as those from before it had a watermark.
 	Incomplete bool   `json:"incomplete,omitempty"`
 	State      []byte `json:"state"`
+	// Floor is the watermark at which the stream's option was last raised, or nil. Older views stay there until the stream has caught up.
+	Floor *int64 `json:"floor,omitempty"`
 }
 
 // Streams has the progress of all streams with a watermark, in the order of their ids. It is immutable.
@@ -36,6 +38,14 @@ func (list Streams) decode(id delta.RelationID) (known streamState, incomplete b
 		return noState, true
 	}
 	return known, list[i].Incomplete
+}
+
+// floorOf returns the StreamProgress.Floor of a stream, or op.Before.
+func (list Streams) floorOf(id delta.RelationID) int64 {
+	if i, found := list.find(id); found && list[i].Floor != nil {
+		return *list[i].Floor
+	}
+	return op.Before
 }
 
 // StreamTracker computes Streams from the ticks. The result does not depend on where they end.
@@ -59,6 +69,7 @@ func NewStreamTracker(snap *catalog.Snapshot, now time.Time, saved Streams) *Str
 	t.follow(snap, t.now)
 	for id, s := range t.streams {
 		s.streamState, s.incomplete = saved.decode(id)
+		s.floor = saved.floorOf(id)
 	}
 	return t
 }
@@ -77,6 +88,10 @@ func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
 		s := before[rel.ID]
 		if s == nil || s.column != rel.EventTime() {
 			s = &trackedStream{eventStream: newEventStream(rel, rel.EventTime()), incomplete: t.catalog == nil || t.catalog.Version(rel.ID) != 0}
+		}
+		if delay, _ := plan.Watermark(rel); delay.Microseconds() > s.delay {
+			s.reached = op.Before // A checkpoint does not have it.
+			s.floor = max(s.floor, s.behind(s.reachedAt(now)))
 		}
 		maxFuture := s.rules.maxFuture
 		s.follow(snap, now, false)
@@ -97,6 +112,7 @@ func (s *trackedStream) forgetAfter(plausible int64) {
 			*time = op.Before
 		}
 	}
+	forget(&s.floor)
 	forget(&s.settled)
 	forget(&s.whole.newest)
 	for i := range s.partitions {
@@ -191,7 +207,10 @@ func (t *StreamTracker) Streams() Streams {
 	}
 	for _, s := range t.changed {
 		i, _ := t.last.find(s.id)
-		t.last[i], s.isChanged = &StreamProgress{s.id, s.incomplete, encodeWords(s.streamState.fields)}, false
+		t.last[i], s.isChanged = &StreamProgress{Stream: s.id, Incomplete: s.incomplete, State: encodeWords(s.streamState.fields)}, false
+		if floor := s.floor; floor != op.Before {
+			t.last[i].Floor = &floor
+		}
 	}
 	t.changed = t.changed[:0]
 	return t.last

@@ -19,16 +19,32 @@ type wait struct {
 	shift, span int64
 }
 
-// describeWaits returns a text for each different wait. It compares gauges by their values at times that are spread over many years, because
-// one window has many spellings.
-func (c *closer) describeWaits() []string {
+// hasWaitsOf reports whether the view, if it goes on from the watermarks of old, has closed just what old has. It compares gauges by their
+// values at times that are spread over many years, because one window has many spellings. Each input in turn is far behind the others.
+func (c *closer) hasWaitsOf(old *closer) bool {
 	const samples, stride = 256, 3_141_592_653_589
+	points := make([]crossing, samples+len(old.streams))
+	for sample := range points {
+		points[sample] = old.here()
+		for i, s := range old.streams {
+			strides := 2*samples + sample
+			if i == sample%(len(old.streams)+1) {
+				strides -= samples
+			}
+			points[sample].places[i].watermark = int64(strides) * stride / s.unit
+		}
+	}
+	return slices.Equal(c.describeWaits(points), old.describeWaits(points))
+}
+
+// describeWaits returns a text for each wait that differs from the others at some points.
+func (c *closer) describeWaits(points []crossing) []string {
 	texts := make([]string, len(c.waits))
 	for i, w := range c.waits {
 		texts[i] = fmt.Sprint(w.kind, w.span)
 	}
-	for sample := range int64(samples) {
-		values := c.measure(func(s *eventStream) int64 { return (2*samples + sample) * stride / s.unit })
+	for _, point := range points {
+		values := c.measure(point.watermarksFor(c.streams))
 		for i, w := range c.waits {
 			texts[i] += fmt.Sprint(" ", values[w.gauge.index]-w.shift)
 		}

@@ -285,7 +285,7 @@ func (c *closer) moved() bool {
 func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	defer clear(inputs)
 	for _, s := range c.streams {
-		s.watermark = op.Watermark{Old: s.watermark.New, New: max(s.watermark.New, s.behind(s.reached))}
+		s.watermark = op.Watermark{Old: s.watermark.New, New: max(s.watermark.New, s.floor, s.behind(s.reached))}
 	}
 	for _, s := range c.streams {
 		delete(inputs, s.id)

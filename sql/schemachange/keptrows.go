@@ -113,6 +113,38 @@ func (d *definer) keepsExpired(old *catalog.Relation) error {
 	return losesHistory(old, in)
 }
 
+// keepsHeldWindows refuses to replace a final view whose windows a fault has held open until their events have expired. Only the running
+// circuit has those events.
+func (d *definer) keepsHeldWindows(old *catalog.Relation) (refusal error) {
+	if !old.Final || d.findExpired(old) == nil {
+		return nil
+	}
+	was := d.programs(d.s.db.o.Catalog.Current())(old)
+	// A view that is too far behind to tell must remain replaceable.
+	d.stored(old, func(v *version.Version, _ *columnar.Relation) bool {
+		failure, isFailing := errors.AsType[*version.Failure](v.Failure(old))
+		if !isFailing || failure.Origin.SkipsFaults() || was == nil || v.View(old.ID).Broken != nil {
+			return false
+		}
+		if was.HoldsExpired(v.View(old.ID).Watermarks, expiryAt(v)) {
+			refusal = errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q would lose the rows that a fault holds back, because their events have expired", old.Name).
+				WithHint("First commit ALTER MATERIALIZED VIEW %q SET (on_fault = 'skip'), which releases them.", failure.Origin.Name)
+		}
+		return true
+	})
+	return refusal
+}
+
+// expiryAt returns what the column store has recorded of expired rows.
+func expiryAt(v *version.Version) ivm.Expiry {
+	return func(in *catalog.Relation, column int) (newest int64, some bool) {
+		if columns, ok := v.Columns(in.ID); ok {
+			newest, some, _ = columns.History.NewestExpired(column)
+		}
+		return newest, some
+	}
+}
+
 func findMembers(snap *catalog.Snapshot, rel *catalog.Relation) []*catalog.Member {
 	return snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID })
 }
@@ -161,6 +193,9 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		rel.Generation, rel.Semantics, rel.Columns = same.Generation, same.Semantics, old.Columns
 		rel.AppendOnly, rel.Interleaved, rel.KeepsRows, rel.EventTimes = old.AppendOnly, old.Interleaved, old.KeepsRows, old.EventTimes
 		return true, nil
+	}
+	if err := d.keepsHeldWindows(old); err != nil {
+		return false, err
 	}
 	same.Semantics = old.Semantics
 	if !streams && rel.Stage == nil && same.SameRows(old) && len(old.Columns) == len(rel.Columns) {

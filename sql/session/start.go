@@ -72,12 +72,16 @@ func (d *Database) MarkTimeInReserve(ctx context.Context, key string) (*log.Tick
 
 func (d *Database) markTime(ctx context.Context, key string, reserve bool) (*log.Ticket, error) {
 	t, _ := d.o.Log.Topic(catalog.TimeTopic)
-	now := d.o.Clock.Now()
-	var b record.Builder
-	b.Add(now.UnixMilli(), []byte(key), []byte(now.UTC().Format("2006-01-02T15:04:05.999999Z07:00")))
-	batch, err := b.Build()
+	batch, err := TimeEvent(key, d.o.Clock.Now())
 	if err != nil {
 		return nil, err
 	}
 	return d.o.Log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: t.ID}, Batch: batch}}, Reserve: reserve})
+}
+
+// TimeEvent returns the record batch of an event in catalog.TimeTopic.
+func TimeEvent(key string, now time.Time) ([]byte, error) {
+	var b record.Builder
+	b.Add(now.UnixMilli(), []byte(key), []byte(now.UTC().Format("2006-01-02T15:04:05.999999Z07:00")))
+	return b.Build()
 }

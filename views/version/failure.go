@@ -128,6 +128,9 @@ func (f *Failure) For(reads ReadsAll) *errs.Error {
 	case WholeFault:
 		return e.WithHint("Correct the data or replace the view. It then resumes by itself.")
 	}
+	if f.Origin.Final && (f.Origin.Staged() || f.Origin.Merged()) { // Its closed windows forbid a replacement.
+		return e.WithHint("To set such rows aside, run ALTER MATERIALIZED VIEW %q SET (on_fault = 'skip').", f.Origin.Name)
+	}
 	return e.WithHint("Correct or delete the row; the view then resumes by itself. For an event of a stream, correct the query with CREATE OR REPLACE. "+
 		"To set such rows aside, run ALTER MATERIALIZED VIEW %q SET (on_fault = 'skip').", f.Origin.Name)
 }

@@ -137,3 +137,25 @@ func TestAStopIsAGapOnlyIfAMissedEventMayBeLate(t *testing.T) {
 		})
 	}
 }
+
+func TestACorrectionCannotLoseHeldWindows(t *testing.T) {
+	p := startPipeline(t, "partitions = 1, retention = '1 hour'")
+	define := func(divisor string) string {
+		return fmt.Sprintf(replaceFinal, "summed", "SELECT window_start, sum(1 / "+divisor+") n FROM tumble(s, ts, '1 min') GROUP BY 1")
+	}
+	p.exec(define("k"))
+	p.insert(0, 2)
+	p.insert(1, 3, 100, 200)
+	p.stopFor(3 * time.Hour)
+	nodetest.Eventually(t, p.c, "SELECT count(*) FROM s", "0")
+	p.insert(1, 300)
+	nodetest.Refused(t, p.c, define("greatest(k, 1)"), "55000")
+	p.exec("ALTER MATERIALIZED VIEW summed SET (on_fault = 'skip')", define("abs(k)"))
+	p.expect("summed", "1 1 1|0")
+
+	// The expired events do not stand in the way of a later correction.
+	p.insert(0, 310)
+	p.insert(1, 400)
+	p.exec(define("greatest(k, 1)"))
+	p.expect("summed", "1 1 1 2|0")
+}

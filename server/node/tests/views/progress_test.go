@@ -123,6 +123,7 @@ func TestAReplacementKeepsWhatRowsWaitFor(t *testing.T) {
 		"SELECT count(*) FROM hop(s, ts, '1 s', '%d0 s') GROUP BY window_start",
 		"SELECT count(*) FROM session(s, ts, '%d s', k) GROUP BY k, window_start",
 		"SELECT lead(k, %d) OVER (ORDER BY ts) FROM s",
+		"SELECT * FROM s MATCH_RECOGNIZE (ORDER BY ts MEASURES count(*) AS n PATTERN (a+) WITHIN interval '%d s' DEFINE a AS k > 0)",
 		join,
 	} {
 		p.exec(fmt.Sprintf(replaceFinal, fmt.Sprint("v", i), fmt.Sprintf(query, 1)))
@@ -272,4 +273,35 @@ func TestAStoppedViewGoesOnWhereItStopped(t *testing.T) {
 	nodetest.Exec(t, c, fmt.Sprintf(sized, "least(size, 1)"))
 	nodetest.Expect(t, c, "SELECT count(*), sum(id) FROM sized", nodetest.Text(t, c, "SELECT count(*), sum(id) FROM s"))
 	nodetest.Expect(t, c, "SELECT count(*), min(n), max(n) FROM closed", "1014|100|100")
+}
+
+func TestAReplacementRemovesTheSlowerInput(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	const (
+		both    = "(TABLE s UNION ALL TABLE slow) u"
+		minutes = "SELECT time_bucket('1 min', ts) window_start, count(*) n FROM %s GROUP BY 1"
+	)
+	define := func(input string) {
+		p.exec(fmt.Sprintf(replaceFinal, "closed", fmt.Sprintf(minutes, input)), fmt.Sprintf(replaceFinal, "ordered", "SELECT ts FROM "+input+" ORDER BY ts"))
+	}
+	p.exec("CREATE TABLE slow (LIKE s) WITH (append_only, event_time = 'ts', watermark = '5 s')")
+	define(both)
+	apart := func(second string) string {
+		return fmt.Sprintf(replaceFinal, "apart", fmt.Sprintf(minutes+" UNION ALL "+minutes, "s", second))
+	}
+	p.exec(apart("slow"))
+	p.produce("slow", 0, 2, 80)
+	p.insert(1, 1, 130, 200, 300, 131) // The last event is behind its own stream, but its window is open.
+	p.expect("closed", "2|1")
+	define("s")
+	p.expect("closed", "2 2 1|1")
+	p.loseCheckpoint()
+	define("s WHERE true")
+	p.insert(1, 400)
+	p.expect("closed", "2 2 1 1|1")
+	nodetest.Expect(t, p.c, "SELECT count(*), count(DISTINCT ts) FROM ordered", "6|6")
+	// These branches have closed different windows, which one watermark cannot stand for.
+	nodetest.Refused(t, p.c, apart("s"), "55000")
+	p.expectGaps("")
+	p.s.CheckReplay(t)
 }

@@ -271,3 +271,17 @@ func TestTheWatermarkIsRaisedUnderAFinalView(t *testing.T) {
 	p.expect("closed", "1 2|1")
 	nodetest.Refused(t, p.c, "ALTER TABLE s SET (watermark = '1 min')", "2BP01")
 }
+
+func TestLateRowsBeginWhereTheWatermarkWasRaised(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	p.count("closed", "s")
+	p.insert(1, 1, 100)
+	p.exec("ALTER TABLE s SET (watermark = '5 min')")
+	p.stopFor(0)
+	p.exec("CREATE MATERIALIZED VIEW late AS SELECT k FROM late_rows(s)")
+	p.insert(2, 4)
+	p.insert(3, 96, 1000)
+	p.expect("closed", "1 2|1")
+	nodetest.Expect(t, p.c, "TABLE late", "2")
+	p.s.CheckReplay(t)
+}

@@ -1,0 +1,75 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/log"
+)
+
+// All writers wake at once after a pause of the process, so only the sequencer can put Options.AfterPause before their appends.
+const (
+	// pulseEvery is how often an idle log reads its clock, and shortestPause is the time between two readings that counts as a pause.
+	pulseEvery    = 250 * time.Millisecond
+	shortestPause = time.Second
+)
+
+// pauses finds the gaps between the readings of the clock. The zero value finds none.
+type pauses struct {
+	// mark returns the append that follows a pause, or nil.
+	mark  func(s *state, now int64) *item
+	last  int64
+	isDue bool
+}
+
+func (p *pauses) note(now int64) {
+	p.isDue = p.isDue || p.mark != nil && now-p.last >= int64(shortestPause)
+	p.last = now
+}
+
+// watchPauses reads the clock until ctx ends.
+func (b *Broker) watchPauses(ctx context.Context) {
+	if b.opts.AfterPause == nil {
+		return
+	}
+	q := b.sequence
+	for runs := true; runs; runs = clock.Sleep(ctx, pulseEvery) {
+		q.mu.Lock()
+		q.mu.pauses.note(q.clock.Now().UnixNano())
+		q.mu.pauses.mark = b.markPause
+		q.mu.Unlock()
+	}
+}
+
+func (b *Broker) markPause(s *state, now int64) *item {
+	name, batch := b.opts.AfterPause(time.Unix(0, now))
+	topic, exists := s.topics.Names[name]
+	if batch == nil || !exists {
+		return nil
+	}
+	it, err := inspect(log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic}, Batch: batch}}})
+	if err != nil {
+		return nil
+	}
+	b.budget.force(it.size)
+	return it
+}
+
+// stampLocked returns the commit time of the next append. After a pause it first queues the mark.
+func (q *sequencer) stampLocked() int64 {
+	s, p := q.mu.state, &q.mu.pauses
+	p.note(q.clock.Now().UnixNano())
+	now := max(p.last, s.time)
+	if !p.isDue {
+		return now
+	}
+	p.isDue = false
+	if it := p.mark(s, now); it != nil {
+		it.place(s, now)
+		it.ticket = log.NewTicket(log.Appended{Position: it.entry.Position, Time: it.entry.Time})
+		q.applyLocked(it)
+		q.queueLocked(it)
+	}
+	return now
+}
