@@ -82,12 +82,31 @@ func (r *raftMember) finish() error                                { return r.ad
 
 func (r *raftMember) runTerm(t *term, parts *group) {
 	if t.leads {
+		parts.run("rules of watermarks", func(ctx context.Context) error { return r.raiseWatermarks(ctx, t) })
 		parts.run("former leader", func(ctx context.Context) error {
 			r.awaitFormerLeader(ctx)
 			<-ctx.Done()
 			return nil
 		})
 	}
+}
+
+// raiseWatermarks follows the members' releases until ctx ends. A rolling upgrade ends with the former leader, and so without a new term.
+func (r *raftMember) raiseWatermarks(ctx context.Context, t *term) error {
+	for ctx.Err() == nil {
+		_, changed := r.role()
+		var retry <-chan time.Time
+		if err := t.database.RaiseWatermarks(ctx); err != nil && ctx.Err() == nil {
+			r.slog.Warn("streams still have the watermark rules of an earlier release", "error", err)
+			retry = time.After(10 * time.Second)
+		}
+		select {
+		case <-changed:
+		case <-retry:
+		case <-ctx.Done():
+		}
+	}
+	return nil
 }
 
 // alarms raises the warnings of the cluster's status. They have addresses, flags and names, so they are for roles that monitor.

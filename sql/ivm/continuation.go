@@ -170,6 +170,10 @@ func (p *Program) Continues(old *Program, columns int) error {
 		if !p.time.closer.hasWaitsOf(old.time.closer) {
 			return fmt.Errorf("the new query has other windows, or its rows wait for other events")
 		}
+		if !p.time.delaysAll && len(p.time.closer.waits) > 0 && !slices.Equal(p.eventIDs(), old.eventIDs()) {
+			// A pair does not wait, so the replay would take one with a new partner for emitted, and its row would never appear.
+			return fmt.Errorf("its rows wait for partners, and the new query reads other streams")
+		}
 	case was.shape == finalRows && (old.time.sequenced || p.time.sequenced):
 		return fmt.Errorf("they do not tell which events were late, or still wait for the watermark or for a partner")
 	case was.shape == finalRows && len(old.time.lookingUp) > 0:

@@ -323,7 +323,7 @@ func (s *eventStream) reachedByOld(streams Streams, now int64) int64 {
 	return begun.partitionsAt(now)
 }
 
-// begin follows the last of those rows, and takes over the stream's own progress. Rows that it lacks count as if SQL had inserted them. The
+// begin follows the last of those rows, and takes over the stream's own progress. Rows that it lacks count for each partition after its timeout. The
 // time reached is not taken over, so that a new view waits for a partition that is late for older views.
 func (s *eventStream) begin(streams Streams, now int64) {
 	stored := s.settled
@@ -334,7 +334,12 @@ func (s *eventStream) begin(streams Streams, now int64) {
 	}
 	known, incomplete := streams.decode(s.id)
 	if incomplete && stored > known.whole.newest {
-		known.settled, known.whole.newest = stored, stored
+		known.whole.newest = stored
+		if _, isTracked := streams.find(s.id); isTracked && s.rules.partitions > 1 {
+			known.marks = append(known.marks, progress{stored, now})
+		} else {
+			known.settled = stored
+		}
 	}
 	if s.readsLate && !s.shared && s.pinned == nil {
 		s.floor = streams.floorOf(s.id)

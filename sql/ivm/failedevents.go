@@ -168,7 +168,7 @@ func (c *closer) holdAt(event processors.InputRow) (held bool) {
 		if s.id != event.Relation {
 			continue
 		}
-		s.failed = min(s.failed, op.TimeAt(event.Rows.Column(s.column), event.Index))
+		s.failed = min(s.failed, op.TimeAt(event.Rows.Column(s.column), event.Index), op.Never-1) // An event without a time is noted too.
 		held = held || s.failed >= s.watermark.Old
 		if c.replayEnd == nil {
 			s.watermark.New = max(s.watermark.Old, min(s.watermark.New, s.failed))

@@ -24,8 +24,13 @@ func (r *resumer) noteGaps() error {
 	lacksFailed := r.Failing && (len(r.unfound) > 0 || len(r.Failed) == 0 && !wasHeld)
 	looksUpAgain := len(t.lookingUp) > 0 && (!t.byEvent || r.Failing)
 	// The view of an earlier release has not recorded which events were late.
-	countsLate := t.closer != nil && r.stored.late > 0 && r.stored.end.number == 0 && (t.reach > 0 || r.c.hasSessions())
-	if lacksFailed || looksUpAgain || countsLate || r.hasEmittedLate && r.IsAwaited || r.lacksOpenRows() {
+	dependsOnLate := t.closer != nil && (t.reach > 0 || r.c.hasSessions())
+	countsLate := dependsOnLate && r.stored.late > 0 && r.stored.end.number == 0
+	isInexact := lacksFailed || looksUpAgain || countsLate || r.hasEmittedLate && r.IsAwaited || r.lacksOpenRows()
+	if r.IfInexact != nil && (isInexact || dependsOnLate && r.lacksCrossings) {
+		return r.IfInexact
+	}
+	if isInexact {
 		h.setAside++
 	}
 	if h.gap != 0 || h.setAside > 0 {

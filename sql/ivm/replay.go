@@ -81,6 +81,7 @@ func (r *resumer) passCrossings(ctx context.Context, crossings []crossing) error
 	if err != nil {
 		return err
 	}
+	r.lacksCrossings = int64(len(crossings)) < r.stored.end.number-r.stored.firstCrossing
 	var stretches []stretch
 	for _, x := range crossings {
 		stretches = append(stretches, stretch{

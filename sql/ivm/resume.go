@@ -31,6 +31,8 @@ type Resumption struct {
 	Empty bool
 	// Repeats says that the Progress is the same query's at the same Position, and that only its state is wanted.
 	Repeats bool
+	// IfInexact, unless it is nil, is the error of a Fill that could not compute the former state exactly.
+	IfInexact error
 	// IsAwaited says that a reader may close windows by the watermark that the view passes on.
 	IsAwaited bool
 	// Replicated is Moment.Replicated.
@@ -40,6 +42,14 @@ type Resumption struct {
 
 // Events returns the inputs that only add rows.
 func (p *Program) Events() []*catalog.Relation { return p.time.events }
+
+func (p *Program) eventIDs() (ids []delta.RelationID) {
+	for _, rel := range p.time.events {
+		ids = append(ids, rel.ID)
+	}
+	slices.Sort(ids)
+	return ids
+}
 
 // Resume makes the Fill of a new Program that is Resumable yield only the rows that follow a Progress, which may be that of another query.
 func (p *Program) Resume(r Resumption) { p.time.resumption = &r }
@@ -63,6 +73,8 @@ type resumer struct {
 	unfound map[EventID]int64
 	// hasEmittedLate says that a result which had failed has been emitted, behind the watermark.
 	hasEmittedLate bool
+	// lacksCrossings says that the first phase has not known all late rows.
+	lacksCrossings bool
 	// replayed takes the result of the first phase.
 	replayed func(processors.Batch) error
 }

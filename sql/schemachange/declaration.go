@@ -269,21 +269,49 @@ func (s *Changer) RaiseMappings(ctx context.Context) error {
 	}
 	for some := range slices.Chunk(old, raiseBatch) {
 		def, err := s.defineAlone(ctx)
-		for i := 0; i < len(some) && err == nil; i++ {
-			var next *catalog.Relation
-			if next, err = def.raised(ctx, some[i]); err == nil {
-				next.CanonicalKeys = 0
-				err = def.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(some[i])})
-			}
-		}
 		if err == nil {
-			err = s.session.Commit(ctx)
+			err = def.commitRaised(ctx, some)
 		}
 		if err != nil {
 			return fmt.Errorf("upgrading the definitions of tables: %w", err)
 		}
 	}
 	return nil
+}
+
+// RaiseWatermarks is RaiseMappings for the streams with a watermark, while other sessions run.
+func (s *Changer) RaiseWatermarks(ctx context.Context) error {
+	findOld := func() []*catalog.Relation {
+		return slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool {
+			return r.Kind != catalog.Stream || r.Options["watermark"] == "" || !s.db.lacksRules(r)
+		})
+	}
+	for len(findOld()) > 0 {
+		def, err := s.defineAlone(ctx)
+		if err != nil {
+			return err
+		}
+		old := findOld() // They may have changed before the lock was granted.
+		if err := def.commitRaised(ctx, old[:min(len(old), raiseBatch)]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// commitRaised commits definitions of some relations with the current mapping.
+func (d *definer) commitRaised(ctx context.Context, old []*catalog.Relation) error {
+	for _, rel := range old {
+		next, err := d.raised(ctx, rel)
+		if err != nil {
+			return err
+		}
+		next.CanonicalKeys = 0
+		if err := d.add(&catalog.Record{ID: next.ID, Relation: next, Topic: d.s.topicOf(rel)}); err != nil {
+			return err
+		}
+	}
+	return d.s.session.Commit(ctx)
 }
 
 // checkMetadata keeps the columns that an earlier release would read differently out of a cluster that still has such a member.

@@ -60,6 +60,13 @@ func (d *Database) Start(ctx context.Context) error {
 	return held.Release()
 }
 
+// RaiseWatermarks gives the streams the newest rules for watermarks that all members of the cluster follow.
+func (d *Database) RaiseWatermarks(ctx context.Context) error {
+	s := d.internal()
+	defer func() { _ = s.Close() }()
+	return s.changer.RaiseWatermarks(ctx)
+}
+
 // MarkTime submits an event with the time to catalog.TimeTopic.
 func (d *Database) MarkTime(ctx context.Context, key string) (*log.Ticket, error) {
 	return d.markTime(ctx, key, false)

@@ -20,7 +20,7 @@ import (
 
 // errDiverges stops a view whose rows, if computed again, might differ from those of the other members.
 var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, and computing it again could give other rows than the other members have: "+
-	"a member of a Raft cluster copies the data of one on which the view runs; if it runs on none, replace the view")
+	"a member of a Raft cluster copies the data of one on which the view runs; if it runs on none, replace the view with another query, or restore a backup")
 
 // hasPast reports whether a view's rows may depend on when it was computed, and not only on the current rows of its
 // inputs.

@@ -22,10 +22,12 @@ type savedProgress struct {
 	times []byte
 }
 
-// isRebuildable reports whether a checkpoint stores the view's progress. A member of a cluster copies a lost state from another member.
+// isRebuildable reports whether a checkpoint stores the view's progress. A member of a cluster copies a lost state from another member, but
+// a shard may have no replica. The state that a shard has inherited in a split does not follow from its own events.
 func (k *Task) isRebuildable() bool {
 	v := k.v
-	return !k.o.Replicated && v.program.Resumable() && !v.rel.Staged() && !v.readsExpiringTier(k.catalog) &&
+	isUnsplitShard := k.o.Shard != log.Shard{} && k.o.Split.At.IsZero()
+	return (!k.o.Replicated || isUnsplitShard) && v.program.Resumable() && !v.rel.Staged() && !v.readsExpiringTier(k.catalog) &&
 		(len(v.rel.EventTimes) > 0 || v.hasPast(k.catalog))
 }
 
@@ -42,7 +44,11 @@ func (k *Task) rebuild(ctx context.Context, t *Step) error {
 	}
 	k.makeRoom()
 	err := viewstore.ReadPast(&k.o.Options, k.catalog, saved.at, saved.now, func(from *viewstore.Reading) error {
-		v.program.Resume(ivm.Resumption{Progress: p.Progress, Repeats: true, Expiry: from.Expiry})
+		r := ivm.Resumption{Progress: p.Progress, Repeats: true, Expiry: from.Expiry}
+		if k.o.Replicated {
+			r.IfInexact = errDiverges
+		}
+		v.program.Resume(r)
 		return errs.Guard(func() error { return v.compute(ctx, from, func(delta.Delta) error { return nil }) })
 	})
 	if err != nil {

@@ -159,3 +159,14 @@ func TestACorrectionCannotLoseHeldWindows(t *testing.T) {
 	p.exec(define("greatest(k, 1)"))
 	p.expect("summed", "1 1 1 2|0")
 }
+
+func TestACorrectedEventWithoutATimeIsNoGap(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	const summed = "SELECT time_bucket('1 min', ts) window_start, sum(1 / %s) n FROM s GROUP BY 1"
+	p.exec(fmt.Sprintf(replaceFinal, "summed", fmt.Sprintf(summed, "k")))
+	p.insert(1, 1, 100)
+	p.exec("INSERT INTO s VALUES (0, NULL), (0, 'infinity')", fmt.Sprintf(replaceFinal, "summed", fmt.Sprintf(summed, "greatest(k, 1)")))
+	p.insert(1, 200)
+	p.expect("summed", "1 1|0")
+	p.expectGaps("")
+}

@@ -305,3 +305,13 @@ func TestAReplacementRemovesTheSlowerInput(t *testing.T) {
 	p.expectGaps("")
 	p.s.CheckReplay(t)
 }
+
+func TestAReplacementCannotSwapTheSlowerSideOfAJoin(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	const join = "SELECT a.ts, b.ts partner FROM s a LEFT JOIN %s b ON b.ts BETWEEN a.ts AND a.ts + interval '5 s'"
+	p.exec("CREATE TABLE dead (LIKE s)"+watermarked, "CREATE TABLE live (LIKE s)"+watermarked, fmt.Sprintf(replaceFinal, "paired", fmt.Sprintf(join, "dead")))
+	p.insert(1, 1, 500, 600)
+	p.produce("dead", 0, 2, 200)
+	p.produce("live", 0, 501)
+	nodetest.Refused(t, p.c, fmt.Sprintf(replaceFinal, "paired", fmt.Sprintf(join, "live")), "55000")
+}

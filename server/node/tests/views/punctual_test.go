@@ -285,3 +285,15 @@ func TestLateRowsBeginWhereTheWatermarkWasRaised(t *testing.T) {
 	nodetest.Expect(t, p.c, "TABLE late", "2")
 	p.s.CheckReplay(t)
 }
+
+func TestANewViewWaitsForPartitionsOfUnknownProgress(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	p.exec("CREATE TABLE r (LIKE s) WITH (append_only, event_time = 'ts', partitions = 2)")
+	p.produce("r", 1, 1)
+	p.produce("r", 0, 1, 200)
+	p.exec("ALTER TABLE r SET (watermark = '5 s')")
+	p.count("closed", "r")
+	p.produce("r", 1, 2, 70, 200)
+	p.now.Advance(4 * time.Second)
+	p.expect("closed", "3 1|0")
+}
