@@ -20,7 +20,8 @@ import (
 
 // errDiverges stops a view whose rows, if computed again, might differ from those of the other members.
 var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, and computing it again could give other rows than the other members have: "+
-	"a member of a Raft cluster copies the data of one on which the view runs; if it runs on none, replace the view with another query, or restore a backup")
+	"a member of a Raft cluster copies the data of one on which the view runs; if it runs on none, replace the view with another query; "+
+	"restore a shard, or start it on an empty directory if a replica or Kafka has all its records")
 
 // hasPast reports whether a view's rows may depend on when it was computed, and not only on the current rows of its
 // inputs.

@@ -62,6 +62,7 @@ func TestEventsBeforeTheWatermarkOptionMoveANewView(t *testing.T) {
 	p.produce("s", 0, 1, 70)
 	p.exec("ALTER TABLE s SET (watermark = '5 s')")
 	p.count("closed", "s")
+	p.now.Advance(4 * time.Second) // The view waits for partition 1 until its timeout.
 	p.expect("closed", "1|0")
 }
 
