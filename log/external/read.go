@@ -292,11 +292,14 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Dropped: true})
 		return nil
 	}
+	if err != nil { // A read that fails, as at a stop, does not show that records are missing.
+		return err
+	}
 	want := r.records
 	switch r.kind {
 	case refCommit, refAbort, refPiecesEnd:
 		want = 0
-		if err == nil && len(pb.Batch) == 0 { // __commits has all that a marker says
+		if len(pb.Batch) == 0 { // __commits has all that a marker says
 			pb, err = endBatch(r, record.Batch{})
 		}
 		if r.kind != refAbort {
