@@ -24,8 +24,13 @@ func (r *resumer) noteGaps() error {
 	lacksFailed := r.Failing && (len(r.unfound) > 0 || len(r.Failed) == 0 && !wasHeld)
 	looksUpAgain := len(t.lookingUp) > 0 && (!t.byEvent || r.Failing)
 	// The view of an earlier release has not recorded which events were late.
-	countsLate := t.closer != nil && r.stored.late > 0 && r.stored.end.number == 0 && (t.reach > 0 || r.c.hasSessions())
-	if lacksFailed || looksUpAgain || countsLate || r.hasEmittedLate && r.IsAwaited || r.lacksOpenRows() {
+	dependsOnLate := t.closer != nil && (t.reach > 0 || r.c.hasSessions())
+	countsLate := dependsOnLate && r.stored.late > 0 && r.stored.end.number == 0
+	isInexact := lacksFailed || looksUpAgain || countsLate || r.hasEmittedLate && r.IsAwaited || r.lacksOpenRows()
+	if r.IfInexact != nil && (isInexact || dependsOnLate && r.lacksCrossings) {
+		return r.IfInexact
+	}
+	if isInexact {
 		h.setAside++
 	}
 	if h.gap != 0 || h.setAside > 0 {
@@ -78,4 +83,20 @@ func (r *resumer) lacksOpenRows() bool {
 	}
 	expired = later(expired, r.t.reach)
 	return r.c.awaitsTime(expired, stay) || slices.ContainsFunc(r.c.streams, func(s *eventStream) bool { return expired >= r.watermarkOf(s) })
+}
+
+// HoldsExpired reports whether a view that can be corrected has events which have expired before its InputWatermarks have passed them.
+func (p *Program) HoldsExpired(watermarks []int64, expiry Expiry) bool {
+	c := p.time.closer
+	if c == nil || !p.time.correctable || len(watermarks) != len(c.streams) {
+		return false
+	}
+	least := op.Never
+	for i, s := range c.streams {
+		least = min(least, s.inMicros(watermarks[i]))
+	}
+	return slices.ContainsFunc(c.streams, func(s *eventStream) bool {
+		newest, some := expiry(s.relation, s.column)
+		return some && newest >= least
+	})
 }

@@ -31,6 +31,8 @@ type Resumption struct {
 	Empty bool
 	// Repeats says that the Progress is the same query's at the same Position, and that only its state is wanted.
 	Repeats bool
+	// IfInexact, unless it is nil, is the error of a Fill that could not compute the former state exactly.
+	IfInexact error
 	// IsAwaited says that a reader may close windows by the watermark that the view passes on.
 	IsAwaited bool
 	// Replicated is Moment.Replicated.
@@ -40,6 +42,14 @@ type Resumption struct {
 
 // Events returns the inputs that only add rows.
 func (p *Program) Events() []*catalog.Relation { return p.time.events }
+
+func (p *Program) eventIDs() (ids []delta.RelationID) {
+	for _, rel := range p.time.events {
+		ids = append(ids, rel.ID)
+	}
+	slices.Sort(ids)
+	return ids
+}
 
 // Resume makes the Fill of a new Program that is Resumable yield only the rows that follow a Progress, which may be that of another query.
 func (p *Program) Resume(r Resumption) { p.time.resumption = &r }
@@ -55,12 +65,16 @@ type resumer struct {
 	read   circuit.Source
 	stored storedTimes
 	inputs []*storedRows
+	// watermarkOf returns the watermark at which the first phase ends.
+	watermarkOf func(*eventStream) int64
 	// wrong has the streams whose watermark comes from a wrong clock, each with the earliest time that this clock has given.
 	wrong map[*eventStream]int64
 	// unfound are the failing events that the inputs have not shown yet.
 	unfound map[EventID]int64
 	// hasEmittedLate says that a result which had failed has been emitted, behind the watermark.
 	hasEmittedLate bool
+	// lacksCrossings says that the first phase has not known all late rows.
+	lacksCrossings bool
 	// replayed takes the result of the first phase.
 	replayed func(processors.Batch) error
 }
@@ -73,7 +87,7 @@ func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Sour
 		return err
 	}
 	r := &resumer{Resumption: *t.resumption, t: t, c: cmp.Or(t.watermarks, &closer{}), at: at, now: t.moment.Now.UnixMicro(), read: t.withUnseen(read),
-		stored: stored, wrong: map[*eventStream]int64{}}
+		stored: stored, watermarkOf: stored.end.watermarksFor(t.streams()), wrong: map[*eventStream]int64{}}
 	t.resumption, t.meter, t.now = nil, processors.MeterOf(ctx), r.now
 	if stored.clock != op.Before && !r.Replicated { // members have taken their last steps at different times
 		t.now = stored.clock
@@ -183,18 +197,6 @@ func (r *resumer) restore(s *eventStream) error {
 		s.open = known.open
 	}
 	return nil
-}
-
-// watermarkOf returns the stored watermark of a stream. An input that is new to the view takes the least of the others.
-func (r *resumer) watermarkOf(s *eventStream) int64 {
-	places := r.stored.end.places
-	if i := r.stored.end.find(s); i >= 0 {
-		return places[i].watermark
-	}
-	if len(places) == 0 || s.unit != 1 {
-		return op.Before
-	}
-	return slices.MinFunc(places, func(a, b place) int { return cmp.Compare(a.watermark, b.watermark) }).watermark
 }
 
 // retry is the first phase of a view that computes each event by itself. It has no state to rebuild, and computes only the failing events.

@@ -60,6 +60,13 @@ func (d *Database) Start(ctx context.Context) error {
 	return held.Release()
 }
 
+// RaiseWatermarks gives the streams the newest rules for watermarks that all members of the cluster follow.
+func (d *Database) RaiseWatermarks(ctx context.Context) error {
+	s := d.internal()
+	defer func() { _ = s.Close() }()
+	return s.changer.RaiseWatermarks(ctx)
+}
+
 // MarkTime submits an event with the time to catalog.TimeTopic.
 func (d *Database) MarkTime(ctx context.Context, key string) (*log.Ticket, error) {
 	return d.markTime(ctx, key, false)
@@ -72,12 +79,16 @@ func (d *Database) MarkTimeInReserve(ctx context.Context, key string) (*log.Tick
 
 func (d *Database) markTime(ctx context.Context, key string, reserve bool) (*log.Ticket, error) {
 	t, _ := d.o.Log.Topic(catalog.TimeTopic)
-	now := d.o.Clock.Now()
-	var b record.Builder
-	b.Add(now.UnixMilli(), []byte(key), []byte(now.UTC().Format("2006-01-02T15:04:05.999999Z07:00")))
-	batch, err := b.Build()
+	batch, err := TimeEvent(key, d.o.Clock.Now())
 	if err != nil {
 		return nil, err
 	}
 	return d.o.Log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: t.ID}, Batch: batch}}, Reserve: reserve})
+}
+
+// TimeEvent returns the record batch of an event in catalog.TimeTopic.
+func TimeEvent(key string, now time.Time) ([]byte, error) {
+	var b record.Builder
+	b.Add(now.UnixMilli(), []byte(key), []byte(now.UTC().Format("2006-01-02T15:04:05.999999Z07:00")))
+	return b.Build()
 }

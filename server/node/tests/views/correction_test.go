@@ -137,3 +137,36 @@ func TestAStopIsAGapOnlyIfAMissedEventMayBeLate(t *testing.T) {
 		})
 	}
 }
+
+func TestACorrectionCannotLoseHeldWindows(t *testing.T) {
+	p := startPipeline(t, "partitions = 1, retention = '1 hour'")
+	define := func(divisor string) string {
+		return fmt.Sprintf(replaceFinal, "summed", "SELECT window_start, sum(1 / "+divisor+") n FROM tumble(s, ts, '1 min') GROUP BY 1")
+	}
+	p.exec(define("k"))
+	p.insert(0, 2)
+	p.insert(1, 3, 100, 200)
+	p.stopFor(3 * time.Hour)
+	nodetest.Eventually(t, p.c, "SELECT count(*) FROM s", "0")
+	p.insert(1, 300)
+	nodetest.Refused(t, p.c, define("greatest(k, 1)"), "55000")
+	p.exec("ALTER MATERIALIZED VIEW summed SET (on_fault = 'skip')", define("abs(k)"))
+	p.expect("summed", "1 1 1|0")
+
+	// The expired events do not stand in the way of a later correction.
+	p.insert(0, 310)
+	p.insert(1, 400)
+	p.exec(define("greatest(k, 1)"))
+	p.expect("summed", "1 1 1 2|0")
+}
+
+func TestACorrectedEventWithoutATimeIsNoGap(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	const summed = "SELECT time_bucket('1 min', ts) window_start, sum(1 / %s) n FROM s GROUP BY 1"
+	p.exec(fmt.Sprintf(replaceFinal, "summed", fmt.Sprintf(summed, "k")))
+	p.insert(1, 1, 100)
+	p.exec("INSERT INTO s VALUES (0, NULL), (0, 'infinity')", fmt.Sprintf(replaceFinal, "summed", fmt.Sprintf(summed, "greatest(k, 1)")))
+	p.insert(1, 200)
+	p.expect("summed", "1 1|0")
+	p.expectGaps("")
+}

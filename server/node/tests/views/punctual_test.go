@@ -271,3 +271,29 @@ func TestTheWatermarkIsRaisedUnderAFinalView(t *testing.T) {
 	p.expect("closed", "1 2|1")
 	nodetest.Refused(t, p.c, "ALTER TABLE s SET (watermark = '1 min')", "2BP01")
 }
+
+func TestLateRowsBeginWhereTheWatermarkWasRaised(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	p.count("closed", "s")
+	p.insert(1, 1, 100)
+	p.exec("ALTER TABLE s SET (watermark = '5 min')")
+	p.stopFor(0)
+	p.exec("CREATE MATERIALIZED VIEW late AS SELECT k FROM late_rows(s)")
+	p.insert(2, 4)
+	p.insert(3, 96, 1000)
+	p.expect("closed", "1 2|1")
+	nodetest.Expect(t, p.c, "TABLE late", "2")
+	p.s.CheckReplay(t)
+}
+
+func TestANewViewWaitsForPartitionsOfUnknownProgress(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	p.exec("CREATE TABLE r (LIKE s) WITH (append_only, event_time = 'ts', partitions = 2)")
+	p.produce("r", 1, 1)
+	p.produce("r", 0, 1, 200)
+	p.exec("ALTER TABLE r SET (watermark = '5 s')")
+	p.count("closed", "r")
+	p.produce("r", 1, 2, 70, 200)
+	p.now.Advance(4 * time.Second)
+	p.expect("closed", "3 1|0")
+}
