@@ -35,6 +35,7 @@ func (c *compiler) noteSessionChecks(n plan.Node) {
 			for i, e := range computed {
 				computed[i] = plan.Substitute(e, func(c *expr.Column) expr.Expr { return n.Exprs[c.Index] })
 			}
+			computed = slices.DeleteFunc(computed, func(e expr.Expr) bool { return subtractSize(maxCheckSize, e) < 0 })
 		case *plan.Window:
 			computed = slices.DeleteFunc(computed, func(e expr.Expr) bool { return plan.ReadsFrom(len(n.Input.Columns()), []expr.Expr{e}) })
 			if c.derived.closesSessions(n) {
@@ -47,6 +48,20 @@ func (c *compiler) noteSessionChecks(n plan.Node) {
 			return
 		}
 	}
+}
+
+// maxCheckSize bounds the nodes of an expression that is checked early, because each nested projection may double them.
+const maxCheckSize = 2000
+
+// subtractSize subtracts the nodes of an expression from a budget, and stops below zero.
+func subtractSize(budget int, e expr.Expr) int {
+	budget--
+	for _, child := range expr.Children(e) {
+		if budget >= 0 {
+			budget = subtractSize(budget, child)
+		}
+	}
+	return budget
 }
 
 func isPlain(e expr.Expr) bool { return len(expr.Children(e)) == 0 }
