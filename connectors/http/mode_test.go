@@ -23,7 +23,7 @@ func TestQueryModes(t *testing.T) {
 	for _, text := range []string{
 		`INSERT INTO t VALUES (2)`, `COMMIT; INSERT INTO t VALUES (2)`, `SELECT 1; COMMIT; DELETE FROM t`, `BEGIN READ WRITE; DELETE FROM t; COMMIT`,
 		`SET transaction_read_only = off; DELETE FROM t`, `/* SELECT */ DELETE FROM t`, `WITH x AS (DELETE FROM t RETURNING *) SELECT * FROM x`,
-		`SELECT nextval('q')`, `SELECT (SELECT nextval('q'))`, `SELECT 1 WHERE EXISTS (SELECT setval('q', 9))`, `SELECT * FROM (SELECT nextval('q')) x`,
+		`SELECT nextval('q')`, `SELECT (SELECT nextval('q'))`, `SELECT 1 WHERE EXISTS (SELECT WHERE setval('q', 9) > 0)`, `SELECT * FROM (SELECT nextval('q')) x`,
 		`SELECT * FROM generate_series(1, nextval('q'))`, `SELECT 1 ORDER BY nextval('q')`, `SELECT count(*) FILTER (WHERE nextval('q') > 0) FROM t`,
 		`VALUES (nextval('q'))`, `SELECT 1 LIMIT nextval('q')`,
 		`SELECT * FROM t FOR UPDATE`, `SELECT id INTO u FROM t`, `CREATE TABLE u (a int)`, `CREATE VIEW u AS SELECT 1`, `DROP TABLE t`, `TRUNCATE t`, `COPY t FROM STDIN`,
