@@ -95,6 +95,11 @@ func (r *run) tryWrite() error {
 	if len(r.servers) > 1 {
 		time.Sleep(electionTime) // A member that returns may still cause an election.
 	}
+	for _, s := range r.servers {
+		if !s.isServing() { // A crash was under way, or else revive reports why the process has ended.
+			return violation("a node starts", "%s has ended after the last fault", s.Address)
+		}
+	}
 	if _, err := r.client.query(r.leader(), "SELECT create_restore_point('healed')"); err != nil {
 		return violation("requests succeed", "a write %v after the last fault: %v", patience, err)
 	}
