@@ -1,6 +1,6 @@
-// Package workers spreads independent tasks over the cores, and waits for them.
+// Package workers spreads independent tasks over the cores, and runs ordered jobs in the background.
 //
-// It deliberately has no goroutine that outlives a call, so a task may itself call Each.
+// It deliberately has no pool of goroutines, so a task may itself call Each.
 package workers
 
 import (

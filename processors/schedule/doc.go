@@ -13,7 +13,7 @@
 // A tick that is no stop never becomes one again. Every task therefore ends a step at each tick that is still a stop, and the steps of a
 // reader always end where those of its inputs have ended.
 //
-// A task waits only for the tasks whose changes it reads. The exception is a reader that looks into the state of an input while it runs:
+// A task waits only for the tables and tasks whose changes it reads. The exception is a reader that looks into the state of an input while it runs:
 // it holds that input, which then waits for it after each step.
 //
 // The package deliberately has no goroutine, clock or file, and does not know what a step does.

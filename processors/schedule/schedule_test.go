@@ -104,6 +104,10 @@ func (w *world) run(verb string, words []string) (out []string) {
 		w.EndGroup()
 	case "tick": // tick RELATION...: prints the tasks that wake
 		out = w.tick(words)
+	case "owe":
+		w.Owe([]delta.RelationID{idOf(words[0])})
+	case "supply":
+		w.Supply([]delta.RelationID{idOf(words[0])})
 	case "boundary":
 		w.EndGroup()
 	case "prefer":

@@ -123,7 +123,7 @@ func (n *Node) openTerm() *term {
 		hurry = nil // the cluster's clients write to tables past the sequencer
 	}
 	t.sequencer = txn.New(txn.Options{Log: t.log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, Space: n.spill, Spill: n.config.Spill.Transaction,
-		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
+		Memory: n.budget.statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, AwaitTable: n.Tables.Await, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
 	o := session.Options{Log: t.log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
 		HistoryHolds: n.historyHolds, HistoryStart: n.Runner.HistoryStart,

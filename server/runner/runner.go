@@ -103,6 +103,7 @@ func (r *Runner) Run(ctx context.Context) error {
 		defer wg.Done()
 		defer r.Views.EndOfTicks()
 		cancel(r.apply(ctx))
+		_ = r.applier.Wait() // The source reports a failure.
 	}()
 	err := r.Views.Follow(ctx)
 	cancel(err)

@@ -123,10 +123,25 @@ func (s *source) reader(rel *catalog.Relation) (heap.Reader, error) {
 // was there before the lock was granted does not count.
 func (s *source) heap(rel *catalog.Relation, lock plan.LockStrength) (*exec.HeapSource, error) {
 	if lock != plan.NoLock {
-		return &exec.HeapSource{Reader: s.s.o.Tables, Lock: s.lock}, nil
+		return &exec.HeapSource{Reader: s.s.o.Tables, Lock: s.lock}, s.awaitTable(s.s.o.Tables, rel)
 	}
 	r, err := s.reader(rel)
-	return &exec.HeapSource{Reader: r}, err
+	if err != nil {
+		return nil, err
+	}
+	return &exec.HeapSource{Reader: r}, s.awaitTable(r, rel)
+}
+
+// awaitTable waits for a table that is behind, so that a cancellation or a full disk can end the wait.
+func (s *source) awaitTable(in heap.Reader, rel *catalog.Relation) error {
+	lagging, ok := in.(interface {
+		IsBehind(delta.RelationID) bool
+		Await(context.Context, delta.RelationID) error
+	})
+	if !ok || !lagging.IsBehind(rel.ID) {
+		return nil
+	}
+	return s.s.o.AwaitStores(s.s.session.Context(), func(ctx context.Context) error { return lagging.Await(ctx, rel.ID) })
 }
 
 // Get reads one row by its primary key.

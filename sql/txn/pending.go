@@ -107,6 +107,9 @@ func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.Relat
 		tx.buildsOn(p.ticket)
 		return p.row, p.row != nil, nil
 	}
+	if err := s.o.AwaitTable(ctx, res.ID); err != nil {
+		return nil, false, err
+	}
 	return applied(res.ID, []byte(res.Key))
 }
 

@@ -35,6 +35,8 @@ type Options struct {
 	Catalog *catalog.Catalog
 	// WaitApplied waits until the heap has applied position p.
 	WaitApplied func(ctx context.Context, p log.Position) error
+	// AwaitTable, if set, waits until a table or an index is not behind the rest of the heap.
+	AwaitTable func(context.Context, delta.RelationID) error
 	// Hurry asks the applier not to let appends gather. With it, small commits are acknowledged as soon as they are durable, which needs a log
 	// whose tables are written through this Sequencer alone. nil: every commit waits for the heap.
 	Hurry func()
@@ -94,6 +96,9 @@ func New(o Options) *Sequencer {
 	}
 	if o.Patience == 0 {
 		o.Patience = 5 * time.Second
+	}
+	if o.AwaitTable == nil {
+		o.AwaitTable = func(context.Context, delta.RelationID) error { return nil }
 	}
 	s := &Sequencer{o: o}
 	s.mu.unlisted = map[delta.RelationID][]producedRows{}

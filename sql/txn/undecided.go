@@ -68,10 +68,10 @@ func (tx *Tx) gaveUp(ctx context.Context, t *log.Ticket) bool {
 // applier may be waiting for disk space.
 func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 	o := &tx.seq.o
-	err := o.WaitApplied(ctx, t.Position)
+	err := tx.awaitHeap(ctx, t)
 	for canceled := ctx.Err() != nil; err != nil && canceled; {
 		graced, cancel := WithGrace(ctx)
-		err = o.WaitApplied(graced, t.Position)
+		err = tx.awaitHeap(graced, t)
 		canceled = graced.Err() != nil
 		cancel()
 		if err != nil && canceled && o.DiskFull != nil && o.DiskFull() {
@@ -81,6 +81,20 @@ func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 		}
 	}
 	return err
+}
+
+// awaitHeap waits for the applier, which reads the write buffer of a large transaction until its tables have caught up.
+func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
+	o := &tx.seq.o
+	if err := o.WaitApplied(ctx, t.Position); err != nil {
+		return err
+	}
+	for rel := range tx.Relations() {
+		if err := o.AwaitTable(ctx, rel.ID); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // detach lets the transaction outlive its session's interest: it keeps its locks and files until its append has failed or is applied.
@@ -96,7 +110,7 @@ func (tx *Tx) detach(ctx context.Context, t *log.Ticket) {
 		if t.Err() != nil {
 			s.refused(tx.records)
 		} else {
-			_ = s.o.WaitApplied(context.WithoutCancel(ctx), t.Position) // it fails only when the node stops
+			_ = tx.awaitHeap(context.WithoutCancel(ctx), t) // it fails only when the node stops
 		}
 		tx.release()
 	}()

@@ -81,29 +81,41 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 	if !a.position.Less(pos) {
 		return s.full(), nil // maybe it is given again because its flush failed
 	}
-	for i := range changes {
-		if err := s.check(pos, &changes[i]); err != nil {
-			return false, err
-		}
-	}
-	tails, err := s.newTails(pos, changes)
-	if err != nil {
+	if err := s.applyChanges(pos, changes); err != nil {
 		return false, err
-	}
-	defer tails.release()
-	for i := range changes {
-		if err := s.change(pos, &changes[i], tails); err != nil {
-			a.failed = err
-			return false, err
-		}
 	}
 	if last {
 		a.position = pos
 		s.endTick()
 		s.publish()
 	}
-	s.kickIfDue()
 	return s.full(), nil
+}
+
+// applyChanges changes all of the relations, or none, or stops the store. Caller holds apply.
+func (s *Store) applyChanges(pos delta.Position, changes []RelationChange) error {
+	a := &s.apply
+	if a.failed != nil {
+		return a.failed
+	}
+	for i := range changes {
+		if err := s.check(pos, &changes[i]); err != nil {
+			return err
+		}
+	}
+	tails, err := s.newTails(pos, changes)
+	if err != nil {
+		return err
+	}
+	defer tails.release()
+	for i := range changes {
+		if err := s.change(pos, &changes[i], tails); err != nil {
+			a.failed = err
+			return err
+		}
+	}
+	s.kickIfDue()
+	return nil
 }
 
 // kickIfDue asks Run for a flush if tails are over their budgets. Caller holds apply.

@@ -47,6 +47,8 @@ func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
 type debt struct {
 	of    *relation
 	edits int
+	// ended is nil unless the relation lacks a Background instead, at whose end it is closed.
+	ended chan struct{}
 	// paid is the relation with those edits; nil until they are fed.
 	paid atomic.Pointer[Relation]
 }
@@ -137,6 +139,10 @@ func (s *Store) feedEdits(r *relation, edits []waitingEdit) error {
 func (r *Relation) complete() *Relation {
 	if r == nil || r.debt == nil {
 		return r
+	}
+	if r.debt.ended != nil {
+		<-r.debt.ended
+		return cmp.Or(r.debt.paid.Load().complete(), r)
 	}
 	if r.debt.paid.Load() == nil {
 		r.store.apply.Lock()

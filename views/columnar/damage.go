@@ -1,8 +1,6 @@
 package columnar
 
-import (
-	"github.com/miracledb/miracledb/internal/errs"
-)
+import "github.com/miracledb/miracledb/internal/errs"
 
 // noteDamage remembers a Corrupt error of a segment, and returns it. The segment is not read or folded again.
 func (s *Store) noteDamage(g *segment, err error) error {
@@ -31,5 +29,5 @@ func (r *Relation) Damage() error {
 			return *err
 		}
 	}
-	return nil
+	return r.failure
 }

@@ -121,7 +121,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 		case r.saved.Schemas != nil:
 			entry := r.saved
 			if !r.dirty {
-				entry.Position = a.position
+				entry.Position = s.positionOf(r)
 			}
 			m.Relations = append(m.Relations, entry)
 		default:
@@ -147,7 +147,7 @@ func (s *Store) cutRelation(r *relation, all bool) (*job, error) {
 		return nil, err
 	}
 	r.backlog = backlog{} // its buffers may hold erased rows
-	j := &job{r: r, unhurried: all, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.apply.position, Unfinished: r.unfinished.rows, Mark: r.mark,
+	j := &job{r: r, unhurried: all, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.positionOf(r), Unfinished: r.unfinished.rows, Mark: r.mark,
 		History: r.savedHistory(), Derived: r.copyDerived()}}
 	if r.tail != nil {
 		if err := r.tail.seal(); err != nil {

@@ -121,6 +121,8 @@ type relation struct {
 	listed bool
 	mark   delta.Position
 
+	// background are the ticks that the relation lacks, in their order.
+	background []*Background
 	unfinished unfinished
 	history    History
 	derived    *Derived // nil unless the relation is derived

@@ -44,7 +44,8 @@ func (s *Snapshot) Close() error {
 	return nil
 }
 
-// Relation gives a relation; false: it has had no rows. It may have to decode the Edits of the latest ticks first.
+// Relation gives a relation; false: it has had no rows. It may have to decode the Edits of the latest ticks first,
+// or to wait for a Background.
 func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
 	r, ok := s.v.relations.get(id)
 	return r.complete(), ok
@@ -79,7 +80,7 @@ type Relation struct {
 	counted
 	store    *Store
 	debt     *debt // nil: it lacks nothing
-	failure  error // of decoding its Edits
+	failure  error // of decoding its Edits, or of its Background
 	tailRows []tailRows
 	open     []arrow.Record
 	openAt   int64 // the tail row number of the first open row
@@ -194,7 +195,7 @@ func (s *Store) publish() {
 	v := &version{position: a.position, readable: !a.position.Less(a.readable)}
 	v.relations = before.with(maps.Keys(a.changed), func(id delta.RelationID) *Relation {
 		if r := a.relations[id]; r != nil {
-			return r.owe(s.view(r))
+			return s.show(r)
 		}
 		return nil
 	})

@@ -129,12 +129,9 @@ func (b *Batch) notePosition() {
 	}
 }
 
-// orderIngest keeps a spilled batch of BeginFor from becoming durable before the earlier batches. Pebble flushes its memtables first only if
-// they share a key with the ingested files. For the batches of Begin, the Position is that key.
+// orderIngest keeps a spilled batch from becoming durable before the earlier batches. Pebble flushes its memtables first only if
+// they share a key with the ingested files.
 func (b *Batch) orderIngest() error {
-	if b.owners == nil {
-		return nil
-	}
 	out := b.store.db.NewBatch()
 	defer func() { _ = out.Close() }()
 	if err := errors.Join(b.b.Delete(metaAhead, nil), out.Delete(metaAhead, nil)); err != nil {

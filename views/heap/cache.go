@@ -2,6 +2,7 @@ package heap
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -239,6 +240,14 @@ func (c *rowCache) clear() {
 
 // getCached appends the value of a row or an index entry to dst. snap is nil for the newest state.
 func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.RelationID, key []byte) (value []byte, found bool, err error) {
+	if snap == nil {
+		err = s.Await(context.Background(), id)
+	} else {
+		snap, err = snap.having(id)
+	}
+	if err != nil {
+		return nil, false, err
+	}
 	var stack [128]byte
 	full := appendKey(stack[:0], space, id, key)
 	from, loaded, accepted := getter(s.db), s.rows.epoch.Load(), uint64(newestEpoch)

@@ -16,7 +16,7 @@
 // one (Snapshot.AsOf). SetUndoFloor says what nobody needs any more. Large blocks of undo records may be kept in files beside Pebble (undofile.go).
 //
 // Relations may also advance separately, each with its own writer and its own Position (ahead.go). The store then records where a
-// relation's past is unknown (unknown.go).
+// relation's past is unknown (unknown.go). A large write may go on in the background, beside the later batches (background.go).
 //
 // A relation without a key is a multiset: the whole encoded row is the key and the value holds how often it is there
 // (Batch.AddWeight, SplitWeight).

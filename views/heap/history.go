@@ -14,6 +14,10 @@ import (
 // keeps the versions of a row apart. A history larger than Options.Batch is prepared on disk. The bytes are fn's to keep.
 // Errors: NotFound when the past is no longer kept, and what fn returns.
 func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Position, fn func(delta.Position, Difference) error) (err error) {
+	snap, err = snap.having(rel)
+	if err != nil {
+		return err
+	}
 	if err := snap.checkKept(from); err != nil {
 		return err
 	}

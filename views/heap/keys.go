@@ -25,6 +25,7 @@ var (
 	metaPosition = []byte{spaceMeta, 'p'}
 	metaNewest   = []byte{spaceMeta, 'n'} // the Position, if not all relations have reached it: see ahead.go
 	metaAhead    = []byte{spaceMeta, 'a'} // + relation -> its own Position
+	metaOmission = []byte{spaceMeta, 'o'} // + Omission.To -> its From and IDs
 	metaFloor    = []byte{spaceMeta, 'u'}
 	metaStats    = []byte{spaceMeta, 's'} // + relation -> rows, bytes
 	metaFill     = []byte{spaceMeta, 'i'} // + index -> the last row that it has, while it is filled

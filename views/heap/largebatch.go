@@ -113,6 +113,9 @@ func (b *Batch) ingest() error {
 		}
 		return err
 	})
+	if err == nil && b.owners != nil {
+		_ = b.store.db.Flush() // The ingestion flushes too, but holds up the other batches meanwhile.
+	}
 	if err == nil && len(paths) > 0 {
 		err = b.store.write(nil, func() error { return b.store.db.Ingest(context.Background(), append(paths, b.loaded...)) })
 	}

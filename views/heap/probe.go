@@ -1,6 +1,8 @@
 package heap
 
 import (
+	"context"
+
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -20,6 +22,9 @@ func (s *Store) AnyEntry(index delta.RelationID, entries [][]byte) (bool, error)
 }
 
 func (s *Store) anyStored(space byte, id delta.RelationID, keys [][]byte) (found bool, err error) {
+	if err := s.Await(context.Background(), id); err != nil {
+		return false, err
+	}
 	p, err := s.newProbe(space, id)
 	if err != nil {
 		return false, err

@@ -1,6 +1,7 @@
 package heap
 
 import (
+	"context"
 	"io"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -74,12 +75,19 @@ func (s *Store) GetIndex(index delta.RelationID, entry []byte) (key []byte, foun
 
 // Scan iterates over the rows committed when it was called.
 func (s *Store) Scan(rel delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
-	return newIterator(s.newest(), spaceRow, rel, lower, upper, reverse, nil)
+	return s.scan(spaceRow, rel, lower, upper, reverse)
 }
 
 // IndexScan iterates over the index entries committed when it was called.
 func (s *Store) IndexScan(index delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
-	return newIterator(s.newest(), spaceIndex, index, lower, upper, reverse, nil)
+	return s.scan(spaceIndex, index, lower, upper, reverse)
+}
+
+func (s *Store) scan(space byte, id delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
+	if err := s.Await(context.Background(), id); err != nil {
+		return &Iterator{err: err}
+	}
+	return newIterator(s.newest(), space, id, lower, upper, reverse, nil)
 }
 
 // Snapshot is the store at one Position. It is safe for several goroutines.
@@ -90,10 +98,22 @@ type Snapshot struct {
 	pos   delta.Position
 	// past is set for a snapshot at an earlier Position: per relation asked for, what differs from s.
 	past *past
+	// background is nil unless s may lack some relations.
+	background *Background
 }
 
 // Snapshot pins the newest committed state. Close it soon: what it pins cannot be compacted away.
 func (s *Store) Snapshot() (*Snapshot, error) {
+	s.mu.RLock() // No background batch ends meanwhile.
+	defer s.mu.RUnlock()
+	snap, err := s.snapshot()
+	if err == nil {
+		snap.background = s.holdBackground(snap.pos)
+	}
+	return snap, err
+}
+
+func (s *Store) snapshot() (*Snapshot, error) {
 	snap := &Snapshot{state: s.newest(), epoch: s.rows.epoch.Load()}
 	settled := s.settled.Load()
 	snap.s = s.db.NewSnapshot()
@@ -131,6 +151,7 @@ func (s *Snapshot) Close() error {
 	if s.past != nil {
 		return nil // the pinned state belongs to the snapshot it was made from
 	}
+	s.background.release()
 	return wrap("close snapshot", s.s.Close())
 }
 
@@ -160,9 +181,12 @@ var errPastIndex = errs.New(errs.Unsupported, "heap: indexes are not kept for th
 
 // Scan iterates over the rows of a relation.
 func (s *Snapshot) Scan(rel delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
+	s, err := s.having(rel)
+	if err != nil {
+		return &Iterator{err: err}
+	}
 	var over map[string][]byte
 	if s.past != nil {
-		var err error
 		if over, err = s.past.relation(rel); err != nil {
 			return &Iterator{err: err}
 		}
@@ -172,6 +196,10 @@ func (s *Snapshot) Scan(rel delta.RelationID, lower, upper []byte, reverse bool)
 
 // IndexScan iterates over the entries of an index. A snapshot in the past has none: Unsupported.
 func (s *Snapshot) IndexScan(index delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
+	s, err := s.having(index)
+	if err != nil {
+		return &Iterator{err: err}
+	}
 	if s.past != nil {
 		return &Iterator{err: errPastIndex}
 	}
@@ -181,6 +209,10 @@ func (s *Snapshot) IndexScan(index delta.RelationID, lower, upper []byte, revers
 // Count gives the number of rows of rel: exact at the snapshot's Position, except in the past, where it is the number at
 // the snapshot it was made from.
 func (s *Snapshot) Count(rel delta.RelationID) (int64, error) {
+	s, err := s.having(rel)
+	if err != nil {
+		return 0, err
+	}
 	key := appendPrefix(nil, 's', rel)
 	b, found, err := get(s.s, nil, append([]byte{spaceMeta}, key...))
 	if err != nil || !found {
@@ -198,6 +230,11 @@ func (b *Batch) Scan(rel delta.RelationID, lower, upper []byte, reverse bool) *I
 // IndexScan iterates over the entries of an index, with the batch's own writes up to now.
 func (b *Batch) IndexScan(index delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
 	return b.iterator(spaceIndex, index, lower, upper, reverse)
+}
+
+// StoredEntries iterates over the entries of an index without the batch's own writes.
+func (b *Batch) StoredEntries(index delta.RelationID, lower, upper []byte) *Iterator {
+	return newIterator(b.store.newest(), spaceIndex, index, lower, upper, false, nil)
 }
 
 func (b *Batch) iterator(space byte, id delta.RelationID, lower, upper []byte, reverse bool) *Iterator {

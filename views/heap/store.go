@@ -91,6 +91,9 @@ type Store struct {
 	writing atomic.Bool // a batch is open
 	// settled is the Position that Pebble has. It is nil during a commit, and before the first.
 	settled atomic.Pointer[delta.Position]
+	// lastBackground is the last of mu.background, or nil.
+	lastBackground atomic.Pointer[Background]
+	omissions      []Omission
 
 	mu struct {
 		sync.RWMutex
@@ -103,6 +106,8 @@ type Store struct {
 		// changed is the Position of each relation's newest undo record since opened, the Position at Open.
 		changed map[delta.RelationID]delta.Position
 		opened  delta.Position
+		// background are the background batches that have not succeeded, in their order.
+		background []*Background
 		// wanted is the floor last asked for, floor the one whose removal was committed.
 		wanted, floor delta.Position
 		failed        error // of a commit: the state in memory is no longer known to be that on disk
@@ -222,7 +227,7 @@ func (s *Store) load() error {
 	}
 	s.mu.position = later(s.mu.position, s.mu.complete)
 	s.mu.wanted, s.mu.opened = s.mu.floor, s.mu.position
-	if err := s.loadAhead(); err != nil {
+	if err := errors.Join(s.loadAhead(), s.loadOmissions()); err != nil {
 		return err
 	}
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaStats, UpperBound: []byte{spaceMeta, 's' + 1}})

@@ -71,6 +71,10 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 
 // Appends calls fn with each kept append that changed rel and the number of its changed rows, the newest first, until fn returns false.
 func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, rows int64) bool) error {
+	s, err := s.having(rel)
+	if err != nil {
+		return err
+	}
 	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, delta.Position{}, nil), UpperBound: appendUndoKey(nil, rel, after(s.pos), nil)})
 	if err != nil {
 		return wrap("read undo", err)
@@ -105,9 +109,12 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 // ChangesAt calls fn for each key of rel that the append at pos changed, in key order: for appends whose changes are too many for memory.
 // The bytes are fn's to keep. Memory is taken for what changed later.
 func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(Difference) error) error {
+	s, err := s.having(rel)
+	if err != nil {
+		return err
+	}
 	var later map[string][]byte
 	if pos.Less(s.pos) {
-		var err error
 		if later, err = s.undo(rel, pos, s.pos); err != nil {
 			return err
 		}
@@ -177,7 +184,7 @@ func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
 	if err := s.checkKept(pos); err != nil {
 		return nil, err
 	}
-	return &Snapshot{s: s.s, state: s.state, epoch: s.epoch, pos: s.pos, past: &past{of: s, at: pos}}, nil
+	return &Snapshot{s: s.s, state: s.state, epoch: s.epoch, pos: s.pos, background: s.background, past: &past{of: s, at: pos}}, nil
 }
 
 // past is what differs from a snapshot at an earlier Position, found per relation when it is first asked for.
@@ -198,10 +205,17 @@ func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
 	if m, ok := p.mu.relations[rel]; ok {
 		return m, nil
 	}
-	if err := p.of.checkRemembered(metaRowsFrom, rel, p.at); err != nil {
+	of, err := p.of.having(rel)
+	if err != nil {
 		return nil, err
 	}
-	m, err := p.of.undo(rel, p.at, p.of.pos)
+	if err := of.checkKept(p.at); err != nil { // The snapshot of a background batch may have a later floor.
+		return nil, err
+	}
+	if err := of.checkRemembered(metaRowsFrom, rel, p.at); err != nil {
+		return nil, err
+	}
+	m, err := of.undo(rel, p.at, of.pos)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package version
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"time"
@@ -62,6 +63,14 @@ func (v *Version) Columns(id delta.RelationID) (_ *columnar.Relation, ok bool) {
 		return v.View(id).columns.Relation(id)
 	}
 	return v.columns.Relation(id)
+}
+
+// AwaitColumns waits until Columns need not wait for a table that is behind.
+func (v *Version) AwaitColumns(ctx context.Context, id delta.RelationID) error {
+	if v.Of != nil {
+		v = v.Of.Value
+	}
+	return v.columns.Await(ctx, id)
 }
 
 // Own makes Close close a snapshot.

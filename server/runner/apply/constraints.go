@@ -233,7 +233,7 @@ func (a *Applier) others(child *catalog.Relation, fk *catalog.ForeignKey, key []
 			n--
 		}
 	}
-	it := a.o.Tables.IndexScan(fk.ID, key, row.After(key), false)
+	it := a.batch.StoredEntries(fk.ID, key, row.After(key))
 	for n <= 0 && it.Next() {
 		n++
 	}

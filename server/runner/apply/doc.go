@@ -1,7 +1,7 @@
 // Package apply turns the log into rows of tables, and into ticks.
 //
 // An Applier reads whole appends in order, decodes their records or takes the typed rows that SQL attached, and writes
-// tables to their heap, in sorted runs (runs.go).
+// tables to their heap, in sorted runs (runs.go). The tables of a large append are written beside the later appends (background.go).
 // Rows that SQL committed are applied as they are. Produced records are checked against UNIQUE and
 // FOREIGN KEY constraints (screen.go, constraints.go, together.go) and may cascade (consequences.go); both depend on the log's prefix
 // alone, so a replay gives the same rows. Definitions take effect in the log's order (definitions.go): a new index is

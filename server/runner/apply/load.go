@@ -30,7 +30,7 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 	snap := a.o.Catalog.Current()
 	for _, id := range tx.Relations() {
 		switch rel, ok := snap.ByID(id); {
-		case !ok, !rel.Keyed():
+		case !ok, !rel.Keyed(), !a.owns(id):
 		case a.large && a.touched[id] == nil: // else the batch has rows already, from the past of the table's topic
 			err = a.loadSorted(tx, rel)
 		default:
@@ -67,7 +67,7 @@ func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
 		for n < len(cs) && cs[n].Relation == cs[0].Relation {
 			n++
 		}
-		if rel := cs[0].Relation; !rel.Keyed() || rel.Events != nil {
+		if rel := cs[0].Relation; !rel.Keyed() || rel.Events != nil || !a.owns(rel.ID) {
 			cs = cs[n:]
 			continue
 		}
@@ -88,7 +88,7 @@ func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
 // attachedColumns applies the rows of a stream that COPY has attached as columns. It leaves them to be decoded if they are spread over
 // partitions, or if a comment, a privilege or an enum has changed meanwhile. d may be nil.
 func (a *Applier) attachedColumns(e *log.Entry, d *ingest.Decoded) (done bool, err error) {
-	if d == nil || len(d.Columns) == 0 || len(e.Batches) != 1 {
+	if d == nil || len(d.Columns) == 0 || len(e.Batches) != 1 || !a.owns(d.Stream.ID) {
 		return false, nil
 	}
 	if now, _ := a.o.Catalog.Current().ByID(d.Stream.ID); now != d.Stream {

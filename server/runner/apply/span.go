@@ -24,7 +24,7 @@ func (a *Applier) endsTick(e *log.Entry) bool {
 
 // spanOf passes the rules of Cut on to the views, for the tick of some appends.
 func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
-	s.Open, s.Closes, s.Commits = true, t.Moment.Shared, len(t.Edits) > 0
+	s.Open, s.Closes, s.Commits = true, t.Moment.Shared, len(t.Edits) > 0 || t.Rest != nil
 	for i := range entries {
 		e := &entries[i]
 		s.Open, s.Closes = s.Open && !a.standsAlone(e), s.Closes || a.endsTick(e)

@@ -16,19 +16,18 @@ const partBytes = 8 << 20
 // applyParts applies the changes of a tick that is too large for memory to the column store and passes them on, one part
 // at a time. The last part of each relation is left in t, and the caller applies it like any other tick.
 func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
-	if err := c.applyTableParts(ctx, t); err != nil {
+	if err := c.applyTableParts(ctx, t, t.Tables); err != nil {
 		return err
 	}
 	return c.applyStreamParts(ctx, t)
 }
 
 // applyTableParts does the work of applyParts for tables.
-func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick) error {
+func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap.Snapshot) error {
 	if len(t.Large) == 0 {
 		return nil
 	}
 	defer c.o.Tables.Frugal()()
-	tables := t.Tables
 	if tables == nil {
 		var err error
 		if tables, err = c.o.Tables.Snapshot(); err != nil {
@@ -95,7 +94,7 @@ func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn 
 // applyPart applies the rows of a stream that are collected in rows, and empties that.
 func (c *Writer) applyPart(ctx context.Context, t *tick.Tick, rows *tick.Changes) error {
 	d := rows.Delta(t.From, t.To)
-	c.readers.NotePart(d)
+	c.notePart(d)
 	return c.applyPartOf(ctx, t, &tick.Tick{Deltas: map[delta.RelationID]delta.Delta{rows.Rel.ID: d}})
 }
 
@@ -108,7 +107,13 @@ func (c *Writer) applyPartOf(ctx context.Context, t, part *tick.Tick) error {
 		return err
 	}
 	columns := c.collectColumnChanges(part)
-	if err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, columns...) }); err != nil {
+	err := c.o.RetryColumnWrite(ctx, func() error {
+		if c.background != nil {
+			return c.background.Apply(columns...)
+		}
+		return c.o.Columnar.ApplyPart(t.To, columns...)
+	})
+	if err != nil {
 		return err
 	}
 	return c.passOn(part)

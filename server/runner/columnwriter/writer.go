@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -21,8 +22,6 @@ type Readers interface {
 	IsRead(delta.RelationID) bool
 	// PassOn takes over some of those changes, which a number of appends have brought.
 	PassOn(id delta.RelationID, d delta.Delta, appends int) error
-	// NotePart is told of the rows of a stream that will not be among the Deltas of the tick, because they are too many.
-	NotePart(delta.Delta)
 }
 
 // Writer applies ticks in their order. It is not safe for concurrent use.
@@ -30,12 +29,18 @@ type Writer struct {
 	o        *tick.Options
 	replay   tick.Replay
 	readers  Readers
+	notePart func(delta.Delta)
 	decoders map[delta.RelationID]*tableDecoder
+	// behind are the tables whose changes go through the queue. background is nil except in the Writers of its jobs.
+	behind     map[delta.RelationID]bool
+	queue      *workers.Queue
+	background *columnar.Background
 }
 
-// New returns a writer of o.Columnar.
-func New(o *tick.Options, replay tick.Replay, readers Readers) *Writer {
-	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}}
+// New returns a writer of o.Columnar. notePart is told of the rows of a stream that are too many for the Deltas of their tick.
+func New(o *tick.Options, replay tick.Replay, readers Readers, notePart func(delta.Delta)) *Writer {
+	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, notePart: notePart,
+		behind: map[delta.RelationID]bool{}, queue: workers.NewQueue(o.QueueBytes())}
 }
 
 // Apply applies the changes of a tick's tables and streams to the column store, and passes them on. The expirations come last, because

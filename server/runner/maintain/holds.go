@@ -126,7 +126,7 @@ type leftovers struct {
 // noteLeftovers comes before a tick gets its version.
 func (c *source) noteLeftovers(t *tick.Tick) {
 	c.leftovers.retired = c.o.Columnar.Retired()
-	if len(t.Edits)+len(t.Large)+len(t.Deltas) > 0 {
+	if len(t.Edits)+len(t.Large)+len(t.Streams)+len(t.Bulk.Commits) > 0 || t.Rest != nil {
 		c.leftovers.undo = t.To
 	} else if c.isUndoLeft() {
 		c.leftovers.undo = log.Position{}

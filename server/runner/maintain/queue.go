@@ -31,9 +31,8 @@ const (
 	queuePoll = 2 * time.Millisecond
 )
 
-// These estimate the memory of a tick without rows, of an append to a stream, and of an Arrow array apart from its buffers.
+// These estimate the memory of an append to a stream, and of an Arrow array apart from its buffers.
 const (
-	tickOverhead   = 1 << 10
 	appendBytes    = 96
 	columnOverhead = 512
 )
@@ -156,5 +155,5 @@ func tickBytes(t *tick.Tick) (n int64) {
 	for _, rec := range t.EachRecord {
 		n += int64(processors.Batch{Rows: rec}.Bytes()) + rec.NumCols()*columnOverhead
 	}
-	return n + tickOverhead
+	return n + tick.Overhead
 }

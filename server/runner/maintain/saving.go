@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
@@ -79,6 +80,8 @@ type saving struct {
 	catalog *catalog.Snapshot
 	at      log.Position
 	cutTick schedule.Tick
+	// tables ends when no table is behind the cut.
+	tables *workers.Job
 
 	phase phase
 	// done is closed when the phase has ended. cancel ends the goroutine of a phase, if it has one.
@@ -269,7 +272,7 @@ func (c *source) continueCheckpoint() error {
 // cutCheckpoint starts the third phase.
 func (c *source) cutCheckpoint(s *saving) {
 	s.phase, s.cancel = serializing, nil
-	s.at, s.catalog = c.pos, c.catalog
+	s.at, s.catalog, s.tables = c.pos, c.catalog, c.columns.Background()
 	if s.writer != nil {
 		s.writer.SetStreams(c.moment.Now, c.time.streams.Streams())
 	}
@@ -292,10 +295,13 @@ func (s *saving) cut(k *task) {
 }
 
 // commit is the last phase.
-func (s *saving) commit(context.Context) (err error) {
+func (s *saving) commit(ctx context.Context) (err error) {
 	s.o.Store.FlushMirrors() // first, because the next change of a mirror removes its mark
 	if s.writer == nil {
 		return nil
+	}
+	if err := s.tables.Wait(ctx); err != nil {
+		return err
 	}
 	if err := s.o.Views.SetComplete(s.at); err != nil {
 		return err

@@ -172,8 +172,7 @@ func (s *scheduler) finish(t *step, err error) *step {
 	s.mu.running = slices.DeleteFunc(s.mu.running, func(other *step) bool { return other == t })
 	var unused []held
 	if err != nil {
-		s.mu.started, s.mu.torn = false, true
-		s.cancel(err)
+		s.fail(err)
 		unused = append(unused, t.Version)
 	} else {
 		unused = s.complete(t)
@@ -189,6 +188,12 @@ func (s *scheduler) finish(t *step, err error) *step {
 	release(unused...)
 	s.o.Changes.RemoveFiles()
 	return next
+}
+
+// fail stops all steps after an error that concerns all views. The caller holds the mutex.
+func (s *scheduler) fail(err error) {
+	s.mu.started, s.mu.torn = false, true
+	s.cancel(err)
 }
 
 // noteEnded follows a step or a claim of a task. The caller holds the mutex.

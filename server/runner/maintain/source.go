@@ -11,7 +11,6 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/columnwriter"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -56,14 +55,15 @@ type source struct {
 
 // pendingFrame collects the frame of the tick in progress.
 type pendingFrame struct {
-	number      schedule.Tick
-	changed     []delta.RelationID
+	delivery
+	// owed are the tables whose changes are delivered in the background.
+	owed        []delta.RelationID
 	expirations []columnar.RelationChange
 }
 
 func newSource(o *options, start log.Position) *source {
 	c := &source{o: o, pos: start, catalog: o.Catalog.Current()}
-	c.columns = columnwriter.New(&o.Options, o.Replay, c)
+	c.columns = columnwriter.New(&o.Options, o.Replay, &c.pending, c.notePart)
 	c.checkpoints = checkpoints{at: start, isOwed: o.Rebuild != tick.FromLog}
 	c.isReplaying.Store(start.Less(o.ReplayEnd))
 	c.listExpiring()
@@ -85,6 +85,8 @@ func (r *Views) Follow(ctx context.Context) error {
 	defer context.AfterFunc(s.ctx, cancel)()
 	watching.Go(func() { r.awaitRecovery(ctx) })
 	err := r.follow(ctx)
+	cancel()
+	_ = c.columns.Background().Wait(context.Background()) // A failure has stopped the scheduler.
 	if s.ctx.Err() != nil {
 		err = context.Cause(s.ctx)
 	}
@@ -177,13 +179,36 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	if err := c.awaitSaved(t); err != nil {
 		return err
 	}
-	size, s := tickBytes(t), c.o.scheduler
-	c.noteArrival(ctx, t)
-	if err := c.advanceHeap(t); err != nil {
+	size := tickBytes(t)
+	c.noteLeftovers(t)
+	rest, err := c.columns.Divide(ctx, t)
+	if err != nil {
 		return err
 	}
-	if err := c.split(ctx, t); err != nil {
+	made, err := c.advance(ctx, t, size, rest.Tables())
+	if err != nil {
+		rest.Abandon(err)
 		return err
+	}
+	defer release(made)
+	c.startRest(ctx, rest, made)
+	c.o.Changes.RemoveFiles()
+	c.pos = t.To
+	c.isReplaying.Store(c.pos.Less(c.o.ReplayEnd))
+	c.o.UnsavedRecords.Add(t.Records)
+	c.cuts.noteTick(t)
+	return c.conclude(t, made)
+}
+
+// advance brings the stores and the schedule to the end of a tick, apart from some tables. It returns the result of addFrame.
+func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []delta.RelationID) (held, error) {
+	s := c.o.scheduler
+	c.noteArrival(ctx, t)
+	if err := c.advanceHeap(t); err != nil {
+		return nil, err
+	}
+	if err := c.split(ctx, t); err != nil {
+		return nil, err
 	}
 	var wanted, defined []*task
 	s.mu.Lock()
@@ -194,7 +219,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 			s.mu.newest.isProvisional = true
 		}
 	}
-	c.pending = pendingFrame{number: s.mu.plan.Newest() + 1}
+	c.pending = pendingFrame{delivery: delivery{o: c.o, number: s.mu.plan.Newest() + 1}, owed: owed}
 	if len(t.Changed) > 0 {
 		wanted, defined = s.redefine(t)
 	}
@@ -204,21 +229,10 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 		c.noteDefinitions(t)
 	}
 	if err := c.applyChanges(ctx, t); err != nil {
-		return err
+		return nil, err
 	}
 	c.trackStreams(t)
-	c.noteLeftovers(t)
-	made, err := c.addFrame(t, wanted, defined)
-	if err != nil {
-		return err
-	}
-	defer release(made)
-	s.o.Changes.RemoveFiles()
-	c.pos = t.To
-	c.isReplaying.Store(c.pos.Less(c.o.ReplayEnd))
-	c.o.UnsavedRecords.Add(t.Records)
-	c.cuts.noteTick(t)
-	return c.conclude(t, made)
+	return c.addFrame(t, wanted, defined)
 }
 
 // noteDefinitions follows a change of the catalog.
@@ -259,28 +273,12 @@ func (c *source) isReadable(t *tick.Tick) bool { return t.Tables != nil && !t.To
 
 // applyChanges applies the changes of the tables and streams to the column store, and passes them on.
 func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
-	if len(t.Moment.Appends) > 0 && c.IsRead(view.Arrivals) {
+	if len(t.Moment.Appends) > 0 && c.pending.IsRead(view.Arrivals) {
 		if err := c.o.Changes.Add(view.Arrivals, changes.Chunk{Tick: c.pending.number, Arrivals: t.Moment.Appends}, nil); err != nil {
 			return err
 		}
 	}
 	return c.columns.Apply(ctx, t, c.passViewExpirations(append(c.dueExpirations(), orderedExpirations(t)...)))
-}
-
-// IsRead implements columnwriter.Readers.
-func (c *source) IsRead(id delta.RelationID) bool {
-	s := c.o.scheduler
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.plan.IsRead(id, c.pending.number)
-}
-
-// PassOn implements columnwriter.Readers.
-func (c *source) PassOn(id delta.RelationID, d delta.Delta, appends int) error {
-	if !slices.Contains(c.pending.changed, id) {
-		c.pending.changed = append(c.pending.changed, id)
-	}
-	return c.o.Changes.Add(id, changes.Chunk{Tick: c.pending.number, Appends: appends}, changes.Deltas{id: d})
 }
 
 // addFrame hands a tick to the tasks. It returns a hold on its version, or nil if it has none.
@@ -297,7 +295,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	if err != nil {
 		return nil, err
 	}
-	changed := c.pending.changed
+	changed := append(c.pending.changed, c.pending.owed...)
 	for id := range t.Orders.Expire { // a view without an incremental form sees the expiration
 		changed = append(changed, id)
 	}
@@ -326,6 +324,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	}
 	wanted = s.mu.alarms.appendDue(wanted, &t.Moment)
 	s.advance(f, changed, wanted)
+	s.mu.plan.Owe(c.pending.owed)
 	if v != nil {
 		previous, err := s.addVersion(v, f.Past)
 		if err != nil {

@@ -44,8 +44,7 @@ func (c *source) loadStreams(at delta.Position) {
 	}
 }
 
-// NotePart implements columnwriter.Readers.
-func (c *source) NotePart(rows delta.Delta) { c.time.streams.TakePart(c.catalog, c.moment.Now, rows) }
+func (c *source) notePart(rows delta.Delta) { c.time.streams.TakePart(c.catalog, c.moment.Now, rows) }
 
 // trackStreams gives a tick the progress that the streams have at its end.
 func (c *source) trackStreams(t *tick.Tick) {

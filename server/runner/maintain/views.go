@@ -82,6 +82,12 @@ func Open(with tick.Options) (r *Views, err error) {
 	}
 	r.start = slices.MinFunc([]log.Position{r.start, o.TablesAt, o.Columnar.DurablePosition(), cmp.Or(o.Views.Complete(), r.emptyViewsAt())}, log.Position.Compare)
 	o.Together = slices.MaxFunc(stores, log.Position.Compare)
+	for _, omitted := range o.Tables.Omissions() {
+		stores = append(stores, omitted.From, omitted.To)
+		if omitted.From.Less(r.start) {
+			r.start = omitted.From
+		}
+	}
 	r.cuts, err = o.findCuts(append(stores, o.TablesAt))
 	return r, err
 }

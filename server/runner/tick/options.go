@@ -88,7 +88,7 @@ type Options struct {
 	EvictAlways bool
 	// ChangeMemory is how much of the changes that wait for views stays in memory; 0: as suits Memory.
 	ChangeMemory limit.Bytes
-	// BeforeStep, unless it is nil, is called before each step of a view. It lets tests make a view slow.
+	// BeforeStep, unless it is nil, is called before each step of a view, or of a table that is behind. It lets tests make them slow.
 	BeforeStep func(context.Context, delta.RelationID)
 	// Sizes say when circuits divide their work; zero: as suits Memory.
 	Sizes circuit.Sizes

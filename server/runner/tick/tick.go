@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -29,6 +30,8 @@ type Tick struct {
 	Large []*catalog.Relation
 	// Bulk is that append, when SQL has committed it in pieces: its rows of streams are in the log alone.
 	Bulk log.Entry
+	// Rest is nil unless the tick may change tables that are behind.
+	Rest *Rest
 	// Catalog is the catalog at to; changed lists what its records did, which only the last append of a tick has.
 	Catalog *catalog.Snapshot
 	Changed []Definition
@@ -48,6 +51,21 @@ type Tick struct {
 	Moment ivm.Moment
 	// Orders are those of the shared cut at which the tick ends.
 	Orders Orders
+}
+
+// Overhead estimates the memory of a tick without rows.
+const Overhead = 1 << 10
+
+// Rest is the part of a tick that the applier writes in the background.
+type Rest struct {
+	// Tables are the relations that it may change, and Bytes estimates its memory.
+	Tables []delta.RelationID
+	Bytes  int64
+	// IsLarge says that it will have Large, and no Edits. Both are as in a Tick, and are set when the Job has succeeded.
+	IsLarge bool
+	Job     *workers.Job
+	Edits   map[delta.RelationID][]heap.Edit
+	Large   []*catalog.Relation
 }
 
 // Definition is one change of the catalog.

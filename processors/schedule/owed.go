@@ -1,0 +1,31 @@
+package schedule
+
+import "github.com/miracledb/miracledb/internal/delta"
+
+// Owe says that the changes which some tables have in the newest tick are not known yet. Their readers take that tick after Supply.
+func (s *Schedule[T]) Owe(tables []delta.RelationID) {
+	for _, id := range tables {
+		s.owed[id] = append(s.owed[id], s.newest)
+	}
+}
+
+// Supply ends the earliest Owe of each table.
+func (s *Schedule[T]) Supply(tables []delta.RelationID) {
+	for _, id := range tables {
+		s.owed[id] = s.owed[id][1:]
+		if len(s.owed[id]) == 0 {
+			delete(s.owed, id)
+		}
+	}
+	s.ready = append(s.ready, s.unsupplied...)
+	s.unsupplied = nil
+}
+
+func (s *Schedule[T]) isOwed(step Step[T]) bool {
+	for in := range s.InputsOf(step) {
+		if ticks := s.owed[in.Relation]; len(ticks) > 0 && ticks[0] <= step.To {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,195 @@
+package apply
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/workers"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// The tables of a large append fall behind: a second Applier writes them in the background, while the first goes on with all other
+// relations. It also takes their later changes, until it has caught up. A definition waits for that, so both use one catalog.
+// The heap makes the readers of those tables wait, and records what a crash would lose: see heap.Omission.
+
+// tableSet has tables and rejected relations by their ids.
+type tableSet map[delta.RelationID]*catalog.Relation
+
+// background is what the first Applier knows of the second.
+type background struct {
+	queue *workers.Queue
+	// omitted is what a crash has left for the replay.
+	omitted   []heap.Omission
+	replayEnd log.Position
+}
+
+// owns reports whether this Applier writes a relation in the current tick.
+func (a *Applier) owns(id delta.RelationID) bool {
+	return (a.behind[id] != nil) == (a.background == nil)
+}
+
+// Wait waits until no table is behind. The caller of Apply must call it last.
+func (a *Applier) Wait() error { return a.background.queue.Last().Wait(context.Background()) }
+
+// chooseBehind sets the tables that are behind in a tick, and reports whether the tick may change one of them.
+func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
+	first := &entries[0]
+	orders := a.ordersOf(first)
+	if definesRelations(first) || orders.ExpiresFailures() {
+		a.behind = nil
+		return false, a.Wait()
+	}
+	if a.background.queue.Last().HasSucceeded() {
+		a.behind = nil
+	}
+	// Nobody waits for a single append of a replay. A member of an earlier release may copy the heap, and would overlook an omission.
+	begins := a.large && a.background.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked
+	if a.behind == nil && !begins {
+		return false, nil
+	}
+	behind := tableSet{}
+	maps.Copy(behind, a.behind)
+	for _, used := range findUsedTables(a.o.Catalog.Current(), entries) {
+		if a.large || used.overlaps(a.behind) {
+			maps.Copy(behind, used)
+			changes = true
+		}
+	}
+	if changes {
+		a.behind = behind
+	}
+	return changes, nil
+}
+
+// findUsedTables returns, for each table that some appends write, the relations that its changes may read or write.
+func findUsedTables(snap *catalog.Snapshot, entries []log.Entry) (list []tableSet) {
+	isProduced := map[log.TopicID]bool{}
+	for i := range entries {
+		e := &entries[i]
+		for _, b := range e.Batches {
+			isProduced[b.Partition.Topic] = isProduced[b.Partition.Topic] || e.Txn == 0
+		}
+		for _, r := range e.Commits {
+			isProduced[r.Partition.Topic] = isProduced[r.Partition.Topic] || e.Txn == 0
+		}
+	}
+	for topic, checksReferences := range isProduced {
+		if rel, ok := snap.ByTopic(topic); ok && rel.Kind == catalog.Table {
+			used := tableSet{}
+			used.add(snap, rel, checksReferences)
+			list = append(list, used)
+		}
+	}
+	return list
+}
+
+// add adds a table with its rejected records and, if asked to, all that foreign keys connect it with.
+func (s tableSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connected bool) {
+	if s[rel.ID] != nil {
+		return
+	}
+	s[rel.ID] = rel
+	if rejected, ok := snap.RejectedOf(rel.ID); ok {
+		s[rejected.ID] = rejected
+	}
+	if !connected {
+		return
+	}
+	for child := range rows.Referring(snap, rel) {
+		s.add(snap, child, true)
+	}
+	for _, fk := range rel.ForeignKeys {
+		if parent, ok := snap.ByID(fk.Table); ok {
+			s.add(snap, parent, true)
+		}
+	}
+}
+
+func (s tableSet) overlaps(other tableSet) bool {
+	for id := range s {
+		if other[id] != nil {
+			return true
+		}
+	}
+	return false
+}
+
+func (s tableSet) listWithIndexes() (ids []delta.RelationID) {
+	for _, rel := range s {
+		ids = append(ids, rel.ID)
+		for x := range rel.IndexesWithEntries() {
+			ids = append(ids, x.ID)
+		}
+	}
+	return ids
+}
+
+// commitLeaving commits the batch of a tick, and leaves the tables that are behind to the background.
+func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
+	left := a.batch.Leave(a.behind.listWithIndexes())
+	if err := a.commit(); err != nil {
+		left.End(err)
+		return err
+	}
+	entries = slices.Clone(entries)
+	rest := &tick.Rest{Tables: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, IsLarge: a.large}
+	for i := range entries {
+		if attached, ok := entries[i].Attachment.(*ingest.Decoded); ok {
+			entries[i].Attachment = new(*attached) // The sequencer empties its own when the tick has ended.
+		}
+		if !a.large || len(entries[i].Commits) == 0 { // Else the rows are on disk.
+			rest.Bytes += sumRecords(&entries[i], a.widths.of)
+		}
+	}
+	rest.Job = a.background.queue.Add(rest.Bytes, func() error {
+		if a.o.BeforeStep != nil {
+			a.o.BeforeStep(ctx, slices.Min(left.IDs))
+		}
+		second := newApplier(a.o)
+		err := second.writeOmitted(ctx, left.Omission, entries)
+		rest.Edits, rest.Large = second.edits, slices.Collect(maps.Values(second.touched))
+		return err
+	}, left.End)
+	t.Rest = rest
+	return nil
+}
+
+// writeOmitted is Apply of the second Applier.
+func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []log.Entry) (err error) {
+	a.edits, a.behind, a.large = map[delta.RelationID][]heap.Edit{}, tableSet{}, a.isLarge(&entries[0])
+	for _, id := range o.IDs {
+		a.behind[id], _ = a.o.Catalog.Current().ByID(id)
+	}
+	if a.large {
+		defer a.o.Tables.Frugal()()
+	}
+	if a.batch, err = a.o.Tables.BeginOmitted(o, entries[0].Position, entries[len(entries)-1].Position); err != nil {
+		return err
+	}
+	defer a.discard()
+	err = a.writeEach(entries, func(e *log.Entry) error { return a.applyRecords(ctx, new(tick.Tick), e) })
+	if err != nil {
+		return err
+	}
+	return a.commit()
+}
+
+// replayOmitted writes what the heap lacks of a replayed tick. A replay ends a tick at both ends of each omission.
+func (a *Applier) replayOmitted(ctx context.Context, entries []log.Entry) error {
+	g := a.background
+	if len(g.omitted) == 0 || a.pos.Less(g.omitted[0].From) {
+		return nil
+	}
+	err := newApplier(a.o).writeOmitted(ctx, g.omitted[0], entries)
+	if g.omitted[0].To == entries[len(entries)-1].Position {
+		g.omitted = g.omitted[1:]
+	}
+	return err
+}

@@ -1,0 +1,260 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// entry applies one append. Its catalog records come first: they may create what its other batches fill.
+func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
+	for _, b := range e.Batches {
+		t.Records += int64(b.Records)
+	}
+	if err := a.splitRejected(e.Position); err != nil {
+		return err
+	}
+	if err := a.define(t, e); err != nil {
+		return err
+	}
+	a.judged = false              // what a topic has from its past was produced
+	for _, d := range t.Changed { // only the last append of a tick has any
+		if d.Before != nil {
+			continue
+		}
+		rel, ok := a.o.Catalog.Current().ByID(d.After.ID)      // what the append has made of it in the end
+		if topic := d.After.Topic.String(); a.loading[topic] { // all it has comes with this very append
+			delete(a.loading, topic)
+			continue
+		}
+		if ok && rel.Replaces == 0 && rel.Events == nil && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+			if err := a.history(t, rel, e.Position); err != nil {
+				return fmt.Errorf("reading the past of %q: %w", rel.Name, err)
+			}
+		}
+	}
+	if orders := a.ordersOf(e); orders.ExpiresFailures() {
+		t.Orders.Faults = orders.Faults
+		return a.expireRejected(orders.Rejected)
+	}
+	return a.applyRecords(ctx, t, e)
+}
+
+// applyRecords applies the records of an append to the relations that the Applier owns.
+func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) error {
+	a.at, a.judged = e.Position, e.Txn != 0
+	bulk := a.large && a.judged && len(e.Commits) > 0
+	if bulk {
+		t.Bulk = *e
+	}
+	attached, _ := e.Attachment.(*ingest.Decoded)
+	if attached != nil && attached.Incomplete {
+		attached = nil
+	}
+	if done, err := a.attachedColumns(e, attached); done || err != nil {
+		return err
+	}
+	tablesDone, err := a.attachedTables(e, attached)
+	if err != nil {
+		return err
+	}
+	snap := a.o.Catalog.Current()
+	related := func(topic log.TopicID) bool {
+		rel, ok := snap.ByTopic(topic)
+		return ok && topic != log.CatalogTopicID && a.owns(rel.ID) &&
+			(rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream && !bulk || rel.Events != nil)
+	}
+	if a.inHeap(snap, e) {
+		return nil
+	}
+	// The records of a Kafka transaction take effect with the append that commits it.
+	err = record.Effects(ctx, a.o.Log, e, related, func(b log.PartitionBatch) error {
+		rel, _ := snap.ByTopic(b.Partition.Topic)
+		switch rel.Kind {
+		case catalog.Table:
+			return a.table(rel, b, attached)
+		case catalog.Stream:
+			if rel.Events != nil {
+				return a.events(t, rel, b)
+			}
+			return a.stream(snap, rel, b)
+		}
+		return nil
+	})
+	if err != nil || tablesDone {
+		return err
+	}
+	return a.settle()
+}
+
+// inHeap notes the tables that a large transaction of SQL has changed, when the heap has its rows already: nothing else is to be known of its
+// records, and they are many.
+func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
+	if a.batch != nil || !a.judged || len(e.Commits) == 0 {
+		return false
+	}
+	all := true
+	for _, r := range e.Commits {
+		if rel, ok := snap.ByTopic(r.Partition.Topic); ok && rel.Kind == catalog.Table {
+			a.touch(rel)
+		} else if ok {
+			all = false
+		}
+	}
+	return all
+}
+
+func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.PartitionBatch) error {
+	faults, retried, err := a.decodeStream(rel, b)
+	if a.watermarked[rel.ID] && !a.judged {
+		a.notePart(rel.ID, b.Partition.Index)
+	}
+	if err == nil {
+		err = a.unreject(rel, retried)
+	}
+	if err != nil {
+		return err
+	}
+	return a.reject(snap, rel, b.Partition.Index, faults)
+}
+
+func (a *Applier) place(b log.PartitionBatch) ingest.Place {
+	return ingest.Place{Topic: b.Partition.Topic, Partition: b.Partition.Index, Position: a.at}
+}
+
+// touch notes that the heap, which has the tick already, may have changes of a table and of its rejected records.
+func (a *Applier) touch(rel *catalog.Relation) {
+	a.touched[rel.ID] = rel
+	if rejected, ok := a.o.Catalog.Current().RejectedOf(rel.ID); ok {
+		a.touched[rejected.ID] = rejected
+	}
+}
+
+// table applies a batch of a table's topic. d is its decoded form, or nil.
+func (a *Applier) table(rel *catalog.Relation, b log.PartitionBatch, d *ingest.Decoded) (err error) {
+	if a.batch == nil {
+		a.touch(rel)
+		return nil
+	}
+	if d == nil {
+		if d, err = a.reader(rel).Decode(b.Batch, a.place(b)); err != nil {
+			return err
+		}
+	} else {
+		for i := range d.Faults { // decoded before the batch had its place
+			d.Faults[i].Offset = b.BaseOffset + int64(d.Faults[i].Index)
+		}
+	}
+	snap := a.o.Catalog.Current()
+	if err := a.unreject(rel, d.Retried); err != nil {
+		return err
+	}
+	if err := a.reject(snap, rel, b.Partition.Index, d.Faults); err != nil {
+		return err
+	}
+	return a.rows(d.Changes, b)
+}
+
+// rows applies row changes. b is where they stand when a record that breaks a constraint is to be rejected; what SQL
+// attached was validated before it was appended.
+func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err error) {
+	before, produced := len(a.waiting), b.Batch != nil && !a.judged
+	var passes []bool
+	if produced {
+		if passes, err = a.screen(cs); err != nil {
+			return err
+		}
+	}
+	for i := range cs {
+		c := &cs[i]
+		if a.batch == nil {
+			a.touch(c.Relation)
+			continue
+		}
+		a.supersede(c)
+		if produced && (passes == nil || !passes[i]) && a.mayReject(c) {
+			if err := a.judge(c, b.Partition.Index); err != nil {
+				return err
+			}
+			continue
+		}
+		if err := a.gather(c); err != nil {
+			return err
+		}
+	}
+	if len(a.waiting) > before {
+		return a.recall(a.waiting[before:], b)
+	}
+	return nil
+}
+
+// index brings one index in line with a change; set writes the new entry.
+func (a *Applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row, set func(index delta.RelationID, entry, key []byte) error) error {
+	gone, come := rows.ChangedEntries(c.Relation, x, before, c.Row, c.Key)
+	for _, entry := range gone {
+		if err := a.unindex(x, entry, c.Key); err != nil {
+			return err
+		}
+		a.refer(x, entry, c.Key, -1)
+	}
+	for _, entry := range come {
+		if x.Unique {
+			a.free(x.ID, entry) // others may refer to it
+		}
+		a.refer(x, entry, c.Key, 1)
+		if err := set(x.ID, entry, c.Key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unindex removes a row's entry. A value that may be there once can be another row's by now, whose last version in the transaction
+// stands before this one's.
+func (a *Applier) unindex(x *catalog.Index, entry, key []byte) error {
+	if x.Unique {
+		if err := a.noteVacated(x.ID, key); err != nil {
+			return err
+		}
+		has, found, err := a.batch.GetIndex(x.ID, entry)
+		if err != nil || !found || string(has) != string(key) {
+			return err
+		}
+		a.free(x.ID, entry)
+	}
+	return a.batch.DeleteIndex(x.ID, entry)
+}
+
+func (a *Applier) reject(snap *catalog.Snapshot, rel *catalog.Relation, partition int32, faults []ingest.Fault) error {
+	if len(faults) == 0 {
+		return nil
+	}
+	rejected, ok := snap.RejectedOf(rel.ID)
+	if !ok {
+		return nil
+	}
+	if a.batch == nil {
+		a.touched[rejected.ID] = rejected
+		return nil
+	}
+	for _, f := range faults {
+		r := row.Row{row.NewText(f.Reason), ingest.Readable(f.Key), ingest.Readable(f.Value), row.NewInt(int64(partition)),
+			row.NewInt(f.Offset), row.NewTimestamp(f.Timestamp * 1000)}
+		c := ingest.RecordChange{Relation: rejected, Key: rows.Key(nil, rejected, r), Row: r, Encoded: row.EncodeRow(nil, r)}
+		if err := a.row(&c); err != nil {
+			return err
+		}
+	}
+	if a.o.Rejected != nil {
+		a.o.Rejected(rel, len(faults))
+	}
+	return nil
+}

@@ -1,0 +1,58 @@
+package maintain
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/columnwriter"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// delivery passes the changes of one tick on to the tasks. It implements columnwriter.Readers.
+type delivery struct {
+	o       *options
+	number  schedule.Tick
+	changed []delta.RelationID
+}
+
+func (d *delivery) IsRead(id delta.RelationID) bool {
+	s := d.o.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.plan.IsRead(id, d.number)
+}
+
+func (d *delivery) PassOn(id delta.RelationID, rows delta.Delta, appends int) error {
+	if !slices.Contains(d.changed, id) {
+		d.changed = append(d.changed, id)
+	}
+	return d.o.Changes.Add(id, changes.Chunk{Tick: d.number, Appends: appends}, changes.Deltas{id: rows})
+}
+
+// startRest applies the tables that are behind in the newest tick, and then lets their readers take it. made is its version.
+func (c *source) startRest(ctx context.Context, rest *columnwriter.Rest, made held) {
+	if rest == nil {
+		return
+	}
+	s := c.o.scheduler
+	// No task passes a version that is held, so small ticks do without.
+	var kept held
+	var tables *heap.Snapshot
+	if rest.IsLarge() && made != nil {
+		kept, tables = made.Retain(), made.Value.Tables
+	}
+	c.columns.Start(ctx, rest, tables, &delivery{o: c.o, number: c.pending.number}, func(err error) {
+		release(kept)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err != nil {
+			s.fail(err)
+			return
+		}
+		s.mu.plan.Supply(rest.Tables())
+		s.dispatch()
+	})
+}

@@ -1,0 +1,108 @@
+package columnar
+
+import (
+	"context"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// Background takes the changes that some keyed relations have in one tick, while later ticks are applied. Until its end, those relations
+// keep their Position in the manifest, their readers wait, and only further Backgrounds may change them, in their order.
+type Background struct {
+	store    *Store
+	from, to delta.Position
+	// shown stands for each relation in the snapshots of the meantime.
+	shown map[*relation]*Relation
+}
+
+// Leave begins a Background before the Apply of its tick. The caller must call End.
+func (s *Store) Leave(to delta.Position, schemas map[delta.RelationID]*arrow.Schema) *Background {
+	a := &s.apply
+	a.Lock()
+	defer a.Unlock()
+	g := &Background{store: s, from: a.position, to: to, shown: map[*relation]*Relation{}}
+	for id, schema := range schemas {
+		r := a.relations[id]
+		if r == nil { // A manifest without the relation would say that it is empty at the store's Position.
+			r = &relation{id: id, keyed: true, schema: schema, dirty: true}
+			a.relations[id] = r
+		}
+		shown := s.view(&relation{id: id, keyed: true, schema: schema})
+		shown.debt = &debt{ended: make(chan struct{})}
+		g.shown[r] = shown
+		r.background = append(r.background, g)
+		s.noteChange(r)
+	}
+	return g
+}
+
+// Apply takes some of the changes. Errors: those of Store.Apply.
+func (g *Background) Apply(changes ...RelationChange) error {
+	s := g.store
+	s.apply.Lock()
+	isCrowded := s.apply.memory >= 3*int64(s.opts.AllTails)/2 // The other ticks would soon have to wait for the flush.
+	s.apply.Unlock()
+	if isCrowded {
+		if err := s.flush(false); err != nil {
+			return err
+		}
+	}
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	return s.applyChanges(g.to, changes)
+}
+
+// End shows the changes. After a failure, all reads of the relations fail until the store is opened again.
+func (g *Background) End(failure error) {
+	s := g.store
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	for r, shown := range g.shown {
+		if failure != nil {
+			shown.failure = failure
+			close(shown.debt.ended)
+			continue
+		}
+		shown.debt.paid.Store(r.owe(s.view(r)))
+		close(shown.debt.ended)
+		shown.release()
+		r.background = slices.Delete(r.background, 0, 1)
+		r.dirty = true
+		s.noteChange(r)
+	}
+}
+
+// Await waits until a relation lacks no Background. Relation does so too, but cannot be canceled.
+func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
+	r, ok := s.v.relations.get(id)
+	if !ok || r.debt == nil || r.debt.ended == nil {
+		return nil
+	}
+	select {
+	case <-r.debt.ended:
+		return r.failure
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// positionOf returns the Position that a relation has reached. Caller holds apply.
+func (s *Store) positionOf(r *relation) delta.Position {
+	if len(r.background) > 0 {
+		return r.background[0].from
+	}
+	return s.apply.position
+}
+
+// show returns a reference to what the next version has of a relation. Caller holds apply.
+func (s *Store) show(r *relation) *Relation {
+	if len(r.background) == 0 {
+		return r.owe(s.view(r))
+	}
+	shown := r.background[len(r.background)-1].shown[r]
+	shown.retain()
+	return shown
+}
