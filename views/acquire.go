@@ -44,7 +44,7 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 			if h.Value.Position().Less(n.At) {
 				break
 			}
-			if !h.shared && n.Shared {
+			if !h.suits(n) {
 				continue
 			}
 			first = h
@@ -66,6 +66,11 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 			return nil, err
 		}
 	}
+}
+
+// suits reports whether the version is as shared as a need asks.
+func (h *Held[V]) suits(n Need) bool {
+	return !n.Shared || h.shared && !slices.ContainsFunc(h.exempt, func(id delta.RelationID) bool { return n.All || slices.Contains(n.Views, id) })
 }
 
 // IsExpected reports whether a reader waits for the next version, and for no view.
@@ -157,7 +162,7 @@ func (l *Latest[V]) AcquireAt(ctx context.Context, n Need) (*Held[V], error) {
 	}
 	found := newest
 	l.mu.Lock()
-	if i := slices.IndexFunc(l.mu.open, func(h *Held[V]) bool { return h.Value.Position() == n.At && (h.shared || !n.Shared) }); i >= 0 {
+	if i := slices.IndexFunc(l.mu.open, func(h *Held[V]) bool { return h.Value.Position() == n.At && h.suits(n) }); i >= 0 {
 		found = l.mu.open[i]
 	}
 	found.refs++

@@ -52,6 +52,7 @@ type Held[V Snapshot] struct {
 	refs    int
 	missing map[delta.RelationID]struct{}
 	shared  bool
+	exempt  []delta.RelationID
 }
 
 // Hold returns the first hold on a version that is not published. Its last holder closes it.
@@ -63,8 +64,8 @@ func (l *Latest[V]) Prepare(v V, missing map[delta.RelationID]struct{}) *Held[V]
 }
 
 // Publish makes a version of Prepare the newest, and takes a hold of its own. Versions are published in the order of their Positions.
-// shared is false at a Position at which other replicas may have no version.
-func (l *Latest[V]) Publish(h *Held[V], shared bool) error {
+// shared is false at a Position at which other replicas may have no version. They may lack the exempt views in any case.
+func (l *Latest[V]) Publish(h *Held[V], shared bool, exempt ...delta.RelationID) error {
 	l.mu.Lock()
 	if l.mu.closed {
 		l.mu.Unlock()
@@ -72,7 +73,7 @@ func (l *Latest[V]) Publish(h *Held[V], shared bool) error {
 	}
 	old := []*Held[V]{l.mu.current}
 	h.refs++
-	h.shared = shared
+	h.shared, h.exempt = shared, exempt
 	l.mu.current, l.mu.open = h, append(l.mu.open, h)
 	if shared {
 		old = l.retire(old)

@@ -74,7 +74,8 @@ func (r *reader) nextCut(v *version.Version, at log.Position, outages []outage) 
 		if err != nil {
 			return v.At, err
 		}
-		if unknown == nil && !slices.ContainsFunc(outages, func(o outage) bool { return o.from.Less(cut) && cut.Less(o.to) }) {
+		if unknown == nil && !slices.Contains(m.Exempt, r.rel.ID) &&
+			!slices.ContainsFunc(outages, func(o outage) bool { return o.from.Less(cut) && cut.Less(o.to) }) {
 			return cut, nil
 		}
 		at = log.Position{Epoch: cut.Epoch, Sequence: cut.Sequence + 1}

@@ -57,6 +57,11 @@ func (t *Task[T]) Awake() bool { return t.awake }
 // Busy reports whether the task is in a step or is claimed.
 func (t *Task[T]) Busy() bool { return t.busy }
 
+// Holds reports whether the task holds an input that has no end.
+func (t *Task[T]) Holds() bool {
+	return slices.ContainsFunc(t.inputs, func(e *edge[T]) bool { return e.Held && e.Producer.last == never })
+}
+
 // Step is the work of a task on the ticks in (From, To].
 type Step[T any] struct {
 	Task     *Task[T]
@@ -72,6 +77,8 @@ type Options[T any] struct {
 	PreferredAfter func(Tick) (Tick, bool)
 	// Merges reports whether a task passes the preferred ends.
 	Merges func(T) bool
+	// Passes, if set, reports whether a task ignores a boundary. Its readers must do so too, and it must neither hold nor be held.
+	Passes func(T, Tick) bool
 	// IsHeavy reports whether a step is expected to be slow.
 	IsHeavy func(Step[T]) bool
 }
@@ -285,8 +292,10 @@ func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 
 func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 	end := s.o.StopAfter(t.at)
-	if i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) {
-		end = min(end, s.boundaries[i])
+	for i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) && s.boundaries[i] < end; i++ {
+		if s.o.Passes == nil || !s.o.Passes(t.Value, s.boundaries[i]) {
+			end = s.boundaries[i]
+		}
 	}
 	// A holder may be unable to stop at a preferred end, and would never let the task go on from there.
 	if s.o.Merges(t.Value) || len(t.holders) > 0 {

@@ -75,6 +75,8 @@ func delayStep(ctx context.Context, view delta.RelationID) {
 	switch n := rand.IntN(100); {
 	case n < 2:
 		clock.Sleep(ctx, 900*time.Millisecond)
+	case n < 60 && view%4 == 0: // In a cluster, such a view is exempt from some cuts.
+		clock.Sleep(ctx, 150*time.Millisecond)
 	case n < 10 || n < 60 && view%2 == 0:
 		clock.Sleep(ctx, time.Duration(rand.IntN(60))*time.Millisecond)
 	}

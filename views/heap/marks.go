@@ -2,6 +2,7 @@ package heap
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -16,19 +17,30 @@ const marks delta.RelationID = 0
 type Mark struct {
 	// Local says that other replicas may not know the state there.
 	Local bool
+	// Exempt are the relations for which a mark counts as Local.
+	Exempt []delta.RelationID
 	// Stale are the relations whose rows were out of date in this store. Only earlier releases have written it: see Batch.NoteUnknown.
 	Stale []delta.RelationID
 }
 
+// The second byte of a long mark says what its ids are.
+const (
+	markStale = iota
+	markLocal
+	markExempt
+)
+
 func (m Mark) encode() []byte {
-	if !m.Local && len(m.Stale) == 0 {
+	b, ids := []byte{1, markStale}, m.Stale
+	switch {
+	case m.Local:
+		b[1] = markLocal
+	case len(m.Exempt) > 0:
+		b[1], ids = markExempt, m.Exempt
+	case len(m.Stale) == 0:
 		return []byte{0}
 	}
-	b := []byte{1, 0}
-	if m.Local {
-		b[1] = 1
-	}
-	for _, id := range m.Stale {
+	for _, id := range ids {
 		b = binary.BigEndian.AppendUint32(b, uint32(id))
 	}
 	return b
@@ -38,13 +50,17 @@ func decodeMark(b []byte) (m Mark, err error) {
 	if len(b) == 1 && b[0] == 0 {
 		return m, nil
 	}
-	if len(b)%4 != 2 || b[0] != 1 || b[1] > 1 {
+	if len(b)%4 != 2 || b[0] != 1 || b[1] > markExempt {
 		return m, errs.New(errs.Corrupt, "heap: a mark of %d bytes is damaged", len(b))
 	}
-	for m.Local, b = b[1] == 1, b[2:]; len(b) > 0; b = b[4:] {
-		m.Stale = append(m.Stale, delta.RelationID(binary.BigEndian.Uint32(b)))
+	var ids []delta.RelationID
+	for id := range slices.Chunk(b[2:], 4) {
+		ids = append(ids, delta.RelationID(binary.BigEndian.Uint32(id)))
 	}
-	return m, nil
+	if b[1] == markExempt {
+		return Mark{Exempt: ids}, nil
+	}
+	return Mark{Local: b[1] == markLocal, Stale: ids}, nil
 }
 
 // Mark notes that the batch's Position is one that others may know the state of: for a store whose batches apply several appends.

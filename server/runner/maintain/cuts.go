@@ -17,8 +17,7 @@ import (
 const (
 	// cutEvery is the least time between two cuts that the leader appends.
 	cutEvery = 100 * time.Millisecond
-	// No view may skip a cut. While a view is at work whose steps to cuts are all slow, the leader therefore waits cutPause times their
-	// duration, so that the view catches up on every member.
+	// The cuts of a slow view are cutPause times its step apart, so that it catches up on every member: see exempt.go.
 	cutPause = 2
 	// idleCutEvery is how often an idle leader appends a cut: a member computes a view that it has lost only in a tick.
 	idleCutEvery = 10 * time.Second
@@ -34,8 +33,8 @@ type cutting struct {
 	// pending is the last cut that was submitted, in the term of.
 	pending *log.Ticket
 	of      *term
-	// submitted and applied are when the last cut was.
-	submitted, applied time.Time
+	// submitted and applied are when the last cut was, and whole is when the last without exemptions was submitted.
+	submitted, applied, whole time.Time
 	// expired has the last tick.Orders.Expire of each relation.
 	expired map[delta.RelationID]int64
 }
@@ -75,7 +74,7 @@ func (c *cutting) noteTick(t *tick.Tick) {
 		c.expired = map[delta.RelationID]int64{}
 	}
 	maps.Copy(c.expired, t.Orders.Expire)
-	c.wanted = !t.Moment.Shared
+	c.wanted = !t.Moment.Shared || len(t.Orders.Exempt) > 0
 	if t.Moment.Shared {
 		c.applied = time.Now()
 	}
@@ -87,15 +86,22 @@ func (c *source) cut(ctx context.Context) (wait time.Duration) {
 	if in == nil || !cuts.wanted || cuts.pending != nil && cuts.of == in && c.pos.Less(cuts.pending.Position) && log.Failed(cuts.pending) == nil {
 		return 0
 	}
-	since := time.Since(cuts.submitted)
-	if since < cutEvery {
+	if since := time.Since(cuts.submitted); since < cutEvery {
 		return cutEvery - since
 	}
-	if wait = cutPause*c.o.scheduler.findSlowestCut() - since; wait > 0 {
+	var orders tick.Orders
+	slowest, exempt := c.o.scheduler.findSlowViews()
+	wait = cutPause*slowest - time.Since(cuts.whole)
+	switch {
+	case wait <= 0:
+		cuts.whole, orders.Expire = time.Now(), c.expirable(c.o.Clock.Now())
+	case exempt == nil:
 		return min(wait, cutEvery)
+	default:
+		orders.Exempt = exempt
 	}
 	cuts.submitted, cuts.of = time.Now(), in
-	cuts.pending, _ = c.o.submit(ctx, in, tick.Orders{Expire: c.expirable(c.o.Clock.Now())}) // the log has reported why, and the next beat tries again
+	cuts.pending, _ = c.o.submit(ctx, in, orders) // the log has reported why, and the next beat tries again
 	return 0
 }
 
@@ -122,16 +128,6 @@ func orderedExpirations(t *tick.Tick) (changes []columnar.RelationChange) {
 		}
 	}
 	return changes
-}
-
-// findSlowestCut returns how long the steps to a cut take, for the slowest view that is at work. One slow step does not count.
-func (s *scheduler) findSlowestCut() (slowest time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for k := range s.eachAwake {
-		slowest = max(slowest, min(k.took[0], k.took[1]))
-	}
-	return slowest
 }
 
 // isFilling reports whether a backfill reads a relation, or a view whose definition is in no checkpoint.

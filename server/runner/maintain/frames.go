@@ -45,6 +45,8 @@ type frame struct {
 	// group has the ticks since the last boundary. isProvisional says that the frame is a boundary only because the next tick did not fit.
 	group         group
 	isProvisional bool
+	// passing are the tasks for which the frame is no boundary.
+	passing []*task
 	// version is nil if the relations cannot be read at the tick, and is no hold.
 	version held
 	// visit is set for a frame that repeats the Position of the frame before it.
@@ -101,21 +103,27 @@ func (s *scheduler) endsGroup() bool {
 // endGroup makes the newest frame a boundary.
 func (s *scheduler) endGroup() {
 	f := s.mu.newest
+	f.passing = nil
 	if s.endsGroup() {
 		return
 	}
-	s.pinForQueries(false)
+	s.pinForQueries(false, nil)
 	s.mu.plan.EndGroup()
 	s.mu.boundaries = append(s.mu.boundaries, f)
 }
 
 // pinForQueries lets the views without an incremental form run their queries at the newest frame, where others depend on that: at a cut, or
 // for a reader that depends on the order of changes. Elsewhere such a view skips to the next stop.
-func (s *scheduler) pinForQueries(isCut bool) {
+func (s *scheduler) pinForQueries(isCut bool, passing []*task) {
 	f := s.mu.newest
 	for place := range s.mu.plan.Awake() {
-		if k := place.Value; (k.isRecomputed || k.uncompiled > 0) && (isCut || f.Ordered[k.id]) {
+		k := place.Value
+		switch {
+		case slices.Contains(passing, k):
+			k.hasPassed = true
+		case isCut && k.hasPassed, (k.isRecomputed || k.uncompiled > 0) && (isCut || f.Ordered[k.id]):
 			k.pin(f, s.mu.last)
+			k.hasPassed = false
 		}
 	}
 }

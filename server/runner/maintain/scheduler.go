@@ -67,7 +67,7 @@ type scheduler struct {
 func newScheduler(o *options) *scheduler {
 	s := &scheduler{o: o, handoff: make(chan *step)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).merges, IsHeavy: s.isHeavy})
+	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).merges, Passes: s.passes, IsHeavy: s.isHeavy})
 	s.mu.byID, s.mu.states = map[delta.RelationID]*task{}, map[delta.RelationID]*version.State{}
 	s.mu.unsaved = map[*task]struct{}{}
 	s.tasks.Store(new([]*task))

@@ -219,6 +219,9 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []d
 			s.mu.newest.isProvisional = true
 		}
 	}
+	if !t.Span.Open {
+		s.endGroup() // This holds for the views that are exempt from a cut too.
+	}
 	c.pending = pendingFrame{delivery: delivery{o: c.o, number: s.mu.plan.Newest() + 1}, owed: owed}
 	if len(t.Changed) > 0 {
 		wanted, defined = s.redefine(t)
@@ -260,7 +263,7 @@ func (c *source) advanceHeap(t *tick.Tick) error {
 	s.mu.Unlock()
 	// A view that cannot be computed at the tick records that itself. A rebuild from the tables has ticks that lack changes.
 	if o.Replicated || o.Rebuild == tick.FromLog || c.isReadable(t) {
-		if err := b.Mark(heap.Mark{Local: o.Replicated && !t.Moment.Shared}); err != nil {
+		if err := b.Mark(heap.Mark{Local: o.Replicated && !t.Moment.Shared, Exempt: t.Orders.Exempt}); err != nil {
 			b.Discard()
 			return err
 		}
@@ -342,8 +345,13 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 		k.pin(f, s.mu.last)
 	}
 	if t.Span.Closes || !t.Span.Open || len(f.Expirations) > 0 || !o.ReplayEnd.Less(t.From) {
-		s.pinForQueries(t.Span.Closes || t.Moment.Shared)
+		var passing []*task
+		if o.ReplayEnd.Less(t.To) { // In a replay the view may have its stored rows at the cut.
+			passing = s.findPassing(t.Orders.Exempt)
+		}
+		s.pinForQueries(t.Span.Closes || t.Moment.Shared, passing)
 		s.endGroup()
+		f.passing = passing
 		c.group = group{}
 	}
 	unused = append(unused, s.forgetPassed()...)
@@ -401,14 +409,14 @@ func (c *source) conclude(t *tick.Tick, made held) error {
 		c.checks = append(c.checks, check{made.Retain(), time.Now().Add(checkKept)})
 		c.endChecks(maxChecks)
 	}
-	return c.publish(made)
+	return c.publish(made, t.Orders.Exempt)
 }
 
-func (c *source) publish(made held) error {
+func (c *source) publish(made held, exempt []delta.RelationID) error {
 	if c.o.Versions.Empty() && !c.o.WithoutViews {
 		c.o.Store.DropOrphanedMirrors(c.catalog)
 	}
-	return c.o.Versions.Publish(made, !c.o.Replicated || c.moment.Shared)
+	return c.o.Versions.Publish(made, !c.o.Replicated || c.moment.Shared, exempt...)
 }
 
 // close follows the last step. It releases the kept versions, abandons the backfills, and frees the memory of the views.

@@ -43,6 +43,8 @@ type task struct {
 	wasSlow    bool
 	took       [2]time.Duration
 	catchingUp catchingUp
+	// hasPassed says that the view was exempt from the last cut. It keeps the version of its next cut open for its subscribers.
+	hasPassed bool
 	// rested is the time from which the clock alone may cause the next step of a view that is recomputed whole.
 	rested time.Time
 }

@@ -289,5 +289,5 @@ func (c *source) publishStored() error {
 	if _, err := s.addVersion(v, false); err != nil {
 		return errors.Join(err, tables.Close())
 	}
-	return c.publish(s.mu.last)
+	return c.publish(s.mu.last, m.Exempt)
 }

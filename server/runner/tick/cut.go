@@ -18,6 +18,8 @@ const cutHeader = "miracledb.cut"
 type Orders struct {
 	// Expire has, for some streams, the instant in Unix microseconds up to which their rows may expire.
 	Expire map[delta.RelationID]int64 `json:"expire,omitempty"`
+	// Exempt are the views for which the cut does not count.
+	Exempt []delta.RelationID `json:"exempt,omitempty"`
 	// Check asks the members to keep their version of the cut for a comparison.
 	Check bool `json:"check,omitempty"`
 	// Announcements move the watermarks of views over sharded streams.

@@ -1,0 +1,77 @@
+package maintain
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors/schedule"
+)
+
+// A view whose every step is slow would never catch up if it ended one at each cut. The leader therefore exempts it, with its readers, from
+// most cuts. No member gives out a token of a view at such a cut, so each member decides by itself whether the view passes it.
+
+// findSlowViews returns how long the slowest view takes for a step to a cut, and the views to exempt. One slow step does not count. The list
+// is nil if some slow view cannot be exempted.
+func (s *scheduler) findSlowViews() (slowest time.Duration, exempt []delta.RelationID) {
+	// Shards keep the version of every cut for their queries, and members of earlier releases ignore exemptions.
+	mayExempt := s.o.Versions.Keep == 0 && log.LevelOf(s.o.Log) > log.LevelChecked
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	found := map[delta.RelationID]bool{}
+	for k := range s.eachAwake {
+		took := min(k.took[0], k.took[1])
+		// The cost of a view that only adds rows is that of its events, so it would gain nothing from fewer cuts.
+		if rel, ok := s.mu.newest.Catalog.ByID(k.id); ok && !rel.AppendOnly && cutPause*took > cutEvery {
+			slowest = max(slowest, took)
+			mayExempt = mayExempt && s.addWithReaders(found, k)
+		}
+	}
+	if !mayExempt {
+		return slowest, nil
+	}
+	return slowest, slices.Sorted(maps.Keys(found))
+}
+
+// addWithReaders adds a view and its readers to a set. It reports false if the rows of one may depend on where its steps end. The caller
+// holds the mutex, as for the methods below.
+func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool {
+	if set[k.id] {
+		return true
+	}
+	set[k.id] = true
+	rel, ok := s.mu.newest.Catalog.ByID(k.id)
+	if !ok || rel.Final || rel.Temporal || rel.AppendOnly || rel.KeepsRows || rel.Expires() || rel.Staged() || rel.PartOf != 0 || k.place.Holds() {
+		return false
+	}
+	for reader := range s.mu.plan.Readers(k.id) {
+		if !s.addWithReaders(set, reader.Value) {
+			return false
+		}
+	}
+	return true
+}
+
+// findPassing returns the views that pass the newest frame, which is a cut. Definitions may have changed since the leader decided.
+func (s *scheduler) findPassing(exempt []delta.RelationID) (passing []*task) {
+	found := map[delta.RelationID]bool{}
+	for _, id := range exempt {
+		k := s.mu.byID[id]
+		if k == nil || !s.addWithReaders(found, k) {
+			return nil
+		}
+		passing = append(passing, k)
+	}
+	if len(found) != len(exempt) {
+		return nil
+	}
+	return passing
+}
+
+// passes is schedule.Options.Passes.
+func (s *scheduler) passes(k *task, boundary schedule.Tick) bool {
+	i, found := findFrame(s.mu.boundaries, boundary)
+	return found && slices.Contains(s.mu.boundaries[i].passing, k)
+}
