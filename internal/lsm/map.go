@@ -89,6 +89,10 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 		// An ascending run fills many memtables, but only one sublevel. A merge therefore has that much more to move.
 		const runMemTables = 16
 		o.Cache, o.LBaseMaxBytes = shared.blocks, runMemTables*o.LBaseMaxBytes
+		// Blocks by row are cheaper to write, and most keys are written more often than they are read.
+		o.Experimental.EnableColumnarBlocks = func() bool { return false }
+		o.Experimental.ReadSamplingMultiplier = -1
+		o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
@@ -111,6 +115,11 @@ func (m *Map) Put(key, value []byte) error { return m.commitIfLarge(m.out.Set(ke
 
 // Delete removes a key.
 func (m *Map) Delete(key []byte) error { return m.commitIfLarge(m.out.Delete(key, nil)) }
+
+// DeleteRange removes the keys in [from, to).
+func (m *Map) DeleteRange(from, to []byte) error {
+	return m.commitIfLarge(m.out.DeleteRange(from, to, nil))
+}
 
 // Add adds to the two sums of a key, without reading it. The key's value is two varints.
 func (m *Map) Add(key []byte, a, b int64) error {

@@ -74,6 +74,11 @@ func (m *Map) Delete(key []byte) error {
 	return m.write(len(key), func() error { return m.store.Delete(key) })
 }
 
+// DeleteRange removes the keys in [from, to).
+func (m *Map) DeleteRange(from, to []byte) error {
+	return m.write(len(from)+len(to), func() error { return m.store.DeleteRange(from, to) })
+}
+
 // Add is lsm.Map.Add.
 func (m *Map) Add(key []byte, a, b int64) error {
 	m.keys.Add(key)

@@ -241,7 +241,7 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 	s.keyCodec.Encode(columns(b.Rows, s.keys), 0, n, &s.keyRows)
 	s.ids = extend(s.ids[:0], n)
 	var large [][]byte
-	if s.transient { // the pairs of a large key would come out of order
+	if s.transient && n > 1 { // the pairs of a large key would come out of order
 		other.rows.Lookup(&s.keyRows, s.ids)
 	} else {
 		large = other.rows.Probe(&s.keyRows, s.ids)

@@ -28,7 +28,11 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 		if overflow.Take != nil {
 			n = l.countFitting(rest, overflow.Bytes)
 		}
-		out, err := l.joinInOrder(ctx, to, rest.Slice(0, n))
+		own := ctx
+		if n == 1 { // The pairs of one row need no order.
+			own = processors.WithOverflow(ctx, overflow)
+		}
+		out, err := l.joinInOrder(own, to, rest.Slice(0, n))
 		if err != nil || n == rest.Len() {
 			return out, err
 		}
@@ -43,14 +47,17 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 	}
 }
 
-// countFitting returns the number of leading left rows whose pairs first reach a size, or the number of all rows.
+// countFitting returns the number of leading left rows whose pairs stay below a size and are in memory, and at least 1.
 func (l *Lookup) countFitting(b processors.Batch, bytes int) int {
 	s, partners, own := &l.left, &l.right.rows, b.Footprint()/b.Len()
 	for from, size := 0, FirstSlice; from < b.Len(); from, size = from+size, min(2*size, chunkRows) {
 		s.keyCodec.Encode(columns(b.Rows, s.keys), from, min(from+size, b.Len()), &s.keyRows)
 		s.ids = extend(s.ids[:0], s.keyRows.Len())
-		partners.Lookup(&s.keyRows, s.ids)
+		large := partners.Probe(&s.keyRows, s.ids)
 		for i, key := range s.ids {
+			if slices.ContainsFunc(large, func(evicted []byte) bool { return slices.Equal(evicted, s.keyRows.Row(i)) }) {
+				return max(from+i, 1)
+			}
 			if key == state.None {
 				continue
 			}
@@ -58,7 +65,7 @@ func (l *Lookup) countFitting(b processors.Batch, bytes int) int {
 				bytes -= own + len(partners.Row(e))
 			}
 			if bytes <= 0 {
-				return from + i + 1
+				return max(from+i, 1)
 			}
 		}
 	}
@@ -70,7 +77,7 @@ func (l *Lookup) joinInOrder(ctx context.Context, to delta.Position, b processor
 	defer b.Release()
 	l.left.transient = true
 	defer func() { l.origins = nil }()
-	if l.spec.Kind == Left { // the Join emits the rows without a partner apart from the others
+	if l.spec.Kind == Left && b.Len() > 1 { // the Join emits the rows without a partner apart from the others
 		l.origins = &origins{}
 	}
 	out, err := l.Join.Step(ctx, to, []processors.Batch{b, {}})

@@ -88,7 +88,7 @@ func NewSequence(spec SequenceSpec) (*Sequence, error) {
 		return nil, err
 	}
 	s.rows, s.notes = s.inputs[0], s.inputs[1]
-	s.due = s.store.addTimers(timers{ofGroup: s.nextTurn, byKey: true})
+	s.due = s.store.addTimers(timers{ofGroup: s.nextTurn, byKey: true, followsWatermark: true})
 	return s, nil
 }
 

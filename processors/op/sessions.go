@@ -51,7 +51,7 @@ func NewSessions(schema *arrow.Schema, spec SessionsSpec) (*Sessions, error) {
 	}
 	s.rows, s.starts = s.inputs[0], s.inputs[1]
 	if spec.Watermark != nil {
-		s.ends = s.store.addTimers(timers{ofGroup: s.firstEnd})
+		s.ends = s.store.addTimers(timers{ofGroup: s.firstEnd, followsWatermark: true})
 	}
 	return s, nil
 }

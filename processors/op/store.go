@@ -40,6 +40,7 @@ const (
 	firstDistinctPart
 
 	pagesPart       = 0xf000
+	directoryPart   = pagesPart - 1
 	firstTimersPart = pagesPart + 1
 )
 
@@ -68,6 +69,8 @@ type store struct {
 	state.Cold
 	of     grouped
 	timers []*timers
+	// directory is nil unless the groups are stored by a time that depends on their state.
+	directory *directory
 	// evictions counts how often the ids of groups have become invalid.
 	evictions int
 
@@ -78,10 +81,15 @@ type store struct {
 const timeBytes = 8
 
 // isByTime reports whether a group is stored under its time, followed by its key. Its record is then its first timer too.
-func (c *store) isByTime() bool { return len(c.timers) > 0 && c.timers[0].ofKeys != nil }
+func (c *store) isByTime() bool {
+	return c.directory != nil || len(c.timers) > 0 && c.timers[0].ofKeys != nil
+}
 
 func (c *store) attach(d Disk) {
 	c.Cold = d.Part(groupsPart)
+	if len(c.timers) > 0 && c.timers[0].followsWatermark && !c.Used() {
+		c.directory = &directory{Cold: d.Part(directoryPart)}
+	}
 	if c.isByTime() {
 		c.Cold = d.Part(groupsByTimePart)
 	}
@@ -100,6 +108,9 @@ func (c *store) attach(d Disk) {
 func (c *store) stored(keys [][]byte) [][]byte {
 	if !c.isByTime() {
 		return keys
+	}
+	if c.directory != nil {
+		return c.directory.locate(keys, timeOf(c.timers[0].next))
 	}
 	return withTimes(c.timers[0].ofKeys(keys), keys)
 }
@@ -174,6 +185,9 @@ func (c *store) noteTaken(groups []uint32, taken *timers) {
 			t.remove(groups)
 		}
 	}
+	if c.directory != nil {
+		c.directory.credit += sweptPerGroup * len(groups)
+	}
 	c.Commit()
 	c.schedule(groups)
 }
@@ -212,7 +226,26 @@ func (c *store) evict() {
 			put(g, table.Key(g))
 		}
 	}
+	if c.directory != nil {
+		for _, g := range groups {
+			record = appendTime(record[:0], c.timers[0].index.times[g])
+			c.directory.Put(table.Key(g), record)
+		}
+	}
 	c.clear()
+}
+
+// sweepDirectory follows the loading of all groups that are due.
+func (c *store) sweepDirectory() {
+	next := c.timers[0].next
+	switch {
+	case c.directory == nil || c.directory.credit == 0:
+	case timeOf(next) == Never && !c.Any(next, nil):
+		c.directory.Clear()
+		*c.directory = directory{Cold: c.directory.Cold}
+	default:
+		c.directory.sweep(timeOf(next))
+	}
 }
 
 // shrink evicts the pages of an operator's only group, and keeps the rest of the group in memory.

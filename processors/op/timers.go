@@ -44,6 +44,8 @@ type timers struct {
 	ofGroup func(g uint32) int64
 	// byKey says that groups with the same time must come in the order of their keys.
 	byKey bool
+	// followsWatermark says that first is called with ever later times, so that the groups can be stored by theirs: see directory.
+	followsWatermark bool
 	// index has the groups in memory. It is nil until it is needed.
 	index *timeIndex
 	// cold has no key below next.
@@ -138,7 +140,7 @@ func (t *timers) load(from []byte, to int64, size int) []byte {
 		var groups []uint32
 		var keys [][]byte
 		from = t.cold.TakeRange(from, appendTime(nil, to), func(key, record []byte) bool {
-			size -= dueGroupBytes + len(record)
+			size -= dueGroupBytes + len(key) + len(record)
 			if t.cold == &c.Cold {
 				groups = append(groups, c.install(key[timeBytes:], record))
 			} else {
@@ -204,6 +206,9 @@ func (t *timers) first(before int64, size int) (groups []uint32, until int64, mo
 	groups = t.inMemory(Before, min(before, timeOf(t.next)), most+1)
 	if len(groups) <= most && timeOf(t.next) < before {
 		t.next = t.load(t.next, before, size)
+		if timeOf(t.next) >= before {
+			t.store.sweepDirectory()
+		}
 		groups = t.inMemory(Before, min(before, timeOf(t.next)), most+1)
 	}
 	until = min(before, timeOf(t.next))

@@ -16,6 +16,8 @@ import (
 type Backing interface {
 	Put(key, value []byte) error
 	Delete(key []byte) error
+	// DeleteRange removes the keys in [from, to).
+	DeleteRange(from, to []byte) error
 	// Add adds to the two sums of a key. Their value is two varints. It reads nothing.
 	Add(key []byte, a, b int64) error
 	Commit() error
@@ -127,9 +129,25 @@ func sumsOf(value []byte) (a, b int64) {
 // Commit ends an eviction.
 func (c *Cold) Commit() { must(c.backing.Commit()) }
 
-// Take removes the records of keys and yields those that exist. It sorts keys.
+// Clear removes all records.
+func (c *Cold) Clear() {
+	must(c.backing.DeleteRange(c.prefix, after(c.prefix)))
+	c.Commit()
+	c.used = false
+}
+
+// Take is Find that removes the records.
 func (c *Cold) Take(keys [][]byte, yield func(key, record []byte)) {
-	if len(keys) == 0 {
+	c.Find(keys, func(key, record []byte) {
+		c.count(len(key) + len(record))
+		c.Delete(key)
+		yield(key, record)
+	})
+}
+
+// Find yields the records of those keys that exist. It sorts keys.
+func (c *Cold) Find(keys [][]byte, yield func(key, record []byte)) {
+	if len(keys) == 0 || !c.used {
 		return
 	}
 	slices.SortFunc(keys, bytes.Compare)
@@ -138,18 +156,17 @@ func (c *Cold) Take(keys [][]byte, yield func(key, record []byte)) {
 	for i, key := range keys {
 		full[i] = slices.Concat(c.prefix, key)
 	}
-	must(c.backing.Find(full, func(i int, record []byte) {
-		c.count(len(keys[i]) + len(record))
-		must(c.backing.Delete(full[i]))
-		yield(keys[i], record)
-	}))
+	must(c.backing.Find(full, func(i int, record []byte) { yield(keys[i], record) }))
 	c.Commit()
 }
 
 // TakeRange removes and yields the first records in [from, to), until yield returns false. It returns the key that follows them, in the
 // range or not, or nil if there is none.
 func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte) bool) (next []byte) {
-	more := true
+	// Each deleted range makes later reads dearer, so the first records go one by one.
+	const singles = 64
+	var first, last []byte
+	more, taken := true, 0
 	must(c.backing.Scan(c.bounds(from, nil), func(_ int, full, record []byte) bool {
 		key := full[len(c.prefix):]
 		if !more || bytes.Compare(key, to) >= 0 {
@@ -157,10 +174,20 @@ func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte) bool) (
 			return false
 		}
 		c.count(len(full) + len(record))
-		must(c.backing.Delete(full))
+		if taken == 0 {
+			first = slices.Clone(full)
+		}
+		taken++
+		if taken <= singles {
+			must(c.backing.Delete(full))
+		}
+		last = append(last[:0], full...)
 		more = yield(key, record)
 		return true
 	}))
+	if taken > singles {
+		must(c.backing.DeleteRange(first, append(last, 0)))
+	}
 	c.Commit()
 	return next
 }

@@ -209,6 +209,48 @@ func TestStateOutgrowsMemory(t *testing.T) {
 	}
 }
 
+// Keys that never return leave nothing on disk, although the state never becomes empty.
+func TestEvictedStateFollowsTheWatermark(t *testing.T) {
+	const perStep, open = 500, 4000
+	for _, sql := range []string{"select id from deduplicate(s, ts, '4000 seconds', k)",
+		"select k, window_start, window_end, count(*) from session(s, ts, '4000 seconds', k) group by 1, 2, 3"} {
+		small, large := newBoundedView(t, "final: "+sql, limit.MiB), newBoundedView(t, "final: "+sql, limit.GiB)
+		var rows []row.Row
+		for id := range int64(10 * open) {
+			at := time.Unix(1e9+id, 0)
+			rows = append(rows, eventAt(id, at))
+			if len(rows) == perStep {
+				small.step(at, rows, 1, streamS)
+				large.step(at, rows, 1, streamS)
+				rows = nil
+			}
+		}
+		if small.sum != large.sum || large.rows == 0 {
+			t.Errorf("%s: the %d rows differ from the %d with enough memory", sql, small.rows, large.rows)
+		}
+		if left := small.countEvicted(); left > 4*open {
+			t.Errorf("%s: %d keys are on disk", sql, left)
+		}
+	}
+}
+
+func TestPartnersOfOneEventOutgrowMemory(t *testing.T) {
+	const partners = 30_000
+	v, now := newBoundedView(t, "select s.id, r.k, r.id from s left join lookup(r) r on r.v = s.v", limit.MiB), time.Unix(1e9, 0)
+	var rows []row.Row
+	for id := range int64(partners) {
+		rows = append(rows, eventAt(id, now))
+	}
+	for part := range slices.Chunk(rows, 1000) {
+		v.step(now, part, 1, tableR)
+	}
+	rows[1][2] = row.NewInt(2)
+	v.step(now, rows[:3], 1, streamS)
+	if v.rows != 2*partners+1 {
+		t.Errorf("the view has %d rows, want %d", v.rows, 2*partners+1)
+	}
+}
+
 func cpu() time.Duration {
 	var usage syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)

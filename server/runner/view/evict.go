@@ -107,8 +107,11 @@ type patientStore struct {
 	v *view
 }
 
-func (s patientStore) Put(key, value []byte) error      { return s.finish(s.Map.Put(key, value)) }
-func (s patientStore) Delete(key []byte) error          { return s.finish(s.Map.Delete(key)) }
+func (s patientStore) Put(key, value []byte) error { return s.finish(s.Map.Put(key, value)) }
+func (s patientStore) Delete(key []byte) error     { return s.finish(s.Map.Delete(key)) }
+func (s patientStore) DeleteRange(from, to []byte) error {
+	return s.finish(s.Map.DeleteRange(from, to))
+}
 func (s patientStore) Add(key []byte, a, b int64) error { return s.finish(s.Map.Add(key, a, b)) }
 func (s patientStore) Commit() error                    { return s.finish(s.Map.Commit()) }
 
