@@ -3,6 +3,7 @@ package runner_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -39,7 +40,7 @@ func holdLargeUpdate(t *testing.T, config node.Config) (s *nodetest.Server, c *p
 	if _, err := produce(t.Context(), s, "child", []string{`{"id":1,"big":1000}`, `{"id":2,"big":1001}`}); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Exec(t, c, "INSERT INTO small VALUES (2)")
+	nodetest.Exec(t, c, "INSERT INTO small VALUES (2)", "CREATE TABLE later (id serial)", "INSERT INTO later DEFAULT VALUES", "ALTER TABLE small ADD x int")
 	answers(t, c, "SELECT count, (SELECT max(id) FROM small) FROM other", "2|2")
 	return s, c, func() {
 		slow.open()
@@ -99,4 +100,29 @@ func TestCrashWhileATableIsBehind(t *testing.T) {
 	if left := nodetest.StartOn(t, crashed).Tables.Omissions(); len(left) > 0 {
 		t.Errorf("omissions after the replay: %v", left)
 	}
+}
+
+func TestReplayOfALargeAppendHasItsCascades(t *testing.T) {
+	disk, spill := vfs.NewCrashableMem(), node.Spill{Tick: 50}
+	s := nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: disk}, Spill: spill})
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE p (id int PRIMARY KEY, u int UNIQUE) WITH (partitions = 1)", "INSERT INTO p VALUES (0, 0)",
+		"CREATE TABLE child (id int PRIMARY KEY, u int REFERENCES p (u) ON UPDATE CASCADE)", "INSERT INTO child VALUES (0, 0)",
+		"CREATE MATERIALIZED VIEW total AS SELECT sum(u) FROM child")
+	if err := s.Runner.Checkpoint(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	var values []string
+	for id := range 99 {
+		values = append(values, fmt.Sprintf(`{"id":%d,"u":%d}`, id, id+7))
+	}
+	if _, err := produce(t.Context(), s, "p", values); err != nil {
+		t.Fatal(err)
+	}
+	answers(t, c, "TABLE total", "7")
+	if err := s.Tables.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	recovered := nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: disk.CrashClone(vfs.CrashCloneCfg{})}, Spill: spill})
+	answers(t, latest(t, recovered), "TABLE total", "7")
 }

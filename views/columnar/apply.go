@@ -202,6 +202,9 @@ func (s *Store) check(pos delta.Position, c *RelationChange) error {
 	if at := s.stands(c.Relation); s.apply.position.Less(at) && at.Less(pos) {
 		return errs.New(errs.Invalid, "columnar: the tick from %v to %v crosses %v, the position of relation %d", s.apply.position, pos, at, c.Relation)
 	}
+	if pos.Compare(s.stands(c.Relation)) <= 0 {
+		return nil // The relation has the change, and perhaps later columns.
+	}
 	if c.Drop && (c.Rows != nil || c.Deletes != nil) {
 		return errs.New(errs.Invalid, "columnar: relation %d is dropped and changed", c.Relation)
 	}

@@ -169,6 +169,9 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 			return nil, err
 		}
 	}
+	if replaying {
+		a.touchReferring()
+	}
 	if a.skipsTables() && replaying {
 		clear(a.touched)
 	} else if a.large {
@@ -264,7 +267,6 @@ func (a *Applier) takeChanges(t *tick.Tick) {
 
 // replayed takes the changes of the keyed tables of a replayed tick from the heap's undo records.
 func (a *Applier) replayed(t *tick.Tick) error {
-	a.touchReferring()
 	for id := range a.touched {
 		err := a.o.Tables.Changes(id, t.From, t.To, func(ch heap.Difference) error {
 			t.Edits[id] = append(t.Edits[id], heap.Edit{Key: ch.Key, Row: ch.New, Old: ch.Old})

@@ -16,7 +16,7 @@ import (
 )
 
 // The tables of a large append fall behind: a second Applier writes them in the background, while the first goes on with all other
-// relations. It also takes their later changes, until it has caught up. A definition waits for that, so both use one catalog.
+// relations. It also takes their later changes, until it has caught up. A definition that concerns them waits for that.
 // The heap makes the readers of those tables wait, and records what a crash would lose: see heap.Omission.
 
 // tableSet has tables and rejected relations by their ids.
@@ -41,11 +41,6 @@ func (a *Applier) Wait() error { return a.background.queue.Last().Wait(context.B
 // chooseBehind sets the tables that are behind in a tick, and reports whether the tick may change one of them.
 func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 	first := &entries[0]
-	orders := a.ordersOf(first)
-	if definesRelations(first) || orders.ExpiresFailures() {
-		a.behind = nil
-		return false, a.Wait()
-	}
 	if a.background.queue.Last().HasSucceeded() {
 		a.behind = nil
 	}
@@ -61,6 +56,14 @@ func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 			maps.Copy(behind, used)
 			changes = true
 		}
+	}
+	records, err := decodeDefinitions(first)
+	if err != nil {
+		return false, err
+	}
+	if slices.ContainsFunc(records, behind.mayDependOn) || len(a.ordersOf(first).Rejected) > 0 {
+		a.behind = nil
+		return false, a.Wait()
 	}
 	if changes {
 		a.behind = behind
@@ -110,6 +113,12 @@ func (s tableSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connected b
 			s.add(snap, parent, true)
 		}
 	}
+}
+
+// mayDependOn reports whether a record of the catalog may change how the tables are written, or make another table read them.
+func (s tableSet) mayDependOn(r *catalog.Record) bool {
+	refers := r.Relation != nil && slices.ContainsFunc(r.Relation.ForeignKeys, func(fk catalog.ForeignKey) bool { return s[fk.Table] != nil })
+	return refers || s[r.ID] != nil || r.Type != nil || r.Routine != nil || r.Namespace != nil || r.Erasure != nil
 }
 
 func (s tableSet) overlaps(other tableSet) bool {

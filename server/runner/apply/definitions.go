@@ -9,20 +9,23 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// define applies the catalog records of an append.
-func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
-	var records []*catalog.Record
+func decodeDefinitions(e *log.Entry) (records []*catalog.Record, err error) {
 	for _, b := range e.Batches {
 		if b.Partition.Topic != log.CatalogTopicID {
 			continue
 		}
-		var err error
 		if records, err = catalog.DecodeBatches(records, b.Batch); err != nil {
-			return err
+			return nil, err
 		}
 	}
+	return records, nil
+}
+
+// define applies the catalog records of an append.
+func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
+	records, err := decodeDefinitions(e)
 	if len(records) == 0 {
-		return nil
+		return err
 	}
 	for _, r := range records {
 		if r.Topic != nil && r.Relation == nil { // it may be for a table to come

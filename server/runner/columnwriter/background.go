@@ -32,7 +32,8 @@ func (c *Writer) Background() *workers.Job { return c.queue.Last() }
 // Divide comes before Apply. It takes the tables that are behind out of a tick, and returns nil if it has none. The caller must pass any
 // other result to Start.
 func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
-	if len(t.Changed)+len(t.Large) > 0 {
+	isBehind := func(rel *catalog.Relation) bool { return rel != nil && c.behind[rel.ID] }
+	if slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isBehind(d.Before) }) {
 		if err := c.Background().Wait(ctx); err != nil {
 			return nil, err
 		}

@@ -19,6 +19,8 @@ const (
 	cutEvery = 100 * time.Millisecond
 	// The cuts of a slow view are cutPause times its step apart, so that it catches up on every member: see exempt.go.
 	cutPause = 2
+	// expiryPatience is how long rows wait for a cut without exemptions, at which alone they can expire.
+	expiryPatience = time.Minute
 	// idleCutEvery is how often an idle leader appends a cut: a member computes a view that it has lost only in a tick.
 	idleCutEvery = 10 * time.Second
 )
@@ -89,16 +91,15 @@ func (c *source) cut(ctx context.Context) (wait time.Duration) {
 	if since := time.Since(cuts.submitted); since < cutEvery {
 		return cutEvery - since
 	}
-	var orders tick.Orders
-	slowest, exempt := c.o.scheduler.findSlowViews()
-	wait = cutPause*slowest - time.Since(cuts.whole)
-	switch {
-	case wait <= 0:
-		cuts.whole, orders.Expire = time.Now(), c.expirable(c.o.Clock.Now())
-	case exempt == nil:
+	slow := c.o.scheduler.findSlowViews()
+	if wait = cutPause*slow.blocking - time.Since(cuts.submitted); wait > 0 {
 		return min(wait, cutEvery)
-	default:
-		orders.Exempt = exempt
+	}
+	orders, sinceWhole := tick.Orders{Expire: c.expirable(c.o.Clock.Now())}, time.Since(cuts.whole)
+	if sinceWhole < cutPause*slow.step && (len(orders.Expire) == 0 || sinceWhole < expiryPatience) {
+		orders = tick.Orders{Exempt: slow.exempt}
+	} else {
+		cuts.whole = time.Now()
 	}
 	cuts.submitted, cuts.of = time.Now(), in
 	cuts.pending, _ = c.o.submit(ctx, in, orders) // the log has reported why, and the next beat tries again

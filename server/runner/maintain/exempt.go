@@ -13,26 +13,40 @@ import (
 // A view whose every step is slow would never catch up if it ended one at each cut. The leader therefore exempts it, with its readers, from
 // most cuts. No member gives out a token of a view at such a cut, so each member decides by itself whether the view passes it.
 
-// findSlowViews returns how long the slowest view takes for a step to a cut, and the views to exempt. One slow step does not count. The list
-// is nil if some slow view cannot be exempted.
-func (s *scheduler) findSlowViews() (slowest time.Duration, exempt []delta.RelationID) {
+// slowViews describes the views that are at work and slow.
+type slowViews struct {
+	// exempt are those that can be exempted, with their readers, and step is the duration of their slowest step.
+	exempt []delta.RelationID
+	step   time.Duration
+	// blocking is that duration for the others, for which all cuts wait. One slow step does not count there.
+	blocking time.Duration
+}
+
+func (s *scheduler) findSlowViews() (slow slowViews) {
 	// Shards keep the version of every cut for their queries, and members of earlier releases ignore exemptions.
 	mayExempt := s.o.Versions.Keep == 0 && log.LevelOf(s.o.Log) > log.LevelChecked
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	found := map[delta.RelationID]bool{}
+	exempt := map[delta.RelationID]bool{}
 	for k := range s.eachAwake {
-		took := min(k.took[0], k.took[1])
+		step := k.took[1]
+		if slices.Contains(s.mu.running, &k.step) {
+			step = max(step, time.Since(k.step.began))
+		}
 		// The cost of a view that only adds rows is that of its events, so it would gain nothing from fewer cuts.
-		if rel, ok := s.mu.newest.Catalog.ByID(k.id); ok && !rel.AppendOnly && cutPause*took > cutEvery {
-			slowest = max(slowest, took)
-			mayExempt = mayExempt && s.addWithReaders(found, k)
+		if rel, ok := s.mu.newest.Catalog.ByID(k.id); !ok || rel.AppendOnly || cutPause*step < cutEvery {
+			continue
+		}
+		found := map[delta.RelationID]bool{}
+		if mayExempt && s.addWithReaders(found, k) {
+			maps.Copy(exempt, found)
+			slow.step = max(slow.step, step)
+		} else {
+			slow.blocking = max(slow.blocking, min(k.took[0], k.took[1]))
 		}
 	}
-	if !mayExempt {
-		return slowest, nil
-	}
-	return slowest, slices.Sorted(maps.Keys(found))
+	slow.exempt = slices.Sorted(maps.Keys(exempt))
+	return slow
 }
 
 // addWithReaders adds a view and its readers to a set. It reports false if the rows of one may depend on where its steps end. The caller
