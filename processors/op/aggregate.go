@@ -136,7 +136,7 @@ func (a *Aggregate) Schema() *arrow.Schema { return a.schema }
 
 // Step implements processors.Operator.
 func (a *Aggregate) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	if err := a.Load(in); err != nil {
+	if err := a.load(in, true); err != nil {
 		return processors.Batch{}, err
 	}
 	defer a.sweepDistinct()
@@ -152,7 +152,10 @@ func (a *Aggregate) sweepDistinct() {
 }
 
 // Load implements processors.Loader.
-func (a *Aggregate) Load(in []processors.Batch) error {
+func (a *Aggregate) Load(in []processors.Batch) error { return a.load(in, false) }
+
+// load adds rows to their groups. emits says that the results are computed next.
+func (a *Aggregate) load(in []processors.Batch, emits bool) error {
 	a.tick++
 	a.touched = a.touched[:0]
 	if !a.started && len(a.spec.Keys) == 0 {
@@ -172,6 +175,12 @@ func (a *Aggregate) Load(in []processors.Batch) error {
 			weights = b.Weights[from : from+n]
 		}
 		if err := a.update(b.Rows, from, n, weights); err != nil {
+			return err
+		}
+		if emits && from+n == b.Len() {
+			break
+		}
+		if err := a.foldAhead(); err != nil {
 			return err
 		}
 	}

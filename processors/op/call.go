@@ -74,7 +74,7 @@ type Call struct {
 	// Resume or Ranked, when set, takes the place of Fold.
 	Resume ResumeFunc
 	Ranked *Ranked
-	// InOrder promises that each change brings only values which follow the earlier ones. Resume then keeps its state alone.
+	// InOrder promises that the values of each group arrive in their order. Resume then keeps its state alone.
 	InOrder bool
 	// Elements, when set, gives what a Fold keeps of value i of a column of any type, with counts.
 	Elements func(col arrow.Array, i int, add func(element []byte, count int64)) error
@@ -165,7 +165,7 @@ func newAccumulator(c *Call, arg arrow.DataType) (accumulator, arrow.DataType, e
 			return &rankedFold{fold: fold{typ: c.Result.Type}, Ranked: c.Ranked}, c.Result.Type, nil
 		}
 		if c.Resume != nil {
-			return &resumingFold{fold: fold{typ: c.Result.Type}, resume: c.Resume, inOrder: c.InOrder}, c.Result.Type, nil
+			return &resumingFold{fold: fold{typ: c.Result.Type}, resume: c.Resume, inOrder: c.InOrder, failing: map[uint32]bool{}}, c.Result.Type, nil
 		}
 		if _, ok := arg.(*arrow.BinaryType); ok || c.Elements != nil {
 			return &fold{f: c.Fold, elements: c.Elements, typ: c.Result.Type}, c.Result.Type, nil

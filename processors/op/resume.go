@@ -8,9 +8,12 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 	"github.com/apache/arrow/go/v17/arrow/memory"
+
+	"github.com/miracledb/miracledb/processors"
 )
 
 // ResumeFunc is a FoldFunc that continues from a state, which is nil at the start, and returns the state after the values of each.
+// With a nil builder it computes no result.
 type ResumeFunc func(b array.Builder, from []byte, each func(f func(value []byte, count int64) bool)) (to []byte, err error)
 
 // resumingFold is a fold that reads only the values behind those that it has folded. Any other change of a group starts it again.
@@ -23,6 +26,8 @@ type resumingFold struct {
 	// inOrder is Call.InOrder. The folded values are then dropped, and the last folded key is a bare valueTag, which precedes all values.
 	inOrder    bool
 	key, first []byte
+	// failing has the groups that foldAhead has failed on. They keep their values, and their result reports the error.
+	failing map[uint32]bool
 }
 
 // The first byte of a key.
@@ -62,30 +67,61 @@ func (f *resumingFold) add(s *slab, groups []uint32, col arrow.Array, from int, 
 func (f *resumingFold) result(s *slab, groups []uint32) (arrow.Array, error) {
 	b := array.NewBuilder(memory.DefaultAllocator, f.typ)
 	defer b.Release()
+	clear(f.failing)
 	for _, g := range groups {
-		root := uint32(s.of(g)[0])
-		last, folded := f.progress(root)
-		f.key = f.key[:0]
-		folded, err := f.resume(b, folded, func(yield func([]byte, int64) bool) {
-			f.values.AscendFrom(root, append(slices.Clip(last), 0), func(n uint32, count int64) bool {
-				f.key = f.values.AppendKey(f.key[:0], n)
-				return yield(f.key[1:], count)
-			})
-		})
-		if err != nil {
+		if err := f.advance(s, g, b); err != nil {
 			return nil, err
 		}
-		if len(f.key) == 0 {
-			continue
-		}
-		if f.inOrder {
-			f.drop(s.of(g))
-			root, f.key = 0, f.key[:1]
-		} else if last != nil {
-			root = f.values.Add(root, f.first, -1)
-		}
-		head := binary.BigEndian.AppendUint32([]byte{progressTag}, uint32(len(f.key)))
-		s.of(g)[0] = int64(f.values.Add(root, slices.Concat(head, f.key, folded), 1))
 	}
 	return b.NewArray(), nil
+}
+
+// advance folds the new values of a group, and appends its result to b unless that is nil.
+func (f *resumingFold) advance(s *slab, g uint32, b array.Builder) error {
+	root := uint32(s.of(g)[0])
+	last, folded := f.progress(root)
+	f.key = f.key[:0]
+	folded, err := f.resume(b, folded, func(yield func([]byte, int64) bool) {
+		f.values.AscendFrom(root, append(slices.Clip(last), 0), func(n uint32, count int64) bool {
+			f.key = f.values.AppendKey(f.key[:0], n)
+			return yield(f.key[1:], count)
+		})
+	})
+	if err != nil {
+		return err
+	}
+	if len(f.key) == 0 {
+		return nil
+	}
+	if f.inOrder {
+		f.drop(s.of(g))
+		root, f.key = 0, f.key[:1]
+	} else if last != nil {
+		root = f.values.Add(root, f.first, -1)
+	}
+	head := binary.BigEndian.AppendUint32([]byte{progressTag}, uint32(len(f.key)))
+	s.of(g)[0] = int64(f.values.Add(root, slices.Concat(head, f.key, folded), 1))
+	return nil
+}
+
+// foldAhead folds the last chunk into the calls that are InOrder, so that a fill or a large change never holds more than a chunk's values.
+func (a *Aggregate) foldAhead() error {
+	for i, acc := range a.accs {
+		f, ok := acc.(*resumingFold)
+		if !ok || !f.inOrder {
+			continue
+		}
+		for _, g := range slices.Compact(slices.Sorted(slices.Values(a.ids))) {
+			if f.failing[g] {
+				continue
+			}
+			err := f.advance(&a.slabs[i], g, nil)
+			if processors.DataError(err) != nil {
+				f.failing[g] = true
+			} else if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -134,7 +134,7 @@ func (e *elements) build(in arrow.Record) (arrow.Record, error) {
 	return array.NewRecord(e.schema, append(append([]arrow.Array(nil), in.Columns()...), col), in.NumRows()), nil
 }
 
-// feeder adds elements to an accumulator, and appends its result to b.
+// feeder adds elements to an accumulator, and appends its result to b unless that is nil.
 type feeder func(acc expr.Accumulator, b array.Builder, each func(func([]byte, int64) bool)) error
 
 // resuming lets a user's aggregate continue from its stored state.
@@ -205,6 +205,10 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 		}
 		for _, col := range cols {
 			col.Release()
+		}
+		if b == nil {
+			meter.Reset(taken)
+			return nil
 		}
 		v, err := acc.Result(ctx)
 		if err != nil {

@@ -69,3 +69,23 @@ func TestErasureReadsNoEventsOfOtherKeys(t *testing.T) {
 		nodetest.Expect(t, c, verify, "t|t|t")
 	}
 }
+
+func TestFoldByRevisionIsFilledWithoutHoldingItsEvents(t *testing.T) {
+	t.Parallel()
+	_, c := start(t)
+	const query = "SELECT k, mix(n ORDER BY _revision) FROM ledger GROUP BY k"
+	nodetest.Exec(t, c, "CREATE FUNCTION stir(int, int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT (31 * $1 + 999999 / $2) % 1000003'",
+		"CREATE AGGREGATE mix(int) (sfunc = stir, stype = int, initcond = '0')", "CREATE TABLE ledger (k int, n int) WITH (append_only, key = 'k', partitions = 3)",
+		"CREATE MATERIALIZED VIEW stepped AS "+query, "INSERT INTO ledger SELECT i % 7, i FROM generate_series(1, 60000) i", "CREATE MATERIALIZED VIEW filled AS "+query)
+	for _, view := range []string{"stepped", "filled"} {
+		nodetest.Expect(t, c, "TABLE "+view+" ORDER BY k", nodetest.Text(t, c, query+" ORDER BY k"))
+	}
+	nodetest.Expect(t, c, "SELECT name, state_bytes FROM miracledb_views WHERE state_bytes > 1.5e6", "")
+
+	nodetest.Exec(t, c, "INSERT INTO ledger SELECT i % 7, i FROM generate_series(0, 20000) i")
+	if _, err := c.Exec(t.Context(), "TABLE filled"); err == nil || !strings.Contains(err.Error(), "division by zero") {
+		t.Errorf("a view whose fold fails in the middle of a transaction is read with %v", err)
+	}
+	nodetest.Exec(t, c, "SELECT erase_key('ledger', 0)")
+	nodetest.Expect(t, c, "TABLE filled ORDER BY k", nodetest.Text(t, c, query+" ORDER BY k"))
+}
