@@ -20,11 +20,16 @@ import (
 )
 
 // admitEvents admits an append with events of keyed streams. Unlike the records of tables they wait for locks, in a transaction of their own,
-// because an open SQL transaction has already told its client the revisions that it has taken.
+// because an open SQL transaction has already told its client the revisions that it has taken. In a deadlock the append begins again,
+// since it has told nobody anything.
 func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	tx := in.seq.Begin(ReadCommitted)
 	defer tx.Rollback()
+	tx.yields = true
 	t, err := in.appendEvents(ctx, tx)
+	if err == errYield {
+		return nil, errAdmitAgain
+	}
 	if err == errAdmitAgain {
 		return nil, cmp.Or(in.seq.Current(ctx, 0), err)
 	}

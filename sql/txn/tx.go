@@ -68,6 +68,8 @@ type Tx struct {
 	streamEnds map[delta.RelationID]streamEnd
 	boundaries []boundary
 	command    command
+	// yields says that its lock requests end with errYield in a deadlock, which spares the other transactions.
+	yields bool
 	// admitted are the new events of a produced append, which are no changes of the transaction.
 	admitted  map[Resource]row.Row
 	forbidden map[delta.RelationID]error

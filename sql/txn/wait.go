@@ -160,7 +160,7 @@ var ErrLocked = errs.SQL(codes.LockNotAvailable, "could not obtain lock")
 
 // lock takes a lock and returns the modes that tx did not hold before. A timeout of 0 waits as long as ctx, and a negative one not at all.
 func (tx *Tx) lock(ctx context.Context, res Resource, want modes, timeout time.Duration) (added modes, err error) {
-	return tx.request(ctx, res, want, timeout, false)
+	return tx.request(ctx, res, want, timeout, tx.yields)
 }
 
 // request is lock for a waiter that may yield.

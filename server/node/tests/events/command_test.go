@@ -176,3 +176,23 @@ func TestConditionUnderRowSecurity(t *testing.T) {
 		t.Errorf("%#v", err)
 	}
 }
+
+func TestAppendGivesWayToATransactionInADeadlock(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, "BEGIN", "INSERT INTO e (k, n) VALUES ('b', 1)")
+	appended := make(chan struct{})
+	go func() {
+		defer close(appended)
+		post(t, s, `{"topic": "e", "key": "a", "value": {"n": 2}}, {"topic": "e", "key": "b", "value": {"n": 2}}`, 200, `"revision":2`)
+	}()
+	probe := s.Connect(t)
+	nodetest.Until(t, "the append to lock its first key", func() bool {
+		_, err := probe.Exec(t.Context(), "BEGIN; SET lock_timeout = 20; INSERT INTO e (k) VALUES ('a'); ROLLBACK")
+		return err != nil
+	})
+	_, err := c.Exec(t.Context(), "INSERT INTO e (k, n) VALUES ('a', 1); COMMIT")
+	<-appended
+	fixture.MustSucceed(t, err)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM e WHERE n = _revision", "4")
+}
