@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -30,7 +31,7 @@ func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
 			s.at.to = to
 		}
 		p := &pass{Subscription: s}
-		err := s.reading(ctx, later(s.at.end(), s.feed.lastErasure()), func(v *version.Version) error { return p.run(ctx, v) })
+		err := s.reading(ctx, later(s.at.end(), s.feed.lastErasure()), func(v *views.Held[*version.Version]) error { return p.run(ctx, v) })
 		if errors.Is(err, errGaveWay) {
 			err = nil
 		}
@@ -65,15 +66,15 @@ type pass struct {
 	sending chan error
 }
 
-func (p *pass) run(ctx context.Context, v *version.Version) error {
+func (p *pass) run(ctx context.Context, v *views.Held[*version.Version]) error {
 	share := p.feed.share
 	if err := share.takeTurn(ctx); err != nil {
 		return err
 	}
 	defer share.endTurn()
-	p.version, p.began = v.At, time.Now()
+	p.version, p.began = v.Value.At, time.Now()
 	if p.at.snapshot && p.at.sent == 0 {
-		p.at.from = v.At
+		p.at.from = v.Value.At
 	}
 	span := p.at
 	w := &writer{span: span, relation: p.result.rel.Name, mark: p.result.mark, resumed: !p.request.Snapshot, most: share.batchBytes,
@@ -98,17 +99,22 @@ func (p *pass) run(ctx context.Context, v *version.Version) error {
 }
 
 // readSpan passes the rows of a writer's span to it.
-func (r *result) readSpan(ctx context.Context, v *version.Version, w *writer) error {
-	switch key, span := r.query.EventKey(), w.span; {
-	case span.snapshot && !key.IsNull():
-		return r.eventsOfKey(ctx, v, key, log.Position{}, span.from, r.rendered(w.row))
-	case span.snapshot:
-		return r.rowsAt(ctx, v, span.from, r.rendered(w.row))
-	case !key.IsNull():
-		return r.eventsOfKey(ctx, v, key, span.from, span.to, w.byAppend(r.rel, r.rendered(w.row)))
-	default:
-		return r.difference(ctx, v, span.from, span.to, w.byAppend(r.rel, r.rendered(w.row)))
-	}
+func (r *result) readSpan(ctx context.Context, held *views.Held[*version.Version], w *writer) error {
+	return r.query.Evaluate(ctx, held, func(compute rowsOf) error {
+		v, write := held.Value, r.rendered(compute, w.row)
+		switch key, span := r.query.EventKey(), w.span; {
+		case span.snapshot && !key.IsNull():
+			return r.eventsOfKey(ctx, v, key, log.Position{}, span.from, write)
+		case span.snapshot:
+			return r.rowsAt(ctx, v, span.from, write)
+		case span.naming != byCount:
+			return r.restOfAppend(ctx, v, w, write)
+		case !key.IsNull():
+			return r.eventsOfKey(ctx, v, key, span.from, span.to, w.byAppend(r.rel, r.named(w, byDigest, write)))
+		default:
+			return r.difference(ctx, v, span.from, span.to, w.byAppend(r.rel, r.named(w, byIndex, write)))
+		}
+	})
 }
 
 // add gathers small batches, such as those of single events, for one write.
@@ -160,14 +166,16 @@ func (p *pass) flush(ctx context.Context) error {
 }
 
 func (p *pass) mustGiveWay() bool {
+	if p.result.query.ReadsState() && time.Since(p.began) >= checkEvery && p.at.outlastsChanges() { // A policy's table may have changed.
+		return true
+	}
 	worked := time.Since(p.began) - p.waited
 	return p.waited >= max(patience, waitFactor*worked) && (p.feed.share.waiting.Load() > 0 || p.delaysErasure(p.at))
 }
 
-// delaysErasure reports whether an erasure waits for the pass, and the subscriber could continue from a token afterwards. The erasure may remove
-// events of an append that a follower has in part.
+// delaysErasure reports whether an erasure waits for the pass, and the subscriber could continue from a token afterwards.
 func (p *pass) delaysErasure(at token) bool {
-	return !(p.followsEvents() && at.inSpan()) && p.version.Less(p.feed.lastErasure())
+	return (!p.followsEvents() || at.outlastsChanges()) && p.version.Less(p.feed.lastErasure())
 }
 
 func later(a, b log.Position) log.Position {

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -141,7 +142,7 @@ func (c *channel) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		batches, large, err := c.read(ctx, at, held.Value)
+		batches, large, err := c.read(ctx, at, held)
 		at = held.Value.At
 		if err = errors.Join(err, held.Release()); err != nil {
 			c.share.release(batches...)
@@ -158,8 +159,8 @@ func (c *channel) run(ctx context.Context) error {
 var errLarge = errors.New("too much to keep for all subscribers")
 
 // read returns what a version has changed, held in the share. large is set when that is too much to keep.
-func (c *channel) read(ctx context.Context, from log.Position, v *version.Version) (batches []*Batch, large bool, err error) {
-	r := c.result
+func (c *channel) read(ctx context.Context, from log.Position, held *views.Held[*version.Version]) (batches []*Batch, large bool, err error) {
+	r, v := c.result, held.Value
 	if err := r.valid(ctx); err != nil {
 		return nil, false, err
 	}
@@ -182,7 +183,10 @@ func (c *channel) read(ctx context.Context, from log.Position, v *version.Versio
 	}
 	w := &writer{span: token{from: from, to: v.At}, mark: r.mark, most: c.share.batchBytes, full: keep}
 	var last *Batch
-	if err = r.difference(ctx, v, from, v.At, r.rendered(w.row)); err == nil {
+	err = r.query.Evaluate(ctx, held, func(compute rowsOf) error {
+		return r.difference(ctx, v, from, v.At, r.named(w, byIndex, r.rendered(compute, w.row)))
+	})
+	if err == nil {
 		last, err = w.end()
 	}
 	if last != nil {

@@ -79,6 +79,9 @@ func (d *definition) redefinedAt() log.Position {
 // behind a version, so what was read before a successful call is of this definition.
 func (d *definition) valid(ctx context.Context) error {
 	denied := d.query.Check(ctx)
+	if d.request.Follow && errs.Is(denied, errs.NotFound) {
+		return redefined(d.query.Relation())
+	}
 	now := d.catalog.Current()
 	if now == d.held.Load() {
 		return denied

@@ -10,7 +10,8 @@
 //   - A definition (definition.go) is one meaning of a user's query. A token from before it gets must_resnapshot, and each write first checks
 //     that the definition and the user's privileges still hold.
 //   - A token (token.go) is a Position or, inside a snapshot or a transaction, the span and the number of its rows that were sent. A resume reads
-//     the same span again and leaves those rows out. The tokens of an identity provider's user are signed, because any other token would read the past.
+//     the same span again and leaves those rows out. In a keyed stream it names the last event instead.
+//     The tokens of an identity provider's user are signed, because any other token would read the past.
 //
 // Changes are read once for all subscribers of a definition, and encoded once in each protocol's format. A channel (channel.go) follows the published
 // versions and keeps the newest batches. A subscriber that is behind them reads the difference by itself (catchup.go). All batches and

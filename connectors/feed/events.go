@@ -1,10 +1,14 @@
 package feed
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -52,10 +56,67 @@ func (w *writer) byAppend(rel *catalog.Relation, next visitor) visitor {
 	}
 }
 
+// named tells a writer which event of a keyed stream the next rows belong to. It leaves out the keys that the query cannot select.
+func (r *result) named(w *writer, by naming, next visitor) visitor {
+	if r.rel.Events == nil || !w.span.outlastsChanges() { // The token of an earlier release counts rows.
+		return next
+	}
+	column := r.rel.Events.Key
+	keyType := r.rel.Columns[column].Type
+	var wanted, key []byte
+	if only := r.query.EventKey(); !only.IsNull() {
+		wanted = row.AppendKey(nil, keyType, only, false)
+	}
+	return func(o origin, _, event row.Row) error {
+		if wanted != nil {
+			key = row.AppendKey(key[:0], keyType, event[column], false)
+		}
+		if !bytes.Equal(key, wanted) {
+			return nil
+		}
+		w.event = token{from: w.span.from, to: o.at, naming: by, event: uint64(o.n)}
+		if by == byDigest {
+			w.event.event = r.digest(event)
+		}
+		return next(o, nil, event)
+	}
+}
+
+// digest names an event in 56 bits, and reveals neither its key nor its revision.
+func (r *result) digest(event row.Row) uint64 {
+	sum := sha256.Sum256(rows.Key(slices.Clip(r.secret), r.rel.AsTable(), event))
+	return binary.BigEndian.Uint64(sum[:]) >> 8
+}
+
+// restOfAppend visits the events of an append from the one that a writer's span names.
+func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer, write visitor) error {
+	span := &w.span
+	before := log.Position{Epoch: span.to.Epoch, Sequence: max(span.to.Sequence, 1) - 1}
+	if span.naming == byDigest {
+		err := r.appended(ctx, v, before, span.to, func(o origin, _, event row.Row) error {
+			if r.digest(event) != span.event {
+				return nil
+			}
+			span.naming, span.event = byIndex, uint64(o.n)
+			return errFound
+		})
+		if err != errFound { // Without an error, the subscriber's only key has been erased.
+			return err
+		}
+	}
+	write = r.named(w, byIndex, write)
+	return r.appended(ctx, v, before, span.to, func(o origin, _, event row.Row) error {
+		if uint64(o.n) < span.event {
+			return nil
+		}
+		return write(o, nil, event)
+	})
+}
+
 // readableSince returns the first Position from which a subscriber can resume. The query's last redefinition does not matter for events:
 // their followers hold no rows that would have to change.
 func (r *result) readableSince() log.Position {
-	if r.rel.Events != nil || r.followsView {
+	if r.rel.Events != nil || r.followsView || r.request.Follow {
 		return r.o.Catalog.Vacated(r.rel)
 	}
 	return r.since

@@ -27,8 +27,10 @@ import (
 type Query interface {
 	Relation() *catalog.Relation
 	Columns() []sql.Column
-	// Row returns the result's row; ok is false when there is none.
-	Row(row.Row) (_ row.Row, ok bool, err error)
+	// Evaluate lends read a function that computes rows in a version. Only a follower's query makes several rows of one.
+	Evaluate(ctx context.Context, v *views.Held[*version.Version], read func(rowsOf) error) error
+	// ReadsState reports whether those rows may depend on the version. That too is for followers only.
+	ReadsState() bool
 	// Sort returns a text by which the result's row is ordered; "" if the query has no ORDER BY.
 	Sort(row.Row) (string, error)
 	// Key returns the result's columns that show the relation's key; nil when some part of the key is not shown.
@@ -47,6 +49,9 @@ type Query interface {
 	// ReadsAll is the user's version.ReadsAll. It is safe for concurrent use.
 	ReadsAll(*catalog.Relation) bool
 }
+
+// rowsOf passes the result's rows for one row of the relation to yield.
+type rowsOf = func(r row.Row, yield func(row.Row) error) error
 
 // Options are what subscriptions read.
 type Options struct {
@@ -105,6 +110,8 @@ type Request struct {
 	Claims   string // of the user's JWT
 	Snapshot bool   // the rows there are, before the changes
 	From     string // a token; "": from now on
+	// Follow says that the subscriber follows events and keeps no rows. It gets only inserts, and its query never has a circuit.
+	Follow bool
 	// Authenticated fails when the subscriber's credential has been revoked or has expired. It may be nil.
 	Authenticated func() error
 }
@@ -116,7 +123,10 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 		return nil, err
 	}
 	holdsRows := q.Snapshot || strings.HasSuffix(q.From, mirrorMark)
-	result, at, err := f.plan(ctx, Request{User: q.User, Claims: q.Claims, Query: text, Params: q.Params, Snapshot: holdsRows})
+	if holdsRows && q.Follow {
+		return nil, errs.New(errs.Invalid, "follow cannot be used with a snapshot").WithHint("Begin with from=0/0.")
+	}
+	result, at, err := f.plan(ctx, Request{User: q.User, Claims: q.Claims, Query: text, Params: q.Params, Snapshot: holdsRows, Follow: q.Follow})
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -60,44 +61,70 @@ func Secret(ctx context.Context, l log.Log) ([]byte, error) { return auth.Secret
 // emit takes the change of one row of a result: JSON, nil where there was or is no row. sort is that of after.
 type emit func(key, before, after []byte, sort string) error
 
+// resultRow is a row of a result as JSON. The zero value is no row.
+type resultRow struct {
+	key, object []byte
+	sort        string
+}
+
 // rendered passes on the changes that are changes of the result.
-func (r *result) rendered(fn emit) visitor {
+func (r *result) rendered(compute rowsOf, fn emit) visitor {
 	return func(o origin, before, after row.Row) error {
-		oldKey, was, oldSort, err := r.render(o, before)
+		if before == nil {
+			return r.render(compute, o, after, func(is resultRow) error { return fn(is.key, nil, is.object, is.sort) })
+		}
+		was, err := r.renderOne(compute, o, before)
 		if err != nil {
 			return err
 		}
-		key, is, sort, err := r.render(o, after)
+		is, err := r.renderOne(compute, o, after)
 		switch {
-		case err != nil || bytes.Equal(was, is) && oldSort == sort:
+		case err != nil || bytes.Equal(was.object, is.object) && was.sort == is.sort:
 			return err
-		case is == nil:
-			return fn(oldKey, was, nil, "")
-		case was == nil || bytes.Equal(oldKey, key):
-			return fn(key, was, is, sort)
+		case is.object == nil:
+			return fn(was.key, was.object, nil, "")
+		case was.object == nil || bytes.Equal(was.key, is.key):
+			return fn(is.key, was.object, is.object, is.sort)
 		}
 		// Equal keys can be written differently, such as 1.0 and 1.00.
-		if err := fn(oldKey, was, nil, ""); err != nil {
+		if err := fn(was.key, was.object, nil, ""); err != nil {
 			return err
 		}
-		return fn(key, nil, is, sort)
+		return fn(is.key, nil, is.object, is.sort)
 	}
 }
 
-// render writes the result's row of a row, with its key and its sort; nil: there is none.
-func (r *result) render(o origin, of row.Row) (key, object []byte, sort string, err error) {
+// renderOne is render for a row that can change, which has at most one row in the result.
+func (r *result) renderOne(compute rowsOf, o origin, of row.Row) (one resultRow, err error) {
+	err = r.render(compute, o, of, func(is resultRow) error {
+		one = is
+		return nil
+	})
+	return one, err
+}
+
+// render passes the result's rows of a row to fn. The row may be nil.
+func (r *result) render(compute rowsOf, o origin, of row.Row, fn func(resultRow) error) error {
 	if of == nil {
-		return nil, nil, "", nil
+		return nil
 	}
-	out, ok, err := r.query.Row(of)
-	if err != nil || !ok {
-		return nil, nil, "", err
-	}
-	if e := r.rel.Events; e != nil { // a purge changes an event's number within its append, and an erased key's revisions are used again
-		o = origin{key: rows.Key(nil, r.rel.AsTable(), of), n: of[e.Position].Int()}
-	}
-	sort, err = r.query.Sort(of)
-	return r.key(o, out), r.Object(out), sort, err
+	earlier := 0
+	return compute(of, func(out row.Row) error {
+		sort, err := r.query.Sort(of)
+		if err != nil {
+			return err
+		}
+		o := o
+		if e := r.rel.Events; e != nil { // the heap does not know an event's number within its append, and an erased key's revisions are used again
+			o = origin{key: rows.Key(nil, r.rel.AsTable(), of), n: of[e.Position].Int()}
+		}
+		key := r.key(o, out)
+		if earlier > 0 { // The keys of a follower are strings.
+			key = fmt.Appendf(key[:len(key)-1], `:%d"`, earlier)
+		}
+		earlier++
+		return fn(resultRow{key, r.Object(out), sort})
+	})
 }
 
 // keyBytes is how much of a hash a string key has: no two of 2³² rows are likely to share one.

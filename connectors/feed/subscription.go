@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/parametric"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -39,7 +40,7 @@ func (s *Subscription) Run(ctx context.Context, send func(...*Batch) error) erro
 		if refused != nil && !errs.Is(refused, errs.Unsupported) { // the token resumes once the query is valid again
 			return refused
 		}
-		if refused != nil || next.result.since == s.result.since || !next.followsEvents() {
+		if refused != nil || next.result.since == s.result.since && !s.request.Follow || !next.followsEvents() {
 			break
 		}
 		next.caughtUp = s.caughtUp
@@ -63,13 +64,16 @@ func (s *Subscription) run(ctx context.Context, send func(...*Batch) error) erro
 
 // followsEvents reports whether the subscriber holds a place among events and no rows, so that a new definition changes nothing that it has.
 func (s *Subscription) followsEvents() bool {
-	return s.result.rel.Events != nil && !s.request.Snapshot || s.result.followsView
+	return s.request.Follow || s.result.rel.Events != nil && !s.request.Snapshot || s.result.followsView
 }
 
 // reopen plans the query again, for the events after the last that was sent.
 func (s *Subscription) reopen(ctx context.Context) (*Subscription, error) {
 	request := s.request
 	request.From, _ = cutMark(s.sent)
+	if request.Follow {
+		request.From += s.result.mark
+	}
 	return s.feed.Open(ctx, request)
 }
 
@@ -134,9 +138,9 @@ func (s *Subscription) begin(ctx context.Context) error {
 	if s.request.Query != "" {
 		first.Columns = s.result.Columns
 	}
-	err := s.reading(ctx, s.at.end(), func(v *version.Version) error {
+	err := s.reading(ctx, s.at.end(), func(v *views.Held[*version.Version]) error {
 		if s.request.Snapshot {
-			s.at, first.Token = token{from: v.At, snapshot: true}, ""
+			s.at, first.Token = token{from: v.Value.At, snapshot: true}, ""
 		} else if s.resumes() {
 			return s.resumable(ctx)
 		}
@@ -162,12 +166,12 @@ func (s *Subscription) resumable(ctx context.Context) error {
 		return errs.New(errs.NotFound, "a user of an identity provider can resume only from a token that this subscription has sent to that user")
 	}
 	_, mark := cutMark(from)
-	fromPosition := mark == "" && parametric.CarriesEvents(s.feed.o.Catalog.Current(), r.rel) // the client asks for later events, and holds no rows
+	fromPosition := mark == "" && (s.request.Follow || parametric.CarriesEvents(s.feed.o.Catalog.Current(), r.rel)) // the client asks for later events, and holds no rows
 	if mark != r.mark && !oldest.IsZero() && !fromPosition {
 		return errs.New(errs.NotFound, "the token is of another role, query or number of shards")
 	}
-	if !oldest.IsZero() && oldest.Less(r.readableSince()) {
-		return redefined(r.rel)
+	if !oldest.IsZero() && oldest.Less(r.readableSince()) || s.at.naming != byCount && r.rel.Events == nil {
+		return errs.New(errs.NotFound, "%v", redefined(r.rel)) // It is not errChanged, because another plan would not help.
 	}
 	if err := r.known(ctx, s.at.from); err != nil {
 		return err
@@ -176,13 +180,13 @@ func (s *Subscription) resumable(ctx context.Context) error {
 }
 
 // reading calls fn with a version at or after a Position.
-func (s *Subscription) reading(ctx context.Context, at log.Position, fn func(*version.Version) error) error {
+func (s *Subscription) reading(ctx context.Context, at log.Position, fn func(*views.Held[*version.Version]) error) error {
 	held, err := s.feed.o.acquire(ctx, s.result.rel, at)
 	if err != nil {
 		return err
 	}
 	if err = s.result.running(held.Value); err == nil {
-		err = fn(held.Value)
+		err = fn(held)
 	}
 	return errors.Join(err, held.Release())
 }

@@ -18,12 +18,30 @@ import (
 // A span is the difference between two Positions, or the snapshot at from (TO is "s"); it has the same rows in the same order whenever it is read.
 // TO is the distance from FROM, or a Position in another epoch. SENT counts the rows that the subscriber has of the span. SUM is a checksum of
 // those, so a span that does come out differently is noticed.
+//
+// The rows of a keyed stream do come out differently, after an erasure or under another definition. So there TO is the append of the last
+// event, SENT counts the rows of that event alone, and SUM is replaced by the event's name, after the letter of a naming.
 type token struct {
 	from, to log.Position
 	snapshot bool
 	sent     int64 // 0: between spans
 	sum      uint64
+	naming   naming
+	event    uint64
 }
+
+// naming is how a token names an event within its append.
+type naming byte
+
+const (
+	byCount naming = 0
+	byIndex naming = 'E'
+	// byDigest is for the events that are read by their key, from the heap, which does not know their index.
+	byDigest naming = 'K'
+)
+
+// outlastsChanges reports whether the token can be resumed even if the rows before it have changed.
+func (t token) outlastsChanges() bool { return !t.inSpan() || t.naming != byCount }
 
 // sumMask leaves five digits of base 36. The sum guards against accidents only.
 const sumMask = 1<<25 - 1
@@ -53,6 +71,9 @@ func (t token) String() string {
 		b = append(b, t.to.String()...)
 	}
 	b = strconv.AppendInt(append(b, '.'), t.sent, 10)
+	if t.naming != byCount {
+		return string(strconv.AppendUint(append(b, '.', byte(t.naming)), t.event, 36))
+	}
 	return string(strconv.AppendUint(append(b, '.'), t.sum&sumMask, 36))
 }
 
@@ -97,11 +118,15 @@ func parseToken(text string) (t token, err error) {
 		t.to, _ = delta.ParsePosition(parts[1]) // zero if invalid, which is refused below
 	}
 	sent, err1 := strconv.ParseInt(parts[2], 10, 64)
-	sum, err2 := strconv.ParseUint(parts[3], 36, 64)
+	last, field := parts[3], &t.sum
+	if last != "" && !t.snapshot && (naming(last[0]) == byIndex || naming(last[0]) == byDigest) {
+		t.naming, last, field = naming(last[0]), last[1:], &t.event
+	}
+	number, err2 := strconv.ParseUint(last, 36, 64)
 	if err1 != nil || err2 != nil || sent <= 0 || !t.snapshot && !t.from.Less(t.to) {
 		return t, invalid
 	}
-	t.sent, t.sum = sent, sum
+	t.sent, *field = sent, number
 	return t, nil
 }
 

@@ -19,6 +19,8 @@ type writer struct {
 	most func() int
 	full func(*Batch) error
 
+	// event is the place of the keyed stream's event whose rows are written.
+	event   token
 	rows    int64
 	sum     uint64
 	batch   *Batch
@@ -28,17 +30,27 @@ type writer struct {
 
 var errDiverged = errs.New(errs.NotFound, "the rows before the token are not the ones that were sent")
 
-func (w *writer) row(key, before, after []byte, sort string) error {
+// count returns the token of the next row, and whether the subscriber lacks that row.
+func (w *writer) count(key, before, after []byte) (at token, isNew bool, err error) {
 	w.rows++
-	w.sum = xxh3.HashSeed(after, xxh3.HashSeed(before, xxh3.HashSeed(key, w.sum)))
-	if w.rows <= w.span.sent {
-		if w.rows == w.span.sent && w.sum&sumMask != w.span.sum {
-			return errDiverged
-		}
-		return nil
+	if w.event.naming != byCount {
+		w.event.sent++
+		return w.event, w.event.event != w.span.event || w.event.sent > w.span.sent, nil
 	}
-	at := w.span
+	w.sum = xxh3.HashSeed(after, xxh3.HashSeed(before, xxh3.HashSeed(key, w.sum)))
+	at = w.span
 	at.sent, at.sum = w.rows, w.sum&sumMask
+	if w.rows == w.span.sent && at.sum != w.span.sum {
+		return at, false, errDiverged
+	}
+	return at, w.rows > w.span.sent, nil
+}
+
+func (w *writer) row(key, before, after []byte, sort string) error {
+	at, isNew, err := w.count(key, before, after)
+	if !isNew {
+		return err
+	}
 	f := Frame{Type: "change", Token: at.String() + w.mark, Key: key, Before: before, After: after, Sort: sort}
 	switch {
 	case w.span.snapshot && !w.resumed: // the rest of a snapshot comes as inserts: a client may clear its rows when a snapshot begins
@@ -73,10 +85,10 @@ func (w *writer) put(f Frame, at token) error {
 // end closes the span, and returns what is left of it: nil when no row has changed.
 func (w *writer) end() (*Batch, error) {
 	switch {
-	case w.rows < w.span.sent:
+	case w.rows < w.span.sent && w.span.naming == byCount:
 		return nil, errDiverged
 	case w.pending.Type != "":
-	case w.rows == 0 && !w.span.snapshot:
+	case w.rows == 0 && !w.span.inSpan():
 		return nil, nil
 	default:
 		w.batch, w.pending = &Batch{}, Frame{Type: "progress", Relation: w.relation}

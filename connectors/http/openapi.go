@@ -27,6 +27,7 @@ func describeOthers(doc *huma.OpenAPI) {
 			"progress, must_resnapshot or error. key identifies the row, end marks the last message of a snapshot or a transaction, and token is where to resume.",
 		Parameters: []*huma.Param{text("relation", "[schema.]name of a table, stream, materialized view or topic"), text("query", "instead of relation: a query"),
 			text("params", "the values of the query's $1, $2..., as a JSON array"),
+			{Name: "follow", In: "query", Description: "send each event once, to a subscriber that keeps no rows", Schema: &huma.Schema{Type: huma.TypeBoolean}},
 			{Name: "snapshot", In: "query", Description: "send the existing rows first", Schema: &huma.Schema{Type: huma.TypeBoolean}}, text("from", "a token to resume from")},
 		Responses: answer("text/event-stream", "events, until either side disconnects")})
 	for _, one := range []struct{ id, path, summary, kind string }{

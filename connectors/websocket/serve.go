@@ -62,12 +62,12 @@ func request(r *http.Request) (feed.Request, error) {
 	v := r.URL.Query()
 	q := feed.Request{User: user(r.Context()), Relation: v.Get("relation"), Query: v.Get("query"), From: v.Get("from"),
 		Authenticated: access.RecheckOf(r.Context())}
-	if text := v.Get("snapshot"); text != "" {
-		snapshot, err := strconv.ParseBool(text)
+	for name, flag := range map[string]*bool{"snapshot": &q.Snapshot, "follow": &q.Follow} {
+		value, err := strconv.ParseBool(cmp.Or(v.Get(name), "false"))
 		if err != nil {
-			return q, errs.New(errs.Invalid, "snapshot must be true or false")
+			return q, errs.New(errs.Invalid, "%s must be true or false", name)
 		}
-		q.Snapshot = snapshot
+		*flag = value
 	}
 	if id := r.Header.Get("Last-Event-ID"); id != "" {
 		q.From, q.Snapshot = id, false // a browser's EventSource reconnects, with the URL that it began with

@@ -100,8 +100,8 @@ func (n *Node) unready(leader bool) error {
 
 // live plans a query that subscribers follow.
 func (n *Node) live(ctx context.Context, q feed.Request) (feed.Query, error) {
-	r := session.StandingRequest{User: q.User, Claims: q.Claims, Text: q.Query}
-	if len(q.Params) > 0 {
+	r := session.StandingRequest{User: q.User, Claims: q.Claims, Text: q.Query, Follows: q.Follow}
+	if len(q.Params) > 0 || q.Follow {
 		r.Params = func(f row.Format, types []row.Type) ([]row.Value, error) {
 			return tabular.Arguments(f, types, q.Params)
 		}

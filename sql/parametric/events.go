@@ -87,12 +87,17 @@ func EventKey(stream *catalog.Relation, terms []expr.Expr) row.Value {
 
 // findKey returns the parameter or constant with which one of some conjuncts equates the key of a keyed stream, or nil.
 func findKey(stream *catalog.Relation, terms []expr.Expr) expr.Expr {
+	return findEqual(stream.Events.Key, terms)
+}
+
+// findEqual is findKey for the column that shows the key.
+func findEqual(column int, terms []expr.Expr) expr.Expr {
 	for _, term := range terms {
 		call := expr.CallOf(term, "=")
 		for side := 0; call != nil && side < len(call.Args); side++ {
 			operand, other := withoutKeyCast(call.Args[side]), withoutKeyCast(call.Args[1-side])
 			c, ok := operand.(*expr.Column)
-			if ok && c.Depth == 0 && c.Index == stream.Events.Key && shareKeys(c.Typ, other.Type()) && (isParam(other) || !expr.FoldedValue(other).IsNull()) {
+			if ok && c.Depth == 0 && c.Index == column && shareKeys(c.Typ, other.Type()) && (isParam(other) || !expr.FoldedValue(other).IsNull()) {
 				return other
 			}
 		}

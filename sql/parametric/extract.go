@@ -30,7 +30,7 @@ func OfSubscriber(f *expr.Func) bool { return slices.Contains(ofSubscriber, f.Na
 // Extract splits a bound query into a Query and the arguments that it has in a session's context. With ordered, the plan also computes the keys of
 // the query's own ORDER BY. Errors are those of computing an argument.
 func Extract(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) {
-	q, x := &Query{}, &extractor{ctx: ctx}
+	q := &Query{}
 	if ordered {
 		n, q.Order = WithSortKeys(n)
 	} else if events, order := withEventOrder(n); order != nil {
@@ -39,6 +39,16 @@ func Extract(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) 
 			q.Order = append(q.Order, plan.SortKey{Expr: e})
 		}
 	}
+	return q.extract(n, ctx)
+}
+
+// ExtractUnordered is Extract for a Query without an Order.
+func ExtractUnordered(n plan.Node, ctx *expr.Ctx) (*Query, row.Row, error) {
+	return new(Query).extract(n, ctx)
+}
+
+func (q *Query) extract(n plan.Node, ctx *expr.Ctx) (*Query, row.Row, error) {
+	x := &extractor{ctx: ctx}
 	n = plan.RewriteExprs(n, func(e expr.Expr, _ int) expr.Expr { return expr.Rewrite(e, unwrapScalar) })
 	q.Plan = plan.Rewrite(n, func(n plan.Node) plan.Node {
 		_, inline := n.(*plan.Limit) // its count decides the shape of a circuit

@@ -19,6 +19,7 @@ import (
 	"github.com/miracledb/miracledb/sql/parametric"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -29,6 +30,9 @@ type Live struct {
 	columns  []sql.Column
 	ctx      *expr.Ctx
 	steps    []liveStep // from the relation's rows on
+	// ofEvent replaces steps for a follower whose query needs the row executor. computedView is parametric.Following.View.
+	ofEvent      *route.Route
+	computedView *catalog.Relation
 	// named are the relations whose definitions it depends on, found along path.
 	named []*catalog.Relation
 	path  []string
@@ -125,7 +129,7 @@ func (d *Database) openUnlisted(o sql.Options) (sql.Session, error) { return d.u
 
 func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Options) (sql.Session, error)) (_ *Live, err error) {
 	roles, snap := d.everybody.current(), d.o.Catalog.Current()
-	opened, err := open(sql.Options{User: r.User, Claims: r.Claims, Settings: map[string]string{"application_name": "subscription"}})
+	opened, err := open(r.sessionOptions())
 	if err != nil {
 		return nil, err
 	}
@@ -135,14 +139,19 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	if err != nil {
 		return nil, err
 	}
-	query, binding, fingerprint, err := s.bindLive(ctx, p, r)
-	if err != nil {
-		return nil, err
-	}
 	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, request: r, login: s.identity.login, role: s.who().Role.OID}}
 	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
 	l.path = s.identify().path
 	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
+	if r.Follows {
+		ctx, done := s.watch(ctx, r.Text)
+		defer done()
+		return l, s.reason(ctx, errs.Guard(func() error { return l.planFollower(ctx, s, p) }))
+	}
+	query, binding, fingerprint, err := s.bindLive(ctx, p, r)
+	if err != nil {
+		return nil, err
+	}
 	if err := l.compile(optimize.Optimize(query), binding != ""); err != nil {
 		if i := slices.IndexFunc(l.named, (*catalog.Relation).Merged); i >= 0 {
 			return nil, errs.SQL(codes.FeatureNotSupported, "the query cannot be kept live: materialized view %q is merged from its shards when it is read", l.named[i].Name).

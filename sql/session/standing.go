@@ -30,6 +30,12 @@ type StandingRequest struct {
 	User, Claims, Text string
 	// Params reads the values of the query's parameters, once their types are known.
 	Params func(row.Format, []row.Type) ([]row.Value, error)
+	// Follows says that the subscriber follows events and keeps no rows. Only LiveWith takes such a request, which must have Params.
+	Follows bool
+}
+
+func (r *StandingRequest) sessionOptions() sql.Options {
+	return sql.Options{User: r.User, Claims: r.Claims, Mode: sql.ReadsOnly, Settings: map[string]string{"application_name": "subscription"}}
 }
 
 // Standing is one subscriber's use of a query. It keeps no plan, because there may be very many. It is safe for concurrent use.
@@ -84,7 +90,7 @@ func (d *Database) planStanding(ctx context.Context, r StandingRequest, held rou
 	if held == nil {
 		q.checked.Store(new(d.planningInputs()))
 	}
-	s, err := d.unlisted(sql.Options{User: r.User, Claims: r.Claims, Mode: sql.ReadsOnly, Settings: map[string]string{"application_name": "subscription"}})
+	s, err := d.unlisted(r.sessionOptions())
 	if err != nil {
 		return err
 	}
@@ -115,13 +121,19 @@ func (d *Database) planStanding(ctx context.Context, r StandingRequest, held rou
 
 // extractArguments splits a subscriber's query into a shared plan and the subscriber's arguments.
 func (s *Session) extractArguments(ctx context.Context, prep *prepared, params []row.Value) (*parametric.Query, row.Row, error) {
+	query, ectx := s.withArguments(ctx, prep, params)
+	return parametric.Extract(query, isOrdered(prep), ectx)
+}
+
+// withArguments returns a subscriber's query, and the context in which its arguments are computed.
+func (s *Session) withArguments(ctx context.Context, prep *prepared, params []row.Value) (plan.Node, *expr.Ctx) {
 	ectx := s.expression(params)
 	ectx.Check, ectx.MaxValue = ctx.Err, maxArgument
 	query := prep.plan.Input()
 	if len(prep.calls.Routines) > 0 {
 		query = s.callsAsParameters(query, ectx)
 	}
-	return parametric.Extract(query, isOrdered(prep), ectx)
+	return query, ectx
 }
 
 // isOrdered reports whether a query has an ORDER BY of its own. The order that a view gives its rows may be by columns that the subscriber
@@ -145,7 +157,7 @@ func (p *StandingPlan) inspect(s *Session, prep *prepared) error {
 		return err
 	}
 	asksSession := plan.SessionNeed(p.Plan) != "" || callsRoutine(p.Plan, func(r *expr.Routine) bool { return !r.Sealed })
-	p.NeedsSession = !strings.HasPrefix(s.settings.Value("DateStyle"), "ISO, MDY") || s.settings.Value("IntervalStyle") != "postgres"
+	p.NeedsSession = !s.hasCircuitStyles()
 	plan.EachNode(p.Plan, func(n plan.Node) {
 		if scan, ok := n.(*plan.Scan); ok {
 			p.NeedsSession = p.NeedsSession || scan.Lookup || scan.Late
@@ -156,6 +168,19 @@ func (p *StandingPlan) inspect(s *Session, prep *prepared) error {
 	p.NeedsSession = p.NeedsSession || asksSession
 	p.Untracked = reads.Untracked && asksSession // a circuit has a clock of its own
 	return nil
+}
+
+// hasCircuitStyles reports whether the session reads and writes dates and intervals as circuits do.
+func (s *Session) hasCircuitStyles() bool {
+	return strings.HasPrefix(s.settings.Value("DateStyle"), "ISO, MDY") && s.settings.Value("IntervalStyle") == "postgres"
+}
+
+// appendRoutineVersions describes all routines, because a function resolves the functions that it calls only when it runs.
+func appendRoutineVersions(b []byte, snap *catalog.Snapshot) []byte {
+	for _, r := range snap.Routines() {
+		b = fmt.Appendln(b, r.ID, snap.Version(r.ID))
+	}
+	return b
 }
 
 // identify fills in who the subscriber is, and what it may share with others.
@@ -183,10 +208,8 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 			shape = fmt.Appendln(shape, enum.Version)
 		}
 	})
-	if len(prep.calls.Routines) > 0 { // a function resolves the functions that it calls only when it runs
-		for _, r := range prep.catalog.Routines() {
-			shape = fmt.Appendln(shape, r.ID, prep.catalog.Version(r.ID))
-		}
+	if len(prep.calls.Routines) > 0 {
+		shape = appendRoutineVersions(shape, prep.catalog)
 	}
 	binding := fmt.Appendln(nil, q.Login, q.role)
 	if p.NeedsSession {
@@ -235,16 +258,21 @@ func (q *Standing) RunNoting(ctx context.Context, held route.Version, past log.P
 		if held == nil {
 			s.settings.Fix("miracledb.as_of", past.String())
 		}
-		f := s.newFrame()
-		f.reads.Finite = true
 		r, err := route.Prepare(ctx, p.Plan)
 		if err != nil {
 			return err
 		}
-		rows, err := f.reads.OpenByRow(ctx, r, q.Arguments)
-		if err != nil {
-			return err
-		}
-		return drain(ctx, &result{rows: rows}, yield)
+		return s.runByRow(ctx, r, q.Arguments, yield)
 	})
+}
+
+// runByRow runs a subscriber's plan in the row executor.
+func (s *Session) runByRow(ctx context.Context, r *route.Route, args []row.Value, yield func(row.Row) error) error {
+	f := s.newFrame()
+	f.reads.Finite = true
+	rows, err := f.reads.OpenByRow(ctx, r, args)
+	if err != nil {
+		return err
+	}
+	return drain(ctx, &result{rows: rows}, yield)
 }

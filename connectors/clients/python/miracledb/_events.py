@@ -58,7 +58,7 @@ def follow_events(server: Server, sql: str, params: Sequence[object], token: str
 
 def subscribe(server: Server, sql: str, params: Sequence[object], token: str) -> Generator[dict[str, Any], None, None]:
     """Yield the messages of a subscription, through all connections."""
-    subject = {"query": sql, "params": dumps(params)}
+    subject = {"query": sql, "params": dumps(params), "follow": "true"}
     patience, pause = Patience(server), 0.0
     for url in itertools.cycle(server.urls):
         try:

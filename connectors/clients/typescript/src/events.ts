@@ -61,7 +61,7 @@ function passes({ status, code = '' }: MiracleError): boolean {
 /** Yields the messages of a subscription, through all connections. */
 async function* messages(server: Server, query: string, params: readonly unknown[], from: string, signal: AbortSignal): AsyncGenerator<Frame & { token: string }> {
   const patience = new Patience(server.options)
-  const subject = { query, params: stringify(params) }
+  const subject = { query, params: stringify(params), follow: 'true' }
   for (let attempt = 0, failures = 0; !signal.aborted; attempt++) {
     try {
       const url = `${server.urls[attempt % server.urls.length]}/v1/subscribe?${new URLSearchParams({ ...subject, from })}`

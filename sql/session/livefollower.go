@@ -1,0 +1,178 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/parametric"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/route"
+	"github.com/miracledb/miracledb/sql/schemachange"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A follower of events holds no rows, so nothing has to be taken back when a table changes. Its query may therefore read tables and call any
+// function without a circuit: it runs once for each event, in the version from which the event is read.
+
+// longestEvent bounds the query of one event, which holds a version.
+const longestEvent = 30 * time.Second
+
+// planFollower completes a Live for a follower of events.
+func (l *Live) planFollower(ctx context.Context, s *Session, p *prepared) error {
+	f, err := s.bindFollower(ctx, p, l.grant.request)
+	if err != nil {
+		return err
+	}
+	l.grant.meaning = fmt.Sprintf("%s%x %q", l.meaningIn(s), (&parametric.Query{Plan: f.Whole}).Fingerprint(), l.grant.request.Claims)
+	if callsRoutine(f.Whole, func(*expr.Routine) bool { return true }) || l.compile(optimize.Optimize(f.Whole), true) != nil {
+		if err := l.prepareOfEvent(ctx, s, p.catalog, f.OfEvent); err != nil {
+			return err
+		}
+	}
+	slices.Reverse(l.steps)
+	l.relation, l.eventKey, l.computedView = f.Source, f.Key, f.View
+	if f.Source.AppendOnly { // Its places mean nothing in the stream from which a replacement of the view may be computed.
+		l.owner = "stored rows"
+	}
+	return nil
+}
+
+func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingRequest) (_ *parametric.Following, err error) {
+	query := p.plan.Input()
+	if err := readsNode(query); err != nil {
+		return nil, err
+	}
+	if !p.until.IsZero() {
+		return nil, parametric.ErrNoEvents("a literal such as 'now' would have another value after each reconnection")
+	}
+	params, err := r.Params(s.Format(), p.params)
+	if err != nil {
+		return nil, err
+	}
+	q, arguments, err := parametric.ExtractUnordered(s.withArguments(ctx, p, params))
+	if err != nil {
+		return nil, err
+	}
+	return parametric.Follow(q.With(arguments).Plan, func(view *catalog.Relation) plan.Node { return s.lastingDefinition(p.catalog, view) })
+}
+
+// lastingDefinition implements parametric.Definitions.
+func (s *Session) lastingDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
+	if !view.AppendOnly || view.Temporal || view.KeepsRows || view.Final || view.Expires() || !s.hasCircuitStyles() || !schemachange.RunsIn(view, snap, s.Location()) {
+		return nil
+	}
+	query, err := schemachange.ViewQuery(view, snap)
+	if err != nil {
+		return nil
+	}
+	plan.EachNode(query, func(n plan.Node) {
+		if plan.HasSubquery(n) { // A later row of the subquery may admit an earlier event.
+			query = nil
+		}
+	})
+	return query
+}
+
+// prepareOfEvent makes the row executor compute the rows of each event. The Meaning then covers all that the prepared plan relies on.
+func (l *Live) prepareOfEvent(ctx context.Context, s *Session, snap *catalog.Snapshot, query plan.Node) (err error) {
+	var reads Reads
+	if err := reads.add(query, snap); err != nil {
+		return err
+	}
+	meaning := fmt.Appendf(nil, "%x", s.db.everybody.load().digest()) // A function must not see new roles together with earlier rows.
+	for _, rel := range reads.Relations {
+		meaning = fmt.Appendln(meaning, rel.ID, snap.Version(rel.ID))
+	}
+	l.grant.meaning += string(appendRoutineVersions(meaning, snap))
+	l.steps = nil
+	l.ofEvent, err = route.Prepare(ctx, query)
+	return err
+}
+
+// ReadsState reports whether the rows of an event may depend on the version in which they are computed.
+func (l *Live) ReadsState() bool { return l.ofEvent != nil }
+
+// RowsOf passes the result's rows for one row of the relation to yield.
+type RowsOf = func(r row.Row, yield func(row.Row) error) error
+
+// Evaluate lends read a function that computes rows in a version.
+func (l *Live) Evaluate(ctx context.Context, held route.Version, read func(RowsOf) error) error {
+	e := &evaluation{Live: l, held: held}
+	err := read(func(r row.Row, yield func(row.Row) error) error { return l.concealed(e.rowsOf(ctx, r, yield)) })
+	if e.session != nil {
+		return errors.Join(err, e.session.Close())
+	}
+	return err
+}
+
+// evaluation is one call of Evaluate. It opens its session at the first event, because most versions have none.
+type evaluation struct {
+	*Live
+	held    route.Version
+	session *Session
+}
+
+func (e *evaluation) rowsOf(ctx context.Context, r row.Row, yield func(row.Row) error) error {
+	if e.ofEvent == nil {
+		out, ok, err := e.Row(r)
+		if err != nil || !ok {
+			return err
+		}
+		return yield(out)
+	}
+	rows, err := e.run(ctx, r)
+	for i := 0; i < len(rows) && err == nil; i++ {
+		err = yield(rows[i])
+	}
+	return err
+}
+
+// maxEventRows bounds the rows of one event. They are gathered first, so that a slow client does not count against the statement's timeout.
+const maxEventRows = 32 * limit.MiB
+
+func (e *evaluation) run(ctx context.Context, event row.Row) (all []row.Row, err error) {
+	request := &e.grant.request
+	if e.session == nil {
+		if e.session, err = e.grant.db.unlisted(request.sessionOptions()); err != nil {
+			return nil, err
+		}
+		e.session.reader.Fix(e.held)
+	}
+	s := e.session
+	ctx, done := s.watchFor(ctx, request.Text, min(cmp.Or(s.ready().statementTimeout, longestEvent), longestEvent))
+	defer done()
+	size := int64(0)
+	err = errs.Guard(func() error {
+		return s.runByRow(ctx, e.ofEvent, event, func(r row.Row) error {
+			all = append(all, r)
+			size += r.Bytes()
+			if size > int64(maxEventRows) {
+				return errs.SQL(codes.ProgramLimitExceeded, "the rows of one event take more than %v", maxEventRows)
+			}
+			return nil
+		})
+	})
+	return all, s.reason(ctx, err)
+}
+
+// concealed replaces an error that may quote the input of a materialized view, unless the user may read that input.
+func (l *Live) concealed(err error) error {
+	if err == nil || l.computedView == nil {
+		return err
+	}
+	if e, ok := errors.AsType[*errs.Error](err); !ok || e.State == "" || l.ReadsAll(l.relation) {
+		return err
+	}
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "the query or materialized view %q fails on an event", l.computedView.Name)
+}
