@@ -2,6 +2,7 @@ package exec
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -146,6 +147,9 @@ func (h *heapIterator) Next() ([]row.Row, error) {
 		r, times, err := h.read(found)
 		if err != nil {
 			return nil, err
+		}
+		if len(h.out) == 1 { // Most scans find one row. The others are spared the smallest steps of growth.
+			h.out = slices.Grow(h.out, firstOrderedRows-1)
 		}
 		for range times {
 			h.out = append(h.out, r)

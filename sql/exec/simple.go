@@ -2,6 +2,7 @@ package exec
 
 import (
 	"math"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -176,7 +177,7 @@ func (c *projectCursor) next() ([]row.Row, error) {
 	}
 	width := len(c.op.exprs)
 	values := make([]row.Value, width*len(c.rest)) // one allocation a batch
-	c.out = c.out[:0]
+	c.out = slices.Grow(c.out[:0], len(c.rest))
 	for size := int64(0); len(c.rest) > 0 && size < batchBytes; c.rest = c.rest[1:] {
 		r := c.rest[0]
 		out := row.Row(values[:width:width])
