@@ -54,6 +54,8 @@ func Generate(seed uint64, withOpen bool) History {
 	}
 	if g.history[0].has("policy-function") { // The option would show nothing without a subscriber whose rights change.
 		g.add("subscribe visible")
+		g.add("subscribe viewed")
+		g.add("subscribe handler")
 		g.changes = append(g.changes, "put", "put", "admit", "expel")
 	}
 	for range 20 + g.IntN(40) {

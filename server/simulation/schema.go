@@ -44,7 +44,8 @@ func schemaOf(setup Operation) []string {
 		"CREATE AGGREGATE chain(int) (sfunc = link, stype = int, initcond = '0')",
 		nextBalance,
 		"CREATE ROLE reader LOGIN",
-		"GRANT SELECT ON accounts, members TO reader",
+		"CREATE VIEW team_accounts AS SELECT id, team, balance, note FROM accounts WHERE is_member(team)",
+		"GRANT SELECT ON accounts, members, team_accounts TO reader",
 		"ALTER TABLE accounts ENABLE ROW LEVEL SECURITY",
 		"CREATE POLICY of_team ON accounts USING (" + visible + ")",
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -23,12 +24,19 @@ type subscription struct {
 	role, params string
 	// followsEvents begins at the start of the log instead of with a snapshot, and must never lose its place.
 	followsEvents bool
+	// saysSo asks for that with follow=true.
+	saysSo bool
 }
 
 // liveQueries are the subscriptions beside those of whole relations.
 var liveQueries = map[string]subscription{
 	"visible": {role: "reader", query: "SELECT id, team, balance, note FROM accounts",
 		oracle: "SELECT id, team, balance, note FROM accounts WHERE team IN (SELECT team FROM members)"},
+	"viewed": {role: "reader", query: "TABLE team_accounts",
+		oracle: "SELECT id, team, balance, note FROM accounts WHERE team IN (SELECT team FROM members)"},
+	"handler": {followsEvents: true, saysSo: true,
+		query:  "SELECT k, note, _revision, part FROM ledger, generate_series(1, 2) part WHERE is_member(amount) IS NOT NULL",
+		oracle: "SELECT k, note, _revision, part FROM ledger, generate_series(1, 2) part"},
 	"totals": {params: "[10]", query: "SELECT team, count(*) AS n FROM accounts WHERE balance > $1 GROUP BY team",
 		oracle: "SELECT team, count(*) AS n FROM accounts WHERE balance > 10 GROUP BY team"},
 	"leaders": {query: "SELECT id, ticket FROM accounts JOIN members USING (team) ORDER BY balance, id LIMIT 3",
@@ -116,6 +124,7 @@ func (s *subscriber) read(ctx context.Context, c client, from *server, t *trace)
 	if s.token != "" {
 		arguments = url.Values{"query": {s.query}, "from": {s.token}}
 	}
+	arguments.Set("follow", strconv.FormatBool(s.saysSo))
 	if s.params != "" {
 		arguments.Set("params", s.params)
 	}
