@@ -79,7 +79,12 @@ func (p *pass) run(ctx context.Context, v *views.Held[*version.Version]) error {
 	span := p.at
 	w := &writer{span: span, relation: p.result.rel.Name, mark: p.result.mark, resumed: !p.request.Snapshot, most: share.batchBytes,
 		full: func(b *Batch) error { return p.add(ctx, b) }}
-	if err := p.result.readSpan(ctx, v, w); err != nil {
+	err := p.result.readSpan(ctx, v, w)
+	if errors.Is(err, errLong) {
+		p.batches = append(p.batches, w.interrupt())
+		return p.flush(ctx)
+	}
+	if err != nil {
 		flushed := p.flush(ctx) // the events before a failing row are still due
 		validErr := p.checked.valid(ctx)
 		return cmp.Or(flushed, validErr, err) // rows of another definition may be the cause
@@ -166,9 +171,6 @@ func (p *pass) flush(ctx context.Context) error {
 }
 
 func (p *pass) mustGiveWay() bool {
-	if p.result.query.ReadsState() && time.Since(p.began) >= checkEvery && p.at.outlastsChanges() { // A policy's table may have changed.
-		return true
-	}
 	worked := time.Since(p.began) - p.waited
 	return p.waited >= max(patience, waitFactor*worked) && (p.feed.share.waiting.Load() > 0 || p.delaysErasure(p.at))
 }

@@ -196,7 +196,7 @@ func (c *channel) read(ctx context.Context, from log.Position, held *views.Held[
 		return batches, false, nil
 	}
 	c.share.release(batches...)
-	if errors.Is(err, errLarge) || errs.Is(err, errs.NotFound) { // each subscriber reads it, or finds that it is gone
+	if errors.Is(err, errLarge) || errors.Is(err, errLong) || errs.Is(err, errs.NotFound) { // each subscriber reads it, or finds that it is gone
 		return nil, true, nil
 	}
 	return nil, false, err

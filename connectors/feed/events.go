@@ -9,6 +9,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -67,6 +68,9 @@ func (r *result) named(w *writer, by naming, next visitor) visitor {
 	if only := r.query.EventKey(); !only.IsNull() {
 		wanted = row.AppendKey(nil, keyType, only, false)
 	}
+	if r.query.ReadsState() {
+		next = briefly(next)
+	}
 	return func(o origin, _, event row.Row) error {
 		if wanted != nil {
 			key = row.AppendKey(key[:0], keyType, event[column], false)
@@ -79,6 +83,23 @@ func (r *result) named(w *writer, by naming, next visitor) visitor {
 			w.event.event = r.digest(event)
 		}
 		return next(o, nil, event)
+	}
+}
+
+var errLong = errors.New("the events have been read from one version for long enough")
+
+// briefly ends a reading with errLong after an event, though never after the first, which may be one that the subscriber has. The next
+// reading sees what has changed in the tables of a policy. In between, a subscriber whose query selects nothing gets a newer token.
+func briefly(next visitor) visitor {
+	var began time.Time
+	return func(o origin, _, event row.Row) error {
+		err := next(o, nil, event)
+		if began.IsZero() {
+			began = time.Now()
+		} else if err == nil && time.Since(began) >= checkEvery {
+			return errLong
+		}
+		return err
 	}
 }
 

@@ -41,6 +41,9 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 	if d.mirror {
 		r.mark += mirrorMark
 	}
+	if d.request.Follow && r.rel.AppendOnly {
+		r.mark += storedMark
+	}
 	r.followsView = !d.mirror && o.isViewOfEvents(r.rel)
 	if len(d.query.Key()) == 0 && (r.store() != nil || r.rel.Events != nil) && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) { // a _rowid says nothing about its row
 		r.secret, err = Secret(ctx, o.Log)

@@ -167,6 +167,9 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	}
 	_, mark := cutMark(from)
 	fromPosition := mark == "" && (s.request.Follow || parametric.CarriesEvents(s.feed.o.Catalog.Current(), r.rel)) // the client asks for later events, and holds no rows
+	if s.request.Follow && r.rel.Events != nil && !s.at.snapshot && mark != storedMark {                            // A place among events is the same for every role and query.
+		fromPosition = true
+	}
 	if mark != r.mark && !oldest.IsZero() && !fromPosition {
 		return errs.New(errs.NotFound, "the token is of another role, query or number of shards")
 	}

@@ -86,6 +86,10 @@ const MarkSeparator = "~"
 // mirrorMark ends the tokens of a subscriber that has begun with the snapshot of a view of events.
 const mirrorMark = MarkSeparator + "rows"
 
+// storedMark ends the tokens of a follower that reads the stored rows of a view. They name no place in the stream, from which a replacement
+// of the view may be computed.
+const storedMark = MarkSeparator + "stored"
+
 func cutMark(text string) (place, mark string) {
 	place, _, _ = strings.Cut(text, MarkSeparator)
 	return place, text[len(place):]

@@ -1,6 +1,9 @@
 package feed
 
 import (
+	"cmp"
+	"math"
+
 	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -80,6 +83,18 @@ func (w *writer) put(f Frame, at token) error {
 	b := w.batch
 	w.batch = &Batch{}
 	return w.full(b)
+}
+
+// interrupt returns what is left of a span that is given up after a whole event.
+func (w *writer) interrupt() *Batch {
+	b := cmp.Or(w.batch, &Batch{})
+	if w.pending.Type != "" {
+		b.Add(&w.pending)
+	}
+	b.after = w.event
+	b.after.sent = math.MaxInt32
+	b.Add(&Frame{Type: "progress", Relation: w.relation, Token: b.after.String() + w.mark})
+	return b
 }
 
 // end closes the span, and returns what is left of it: nil when no row has changed.

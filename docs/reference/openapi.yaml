@@ -2706,6 +2706,11 @@ paths:
           name: params
           schema:
             type: string
+        - description: send each event once, to a subscriber that keeps no rows
+          in: query
+          name: follow
+          schema:
+            type: boolean
         - description: send the existing rows first
           in: query
           name: snapshot

@@ -42,9 +42,6 @@ func (l *Live) planFollower(ctx context.Context, s *Session, p *prepared) error 
 	}
 	slices.Reverse(l.steps)
 	l.relation, l.eventKey, l.computedView = f.Source, f.Key, f.View
-	if f.Source.AppendOnly { // Its places mean nothing in the stream from which a replacement of the view may be computed.
-		l.owner = "stored rows"
-	}
 	return nil
 }
 

@@ -138,3 +138,25 @@ func TestFollowRefusesRowsThatAreNoEvents(t *testing.T) {
 	const unkeyed = "SELECT n FROM plain WHERE is_member(k)"
 	wantEvents(t, follow(t, s.HTTP, unkeyed, wantEvents(t, follow(t, s.HTTP, unkeyed, "0/0"), 1, 1)), 2, 2)
 }
+
+func TestLongCatchUpSeesThatAMemberHasLeft(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, createMembers, "INSERT INTO e (k, n) SELECT 'a', generate_series(1, 40)", "INSERT INTO e (k, n) VALUES ('b', 0), ('a', 41)")
+	events := follow(t, s.HTTP, "SELECT n FROM secured WHERE pg_sleep(least(n, 0.2))::text IS DISTINCT FROM k", "0/0")
+	wantEvents(t, events, 1, 1)
+	nodetest.Exec(t, c, "DELETE FROM members WHERE k = 'b'")
+	wantEvents(t, events, 2, 41)
+}
+
+func TestFollowerTakesOverTheTokenOfASubscriber(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, createMembers, "INSERT INTO e (k, n) VALUES ('a', 1)", "CREATE MATERIALIZED VIEW joined AS SELECT n FROM e JOIN lookup(members) m USING (k)")
+	ofCircuit := wantEvents(t, fixture.SubscribeEvents(t, s.HTTP, "query=SELECT+n+FROM+secured&from=0/0"), 1, 1)
+	ofStoredRows := wantEvents(t, follow(t, s.HTTP, "TABLE joined", "0/0"), 1, 1)
+	nodetest.Exec(t, c, "ALTER TABLE e ADD note text", "INSERT INTO e (k, n) VALUES ('a', 2)")
+	wantEvents(t, follow(t, s.HTTP, "SELECT n FROM secured", ofCircuit), 2, 2)
+	wantEvents(t, follow(t, s.HTTP, "TABLE joined", ofStoredRows), 2, 2)
+	fixture.AwaitLine(t, follow(t, s.HTTP, "SELECT n FROM e", ofStoredRows), "must_resnapshot")
+}
