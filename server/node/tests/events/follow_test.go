@@ -143,10 +143,21 @@ func TestLongCatchUpSeesThatAMemberHasLeft(t *testing.T) {
 	t.Parallel()
 	s, c := start(t)
 	nodetest.Exec(t, c, createMembers, "INSERT INTO e (k, n) SELECT 'a', generate_series(1, 40)", "INSERT INTO e (k, n) VALUES ('b', 0), ('a', 41)")
-	events := follow(t, s.HTTP, "SELECT n FROM secured WHERE pg_sleep(least(n, 0.2))::text IS DISTINCT FROM k", "0/0")
-	wantEvents(t, events, 1, 1)
-	nodetest.Exec(t, c, "DELETE FROM members WHERE k = 'b'")
-	wantEvents(t, events, 2, 41)
+	events := follow(t, s.HTTP, "SELECT n, repeat(k, 1000000) FROM secured", "0/0") // The backlog exceeds the buffers of a socket.
+	for n := 1; n <= 41; {
+		line, err := events.ReadString('\n')
+		fixture.MustSucceed(t, err)
+		if !strings.Contains(line, `"after"`) {
+			continue
+		}
+		if !strings.Contains(line, fmt.Sprintf(`{"n":%d,`, n)) {
+			t.Fatalf("got %.120s, want the event %d", line, n)
+		}
+		if n == 1 {
+			nodetest.Exec(t, c, "DELETE FROM members WHERE k = 'b'", "SET miracledb.read = latest", "SELECT count(*) FROM e", "SELECT pg_sleep(1.1)")
+		}
+		n++
+	}
 }
 
 func TestFollowerTakesOverTheTokenOfASubscriber(t *testing.T) {
