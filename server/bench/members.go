@@ -26,10 +26,10 @@ type members struct {
 }
 
 // startMembers returns when three members vote. Close them.
-func startMembers(ctx context.Context, dir string) (m *members, err error) {
+func startMembers(ctx context.Context, dir string, flags ...string) (m *members, err error) {
 	m = &members{dir: dir}
 	for i := 0; i < clusterSize && err == nil; i++ {
-		_, err = m.add(ctx)
+		_, err = m.add(ctx, slices.Clip(flags)...)
 	}
 	if err == nil {
 		_, _, err = m.settled(ctx)

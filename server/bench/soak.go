@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -17,10 +18,14 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// SoakOptions say how long a soak runs.
+// SoakOptions say how long a soak runs, and on what.
 type SoakOptions struct {
 	// Duration is that of the load; 0: two hours.
 	Duration time.Duration
+	// Rounds is the number of rounds in a second; 0: four.
+	Rounds int
+	// Cluster runs three members instead of one node. The figures are their sums.
+	Cluster  bool
 	Progress Progress
 }
 
@@ -29,12 +34,15 @@ func (o SoakOptions) Validate() error {
 	if o.Duration != 0 && o.Duration < shortestSoak {
 		return errs.New(errs.Invalid, "--duration must be at least %v", shortestSoak)
 	}
+	if o.Rounds < 0 {
+		return errs.New(errs.Invalid, "--rounds is negative")
+	}
 	return nil
 }
 
 const (
 	shortestSoak = 20 * time.Second
-	// soakKills is how often the server is killed in the first quarter. It then runs undisturbed, because a restart would hide a leak.
+	// soakKills is how often the server, or the leader, is killed in the first quarter. It then runs undisturbed, because a restart would hide a leak.
 	soakKills = 3
 	// allowedGrowth is by how much a figure of the last quarter may exceed that of the third.
 	allowedGrowth = 0.05
@@ -43,7 +51,8 @@ const (
 // soakFigures are the averages of one quarter of a soak.
 type soakFigures struct {
 	memory, disk, files, goroutines float64
-	cpu, written                    float64
+	// cpu, written and sent are for one event.
+	cpu, written, sent float64
 }
 
 // growthLimits name the figures that must not grow. A growth below slack is noise, such as one more journal file or a busy machine.
@@ -71,19 +80,33 @@ func checkGrowth(before, after, slack float64) error {
 // Soak runs a constant load with short retentions, and checks that the results are right and that nothing grows.
 func Soak(ctx context.Context, o SoakOptions) (*Result, error) {
 	r := &Result{Bench: "soak"}
-	s := &server{flags: []string{"--memory", "512MiB", "--history", "1m", "--table-log-retention", "1m"}}
-	err := s.runFresh(ctx, func(s *server, _ *pgx.Conn) error {
-		load, err := newSoakLoad(ctx, s)
-		if err != nil {
-			return err
-		}
-		defer load.close(ctx)
-		return runSoak(ctx, o, load, r)
-	})
-	return r, err
+	load := newSoakLoad(cmp.Or(o.Rounds, 4))
+	flags := []string{"--memory", "512MiB", "--history", "1m", "--table-log-retention", "1m"}
+	if !o.Cluster {
+		load.servers = []*server{{flags: flags}}
+		return r, load.servers[0].runFresh(ctx, func(*server, *pgx.Conn) error { return runSoak(ctx, o, load, r) })
+	}
+	dir, err := os.MkdirTemp("", "miracledb-bench-")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	if load.members, err = startMembers(ctx, dir, flags...); err != nil {
+		return nil, err
+	}
+	defer load.members.close()
+	load.servers = load.members.all
+	if err := runSoak(ctx, o, load, r); err != nil {
+		return r, fmt.Errorf("%w%s", err, load.members.lastWords())
+	}
+	return r, nil
 }
 
 func runSoak(ctx context.Context, o SoakOptions, load *soakLoad, r *Result) error {
+	defer load.close(ctx)
+	if err := load.begin(ctx); err != nil {
+		return err
+	}
 	var quarters [4]soakFigures
 	var firstStart time.Duration
 	seconds := int(cmp.Or(o.Duration, 2*time.Hour).Seconds()) / len(quarters)
@@ -112,7 +135,7 @@ func runSoak(ctx context.Context, o SoakOptions, load *soakLoad, r *Result) erro
 			r.checkCase("the results equal the model", fmt.Sprint("quarter ", q+1), load.check(ctx))
 		}
 		f := quarters[q]
-		r.Cases = append(r.Cases, Case{Name: fmt.Sprintf("quarter %d, %.0f open files, %.0f goroutines", q+1, f.files, f.goroutines),
+		r.Cases = append(r.Cases, Case{Name: fmt.Sprintf("quarter %d, %.0f open files, %.0f goroutines, %.1f bytes written per byte sent", q+1, f.files, f.goroutines, f.written/f.sent),
 			Figures: Figures{PeakRSS: round(f.memory), MiB: round(f.disk), CPUPerEvent: round(f.cpu), BytesPerEvent: round(f.written)}})
 	}
 	for _, limit := range growthLimits {
@@ -127,28 +150,53 @@ func runSoak(ctx context.Context, o SoakOptions, load *soakLoad, r *Result) erro
 	return nil
 }
 
-// measure runs the load for some seconds, and samples the server after each.
+// measure runs the load for some seconds, and samples the servers after every few.
 func (l *soakLoad) measure(ctx context.Context, seconds int, progress func(done int)) (f soakFigures, err error) {
-	s := l.server
-	cpu, written := s.cpu(), s.written()
+	const sampleEvery = 7 // no period of the server or the load is a multiple of it
+	before := l.readTotals()
+	samples := (seconds + sampleEvery - 1) / sampleEvery
 	for done := range seconds {
 		if err := l.runSecond(ctx); err != nil {
 			return f, err
 		}
-		metrics, err := s.readMetrics()
-		if err != nil {
+		progress(done + 1)
+		if done%sampleEvery != 0 {
+			continue
+		}
+		if err := l.addSample(&f, 1/float64(samples)); err != nil {
 			return f, err
 		}
-		n := float64(seconds)
-		f.memory += float64(residentTree(s.cmd.Process.Pid)) / (1 << 20) / n
-		f.disk += float64(bytesBelow(s.dir)) / (1 << 20) / n
-		f.files += metrics["process_open_fds"] / n
-		f.goroutines += metrics["go_goroutines"] / n
-		progress(done + 1)
 	}
-	events := float64(seconds * soakEventsPerSecond)
-	f.cpu, f.written = float64((s.cpu()-cpu).Microseconds())/events, float64(s.written()-written)/events
+	after, events := l.readTotals(), float64(seconds*l.pace*soakEvents)
+	f.cpu = (after.cpu - before.cpu) / events
+	f.written = (after.written - before.written) / events
+	f.sent = (after.sent - before.sent) / events
 	return f, nil
+}
+
+// readTotals returns the figures that only rise while the servers run.
+func (l *soakLoad) readTotals() soakFigures {
+	f := soakFigures{sent: float64(l.sent)}
+	for _, s := range l.servers {
+		f.cpu += float64(s.cpu().Microseconds())
+		f.written += float64(s.written())
+	}
+	return f
+}
+
+// addSample adds what the servers hold now to an average.
+func (l *soakLoad) addSample(f *soakFigures, weight float64) error {
+	for _, s := range l.servers {
+		metrics, err := s.readMetrics()
+		if err != nil {
+			return err
+		}
+		f.memory += weight * float64(residentTree(s.cmd.Process.Pid)) / (1 << 20)
+		f.disk += weight * float64(bytesBelow(s.dir)) / (1 << 20)
+		f.files += weight * metrics["process_open_fds"]
+		f.goroutines += weight * metrics["go_goroutines"]
+	}
+	return nil
 }
 
 // readMetrics returns the server's metrics that have no labels.

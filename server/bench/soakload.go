@@ -14,11 +14,10 @@ import (
 
 // A round of the soak produces clicks, updates accounts, and passes jobs through a queue.
 const (
-	soakRounds          = 4
-	soakClicks          = 75
-	soakUpdates         = 15
-	soakJobs            = 8
-	soakEventsPerSecond = soakRounds * (soakClicks + soakUpdates + 2*soakJobs)
+	soakClicks  = 75
+	soakUpdates = 15
+	soakJobs    = 8
+	soakEvents  = soakClicks + soakUpdates + 2*soakJobs
 )
 
 const soakSchema = `
@@ -34,29 +33,41 @@ CREATE MATERIALIZED VIEW tier WITH (retention = '1 minute') AS SELECT time_bucke
 CREATE MATERIALIZED VIEW visits WITH (emit = 'on_window_close', retention = '1 minute') AS SELECT time_bucket('10 seconds', at), who, count(*) FROM clicks GROUP BY 1, 2;
 CREATE MATERIALIZED VIEW recent AS SELECT page, count(*) FROM clicks WHERE at > now() - interval '1 minute' GROUP BY page`
 
-// soakLoad writes to a server, and knows what the results must be.
+// soakLoad writes to a server or a cluster, and knows what the results must be.
 type soakLoad struct {
+	servers []*server
+	members *members // nil for one node
+	// server takes the writes.
 	server   *server
 	conn     *pgx.Conn
 	producer *kgo.Client
 	random   *rand.Rand
-	// rounds counts the acknowledged rounds, and clicks the records that fit the stream.
-	rounds, clicks int
+	// pace is the number of rounds in a second.
+	pace int
+	// rounds counts the acknowledged rounds, clicks the records that fit the stream, and sent the bytes of all records and statements.
+	rounds, clicks, sent int
 }
 
-func newSoakLoad(ctx context.Context, s *server) (l *soakLoad, err error) {
-	l = &soakLoad{server: s, random: rand.New(rand.NewPCG(1, 2))}
+func newSoakLoad(pace int) *soakLoad {
+	return &soakLoad{pace: pace, random: rand.New(rand.NewPCG(1, 2))}
+}
+
+// begin creates the relations.
+func (l *soakLoad) begin(ctx context.Context) error {
 	if err := l.connect(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	if _, err := l.conn.Exec(ctx, soakSchema); err != nil {
-		l.close(ctx)
-		return nil, err
-	}
-	return l, nil
+	_, err := l.conn.Exec(ctx, soakSchema)
+	return err
 }
 
 func (l *soakLoad) connect(ctx context.Context) (err error) {
+	l.server = l.servers[0]
+	if l.members != nil {
+		if l.server, _, err = l.members.settled(ctx); err != nil {
+			return err
+		}
+	}
 	if l.conn, err = l.server.connect(ctx); err != nil {
 		return err
 	}
@@ -89,12 +100,12 @@ func (l *soakLoad) crash(ctx context.Context) (time.Duration, error) {
 }
 
 func (l *soakLoad) runSecond(ctx context.Context) error {
-	for range soakRounds {
+	for range l.pace {
 		began := time.Now()
 		if err := l.runRound(ctx); err != nil {
 			return err
 		}
-		clock.Sleep(ctx, time.Second/soakRounds-time.Since(began))
+		clock.Sleep(ctx, time.Second/time.Duration(l.pace)-time.Since(began))
 	}
 	return ctx.Err()
 }
@@ -107,6 +118,7 @@ func (l *soakLoad) runRound(ctx context.Context) error {
 			records[i].Value = fmt.Appendf(nil, `{"who": "user %d", "page": "/%d", "n": %d, "at": %q}`,
 				l.random.IntN(500), l.random.IntN(50), l.random.IntN(100), time.Now().Format(time.RFC3339Nano))
 		}
+		l.sent += len(records[i].Value)
 	}
 	if err := l.producer.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		return err
@@ -115,7 +127,7 @@ func (l *soakLoad) runRound(ctx context.Context) error {
 	statements := fmt.Sprintf(`UPDATE accounts SET balance = balance + 1 WHERE id >= %d AND id < %d;
 		INSERT INTO jobs SELECT i, md5(i::text) FROM generate_series(%d, %d) i; DELETE FROM jobs WHERE id < %d`,
 		account, account+soakUpdates, job, job+soakJobs-1, job+soakJobs-1000)
-	if l.rounds%(15*soakRounds) == 0 {
+	if l.rounds%(15*l.pace) == 0 {
 		statements += "; SELECT page, avg(n) FROM clicks GROUP BY page; DROP TABLE IF EXISTS passing CASCADE; CREATE TABLE passing (id int PRIMARY KEY);" +
 			"CREATE MATERIALIZED VIEW passed AS SELECT count(*) FROM passing"
 	}
@@ -123,6 +135,7 @@ func (l *soakLoad) runRound(ctx context.Context) error {
 		return err
 	}
 	l.rounds++
+	l.sent += len(statements)
 	l.clicks += soakClicks - 1
 	return nil
 }
@@ -135,5 +148,8 @@ func (l *soakLoad) check(ctx context.Context) error {
 	if want := [4]int{l.clicks, l.rounds * soakUpdates, min(l.rounds*soakJobs, 1000), 0}; err == nil && got != want {
 		return fmt.Errorf("clicks, balances, jobs and failed views are %v instead of %v", got, want)
 	}
-	return err
+	if err != nil || l.members == nil {
+		return err
+	}
+	return l.members.equal(ctx)
 }

@@ -114,9 +114,11 @@ func newBenchSoak() *cobra.Command {
 server three times in the first quarter, and once at the end. Each quarter shows its average memory and disk space.
 The exit status is 1 if a result is wrong, if the last start is slower than the first ones, or if memory, disk space, open files,
 goroutines or the cost of an event are more than 5% higher in the last quarter than in the third. The stores need about an hour to settle.`,
-		Example: "  miracledb bench soak\n  miracledb bench soak --duration 24h --json",
+		Example: "  miracledb bench soak\n  miracledb bench soak --cluster --duration 24h --json",
 	}
 	cmd.Flags().DurationVar(&o.Duration, "duration", 0, "length of the load (default 2h)")
+	cmd.Flags().IntVar(&o.Rounds, "rounds", 0, "rounds of 106 events in a second (default 4)")
+	cmd.Flags().BoolVar(&o.Cluster, "cluster", false, "run three members, kill their leader, and compare their rows")
 	return asBench(cmd, &o, &o.Progress, bench.Soak)
 }
 
