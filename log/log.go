@@ -44,7 +44,7 @@ type Partition struct {
 
 // Names of the internal topics.
 const (
-	// CatalogTopic holds every version of every catalog object for ever, keyed by (object id, version). Its
+	// CatalogTopic holds every version of every catalog object that is not pruned, keyed by (object id, version). Its
 	// records create and drop topics: one append may make a topic and fill it.
 	CatalogTopic = "__catalog"
 	// OffsetsTopic holds the committed offsets of consumer groups in Kafka's own record format.

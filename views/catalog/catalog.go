@@ -28,6 +28,7 @@ type Catalog struct {
 		sync.Mutex
 		system   []*Relation
 		counts   map[uint64]Count
+		dropped  int
 		history  history
 		erasures []*Erasure
 		skipped  []*Erasure
@@ -61,7 +62,7 @@ func New(system ...*Relation) *Catalog {
 		s.put(r)
 	}
 	s.referring = sync.OnceValue(s.references)
-	c.mu.system = system
+	c.mu.system, c.mu.history = system, newHistory()
 	c.current.Store(s)
 	return c
 }
@@ -131,6 +132,13 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 		return old, err
 	}
 	s.position = p
+	if r.Prune != nil {
+		c.mu.history.prune(r.Prune)
+		return s, nil
+	}
+	if r.Dropped {
+		c.mu.dropped++
+	}
 	if r.Type != nil && r.Type.enum != nil {
 		r.Type.enum.Committed.Store(r.Type.enum)
 	}
@@ -181,6 +189,7 @@ type Snapshot struct {
 	next       delta.RelationID
 	partials   delta.RelationID // see Partials
 	position   log.Position
+	prunes     int
 	compile    func(*Relation) (Program, error)
 	// database is where names are looked for. A scoped snapshot lists nothing else.
 	database delta.RelationID
@@ -216,6 +225,9 @@ func (s *Snapshot) clone() *Snapshot {
 
 // With returns the snapshot after one more record; s itself when that version of the object is in it already.
 func (s *Snapshot) With(r *Record) (*Snapshot, error) {
+	if r.Prune != nil {
+		return s.withPrune(r.Prune), nil
+	}
 	if prev, ok := s.versions.get(r.ID); ok && r.Version <= prev {
 		return s, nil
 	}
@@ -372,7 +384,7 @@ func (s *Snapshot) Position() log.Position { return s.position }
 // NextID is the first id never used. Whoever appends to the catalog takes ids from here under the DDL lock.
 func (s *Snapshot) NextID() delta.RelationID { return s.next }
 
-// Version is the last version of an object, dropped ones included; 0: never seen.
+// Version is the last version of an object, dropped ones included; 0: never seen, or pruned.
 func (s *Snapshot) Version(id delta.RelationID) uint64 { return s.versions.at(id) }
 
 // Lookup finds a relation by schema and name.

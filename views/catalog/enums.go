@@ -13,7 +13,7 @@ import (
 )
 
 // Enums are the versions of the enums that one snapshot has. Each type in the snapshot's definitions is bound to them, so code that has a
-// definition reads and writes the labels of that snapshot. A dropped enum stays, because a dropped column keeps its type.
+// definition reads and writes the labels of that snapshot. A dropped enum stays until it is pruned, because a dropped column keeps its type.
 type Enums struct {
 	byOID hashed[row.OID, *row.Enum]
 	// committed has each enum's row.Enum.Committed. All snapshots of a Catalog share it, those of transactions too.

@@ -20,6 +20,18 @@ type history struct {
 	created map[delta.RelationID]log.Position
 	// widths are the numbers of columns that a view's relations had when its query was stored, for views that are not Canonical.
 	widths map[delta.RelationID]map[delta.RelationID]int
+	// pruned is the last Prune.Until. Up to there, vacated lacks the names that no relation had then.
+	pruned log.Position
+}
+
+func newHistory() history {
+	return history{
+		taken:    map[name]log.Position{},
+		vacated:  map[name]log.Position{},
+		reshaped: map[delta.RelationID]log.Position{},
+		created:  map[delta.RelationID]log.Position{},
+		widths:   map[delta.RelationID]map[delta.RelationID]int{},
+	}
 }
 
 func (h *history) noteWidths(s *Snapshot, before, after *Relation) {
@@ -29,9 +41,6 @@ func (h *history) noteWidths(s *Snapshot, before, after *Relation) {
 			delete(h.widths, before.ID)
 		}
 	case after.Query != "":
-		if h.widths == nil {
-			h.widths = map[delta.RelationID]map[delta.RelationID]int{}
-		}
 		widths := map[delta.RelationID]int{}
 		for i, id := range after.DependsOn {
 			if before != nil && before.Query == after.Query && i < len(before.DependsOn) { // a successor takes the same place
@@ -53,10 +62,6 @@ func (c *Catalog) WidthFor(id delta.RelationID, view *Relation) int {
 
 // note takes in the record of an object, which has made s out of old.
 func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
-	if h.taken == nil {
-		h.taken, h.vacated, h.reshaped = map[name]log.Position{}, map[name]log.Position{}, map[delta.RelationID]log.Position{}
-		h.created = map[delta.RelationID]log.Position{}
-	}
 	if was, is := old.types[id], s.types[id]; was != nil && is != nil && relabeled(was.Labels, is.Labels) {
 		h.reshaped[id] = at
 	}
@@ -94,11 +99,17 @@ func showAlike(a, b Column) bool {
 	return a.Name == b.Name && a.Type.OID == b.Type.OID && a.Hidden == b.Hidden && a.Collation == b.Collation && reflect.DeepEqual(a.Before, b.Before)
 }
 
-// Vacated is the last Position at which the name of r stopped meaning a relation: one that was dropped, renamed or rewritten.
+// Vacated is the last Position at which the name of r stopped meaning a relation: one that was dropped, renamed or rewritten. Where
+// pruning may have forgotten that, it is the last Position that is possible. Readers of events are spared this: they hold no rows, and
+// their Positions may be older than the name.
 func (c *Catalog) Vacated(r *Relation) log.Position {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.history.vacated[r.key()]
+	h := &c.mu.history
+	if at, known := h.vacated[r.key()]; known || r.Events != nil || r.AppendOnly {
+		return at
+	}
+	return slices.MinFunc([]log.Position{h.taken[r.key()], h.pruned}, log.Position.Compare)
 }
 
 // Created is the Position of a materialized view's first definition.

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"bytes"
 	"encoding/hex"
 	"encoding/json"
 	"strconv"
@@ -30,6 +31,8 @@ type Record struct {
 	// Defaults and Builtin are privileges that belong to no object of the catalog.
 	Defaults *DefaultACL `json:"default_acl,omitempty"`
 	Builtin  *BuiltinACL `json:"builtin_acl,omitempty"`
+	// Prune is not a version of a definition either.
+	Prune *Prune `json:"prune,omitempty"`
 	// Dropped ends the object of ID.
 	Dropped bool             `json:"dropped,omitempty"`
 	ID      delta.RelationID `json:"id"`
@@ -53,6 +56,13 @@ func (r *Record) Key() []byte {
 	b := strconv.AppendUint(nil, uint64(r.ID), 10)
 	b = append(b, '/')
 	return strconv.AppendUint(b, r.Version, 10)
+}
+
+// idOfKey returns the object id in a record's key, or 0.
+func idOfKey(key []byte) delta.RelationID {
+	digits, _, _ := bytes.Cut(key, []byte("/"))
+	id, _ := strconv.ParseUint(string(digits), 10, 32)
+	return delta.RelationID(id)
 }
 
 // Encode returns the record's value.

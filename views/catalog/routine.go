@@ -195,6 +195,9 @@ func (s *Snapshot) withRoutine(before *Snapshot, r *Record) {
 	old := s.Routine(r.ID)
 	if old != nil {
 		s.overloads.set(old.key(), slices.DeleteFunc(slices.Clone(s.overloads.at(old.key())), func(o *Routine) bool { return o == old }))
+		if len(s.overloads.at(old.key())) == 0 {
+			s.overloads.delete(old.key())
+		}
 	}
 	if r.Dropped {
 		s.routines.delete(r.ID)

@@ -1,0 +1,155 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+)
+
+// Collector finds the dropped objects that no replay of the log needs. A replay reads each record under the definitions of its time, so an
+// existing object needs all its versions, and all that these refer to.
+type Collector struct {
+	objects map[delta.RelationID]*object
+	// topics are those that exist.
+	topics map[word]bool
+	// offset is where the next read begins, and records counts those that were read.
+	offset, records int64
+}
+
+// object is what all records of one id have in common.
+type object struct {
+	id delta.RelationID
+	// parts are the ids that it has used for parts of a view.
+	parts []delta.RelationID
+	// first and last are the numbers of its first and last record, and at is the Position of the last.
+	first, last int64
+	at          log.Position
+	exists      bool
+	links
+}
+
+// NewCollector returns a Collector that has read nothing.
+func NewCollector() *Collector {
+	return &Collector{objects: map[delta.RelationID]*object{}, topics: map[word]bool{}}
+}
+
+// Read takes in the records that the catalog's topic has got since the last call. After an error the Collector must not be used.
+func (c *Collector) Read(ctx context.Context, l log.Log) error {
+	reader := FollowTopic(ctx, l, c.offset)
+	for reader.Next(ctx) {
+		at, err := reader.Position()
+		if err != nil {
+			return err
+		}
+		for _, r := range reader.Records {
+			if err := c.add(r, at); err != nil {
+				return err
+			}
+		}
+	}
+	c.offset = reader.Offset()
+	return reader.Err()
+}
+
+func (c *Collector) add(r *Record, at log.Position) error {
+	if r.Prune != nil {
+		for _, id := range r.Prune.IDs {
+			delete(c.objects, id)
+		}
+	}
+	if r.Prune != nil || r.Count != nil {
+		return nil
+	}
+	c.records++
+	o := c.objects[r.ID]
+	if o == nil {
+		o = &object{id: r.ID, first: c.records}
+		c.objects[r.ID] = o
+	}
+	o.last, o.at = c.records, at
+	o.parts = union(o.parts, partIDs(r.Relation))
+	if r.Dropped || r.Relation != nil || r.Topic == nil { // A record with a topic alone stays as long as that topic.
+		o.exists = !r.Dropped
+	}
+	if r.Topic != nil && r.Topic.Dropped {
+		delete(c.topics, wordOf(r.Topic.ID))
+	} else if r.Topic != nil {
+		c.topics[wordOf(r.Topic.ID)] = true
+	}
+	return o.links.add(r)
+}
+
+// Find returns objects that were dropped by a Position, and that no other object needs. It stops once it has enough.
+func (c *Collector) Find(until log.Position, enough int) (ids []delta.RelationID) {
+	m := marking{marked: map[*object]bool{}, byKey: map[word][]*object{}, byName: map[word][]*object{}}
+	var roots []*object
+	newestFirst := slices.SortedFunc(maps.Values(c.objects), func(a, b *object) int { return cmp.Compare(b.last, a.last) })
+	for _, o := range newestFirst {
+		// Without its records, a dropped built-in object would come back.
+		if o.exists || until.Less(o.at) || o.id < FirstID || slices.ContainsFunc(o.keys, func(w word) bool { return c.topics[w] }) {
+			roots = append(roots, o)
+		} else {
+			m.index(o)
+		}
+	}
+	m.reach(roots...)
+	var groups [][]*object // None needs a later one.
+	for _, o := range newestFirst {
+		groups = append(groups, m.reach(o))
+	}
+	for _, group := range slices.Backward(groups) {
+		if len(ids) >= enough {
+			break
+		}
+		for _, o := range group {
+			ids = append(append(ids, o.id), o.parts...)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// marking follows the references to dropped objects.
+type marking struct {
+	marked        map[*object]bool
+	byKey, byName map[word][]*object
+}
+
+func (m *marking) index(o *object) {
+	for _, w := range o.keys {
+		m.byKey[w] = append(m.byKey[w], o)
+	}
+	for _, w := range o.names {
+		m.byName[w] = append(m.byName[w], o)
+	}
+}
+
+// reach marks some objects and all that they need, and returns those that were not marked before.
+func (m *marking) reach(from ...*object) (reached []*object) {
+	mark := func(objects ...*object) {
+		for _, o := range objects {
+			if !m.marked[o] {
+				m.marked[o] = true
+				reached = append(reached, o)
+			}
+		}
+	}
+	mark(from...)
+	for i := 0; i < len(reached); i++ {
+		o := reached[i]
+		for _, w := range o.mentions {
+			mark(m.byKey[w]...)
+			delete(m.byKey, w)
+			for _, named := range m.byName[w] {
+				if o.first < named.last && (o.exists || named.first < o.last) {
+					mark(named)
+				}
+			}
+		}
+	}
+	return reached
+}

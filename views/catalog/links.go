@@ -1,0 +1,168 @@
+package catalog
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"hash/maphash"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// links say which objects need each other. Definitions refer to objects in many fields, and in SQL that this package cannot parse. Every
+// word of a record therefore counts as a reference: a new field is covered, and a coincidence only keeps a record.
+type links struct {
+	// mentions are the words of the object's records.
+	mentions []word
+	// keys are the words that mean the object, and names those that meant it while it existed.
+	keys, names []word
+}
+
+// word is the hash of a name, a number or a topic's id.
+type word uint64
+
+// These prefixes make words that no text has.
+const (
+	// ownPrefix with an id is mentioned by that object alone. It lets a record say that another object needs it.
+	ownPrefix = "own "
+	// relationPrefix with a name is mentioned by immutable routines, whose bodies may name a row type. All other definitions have the ids of
+	// their relations.
+	relationPrefix = "relation "
+)
+
+func wordOf(text string) word { return word(maphash.String(seed, text)) }
+
+func wordOfID(prefix string, id delta.RelationID) word {
+	return wordOf(prefix + strconv.FormatUint(uint64(id), 10))
+}
+
+// wordOfName returns the longest word of a name. For a name without words it returns the empty word, which every record mentions.
+func wordOfName(prefix, name string) word {
+	words := append(splitWords(name), "")
+	return wordOf(prefix + slices.MaxFunc(words, func(a, b string) int { return len(a) - len(b) }))
+}
+
+func splitWords(text string) []string {
+	return strings.FieldsFunc(strings.ToLower(text), func(c rune) bool { return c != '_' && !unicode.IsLetter(c) && !unicode.IsDigit(c) })
+}
+
+// add takes in one record of the object.
+func (l *links) add(r *Record) error {
+	mentions, err := listMentions(r)
+	if err != nil {
+		return err
+	}
+	l.mentions = union(l.mentions, mentions)
+	l.keys = union(l.keys, listKeys(r))
+	l.names = union(l.names, listNames(r))
+	return nil
+}
+
+func listKeys(r *Record) []word {
+	keys := []word{wordOfID("", r.ID)}
+	if r.Topic != nil {
+		keys = append(keys, wordOf(r.Topic.ID))
+	}
+	if r.Type != nil { // The next OID is that of its array type.
+		keys = append(keys, wordOfID("", r.ID+1))
+	}
+	rel := r.Relation
+	if rel == nil {
+		return keys
+	}
+	rowType := delta.RelationID(row.CompositeOID(uint32(r.ID)))
+	keys = append(keys, wordOfID("", rowType), wordOfID("", rowType+1))
+	// A relation needs its rejected records, the successor that answers for its row type, and the tables that could refuse its deletes.
+	keys = append(keys, wordOfID(ownPrefix, rel.Of), wordOfID(ownPrefix, rel.Replaces))
+	for _, k := range rel.ForeignKeys {
+		keys = append(keys, wordOfID(ownPrefix, k.Table))
+	}
+	for _, id := range partIDs(rel) {
+		keys = append(keys, wordOfID("", id))
+	}
+	return keys
+}
+
+func listNames(r *Record) []word {
+	switch {
+	case r.Relation != nil:
+		return []word{wordOfName(relationPrefix, r.Relation.Name)}
+	case r.Routine != nil:
+		return []word{wordOfName("", r.Routine.Name)}
+	case r.Namespace != nil:
+		return []word{wordOfName("", r.Namespace.Name)}
+	case r.Type != nil:
+		return []word{wordOfName("", r.Type.Name), wordOfName("", "_"+r.Type.Name)}
+	}
+	return nil
+}
+
+func listMentions(r *Record) ([]word, error) {
+	encoded, err := withoutPredecessor(r).Encode()
+	if err != nil {
+		return nil, err
+	}
+	var tree any
+	decoder := json.NewDecoder(bytes.NewReader(encoded))
+	decoder.UseNumber()
+	if err := decoder.Decode(&tree); err != nil {
+		return nil, err
+	}
+	mentions := []word{wordOfID(ownPrefix, r.ID)}
+	if r.Erasure != nil {
+		mentions = append(mentions, wordOf(r.Erasure.Topic.String()))
+	}
+	for _, text := range appendWords([]string{""}, tree) {
+		mentions = append(mentions, wordOf(text))
+		if r.Routine != nil && r.Routine.Volatility == "immutable" {
+			mentions = append(mentions, wordOf(relationPrefix+text))
+		}
+	}
+	return mentions, nil
+}
+
+// withoutPredecessor hides the view that a materialized view has replaced, if the new one's rows follow from its inputs alone.
+func withoutPredecessor(r *Record) *Record {
+	rel := r.Relation
+	if rel == nil || rel.Kind != MaterializedView || rel.KeepsRows || rel.AppendOnly || rel.Final || rel.Temporal {
+		return r
+	}
+	alone := *r
+	alone.Relation = new(*rel)
+	alone.Relation.Replaces = 0
+	return &alone
+}
+
+// appendWords appends the words of a JSON value. Of the keys of objects, only numbers count.
+func appendWords(words []string, value any) []string {
+	switch v := value.(type) {
+	case string:
+		return append(words, splitWords(v)...)
+	case json.Number:
+		return append(words, v.String())
+	case []any:
+		for _, element := range v {
+			words = appendWords(words, element)
+		}
+	case map[string]any:
+		for key, field := range v {
+			if strings.Trim(key, "0123456789") == "" {
+				words = append(words, key)
+			}
+			words = appendWords(words, field)
+		}
+	}
+	return words
+}
+
+// union returns the distinct elements of two lists.
+func union[T cmp.Ordered](a, b []T) []T {
+	all := slices.Concat(a, b)
+	slices.Sort(all)
+	return slices.Clone(slices.Compact(all))
+}
