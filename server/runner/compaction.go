@@ -61,16 +61,16 @@ func NewCompaction(l log.Log, codec func(*catalog.Relation) (*ingest.Codec, erro
 
 // Rows gives how a topic is compacted: nil for one that is neither a table's nor the catalog. ok is false when that is not known now.
 func (c *Compaction) Rows(ctx context.Context, t log.Topic) (rows log.Rows, ok bool) {
-	if t.ID == log.CatalogTopicID {
-		return counterRows{}, true
-	}
-	if t.Internal {
+	if t.Internal && t.ID != log.CatalogTopicID {
 		return nil, true
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.advanceLocked(ctx); err != nil {
 		return nil, false
+	}
+	if t.ID == log.CatalogTopicID { // The drops that the round removes have been read.
+		return catalogRows{catalog.Pruned{}}, true
 	}
 	table := c.mu.topics[t.ID]
 	if table == nil {
@@ -83,7 +83,7 @@ func (c *Compaction) Rows(ctx context.Context, t log.Topic) (rows log.Rows, ok b
 
 // advanceLocked reads what the catalog's topic has got since.
 func (c *Compaction) advanceLocked(ctx context.Context) error {
-	r := catalog.ReadTopic(c.log, c.mu.read)
+	r := catalog.FollowTopic(ctx, c.log, c.mu.read)
 	for r.Next(ctx) {
 		at, err := r.Position()
 		if err != nil {
@@ -104,7 +104,7 @@ func (c *Compaction) advanceLocked(ctx context.Context) error {
 func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 	table := c.mu.tables[r.ID]
 	switch {
-	case r.Routine != nil, r.Namespace != nil: // checks and generated columns may call functions
+	case r.Routine != nil, r.Namespace != nil, r.Prune != nil: // checks and generated columns may call functions
 		var err error
 		c.mu.types, err = c.mu.types.With(r)
 		return err

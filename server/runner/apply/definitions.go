@@ -89,7 +89,7 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 
 // ReadCatalog applies the catalog's records up to start; later ones are applied as the applier meets them.
 func ReadCatalog(o *tick.Options, start log.Position) error {
-	reader := catalog.ReadTopic(o.Log, 0)
+	reader := catalog.ReadUnpruned(context.Background(), o.Log, start)
 	for reader.Next(context.Background()) {
 		at, err := reader.Position()
 		if err != nil {

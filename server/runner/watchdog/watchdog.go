@@ -39,6 +39,8 @@ type Watchdog struct {
 		// offset up to which the catalog's topic has been read.
 		newest map[delta.RelationID]laterRecord
 		read   int64
+		// pruned have left newest. A replay may still meet them.
+		pruned []delta.RelationID
 	}
 }
 
@@ -125,23 +127,36 @@ func (w *Watchdog) IsSuperseded(rel *catalog.Relation) bool {
 
 func (w *Watchdog) isSupersededLocked(rel *catalog.Relation) bool {
 	_ = w.readCatalog() // the applier meets the same error and reports it
+	if slices.Contains(w.mu.pruned, rel.ID) {
+		return true
+	}
 	r := w.mu.newest[rel.ID]
 	return r.Record != nil && r.Version > rel.Version && (r.Dropped || !r.Relation.SameRows(rel))
 }
 
 // readCatalog reads the records that were added to the catalog's topic since the last call.
 func (w *Watchdog) readCatalog() error {
-	reader := catalog.ReadTopic(w.log, w.mu.read)
+	reader := catalog.FollowTopic(context.Background(), w.log, w.mu.read)
 	for reader.Next(context.Background()) {
 		for _, r := range reader.Records {
 			if r.Dropped && r.Type == nil || r.Relation != nil && r.Relation.Kind == catalog.MaterializedView {
 				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records)}
+			}
+			if r.Prune != nil {
+				w.pruneLocked(r.Prune.IDs)
 			}
 		}
 		last := reader.Batch()
 		w.mu.read = last.LastOffset() + 1
 	}
 	return reader.Err()
+}
+
+func (w *Watchdog) pruneLocked(ids []delta.RelationID) {
+	w.mu.pruned = append(w.mu.pruned, ids...)
+	for _, id := range ids {
+		delete(w.mu.newest, id)
+	}
 }
 
 // isConsequence returns laterRecord.isConsequence, given the records of the same commit.
