@@ -76,7 +76,11 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if !known || rows == nil && t.ID == log.CatalogTopicID { // the keys of the catalog do not say which records replace others
 		return nil
 	}
-	if err := c.seal(ctx, store, min(t.Number("segment.ms"), t.Number("max.compaction.lag.ms"))); err != nil {
+	longest := min(t.Number("segment.ms"), t.Number("max.compaction.lag.ms"))
+	if roll := c.broker.opts.CutRoll; t.ID == log.CatalogTopicID && roll > 0 {
+		longest = min(longest, roll.Milliseconds())
+	}
+	if err := c.seal(ctx, store, longest); err != nil {
 		return err
 	}
 	r := round{topic: t, store: store, partition: p, now: c.clock.Now(), room: c.broker.opts.roundKeys, rested: time.Now()}
@@ -97,7 +101,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	}
 	kept := c.broker.kept()
 	if t.ID == log.CatalogTopicID {
-		kept = min(kept, c.broker.keptFor(c.broker.opts.Cut(t.ID), true))
+		kept = min(kept, c.broker.keptFor(c.broker.opts.Cut(t.ID), true), c.broker.durable.beforeDropped())
 	}
 	if !r.choose(infos, cleaned, kept, bounds.Stable) {
 		return nil
@@ -146,6 +150,17 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		}
 	}
 	return nil
+}
+
+// beforeDropped returns the sequence before the first drop of a topic that still has files. A reader of the log gets that topic's batches,
+// and must also get the catalog's record that has created it.
+func (d *durable) beforeDropped() uint64 {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	if dropped := d.mu.state.dropped; len(dropped) > 0 {
+		return dropped[0].at.Sequence - 1
+	}
+	return math.MaxUint64
 }
 
 // compacted reports whether a topic is there and still asks for compaction: between a round's beginning and its end its settings
@@ -231,6 +246,9 @@ func (r *round) choose(infos []segment.Info, cleaned int64, kept uint64, stable 
 	ratio, err := strconv.ParseFloat(r.topic.Setting("min.cleanable.dirty.ratio"), 64)
 	if err != nil {
 		ratio = 0.5
+	}
+	if r.topic.ID == log.CatalogTopicID { // One small record may replace most of it.
+		ratio = 0
 	}
 	return dirty > 0 && (overdue || float64(dirty)/float64(dirty+clean) >= ratio)
 }
