@@ -24,7 +24,7 @@ var ErrRedefined = errors.New("the plan is out of date")
 func (d *Stores) CheckDefinitions(relations ...*catalog.Relation) error {
 	now := d.o.Catalog.Current()
 	for _, rel := range relations {
-		if rel.Version < now.Version(rel.ID) {
+		if rel.Version < now.Version(rel.ID) || now.IsPruned(rel) {
 			e := errs.New(errs.Conflict, "%w", ErrRedefined)
 			e.State, e.Message = codes.SerializationFailure, `relation "`+rel.Name+`" was changed concurrently`
 			return e.WithHint("Retry the transaction.")
