@@ -63,6 +63,7 @@ func (s *Sequencer) Applied(at log.Position) {
 	s.behind.Store(at.Less(s.mu.early))
 	s.mu.history.prune(at)
 	s.pruneDepartures()
+	s.forgetPruned()
 	s.dropUnlisted()
 	s.releaseAttached()
 	for len(s.mu.queue) > 0 {

@@ -73,6 +73,7 @@ type Sequencer struct {
 		applied    log.Position                        // what the heap has
 		defined    map[delta.RelationID]uint64         // the last version of each relation defined since the start
 		reshaped   map[delta.RelationID]uint64         // the last of those versions that writers had to wait for
+		prunes     int                                 // see forgetPruned
 		stamps     stamps
 		history    history
 		departures departures
@@ -134,6 +135,33 @@ func (s *Sequencer) Current(ctx context.Context, rel delta.RelationID) error {
 	}
 	_, err := s.Settle(ctx)
 	return err
+}
+
+// forgetPruned forgets the objects that the catalog has pruned, once for each prune. It waits until the catalog has every ordered definition,
+// and spares what a snapshot may still ask about. The caller holds mu.
+func (s *Sequencer) forgetPruned() {
+	if len(s.mu.defined) == 0 || s.mu.applied.Less(s.mu.written[0]) {
+		return
+	}
+	snap := s.o.Catalog.Current()
+	if snap.CountPrunes() == s.mu.prunes {
+		return
+	}
+	s.mu.prunes = snap.CountPrunes()
+	oldest := s.mu.applied
+	for _, tx := range s.mu.history.readers {
+		oldest = earlier(oldest, tx.snapshot.at)
+	}
+	for id := range s.mu.defined {
+		if snap.Version(id) != 0 || oldest.Less(s.mu.written[id]) {
+			continue
+		}
+		delete(s.mu.defined, id)
+		delete(s.mu.reshaped, id)
+		delete(s.mu.written, id)
+		delete(s.mu.history.untracked, id)
+		delete(s.mu.departures.unlisted, id)
+	}
 }
 
 // refused forgets the definitions of an append that has failed.
