@@ -55,8 +55,9 @@ func (w *writer) byAppend(rel *catalog.Relation, next visitor) visitor {
 // readableSince returns the first Position from which a subscriber can resume. The query's last redefinition does not matter for events:
 // their followers hold no rows that would have to change.
 func (r *result) readableSince() log.Position {
-	if r.rel.Events != nil || r.followsView {
-		return r.o.Catalog.Vacated(r.rel)
+	vacated := r.o.Catalog.Vacated(r.rel)
+	if r.rel.Events != nil || r.followsView || r.since.Less(vacated) {
+		return vacated
 	}
 	return r.since
 }
