@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -57,7 +58,10 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	}
 	k.from, k.catalog = t.From, t.Frame.Catalog
 	if k.o.BeforeStep != nil {
-		k.o.BeforeStep(ctx, k.RelationAfter(t))
+		k.stopIfPanicked(errs.Guard(func() error {
+			k.o.BeforeStep(ctx, k.RelationAfter(t))
+			return nil
+		}))
 	}
 	if k.v != nil {
 		k.sampleFlow()
