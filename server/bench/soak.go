@@ -24,7 +24,7 @@ type SoakOptions struct {
 	Duration time.Duration
 	// Rounds is the number of rounds in a second; 0: four.
 	Rounds int
-	// Cluster runs three members instead of one node. The figures are their sums.
+	// Cluster runs three members instead of one node. The figures are those of an average member.
 	Cluster  bool
 	Progress Progress
 }
@@ -163,7 +163,7 @@ func (l *soakLoad) measure(ctx context.Context, seconds int, progress func(done 
 		if done%sampleEvery != 0 {
 			continue
 		}
-		if err := l.addSample(&f, 1/float64(samples)); err != nil {
+		if err := l.addSample(&f, 1/float64(samples*len(l.servers))); err != nil {
 			return f, err
 		}
 	}
@@ -178,8 +178,8 @@ func (l *soakLoad) measure(ctx context.Context, seconds int, progress func(done 
 func (l *soakLoad) readTotals() soakFigures {
 	f := soakFigures{sent: float64(l.sent)}
 	for _, s := range l.servers {
-		f.cpu += float64(s.cpu().Microseconds())
-		f.written += float64(s.written())
+		f.cpu += float64(s.cpu().Microseconds()) / float64(len(l.servers))
+		f.written += float64(s.written()) / float64(len(l.servers))
 	}
 	return f
 }
@@ -191,12 +191,30 @@ func (l *soakLoad) addSample(f *soakFigures, weight float64) error {
 		if err != nil {
 			return err
 		}
+		size, err := l.measureDisk(s)
+		if err != nil {
+			return err
+		}
 		f.memory += weight * float64(residentTree(s.cmd.Process.Pid)) / (1 << 20)
-		f.disk += weight * float64(bytesBelow(s.dir)) / (1 << 20)
+		f.disk += weight * float64(size) / (1 << 20)
 		f.files += weight * metrics["process_open_fds"]
 		f.goroutines += weight * metrics["go_goroutines"]
 	}
 	return nil
+}
+
+// measureDisk returns the size of a server's files. A member's journal is held against its bound instead: it keeps a gibibyte for members
+// that lag, which this load takes a day to write.
+func (l *soakLoad) measureDisk(s *server) (int64, error) {
+	const largestJournal = 3 << 29
+	if l.members == nil {
+		return bytesBelow(s.dir), nil
+	}
+	journal := bytesBelow(filepath.Join(s.dir, "log", "journal"))
+	if journal > largestJournal {
+		return 0, fmt.Errorf("the journal of %s has grown to %d MiB", s.dir, journal>>20)
+	}
+	return bytesBelow(s.dir) - journal, nil
 }
 
 // readMetrics returns the server's metrics that have no labels.

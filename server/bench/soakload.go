@@ -62,6 +62,9 @@ func (l *soakLoad) begin(ctx context.Context) error {
 }
 
 func (l *soakLoad) connect(ctx context.Context) (err error) {
+	for _, s := range l.servers {
+		s.memory.stop() // Watching for peaks would cost more than the load.
+	}
 	l.server = l.servers[0]
 	if l.members != nil {
 		if l.server, _, err = l.members.settled(ctx); err != nil {
