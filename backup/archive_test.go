@@ -427,3 +427,42 @@ func TestASnapshotFromTheFutureDelaysNoOther(t *testing.T) {
 		t.Errorf("after the second snapshot: %v, due %v", err, archiver.snapshotDue())
 	}
 }
+
+func TestDroppedTopicsLeaveWithTheArchivesWindow(t *testing.T) {
+	store, _ := repository(t)
+	s := startSource(t)
+	a, b := s.fill(5)
+	archiver := s.archiver(store, time.Hour)
+	must(t, archiver.step())
+	s.more(a, b, 5)
+	alive := Target{Time: s.clock.Now()}
+	s.clock.Advance(time.Second)
+	define := func(r log.TopicRecord) {
+		_, err := log.Commit(ctx, s, log.Append{Batches: []log.PartitionBatch{logtest.Catalog(t, r)}})
+		must(t, errors.Join(err, archiver.step()))
+	}
+	define(log.TopicRecord{ID: a.ID.String(), Name: "a", Dropped: true})
+	records := countRecords(archiver.mu.chain.Topics)
+	churn := func(pause time.Duration) {
+		for range 8 {
+			id := fmt.Sprintf("%032x", records)
+			define(log.TopicRecord{ID: id, Name: "passing", Partitions: 1})
+			define(log.TopicRecord{ID: id, Name: "passing", Dropped: true})
+			records += 2
+			s.clock.Advance(pause)
+			must(t, errors.Join(archiver.Snapshot(ctx), archiver.step(), archiver.Prune(ctx), archiver.step()))
+		}
+	}
+	churn(time.Second)
+	r, _ := restore(t, store, alive)
+	if !slices.ContainsFunc(r.Topics, func(one Topic) bool { return one.Name == "a" && one.Dropped == nil }) {
+		t.Errorf("a restore to before the drop has %+v", r.Topics)
+	}
+	churn(time.Hour)
+	if topics := archiver.mu.chain.Topics; len(topics) > 8 || countRecords(topics) != records {
+		t.Errorf("%d records, want %d, in %+v", countRecords(topics), records, topics)
+	}
+	if r, _ := restore(t, store, Target{Latest: true}); r.Position.Position != s.End() {
+		t.Errorf("a restore ends at %v, want %v", r.Position, s.End())
+	}
+}

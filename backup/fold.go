@@ -98,8 +98,17 @@ func (o *CreateOptions) fold(ctx context.Context, m *Manifest, x *Index, r *inve
 	m.Blocks = append(m.Blocks[:len(m.Blocks)-len(c.blocks)], joined...)
 	m.beginAt(m.Blocks)
 	m.Points = slices.DeleteFunc(m.Points, func(p Point) bool { return p.At.Less(m.From.Position) })
-	m.Archive, x.Archive = &c.Link, &c.LinkState
+	from.topics = mergeDropped(from.topics, r.findEarliest())
+	m.Archive, x.Archive = &c.Link, &LinkState{from.topics, c.History}
 	return from, nil
+}
+
+// findEarliest returns the first append that any backup has; zero: that is not known. A restore to there may use the newest backup's topics.
+func (r *inventory) findEarliest() log.Position {
+	if len(r.damaged) > 0 || len(r.backups) == 0 {
+		return log.Position{}
+	}
+	return slices.MinFunc(r.backups, func(a, b *Manifest) int { return a.From.Compare(b.From.Position) }).From.Position
 }
 
 // join packs each run of small blocks into full ones, so that a restore makes few requests.

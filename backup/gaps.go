@@ -113,6 +113,9 @@ func (t *topics) findTails(l log.Log, end log.Position) {
 		}
 		if _, there := l.TopicByID(id); !there {
 			t.gaps.dropped(one)
+			if t.gaps.found[t.byID[log.CatalogTopicID]] { // The record of its drop may have been pruned.
+				one.Dropped = &Position{end}
+			}
 			continue
 		}
 		for i, r := range one.Partitions {

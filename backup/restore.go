@@ -216,6 +216,9 @@ func (o *RestoreOptions) inspect(ctx context.Context, opts broker.Options, p *pl
 // topics lists the topics up to the target, those that exist then with their bounds in l.
 func (p *plan) topics(l log.Log) (out []Topic, err error) {
 	for _, t := range p.manifest.Topics {
+		if t.Name == mergedName {
+			continue
+		}
 		id, _ := parseTopicID(t.ID) // the manifest was validated
 		t.Gaps = nil
 		if t.Dropped != nil && !p.at.Less(t.Dropped.Position) {

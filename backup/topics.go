@@ -190,3 +190,23 @@ func (t *topics) snapshot() []Topic {
 	}
 	return out
 }
+
+// mergedName is that of the entry which stands for all topics that were dropped before a repository's first append. No topic can have it.
+const mergedName = "(dropped)"
+
+// mergeDropped replaces the topics that were dropped before a Position by one entry, so that countRecords stays the same.
+func mergeDropped(topics []Topic, before log.Position) (left []Topic) {
+	var gone []Topic
+	for _, t := range topics {
+		if t.Dropped != nil && t.Dropped.Less(before) {
+			gone = append(gone, t)
+		} else {
+			left = append(left, t)
+		}
+	}
+	if len(gone) == 0 {
+		return left
+	}
+	records := countRecords(gone)
+	return append(left, Topic{ID: gone[0].ID, Name: mergedName, Dropped: gone[0].Dropped, Partitions: []Range{{records, records}}})
+}
