@@ -222,7 +222,8 @@ func (n *Node) collectArchive(to chan<- prometheus.Metric) {
 }
 
 // cutOf is broker.Options.Cut: the topic of a table gives up what is older than TableLogRetention and in the stores of an archived
-// snapshot, and the catalog its outdated values of sequences. The log itself keeps what the running stores, publications and holds need.
+// snapshot, and the catalog its pruned definitions and outdated values of sequences.
+// The log itself keeps what the running stores, publications and holds need.
 func (n *Node) cutOf(topic log.TopicID) (cut log.Position) {
 	if log.Recovering(n.recovered) != nil {
 		return cut

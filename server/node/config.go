@@ -126,7 +126,7 @@ type Config struct {
 	MaxTransaction limit.Bytes
 	// Spill says from when on what is gathered goes to disk. Tests lower it.
 	Spill Spill
-	// BeforeStep lets tests make a view slow: see runner.Options.
+	// BeforeStep lets tests make a view slow, or stop it by a panic: see runner.Options.
 	BeforeStep func(context.Context, delta.RelationID)
 	// Pace is how long small commits gather before they are applied: see runner.Options. Tests raise it.
 	Pace time.Duration

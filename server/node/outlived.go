@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -14,8 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Rejected records and faults expire with their stream. The writer decides when, and appends an order, so that every member and every replay
-// removes the same ones.
+// Rejected records and faults expire with their stream, and the rejected records of a table when its topic is cut. The writer decides when,
+// and appends an order, so that every member and every replay removes the same ones.
 
 const (
 	// outlivedEvery is how often the writer looks for relations that are due.
@@ -39,11 +40,20 @@ type failureExpiry struct {
 func (x *failureExpiry) listExpiring(snap *catalog.Snapshot) []*catalog.Relation {
 	if x.of != snap {
 		x.of = snap
-		x.expiring = slices.DeleteFunc(snap.WithInternal(), func(r *catalog.Relation) bool {
-			return (r.Kind != catalog.Stream || r.Retention == 0) && snap.FaultRetention(r) == 0
-		})
+		x.expiring = slices.DeleteFunc(snap.WithInternal(), func(r *catalog.Relation) bool { return x.timingOf(snap, r).Retention <= 0 })
 	}
 	return x.expiring
+}
+
+// timingOf returns the retention of a relation's failures.
+func (x *failureExpiry) timingOf(snap *catalog.Snapshot, rel *catalog.Relation) catalog.Timing {
+	switch rel.Kind {
+	case catalog.Stream:
+		return rel.Timing
+	case catalog.Table:
+		return catalog.Timing{Retention: x.config.TableLogRetention}
+	}
+	return catalog.Timing{Retention: snap.FaultRetention(rel)}
 }
 
 // expireFailures runs until ctx ends.
@@ -83,12 +93,12 @@ func (x *failureExpiry) decide(now time.Time) tick.Orders {
 	orders := tick.Orders{Rejected: map[delta.RelationID]map[int32]int64{}, Faults: map[delta.RelationID]int64{}}
 	snap, reprieve, visited := x.Catalog.Current(), x.Log.History().Reprieve(), map[delta.RelationID]time.Time{}
 	for _, rel := range x.listExpiring(snap) {
-		timing, step := rel.Timing, min(rel.Retention/outlivedSteps, longestRejectedStep)
-		if rel.Kind != catalog.Stream {
-			timing = catalog.Timing{Retention: snap.FaultRetention(rel)}
-			step = timing.Retention / outlivedSteps
+		timing := x.timingOf(snap, rel)
+		step := timing.Retention / outlivedSteps
+		if rel.Kind != catalog.MaterializedView {
+			step = min(step, longestRejectedStep)
 		}
-		if timing.Retention == 0 || timing.Reprieved(reprieve, now) {
+		if timing.Reprieved(reprieve, now) {
 			continue
 		}
 		if last := x.visited[rel.ID]; now.Sub(last) < max(step, time.Second) {
@@ -97,7 +107,7 @@ func (x *failureExpiry) decide(now time.Time) tick.Orders {
 		}
 		visited[rel.ID] = now
 		elsewhere := !x.config.Shard.Whole() && snap.Sharded(rel)
-		if rel.Kind != catalog.Stream {
+		if rel.Kind == catalog.MaterializedView {
 			if elsewhere || x.Views.Stats(version.FaultsOf(rel.ID)).Rows > 0 {
 				orders.Faults[rel.ID] = timing.Horizon(now)
 			}
@@ -114,37 +124,59 @@ func (x *failureExpiry) decide(now time.Time) tick.Orders {
 	return orders
 }
 
-// findOutlived returns the offsets below which a stream has rejected records from before a horizon. isBehind says that this node has more
-// of them than one order removes.
-func (x *failureExpiry) findOutlived(snap *catalog.Snapshot, stream *catalog.Relation, horizon time.Time, elsewhere bool) (ends map[int32]int64, isBehind bool) {
-	rejected, ok := snap.RejectedOf(stream.ID)
+// findOutlived returns the offsets below which a relation has rejected records that expire. isBehind says that this node has more of them
+// than one order removes.
+func (x *failureExpiry) findOutlived(snap *catalog.Snapshot, rel *catalog.Relation, horizon time.Time, elsewhere bool) (ends map[int32]int64, isBehind bool) {
+	rejected, ok := snap.RejectedOf(rel.ID)
 	if !ok || !elsewhere && x.Tables.Stats(rejected.ID).Rows == 0 {
 		return nil, false
 	}
-	at, err := x.Log.PositionAt(horizon)
-	// The records that a topic had before its stream was declared count as having arrived with the declaration, as its rows do.
-	if err != nil || at.IsZero() || stream.Starts != nil && at.Less(x.Catalog.Reshaped(stream)) {
-		return nil, false
+	topic, _ := x.Log.TopicByID(rel.Topic)
+	if rel.Kind == catalog.Stream {
+		ends = x.findArrived(rel, topic, horizon)
+	} else if rejected.Mapping >= catalog.RecordSemantics { // Otherwise it may hold committed rows that are still to be repaired.
+		ends = x.findCut(rel, topic, horizon)
 	}
-	topic, _ := x.Log.TopicByID(stream.Topic)
-	ends = map[int32]int64{}
 	var found apply.Expiring
+	for _, i := range slices.Sorted(maps.Keys(ends)) {
+		before := len(found.Keys)
+		_ = found.Add(x.Tables, rejected, i, ends[i]) // the store has reported its damage
+		if !elsewhere && len(found.Keys) == before {
+			delete(ends, i)
+		}
+	}
+	return ends, found.IsFull()
+}
+
+// findArrived returns the offsets below which the records of a relation arrived before a horizon.
+func (x *failureExpiry) findArrived(rel *catalog.Relation, topic log.Topic, horizon time.Time) map[int32]int64 {
+	at, err := x.Log.PositionAt(horizon)
+	// The records that a topic had before its relation was declared count as having arrived with the declaration, as its rows do.
+	if err != nil || at.IsZero() || rel.Starts != nil && at.Less(x.Catalog.Reshaped(rel)) {
+		return nil
+	}
+	ends := map[int32]int64{}
 	startsThen, startsNow := findStarts(x.Log.History(), topic.ID, at)
 	for i := range topic.Partitions {
 		end, err := x.Log.EndAt(log.Partition{Topic: topic.ID, Index: i}, at)
 		if end <= startsNow[i] { // the log no longer knows when these records arrived, but it knows when they left
 			end = startsThen[i]
 		}
-		if err != nil || end == 0 {
-			continue
-		}
-		before := len(found.Keys)
-		_ = found.Add(x.Tables, rejected, i, end) // the store has reported its damage
-		if elsewhere || len(found.Keys) > before {
+		if err == nil && end > 0 {
 			ends[i] = end
 		}
 	}
-	return ends, found.IsFull()
+	return ends
+}
+
+// findCut is findArrived without the records that the topic still has, and that retry_rejected can therefore repair.
+func (x *failureExpiry) findCut(table *catalog.Relation, topic log.Topic, horizon time.Time) map[int32]int64 {
+	ends := x.findArrived(table, topic, horizon)
+	for i, end := range ends {
+		bounds, _ := x.Log.Bounds(log.Partition{Topic: topic.ID, Index: i}) // They are zero for a dropped topic.
+		ends[i] = min(end, bounds.Start)
+	}
+	return ends
 }
 
 // findStarts returns the first offsets of a topic's partitions at a Position and now. Both are empty if the history does not reach that far.

@@ -295,6 +295,7 @@ func (n *Node) serveClients(t *term, parts *group) error {
 		}))
 		parts.run("exchange", func(ctx context.Context) error { return n.runExchange(ctx, t) })
 		parts.run("expiry of failures", func(ctx context.Context) error { return n.expireFailures(ctx, t) })
+		parts.run("pruning of the catalog", func(ctx context.Context) error { return n.pruneCatalog(ctx, t) })
 		parts.run("archive", n.unlessPaused(n.runArchive))
 		parts.run("subscriptions", n.unlessPaused(t.subscriber.Run))
 	}
