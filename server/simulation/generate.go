@@ -62,6 +62,42 @@ func Generate(seed uint64, withOpen bool) History {
 	if g.chance(3) {
 		g.add("rest")
 	}
+	g.insertUpkeep()
+	return g.history
+}
+
+// insertUpkeep inserts the operations that need a certain setup into the second half of a History.
+func (g *generator) insertUpkeep() {
+	at := len(g.history) - g.IntN(len(g.history)/2)
+	rest := slices.Clone(g.history[at:])
+	g.history = g.history[:at]
+	finals := slices.DeleteFunc(slices.Clone(g.views), func(name string) bool { return views[name].closes == "" })
+	if g.history[0].has("cluster") && len(finals) > 0 {
+		g.add("break %s %s after=%d", g.oneOf(finals...), g.member(), g.IntN(2)*g.IntN(200))
+	}
+	if g.history[0].has("short-history") && g.chance(50) {
+		g.history[0].Words = append(g.history[0].Words, g.some([]string{"short-log"}, 75)...)
+		g.add("churn")
+		g.add("sleep for=%s", g.oneOf("80s", "150s", "200s"))
+	}
+	g.history = append(g.history, rest...)
+}
+
+// GenerateYear returns a History that does the same work in each of some parts of a year, so that nothing may grow. The servers are down
+// for the rest of each part, because their timers would take hours of real time.
+func GenerateYear(options string, parts int) History {
+	g := &generator{}
+	g.add("setup short-history short-log %s", options)
+	for part := range parts {
+		g.add("sql put(1,1,%d) put(2,2,6) reading(3)", part)
+		g.add("produce put(3,1,7) reading(0) reading(4)")
+		g.add("drop by_team")
+		g.add("create by_team")
+		g.add("churn")
+		g.add("sleep for=65s")
+		g.add("measure")
+		g.add("skip for=%dh %s", 366*24/parts, []string{"", "", "kill"}[part%3])
+	}
 	return g.history
 }
 

@@ -52,6 +52,7 @@ var operations = map[string]func(*run, Operation) error{
 	"drop":       (*run).dropView,
 	"index":      (*run).createIndex,
 	"add-column": (*run).addColumn,
+	"churn":      (*run).churn,
 	"publish":    (*run).publish,
 	"subscribe":  (*run).subscribe,
 
@@ -68,10 +69,13 @@ var operations = map[string]func(*run, Operation) error{
 	"fill":   (*run).fillDisk,
 	"slow":   (*run).slowDisk,
 	"cut":    (*run).cut,
+	"break":  (*run).breakView,
+	"skip":   (*run).skip,
 
-	"read":  (*run).readView,
-	"check": (*run).check,
-	"rest":  (*run).rest,
+	"read":    (*run).readView,
+	"check":   (*run).check,
+	"rest":    (*run).rest,
+	"measure": (*run).measure,
 }
 
 // run is the state of one History. It belongs to the goroutine of Run.
@@ -97,8 +101,10 @@ type run struct {
 	subscribers []*subscriber
 	// finalRows has the rows that each final view has shown since it was created.
 	finalRows map[string]bag
-	erasures  erasures
-	marked    restorePoint
+	// usage has the result of each operation "measure".
+	usage    []map[string]int
+	erasures erasures
+	marked   restorePoint
 	// mayHaveBackup is set once a backup has begun, and hasBackup once one has succeeded.
 	mayHaveBackup, hasBackup bool
 }
@@ -119,6 +125,9 @@ func Run(h History, out io.Writer) error {
 		}
 	}
 	if err := r.play(Operation{Verb: "check", Words: []string{"erasures"}}); err != nil {
+		return err
+	}
+	if err := r.checkGrowth(); err != nil {
 		return err
 	}
 	return r.end(goroutines)

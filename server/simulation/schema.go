@@ -84,6 +84,9 @@ func delayStep(ctx context.Context, view delta.RelationID) {
 func configOf(setup Operation) node.Config {
 	c := node.Config{Memory: 256 * limit.MiB, VerifyReplacedRows: true}
 	c.Log.JournalFileSize = limit.MiB // A disk in memory copies the whole file at each sync.
+	if setup.has("short-log") {
+		c.TableLogRetention = time.Minute
+	}
 	for _, word := range setup.Words {
 		if lower := sizes[word]; lower != nil {
 			lower(&c)

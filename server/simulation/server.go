@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/server/node"
@@ -24,6 +25,8 @@ type server struct {
 	current *process
 	// staysDown keeps the server from being started again until the faults end.
 	staysDown bool
+	// failingView is the id of a view whose next step panics, or 0.
+	failingView atomic.Uint32
 }
 
 // process is one run of a server.
@@ -53,6 +56,7 @@ func (s *server) start(logger *slog.Logger, fatal func()) *process {
 	s.current = p
 	c := s.config
 	c.Host = p.host(fatal)
+	c.BeforeStep = s.beforeStep
 	if c.ClusterAddress != "" {
 		c.ClusterDial = p.Dial
 	}

@@ -111,6 +111,20 @@ func TestRecordedHistories(t *testing.T) {
 	}
 }
 
+func TestNothingGrowsInAYear(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test")
+	}
+	w := &worker{}
+	defer w.stop()
+	for options, parts := range map[string]int{"": 52, "cluster": 12} {
+		h := GenerateYear(options, parts)
+		if v := w.run(t, h); v.Guarantee != "" {
+			report(t, "year"+options, h, v)
+		}
+	}
+}
+
 // Each history in testdata/open shows a fault that is not fixed yet, and that Generate therefore avoids.
 func TestOpenFaults(t *testing.T) {
 	if testing.Short() {
@@ -161,6 +175,7 @@ func TestSeedGivesOneHistoryThatItsTextKeeps(t *testing.T) {
 
 func TestSeedsOfMakeTestUseEverything(t *testing.T) {
 	var all strings.Builder
+	all.WriteString(GenerateYear("", 1).String())
 	for seed := range uint64(allSeeds) {
 		all.WriteString(Generate(1+seed, *withOpen).String())
 	}
