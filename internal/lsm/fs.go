@@ -2,6 +2,7 @@ package lsm
 
 import (
 	"os"
+	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -23,6 +24,9 @@ func (p pebbleFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	if before := p.db.options.BeforeFlush; before != nil && category == "pebble-memtable-flush" {
 		before()
 	}
+	if err := p.syncBeforeMarker(name); err != nil {
+		return nil, err
+	}
 	switch {
 	case category == "pebble-memtable-flush" || category == "pebble-compaction":
 		p.db.mu.Lock()
@@ -33,6 +37,23 @@ func (p pebbleFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		return p.db.WaitingFS().Create(name, category)
 	}
 	return p.FS.Create(name, category)
+}
+
+// Remove keeps an old marker until the new one is durable.
+func (p pebbleFS) Remove(name string) error {
+	if err := p.syncBeforeMarker(name); err != nil {
+		return err
+	}
+	return p.FS.Remove(name)
+}
+
+// syncBeforeMarker syncs the directory if a file is the marker that names the current manifest. Pebble creates a manifest and its marker, and
+// removes the old marker, with only one sync at the end. A power cut could keep any of these changes without the others.
+func (p pebbleFS) syncBeforeMarker(name string) error {
+	if !strings.HasPrefix(p.PathBase(name), "marker.manifest.") {
+		return nil
+	}
+	return vfs.SyncDir(p.FS, p.PathDir(name))
 }
 
 // WaitingFS returns the DB's file system, on which creating and writing files waits for space as WaitForSpace does.

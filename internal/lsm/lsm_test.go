@@ -210,3 +210,29 @@ func expectContents(t *testing.T, m *Map, model map[string]string) {
 		}
 	}
 }
+
+// Each start writes a new manifest.
+func TestPowerCutDuringAStart(t *testing.T) {
+	mem := vfs.NewMem()
+	open := func(fs vfs.FS) *DB {
+		db, err := Open("/", Options{Pebble: &pebble.Options{FS: fs}})
+		must(t, err)
+		return db
+	}
+	db := open(mem)
+	must(t, errors.Join(db.Set(key(1), nil, pebble.NoSync), db.DB.Flush(), db.Close()))
+	var cuts []vfs.FS
+	db = open(vfs.WithErrors(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		for seed := uint64(0); seed < 20 && op.Kind == errorfs.OpFileSync && op.Path == "/"; seed++ {
+			cuts = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rand.New(rand.NewPCG(seed, 0))}))
+		}
+		return nil
+	})))
+	must(t, db.Close())
+	for _, cut := range cuts {
+		db := open(cut)
+		_, value, err := db.Get(key(1))
+		must(t, err)
+		must(t, errors.Join(value.Close(), db.Close()))
+	}
+}
