@@ -252,7 +252,7 @@ func (b *Batch) Commit() error {
 		return s.mu.failed
 	}
 	b.notePosition()
-	s.mu.floor = floor
+	s.raiseFloor(floor)
 	for rel, st := range b.stats {
 		if st.Stats == (Stats{}) {
 			delete(s.mu.stats, rel)

@@ -47,7 +47,7 @@ type Options struct {
 	SingleUndo func() bool
 	// UndoInFiles keeps the large blocks of undo records that Batch.Rewrite makes outside Pebble: see undofile.go.
 	UndoInFiles bool
-	// UndoBatch is how many undo records are written between two removals of those below the floor; 0: 100,000.
+	// UndoBatch is how many undo records are at most written between two removals of those below the floor; 0: 100,000.
 	UndoBatch int
 
 	// Fatal is called, from any goroutine, when Pebble cannot go on (its MANIFEST could not be synced, say): the process

@@ -29,6 +29,9 @@ func (s *Store) UndoFloor() delta.Position {
 	return s.mu.wanted
 }
 
+// lightUndoShare is the part of Options.UndoBatch that is worth a removal once the floor has passed all of it.
+const lightUndoShare = 50
+
 // prune adds the removal of undo records below the floor to the batch, when enough have been written since the last
 // time: range deletions are few and wide, as Pebble likes them.
 func (b *Batch) prune() (floor delta.Position, err error) {
@@ -38,6 +41,10 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	s.mu.RUnlock()
 	if b.pos.Less(wanted) {
 		wanted = b.pos
+	}
+	// Under a light load the records would stay for hours, and every compaction would write them again.
+	if s.undoLeft.IsZero() && s.undoWritten > s.opts.UndoBatch/lightUndoShare {
+		s.undoWritten, s.undoLeft = 0, b.pos
 	}
 	// What a removal had to leave goes once the floor has passed it. Otherwise the records of a burst would stay until the next one.
 	enough, passed := s.undoWritten >= s.opts.UndoBatch, !s.undoLeft.IsZero() && !wanted.Less(s.undoLeft)
@@ -67,6 +74,20 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 		s.undoLeft = delta.Position{}
 	}
 	return wanted, nil
+}
+
+// raiseFloor forgets the relations that have no undo records left. The caller holds mu and files.committing.
+func (s *Store) raiseFloor(floor delta.Position) {
+	if s.mu.floor == floor {
+		return
+	}
+	s.mu.floor = floor
+	for rel, last := range s.mu.changed {
+		if rel != marks && !floor.Less(last) {
+			delete(s.undoRelations, rel)
+			delete(s.mu.changed, rel)
+		}
+	}
 }
 
 // Appends calls fn with each kept append that changed rel and the number of its changed rows, the newest first, until fn returns false.
