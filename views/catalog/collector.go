@@ -29,6 +29,9 @@ type object struct {
 	first, last int64
 	at          log.Position
 	exists      bool
+	// inputs are the relations that its queries have read. expires says that it has had a retention.
+	inputs  []delta.RelationID
+	expires bool
 	links
 }
 
@@ -80,7 +83,36 @@ func (c *Collector) add(r *Record, at log.Position) error {
 	} else if r.Topic != nil {
 		c.topics[wordOf(r.Topic.ID)] = true
 	}
-	return o.links.add(r)
+	if rel := r.Relation; rel != nil {
+		o.inputs = union(o.inputs, rel.DependsOn)
+		o.expires = o.expires || rel.Retention > 0
+	}
+	return o.links.add(r, c.withoutPredecessor(r))
+}
+
+// withoutPredecessor hides the view that a materialized view has replaced, if the new one's rows follow from its inputs alone.
+func (c *Collector) withoutPredecessor(r *Record) *Record {
+	rel := r.Relation
+	if rel == nil || rel.Kind != MaterializedView || rel.KeepsRows || rel.AppendOnly || rel.Final || rel.Temporal {
+		return r
+	}
+	if c.readsExpiring(rel.Replaces, map[*object]bool{}) {
+		return r
+	}
+	alone := *r
+	alone.Relation = new(*rel)
+	alone.Relation.Replaces = 0
+	return &alone
+}
+
+// readsExpiring reports whether a relation, or one that it was computed from, has had a retention.
+func (c *Collector) readsExpiring(id delta.RelationID, seen map[*object]bool) bool {
+	o := c.objects[id]
+	if o == nil || seen[o] {
+		return false
+	}
+	seen[o] = true
+	return o.expires || slices.ContainsFunc(o.inputs, func(input delta.RelationID) bool { return c.readsExpiring(input, seen) })
 }
 
 // Find returns objects that were dropped by a Position, and that no other object needs. It stops once it has enough.

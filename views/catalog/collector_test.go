@@ -49,6 +49,7 @@ func TestCollectorKeepsWhatAReplayNeeds(t *testing.T) {
 		"a topic that stays":           {[]*Record{first, drop(a)}, nil},
 		"the schema public":            {[]*Record{drop(PublicID)}, nil},
 		"a former input":               {[]*Record{first, relation(b, Relation{DependsOn: ids{a}}), relation(b, Relation{}), last}, nil},
+		"a replaced tier":              {[]*Record{relation(c, Relation{Timing: Timing{Retention: 1}}), relation(a, Relation{DependsOn: ids{c}}), drop(a), successor}, nil},
 		"a former child":               {[]*Record{first, relation(b, Relation{ForeignKeys: []ForeignKey{{Table: a}}}), drop(b)}, nil},
 		"former rejected records":      {[]*Record{first, relation(b, Relation{Of: a}), drop(b)}, nil},
 		"a table with an erasure":      {[]*Record{first, {ID: b, Erasure: &Erasure{Erased: log.Erased{Topic: topic}}}, last}, nil},

@@ -51,9 +51,9 @@ func splitWords(text string) []string {
 	return strings.FieldsFunc(strings.ToLower(text), func(c rune) bool { return c != '_' && !unicode.IsLetter(c) && !unicode.IsDigit(c) })
 }
 
-// add takes in one record of the object.
-func (l *links) add(r *Record) error {
-	mentions, err := listMentions(r)
+// add takes in one record of the object. needs is that record without the references that do not count.
+func (l *links) add(r, needs *Record) error {
+	mentions, err := listMentions(needs)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func listNames(r *Record) []word {
 }
 
 func listMentions(r *Record) ([]word, error) {
-	encoded, err := withoutPredecessor(r).Encode()
+	encoded, err := r.Encode()
 	if err != nil {
 		return nil, err
 	}
@@ -124,18 +124,6 @@ func listMentions(r *Record) ([]word, error) {
 		}
 	}
 	return mentions, nil
-}
-
-// withoutPredecessor hides the view that a materialized view has replaced, if the new one's rows follow from its inputs alone.
-func withoutPredecessor(r *Record) *Record {
-	rel := r.Relation
-	if rel == nil || rel.Kind != MaterializedView || rel.KeepsRows || rel.AppendOnly || rel.Final || rel.Temporal {
-		return r
-	}
-	alone := *r
-	alone.Relation = new(*rel)
-	alone.Relation.Replaces = 0
-	return &alone
 }
 
 // appendWords appends the words of a JSON value. Of the keys of objects, only numbers count.
