@@ -339,6 +339,8 @@ func (c *source) endCheckpoint() error {
 	for _, r := range s.requests {
 		r.done <- result
 	}
+	// A dropped view leads to its last checkpoint, and that would lead to the circuits of the one before, without end.
+	s.writer, s.result, s.mu.cleanups = nil, nil, nil
 	return err
 }
 
