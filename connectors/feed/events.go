@@ -137,8 +137,9 @@ func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer
 // readableSince returns the first Position from which a subscriber can resume. The query's last redefinition does not matter for events:
 // their followers hold no rows that would have to change.
 func (r *result) readableSince() log.Position {
-	if r.rel.Events != nil || r.followsView || r.request.Follow {
-		return r.o.Catalog.Vacated(r.rel)
+	vacated := r.o.Catalog.Vacated(r.rel)
+	if r.rel.Events != nil || r.followsView || r.request.Follow || r.since.Less(vacated) {
+		return vacated
 	}
 	return r.since
 }
