@@ -101,6 +101,11 @@ func (s *Subscription) Advance(ctx context.Context, wait bool) (err error) {
 			return err
 		}
 	}
+	for _, source := range s.sources { // Next cannot be canceled.
+		if err := s.held.Value.Tables.Await(ctx, source.Relation); err != nil {
+			return err
+		}
+	}
 	s.at, s.catalog = s.held.Value.At, s.held.Value.Catalog
 	return ctx.Err()
 }

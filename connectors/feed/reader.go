@@ -126,6 +126,9 @@ func (r *reader) difference(ctx context.Context, v *version.Version, from, to lo
 		}
 		return r.inSharedOrder(v, func(fn visitor) error { return r.appended(ctx, v, from, to, fn) }, fn)
 	}
+	if err := store.Await(ctx, r.rel.ID); err != nil {
+		return err
+	}
 	return store.Changes(r.rel.ID, from, to, func(d heap.Difference) error { return r.changed(to, d, fn) })
 }
 
@@ -144,6 +147,9 @@ func (r *reader) history(ctx context.Context, v *version.Version, from Place, fn
 		return r.appended(ctx, v, from.After, v.At, fn)
 	case r.atCuts(v):
 		return r.historyAtCuts(v, from, changed)
+	}
+	if err := v.Tables.Await(ctx, r.rel.ID); err != nil {
+		return err
 	}
 	return r.storedHistory(v, from.After, changed)
 }
@@ -164,6 +170,9 @@ func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position
 	}
 	if r.store() == nil {
 		return errs.New(errs.Unsupported, "there is no snapshot of raw topic %q: use from=0/0", r.rel.Name)
+	}
+	if err := v.Tables.Await(ctx, r.rel.ID); err != nil {
+		return err
 	}
 	return r.snapshot(v).RowsAt(r.rel.ID, at, func(key, stored []byte) error {
 		if err := context.Cause(ctx); err != nil {

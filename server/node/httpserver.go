@@ -67,20 +67,38 @@ func serveHTTP(ctx context.Context, ln net.Listener, h http.Handler, l httpLimit
 }
 
 // requests counts the handlers that run, since http.Server waits for none once their connections are closed.
-type requests struct{ running sync.RWMutex }
+type requests struct {
+	running sync.WaitGroup
+	mu      sync.Mutex
+	ended   bool
+}
+
+func (q *requests) begin() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.ended {
+		q.running.Add(1)
+	}
+	return !q.ended
+}
 
 func (q *requests) count(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !q.running.TryRLock() {
+		if !q.begin() {
 			panic(http.ErrAbortHandler)
 		}
-		defer q.running.RUnlock()
+		defer q.running.Done()
 		h.ServeHTTP(w, r)
 	})
 }
 
 // end waits for the handlers, and lets no other begin.
-func (q *requests) end() { q.running.Lock() }
+func (q *requests) end() {
+	q.mu.Lock()
+	q.ended = true
+	q.mu.Unlock()
+	q.running.Wait()
+}
 
 // limitedListener answers connections over the limit with 503, and closes those that take nothing of what is written to them.
 type limitedListener struct {
