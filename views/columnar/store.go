@@ -17,6 +17,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -95,7 +96,7 @@ type Store struct {
 	published published
 
 	// flushing is held by the one flush that runs. Taken before apply.
-	flushing sync.Mutex
+	flushing iolock.Mutex
 	// flushedChanges is apply.derivedChanges as of the last flush of their source. Guarded by flushing.
 	flushedChanges uint64
 
