@@ -39,8 +39,8 @@ func (s *Store) Leave(to delta.Position, schemas map[delta.RelationID]*arrow.Sch
 	return g
 }
 
-// Apply takes some of the changes. Errors: those of Store.Apply.
-func (g *Background) Apply(changes ...RelationChange) error {
+// Apply takes some of the changes of one relation. The other ticks wait meanwhile, so they should be few. Errors: those of Store.Apply.
+func (g *Background) Apply(change RelationChange) error {
 	s := g.store
 	s.apply.Lock()
 	isCrowded := s.apply.memory >= 3*int64(s.opts.AllTails)/2 // The other ticks would soon have to wait for the flush.
@@ -52,7 +52,10 @@ func (g *Background) Apply(changes ...RelationChange) error {
 	}
 	s.apply.Lock()
 	defer s.apply.Unlock()
-	return s.applyChanges(g.to, changes)
+	if err := s.applyChanges(g.to, []RelationChange{change}); err != nil {
+		return err
+	}
+	return s.feed(s.apply.relations[change.Relation])
 }
 
 // End shows the changes. After a failure, all reads of the relations fail until the store is opened again.

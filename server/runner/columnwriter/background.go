@@ -112,3 +112,22 @@ func (c *Writer) applyRest(ctx context.Context, t *tick.Tick, tables *heap.Snaps
 	}
 	return c.applyPartOf(ctx, t, t)
 }
+
+// editsPerTurn keep the column store from the other ticks for a few milliseconds.
+const editsPerTurn = 2048
+
+// applyBehind is applyPartOf in the background.
+func (c *Writer) applyBehind(ctx context.Context, part *tick.Tick) error {
+	for id, edits := range part.Edits {
+		rel, _ := part.Catalog.ByID(id)
+		if rel.Kind != catalog.Table {
+			continue
+		}
+		for some := range slices.Chunk(edits, editsPerTurn) {
+			if err := c.o.RetryColumnWrite(ctx, func() error { return c.background.Apply(c.columnEdits(rel, some, true)) }); err != nil {
+				return err
+			}
+		}
+	}
+	return c.passOn(part)
+}

@@ -106,14 +106,11 @@ func (c *Writer) applyPartOf(ctx context.Context, t, part *tick.Tick) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
+	if c.background != nil {
+		return c.applyBehind(ctx, part)
+	}
 	columns := c.collectColumnChanges(part)
-	err := c.o.RetryColumnWrite(ctx, func() error {
-		if c.background != nil {
-			return c.background.Apply(columns...)
-		}
-		return c.o.Columnar.ApplyPart(t.To, columns...)
-	})
-	if err != nil {
+	if err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, columns...) }); err != nil {
 		return err
 	}
 	return c.passOn(part)
