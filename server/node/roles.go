@@ -209,8 +209,7 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	if err != nil {
 		failed(err)
 	}
-	<-lasts.Done()
-	parts.cancel()
+	<-parts.ctx.Done() // Canceling it here could overtake the term's cause, which its requests report.
 	if ctx.Err() != nil {
 		n.closeListeners() // clients go to another node at once
 	}
@@ -272,13 +271,10 @@ func (n *Node) publishingTerm(t *term) publish.Term {
 	return publish.Term{Log: t.log, Schemas: n.Schemas, Confirm: n.confirmTerm(t)}
 }
 
-// prepareFeeds writes what the subscribers of followers need. Without it only those subscribers fail, so a full disk stops no start.
+// prepareFeeds writes what the subscribers of followers and of restored copies need. Without it only those subscribers fail, so a full disk stops no start.
 func (n *Node) prepareFeeds(ctx context.Context) error {
-	if n.traits.solitary {
-		return nil
-	}
 	if err := feed.CreateSecret(ctx, n.term().log); err != nil && ctx.Err() == nil {
-		n.slog.Warn("followers cannot serve subscriptions whose results lack a key", "error", err)
+		n.slog.Warn("subscriptions whose results lack a key may fail", "error", err)
 	}
 	return nil
 }
