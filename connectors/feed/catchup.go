@@ -113,11 +113,13 @@ func (r *result) readSpan(ctx context.Context, held *views.Held[*version.Version
 		case span.snapshot:
 			return r.rowsAt(ctx, v, span.from, write)
 		case span.naming != byCount:
-			return r.restOfAppend(ctx, v, w, write)
+			return r.restOfAppend(ctx, v, w, compute)
 		case !key.IsNull():
-			return r.eventsOfKey(ctx, v, key, span.from, span.to, w.byAppend(r.rel, r.named(w, byDigest, write)))
+			return r.eventsOfKey(ctx, v, key, span.from, span.to, r.byAppend(w, r.named(w, byDigest, write)))
+		case r.namesEvents && r.rel.Events == nil && span.from.IsZero():
+			return r.keptEvents(ctx, v, span.to, r.byAppend(w, r.named(w, byIndex, write)))
 		default:
-			return r.difference(ctx, v, span.from, span.to, w.byAppend(r.rel, r.named(w, byIndex, write)))
+			return r.difference(ctx, v, span.from, span.to, r.byAppend(w, r.named(w, byIndex, write)))
 		}
 	})
 }

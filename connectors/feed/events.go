@@ -11,9 +11,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -33,9 +33,9 @@ func (n *numbering) addChange(o origin, before, after row.Row) error {
 	return n.add(o.at, before, after)
 }
 
-// byAppend makes each append to a keyed stream a span of its own while a subscriber catches up. next passes rows to the unused writer.
-func (w *writer) byAppend(rel *catalog.Relation, next visitor) visitor {
-	if rel.Events == nil || w.span.sent > 0 {
+// byAppend makes each append of events a span of its own while a subscriber catches up. next passes rows to the unused writer.
+func (r *result) byAppend(w *writer, next visitor) visitor {
+	if !r.namesEvents || w.span.sent > 0 {
 		return next
 	}
 	unused, last := *w, w.span.from
@@ -57,30 +57,41 @@ func (w *writer) byAppend(rel *catalog.Relation, next visitor) visitor {
 	}
 }
 
-// named tells a writer which event of a keyed stream the next rows belong to. It leaves out the keys that the query cannot select.
+// named tells a writer which event the next rows belong to.
 func (r *result) named(w *writer, by naming, next visitor) visitor {
-	if r.rel.Events == nil || !w.span.outlastsChanges() { // The token of an earlier release counts rows.
+	if !r.namesEvents || !w.span.outlastsChanges() { // The token of an earlier release counts rows.
+		return next
+	}
+	write := func(o origin, _, event row.Row) error {
+		w.event = token{from: w.span.from, to: o.at, naming: by, event: uint64(o.n), inEvent: true}
+		if by == byDigest {
+			w.event.event = r.digest(event)
+		}
+		if err := next(o, nil, event); err != nil {
+			return err
+		}
+		return w.endEvent()
+	}
+	if r.query.ReadsState() {
+		write = briefly(write)
+	}
+	return r.selectable(write)
+}
+
+// selectable leaves out the keys that the query cannot select.
+func (r *result) selectable(next visitor) visitor {
+	only := r.query.EventKey()
+	if r.rel.Events == nil || only.IsNull() {
 		return next
 	}
 	column := r.rel.Events.Key
 	keyType := r.rel.Columns[column].Type
-	var wanted, key []byte
-	if only := r.query.EventKey(); !only.IsNull() {
-		wanted = row.AppendKey(nil, keyType, only, false)
-	}
-	if r.query.ReadsState() {
-		next = briefly(next)
-	}
+	wanted := row.AppendKey(nil, keyType, only, false)
+	var key []byte
 	return func(o origin, _, event row.Row) error {
-		if wanted != nil {
-			key = row.AppendKey(key[:0], keyType, event[column], false)
-		}
+		key = row.AppendKey(key[:0], keyType, event[column], false)
 		if !bytes.Equal(key, wanted) {
 			return nil
-		}
-		w.event = token{from: w.span.from, to: o.at, naming: by, event: uint64(o.n)}
-		if by == byDigest {
-			w.event.event = r.digest(event)
 		}
 		return next(o, nil, event)
 	}
@@ -110,7 +121,7 @@ func (r *result) digest(event row.Row) uint64 {
 }
 
 // restOfAppend visits the events of an append from the one that a writer's span names.
-func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer, write visitor) error {
+func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer, compute rowsOf) error {
 	span := &w.span
 	before := log.Position{Epoch: span.to.Epoch, Sequence: max(span.to.Sequence, 1) - 1}
 	if span.naming == byDigest {
@@ -121,17 +132,38 @@ func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer
 			span.naming, span.event = byIndex, uint64(o.n)
 			return errFound
 		})
-		if err != errFound { // Without an error, the subscriber's only key has been erased.
+		if err == nil { // The event may be erased. Its place does not matter if the append has no rows for the subscriber.
+			return r.appended(ctx, v, before, span.to, r.selectable(r.rendered(compute, func(_, _, _ []byte, _ string) error {
+				return errs.New(errs.NotFound, "the token's event is not in its append (from=%v%s repeats that append)", before, r.mark)
+			})))
+		}
+		if err != errFound {
 			return err
 		}
 	}
-	write = r.named(w, byIndex, write)
-	return r.appended(ctx, v, before, span.to, func(o origin, _, event row.Row) error {
-		if uint64(o.n) < span.event {
+	write := r.named(w, byIndex, r.rendered(compute, w.row))
+	err := r.appended(ctx, v, before, span.to, func(o origin, _, event row.Row) error {
+		if n := uint64(o.n); n < span.event || n == span.event && !span.inEvent {
 			return nil
 		}
 		return write(o, nil, event)
 	})
+	if !errors.Is(err, errDiverged) {
+		return err
+	}
+	again := token{from: before}
+	if span.event > 0 {
+		again = token{from: span.from, to: span.to, sent: 1, naming: byIndex, event: span.event - 1}
+	}
+	return errs.New(errs.NotFound, "the token is among the rows of one event, which have changed (from=%v%s repeats that event)", again, r.mark)
+}
+
+// keptEvents visits a stream's events for a follower that has had none, and so misses nothing if the first have expired.
+func (r *reader) keptEvents(ctx context.Context, v *version.Version, through log.Position, fn visitor) error {
+	if of, ok := v.Columns(r.rel.ID); ok && of.History.Unplaced.IsZero() {
+		return of.Living(ctx, log.Position{}, through, r.inserted(fn))
+	}
+	return r.appended(ctx, v, log.Position{}, through, fn)
 }
 
 // readableSince returns the first Position from which a subscriber can resume. The query's last redefinition does not matter for events:

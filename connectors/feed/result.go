@@ -27,6 +27,8 @@ type result struct {
 	// secret makes the keys of a result that does not show the relation's key.
 	secret []byte
 	mark   string // of its tokens
+	// namesEvents says that those tokens name an event, and do not count the rows before it.
+	namesEvents bool
 }
 
 func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err error) {
@@ -41,9 +43,13 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 	if d.mirror {
 		r.mark += mirrorMark
 	}
-	if d.request.Follow && r.rel.AppendOnly {
-		r.mark += storedMark
+	if d.request.Follow {
+		r.mark += sourceMark + strconv.FormatUint(uint64(r.rel.ID), 36)
+		if forks := o.Log.History().Forks; len(forks) > 0 && o.Shards == nil { // Each shard has its own timeline.
+			r.mark += timelineMark + forks[len(forks)-1].Timeline
+		}
 	}
+	r.namesEvents = r.rel.Events != nil || d.request.Follow && r.rel.Kind == catalog.Stream && !o.Catalog.Current().Sharded(r.rel)
 	r.followsView = !d.mirror && o.isViewOfEvents(r.rel)
 	if len(d.query.Key()) == 0 && (r.store() != nil || r.rel.Events != nil) && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) { // a _rowid says nothing about its row
 		r.secret, err = Secret(ctx, o.Log)
@@ -52,7 +58,7 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 	return r, err
 }
 
-// CreateSecret creates the Secret ahead of its first use, which may be on a follower.
+// CreateSecret creates the Secret ahead of its first use, which may be on a follower, or after the last backup.
 func CreateSecret(ctx context.Context, l log.Log) error {
 	_, err := Secret(ctx, l)
 	return err

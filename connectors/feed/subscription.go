@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -48,6 +50,9 @@ func (s *Subscription) Run(ctx context.Context, send func(...*Batch) error) erro
 		err = s.run(ctx, send)
 	}
 	if ctx.Err() == nil && errs.Is(err, errs.NotFound) {
+		if s.request.Follow { // It cannot ask for a snapshot.
+			return refuseToken(s.result.rel.Name, err, send)
+		}
 		return Resnapshot(s.result.rel.Name, err, send)
 	}
 	return version.Disclose(err, s.result.query.ReadsAll)
@@ -79,7 +84,10 @@ func (s *Subscription) reopen(ctx context.Context) (*Subscription, error) {
 
 // Resnapshot tells a subscriber that its rows cannot be brought up to date, and returns the error that ends the subscription.
 func Resnapshot(relation string, why error, send func(...*Batch) error) error {
-	why = fmt.Errorf("%w: subscribe again with snapshot=true", why)
+	return refuseToken(relation, fmt.Errorf("%w: subscribe again with snapshot=true", why), send)
+}
+
+func refuseToken(relation string, why error, send func(...*Batch) error) error {
 	return errors.Join(send(NewBatch(&Frame{Type: "must_resnapshot", Relation: relation, Message: why.Error()})), why)
 }
 
@@ -166,14 +174,25 @@ func (s *Subscription) resumable(ctx context.Context) error {
 		return errs.New(errs.NotFound, "a user of an identity provider can resume only from a token that this subscription has sent to that user")
 	}
 	_, mark := cutMark(from)
+	own, _, _ := strings.Cut(r.mark, timelineMark)
+	mark, timeline, restored := strings.Cut(mark, timelineMark)
+	if restored && !oldest.IsZero() && !slices.ContainsFunc(r.o.Log.History().Forks, func(f log.Fork) bool { return f.Timeline == timeline }) {
+		return errs.New(errs.NotFound, "the token is of another restored copy of the database")
+	}
 	fromPosition := mark == "" && (s.request.Follow || parametric.CarriesEvents(s.feed.o.Catalog.Current(), r.rel)) // the client asks for later events, and holds no rows
-	if s.request.Follow && r.rel.Events != nil && !s.at.snapshot && mark != storedMark {                            // A place among events is the same for every role and query.
+	namesSource := strings.Contains(mark, sourceMark)
+	if s.request.Follow && r.rel.Events != nil && !s.at.snapshot && !namesSource { // A place among events is the same for every role and query.
 		fromPosition = true
 	}
-	if mark != r.mark && !oldest.IsZero() && !fromPosition {
+	if mark != own && !oldest.IsZero() && namesSource && s.request.Follow {
+		return errs.New(errs.NotFound, "the token is no place in %q, from which the query now reads its events", r.rel.Name)
+	}
+	if mark != own && !oldest.IsZero() && !fromPosition {
 		return errs.New(errs.NotFound, "the token is of another role, query or number of shards")
 	}
-	if !oldest.IsZero() && oldest.Less(r.readableSince()) || s.at.naming != byCount && r.rel.Events == nil {
+	sameEvents := namesSource && r.rel.Events != nil // whichever names the stream has had
+	misnamed := s.at.naming != byCount && !r.namesEvents || s.at.naming == byDigest && r.rel.Events == nil
+	if !oldest.IsZero() && oldest.Less(r.readableSince()) && !sameEvents || misnamed {
 		return errs.New(errs.NotFound, "%v", redefined(r.rel)) // It is not errChanged, because another plan would not help.
 	}
 	if err := r.known(ctx, s.at.from); err != nil {

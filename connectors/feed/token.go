@@ -19,8 +19,9 @@ import (
 // TO is the distance from FROM, or a Position in another epoch. SENT counts the rows that the subscriber has of the span. SUM is a checksum of
 // those, so a span that does come out differently is noticed.
 //
-// The rows of a keyed stream do come out differently, after an erasure or under another definition. So there TO is the append of the last
-// event, SENT counts the rows of that event alone, and SUM is replaced by the event's name, after the letter of a naming.
+// The rows of events do come out differently, after an erasure or under another definition. So there TO is the append of the last event,
+// and SUM is replaced by the event's name, after the letter of a naming. Such a token is after the whole event, however many rows that has now.
+// Only before an event's last row does "-SUM" follow the name. SENT and SUM are then those of that event's rows.
 type token struct {
 	from, to log.Position
 	snapshot bool
@@ -28,6 +29,7 @@ type token struct {
 	sum      uint64
 	naming   naming
 	event    uint64
+	inEvent  bool
 }
 
 // naming is how a token names an event within its append.
@@ -72,7 +74,11 @@ func (t token) String() string {
 	}
 	b = strconv.AppendInt(append(b, '.'), t.sent, 10)
 	if t.naming != byCount {
-		return string(strconv.AppendUint(append(b, '.', byte(t.naming)), t.event, 36))
+		b = strconv.AppendUint(append(b, '.', byte(t.naming)), t.event, 36)
+		if t.inEvent {
+			b = strconv.AppendUint(append(b, '-'), t.sum&sumMask, 36)
+		}
+		return string(b)
 	}
 	return string(strconv.AppendUint(append(b, '.'), t.sum&sumMask, 36))
 }
@@ -86,9 +92,11 @@ const MarkSeparator = "~"
 // mirrorMark ends the tokens of a subscriber that has begun with the snapshot of a view of events.
 const mirrorMark = MarkSeparator + "rows"
 
-// storedMark ends the tokens of a follower that reads the stored rows of a view. They name no place in the stream, from which a replacement
-// of the view may be computed.
-const storedMark = MarkSeparator + "stored"
+// sourceMark and a relation's ID end the tokens of a follower. Under another definition, its query may read the events of another relation.
+const sourceMark = MarkSeparator + "of-"
+
+// timelineMark and the name of the last restore follow that ID, because two restores of one backup give out the same Positions.
+const timelineMark = MarkSeparator + "in-"
 
 func cutMark(text string) (place, mark string) {
 	place, _, _ = strings.Cut(text, MarkSeparator)
@@ -125,9 +133,13 @@ func parseToken(text string) (t token, err error) {
 	last, field := parts[3], &t.sum
 	if last != "" && !t.snapshot && (naming(last[0]) == byIndex || naming(last[0]) == byDigest) {
 		t.naming, last, field = naming(last[0]), last[1:], &t.event
+		if name, sum, found := strings.Cut(last, "-"); found {
+			last, t.inEvent = name, true
+			t.sum, err = strconv.ParseUint(sum, 36, 64)
+		}
 	}
 	number, err2 := strconv.ParseUint(last, 36, 64)
-	if err1 != nil || err2 != nil || sent <= 0 || !t.snapshot && !t.from.Less(t.to) {
+	if err != nil || err1 != nil || err2 != nil || sent <= 0 || !t.snapshot && !t.from.Less(t.to) {
 		return t, invalid
 	}
 	t.sent, *field = sent, number

@@ -2,7 +2,6 @@ package feed
 
 import (
 	"cmp"
-	"math"
 
 	"github.com/zeebo/xxh3"
 
@@ -22,7 +21,7 @@ type writer struct {
 	most func() int
 	full func(*Batch) error
 
-	// event is the place of the keyed stream's event whose rows are written.
+	// event is the place of the event whose rows are written.
 	event   token
 	rows    int64
 	sum     uint64
@@ -37,8 +36,7 @@ var errDiverged = errs.New(errs.NotFound, "the rows before the token are not the
 func (w *writer) count(key, before, after []byte) (at token, isNew bool, err error) {
 	w.rows++
 	if w.event.naming != byCount {
-		w.event.sent++
-		return w.event, w.event.event != w.span.event || w.event.sent > w.span.sent, nil
+		return w.countInEvent(after)
 	}
 	w.sum = xxh3.HashSeed(after, xxh3.HashSeed(before, xxh3.HashSeed(key, w.sum)))
 	at = w.span
@@ -49,12 +47,39 @@ func (w *writer) count(key, before, after []byte) (at token, isNew bool, err err
 	return at, w.rows > w.span.sent, nil
 }
 
+func (w *writer) countInEvent(object []byte) (at token, isNew bool, err error) {
+	w.event.sent++
+	w.event.sum = xxh3.HashSeed(object, w.event.sum)
+	if !w.resumesEvent() {
+		return w.event, true, nil
+	}
+	if w.event.sent == w.span.sent && w.event.sum&sumMask != w.span.sum {
+		return w.event, false, errDiverged
+	}
+	return w.event, w.event.sent > w.span.sent, nil
+}
+
+// resumesEvent reports whether the subscriber has some rows of the current event.
+func (w *writer) resumesEvent() bool { return w.span.inEvent && w.event.event == w.span.event }
+
+// endEvent gives the current event's last row the token of the whole event.
+func (w *writer) endEvent() error {
+	if w.resumesEvent() && w.event.sent > 0 && w.event.sent < w.span.sent {
+		return errDiverged
+	}
+	w.event.sent, w.event.inEvent = 1, false
+	if w.place.inEvent {
+		w.place = w.event
+	}
+	return nil
+}
+
 func (w *writer) row(key, before, after []byte, sort string) error {
 	at, isNew, err := w.count(key, before, after)
 	if !isNew {
 		return err
 	}
-	f := Frame{Type: "change", Token: at.String() + w.mark, Key: key, Before: before, After: after, Sort: sort}
+	f := Frame{Type: "change", Key: key, Before: before, After: after, Sort: sort}
 	switch {
 	case w.span.snapshot && !w.resumed: // the rest of a snapshot comes as inserts: a client may clear its rows when a snapshot begins
 		f.Type = "snapshot"
@@ -72,12 +97,9 @@ func (w *writer) put(f Frame, at token) error {
 	if w.batch == nil {
 		w.batch = &Batch{}
 	}
-	if w.pending.Type != "" {
-		w.batch.Add(&w.pending)
-		w.batch.after = w.place
-	}
+	w.addPending(w.batch)
 	w.pending, w.place = f, at
-	if len(w.batch.texts) < w.most() {
+	if len(w.batch.texts) < w.most() || w.batch.after.inEvent { // A pass may end after any batch, and the next may find other rows for the event.
 		return nil
 	}
 	b := w.batch
@@ -85,14 +107,19 @@ func (w *writer) put(f Frame, at token) error {
 	return w.full(b)
 }
 
+func (w *writer) addPending(b *Batch) {
+	if w.pending.Type != "" {
+		w.pending.Token = w.place.String() + w.mark
+		b.Add(&w.pending)
+		b.after = w.place
+	}
+}
+
 // interrupt returns what is left of a span that is given up after a whole event.
 func (w *writer) interrupt() *Batch {
 	b := cmp.Or(w.batch, &Batch{})
-	if w.pending.Type != "" {
-		b.Add(&w.pending)
-	}
+	w.addPending(b)
 	b.after = w.event
-	b.after.sent = math.MaxInt32
 	b.Add(&Frame{Type: "progress", Relation: w.relation, Token: b.after.String() + w.mark})
 	return b
 }

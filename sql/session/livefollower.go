@@ -66,11 +66,12 @@ func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingReque
 
 // lastingDefinition implements parametric.Definitions.
 func (s *Session) lastingDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
-	if !view.AppendOnly || view.Temporal || view.KeepsRows || view.Final || view.Expires() || !s.hasCircuitStyles() || !schemachange.RunsIn(view, snap, s.Location()) {
+	if !view.AppendOnly || view.Temporal || view.KeepsRows || view.Final || view.Expires() || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.Location()) {
 		return nil
 	}
 	query, err := schemachange.ViewQuery(view, snap)
-	if err != nil {
+	hasStyles := !s.hasCircuitStyles() || s.Format().Style != row.Style{}
+	if err != nil || hasStyles && mayReadStyles(query) {
 		return nil
 	}
 	plan.EachNode(query, func(n plan.Node) {
@@ -79,6 +80,24 @@ func (s *Session) lastingDefinition(snap *catalog.Snapshot, view *catalog.Relati
 		}
 	})
 	return query
+}
+
+// unstyled are types whose text is the same under all settings.
+var unstyled = []row.OID{row.Bool, row.Int2, row.Int4, row.Int8, row.Numeric, row.Text, row.VarChar, row.UUID, row.JSON, row.JSONB}
+
+// mayReadStyles reports whether a query calls a routine, or does more with a value of another type than to pass it on.
+func mayReadStyles(query plan.Node) bool {
+	reads := callsRoutine(query, func(*expr.Routine) bool { return true })
+	plan.WalkAll(query, func(e expr.Expr, _ int) {
+		if _, copied := e.(*expr.Column); copied {
+			return
+		}
+		expr.Walk(e, func(part expr.Expr) bool {
+			reads = reads || !slices.Contains(unstyled, part.Type().OID)
+			return !reads
+		})
+	})
+	return reads
 }
 
 // prepareOfEvent makes the row executor compute the rows of each event. The Meaning then covers all that the prepared plan relies on.
