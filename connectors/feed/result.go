@@ -43,13 +43,14 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 	if d.mirror {
 		r.mark += mirrorMark
 	}
+	sharded := o.Catalog.Current().Sharded(r.rel)
 	if d.request.Follow {
 		r.mark += sourceMark + strconv.FormatUint(uint64(r.rel.ID), 36)
-		if forks := o.Log.History().Forks; len(forks) > 0 && o.Shards == nil { // Each shard has its own timeline.
+		if forks := o.Log.History().Forks; len(forks) > 0 && !sharded { // Each shard has its own timeline.
 			r.mark += timelineMark + forks[len(forks)-1].Timeline
 		}
 	}
-	r.namesEvents = r.rel.Events != nil || d.request.Follow && r.rel.Kind == catalog.Stream && !o.Catalog.Current().Sharded(r.rel)
+	r.namesEvents = r.rel.Events != nil || d.request.Follow && r.rel.Kind == catalog.Stream && !sharded
 	r.followsView = !d.mirror && o.isViewOfEvents(r.rel)
 	if len(d.query.Key()) == 0 && (r.store() != nil || r.rel.Events != nil) && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) { // a _rowid says nothing about its row
 		r.secret, err = Secret(ctx, o.Log)

@@ -30,10 +30,19 @@ func OfSubscriber(f *expr.Func) bool { return slices.Contains(ofSubscriber, f.Na
 // Extract splits a bound query into a Query and the arguments that it has in a session's context. With ordered, the plan also computes the keys of
 // the query's own ORDER BY. Errors are those of computing an argument.
 func Extract(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) {
+	return extractSorted(n, ordered, byOffset, ctx)
+}
+
+// ExtractByRow is Extract for a query without a circuit. Nothing sorts its events, but stored tokens have a hash of this plan.
+func ExtractByRow(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) {
+	return extractSorted(n, ordered, byRevision, ctx)
+}
+
+func extractSorted(n plan.Node, ordered bool, by eventOrder, ctx *expr.Ctx) (*Query, row.Row, error) {
 	q := &Query{}
 	if ordered {
 		n, q.Order = WithSortKeys(n)
-	} else if events, order := withEventOrder(n); order != nil {
+	} else if events, order := withEventOrder(n, by); order != nil {
 		n, q.ByArrival = project(events, slices.Concat(plan.Identity(n), order)...), true
 		for _, e := range order {
 			q.Order = append(q.Order, plan.SortKey{Expr: e})

@@ -193,7 +193,8 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 	ctx, done := s.watch(ctx, r.Text)
 	defer done()
 	err = errs.Guard(func() error {
-		q, arguments, err := s.extractArguments(ctx, p, params)
+		bound, ectx := s.withArguments(ctx, p, params)
+		q, arguments, err := parametric.ExtractByRow(bound, isOrdered(p), ectx)
 		if err == nil && callsRoutine(q.Plan, func(*expr.Routine) bool { return true }) { // the Meaning does not cover its body
 			return ErrNeedsState
 		}

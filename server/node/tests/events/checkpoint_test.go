@@ -2,6 +2,7 @@ package events_test
 
 import (
 	"bufio"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
@@ -114,6 +115,20 @@ func TestCheckpointAfterARestore(t *testing.T) {
 	token := wantEvents(t, follow(t, first.HTTP, query, "0/0"), 1, 3)
 	wantRefusal(t, follow(t, sibling.HTTP, query, token))
 	wantEvents(t, follow(t, restore(first, "4").HTTP, query, token), 4, 4)
+}
+
+func TestReleasedTokenOfAQueryWithArguments(t *testing.T) {
+	t.Parallel()
+	if nodetest.OverKafka() {
+		t.Skip("keyed streams are refused over a Kafka cluster")
+	}
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE e (k text, n int) WITH (append_only, key = 'k')", "INSERT INTO e VALUES ('a', 1)")
+	const query, releasedMark = "SELECT n FROM e WHERE k = $1", "~bxh85lqr802w"
+	position, _, _ := strings.Cut(wantEvents(t, follow(t, s.HTTP, query, "0/0"), 1, 1), "~")
+	nodetest.Exec(t, c, "INSERT INTO e VALUES ('a', 2)")
+	wantEvents(t, fixture.SubscribeEvents(t, s.HTTP, url.Values{"query": {query}, "params": {`["a"]`}, "from": {position + releasedMark}}.Encode()), 2, 2)
 }
 
 func TestFollowerOfAViewThatSkipsFaults(t *testing.T) {
