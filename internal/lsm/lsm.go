@@ -203,16 +203,24 @@ func (db *DB) StartFlush() error {
 
 func (db *DB) awaitFlush() error {
 	db.mu.Lock()
-	flushed, before := db.mu.flushed, db.mu.failures
+	flushed := db.mu.flushed
 	db.mu.Unlock()
 	if flushed == nil {
 		return nil
 	}
+	return db.await(flushed)
+}
+
+// await waits for work in the background, until the disk has refused flushAttempts times.
+func (db *DB) await(done <-chan struct{}) error {
+	db.mu.Lock()
+	before := db.mu.failures
+	db.mu.Unlock()
 	ticker := time.NewTicker(retryPause)
 	defer ticker.Stop()
 	for {
 		select {
-		case <-flushed:
+		case <-done:
 			return db.fatalError()
 		case <-ticker.C:
 		}

@@ -58,11 +58,17 @@ func key(i int) []byte { return fmt.Appendf(nil, "%08d", i) }
 
 // A Map on a full disk returns an error instead of blocking, loses nothing, and goes on when there is space.
 func TestMapOnAFullDisk(t *testing.T) {
-	for name, fails := range map[string]func(errorfs.Op) bool{"all files": writesTo(""), "tables": writesTo(".sst"), "manifest": writesTo("MANIFEST")} {
+	cases := map[string]func(errorfs.Op) bool{"all files": writesTo(""), "tables": writesTo(".sst"), "manifest": writesTo("MANIFEST"),
+		"runs, all files": writesTo(""), "runs, manifest": writesTo("MANIFEST")}
+	for name, fails := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := newDisk(syscall.ENOSPC, fails)
-			m, err := OpenMap(d, "map", 0)
+			open := OpenMap
+			if strings.HasPrefix(name, "runs") {
+				open = openRuns
+			}
+			m, err := open(d, "map", 0)
 			must(t, err)
 			defer func() { must(t, m.Close()) }()
 			d.broken.Store(true)

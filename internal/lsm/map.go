@@ -30,6 +30,9 @@ type Map struct {
 	// unflushed is what the memtable takes for the commits since the last flush began.
 	unflushed int
 	value     []byte
+	// layout is nil for a Map without a Cache.
+	layout *Layout
+	run    run
 }
 
 // OpenMap creates a Map in dir, which belongs to it. The Map takes about the given memory. It begins with the files of a checkpoint, if there
@@ -39,10 +42,15 @@ func OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*
 }
 
 // Cache is a cache of blocks that several Maps share.
-type Cache struct{ blocks *pebble.Cache }
+type Cache struct {
+	blocks *pebble.Cache
+	layout Layout
+}
 
-// NewCache returns an empty Cache.
-func NewCache(size limit.Bytes) *Cache { return &Cache{pebble.NewCache(int64(size))} }
+// NewCache returns an empty Cache. All its Maps have one Layout.
+func NewCache(size limit.Bytes, layout Layout) *Cache {
+	return &Cache{pebble.NewCache(int64(size)), layout}
+}
 
 // Close frees the Cache once its Maps are closed.
 func (c *Cache) Close() { c.blocks.Unref() }
@@ -55,6 +63,7 @@ func (c *Cache) OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ..
 
 func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoint []string) (*Map, error) {
 	m := &Map{fs: fs, dir: dir, memTable: max(int(memory/3), 256<<10)}
+	options := m.pebbleOptions(len(checkpoint) > 0, shared)
 	err := fs.RemoveAll(dir)
 	if err == nil {
 		err = fs.MkdirAll(dir, 0o700)
@@ -67,13 +76,16 @@ func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoin
 		}
 	}
 	if err == nil {
-		m.db, err = Open(dir, Options{Pebble: m.pebbleOptions(len(checkpoint) > 0, shared)})
+		m.db, err = Open(dir, Options{Pebble: options})
 	}
 	if err != nil {
 		_ = fs.RemoveAll(dir) // a start removes what stays
 		return nil, mapError(err)
 	}
-	m.out = m.db.NewBatch()
+	options.FormatMajorVersion = Format
+	options.EnsureDefaults()
+	m.run.writer = options.MakeWriterOptions(0, m.db.TableFormat())
+	m.out = m.db.NewBatch(pebble.WithMaxRetainedSizeBytes(2 * m.runSize()))
 	return m, nil
 }
 
@@ -86,13 +98,17 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 	}
 	o.TargetFileSizes[0] = 8 << 20
 	if shared != nil {
-		// An ascending run fills many memtables, but only one sublevel. A merge therefore has that much more to move.
-		const runMemTables = 16
-		o.Cache, o.LBaseMaxBytes = shared.blocks, runMemTables*o.LBaseMaxBytes
-		// Blocks by row are cheaper to write, and most keys are written more often than they are read.
-		o.Experimental.EnableColumnarBlocks = func() bool { return false }
+		// An eviction fills many files, but only one sublevel. A merge therefore has that much more to move.
+		const baseFactor = 64
+		o.Cache, o.LBaseMaxBytes = shared.blocks, baseFactor*o.LBaseMaxBytes
+		// Most keys are written more often than they are read. So merges are rare, and blocks are by row and not compressed.
+		o.L0CompactionThreshold = 16
 		o.Experimental.ReadSamplingMultiplier = -1
-		o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
+		o.Experimental.EnableColumnarBlocks = func() bool { return false }
+		o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+		o.Levels[0].IndexBlockSize = 32 << 10
+		m.layout, m.run.section = &shared.layout, shared.layout.Section
+		m.layout.configure(o)
 	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
@@ -111,47 +127,73 @@ func mapError(err error) error {
 }
 
 // Put sets a key. Readers see the writes after Commit at the latest.
-func (m *Map) Put(key, value []byte) error { return m.commitIfLarge(m.out.Set(key, value, nil)) }
+func (m *Map) Put(key, value []byte) error {
+	return m.write(key, func() error { return m.out.Set(key, value, nil) })
+}
 
 // Delete removes a key.
-func (m *Map) Delete(key []byte) error { return m.commitIfLarge(m.out.Delete(key, nil)) }
+func (m *Map) Delete(key []byte) error {
+	return m.write(key, func() error { return m.out.Delete(key, nil) })
+}
 
 // DeleteRange removes the keys in [from, to).
 func (m *Map) DeleteRange(from, to []byte) error {
-	return m.commitIfLarge(m.out.DeleteRange(from, to, nil))
+	return m.write(nil, func() error { return m.out.DeleteRange(from, to, nil) })
 }
 
 // Add adds to the two sums of a key, without reading it. The key's value is two varints.
 func (m *Map) Add(key []byte, a, b int64) error {
 	m.value = binary.AppendVarint(binary.AppendVarint(m.value[:0], a), b)
-	return m.commitIfLarge(m.out.Merge(key, m.value, nil))
+	return m.write(key, func() error { return m.out.Merge(key, m.value, nil) })
 }
 
-func (m *Map) commitIfLarge(err error) error {
-	if err == nil && m.out.Len() >= m.memTable/16 {
-		return m.Commit()
+// write calls add, which adds a key to the batch, and commits the batch if it is large.
+func (m *Map) write(key []byte, add func() error) error {
+	unprepared := m.prepare(key)
+	if err := add(); err != nil {
+		return mapError(err)
 	}
-	return mapError(err)
+	most := m.memTable / 16
+	if !m.run.isBroken {
+		most = m.runSize()
+	}
+	if unprepared != nil || m.out.Len() < most {
+		return unprepared
+	}
+	return m.Commit()
 }
 
-// Commit makes the writes visible. While one memtable is flushed it fills the next, and no further.
+// Commit makes the writes visible.
 func (m *Map) Commit() error {
-	const entryBytes = 56 // what a memtable takes for an entry beside its key and value
-	if m.out.Empty() {
-		return nil
+	if err := m.awaitRun(); err != nil || m.out.Empty() {
+		return err
 	}
+	commit := m.applyBatch
+	if m.hasLongRun() {
+		commit = m.ingestRun
+	}
+	if err := commit(); err != nil {
+		return mapError(err)
+	}
+	m.out.Reset()
+	m.run.last, m.run.isBroken = m.run.last[:0], false
+	return m.awaitRun()
+}
+
+// applyBatch adds the batch to the memtable. While one memtable is flushed it fills the next, and no further.
+func (m *Map) applyBatch() error {
+	const entryBytes = 56 // what a memtable takes for an entry beside its key and value
 	size := m.out.Len() + entryBytes*int(m.out.Count())
 	if m.unflushed > 0 && m.unflushed+size > m.memTable*7/8 {
 		if err := m.db.StartFlush(); err != nil {
-			return mapError(err)
+			return err
 		}
 		m.unflushed = 0
 	}
 	if err := m.db.Apply(m.out); err != nil {
-		return mapError(err)
+		return err
 	}
 	m.unflushed += size
-	m.out.Reset()
 	return nil
 }
 
@@ -176,7 +218,7 @@ func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) (err erro
 	}
 	defer func() { err = mapError(it.Close()) }()
 	for i := 0; i < len(keys) && it.Error() == nil; i++ {
-		if it.SeekPrefixGE(keys[i]) {
+		if it.SeekPrefixGE(keys[i]) && bytes.Equal(it.Key(), keys[i]) {
 			yield(i, it.Value())
 		}
 	}
@@ -185,14 +227,20 @@ func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) (err erro
 
 // Scan yields the keys in each of several ascending ranges until yield returns false. It sees no write that is made meanwhile.
 func (m *Map) Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) (err error) {
-	it, err := m.db.NewIter(nil)
+	it, err := m.db.NewIter(&pebble.IterOptions{UseL6Filters: true})
 	if err != nil {
 		return mapError(err)
 	}
 	defer func() { err = mapError(it.Close()) }()
+	areGroups := m.layout.areGroups(ranges)
 	for i, r := range ranges {
-		it.SetBounds(r[0], r[1])
-		for it.SeekGE(r[0]); it.Valid(); it.Next() {
+		if areGroups {
+			it.SeekPrefixGE(r[0])
+		} else {
+			it.SetBounds(r[0], r[1])
+			it.SeekGE(r[0])
+		}
+		for ; it.Valid(); it.Next() {
 			if !yield(i, it.Key(), it.Value()) {
 				return nil
 			}
@@ -262,6 +310,10 @@ func (m *Map) Checkpoint(dir string) error {
 
 // Close removes the Map. Its checkpoints stay.
 func (m *Map) Close() error {
+	if m.run.ingested != nil {
+		m.db.StopWaiting()
+		<-m.run.ingested
+	}
 	return mapError(errors.Join(m.out.Close(), m.db.Close(), m.fs.RemoveAll(m.dir)))
 }
 

@@ -8,8 +8,13 @@ import (
 
 // Attach implements Evictor.
 func (j *Join) Attach(d Disk) {
-	j.left.rows.Attach(d.Part(0))
-	j.right.rows.Attach(d.Part(1))
+	for i, s := range []*side{&j.left, &j.right} {
+		part := d.Part(i) // Earlier releases wrote here, without Bloom filters of the join keys.
+		if !part.Used() {
+			part = d.Part(state.GroupedParts + i)
+		}
+		s.rows.Attach(part)
+	}
 }
 
 // Evict implements Evictor.

@@ -41,7 +41,27 @@ type Cold struct {
 	large  int
 	prefix []byte
 	used   bool
-	key    []byte
+	// unreadable is the error that has left used unknown. An operator may have chosen this Part by used, so it must not go on.
+	unreadable error
+	key        []byte
+}
+
+// PartPrefix is the number of leading bytes that the Backing's keys of one Part share.
+const PartPrefix = 4 + 2
+
+// GroupedParts is the first of 256 Parts that hold only counters, and in which the counters of a key are read together.
+const GroupedParts = 0xe000
+
+// GroupPrefix returns the number of leading bytes that a Backing's key in the GroupedParts shares with the other counters of its key, or 0.
+func GroupPrefix(full []byte) int {
+	if len(full) <= PartPrefix || full[PartPrefix-2] != GroupedParts>>8 {
+		return 0
+	}
+	length, n := binary.Uvarint(full[PartPrefix:])
+	if n <= 0 || length > uint64(len(full)-PartPrefix-n) {
+		return 0
+	}
+	return PartPrefix + n + int(length)
 }
 
 // NewCold returns the evicted state of the operator with an index in its circuit.
@@ -52,7 +72,7 @@ func NewCold(b Backing, operator, large int, take func(bytes int) error) Cold {
 // Part returns one of the operator's structures.
 func (c Cold) Part(n int) Cold {
 	c.prefix, c.key = binary.BigEndian.AppendUint16(slices.Clip(c.prefix), uint16(n)), nil
-	c.used = c.Any(nil, nil)
+	c.used, c.unreadable = c.search(nil, nil)
 	return c
 }
 
@@ -127,7 +147,10 @@ func sumsOf(value []byte) (a, b int64) {
 }
 
 // Commit ends an eviction.
-func (c *Cold) Commit() { must(c.backing.Commit()) }
+func (c *Cold) Commit() {
+	must(c.unreadable)
+	must(c.backing.Commit())
+}
 
 // Clear removes all records.
 func (c *Cold) Clear() {
@@ -153,18 +176,28 @@ func (c *Cold) Find(keys [][]byte, yield func(key, record []byte)) {
 	slices.SortFunc(keys, bytes.Compare)
 	keys = slices.CompactFunc(keys, bytes.Equal)
 	full := make([][]byte, len(keys))
+	block := make([]byte, 0, len(keys)*len(c.prefix)+totalLength(keys))
 	for i, key := range keys {
-		full[i] = slices.Concat(c.prefix, key)
+		full[i] = append(append(block, c.prefix...), key...)
+		block = full[i][len(full[i]):]
 	}
 	must(c.backing.Find(full, func(i int, record []byte) { yield(keys[i], record) }))
 	c.Commit()
 }
 
+func totalLength(keys [][]byte) (n int) {
+	for _, key := range keys {
+		n += len(key)
+	}
+	return n
+}
+
+// singleDeletes is how many adjacent records are deleted one by one, because each deleted range makes later reads dearer.
+const singleDeletes = 64
+
 // TakeRange removes and yields the first records in [from, to), until yield returns false. It returns the key that follows them, in the
 // range or not, or nil if there is none.
 func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte) bool) (next []byte) {
-	// Each deleted range makes later reads dearer, so the first records go one by one.
-	const singles = 64
 	var first, last []byte
 	more, taken := true, 0
 	must(c.backing.Scan(c.bounds(from, nil), func(_ int, full, record []byte) bool {
@@ -178,14 +211,14 @@ func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte) bool) (
 			first = slices.Clone(full)
 		}
 		taken++
-		if taken <= singles {
+		if taken <= singleDeletes {
 			must(c.backing.Delete(full))
 		}
 		last = append(last[:0], full...)
 		more = yield(key, record)
 		return true
 	}))
-	if taken > singles {
+	if taken > singleDeletes {
 		must(c.backing.DeleteRange(first, append(last, 0)))
 	}
 	c.Commit()
@@ -248,12 +281,18 @@ func (c *Cold) Peek(from, to []byte, yield func(key, record []byte) bool) {
 }
 
 // Any reports whether [from, to) may have a record; a nil bound is none. It does not panic: the next read reports the failure.
-func (c *Cold) Any(from, to []byte) (found bool) {
+func (c *Cold) Any(from, to []byte) bool {
+	found, _ := c.search(from, to)
+	return found
+}
+
+// search is Any with the failure.
+func (c *Cold) search(from, to []byte) (found bool, _ error) {
 	err := c.backing.Scan(c.bounds(from, to), func(int, []byte, []byte) bool {
 		found = true
 		return false
 	})
-	return found || err != nil
+	return found || err != nil, err
 }
 
 func (c *Cold) bounds(from, to []byte) [][2][]byte {

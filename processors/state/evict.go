@@ -186,8 +186,13 @@ func (a *Arrangement) FilterEvicted(cursor []byte, most int, keep func(keys, row
 		size += len(both)
 		return true
 	})
-	for i, kept := range keep(keys, rows) {
-		if !kept {
+	kept := keep(keys, rows)
+	if len(stored) > singleDeletes && !slices.Contains(kept, true) {
+		must(a.cold.backing.DeleteRange(stored[0], append(slices.Clip(stored[len(stored)-1]), 0)))
+		kept = nil
+	}
+	for i := range kept {
+		if !kept[i] {
 			must(a.cold.backing.Delete(stored[i]))
 		}
 	}

@@ -66,14 +66,14 @@ func (t *Table) Has(id uint32) bool {
 
 // SortIDs sorts ids by their keys.
 func (t *Table) SortIDs(ids []uint32) {
-	// Most comparisons end at the first bytes, which need no access to the table here.
+	// Most comparisons end at the first bytes in which the keys differ, which need no access to the table here.
 	type sortKey struct {
 		prefix uint64
 		id     uint32
 	}
-	keys := make([]sortKey, len(ids))
+	keys, shared := make([]sortKey, len(ids)), t.sharedPrefix(ids)
 	for i, id := range ids {
-		keys[i] = sortKey{prefixOf(t.Key(id)), id}
+		keys[i] = sortKey{prefixOf(t.Key(id)[shared:]), id}
 	}
 	slices.SortFunc(keys, func(a, b sortKey) int {
 		if a.prefix != b.prefix {
@@ -84,6 +84,26 @@ func (t *Table) SortIDs(ids []uint32) {
 	for i, k := range keys {
 		ids[i] = k.id
 	}
+}
+
+// sharedPrefix returns the number of leading bytes that the keys of all ids have in common.
+func (t *Table) sharedPrefix(ids []uint32) int {
+	if len(ids) == 0 {
+		return 0
+	}
+	shared := t.Key(ids[0])
+	for _, id := range ids {
+		key := t.Key(id)
+		if bytes.HasPrefix(key, shared) {
+			continue
+		}
+		n := 0
+		for n < len(key) && key[n] == shared[n] {
+			n++
+		}
+		shared = shared[:n]
+	}
+	return len(shared)
 }
 
 // Used lists the ids that are in use.

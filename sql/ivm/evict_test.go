@@ -38,6 +38,8 @@ func (e *evicting) must(err error) {
 	}
 }
 
+var storeLayout = lsm.Layout{Section: state.PartPrefix, Group: state.GroupPrefix}
+
 // use lets a program evict. Some evict after every operator's step, and in some most groups count as large.
 func (e *evicting) use(p *Program, files ...string) {
 	if e == nil {
@@ -49,7 +51,9 @@ func (e *evicting) use(p *Program, files ...string) {
 	d.NewTally = func() circuit.Tally { return space.NewTally() }
 	d.Open = func() (_ state.Backing, err error) {
 		if e.stores[p] == nil {
-			e.stores[p], err = lsm.OpenMap(e.fs, fmt.Sprint("store", e.rng.Int()), 0, files...)
+			cache := lsm.NewCache(limit.MiB, storeLayout)
+			defer cache.Close()
+			e.stores[p], err = cache.OpenMap(e.fs, fmt.Sprint("store", e.rng.Int()), 0, files...)
 		}
 		return e.stores[p], err
 	}

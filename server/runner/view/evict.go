@@ -42,7 +42,7 @@ func (o *Env) openStore(files []string) (*lsm.Map, error) {
 	c.mu.Lock()
 	if c.users == 0 {
 		size := min(o.Memory.Limit()/cacheShare, maxStoreCache)
-		c.cache, c.account.Pool = lsm.NewCache(size), o.Memory
+		c.cache, c.account.Pool = lsm.NewCache(size, lsm.Layout{Section: state.PartPrefix, Group: state.GroupPrefix}), o.Memory
 		c.account.SetState(size)
 	}
 	c.users++

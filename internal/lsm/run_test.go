@@ -1,0 +1,98 @@
+package lsm
+
+import (
+	"bytes"
+	"encoding/binary"
+	"maps"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+// groupBytes is the length of a group's prefix in the section "g", so that ten consecutive keys form a group.
+const groupBytes = 1 + 7
+
+func openRuns(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
+	cache := NewCache(4*limit.MiB, Layout{Section: 1, Group: func(key []byte) int {
+		if len(key) >= groupBytes && key[0] == 'g' {
+			return groupBytes
+		}
+		return 0
+	}})
+	defer cache.Close()
+	return cache.OpenMap(fs, dir, memory, checkpoint...)
+}
+
+func keyIn(section byte, i int) []byte { return append([]byte{section}, key(i)...) }
+
+func TestKeysThatAscendInEachSectionAreWrittenOnce(t *testing.T) {
+	t.Parallel()
+	m, err := openRuns(vfs.NewMem(), "map", 0)
+	must(t, err)
+	defer func() { must(t, m.Close()) }()
+	for round := range 30 {
+		for _, section := range []byte("ab") {
+			for i := range 1000 {
+				must(t, m.Put(keyIn(section, 1000*round+i), bytes.Repeat([]byte("v"), 100)))
+			}
+		}
+		must(t, m.Commit())
+	}
+	if got := m.db.Metrics(); got.Flush.Count != 0 || got.Levels[6].TablesIngested != 60 {
+		t.Errorf("%d flushes, and %d of 60 runs went to the last level", got.Flush.Count, got.Levels[6].TablesIngested)
+	}
+}
+
+// Long and short runs of all kinds of writes overlap each other and the memtable.
+func TestRunsAgainstAModel(t *testing.T) {
+	t.Parallel()
+	const keys = 40_000
+	random, model := rand.New(rand.NewPCG(3, 4)), map[string]int64{}
+	m, err := openRuns(vfs.NewMem(), "map", 0)
+	must(t, err)
+	defer func() { must(t, m.Close()) }()
+	var groups [][2][]byte
+	for i := 0; i < keys; i += 10 {
+		prefix := keyIn('g', i)[:groupBytes]
+		groups = append(groups, [2][]byte{prefix, appendEnd(nil, prefix)})
+	}
+	for round := range 24 {
+		gap := []int{3, 6, 300}[random.IntN(3)]
+		for i := 0; i < keys; i += 1 + random.IntN(gap) {
+			switch k := keyIn('g', i); {
+			case i%100 < 30: // These groups stay empty.
+			case random.IntN(10_000) == 0:
+				must(t, m.DeleteRange(keyIn('g', i-25), k))
+				for gone := i - 25; gone < i; gone++ {
+					delete(model, string(keyIn('g', gone)))
+				}
+			case random.IntN(4) == 0:
+				must(t, m.Delete(k))
+				delete(model, string(k))
+			default:
+				must(t, m.Add(k, int64(round), 0))
+				model[string(k)] += int64(round)
+			}
+		}
+		if round%3 != 2 {
+			continue
+		}
+		must(t, m.Commit())
+		for _, ranges := range [][][2][]byte{groups, {{groups[0][0], []byte("h")}}} {
+			got := map[string]int64{}
+			must(t, m.Scan(ranges, func(_ int, k, value []byte) bool {
+				sum, _ := binary.Varint(value)
+				got[string(k)] += sum
+				return true
+			}))
+			if !maps.Equal(got, model) {
+				t.Fatalf("round %d: %d ranges have %d keys, which differ from the model's %d", round, len(ranges), len(got), len(model))
+			}
+		}
+	}
+	if got := m.db.Metrics(); got.Ingest.Count == 0 || got.Filter.Hits == 0 {
+		t.Errorf("%d runs were ingested, and Bloom filters saved %d reads", got.Ingest.Count, got.Filter.Hits)
+	}
+}
