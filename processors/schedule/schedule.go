@@ -131,7 +131,8 @@ func (s *Schedule[T]) DropBoundary(at Tick) bool {
 	return found
 }
 
-// SetInputs gives a task other inputs from the next tick on. The newest tick must be a boundary.
+// SetInputs gives a task other inputs from the next tick on. The newest tick must be a boundary. An input whose producer has an end is only
+// for the next tick, which must become a boundary too.
 func (s *Schedule[T]) SetInputs(t *Task[T], inputs []Input[T]) {
 	for _, e := range t.inputs {
 		e.through = min(e.through, s.newest)
@@ -139,6 +140,9 @@ func (s *Schedule[T]) SetInputs(t *Task[T], inputs []Input[T]) {
 	s.dropEdges(t, s.At(t))
 	for _, in := range inputs {
 		e := &edge[T]{Input: in, reader: t, after: s.newest, through: never}
+		if in.Producer != nil && in.Producer.last != never {
+			e.through = s.newest + 1
+		}
 		t.inputs = append(t.inputs, e)
 		s.readers[in.Relation] = append(s.readers[in.Relation], e)
 		if in.Held {

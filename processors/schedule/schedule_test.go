@@ -102,6 +102,8 @@ func (w *world) run(verb string, words []string) (out []string) {
 		w.EndWith(w.tasks[words[0]], w.Newest()+1)
 		out = w.tick(nil, w.tasks[words[0]])
 		w.EndGroup()
+	case "end": // end NAME: the task takes no further tick
+		w.EndWith(w.tasks[words[0]], w.Newest())
 	case "tick": // tick RELATION...: prints the tasks that wake
 		out = w.tick(words)
 	case "owe":

@@ -82,7 +82,10 @@ func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
 	before := t.streams
 	t.streams, t.changed, t.last = map[delta.RelationID]*trackedStream{}, nil, nil
 	for _, rel := range snap.Relations() {
-		if _, ok := plan.Watermark(rel); !ok || rel.Kind != catalog.Stream || rulesOf(rel).released() {
+		if rel.Kind != catalog.Stream {
+			continue
+		}
+		if _, ok := plan.Watermark(rel); !ok || rulesOf(rel).released() {
 			continue
 		}
 		s := before[rel.ID]

@@ -212,6 +212,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	k, end := ticks.Task.Value, s.findEnd(ticks)
 	t := &k.step
 	t.planned, t.end = ticks, end
+	t.visitDue, k.visitDue = k.visitDue, nil
 	t.Step = view.Step{Ticks: view.Ticks{From: ticks.From, To: ticks.To}, Frame: &end.Frame, From: k.from.At, To: end.At, Inputs: t.Inputs[:0],
 		Records: end.records - k.from.records, IsHeavy: ticks.Heavy, HasWritten: k.wroteAt >= ticks.To}
 	if end.version == s.mu.candidate {
@@ -275,7 +276,7 @@ func (s *scheduler) complete(t *step) (unused []held) {
 	for ; len(k.pins) > 0 && (k.pins[0].until <= t.Ticks.To || !k.place.Awake()); k.pins = k.pins[1:] {
 		unused = append(unused, k.pins[0].held)
 	}
-	k.payVisits(t.Ticks.To)
+	k.passVisit(t.Ticks.To)
 	return unused
 }
 
@@ -328,33 +329,6 @@ func (s *scheduler) findComplete() log.Position {
 	return at
 }
 
-// visit is work that each view does when it reaches a frame.
-type visit struct {
-	tick schedule.Tick
-	do   func(*task)
-	// left counts the tasks that have yet to pass the frame. done is closed when none is left.
-	left int
-	done chan struct{}
-}
-
-// beginVisit adds a frame at which the task of each view calls do.
-func (s *scheduler) beginVisit(do func(*task)) *visit {
-	v := &visit{do: do, done: make(chan struct{})}
-	s.repeatFrame(v, slices.Collect(maps.Values(s.mu.byID)))
-	v.tick = s.mu.plan.Newest()
-	for place := range s.mu.plan.Awake() { // a view that is dropped must have finished too
-		if k := place.Value; k.Fill == nil {
-			k.visits = append(k.visits, v)
-			v.left++
-		}
-	}
-	if v.left == 0 {
-		close(v.done)
-	}
-	s.dispatch()
-	return v
-}
-
 // repeatFrame adds a frame without changes.
 func (s *scheduler) repeatFrame(v *visit, wanted []*task) {
 	s.endGroup()
@@ -362,14 +336,4 @@ func (s *scheduler) repeatFrame(v *visit, wanted []*task) {
 	same := view.Frame{At: before.At, Catalog: before.Catalog, Moment: before.Moment, Ordered: before.Ordered}
 	s.advance(&frame{Frame: same, records: before.records, visit: v}, nil, wanted)
 	s.endGroup()
-}
-
-func (k *task) payVisits(at schedule.Tick) {
-	for ; len(k.visits) > 0 && (k.visits[0].tick <= at || !k.place.Awake()); k.visits = k.visits[1:] {
-		v := k.visits[0]
-		v.left--
-		if v.left == 0 {
-			close(v.done)
-		}
-	}
 }

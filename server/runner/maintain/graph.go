@@ -2,7 +2,6 @@ package maintain
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -64,7 +63,7 @@ func (s *scheduler) redefine(t *tick.Tick) (wanted, defined []*task) {
 	wanted = append(wanted, defined...)
 	s.connect(wanted, t.Catalog, next)
 	if len(defined) > 0 {
-		s.listTasks()
+		s.listTasks(defined...)
 	}
 	return wanted, defined
 }
@@ -78,6 +77,7 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 		}
 		done[k] = true
 		rel, _ := snap.ByID(k.id)
+		k.needsOrder = rel.Final || rel.Temporal
 		inputs := s.inputsOf(rel, snap, view.AppendDefinitionsRead(nil, rel, snap))
 		if n := len(k.definitions); n > 0 && k.definitions[n-1].tick == from && k.definitions[n-1].Fill != nil {
 			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].filler.place, Held: true})
@@ -133,33 +133,33 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 	return inputs
 }
 
-// listTasks renews s.tasks.
-func (s *scheduler) listTasks() {
-	var list []*task
-	listed := map[*task]bool{}
+// listTasks renews s.tasks, given the tasks that may be new.
+func (s *scheduler) listTasks(defined ...*task) {
+	list := make([]*task, 0, len(s.mu.byID)+len(s.mu.backfills))
+	s.mu.lists++
 	var add func(*task)
 	add = func(k *task) {
-		if listed[k] || s.mu.byID[k.id] != k {
+		if k.listedIn == s.mu.lists || s.mu.byID[k.id] != k {
 			return
 		}
-		listed[k] = true
+		k.listedIn = s.mu.lists
 		for producer := range s.mu.plan.Producers(k.place) {
 			add(producer.Value)
 		}
 		list = append(list, k)
 	}
-	for _, id := range slices.Sorted(maps.Keys(s.mu.byID)) {
-		add(s.mu.byID[id])
+	for _, k := range slices.Concat(*s.tasks.Load(), defined) {
+		add(k)
 	}
 	list = append(list, s.mu.backfills...)
 	s.tasks.Store(&list)
 }
 
-// findOrdered returns frame.ordered for a catalog.
-func (s *scheduler) findOrdered(snap *catalog.Snapshot) map[delta.RelationID]bool {
+// findOrdered returns Frame.Ordered for the newest definitions.
+func (s *scheduler) findOrdered() map[delta.RelationID]bool {
 	ordered := map[delta.RelationID]bool{}
 	for _, k := range slices.Backward(*s.tasks.Load()) {
-		if rel, ok := snap.ByID(k.id); ok && (ordered[k.id] || rel.Final || rel.Temporal) {
+		if ordered[k.id] || k.needsOrder {
 			for producer := range s.mu.plan.Producers(k.place) {
 				ordered[producer.Value.id] = true
 			}

@@ -45,6 +45,8 @@ type scheduler struct {
 		alarms alarms
 		// byID has the task of each view in the newest catalog.
 		byID map[delta.RelationID]*task
+		// lists counts the lists of tasks so far.
+		lists int
 		// states has the State of each view after its last step. A version shares the map while statesShared is set.
 		states       map[delta.RelationID]*version.State
 		statesShared bool

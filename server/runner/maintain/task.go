@@ -20,6 +20,9 @@ type task struct {
 	place *schedule.Task[*task]
 	// id is the view's in the newest catalog, and 0 for a backfill.
 	id delta.RelationID
+	// needsOrder says that the view depends on the order of its inputs' changes. listedIn numbers the last list that has the task.
+	needsOrder bool
+	listedIn   int
 	// from is the frame at which the next step begins, and behindSince the time of the oldest change that the view lacks.
 	from        *frame
 	behindSince time.Time
@@ -32,7 +35,8 @@ type task struct {
 	outcomes []*view.Outcome
 	shown    held
 	pins     []pin
-	visits   []*visit
+	// visitAhead is a visit that the task has yet to reach, and visitDue one that must precede its next step.
+	visitAhead, visitDue *visit
 	// claimants wait for the task, and get it by the closing of their channel.
 	claimants []chan struct{}
 	// unsaved is the tick of a definition that no checkpoint has yet, or 0.
@@ -84,14 +88,19 @@ type pendingDefinition struct {
 // step is a view.Step that is running.
 type step struct {
 	view.Step
-	planned schedule.Step[*task]
-	end     *frame
-	began   time.Time
+	planned  schedule.Step[*task]
+	end      *frame
+	began    time.Time
+	visitDue *visit
 }
 
 // take takes a step. An error concerns all views.
 func (t *step) take(ctx context.Context) error {
 	k := t.planned.Task.Value
+	if t.visitDue != nil {
+		k.doVisit(t.visitDue)
+		t.visitDue = nil
+	}
 	if visit := t.end.visit; visit != nil && k.Fill == nil {
 		if visit.do != nil {
 			visit.do(k)

@@ -258,8 +258,8 @@ func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 		}
 	}
 	s.connect(tasks, snap, 1)
-	s.listTasks()
-	s.mu.newest.Ordered = s.findOrdered(snap)
+	s.listTasks(tasks...)
+	s.mu.newest.Ordered = s.findOrdered()
 	s.endGroup()
 	return *s.tasks.Load()
 }

@@ -1,0 +1,83 @@
+package maintain
+
+import "github.com/miracledb/miracledb/processors/schedule"
+
+// visit is work that each view does in the state that it has at a frame. A task that is awake does it in its step to that frame. An idle
+// task has that state already, and is not woken, because its readers would then wait for its turn. Its next owner does
+// the work: visitIdle, or a step that comes first.
+type visit struct {
+	tick schedule.Tick
+	do   func(*task)
+	// left counts the tasks that have yet to do the work. done is closed when none is left. The scheduler's mutex guards left.
+	left int
+	done chan struct{}
+}
+
+func (v *visit) countDown() {
+	v.left--
+	if v.left == 0 {
+		close(v.done)
+	}
+}
+
+// beginVisit adds a frame at which the task of each view calls do. The previous visit must have ended. The caller holds the mutex.
+func (s *scheduler) beginVisit(do func(*task)) *visit {
+	v := &visit{do: do, left: 1, done: make(chan struct{})}
+	defer v.countDown()
+	s.repeatFrame(v, nil)
+	v.tick = s.mu.plan.Newest()
+	for k := range s.eachAwake { // A view that is dropped must have finished too.
+		if k.Fill == nil {
+			k.visitAhead = v
+			v.left++
+		}
+	}
+	var idle []*task
+	for _, k := range s.mu.byID {
+		if !k.place.Awake() {
+			k.visitDue, idle = v, append(idle, k)
+			v.left++
+		}
+	}
+	if s.mu.started {
+		s.workers.Go(func() { s.visitIdle(v, idle) })
+	}
+	s.dispatch()
+	return v
+}
+
+func (s *scheduler) visitIdle(v *visit, idle []*task) {
+	for _, k := range idle {
+		claimed := false
+		err := s.await(s.ctx, func() bool {
+			claimed = k.visitDue == v && s.claimLocked(k)
+			if claimed {
+				k.visitDue = nil
+			}
+			return k.visitDue != v
+		})
+		if err != nil {
+			return
+		}
+		if claimed {
+			k.doVisit(v)
+			s.unclaim(k)
+		}
+	}
+}
+
+// doVisit does the work that was due while the task was idle.
+func (k *task) doVisit(v *visit) {
+	v.do(k)
+	k.s.mu.Lock()
+	defer k.s.mu.Unlock()
+	v.countDown()
+}
+
+// passVisit follows a step to a tick. The caller holds the mutex.
+func (k *task) passVisit(at schedule.Tick) {
+	if v := k.visitAhead; v != nil && (v.tick <= at || !k.place.Awake()) {
+		k.visitAhead = nil
+		v.countDown()
+	}
+}
