@@ -59,7 +59,8 @@ func (c *Circuit) attach(i int) error {
 	return nil
 }
 
-// evictable is about how much memory an eviction of a node frees. What stayed last time is encoded again, so the node must have outgrown it.
+// evictable is about how much memory an eviction of a node frees. The state that stayed in memory after the last eviction would
+// only be encoded again, so the result is 0 until the node has half as much again.
 func (c *Circuit) evictable(n *node) limit.Bytes {
 	if c.disk.Open == nil || n.evictor() == nil || n.stepping || n.inherited && c.filling || n.memory < n.resident+n.resident/2 {
 		return 0
@@ -117,9 +118,12 @@ func (c *Circuit) evict(i int) error {
 	}
 	n := &c.nodes[i]
 	n.evictor().Evict()
+	if p, ok := n.operator.(*op.Partitioned); ok {
+		n.operator, n.attached = p.Whole(), false
+	}
 	c.measure(n)
 	n.resident = n.memory
-	return nil
+	return c.attach(i)
 }
 
 // account counts the output of a node's step and the growth of its state. It evicts the state when they do not fit.

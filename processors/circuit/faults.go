@@ -125,7 +125,7 @@ func (c *Circuit) locate(operator, row int) processors.InputRow {
 		return processors.InputRow{Rows: c.tail.rows.Rows, Index: row}
 	}
 	for _, i := range c.order[:max(slices.Index(c.order, operator), 0)] {
-		if _, waits := c.nodes[i].operator.(op.Waiting); waits {
+		if c.nodes[i].waits() {
 			return processors.InputRow{}
 		}
 	}

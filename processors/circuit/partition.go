@@ -14,6 +14,8 @@ type Sizes struct {
 	Piece limit.Bytes
 	// Partition is the size of state from which an operator is partitioned by key. That changes the order of the rows within a step.
 	Partition limit.Bytes
+	// KeepsOrder partitions only operators that wait for a watermark, whose order of rows depends on the division into steps anyway.
+	KeepsOrder bool
 }
 
 // SetSizes applies to the following steps.
@@ -36,6 +38,9 @@ func (c *Circuit) partitionLarge() error {
 		if c.sizes.Partition == 0 || n.memory < c.sizes.Partition || n.attached || pool != nil && pool.Used()+n.memory > pool.Size {
 			continue
 		}
+		if c.sizes.KeepsOrder && !n.waits() {
+			continue
+		}
 		if err := n.partition(); err != nil {
 			return err
 		}
@@ -56,12 +61,18 @@ func (n *node) partition() error {
 	return err
 }
 
-// kind returns the node's operator, or one of its partitions.
+// kind returns the node's operator, or the operator that was partitioned.
 func (n *node) kind() processors.Operator {
 	if p, ok := n.operator.(*op.Partitioned); ok {
-		return p.Kind()
+		return p.Whole()
 	}
 	return n.operator
+}
+
+// waits reports whether the node's operator needs its Release.
+func (n *node) waits() bool {
+	_, ok := n.kind().(op.Waiting)
+	return ok
 }
 
 // restore reads the state of a stateful node, which is partitioned if the checkpoint's was.

@@ -189,8 +189,8 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 		}
 	}
 	out, err := s.feed(ctx, i, in, whole)
-	if w, waits := n.operator.(op.Waiting); waits && whole && err == nil && !s.awaitsParts(n) {
-		return s.releaseDue(ctx, i, w, out)
+	if n.waits() && whole && err == nil && !s.awaitsParts(n) {
+		return s.releaseDue(ctx, i, out)
 	}
 	return out, err
 }
@@ -267,13 +267,13 @@ func (s *stepper) passOn(ctx context.Context, i int, out processors.Batch) error
 
 // releaseDue lets a node do the work that has waited for all its input. first is the output of its input, which it takes over. It returns the
 // output that it has not pushed.
-func (s *stepper) releaseDue(ctx context.Context, i int, w op.Waiting, first processors.Batch) (processors.Batch, error) {
+func (s *stepper) releaseDue(ctx context.Context, i int, first processors.Batch) (processors.Batch, error) {
 	n, outputs := &s.nodes[i], []processors.Batch{first}
 	defer func() { release(outputs) }()
 	for {
 		taken := s.meter.Taken()
 		n.stepping = true
-		out, more, err := w.Release(ctx, cmp.Or(int(s.sizes.Piece), math.MaxInt32))
+		out, more, err := n.operator.(op.Waiting).Release(ctx, cmp.Or(int(s.sizes.Piece), math.MaxInt32))
 		n.stepping = false
 		s.meter.Reset(taken)
 		outputs = append(outputs, out)

@@ -37,6 +37,8 @@ type Window struct {
 	Watermark *Watermark
 	// Open gives the time of the earliest window that is open at a watermark.
 	Open func(watermark int64) int64
+	// parts has the state while the operator is partitioned.
+	parts *Partitioned
 }
 
 // Step implements processors.Operator.
@@ -52,10 +54,14 @@ func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batc
 }
 
 // Release implements Waiting.
-func (c *Closing) Release(_ context.Context, size int) (out processors.Batch, more bool, err error) {
+func (c *Closing) Release(ctx context.Context, size int) (out processors.Batch, more bool, err error) {
+	return c.releaseBefore(ctx, Never, size)
+}
+
+func (c *Closing) releaseBefore(_ context.Context, until int64, size int) (out processors.Batch, more bool, err error) {
 	var closed []uint32
 	for _, w := range c.Windows {
-		groups, _, left := w.timers.first(w.Open(w.Watermark.New), size)
+		groups, _, left := w.timers.first(min(w.Open(w.Watermark.New), until), size)
 		closed, more = append(closed, groups...), more || left
 	}
 	if len(closed) == 0 {
@@ -74,7 +80,12 @@ func (c *Closing) Release(_ context.Context, size int) (out processors.Batch, mo
 }
 
 // Due reports whether a watermark would close a window.
-func (w *Window) Due(watermark int64) bool { return w.Has(Before, w.Open(watermark)) }
+func (w *Window) Due(watermark int64) bool {
+	if w.parts != nil {
+		return anyPartition(w.parts, func(c *Closing) bool { return c.Windows[0].Due(watermark) })
+	}
+	return w.Has(Before, w.Open(watermark))
+}
 
 // Monotone implements processors.Monotone.
 func (c *Closing) Monotone(int) bool { return true }
@@ -83,7 +94,10 @@ func (c *Closing) Monotone(int) bool { return true }
 func (c *Closing) Faults() *Faults { return c.Windows[0].Faults() }
 
 // Attach implements Evictor.
-func (c *Closing) Attach(d Disk) { c.Windows[0].Attach(d) }
+func (c *Closing) Attach(d Disk) {
+	c.Windows[0].parts = nil
+	c.Windows[0].Attach(d)
+}
 
 // Evict implements Evictor.
 func (c *Closing) Evict() { c.Windows[0].Evict() }

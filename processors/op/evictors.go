@@ -123,8 +123,10 @@ func (d *distinctSet) evict(groups *state.Table) {
 		}
 	}
 	d.cold.Commit()
-	d.values, d.counts, d.zero = state.Table{}, nil, nil
+	d.clear()
 }
+
+func (d *distinctSet) clear() { d.values, d.counts, d.zero = state.Table{}, nil, nil }
 
 // fetch moves the evicted counts of the chunk's values into memory. A count that is not zero is there already.
 func (d *distinctSet) fetch(groups *state.Table) {

@@ -67,9 +67,11 @@ type ExpiringJoin struct {
 	*Join
 	// Expiry is that of the left and the right side; nil for a side that keeps its rows.
 	Expiry [2]*Expiry
+	// parts has the state while the operator is partitioned.
+	parts *Partitioned
 }
 
-func (j *ExpiringJoin) side(input int) *side { return []*side{&j.left, &j.right}[input] }
+func (j *Join) side(input int) *side { return []*side{&j.left, &j.right}[input] }
 
 // eachSide yields the sides that forget rows, each with its Expiry.
 func (j *ExpiringJoin) eachSide(yield func(*Expiry, *side) bool) {
@@ -116,6 +118,9 @@ func (j *ExpiringJoin) Release(ctx context.Context, _ int) (_ processors.Batch, 
 
 // Due reports whether a Release would sweep a side when the other side has a watermark.
 func (j *ExpiringJoin) Due(input int, watermark int64) bool {
+	if j.parts != nil {
+		return anyPartition(j.parts, func(part *ExpiringJoin) bool { return part.Due(input, watermark) })
+	}
 	x := j.Expiry[input]
 	limit := x.limit(watermark)
 	return x.isWorthSweeping(j.side(input), limit) || x.evicted.isBefore(limit)
@@ -185,6 +190,7 @@ func (x *Expiry) timesOf(s *side, n int, key, row func(i int) []byte) []int64 {
 
 // Attach implements Evictor.
 func (j *ExpiringJoin) Attach(d Disk) {
+	j.parts = nil
 	j.Join.Attach(d)
 	for x, s := range j.eachSide {
 		x.evicted = timeRange{Before, Never, s.rows.HasEvicted()}

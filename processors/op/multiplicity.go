@@ -43,10 +43,10 @@ func b2i(b bool) int64 {
 
 // Multiplicity puts each row out as often as a function of its counts in the inputs says.
 type Multiplicity struct {
-	spec      MultiplicitySpec
-	schema    *arrow.Schema
-	keyCodec  *state.Codec
-	showCodec *state.Codec
+	spec          MultiplicitySpec
+	input, schema *arrow.Schema
+	keyCodec      *state.Codec
+	showCodec     *state.Codec
 
 	rows   state.Table
 	counts []int64 // by row: one per input, then the count that was put out
@@ -66,7 +66,7 @@ type Multiplicity struct {
 
 // NewMultiplicity makes a Multiplicity over inputs of the given columns.
 func NewMultiplicity(schema *arrow.Schema, spec MultiplicitySpec) (*Multiplicity, error) {
-	m := &Multiplicity{spec: spec, schema: pick(schema, spec.Show)}
+	m := &Multiplicity{spec: spec, input: schema, schema: pick(schema, spec.Show)}
 	var err error
 	if m.keyCodec, err = state.NewKeyCodec(pick(schema, spec.Keys), 0); err != nil {
 		return nil, err

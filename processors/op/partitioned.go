@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/apache/arrow/go/v17/arrow"
-	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -20,12 +19,15 @@ const Partitions = 16
 // partitionOf uses the low bits of a key's hash, because a state.Table uses the high bits.
 func partitionOf(hash uint64) int { return int(hash % Partitions) }
 
-// Partitioned is a join, an aggregate or a top-k whose state is divided by key among copies of the operator. A step sends each row to the
+// Partitioned is an operator whose state is divided by key among copies of the operator (partitionkinds.go). A step sends each row to the
 // partition of its key, and returns the outputs in the order of the partitions, however many workers have computed them. The partitions
 // are also saved one at a time, between their steps: see partitionsave.go.
 type Partitioned struct {
 	faults
-	inputs     []keyedInput
+	whole  partitionable
+	inputs []keyedInput
+	// watermarks are those that the partitions follow.
+	watermarks []*Watermark
 	partitions [Partitions]partition
 	// sequential is set when the partitions share something that lock does not guard: functions of the plan, or evicted state.
 	sequential bool
@@ -52,36 +54,15 @@ type partition struct {
 	step    Reporting
 }
 
-// partitionable is an operator in which rows with different keys do not affect each other.
-type partitionable interface {
-	Evictor
-	processors.Replayer
-	// scatter copies the state to empty operators of the same kind.
-	scatter(to *Partitioned)
-}
-
-// CanPartition reports whether NewPartitioned accepts an operator. Operators that embed one of these have state beside their keys.
-func CanPartition(o processors.Operator) bool {
-	switch o := o.(type) {
-	case *Aggregate:
-		return len(o.spec.Keys) > 0
-	case *Join:
-		return len(o.spec.LeftKeys) > 0
-	case *TopK:
-		return len(o.spec.Keys) > 0
-	}
-	return false
-}
-
-// NewPartitioned returns the replacement of an operator, with a copy of its state. None of that state may have been evicted.
+// NewPartitioned returns the replacement of an operator, and takes its state. None of that state may have been evicted.
 func NewPartitioned(whole processors.Operator) (_ *Partitioned, err error) {
-	p := &Partitioned{}
+	p := &Partitioned{whole: whole.(partitionable)}
 	if f, ok := whole.(Fallible); ok {
 		p.faults = *f.Faults()
 	}
 	for i := range p.partitions {
 		part := &p.partitions[i]
-		if part.operator, err = p.newPartition(whole); err != nil {
+		if part.operator, err = p.whole.newPartition(p); err != nil {
 			return nil, err
 		}
 		if f, ok := part.operator.(Fallible); ok {
@@ -95,54 +76,16 @@ func NewPartitioned(whole processors.Operator) (_ *Partitioned, err error) {
 		}
 		in.rowCodec, _ = state.NewCodec(in.schema, 0) // without a codec, a partition that changes is saved whole
 	}
-	whole.(partitionable).scatter(p)
+	p.whole.scatter(p)
 	return p, p.each(func(*partition) error { return nil })
-}
-
-// newPartition returns an empty copy of an operator, and describes its inputs in p.
-func (p *Partitioned) newPartition(whole processors.Operator) (partitionable, error) {
-	switch o := whole.(type) {
-	case *Aggregate:
-		p.inputs = []keyedInput{{schema: o.input, keys: o.spec.Keys}}
-		p.sequential = slices.ContainsFunc(o.spec.Calls, func(c Call) bool { return c.Kind == Fold || c.Kind == Additive || c.Check != nil })
-		return NewAggregate(o.input, o.spec)
-	case *Join:
-		p.inputs = []keyedInput{{schema: o.left.input, keys: o.left.keys}, {schema: o.right.input, keys: o.right.keys}}
-		spec := o.spec
-		if cond := spec.Cond; cond != nil {
-			spec.Cond = func(pairs arrow.Record) (*array.Boolean, error) {
-				p.lock.Lock()
-				defer p.lock.Unlock()
-				return cond(pairs)
-			}
-		}
-		return NewJoin(o.left.input, o.right.input, spec)
-	}
-	o := whole.(*TopK)
-	p.inputs = []keyedInput{{schema: o.inputs[0].Schema, keys: o.spec.Keys}}
-	return NewTopK(o.inputs[0].Schema, o.spec)
-}
-
-func (j *Join) scatter(to *Partitioned) {
-	of := func(hash uint64) *Join { return to.partitions[partitionOf(hash)].operator.(*Join) }
-	j.left.rows.Scatter(func(hash uint64) *state.Arrangement { return &of(hash).left.rows })
-	j.right.rows.Scatter(func(hash uint64) *state.Arrangement { return &of(hash).right.rows })
-}
-
-func (t *TopK) scatter(to *Partitioned) {
-	copyGroups(t, t.groups.Used(), func(key []byte) grouped { return to.operatorOf(key).(*TopK) })
-}
-
-func (a *Aggregate) scatter(to *Partitioned) {
-	a.copyTo(a.groups.Used(), func(key []byte) grouped { return to.operatorOf(key).(*Aggregate) })
 }
 
 func (p *Partitioned) operatorOf(key []byte) partitionable {
 	return p.partitions[partitionOf(state.HashBytes(key))].operator
 }
 
-// Kind returns one of the partitions, which has the type of the operator that was partitioned.
-func (p *Partitioned) Kind() processors.Operator { return p.partitions[0].operator }
+// Whole returns the operator that was partitioned. It has no state in memory.
+func (p *Partitioned) Whole() processors.Operator { return p.whole }
 
 // Step implements processors.Operator.
 func (p *Partitioned) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
@@ -153,13 +96,9 @@ func (p *Partitioned) Step(ctx context.Context, to delta.Position, in []processo
 	if total == 0 {
 		return processors.Batch{}, nil
 	}
-	workers := processors.WorkersOf(ctx, total)
-	if p.sequential {
-		workers = processors.InTurn
-	}
 	outs := make([]processors.Batch, Partitions)
 	defer releaseAll(outs)
-	err := workers(Partitions, func(i int) (err error) {
+	err := p.workers(ctx, total)(Partitions, func(i int) (err error) {
 		if !slices.ContainsFunc(rows, func(r [Partitions][]int32) bool { return len(r[i]) > 0 }) {
 			return nil
 		}
@@ -197,9 +136,16 @@ func (p *Partitioned) exchange(in *keyedInput, b processors.Batch) (rows [Partit
 	return rows
 }
 
+func (p *Partitioned) workers(ctx context.Context, rows int) processors.Workers {
+	if p.sequential {
+		return processors.InTurn
+	}
+	return processors.WorkersOf(ctx, rows)
+}
+
 // stepPartition may run beside the steps of the other partitions.
 func (p *Partitioned) stepPartition(ctx context.Context, part *partition, to delta.Position, in []processors.Batch) (out processors.Batch, err error) {
-	ctx, overflowed := processors.WithSharedMeter(ctx, &p.lock), 0
+	overflowed := 0
 	if o := processors.OverflowOf(ctx); o.Take != nil {
 		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: o.Bytes / Partitions, Take: func(b processors.Batch) error {
 			p.lock.Lock()
@@ -208,6 +154,17 @@ func (p *Partitioned) stepPartition(ctx context.Context, part *partition, to del
 			return o.Take(b)
 		}})
 	}
+	err = p.work(ctx, part, func(ctx context.Context, part *partition) error {
+		out, err = part.operator.Step(ctx, to, in)
+		part.saved.record(p, in, overflowed+out.Bytes())
+		return err
+	})
+	return out, err
+}
+
+// work changes a partition during a step of the circuit, whose meter and faults it shares with the other partitions.
+func (p *Partitioned) work(ctx context.Context, part *partition, do func(context.Context, *partition) error) error {
+	ctx = processors.WithSharedMeter(ctx, &p.lock)
 	part.step = Reporting{Meter: processors.MeterOf(ctx)}
 	defer func() { part.step = Reporting{} }()
 	if step := p.faults.Step; step != nil && step.Sink != nil {
@@ -217,12 +174,7 @@ func (p *Partitioned) stepPartition(ctx context.Context, part *partition, to del
 			return step.Sink(f)
 		}
 	}
-	err = part.change(func(*partition) error {
-		out, err = part.operator.Step(ctx, to, in)
-		part.saved.record(p.inputs, in, overflowed+out.Bytes())
-		return err
-	})
-	return out, err
+	return part.change(func(*partition) error { return do(ctx, part) })
 }
 
 // change calls do while the partition is not being saved.
@@ -248,7 +200,10 @@ func (p *Partitioned) Size() (entries int, memory limit.Bytes) {
 }
 
 // Replays implements processors.Replayer.
-func (p *Partitioned) Replays() bool { return p.partitions[0].operator.Replays() }
+func (p *Partitioned) Replays() bool {
+	r, ok := p.whole.(processors.Replayer)
+	return ok && r.Replays()
+}
 
 // Replay implements processors.Replayer. Only inherited state is replayed, which is all in memory.
 func (p *Partitioned) Replay(yield func(processors.Batch) error) error {
@@ -256,11 +211,12 @@ func (p *Partitioned) Replay(yield func(processors.Batch) error) error {
 		if p.faults.Step != nil {
 			part.step = *p.faults.Step
 		}
-		return part.operator.Replay(yield)
+		return part.operator.(processors.Replayer).Replay(yield)
 	})
 }
 
-// Attach implements Evictor. The partitions have different keys, so they share one place on disk.
+// Attach implements Evictor. The partitions have different keys, so they share one place on disk. They take further steps only
+// after a checkpoint of an earlier release.
 func (p *Partitioned) Attach(d Disk) {
 	p.sequential = true
 	_ = p.each(func(part *partition) error {
@@ -270,7 +226,7 @@ func (p *Partitioned) Attach(d Disk) {
 	})
 }
 
-// Evict implements Evictor.
+// Evict implements Evictor. The partitions could only take turns on the disk, so Whole must then take their place, and be attached.
 func (p *Partitioned) Evict() {
 	_ = p.each(func(part *partition) error {
 		part.operator.Evict()

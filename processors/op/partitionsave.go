@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -39,21 +40,24 @@ type savedPartition struct {
 	unrepeatable bool
 }
 
-// record notes a step that had so many bytes of output.
-func (s *savedPartition) record(inputs []keyedInput, in []processors.Batch, output int) {
+// record notes a step that had so many bytes of output. A step without rows is a Release.
+func (s *savedPartition) record(p *Partitioned, in []processors.Batch, output int) {
 	if s.most == 0 {
 		return
 	}
 	s.cost += stepBytes + output
+	for _, w := range p.watermarks {
+		s.steps = binary.AppendVarint(binary.AppendVarint(s.steps, w.Old), w.New)
+	}
 	var rows state.Rows
 	for k, b := range in {
-		if s.cost += b.Bytes(); s.cost > s.most || inputs[k].rowCodec == nil {
+		if s.cost += b.Bytes(); s.cost > s.most || p.inputs[k].rowCodec == nil {
 			*s = savedPartition{}
 			return
 		}
 		s.steps = binary.AppendVarint(s.steps, int64(b.Len()))
 		if b.Len() > 0 {
-			inputs[k].rowCodec.Encode(b.Rows.Columns(), 0, b.Len(), &rows)
+			p.inputs[k].rowCodec.Encode(b.Rows.Columns(), 0, b.Len(), &rows)
 		}
 		for i := range b.Len() {
 			s.steps = appendBytes(binary.AppendVarint(s.steps, b.Weight(i)), rows.Row(i))
@@ -154,7 +158,14 @@ func (p *Partitioned) Restore(in io.Reader) error {
 // repeat takes recorded steps again. Their outputs and faults are known already.
 func (p *Partitioned) repeat(part *partition, steps *record) error {
 	part.step = Reporting{Sink: func(processors.Fault) error { return nil }}
+	for _, w := range p.watermarks {
+		defer func(now Watermark) { *w = now }(*w)
+	}
 	for len(steps.rest) > 0 {
+		for _, w := range p.watermarks {
+			w.Old = steps.int()
+			w.New = steps.int()
+		}
 		in := make([]processors.Batch, len(p.inputs))
 		for k := range in {
 			rows := make([][]byte, steps.int())
@@ -166,11 +177,23 @@ func (p *Partitioned) repeat(part *partition, steps *record) error {
 				in[k].Rows = decodeRows(p.inputs[k].rowCodec, rows)
 			}
 		}
-		out, err := part.operator.Step(context.Background(), delta.Position{}, in)
-		releaseAll(append(in, out))
-		if err != nil {
+		if err := part.repeatStep(in); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (part *partition) repeatStep(in []processors.Batch) (err error) {
+	var out processors.Batch
+	if slices.ContainsFunc(in, func(b processors.Batch) bool { return b.Len() > 0 }) {
+		out, err = part.operator.Step(context.Background(), delta.Position{}, in)
+		releaseAll(append(in, out))
+		return err
+	}
+	for more := true; more && err == nil; {
+		out, more, err = part.operator.(Waiting).Release(context.Background(), forgottenBytes)
+		out.Release()
+	}
+	return err
 }

@@ -35,6 +35,8 @@ type Sessions struct {
 	rows, starts *sortedRows
 	// ends has the last time of each group's first session. It is nil without a watermark.
 	ends *timers
+	// parts has the state while the operator is partitioned.
+	parts *Partitioned
 
 	out        [][]byte
 	outStarts  []arrow.Timestamp
@@ -272,5 +274,14 @@ func (s *Sessions) open(watermark int64) int64 {
 
 // Due reports whether a watermark may close a session.
 func (s *Sessions) Due(watermark int64) bool {
+	if s.parts != nil {
+		return anyPartition(s.parts, func(part *Sessions) bool { return part.Due(watermark) })
+	}
 	return s.ends.has(Before, s.open(watermark))
+}
+
+// Attach implements Evictor.
+func (s *Sessions) Attach(d Disk) {
+	s.parts = nil
+	s.sortedGroups.Attach(d)
 }

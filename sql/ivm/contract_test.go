@@ -1,7 +1,6 @@
 package ivm
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"go/ast"
@@ -20,6 +19,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -141,6 +141,9 @@ func (v *contractView) step(appends []tick, from, to int) {
 		v.results[fmt.Sprintf("fault %d %x", f.Operator, f.Identity)] += f.Weight
 		return nil
 	})
+	ctx = processors.WithWorkers(ctx, func(tasks int, do func(int) error) error {
+		return workers.EachOn(1+from%3, tasks, func(_, task int) error { return do(task) })
+	}, 0)
 	v.now = appends[to-1].after
 	v.p.At(moment, v.timing)
 	out, err := v.p.Circuit.Step(ctx, inputs, delta.Position{Epoch: 1, Sequence: uint64(to)})
@@ -154,7 +157,7 @@ func (v *contractView) step(appends []tick, from, to int) {
 }
 
 func (v *contractView) restart() {
-	var saved bytes.Buffer
+	var saved memorySplicer
 	old := v.p
 	if err := old.Circuit.Checkpoint(&saved); err != nil {
 		v.t.Fatal(err)
@@ -166,6 +169,24 @@ func (v *contractView) restart() {
 	v.disk.restored(v.p, old)
 }
 
+// partition precedes a step. The operators are partitioned once they have state, have images at times, and are evicted near the end.
+func (v *contractView) partition(rng *rand.Rand, from int) {
+	v.sizes.Partition = limit.Bytes(min(from/4, 1))
+	v.p.SetSizes(v.sizes)
+	for _, p := range v.p.Partitioned() {
+		if rng.IntN(3) == 0 {
+			continue
+		}
+		if err := p.SaveImages(v.t.Context(), &memorySplicer{}); err != nil {
+			v.t.Fatal(err)
+		}
+	}
+	if from >= 28 && v.disk == nil {
+		v.disk = newEvicting(v.t, rng.Uint64())
+		v.disk.use(v.p)
+	}
+}
+
 // checkContract compares a disturbed circuit with one that takes each append by itself. It adds the operators that have run to met.
 func checkContract(t *testing.T, q contractQuery, seed uint64, met map[string]bool) (hadResults bool) {
 	rng := rand.New(rand.NewPCG(seed, 11))
@@ -174,8 +195,6 @@ func checkContract(t *testing.T, q contractQuery, seed uint64, met map[string]bo
 	disturbed := &contractView{contractQuery: q, t: t, results: bag{}, sizes: circuit.Sizes{Piece: []limit.Bytes{0, 60, 300}[seed%3]}}
 	if seed%2 == 0 {
 		disturbed.disk = newEvicting(t, seed)
-	} else {
-		disturbed.sizes.Partition = 1
 	}
 	plain.awaitsCorrection, disturbed.awaitsCorrection = seed%4 == 1, seed%4 == 1
 	plain.compile()
@@ -193,12 +212,15 @@ func checkContract(t *testing.T, q contractQuery, seed uint64, met map[string]bo
 		for i := from; i < to; i++ {
 			plain.step(appends, i, i+1)
 		}
+		if seed%2 == 1 {
+			disturbed.partition(rng, from)
+		}
 		disturbed.step(appends, from, to)
 		if !maps.Equal(disturbed.results, plain.results) {
 			t.Fatalf("seed %d, after appends %d to %d:\n%v\nwant\n%v\n%s", seed, from, to, disturbed.results, plain.results, Explain(disturbed.p))
 		}
 		hadResults = hadResults || len(plain.results) > 0
-		if to == len(appends) {
+		if from < len(appends)/2 && len(appends)/2 <= to || to == len(appends) {
 			noteOperators(reflect.ValueOf(disturbed.p), map[uintptr]bool{}, met)
 		}
 		disturbed.disk.sometimes(disturbed.p)

@@ -60,6 +60,8 @@ type boundedView struct {
 	steps   uint64
 	rows    int64
 	sum     uint64
+	// see, if set, is shown each row.
+	see func(b processors.Batch, i int)
 }
 
 func newBoundedView(tb testing.TB, sql string, memory limit.Bytes) *boundedView {
@@ -103,6 +105,9 @@ func (v *boundedView) add(b processors.Batch) error {
 	var encoded []byte
 	schema := outputSchema(v.p)
 	for i := range b.Len() {
+		if v.see != nil {
+			v.see(b, i)
+		}
 		encoded = row.EncodeRow(encoded[:0], row.RowAt(b.Rows, i, schema, nil))
 		v.rows, v.sum = v.rows+b.Weight(i), v.sum+uint64(b.Weight(i))*xxh3.Hash(encoded)
 	}

@@ -9,11 +9,9 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// SetSizes says when the view's circuit divides its work. No operator is partitioned where the order of rows matters.
+// SetSizes says when the view's circuit divides its work.
 func (p *Program) SetSizes(s circuit.Sizes) {
-	if p.DependsOnOrder() {
-		s.Partition = 0
-	}
+	s.KeepsOrder = p.DependsOnOrder()
 	p.graph.SetSizes(s)
 	p.time.piece = s.Piece
 }

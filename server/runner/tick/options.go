@@ -92,7 +92,7 @@ type Options struct {
 	BeforeStep func(context.Context, delta.RelationID)
 	// Sizes say when circuits divide their work; zero: as suits Memory.
 	Sizes circuit.Sizes
-	// OlderMembers reports whether checkpoints must stay readable for a release that knows no partitioned operators. It may be nil.
+	// OlderMembers reports whether checkpoints must stay readable for a release that knows fewer partitioned operators. It may be nil.
 	OlderMembers func() bool
 	// RecoveryPatience is how long a start keeps the tables waiting for the views; 0: until they have recovered.
 	RecoveryPatience time.Duration

@@ -1,0 +1,65 @@
+package ivm
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/op"
+)
+
+// countingSplicer counts what a checkpoint writes beside the images that it has already.
+type countingSplicer struct{ memorySplicer }
+
+func (*countingSplicer) Splice(processors.Saved) error { return nil }
+
+func eventsFrom(first, count int64, start time.Time) (rows []row.Row) {
+	for id := first; id < first+count; id++ {
+		rows = append(rows, eventAt(id, start.Add(time.Duration(id)*time.Second)))
+	}
+	return rows
+}
+
+func TestCheckpointOfOpenWindowsCostsWhatHasChanged(t *testing.T) {
+	for name, sql := range map[string]string{
+		"windows":  "late: select k, window_start, count(*) from tumble(s, ts, '1 day') group by 1, 2",
+		"sessions": "late: select k, window_start, window_end, count(*) from session(s, ts, '1 day', k) group by 1, 2, 3",
+		"join":     "late: select a.id, b.id from s a join s b on a.k = b.k and b.ts between a.ts + interval '1 ms' and a.ts + interval '1 day'",
+	} {
+		v, start := newBoundedView(t, sql, limit.GiB), timeOfAppend(0)
+		now := start.Add(12 * time.Hour)
+		v.p.SetSizes(circuit.Sizes{Partition: 64 * limit.KiB})
+		v.step(now, eventsFrom(0, 20_000, start), 1, streamS)
+		v.step(now, eventsFrom(0, 1, start), 1, streamS)
+		var whole memorySplicer
+		var changed countingSplicer
+		v.must(v.p.Circuit.Checkpoint(&whole))
+		for _, p := range v.p.Partitioned() {
+			v.must(p.SaveImages(t.Context(), &changed))
+		}
+		v.step(now, eventsFrom(5000, 200, start), 1, streamS)
+		v.must(v.p.Circuit.Checkpoint(&changed))
+		if changed.Len() > whole.Len()/20 {
+			t.Errorf("%s: %d of %d bytes are written after a hundredth of the keys have changed", name, changed.Len(), whole.Len())
+		}
+	}
+}
+
+func TestPartitionedWindowsCloseInOrder(t *testing.T) {
+	for _, piece := range []limit.Bytes{0, 4 * limit.KiB, 64 * limit.KiB} {
+		v, start := newBoundedView(t, "late: select window_start, id, count(*) from tumble(s, ts, '2 minutes') group by 1, 2", limit.GiB), timeOfAppend(0)
+		var times []int64
+		v.see = func(b processors.Batch, i int) { times = append(times, op.TimeAt(b.Rows.Column(0), i)) }
+		v.p.SetSizes(circuit.Sizes{Partition: 1, Piece: piece})
+		end := start.AddDate(0, 0, 3)
+		v.step(end, eventsFrom(0, 3000, start), 1, streamS)
+		v.step(end, eventsFrom(0, 1, end), 1, streamS)
+		if len(v.p.Partitioned()) != 1 || len(times) != 3000 || !slices.IsSorted(times) {
+			t.Errorf("pieces of %v: %d partitioned operators have closed %d groups, in order: %t", piece, len(v.p.Partitioned()), len(times), slices.IsSorted(times))
+		}
+	}
+}
