@@ -319,7 +319,8 @@ func (n *Node) openSQL() (err error) {
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
 		Cuts: n.publisher.Cuts(), Holders: &n.holders, Memory: n.budget.views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
 		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.meta.Shard, Split: n.dir.meta.Split,
-		OlderMembers: n.hasOlderMembers, CheckpointRecords: n.config.Spill.Checkpoint, Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
+		OlderMembers:      func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
+		CheckpointRecords: n.config.Spill.Checkpoint, Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {
 		return err
 	}
