@@ -40,6 +40,7 @@ func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[d
 	if err != nil {
 		return nil, err
 	}
+	defer r.Discard()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	parts := newGroup(ctx, cancel0(cancel))

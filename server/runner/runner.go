@@ -191,6 +191,7 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 // Close writes a last checkpoint, so that the next start replays nothing. Run has returned.
 func (r *Runner) Close() error {
 	if r.mu.err != nil && !errs.Is(r.mu.err, errs.Canceled) && r.mu.err != context.Canceled {
+		r.Views.Discard()
 		return nil // after a fault, what is on disk is right as it is
 	}
 	return r.Views.Close()

@@ -175,13 +175,16 @@ func (r *Views) Stop() {
 	}
 }
 
+// Discard is Close without a checkpoint.
+func (r *Views) Discard() {
+	for _, k := range r.source.closed {
+		k.Close()
+	}
+}
+
 // Close writes a last checkpoint after Stop, unless a view is behind or was interrupted, or recovery did not finish.
 func (r *Views) Close() error {
-	defer func() {
-		for _, k := range r.source.closed {
-			k.Close()
-		}
-	}()
+	defer r.Discard()
 	if !r.level || r.source.pos.Less(r.o.ReplayEnd) {
 		return nil
 	}
