@@ -101,11 +101,11 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 		// An eviction fills many files, but only one sublevel. A merge therefore has that much more to move.
 		const baseFactor = 64
 		o.Cache, o.LBaseMaxBytes = shared.blocks, baseFactor*o.LBaseMaxBytes
-		// Most keys are written more often than they are read. So merges are rare, and blocks are by row and not compressed.
+		// Most keys are written more often than they are read. So merges are rare, and blocks are by row.
 		o.L0CompactionThreshold = 16
 		o.Experimental.ReadSamplingMultiplier = -1
 		o.Experimental.EnableColumnarBlocks = func() bool { return false }
-		o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+		o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 		o.Levels[0].IndexBlockSize = 32 << 10
 		m.layout, m.run.section = &shared.layout, shared.layout.Section
 		m.layout.configure(o)

@@ -78,8 +78,8 @@ func (n *Node) divideMemory() {
 	c.Log.TailBytes = cmp.Or(c.Log.TailBytes, b.share(24, 128*limit.MiB))
 }
 
-// programHeap is what an empty server takes of Go's memory. If a small budget had to hold it too, the collector would never rest.
-const programHeap = 24 * limit.MiB
+// programHeap is about what an empty server takes of Go's memory. If a small budget had to hold it too, the collector would never rest.
+const programHeap = 16 * limit.MiB
 
 // LimitHeap makes Go's collector keep the process within the part of the budget that the engine and Pebble leave. It applies to the whole
 // process, so the program calls it and not Open. A lower GOMEMLIMIT stays in force.
