@@ -26,4 +26,9 @@
 // Routes are declared with huma, which checks inputs and writes the OpenAPI description from the same types.
 //
 // The package deliberately knows no SQL: it drives a sql.Database as the PostgreSQL listener does.
+//
+// # One API for people, programs and assistants
+//
+// The studio, /mcp and the commands call the public routes, so privileges, limits and errors are implemented once. What a session may do at
+// all (read, or change and undo) is its mode, which the engine checks by the plan of each statement.
 package http

@@ -21,4 +21,10 @@
 // has changed it, and the stream has delivered those. A pass can be abandoned at any time: the next one continues after the last stored key.
 //
 // The package does not know how rows are stored or what reads them.
+//
+// # A replica equals its source or says that it does not
+//
+// What cannot be applied stores an alarm in the table's progress row, in the same append. What PostgreSQL does not send is found in its
+// catalog: the rows that publish a table, and its partitions, are compared with the stored ones (coverage.go). Only a pass over all rows,
+// or a user, ends an alarm.
 package postgres

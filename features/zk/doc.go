@@ -11,4 +11,10 @@
 // in claim.go: a record is proven to be in the log, its value is a commitment, and the claim is about the committed amounts.
 //
 // No record is hashed and no tree is created before the first request for a root.
+//
+// # A Merkle tree begins with the first request for its root
+//
+// features/zk keeps it beside the log, so a produce hashes nothing. The broker calls it before it removes records
+// (broker.Options.BeforeRemoval), and each run of the server checks a tree against the log before it signs. Proofs about hidden amounts are
+// created by their owner, with keys from several people.
 package zk

@@ -7,4 +7,13 @@
 //
 // DESIGN.md describes how appends are ordered, what a crash leaves, and how a second writer is detected. The package deliberately keeps
 // nothing on the disk that the cluster does not have.
+//
+// # A Kafka cluster as the log
+//
+// log/external keeps the same contract on topics of the cluster: one fenced writer, one Kafka transaction for all that waits, and a topic
+// __commits whose order is the order of Positions, for records that Kafka's clients produced too. Stores and views are the same and are
+// kept in the data directory, which can be removed while the cluster has all their records. The Kafka listener is off then. A database has
+// a name in the cluster (--brokers-name), so that several share one. The cluster may remove records at any time, so the directory records
+// what its stores have missed, and a rebuild is validated after its replay, when the rejected records are known (server/node/lacks.go).
+// DESIGN.md says how an append gets its Position once its offsets are known, and what a crash leaves.
 package external

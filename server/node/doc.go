@@ -23,4 +23,24 @@
 // This is where the pieces that may not know each other meet: the runner's functions that compile SQL, the sequencer's
 // admission hooks on topics, the Kafka server's catalog. It is also where errors end: below it they are returned, here
 // they are logged.
+//
+// # The tables' block cache borrows unused memory
+//
+// The loan follows the resident size of the process, so no other part has to ask for its share. A recall empties the whole cache, because
+// evicting scattered blocks would free few pages.
+//
+// # A full disk keeps a reserve
+//
+// The reserve is for the stores that are computed from the log, and for appends that free space (log.Append.Reserve). The catalog records
+// of a commit decide whether it is one, not its statements. A store waits for space where it cannot fail, and never repeats a sync.
+// TRUNCATE without room gives the table a successor over a new topic (sql/schemachange/fulldisk.go).
+//
+// # One memory budget
+//
+// budget.go divides --memory. Caches and buffers get fixed sizes. Views share one limit.Pool, and queries and transactions another, so a
+// query never stops a view. When a pool is short, its larger holders spill or fail. Catalog snapshots share persistent maps.
+//
+// # The first version
+//
+// Each start appends an event to __time: from then on there is a version to read, even of an empty database.
 package node

@@ -9,4 +9,21 @@
 // the expressions that the catalog stores as text; viewtext.go and viewedit.go write and rewrite the stored queries of views.
 //
 // The package deliberately does not choose an executor, and no executor imports it.
+//
+// # Only the binder knows collations
+//
+// The binder derives each expression's collation (collation.go), and writes what depends on one with functions that take the collation as
+// an argument (collated.go). DuckDB and indexes do not know those functions, so they cannot answer in byte order.
+//
+// # Only the binder knows encrypted values
+//
+// Encrypted values are bytea. encrypted.go follows them through a plan and refuses to compare them, or checks the values of a column that
+// may hold some.
+//
+// # A plan belongs to a role
+//
+// sql/bind collects what a statement needs of each relation while it resolves names, and returns no plan when the role lacks it
+// (rights.go); sessions keep plans by role, so running one needs no check, and superusers share theirs. Roles are properties of the log,
+// and grants and policies are stored with the objects in the catalog. A policy is a filter right above its scan (plan.Secured) below which
+// nothing else is computed. Requests that are not statements ask auth.Guard.
 package bind

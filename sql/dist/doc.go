@@ -19,4 +19,10 @@
 // its own executor, so a part that DuckDB declines still runs where its rows are.
 //
 // The package deliberately knows no session, no store and no membership protocol.
+//
+// # Holds come before rows
+//
+// A coordinator asks all replicas of the needed shards to hold its shared cut, and uses those that confirm it. Statements at one cut share
+// these holds, so most pay no extra round trip. A dead or lagging replica is thereby known before the first row, and a retry finds the
+// version on another one.
 package dist

@@ -6,4 +6,10 @@
 // test compares them with each other and with PostgreSQL.
 //
 // The package deliberately knows no relation, no plan (a subquery is an opaque Subplan) and no session beyond Env.
+//
+// # Functions are compared with PostgreSQL's
+//
+// TestAgainstPostgres in sql/expr calls every function, operator, aggregate and cast that both have with edge values, and lists the
+// deliberate differences. Regular expressions have their own matcher (internal/regex), because no Go library divides a match among groups
+// as PostgreSQL does.
 package expr

@@ -20,4 +20,18 @@
 // checked where the prefix is known, in the applier.
 //
 // The package deliberately knows no transaction and no store.
+//
+// # A replay trusts SQL and validates producers
+//
+// SQL validates its rows before the append, so a replay reads their records with ingest.Committed, which applies no rule. The append's
+// transaction id distinguishes them from produced records, and no client can set it. For tables, the applier normally takes typed rows that
+// travel with the append instead. A stream's rows need their offsets, so they are decoded, except that a COPY brings its columns. Those two
+// paths must agree: the test server replays its log when it stops and compares relation digests (nodetest.CheckReplay).
+//
+// # One mapping, with a version
+//
+// internal/row/mapping turns JSON, Avro and Protobuf into rows by one set of rules; a format's reader only opens bytes. A definition names
+// the version of the rules (catalog.Relation.Mapping), and the first start of a release appends a definition with the newest one for each
+// relation. A replay reads earlier records by their own version. Rejected records are read again by producing copies of them (retry.go), so
+// no reader of the log needs a rule for that.
 package ingest

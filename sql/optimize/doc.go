@@ -9,4 +9,10 @@
 // The checkpoint of a live view is tied to the shape of its plan, so a change of a rewrite can invalidate checkpoints.
 //
 // The package deliberately knows no parse tree and reads no data.
+//
+// # Windows and tiers are plans
+//
+// tumble, hop, session and downsample are written with ordinary operators, so the three executors need no rule of their own. An aggregate
+// that merges is split into a partial state and a final step (staged.go). A hop merges the states of panes. A tier stores its states in
+// hidden columns, and the next tier merges those.
 package optimize

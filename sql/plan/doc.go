@@ -7,4 +7,16 @@
 // cancel.go ends the planning of a canceled statement.
 //
 // The package deliberately knows no parse tree, no privilege and no executor.
+//
+// # Statements describe themselves
+//
+// Each statement says whether it writes, changes the catalog or takes a snapshot (plan.Statement), and does not compile otherwise. A
+// running statement's state is in a frame of its own; sql/route and sql/schemachange see the session through an interface.
+//
+// # Time-series functions have one definition
+//
+// expr.Buckets divides time for the row executor, for DuckDB's SQL and for gap filling. The binder writes moving_avg, delta and candlestick
+// as other aggregates. Only the row executor runs plan.GapFill: over DuckDB's groups in a query, and over each changed series in a view. An
+// as-of join stays a lateral join in the plan, because the best way differs: an index or rows sorted once (plan.Seek), DuckDB's ASOF JOIN
+// (plan.JoinSeeks), or an operator of a circuit.
 package plan

@@ -8,4 +8,19 @@
 // takeover.go the topics under relations. Each other file covers one kind of object.
 //
 // The package deliberately knows no connection and no executor. It sees its session through Session.
+//
+// # A definition locks what its records touch
+//
+// Each catalog record takes the locks of its object, of its new names and of what it depends on (locks.go), so no statement keeps a list. A
+// statement is planned without locks, and starts again if one of them was held by a commit that its plan has not seen.
+//
+// # Creating a topic waits for no transaction
+//
+// DDL holds its locks until its transaction ends. A producer's new topic takes none (newtopics.go): ids come from one counter, commits of
+// definitions take turns, and a transaction that wanted the same name ends with 40001.
+//
+// # A repair is a definition
+//
+// repair_relation gives an index a new id, or a table or view another generation. The rebuild is then in the log, so a crash repeats it and
+// every member makes it.
 package schemachange

@@ -19,4 +19,28 @@
 // version that it reads move forward.
 //
 // The package deliberately knows no wire protocol.
+//
+// # Sequences move without the catalog
+//
+// A sequence is a relation; its values come from a counter in memory (counter.go). Before the first value of a block is used, a record of
+// __catalog says that the block is in use. It is not a new version of a definition, so plans stay valid. RESTART names another counter: a
+// rollback finds the old one where it was. With --table-log-retention, compaction keeps only the newest old record of each counter.
+//
+// # A write by primary key reads its row once
+//
+// Under READ COMMITTED it locks the row and changes the newest version, without a query (bykey.go). If it would have to wait or finds no
+// row, or if triggers, policies or subqueries are involved, the general path runs instead, so waits have one implementation. The replaced
+// row travels with the commit to the applier, unless a produced record or a definition came between (sql/txn/attached.go).
+//
+// # No table is served during its recovery
+//
+// session.Database opens no session and the log admits no produced record until the tables have the whole log, so a listener cannot forget
+// to wait. A single node then serves while its views catch up.
+//
+// # One function opens sessions
+//
+// newSession (open.go) logs a role in and applies its defaults for every protocol; a route that needs no session asks it for a sql.Caller.
+// SET, set_config, startup parameters and role defaults pass the same check before they change who a session is. TestPrivileges in
+// server/node/tests/access takes routes, MCP tools, Kafka requests and functions from their registries, fails on one without a rule, and
+// calls each as a role without privileges.
 package session

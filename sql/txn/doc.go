@@ -25,4 +25,12 @@
 // a stronger one. Parts of the catalog are locked by name (definitions.go). Locks can be released back to a mark (marks.go).
 // All locks of a session, advisory ones too, count as one owner in deadlock detection. The package deliberately
 // does not know SQL text, how a statement runs or how a row is encoded in a record: sql/ingest does.
+//
+// # A small commit is acknowledged when it is durable
+//
+// The commit's rows stay pending in the sequencer until the heap has them (pending.go). A read by primary key takes the newest durable
+// pending version; any other read waits until the heap has the commits to its tables. While no reader waits, the applier gathers commits
+// for 20 ms into one tick. Some commits wait for the heap themselves, so that no reader waits behind slow work: those with definitions or
+// over 64 KiB of rows, those ordered behind such a commit or a produced record, those 2,048 appends ahead of the heap, and all over a Kafka
+// cluster. Rows, index entries and absent keys are cached in front of Pebble, for snapshots too (views/heap/cache.go).
 package txn

@@ -17,4 +17,12 @@
 //
 // Rows are found by their heap key. A writer first locks a row with Table.Current, and builds on the version that it returns. Produced
 // records are checked in server/runner, by the same rules of views/rows.
+//
+// # Rows have one writer and one set of rules
+//
+// views/rows says which key, index entries and references a row has; the sequencer, sql/write and the applier all ask it. sql/write changes
+// rows for SQL, and for whatever else writes without SQL text: what ON DELETE CASCADE and the other actions do is written to the log beside
+// what caused it. The consequences of a produced record are not logged: they are computed when it is applied, from the log's prefix alone
+// (server/runner/apply/consequences.go), so a replay or a restore gives the same rows. Generated columns are computed where a row is
+// written or decoded.
 package write

@@ -20,4 +20,10 @@
 //
 // docs/internals/format/columnar.md is the format. The package deliberately knows no SQL, no catalog and no DuckDB: a relation is an
 // Arrow schema and keys are bytes.
+//
+// # A table's columns are fed lazily
+//
+// The column store keeps up to 16,384 encoded changes of a table, and decodes the last version of each row when a scan asks or a flush is
+// due (backlog.go). It stops on the way for each open snapshot, so every version has exact columns and recovery is unchanged. A hash table
+// in memory finds the segment of a changed row (locator.go).
 package columnar

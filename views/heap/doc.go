@@ -28,4 +28,10 @@
 //
 // docs/internals/format/heap.md is the format. The package deliberately knows no types: keys are bytes in order-preserving
 // encoding, rows are bytes, both made by internal/row; it knows no catalog, and its caller computes index entries.
+//
+// # Scans remember tombstones
+//
+// Pebble steps over each deleted key and old version until a compaction removes it, which none does in a memtable or under a snapshot. A
+// scan that takes 64 steps for one row notes the empty range, and later scans seek past it (gaps.go). A write shrinks the range before it
+// is visible.
 package heap

@@ -6,6 +6,12 @@
 // written before its relation got more columns is shorter: Decode and Widen give it what those columns had then.
 //
 // The package knows no transaction, no log record and no constraint beyond which entry or key a row has.
+//
+// # Expressions are columns of an index
+//
+// Indexes on expressions use negative column numbers, which index a relation's Exprs, whose text the catalog keeps and sql/bind compiles.
+// Locks, the heap and the planner ask views/rows for an entry and see no difference. An index is filled before its definition takes effect,
+// in batches of its own with a mark of how far they are, since a single batch of Pebble ends at 4 GiB.
 package rows
 
 import ()

@@ -8,4 +8,10 @@
 // filled (fill.go), and a relation over an existing topic gets its earlier records (history.go).
 //
 // The package deliberately knows no view and no column store.
+//
+// # A tick writes each table as one sorted run
+//
+// In views/heap/changes.go, one pass reads the old rows, and each key is written once. A produced batch is screened against unique indexes
+// and foreign keys by reads in key order (screen.go). Only the records that might be rejected, and batches that might cascade, are written
+// one by one. The tick carries the encoded rows, and the source decodes them only for tables that a view reads.
 package apply

@@ -13,4 +13,12 @@
 // A view fails alone. A panic stops only that view (guard.go), and so does a lack of memory that eviction cannot cure (memory.go).
 //
 // The package deliberately does not know when a step runs, or how rows and checkpoints are stored.
+//
+// # A view fails alone
+//
+// All work of a circuit runs guarded (guard.go): a panic becomes its error, and its memory is counted in an account. Operators whose output
+// can outgrow their input ask a processors.Meter for each chunk, never for each row. A watchdog reads the catalog's topic ahead of the
+// applier and cancels a slow step of a view that is dropped or replaced. The heap records that a view has stopped, and a start then ignores
+// its older checkpoint, because a replay may not stop at the same place. --without-views leaves the views' heap and checkpoint behind, as a
+// crash could.
 package view

@@ -7,4 +7,12 @@
 // collects a computed result of any size, and compares it with the stored rows.
 //
 // The package deliberately does not know how a change is computed.
+//
+// # What DuckDB reads
+//
+// Tables and streams live in the column store. A large view gets a mirror in a second column store when DuckDB first reads it (mirror.go),
+// so other views pay nothing. The view's task feeds it the circuit's output, and copies the older rows from the heap once, between two
+// steps. Mirrors take no part in a replay: a checkpoint marks each with a Position that the heap has on disk, and a start applies the
+// heap's undo records from there. Small views and temporary tables go with the query as an image (sql/route/image.go). Raw topics are read
+// straight from the log by the row executor.
 package viewstore
