@@ -17,8 +17,8 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/admin"
 	"github.com/miracledb/miracledb/sql/ingest"
-	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
@@ -48,12 +48,12 @@ type purgeableLog interface {
 type purger struct {
 	*Node
 	// members asks all members for their progress; nil: the node is alone.
-	members func(context.Context) []session.PurgeProgress
+	members func(context.Context) []admin.PurgeProgress
 	// computed is a Position by which the views of the erasures in the checkpoint were computed.
 	computed log.Position
 	mu       struct {
 		sync.Mutex
-		progress [len(purgeParts)]session.PurgeProgress
+		progress [len(purgeParts)]admin.PurgeProgress
 	}
 }
 
@@ -110,7 +110,7 @@ func (p *purger) awaitRestored(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, restoredPatience)
 	defer cancel()
 	for parts := p.own(); p.traits.solitary && parts[len(parts)-1].Through.Less(last); parts = p.own() {
-		if slices.ContainsFunc(parts, func(part session.PurgeProgress) bool { return part.Reason != "" }) || !clock.Sleep(ctx, purgeEvery/10) {
+		if slices.ContainsFunc(parts, func(part admin.PurgeProgress) bool { return part.Reason != "" }) || !clock.Sleep(ctx, purgeEvery/10) {
 			break
 		}
 	}
@@ -234,27 +234,27 @@ func (p *purger) purgeSegments(ctx context.Context, erasures []*catalog.Erasure)
 func (p *purger) note(part int, through log.Position, obstacle error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.progress[part] = (session.PurgeProgress{Part: purgeParts[part], Through: through})
+	p.mu.progress[part] = (admin.PurgeProgress{Part: purgeParts[part], Through: through})
 	if obstacle != nil {
 		p.mu.progress[part].Reason = obstacle.Error()
 	}
 }
 
-func (p *purger) own() []session.PurgeProgress {
+func (p *purger) own() []admin.PurgeProgress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.mu.progress[:])
 }
 
-// Progress implements session.Purges.
-func (p *purger) Progress(ctx context.Context) []session.PurgeProgress {
+// Progress implements admin.Purges.
+func (p *purger) Progress(ctx context.Context) []admin.PurgeProgress {
 	if p.members == nil {
 		return p.own()
 	}
 	return p.members(ctx)
 }
 
-// Backups implements session.Purges.
+// Backups implements admin.Purges.
 func (p *purger) Backups() (names []string) {
 	for _, h := range p.files.Holds() {
 		names = append(names, h.Repo)
@@ -265,15 +265,15 @@ func (p *purger) Backups() (names []string) {
 // servePurges lets the members of a cluster ask each other for their progress.
 func (p *peerSet) servePurges() {
 	p.peers.Handle(purgesMethod, func(context.Context, []byte) ([]byte, error) { return answerOf(p.purger.own(), nil) })
-	p.purger.members = func(ctx context.Context) (all []session.PurgeProgress) {
+	p.purger.members = func(ctx context.Context) (all []admin.PurgeProgress) {
 		role, _ := p.role()
 		for _, m := range p.roles.Members() {
-			var parts []session.PurgeProgress
+			var parts []admin.PurgeProgress
 			asking, cancel := context.WithTimeout(ctx, purgesPatience)
 			if m.ID == role.Self {
 				parts = p.purger.own()
 			} else if p.call(asking, m, purgesMethod, nil, &parts) != nil {
-				parts = []session.PurgeProgress{{Part: "replica", Reason: "the member does not answer"}}
+				parts = []admin.PurgeProgress{{Part: "replica", Reason: "the member does not answer"}}
 			}
 			cancel()
 			for _, part := range parts {

@@ -19,6 +19,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/admin"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -38,7 +39,7 @@ import (
 // Options are the parts that sessions work with.
 type Options struct {
 	// Purges follows the erasures.
-	Purges Purges
+	Purges admin.Purges
 
 	Log       log.Log
 	Catalog   *catalog.Catalog

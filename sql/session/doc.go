@@ -6,7 +6,7 @@
 //	prepare.go             text to plan, cached by text, role and catalog snapshot
 //	execute.go, frame.go   one statement: its dispatch and its own state
 //	dml.go, merge.go, load.go, rowsecurity.go   INSERT, UPDATE, DELETE, MERGE, COPY and TRUNCATE
-//	query.go, definitions.go   the session as sql/route and sql/schemachange see it
+//	query.go, definitions.go, admin.go   the session as sql/route, sql/schemachange and sql/admin see it
 //	transaction.go         BEGIN to COMMIT, and the transaction's modes
 //	nested.go              read-only queries that functions run
 //	cursor.go, changes.go, live.go   cursors, changes() and subscriptions to queries

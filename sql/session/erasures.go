@@ -2,94 +2,41 @@ package session
 
 import (
 	"context"
-	"encoding/json"
-	"sync"
-	"time"
+	"fmt"
+	"maps"
+	"slices"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
-	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Purges reports how far the bytes of erased keys have left the files of all members.
-type Purges interface {
-	Progress(ctx context.Context) []PurgeProgress
-	// Backups names the repositories that the database is known to be backed up to.
-	Backups() []string
-}
-
-// PurgeProgress is the state of one part of one member's files.
-type PurgeProgress struct {
-	Member uint64 `json:"member,omitempty"`
-	Part   string `json:"part"`
-	// Through is the last erasure that is complete there, and Reason what keeps the next from completing.
-	Through log.Position `json:"through,omitzero"`
-	Reason  string       `json:"reason,omitempty"`
-}
-
-// erasureState is the result of erasure_status.
-type erasureState struct {
-	ID        delta.RelationID `json:"id"`
-	Relation  string           `json:"relation"`
-	Position  string           `json:"position"`
-	Time      time.Time        `json:"time"`
-	Role      string           `json:"role"`
-	Rows      int64            `json:"rows"`
-	Complete  bool             `json:"complete"`
-	Pending   []PurgeProgress  `json:"pending"`
-	Unreached []catalog.Copy   `json:"unreached"`
-}
-
-// erasureStates describes the erasures that wanted selects.
-func (s *Session) erasureStates(wanted func(*catalog.Erasure) bool) (list []erasureState) {
-	progress := sync.OnceValue(func() []PurgeProgress { return s.db.o.Purges.Progress(s.statementContext()) })
-	for _, e := range s.db.o.Catalog.Erasures() {
-		if !wanted(e) {
-			continue
+// ReconcileErasures makes the catalog and the log's list of erasures agree. The list has more after a restore to an earlier moment: those
+// keys are erased again. It has fewer after a crash right behind an erasure's commit.
+func (d *Database) ReconcileErasures(ctx context.Context) error {
+	unlisted, missing := map[log.Erased]bool{}, map[*catalog.Relation][]*catalog.Erasure{}
+	for _, e := range slices.Concat(d.o.Catalog.Erasures(), d.o.Catalog.SkippedErasures()) {
+		for _, entry := range e.Listed() {
+			unlisted[entry] = true
 		}
-		st := erasureState{ID: e.ID, Relation: e.Of.Schema + "." + e.Of.Name, Position: e.At.String(), Time: time.Unix(0, e.Time).In(s.Location()), Role: e.Role,
-			Rows: e.Rows, Pending: []PurgeProgress{}, Unreached: append([]catalog.Copy{}, e.Unreached...)}
-		for _, p := range progress() {
-			if p.Through.Less(e.At) {
-				st.Pending = append(st.Pending, PurgeProgress{Member: p.Member, Part: p.Part, Reason: p.Reason})
-			}
-		}
-		st.Complete = len(st.Pending) == 0
-		list = append(list, st)
 	}
-	return list
+	for _, e := range log.Erasures(d.o.Log.Properties().Values) {
+		if rel, ok := d.o.Catalog.Current().ByTopic(e.Topic); ok && !unlisted[e] {
+			missing[rel] = append(missing[rel], &catalog.Erasure{Erased: e, Unreached: []catalog.Copy{{Kind: "backup", Name: "the source of the restore"}}})
+		}
+		delete(unlisted, e)
+	}
+	for rel, erasures := range missing {
+		if err := d.eraseAgain(ctx, rel, erasures); err != nil {
+			return fmt.Errorf("erasing keys of %q again: %w", rel.Name, err)
+		}
+	}
+	return log.RecordErasures(ctx, d.o.Log, slices.Collect(maps.Keys(unlisted)))
 }
 
-// erasureStatus is erasure_status(id). A role sees the erasures of the relations that it may erase from.
-func (s *Session) erasureStatus(args []row.Value) (row.Value, error) {
-	list := s.erasureStates(func(e *catalog.Erasure) bool {
-		if int64(e.ID) != args[0].Int() {
-			return false
-		}
-		rel, ok := s.snapshot().ByTopic(e.Topic)
-		return s.who().Super || ok && s.who().MayAllRows(s.snapshot(), rel, catalog.Delete) == nil
-	})
-	if len(list) == 0 && !s.who().Super {
-		return row.Null, denied("permission denied for erasure %d, or it does not exist", args[0].Int())
-	} else if len(list) == 0 {
-		return row.Null, errs.SQL(codes.UndefinedObject, "erasure %d does not exist", args[0].Int()).WithHint("An erasure has a status once its transaction has committed.")
-	}
-	text, err := json.Marshal(list[0])
-	if err != nil {
-		return row.Null, err
-	}
-	return row.ParseText(row.T(row.JSONB), string(text))
-}
-
-// erasures is erasures(relation).
-func (s *Session) erasures(args []row.Value) (row.Value, error) {
-	rel, err := s.deletable(args[0].Int())
-	if err != nil {
-		return row.Null, err
-	}
-	return jsonList(s.erasureStates(func(e *catalog.Erasure) bool { return e.Topic == rel.Topic }))
+func (d *Database) eraseAgain(ctx context.Context, rel *catalog.Relation, erasures []*catalog.Erasure) error {
+	s := d.blankSession(max(rel.Database, catalog.DatabaseID))
+	s.identity.login, s.starting = access.BootstrapOID, true
+	defer func() { _ = s.Close() }()
+	return s.procedures().EraseAgain(ctx, rel, erasures)
 }

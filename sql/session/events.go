@@ -14,21 +14,6 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// eventFunction returns the function of keyed streams or erasure that has a name, or nil.
-func eventFunction(name string) func(*Session, []row.Value) (row.Value, error) {
-	switch name {
-	case "expect_no_events":
-		return (*Session).expectNoEvents
-	case "erase_key":
-		return (*Session).eraseKey
-	case "erasure_status":
-		return (*Session).erasureStatus
-	case "erasures":
-		return (*Session).erasures
-	}
-	return nil
-}
-
 // expectNoEvents is expect_no_events(stream, tags, position). A NULL position, which is max(_position) of no events, is the start of the log.
 func (s *Session) expectNoEvents(args []row.Value) (row.Value, error) {
 	if args[0].IsNull() || args[1].IsNull() || slices.ContainsFunc(args[1].List(), func(v row.Value) bool { return v.Kind() != row.KindText }) {

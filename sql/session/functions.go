@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/admin"
 )
 
 // statementContext is the context of the running statement.
@@ -65,17 +66,8 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 	case "verify_view":
 		v, err := s.verifyView(delta.RelationID(args[0].Int()))
 		return v, true, err
-	case "check_relation", "repair_relation":
-		v, err := s.checkRelation(delta.RelationID(args[0].Int()), function == "repair_relation")
-		return v, true, err
-	case "undo_transaction":
-		v, err := s.undoTransaction(args[0].Str())
-		return v, true, err
-	case "undo_table", "undo_tables":
-		v, err := s.undoTables(function, args[0], args[1].Str())
-		return v, true, err
-	case "table_transactions":
-		v, err := s.tableTransactions(delta.RelationID(args[0].Int()))
+	case "expect_no_events":
+		v, err := s.expectNoEvents(args)
 		return v, true, err
 	case "verify_subscription":
 		v, err := s.verifySubscription(args[0].Str())
@@ -92,8 +84,8 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 		id, err := s.reader.ExportSnapshot(s.pid)
 		return row.NewText(id), true, err
 	}
-	if f := eventFunction(function); f != nil {
-		v, err := f(s, args)
+	if f := admin.Find(function); f != nil {
+		v, err := f(s.procedures(), args)
 		return v, true, err
 	}
 	if v, ok, err := s.sequenceFunction(function, args); ok || err != nil {

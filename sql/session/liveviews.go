@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/admin"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/sql/schemachange"
@@ -22,6 +23,7 @@ import (
 
 // Circuits keeps the materialized views current. server/runner implements it.
 type Circuits interface {
+	admin.Circuits
 	route.Circuits
 	schemachange.Circuits
 	// Follows reports whether another node writes the log.
@@ -31,10 +33,6 @@ type Circuits interface {
 	// Backfill computes a view of the catalog snap before its definition is committed, with what it can reuse of the view old. release is
 	// called after the commit, and after an error too.
 	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
-	// Verify computes a view anew and counts the rows that the view lacks, and that it has too many.
-	Verify(ctx context.Context, at *version.Version, rel *catalog.Relation) (missing, extra int64, err error)
-	// Inspect compares the indexes of a relation, and the columns of a table, with its rows.
-	Inspect(ctx context.Context, at *version.Version, rel *catalog.Relation) ([]version.Finding, error)
 }
 
 // backfills are the release functions of a commit's backfills.

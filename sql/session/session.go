@@ -300,7 +300,7 @@ func (s *Session) commit(ctx context.Context) error {
 			s.endTx(false)
 			return err
 		}
-		if err := s.checkUndone(ctx); err != nil {
+		if err := s.admin.CheckUndone(ctx); err != nil {
 			s.endTx(false)
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/admin"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/settings"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -20,8 +21,8 @@ import (
 type transaction struct {
 	tx       *txn.Tx
 	writes   *write.Transaction // of tx; nil until it writes
-	undoing  undoChecks
-	block    bool // in an explicit transaction block
+	admin    *admin.Procedures  // nil until one is called
+	block    bool               // in an explicit transaction block
 	failed   bool
 	readOnly bool
 	// readOnlyAt is the number of savepoints when the transaction became read-only. The mode ends with the last of them.

@@ -72,7 +72,7 @@ func (s *Session) setConstraints(ctx context.Context, st *plan.SetConstraints) e
 		return nil
 	}
 	if st.List == nil {
-		if err := s.deferUndoChecks(ctx, st.Deferred); err != nil {
+		if err := s.procedures().DeferUndoChecks(ctx, st.Deferred); err != nil {
 			return err
 		}
 	}

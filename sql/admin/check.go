@@ -1,8 +1,7 @@
-package session
+package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,52 +17,34 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// relationOf finds the relation that a function's regclass argument names.
-func (s *Session) relationOf(id delta.RelationID) (*catalog.Relation, error) {
-	rel, ok := s.snapshot().ByID(id)
-	if !ok || rel.Kind != catalog.System && rel.Database != s.snapshot().Within() {
-		return nil, errs.SQL(codes.UndefinedTable, "relation with OID %d does not exist", id)
+// checkRelation is check_relation(regclass), and with repair repair_relation(regclass). Both return what they find in the committed rows.
+func (p *Procedures) checkRelation(id delta.RelationID, repair bool) (row.Value, error) {
+	if !p.s.Who().Super {
+		return row.Null, errs.SQL(codes.InsufficientPrivilege, "permission denied: only a superuser may check or repair a relation")
 	}
-	return rel, nil
-}
-
-// jsonList returns a list as a jsonb array.
-func jsonList[T any](list []T) (row.Value, error) {
-	text, err := json.Marshal(append([]T{}, list...))
-	if err != nil {
+	if err := p.s.MayWrite("repair_relation()"); repair && err != nil {
 		return row.Null, err
 	}
-	return row.ParseText(row.T(row.JSONB), string(text))
-}
-
-// checkRelation is check_relation(regclass), and with repair repair_relation(regclass). Both return what they find in the committed rows.
-func (s *Session) checkRelation(id delta.RelationID, repair bool) (row.Value, error) {
-	if !s.who().Super {
-		return row.Null, denied("permission denied: only a superuser may check or repair a relation")
-	}
-	if repair && s.inReadOnly() {
-		return row.Null, s.refuseWrite("repair_relation()")
-	}
-	rel, err := s.relationOf(id)
+	rel, err := p.s.Relation(id)
 	if err != nil {
 		return row.Null, err
 	}
 	if !slices.Contains([]catalog.Kind{catalog.Table, catalog.Stream, catalog.MaterializedView}, rel.Kind) || rel.Temporary() {
 		return row.Null, errs.SQL(codes.WrongObjectType, "%q is not a permanent table, a stream or a materialized view", rel.Name)
 	}
-	if partial := s.reader.Whole(rel, "repair_relation()"); partial != nil && repair {
+	if partial := p.reader.Whole(rel, "repair_relation()"); partial != nil && repair {
 		return row.Null, partial
 	} else if partial != nil {
-		s.warn(codes.Warning, "check_relation checks only this node's shard of %q", rel.Name)
+		p.s.Warn(codes.Warning, "check_relation checks only this node's shard of %q", rel.Name)
 	}
-	ctx := s.statementContext()
-	rel, findings, err := s.inspect(ctx, rel)
+	ctx := p.s.Context()
+	rel, findings, err := p.inspect(ctx, rel)
 	if err == nil && repair && slices.ContainsFunc(findings, func(f version.Finding) bool { return f.Repairable }) {
-		if err = s.changer.Lock(ctx); err == nil {
-			err = s.use(ctx, rel, txn.Exclusive)
+		if err = p.changer.Lock(ctx); err == nil {
+			err = p.s.Lock(ctx, rel, txn.Exclusive)
 		}
 		if err == nil {
-			err = s.changer.Rebuild(ctx, rel, findings)
+			err = p.changer.Rebuild(ctx, rel, findings)
 		}
 	}
 	if err != nil {
@@ -73,8 +54,8 @@ func (s *Session) checkRelation(id delta.RelationID, repair bool) (row.Value, er
 }
 
 // inspect checks the newest committed version of a relation, and returns its definition there.
-func (s *Session) inspect(ctx context.Context, rel *catalog.Relation) (committed *catalog.Relation, findings []version.Finding, err error) {
-	held, err := s.reader.Durable(ctx, rel)
+func (p *Procedures) inspect(ctx context.Context, rel *catalog.Relation) (committed *catalog.Relation, findings []version.Finding, err error) {
+	held, err := p.reader.Durable(ctx, rel)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -84,7 +65,7 @@ func (s *Session) inspect(ctx context.Context, rel *catalog.Relation) (committed
 	if !ok {
 		return nil, nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "%q has no committed rows to check", rel.Name)
 	}
-	if findings, err = s.db.o.Circuits.Inspect(ctx, v, committed); err != nil || rel.Kind != catalog.MaterializedView {
+	if findings, err = p.o.Circuits.Inspect(ctx, v, committed); err != nil || rel.Kind != catalog.MaterializedView {
 		return committed, findings, err
 	}
 	f := version.Finding{Part: version.PartView, Repairable: !committed.Final && !committed.Temporal && !committed.KeepsRows &&
@@ -95,7 +76,7 @@ func (s *Session) inspect(ctx context.Context, rel *catalog.Relation) (committed
 	case !f.Repairable:
 		f.Problem, f.Unchecked = "its rows are history, which its query cannot give again", true
 	default:
-		missing, extra, err := s.db.o.Circuits.Verify(ctx, v, committed)
+		missing, extra, err := p.o.Circuits.Verify(ctx, v, committed)
 		if errs.Is(err, errs.Corrupt) {
 			f.Problem, f.Repairable = err.Error(), false
 		} else if exec.OutOfMemory(err) {

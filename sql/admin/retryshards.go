@@ -1,4 +1,4 @@
-package session
+package admin
 
 import (
 	"cmp"
@@ -30,39 +30,38 @@ var errRangesFull = errors.New("the commit lists enough ranges")
 
 // retrySharded is retry_rejected for a sharded stream. A row may belong to another shard than the one that has rejected its record, so a
 // copy of the record would not reach both. One commit therefore inserts the rows, and tells all shards which rejected records to remove.
-func (s *Session) retrySharded(ctx context.Context, st *plan.RetryRejected) (*result, error) {
+func (p *Procedures) retrySharded(ctx context.Context, st *plan.RetryRejected) (row.Row, error) {
 	for total := int64(0); ; {
-		accepted, left, err := s.insertRejected(ctx, st.Table.ID)
+		accepted, left, err := p.insertRejected(ctx, st.Table.ID)
 		if err != nil && err != errRangesFull {
 			return nil, err
 		}
-		if err := s.commit(ctx); err != nil {
+		if err := p.s.Commit(ctx); err != nil {
 			return nil, err
 		}
 		total += accepted
 		if err == nil {
-			counts := row.Row{row.NewInt(total), row.NewInt(0), row.NewInt(left)}
-			return &result{tag: "CALL", columns: describe(st.ResultColumns()), rows: &list{[]row.Row{counts}}}, nil
+			return row.Row{row.NewInt(total), row.NewInt(0), row.NewInt(left)}, nil
 		}
 	}
 }
 
 // insertRejected prepares one such commit. With errRangesFull, more records may pass.
-func (s *Session) insertRejected(ctx context.Context, stream delta.RelationID) (accepted, left int64, err error) {
-	if err := s.changer.Lock(ctx); err != nil { // two calls at once would both insert a row
+func (p *Procedures) insertRejected(ctx context.Context, stream delta.RelationID) (accepted, left int64, err error) {
+	if err := p.changer.Lock(ctx); err != nil { // two calls at once would both insert a row
 		return 0, 0, err
 	}
-	rel, _ := s.snapshot().ByID(stream)
-	rejected, ok := s.snapshot().RejectedOf(stream)
+	rel, _ := p.s.Catalog().ByID(stream)
+	rejected, ok := p.s.Catalog().RejectedOf(stream)
 	if !ok {
 		return 0, 0, errs.SQL(codes.UndefinedTable, "the stream was dropped")
 	}
-	if err := s.use(ctx, rel, txn.RowExclusive); err != nil {
+	if err := p.s.Lock(ctx, rel, txn.RowExclusive); err != nil {
 		return 0, 0, err
 	}
 	offsets := map[int32][]int64{}
 	query := "SELECT _partition, _offset FROM " + sql.Quote(rejected.Schema) + "." + sql.Quote(rejected.Name) + " ORDER BY 1, 2"
-	err = defining{reading{s}}.EachOf(ctx, query, func(r row.Row) error {
+	err = p.s.EachOf(ctx, query, func(r row.Row) error {
 		partition := int32(r[0].Int())
 		offsets[partition], left = append(offsets[partition], r[1].Int()), left+1
 		return nil
@@ -70,17 +69,17 @@ func (s *Session) insertRejected(ctx context.Context, stream delta.RelationID) (
 	if err != nil {
 		return 0, 0, err
 	}
-	codec, err := s.db.o.Codec(rel)
+	codec, err := p.o.Codec(rel)
 	if err != nil {
 		return 0, 0, err
 	}
-	table, err := s.changes(write.Repair).Table(rel)
+	table, err := p.s.Written().Statement(write.Repair).Table(rel)
 	if err != nil {
 		return 0, 0, err
 	}
 	next := *rejected
 	next.Repaired = nil
-	full := ingest.EachAcceptable(ctx, s.db.o.Log, codec, offsets, func(partition int32, offset int64, r row.Row) error {
+	full := ingest.EachAcceptable(ctx, p.o.Log, codec, offsets, func(partition int32, offset int64, r row.Row) error {
 		if len(next.Repaired) >= retriedRanges {
 			return errRangesFull
 		}
@@ -94,7 +93,7 @@ func (s *Session) insertRejected(ctx context.Context, stream delta.RelationID) (
 		return 0, 0, full
 	}
 	if err = table.End(ctx); err == nil && accepted > 0 {
-		err = s.changer.Redefine(ctx, &next)
+		err = p.changer.Redefine(ctx, &next)
 	}
 	return accepted, left - accepted, cmp.Or(err, full)
 }

@@ -1,4 +1,4 @@
-package session
+package admin
 
 import (
 	"context"
@@ -14,33 +14,33 @@ import (
 
 // repairLost commits again what SQL had committed to a relation and an earlier release then rejected in a replay. The same transaction
 // removes those records from the rejected relation. It returns their number. A row that breaks a constraint by now stays rejected.
-func (s *Session) repairLost(ctx context.Context, rel *catalog.Relation) (int64, error) {
-	rejected, ok := s.snapshot().RejectedOf(rel.ID)
+func (p *Procedures) repairLost(ctx context.Context, rel *catalog.Relation) (int64, error) {
+	rejected, ok := p.s.Catalog().RejectedOf(rel.ID)
 	if !ok || rejected.Mapping >= catalog.RecordSemantics {
 		return 0, nil
 	}
-	err := s.changer.Lock(ctx)
+	err := p.changer.Lock(ctx)
 	if err == nil {
-		err = s.use(ctx, rel, txn.Exclusive)
+		err = p.s.Lock(ctx, rel, txn.Exclusive)
 	}
 	if err != nil {
 		return 0, err
 	}
-	offsets, _, err := s.rejectedOffsets(ctx, rejected)
+	offsets, _, err := p.rejectedOffsets(ctx, rejected)
 	if err != nil {
 		return 0, err
 	}
-	codec, err := s.db.o.Codec(rel)
+	codec, err := p.o.Codec(rel)
 	if err != nil {
 		return 0, err
 	}
-	lost, err := ingest.FindLost(ctx, s.db.o.Log, codec, offsets, rejected.Truncated)
+	lost, err := ingest.FindLost(ctx, p.o.Log, codec, offsets, rejected.Truncated)
 	if err != nil {
 		return 0, err
 	}
 	lenient := *rel // the rows may be older than these checks
 	lenient.Checks = slices.DeleteFunc(slices.Clone(rel.Checks), func(c catalog.Check) bool { return c.NotValid })
-	table, err := s.changes(write.Repair).Table(&lenient)
+	table, err := p.s.Written().Statement(write.Repair).Table(&lenient)
 	if err != nil {
 		return 0, err
 	}
@@ -59,10 +59,10 @@ func (s *Session) repairLost(ctx context.Context, rel *catalog.Relation) (int64,
 	if err := table.End(ctx); err != nil {
 		return 0, err
 	}
-	if err := s.changer.Redefine(ctx, &next); err != nil {
+	if err := p.changer.Redefine(ctx, &next); err != nil {
 		return 0, err
 	}
-	return repaired, s.commit(ctx)
+	return repaired, p.s.Commit(ctx)
 }
 
 func reapply(ctx context.Context, t *write.Table, l *ingest.Lost) error {

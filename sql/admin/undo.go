@@ -1,4 +1,4 @@
-package session
+package admin
 
 import (
 	"bytes"
@@ -43,11 +43,11 @@ type undone struct {
 type differences func(rel *catalog.Relation, yield func(heap.Difference) error) error
 
 // undoableTable checks that the role may rewrite any row of a table.
-func (s *Session) undoableTable(rel *catalog.Relation) error {
-	if err := s.mayReadPast(); err != nil {
+func (p *Procedures) undoableTable(rel *catalog.Relation) error {
+	if err := p.s.MayReadPast(); err != nil {
 		return err
 	}
-	if err := s.who().MayAllRows(s.snapshot(), rel, catalog.Select|catalog.Insert|catalog.Update|catalog.Delete); err != nil {
+	if err := p.s.Who().MayAllRows(p.s.Catalog(), rel, catalog.Select|catalog.Insert|catalog.Update|catalog.Delete); err != nil {
 		return err
 	}
 	if rel.Kind != catalog.Table || rel.Temporary() {
@@ -57,8 +57,8 @@ func (s *Session) undoableTable(rel *catalog.Relation) error {
 }
 
 // withDurable calls fn with a version that has every commit.
-func (s *Session) withDurable(ctx context.Context, fn func(*version.Version) (row.Value, error)) (_ row.Value, err error) {
-	held, err := s.reader.Durable(ctx)
+func (p *Procedures) withDurable(ctx context.Context, fn func(*version.Version) (row.Value, error)) (_ row.Value, err error) {
+	held, err := p.reader.Durable(ctx)
 	if err != nil {
 		return row.Null, err
 	}
@@ -67,54 +67,54 @@ func (s *Session) withDurable(ctx context.Context, fn func(*version.Version) (ro
 }
 
 // undoTables is undo_table(regclass, moment) and undo_tables(regclass[], moment). Other writers of the tables wait until the transaction ends.
-func (s *Session) undoTables(function string, named row.Value, moment string) (row.Value, error) {
-	if s.inReadOnly() {
-		return row.Null, s.refuseWrite(function + "()")
+func (p *Procedures) undoTables(function string, named row.Value, moment string) (row.Value, error) {
+	if err := p.s.MayWrite(function + "()"); err != nil {
+		return row.Null, err
 	}
-	ctx, list := s.statementContext(), []row.Value{named}
+	ctx, list := p.s.Context(), []row.Value{named}
 	if named.Kind() == row.KindList {
 		list = named.List()
 	}
-	tables, err := s.tablesToUndo(list)
+	tables, err := p.tablesToUndo(list)
 	if err != nil {
 		return row.Null, err
 	}
-	at, err := s.reader.Moment(ctx, function, moment)
+	at, err := p.reader.Moment(ctx, function, moment)
 	// Two calls that lock in the order of the ids cannot deadlock.
 	for _, rel := range slices.SortedFunc(slices.Values(tables), func(a, b *catalog.Relation) int { return cmp.Compare(a.ID, b.ID) }) {
 		if err == nil {
-			err = s.use(ctx, rel, txn.Exclusive)
+			err = p.s.Lock(ctx, rel, txn.Exclusive)
 		}
 	}
 	if err != nil {
 		return row.Null, err
 	}
-	return s.withDurable(ctx, func(v *version.Version) (row.Value, error) {
+	return p.withDurable(ctx, func(v *version.Version) (row.Value, error) {
 		for _, rel := range tables {
-			if err := s.reader.Undoable(ctx, v, rel, at); err != nil {
+			if err := p.reader.Undoable(ctx, v, rel, at); err != nil {
 				return row.Null, err
 			}
 		}
-		return s.undoExceptErased(ctx, tables, log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}, func(rel *catalog.Relation, yield func(heap.Difference) error) error {
+		return p.undoExceptErased(ctx, tables, log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}, func(rel *catalog.Relation, yield func(heap.Difference) error) error {
 			return v.Tables.Changes(rel.ID, at, v.At, yield)
 		})
 	})
 }
 
 // tablesToUndo resolves a list of regclass values, each table once, and checks that the transaction may bring them back.
-func (s *Session) tablesToUndo(list []row.Value) (tables []*catalog.Relation, _ error) {
+func (p *Procedures) tablesToUndo(list []row.Value) (tables []*catalog.Relation, _ error) {
 	if len(list) == 0 || slices.ContainsFunc(list, func(v row.Value) bool { return v.IsNull() || v.Kind() == row.KindList }) {
 		return nil, errs.SQL(codes.InvalidParameterValue, "undo_tables needs a one-dimensional array of at least one table, without nulls")
 	}
 	for _, id := range list {
-		rel, err := s.relationOf(delta.RelationID(id.Int()))
+		rel, err := p.s.Relation(delta.RelationID(id.Int()))
 		if err == nil {
-			err = s.undoableTable(rel)
+			err = p.undoableTable(rel)
 		}
 		if err != nil {
 			return nil, err
 		}
-		if s.begin().Changed(rel.ID) {
+		if p.s.Begin().Changed(rel.ID) {
 			return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "this transaction has changed %q already", rel.Name).WithHint("Roll it back or commit it first.")
 		}
 		if !slices.ContainsFunc(tables, func(known *catalog.Relation) bool { return known.ID == rel.ID }) {
@@ -128,33 +128,33 @@ func (s *Session) tablesToUndo(list []row.Value) (tables []*catalog.Relation, _ 
 var errFound = errors.New("found")
 
 // undoTransaction is undo_transaction(position).
-func (s *Session) undoTransaction(position string) (row.Value, error) {
-	if s.inReadOnly() {
-		return row.Null, s.refuseWrite("undo_transaction()")
+func (p *Procedures) undoTransaction(position string) (row.Value, error) {
+	if err := p.s.MayWrite("undo_transaction()"); err != nil {
+		return row.Null, err
 	}
-	ctx := s.statementContext()
+	ctx := p.s.Context()
 	if _, err := delta.ParsePosition(position); err != nil {
 		return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid position %q", position).WithHint("Write it like '1/4711'. table_transactions() lists positions.")
 	}
-	at, err := s.reader.Moment(ctx, "undo_transaction", position)
+	at, err := p.reader.Moment(ctx, "undo_transaction", position)
 	if err != nil {
 		return row.Null, err
 	}
-	return s.withDurable(ctx, func(v *version.Version) (row.Value, error) {
+	return p.withDurable(ctx, func(v *version.Version) (row.Value, error) {
 		changes := func(rel *catalog.Relation, yield func(heap.Difference) error) error {
 			return v.Tables.ChangesAt(rel.ID, at, yield)
 		}
-		tables, err := s.writtenAt(ctx, v, at, changes)
+		tables, err := p.writtenAt(ctx, v, at, changes)
 		if err != nil {
 			return row.Null, err
 		}
-		return s.undoExceptErased(ctx, tables, at, changes)
+		return p.undoExceptErased(ctx, tables, at, changes)
 	})
 }
 
 // writtenAt returns the tables whose rows a transaction changed, and warns of what else it wrote.
-func (s *Session) writtenAt(ctx context.Context, v *version.Version, at log.Position, changes differences) ([]*catalog.Relation, error) {
-	tables, others, previous, err := s.reader.Transaction(ctx, v, at)
+func (p *Procedures) writtenAt(ctx context.Context, v *version.Version, at log.Position, changes differences) ([]*catalog.Relation, error) {
+	tables, others, previous, err := p.reader.Transaction(ctx, v, at)
 	if err != nil {
 		return nil, err
 	}
@@ -169,30 +169,30 @@ func (s *Session) writtenAt(ctx context.Context, v *version.Version, at log.Posi
 		}
 	}
 	for i, rel := range tables {
-		if tables[i], err = s.relationOf(rel.ID); err != nil {
+		if tables[i], err = p.s.Relation(rel.ID); err != nil {
 			return nil, errs.SQL(codes.UndefinedTable, "the transaction at position %v wrote to a table that this database does not have", at)
 		}
-		if err := s.undoableTable(tables[i]); err != nil {
+		if err := p.undoableTable(tables[i]); err != nil {
 			return nil, err
 		}
-		if err := s.reader.Undoable(ctx, v, rel, previous); err != nil {
+		if err := p.reader.Undoable(ctx, v, rel, previous); err != nil {
 			return nil, err
 		}
 	}
 	if len(others) > 0 {
-		s.warn(codes.Warning, "the transaction also wrote %s, which are not undone", strings.Join(others, " and "))
+		p.s.Warn(codes.Warning, "the transaction also wrote %s, which are not undone", strings.Join(others, " and "))
 	}
 	return tables, nil
 }
 
 // undo gives the changed rows their earlier values, as one statement: it deletes, then updates, and then inserts, so that a unique value
 // is free before a row gets it back. Foreign keys are checked at the end and cascade to nothing.
-func (s *Session) undo(ctx context.Context, tables []*catalog.Relation, changes differences) (row.Value, error) {
-	st := s.changes(write.Undo)
+func (p *Procedures) undo(ctx context.Context, tables []*catalog.Relation, changes differences) (row.Value, error) {
+	st := p.s.Written().Statement(write.Undo)
 	counts, writers := make([]undone, len(tables)), make([]*write.Table, len(tables))
 	var conflicts []string
 	for i, rel := range tables {
-		_, err := s.writer(rel, nil) // which locks the table and checks its definition
+		_, err := p.s.Table(rel) // which locks the table and checks its definition
 		if err == nil {
 			writers[i], err = st.Table(rel)
 		}
@@ -213,7 +213,7 @@ func (s *Session) undo(ctx context.Context, tables []*catalog.Relation, changes 
 			return row.Null, err
 		}
 	}
-	if err := s.endUndo(ctx, st); err != nil {
+	if err := p.endUndo(ctx, st); err != nil {
 		return row.Null, err
 	}
 	return jsonList(counts)
@@ -263,15 +263,15 @@ type undoChecks struct {
 	deferred, pending bool
 }
 
-func (s *Session) undoChecksOfTransaction() *undoChecks {
-	if w := s.written(); s.undoing.of != w {
-		s.undoing = undoChecks{of: w}
+func (p *Procedures) undoChecksOfTransaction() *undoChecks {
+	if w := p.s.Written(); p.undoing.of != w {
+		p.undoing = undoChecks{of: w}
 	}
-	return &s.undoing
+	return &p.undoing
 }
 
-func (s *Session) endUndo(ctx context.Context, st *write.Statement) error {
-	if c := s.undoChecksOfTransaction(); c.deferred {
+func (p *Procedures) endUndo(ctx context.Context, st *write.Statement) error {
+	if c := p.undoChecksOfTransaction(); c.deferred {
 		c.pending = true
 		return nil
 	}
@@ -282,21 +282,22 @@ func (s *Session) endUndo(ctx context.Context, st *write.Statement) error {
 	return err
 }
 
-// deferUndoChecks is the part of SET CONSTRAINTS ALL that concerns undo.
-func (s *Session) deferUndoChecks(ctx context.Context, deferred bool) error {
-	s.undoChecksOfTransaction().deferred = deferred
+// DeferUndoChecks is the part of SET CONSTRAINTS ALL that concerns undo.
+func (p *Procedures) DeferUndoChecks(ctx context.Context, deferred bool) error {
+	p.undoChecksOfTransaction().deferred = deferred
 	if deferred {
 		return nil
 	}
-	return s.checkUndone(ctx)
+	return p.CheckUndone(ctx)
 }
 
-// checkUndone runs the checks that undo has put off. They stay pending, because a rollback to a savepoint may take a later undo back.
-func (s *Session) checkUndone(ctx context.Context) error {
-	if c := s.undoing; !c.pending || c.of != s.writes {
+// CheckUndone runs the checks that undo has put off. They stay pending, because a rollback to a savepoint may take a later undo back.
+// p may be nil.
+func (p *Procedures) CheckUndone(ctx context.Context) error {
+	if p == nil || !p.undoing.pending || p.undoing.of != p.s.Written() {
 		return nil
 	}
-	return s.writes.StatementSince(0).EndWithoutActions(ctx)
+	return p.s.Written().StatementSince(0).EndWithoutActions(ctx)
 }
 
 // takeBack locks the row that a change has left and deletes it if the change inserted it, or notes that the row has changed again.
@@ -352,25 +353,25 @@ func describeRow(rel *catalog.Relation, r row.Row) string {
 }
 
 // tableTransactions is table_transactions(regclass): the newest transactions that can be undone.
-func (s *Session) tableTransactions(id delta.RelationID) (row.Value, error) {
+func (p *Procedures) tableTransactions(id delta.RelationID) (row.Value, error) {
 	type transaction struct {
 		Position string    `json:"position"`
 		Time     time.Time `json:"time,omitzero"`
 		Rows     int64     `json:"rows"`
 	}
-	rel, err := s.relationOf(id)
+	rel, err := p.s.Relation(id)
 	if err == nil {
-		err = s.undoableTable(rel)
+		err = p.undoableTable(rel)
 	}
 	if err != nil {
 		return row.Null, err
 	}
-	return s.withDurable(s.statementContext(), func(v *version.Version) (row.Value, error) {
+	return p.withDurable(p.s.Context(), func(v *version.Version) (row.Value, error) {
 		var list []transaction
 		err := v.Tables.Appends(rel.ID, func(at log.Position, rows int64) bool {
-			t, _ := s.reader.TimeOf(log.Position{Epoch: at.Epoch, Sequence: at.Sequence - 1})
+			t, _ := p.reader.TimeOf(log.Position{Epoch: at.Epoch, Sequence: at.Sequence - 1})
 			t = t.Add(time.Microsecond - 1).Truncate(time.Microsecond) // the first timestamp that includes it
-			list = append(list, transaction{at.String(), t.In(s.Location()), rows})
+			list = append(list, transaction{at.String(), t.In(p.s.Location()), rows})
 			return len(list) < maxTransactions
 		})
 		if err != nil {

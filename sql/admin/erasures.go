@@ -1,0 +1,95 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// Purges reports how far the bytes of erased keys have left the files of all members.
+type Purges interface {
+	Progress(ctx context.Context) []PurgeProgress
+	// Backups names the repositories that the database is known to be backed up to.
+	Backups() []string
+}
+
+// PurgeProgress is the state of one part of one member's files.
+type PurgeProgress struct {
+	Member uint64 `json:"member,omitempty"`
+	Part   string `json:"part"`
+	// Through is the last erasure that is complete there, and Reason what keeps the next from completing.
+	Through log.Position `json:"through,omitzero"`
+	Reason  string       `json:"reason,omitempty"`
+}
+
+// erasureState is the result of erasure_status.
+type erasureState struct {
+	ID        delta.RelationID `json:"id"`
+	Relation  string           `json:"relation"`
+	Position  string           `json:"position"`
+	Time      time.Time        `json:"time"`
+	Role      string           `json:"role"`
+	Rows      int64            `json:"rows"`
+	Complete  bool             `json:"complete"`
+	Pending   []PurgeProgress  `json:"pending"`
+	Unreached []catalog.Copy   `json:"unreached"`
+}
+
+// erasureStates describes the erasures that wanted selects.
+func (p *Procedures) erasureStates(wanted func(*catalog.Erasure) bool) (list []erasureState) {
+	progress := sync.OnceValue(func() []PurgeProgress { return p.o.Purges.Progress(p.s.Context()) })
+	for _, e := range p.o.Catalog.Erasures() {
+		if !wanted(e) {
+			continue
+		}
+		st := erasureState{ID: e.ID, Relation: e.Of.Schema + "." + e.Of.Name, Position: e.At.String(), Time: time.Unix(0, e.Time).In(p.s.Location()), Role: e.Role,
+			Rows: e.Rows, Pending: []PurgeProgress{}, Unreached: append([]catalog.Copy{}, e.Unreached...)}
+		for _, part := range progress() {
+			if part.Through.Less(e.At) {
+				st.Pending = append(st.Pending, PurgeProgress{Member: part.Member, Part: part.Part, Reason: part.Reason})
+			}
+		}
+		st.Complete = len(st.Pending) == 0
+		list = append(list, st)
+	}
+	return list
+}
+
+// erasureStatus is erasure_status(id). A role sees the erasures of the relations that it may erase from.
+func (p *Procedures) erasureStatus(args []row.Value) (row.Value, error) {
+	list := p.erasureStates(func(e *catalog.Erasure) bool {
+		if int64(e.ID) != args[0].Int() {
+			return false
+		}
+		rel, ok := p.s.Catalog().ByTopic(e.Topic)
+		return p.s.Who().Super || ok && p.s.Who().MayAllRows(p.s.Catalog(), rel, catalog.Delete) == nil
+	})
+	if len(list) == 0 && !p.s.Who().Super {
+		return row.Null, errs.SQL(codes.InsufficientPrivilege, "permission denied for erasure %d, or it does not exist", args[0].Int())
+	} else if len(list) == 0 {
+		return row.Null, errs.SQL(codes.UndefinedObject, "erasure %d does not exist", args[0].Int()).WithHint("An erasure has a status once its transaction has committed.")
+	}
+	text, err := json.Marshal(list[0])
+	if err != nil {
+		return row.Null, err
+	}
+	return row.ParseText(row.T(row.JSONB), string(text))
+}
+
+// erasures is erasures(relation).
+func (p *Procedures) erasures(args []row.Value) (row.Value, error) {
+	rel, err := p.deletable(args[0].Int())
+	if err != nil {
+		return row.Null, err
+	}
+	return jsonList(p.erasureStates(func(e *catalog.Erasure) bool { return e.Topic == rel.Topic }))
+}

@@ -1,0 +1,71 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/sql/write"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// RetryRejected is CALL retry_rejected: it produces the rejected records again that pass the table's present definition, and returns
+// the call's row. It commits, so it must run outside a transaction block.
+func (p *Procedures) RetryRejected(ctx context.Context, st *plan.RetryRejected) (row.Row, error) {
+	if p.s.Catalog().Sharded(st.Table) {
+		return p.retrySharded(ctx, st)
+	}
+	repaired, err := p.repairLost(ctx, st.Table)
+	if err != nil {
+		return nil, err
+	}
+	rejected, ok := p.s.Catalog().RejectedOf(st.Table.ID)
+	if !ok {
+		return nil, errs.SQL(codes.UndefinedTable, "relation %q has no rejected records", st.Table.Name)
+	}
+	// Two calls at once would both copy a record.
+	if err := p.s.Begin().LockTable(ctx, rejected.ID, txn.AccessExclusive, p.s.LockTimeout()); err != nil {
+		return nil, err
+	}
+	offsets, before, err := p.rejectedOffsets(ctx, rejected)
+	if err != nil {
+		return nil, err
+	}
+	rel, ok := p.o.Catalog.Current().ByID(st.Table.ID)
+	if !ok {
+		return nil, errs.SQL(codes.UndefinedTable, "relation %q does not exist", st.Table.Name)
+	}
+	codec, err := p.o.Codec(rel)
+	if err != nil {
+		return nil, err
+	}
+	done, err := ingest.Retry(ctx, p.o.Log, codec, offsets, rejected.Truncated)
+	// The next call must see what this one has copied, also after a cancel.
+	_, after, countErr := p.rejectedOffsets(context.WithoutCancel(ctx), rejected)
+	p.reader.Saw(p.o.Log.End())
+	if err != nil || countErr != nil {
+		return nil, cmp.Or(err, countErr)
+	}
+	accepted := min(max(before-after, 0), done.Copied) // a copy may break UNIQUE or FOREIGN KEY, and others may be rejected meanwhile
+	return row.Row{row.NewInt(repaired + accepted), row.NewInt(done.Superseded), row.NewInt(after - done.Superseded)}, nil
+}
+
+// rejectedOffsets returns the rising offsets of the rejected records of each partition, once all appends are applied, and their number.
+func (p *Procedures) rejectedOffsets(ctx context.Context, rejected *catalog.Relation) (offsets map[int32][]int64, n int64, err error) {
+	if _, err := p.o.Sequencer.Settle(ctx); err != nil {
+		return nil, 0, err
+	}
+	offsets = map[int32][]int64{}
+	err = p.s.Written().Statement(write.Record).Each(ctx, rejected, func(r row.Row) error {
+		partition := int32(r[catalog.RejectedKey[0]].Int())
+		offsets[partition], n = append(offsets[partition], r[catalog.RejectedKey[1]].Int()), n+1
+		return nil
+	})
+	return offsets, n, err
+}
