@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -195,4 +196,30 @@ func TestKillsAmongIndependentReads(t *testing.T) {
 		}
 		answers(t, c, "SELECT max(backfill_rows) FROM miracledb_views", "0")
 	}
+}
+
+// The events that a view lacks are in files, so nothing else may keep them in memory.
+func TestViewThatIsBehindKeepsNoEventsInMemory(t *testing.T) {
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, BeforeStep: slow.wait})
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE e (note text) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT count(note) FROM e")
+	v, _ := s.Catalog.Current().Lookup("public", "v")
+	slow.hold(v.ID)
+	liveAfter := func(megabytes int) limit.Bytes {
+		for range megabytes {
+			nodetest.Exec(t, c, "INSERT INTO e SELECT repeat(md5(i::text), 32) FROM generate_series(1, 1000) i")
+		}
+		nodetest.Exec(t, c, "SELECT FROM e LIMIT 1")
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return limit.Bytes(stats.HeapAlloc)
+	}
+	before := liveAfter(30)
+	if grown := liveAfter(120) - before; grown > 60*limit.MiB {
+		t.Errorf("the heap has grown by %v", grown)
+	}
+	slow.open()
+	answers(t, c, "TABLE v", "150000")
 }

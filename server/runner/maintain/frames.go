@@ -47,10 +47,19 @@ type frame struct {
 	isProvisional bool
 	// passing are the tasks for which the frame is no boundary.
 	passing []*task
-	// version is nil if the relations cannot be read at the tick, and is no hold.
+	// version is nil if the relations cannot be read at the tick or it has closed. It is no hold.
 	version held
 	// visit is set for a frame that repeats the Position of the frame before it.
 	visit *visit
+}
+
+// forgetClosed reports whether the frame's version has closed, and then drops it. A closed version still leads to the rows that the column
+// store had in memory, and a view that is behind keeps many frames.
+func (f *frame) forgetClosed() bool {
+	if !f.version.IsOpen() {
+		f.version = nil
+	}
+	return f.version == nil
 }
 
 // pin is a hold that lasts until a tick has been passed.
@@ -179,7 +188,7 @@ func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, er
 	s.o.Store.AddIdleMirrors(v)
 	previous, s.mu.last = s.mu.last, s.o.Versions.Prepare(v, maps.Clone(v.Missing))
 	s.mu.newest.version = s.mu.last
-	s.mu.stops = append(slices.DeleteFunc(s.mu.stops, func(f *frame) bool { return !f.version.IsOpen() }), s.mu.newest)
+	s.mu.stops = append(slices.DeleteFunc(s.mu.stops, (*frame).forgetClosed), s.mu.newest)
 	return previous, nil
 }
 
