@@ -59,10 +59,14 @@ type Options struct {
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
 
 	// Cut returns the Position up to which a topic without compaction removes its segments, whatever its retention; zero: none. Any goroutine may
-	// call it. CutRoll bounds the age of the segments of topics without a cleanup policy, so that a cut finds whole ones.
+	// call it. CutRoll bounds the age of the segments of topics without a cleanup policy and of log.TimeTopic, so that a cut finds whole ones.
 	// The catalog loses no segments. It is compacted up to its Position instead, as Rows says.
 	Cut     func(log.TopicID) log.Position
 	CutRoll time.Duration
+
+	// HistoryStart returns the moment from which on PositionAt must be exact, so that appends keep their times after their records have
+	// left. Any goroutine may call it. It may be nil.
+	HistoryStart func() time.Time `json:"-"`
 
 	// HoldLimit is how long a backup's hold keeps an append. Default 8 days, so that weekly backups leave no gap.
 	HoldLimit time.Duration

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/commits"
@@ -14,18 +15,26 @@ const thinGroups = 4
 type thinner struct {
 	next uint64 // sequence where the round goes on; 0: none is under way
 	seen uint64 // flusher.removals when the round began
+	// spared is the time of the newest append that the round has kept only for Options.HistoryStart; zero: none.
+	spared time.Time
 }
 
 // thin takes out of the commit index the appends of which no segment has anything any more: the records went by retention,
 // DeleteRecords, compaction or with their topic. Readers are told that those appends are thinned. A round begins when
-// segments have lost something since the last one, and goes on over many passes.
+// segments have lost something since the last one, or the history has passed what that one spared, and goes on over many passes.
 func (c *cleaner) thin(ctx context.Context) error {
 	b, t := c.broker, &c.thinner
-	if removals := b.flusher.removals.Load(); t.next == 0 {
-		if removals == t.seen {
+	isRecent := func(time.Time) bool { return false }
+	if b.opts.HistoryStart != nil {
+		start := b.opts.HistoryStart()
+		isRecent = func(at time.Time) bool { return !at.Before(start) }
+	}
+	if t.next == 0 {
+		removals := b.flusher.removals.Load()
+		if removals == t.seen && (t.spared.IsZero() || isRecent(t.spared)) {
 			return nil
 		}
-		t.next, t.seen = 1, removals
+		*t = thinner{next: 1, seen: removals}
 	}
 	left := remains{durable: b.durable, limit: min(b.kept(), b.durable.flushedTo()), known: map[log.Partition]gap{}}
 	for range thinGroups {
@@ -33,7 +42,11 @@ func (c *cleaner) thin(ctx context.Context) error {
 			if err := ctx.Err(); err != nil {
 				return false, err
 			}
-			return left.of(&c)
+			stays, err := left.of(&c)
+			if !stays && isRecent(c.Time) {
+				stays, t.spared = true, c.Time
+			}
+			return stays, err
 		})
 		t.next = next
 		if err != nil {

@@ -314,3 +314,31 @@ func (c *cutting) crash() int64 {
 	c.acked.Store(c.mu.acked)
 	return c.mu.acked
 }
+
+// A log that never fills the largest file of its index returns the space too, but only once the history no longer needs the times.
+func TestIndexOfSmallLogFollowsRecordsAndHistory(t *testing.T) {
+	opts, now := cleaning(t, t.TempDir())
+	opts.TailBytes, opts.slotsPerFile = 1, 0
+	opts.HistoryStart = func() time.Time { return now.Now().Add(-time.Hour) }
+	b, _ := start(t, opts)
+	topic := logtest.CreateTopic(t, b, "a", 1, nil)
+	var appends []log.Appended
+	for range 1100 {
+		now.Advance(time.Second)
+		appends = append(appends, commit(t, b, oneBatch(topic, logtest.Batch(t, 1, "x"))))
+	}
+	settle(t, b)
+	full := indexBytes(t, opts)
+	drop(t, b, topic)
+	thinAll(t, b)
+	for _, want := range appends[:len(appends)-1] {
+		if got, err := b.PositionAt(want.Time); err != nil || got != want.Position {
+			t.Fatalf("the position at the time of %v is %v, %v", want.Position, got, err)
+		}
+	}
+	now.Advance(2 * time.Hour)
+	thinAll(t, b)
+	if size := indexBytes(t, opts); size > full/10 {
+		t.Errorf("the index has %d bytes of %d, and no append is needed", size, full)
+	}
+}

@@ -18,6 +18,8 @@ const (
 	// slotsPerFile bounds a file of slots to 12 MiB; maxOverflow keeps places in the overflow file in 32 bits.
 	slotsPerFile = 1 << 17
 	maxOverflow  = 1 << 30
+	// fewestSlots is the size of the smallest full file.
+	fewestSlots = 1 << 10
 	// readPiece is how many slots are read at once.
 	readPiece = 256
 )
@@ -130,7 +132,7 @@ func Open(opts Options, state State) (*Index, error) {
 // Append adds the next append: sequences are dense. It can be read after Flush.
 func (x *Index) Append(c Commit) error {
 	f := x.current()
-	if f == nil || x.pending(f) >= int64(x.opts.SlotsPerFile) || f.state.Overflow+int64(len(x.overflow)) >= maxOverflow {
+	if f == nil || x.isFull(f) {
 		if err := x.roll(c.Position.Sequence); err != nil {
 			return err
 		}
@@ -144,6 +146,20 @@ func (x *Index) Append(c Commit) error {
 		x.overflow = appendOverflow(x.overflow, c.Refs[1:])
 	}
 	return nil
+}
+
+// isFull reports whether the last file takes no more appends. Thin leaves that file alone, so it gets no larger than the others together:
+// the index then follows what the log keeps, also under a load that would take days to fill the largest file.
+func (x *Index) isFull(last *file) bool {
+	slots := x.pending(last)
+	if slots >= int64(x.opts.SlotsPerFile) || last.state.Overflow+int64(len(x.overflow)) >= maxOverflow {
+		return true
+	}
+	others := int64(0)
+	for i := len(x.mu.files) - 2; i >= 0 && others <= slots; i-- {
+		others += x.mu.files[i].state.Slots
+	}
+	return slots >= max(others, fewestSlots)
 }
 
 func (x *Index) pending(f *file) int64 { return f.state.Slots + int64(len(x.slots)/SlotSize) }

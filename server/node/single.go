@@ -45,6 +45,7 @@ func (s *single) openBroker(cluster *broker.Cluster) (*broker.Broker, error) {
 	options.Dir, options.Cluster, options.WatchClock = s.dir.dir(backup.LogFolder), cluster, true
 	options.FS, options.Uptime = cmp.Or(options.FS, s.dir.fs), s.config.Host.Uptime
 	options.Rows = func(ctx context.Context, t log.Topic) (log.Rows, bool) { return s.compaction.Rows(ctx, t) } // asked once the log runs
+	options.HistoryStart = s.findHistoryStart
 	options.AfterPause = s.markPause
 	options.Keeps, options.Released = s.keeps, s.holdReleased
 	options.BeforeRemoval = func(ctx context.Context, p log.Partition, below int64) error {
@@ -67,6 +68,14 @@ func (s *single) openBroker(cluster *broker.Cluster) (*broker.Broker, error) {
 	l.Throttle(s.markingWaits(s.newThrottle()))
 	s.files, s.broker = l, l
 	return l, nil
+}
+
+// findHistoryStart is broker.Options.HistoryStart.
+func (s *single) findHistoryStart() time.Time {
+	if log.Recovering(s.recovered) != nil {
+		return time.Time{}
+	}
+	return s.Runner.HistoryStart()
 }
 
 func (s *single) attach() error   { return nil }
