@@ -25,11 +25,15 @@ func (c *cleaner) shrinkJournal(ctx context.Context) error {
 		return nil
 	}
 	recent, file := limit.Bytes(b.written.Swap(0)), b.opts.JournalFileSize
-	if b.journal.Size() <= 2*recent+journalSlack {
+	isCalm, allowed := recent < file/calmShare, 2*recent+journalSlack
+	if isCalm { // No file is recycled under such a load, so more than the first step of a new one is of no use.
+		allowed = journalSlack / 2
+	}
+	if b.journal.Size() <= allowed {
 		return nil
 	}
 	trim := func() { b.flusher.later(b.journal.Trim(int(recent / file))...) }
-	if recent < file/calmShare {
+	if isCalm {
 		trim() // so that the next file is a new one
 		b.rollWanted.Store(true)
 	}

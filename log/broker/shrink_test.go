@@ -46,3 +46,20 @@ func TestJournalFollowsTheLoad(t *testing.T) {
 		}
 	}
 }
+
+func TestJournalOfALightLoadHoldsOnlyRecentWrites(t *testing.T) {
+	opts := small(pebblevfs.NewMem(), "data")
+	opts.JournalFileSize, opts.SegmentSize, opts.TailBytes = 0, 0, 0
+	opts.onceFrom = limit.GiB
+	b, _ := start(t, opts)
+	topic := logtest.CreateTopic(t, b, "a", 1, nil)
+	for range 50 {
+		commit(t, b, oneBatch(topic, logtest.Batch(t, 1, strings.Repeat("x", 100_000))))
+	}
+	for range shrinkPasses {
+		if err := b.cleaner.shrinkJournal(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	eventually(t, "the journal has shrunk", func() bool { return b.journal.Size() <= 4*limit.MiB })
+}
