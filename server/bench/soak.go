@@ -5,10 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -51,6 +49,8 @@ const (
 // soakFigures are the averages of one quarter of a soak.
 type soakFigures struct {
 	memory, disk, files, goroutines float64
+	// directories has the parts of disk.
+	directories map[string]float64
 	// cpu, written and sent are for one event.
 	cpu, written, sent float64
 }
@@ -141,6 +141,7 @@ func runSoak(ctx context.Context, o SoakOptions, load *soakLoad, r *Result) erro
 	for _, limit := range growthLimits {
 		r.check("no growth of "+limit.name, checkGrowth(limit.of(quarters[2]), limit.of(quarters[3]), limit.slack))
 	}
+	r.Notes = append(r.Notes, describeGrownDirectories(quarters)...)
 	lastStart, err := load.crash(ctx)
 	if err != nil {
 		return err
@@ -154,6 +155,7 @@ func runSoak(ctx context.Context, o SoakOptions, load *soakLoad, r *Result) erro
 func (l *soakLoad) measure(ctx context.Context, seconds int, progress func(done int)) (f soakFigures, err error) {
 	const sampleEvery = 7 // no period of the server or the load is a multiple of it
 	before := l.readTotals()
+	f.directories = map[string]float64{}
 	samples := (seconds + sampleEvery - 1) / sampleEvery
 	for done := range seconds {
 		if err := l.runSecond(ctx); err != nil {
@@ -191,30 +193,20 @@ func (l *soakLoad) addSample(f *soakFigures, weight float64) error {
 		if err != nil {
 			return err
 		}
-		size, err := l.measureDisk(s)
+		sizes, err := l.measureDisk(s)
 		if err != nil {
 			return err
 		}
 		f.memory += weight * float64(residentTree(s.cmd.Process.Pid)) / (1 << 20)
-		f.disk += weight * float64(size) / (1 << 20)
+		for dir, size := range sizes {
+			share := weight * float64(size) / (1 << 20)
+			f.disk += share
+			f.directories[dir] += share
+		}
 		f.files += weight * metrics["process_open_fds"]
 		f.goroutines += weight * metrics["go_goroutines"]
 	}
 	return nil
-}
-
-// measureDisk returns the size of a server's files. A member's journal is held against its bound instead: it keeps a gibibyte for members
-// that lag, which this load takes a day to write.
-func (l *soakLoad) measureDisk(s *server) (int64, error) {
-	const largestJournal = 3 << 29
-	if l.members == nil {
-		return bytesBelow(s.dir), nil
-	}
-	journal := bytesBelow(filepath.Join(s.dir, "log", "journal"))
-	if journal > largestJournal {
-		return 0, fmt.Errorf("the journal of %s has grown to %d MiB", s.dir, journal>>20)
-	}
-	return bytesBelow(s.dir) - journal, nil
 }
 
 // readMetrics returns the server's metrics that have no labels.
@@ -235,15 +227,4 @@ func (s *server) readMetrics() (map[string]float64, error) {
 		err = errs.New(errs.Unavailable, "the server answers for its metrics with %s", answer.Status)
 	}
 	return metrics, err
-}
-
-// bytesBelow returns the size of the files in a directory that a running server may be removing.
-func bytesBelow(dir string) (total int64) {
-	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
-		if err == nil && !info.IsDir() {
-			total += info.Size()
-		}
-		return nil
-	})
-	return total
 }

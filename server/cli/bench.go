@@ -111,7 +111,8 @@ func newBenchSoak() *cobra.Command {
 		Use:   "soak",
 		Short: "A constant load with short retentions, under which nothing may grow",
 		Long: `soak writes 424 events a second to a stream and two tables with six views, and creates and drops relations. It kills the
-server three times in the first quarter, and once at the end. Each quarter shows its average memory and disk space.
+server three times in the first quarter, and once at the end. Each quarter shows its average memory and disk space,
+and the notes name the directories that grew.
 The exit status is 1 if a result is wrong, if the last start is slower than the first ones, or if memory, disk space, open files,
 goroutines or the cost of an event are more than 5% higher in the last quarter than in the third. The stores need about an hour to settle.
 With --cluster the figures are those of an average member, without its journal, which must stay below 1.5 GiB.`,
