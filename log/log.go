@@ -47,6 +47,8 @@ const (
 	// CatalogTopic holds every version of every catalog object that is not pruned, keyed by (object id, version). Its
 	// records create and drop topics: one append may make a topic and fill it.
 	CatalogTopic = "__catalog"
+	// TimeTopic holds the events that carry time into the log.
+	TimeTopic = "__time"
 	// OffsetsTopic holds the committed offsets of consumer groups in Kafka's own record format.
 	OffsetsTopic = "__consumer_offsets"
 	// ShareTopic holds the places of share groups in partitions in Kafka's own record format.
@@ -62,7 +64,7 @@ const (
 // here. Other names that begin with "__" are ordinary, such as those of Debezium's heartbeats.
 func IsInternalTopic(name string) bool {
 	switch name {
-	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, "__time", "__publications", "__partials", "__audit", "__query_history",
+	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, TimeTopic, "__publications", "__partials", "__audit", "__query_history",
 		"__commits", "__topics", "__registry", "__transaction_state", "__cluster_metadata":
 		return true
 	}

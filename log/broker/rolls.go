@@ -42,7 +42,7 @@ func (f *flusher) refresh() error {
 		r := f.rolls[id]
 		if r.of != t { // a topic's description is replaced, never changed
 			r = rollOf(t)
-			if deletes, compacts := t.Cleanup(); f.opts.CutRoll > 0 && (!deletes && !compacts || id == log.CatalogTopicID) {
+			if deletes, compacts := t.Cleanup(); f.opts.CutRoll > 0 && (!deletes && !compacts || id == log.CatalogTopicID || t.Name == log.TimeTopic) {
 				r.age = min(r.age, f.opts.CutRoll)
 			}
 			f.rolls[id] = r

@@ -222,14 +222,17 @@ func (n *Node) collectArchive(to chan<- prometheus.Metric) {
 }
 
 // cutOf is broker.Options.Cut: the topic of a table gives up what is older than TableLogRetention and in the stores of an archived
-// snapshot, and the catalog its pruned definitions and outdated values of sequences.
+// snapshot, and the catalog its pruned definitions and outdated values of sequences. Only a replay reads the events of the time, so they
+// leave with the tables' records.
 // The log itself keeps what the running stores, publications and holds need.
 func (n *Node) cutOf(topic log.TopicID) (cut log.Position) {
 	if log.Recovering(n.recovered) != nil {
 		return cut
 	}
 	rel, ok := n.Catalog.Current().ByTopic(topic)
-	if t, _ := n.Log.TopicByID(topic); topic != log.CatalogTopicID && (!ok || rel.Kind != catalog.Table || t.Internal) {
+	t, _ := n.Log.TopicByID(topic)
+	isTable := ok && rel.Kind == catalog.Table && !t.Internal
+	if !isTable && topic != log.CatalogTopicID && t.Name != log.TimeTopic {
 		return cut
 	}
 	before := orSystem(n.config.Log.Clock).Now().Add(-n.config.TableLogRetention)

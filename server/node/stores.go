@@ -143,7 +143,8 @@ func (n *Node) checkStores() (together bool, err error) {
 			return false, err
 		}
 	}
-	together, err = runner.CheckStores(context.Background(), o)
+	ignoresTime := n.traits.externalLog // Every new node is built from such a log, so a refusal would keep it from joining.
+	together, err = runner.CheckStores(context.Background(), o, ignoresTime)
 	if n.traits.solitary && (together && err == nil || errors.Is(err, runner.ErrIncompleteLog)) {
 		var failed error
 		var obstacle string

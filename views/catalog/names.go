@@ -3,6 +3,8 @@ package catalog
 import (
 	"slices"
 	"strings"
+
+	"github.com/miracledb/miracledb/log"
 )
 
 // RowID is the name of the hidden key column of a table without a primary key.
@@ -74,7 +76,7 @@ func (s *Snapshot) OwnDatabase() *Database {
 }
 
 // TimeTopic carries time into the log. It has an event for each start of the server, and one whenever the time alone changes a view.
-const TimeTopic = "__time"
+const TimeTopic = log.TimeTopic
 
 // WaitKey is the key of an event in TimeTopic which says that the server has taken no records, or has kept a producer waiting, since the
 // previous append. The event of a start says so too.

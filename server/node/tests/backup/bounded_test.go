@@ -73,3 +73,16 @@ func bytesWithout(dir string, without ...string) (size int64) {
 	})
 	return size
 }
+
+func TestTimeEventsLeaveWithTheRecordsOfTables(t *testing.T) {
+	s := startArchiving(t, "", filepath.Join(t.TempDir(), "repo"), func(c *node.Config) {
+		c.TableLogRetention, c.Log.CleanInterval, c.Archive.SnapshotEvery = 200*time.Millisecond, 50*time.Millisecond, 200*time.Millisecond
+	})
+	c := s.Connect(t)
+	for deadline := time.Now().Add(30 * time.Second); nodetest.Text(t, c, `SELECT count(*) FROM __time WHERE _key = 'start'`) != "0"; {
+		if time.Now().After(deadline) {
+			t.Fatal("the event of the start is still there")
+		}
+		nodetest.Exec(t, c, "SELECT create_restore_point(now()::text)", "SELECT pg_sleep(0.1)")
+	}
+}

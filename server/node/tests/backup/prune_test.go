@@ -76,7 +76,10 @@ func TestRestoreHasWhatWasPrunedLater(t *testing.T) {
 	})
 	t.Run("not from a first backup of a cut log", func(t *testing.T) {
 		s, repo := startArchiving(t, "", "", fixture.WithBriefHistory, fixture.WithBriefLog), fixture.NewRepo(t)
-		target := live(t, s)
+		c := s.Connect(t)
+		nodetest.Exec(t, c, "CREATE VIEW gone AS SELECT 7")
+		target := backup.Target{Time: time.Now()} // A restore point would be cut too.
+		nodetest.Exec(t, c, "DROP VIEW gone")
 		fixture.AwaitCompacted(t, s, "gone")
 		fixture.BackUp(t, s, repo)
 		_, err := node.Restore(t.Context(), backup.RestoreOptions{Store: repo, Data: t.TempDir(), Target: target})

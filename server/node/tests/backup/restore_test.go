@@ -383,3 +383,29 @@ func TestFilesArePrivate(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// Without the event of a start, a replay would take the stop for silence, and drop the punctual events after it.
+func TestNoFinalViewIsRebuiltWithoutTheTimeEvents(t *testing.T) {
+	t.Parallel()
+	s, c := fixture.StartAt(t, "", clock.System{})
+	insert, point := "INSERT INTO t VALUES (now())", "SELECT create_restore_point('p')"
+	loseTimeEvents := func() {
+		topic, _ := s.Log.Topic(log.TimeTopic)
+		_, err := s.Log.(*broker.Broker).DeleteRecords(t.Context(), log.Partition{Topic: topic.ID}, -1)
+		fixture.MustSucceed(t, err)
+		s.ExemptFromReplay("v")
+		s = fixture.Purge(t, s, clock.System{})
+		c = s.Connect(t)
+	}
+	loseTimeEvents()
+	nodetest.Exec(t, c, "CREATE TABLE t (at timestamptz) WITH (append_only, event_time = 'at', watermark = '1 second')", "CREATE VIEW p AS TABLE t",
+		"CREATE MATERIALIZED VIEW v WITH (emit = 'on_window_close') AS SELECT time_bucket('1 hour', at), count(*) FROM p GROUP BY 1", insert, point, insert)
+	if err := runner.CheckRebuild(t.Context(), s.Log, time.Now()); err != nil {
+		t.Fatalf("the lost events are older than the stream: %v", err)
+	}
+	loseTimeEvents()
+	s.Stop(t)
+	if err := openError(node.Config{Data: fixture.CopyWithout(t, s.Data, "views")}); !errors.Is(err, runner.ErrIncompleteLog) {
+		t.Fatalf("a start without the views: %v", err)
+	}
+}

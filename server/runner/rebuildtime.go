@@ -1,0 +1,69 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// findUntimed describes the streams whose watermarks decide the rows of a view, and that are older than the events in log.TimeTopic.
+// A replay would take a stop or a wait of that time for silence, and drop punctual events as late.
+func (c *lineage) findUntimed(ctx context.Context) (lost []string, _ error) {
+	if c.ignoresTime {
+		return nil, nil
+	}
+	inputs := map[delta.RelationID]bool{}
+	for _, rel := range c.alive {
+		if rel.Final || rel.Temporal {
+			c.markInputs(rel, inputs)
+		}
+	}
+	if len(inputs) == 0 {
+		return nil, nil
+	}
+	since, err := c.findTimeStart(ctx)
+	if err != nil || since.IsZero() {
+		return nil, err
+	}
+	for _, id := range slices.Sorted(maps.Keys(inputs)) {
+		rel := c.alive[id]
+		if rel.Kind == catalog.Stream && rel.Options["watermark"] != "" && c.mayHaveRecordsAt(rel.Topic, since) {
+			lost = append(lost, fmt.Sprintf("%s lacks the events that decided which rows of stream %q were late", log.TimeTopic, rel.Name))
+		}
+	}
+	return lost, nil
+}
+
+// findTimeStart returns the Position from which on log.TimeTopic has all its events. It is zero if none has left.
+func (c *lineage) findTimeStart(ctx context.Context) (log.Position, error) {
+	topic, _ := c.log.Topic(log.TimeTopic)
+	p := log.Partition{Topic: topic.ID}
+	bounds, _ := c.log.Bounds(p) // They are zero before the first start.
+	if bounds.Start == 0 {
+		return log.Position{}, nil
+	}
+	_, err := c.log.Read(ctx, p, 0, log.ReadLimit{MaxBytes: 1, GivenUp: true})
+	if !errors.Is(err, log.ErrOffsetOutOfRange) {
+		return log.Position{}, err
+	}
+	if bounds.Start == bounds.End {
+		return c.log.End(), nil
+	}
+	return c.log.PositionOf(p, bounds.Start)
+}
+
+func (c *lineage) mayHaveRecordsAt(id log.TopicID, at log.Position) bool {
+	topic, _ := c.log.TopicByID(id)
+	for i := range topic.Partitions {
+		if end, err := c.log.EndAt(log.Partition{Topic: id, Index: i}, at); err != nil || end > 0 {
+			return true
+		}
+	}
+	return false
+}
