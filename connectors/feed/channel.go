@@ -21,6 +21,10 @@ const (
 	largeBytes = 4 << 20
 	// checkEvery is how often an idle channel checks its user's privileges: a change of roles publishes no version.
 	checkEvery = time.Second
+	// Each channel sorts a change by itself, so at most concurrentReads channels of one relation read at once. A read that has taken
+	// readPatience stops counting, because its query may be slow.
+	concurrentReads = 8
+	readPatience    = time.Second
 )
 
 // channel follows the published versions for all subscribers of one subject. Its goroutine runs while there are any.
@@ -29,6 +33,9 @@ type channel struct {
 	result *result
 	cancel context.CancelFunc
 	done   chan struct{}
+	// reads has an entry for each running read. The channels of a relation share it.
+	reads    chan struct{}
+	relation delta.RelationID
 
 	mu struct {
 		sync.Mutex
@@ -60,7 +67,7 @@ func (f *Feed) enter(ctx context.Context, of *definition) (*channel, error) {
 		return nil, cmp.Or(of.valid(ctx), err)
 	}
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx)) // it outlives the subscriber that has opened it
-	c := &channel{share: f.share, result: result, cancel: cancel, done: make(chan struct{})}
+	c := &channel{share: f.share, result: result, relation: result.rel.ID, cancel: cancel, done: make(chan struct{})}
 	c.mu.users, c.mu.news, c.mu.head = 1, make(chan struct{}), at
 	if other := f.join(of.subject, c); other != nil {
 		cancel()
@@ -86,9 +93,35 @@ func (f *Feed) join(of subject, fresh *channel) *channel {
 		}
 	}
 	if fresh != nil {
+		fresh.reads = f.findReads(fresh.relation)
 		f.mu.channels[of] = fresh
 	}
 	return nil
+}
+
+// findReads returns channel.reads for a relation. The caller holds the mutex.
+func (f *Feed) findReads(relation delta.RelationID) chan struct{} {
+	for _, c := range f.mu.channels {
+		if c.relation == relation {
+			return c.reads
+		}
+	}
+	return make(chan struct{}, concurrentReads)
+}
+
+// beginRead waits until the channel may read.
+func (c *channel) beginRead(ctx context.Context) (end func(), _ error) {
+	select {
+	case c.reads <- struct{}{}:
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	patience := time.AfterFunc(readPatience, func() { <-c.reads })
+	return func() {
+		if patience.Stop() {
+			<-c.reads
+		}
+	}, nil
 }
 
 // leave ends the channel with its last subscriber.
@@ -170,6 +203,11 @@ func (c *channel) read(ctx context.Context, from log.Position, held *views.Held[
 	if changed := v.View(r.rel.ID).Changed; !changed.IsZero() && !from.Less(changed) && !r.gathers(v) {
 		return nil, false, nil
 	}
+	endRead, err := c.beginRead(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	defer endRead()
 	size := 0
 	keep := func(b *Batch) error {
 		size += b.Size()

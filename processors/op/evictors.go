@@ -224,8 +224,9 @@ func (s *sortedGroups) readGroup(g uint32, r *record) {
 
 func (s *sortedGroups) clearGroups() {
 	s.groups, s.slots, s.failing = state.Table{}, nil, nil
+	s.keys, s.encoded = state.Rows{}, state.Rows{}
 	for _, in := range s.inputs {
-		in.roots = nil
+		in.roots, in.arrived, in.staged, in.scratch = nil, nil, nil, scratch{}
 		in.rows.Reset()
 	}
 }

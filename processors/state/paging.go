@@ -145,10 +145,19 @@ func (o *Ordered) Reset() { *o = Ordered{pages: o.pages} }
 // AppendSet appends the counts and keys of a multiset, and a zero. After Attach it writes most of a large multiset to pages. A Commit and
 // a Reset must then follow.
 func (o *Ordered) AppendSet(dst []byte, root uint32) []byte {
+	// A very large multiset gets its lowest pages on the way, so that it is not in memory twice.
+	const unpackedPages = 256
 	start, count := len(dst), 0
+	unpacked, packedCount := start, 0
 	o.each(root, func(n uint32) {
 		dst = o.AppendKey(appendEntryHead(dst, o.nodes[n].count, o.KeyLen(n)), n)
 		count++
+		if o.pages != nil && len(dst)-unpacked > unpackedPages*o.pages.bytes && count-packedCount >= 4*pageEntries {
+			packed, left := o.pages.pack(dst[unpacked:], 1)
+			dst = append(dst[:unpacked], packed...)
+			unpacked, packedCount = len(dst), packedCount+left
+			count = packedCount
+		}
 	})
 	for level := 1; o.pages != nil && count > 1 && len(dst)-start > recordPages*o.pages.bytes; level++ {
 		var packed []byte

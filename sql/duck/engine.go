@@ -13,6 +13,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 )
 
 // Engine runs queries in a DuckDB child process. Open, Run, Close; Query waits for a child that is starting.
@@ -174,7 +175,7 @@ func (e *Engine) current(ctx context.Context) (*process, error) {
 //
 // No query waits for the reader of another, which may be an idle cursor.
 //
-// Errors: *Unsupported when DuckDB met a value that it cannot hold, no child can be started, its memory is in use, or MaxQueries results are unread (take the row executor);
+// Errors: *Unsupported when DuckDB met a value that it cannot hold, no child can be started, its memory is in use, or too many results are unread (take the row executor);
 // errs.Unavailable when the child died and the query could not be run again; SQLSTATE of PostgreSQL otherwise.
 func (e *Engine) Query(ctx context.Context, t *Translated, sources []*Source) (*Rows, error) {
 	select {
@@ -183,7 +184,7 @@ func (e *Engine) Query(ctx context.Context, t *Translated, sources []*Source) (*
 		return nil, canceled(ctx)
 	}
 	defer func() { <-e.queries }()
-	if e.unread.Load() >= int64(e.options.MaxQueries) {
+	if e.unread.Load() >= e.mostUnread() {
 		return nil, &Unsupported{Reason: "too many of its results are still being read"}
 	}
 	leave, err := e.admit(ctx)
@@ -197,6 +198,13 @@ func (e *Engine) Query(ctx context.Context, t *Translated, sources []*Source) (*
 		r.done = func() { e.unread.Add(-1) }
 	}
 	return r, err
+}
+
+// mostUnread is how many results may wait for their readers.
+func (e *Engine) mostUnread() int64 {
+	// A waiting scan of wide rows keeps about this much in the two processes.
+	const resultBytes, least = 32 * limit.MiB, 2
+	return min(max(int64(e.options.MemoryLimit/resultBytes), least), int64(e.options.MaxQueries))
 }
 
 // begin runs a query up to its first rows, and once more if the child dies.

@@ -174,3 +174,14 @@ func TestStateOfALiveQueryOutgrowsItsMemory(t *testing.T) {
 		t.Errorf("the live queries were run whole, or exceed their limit: %+v", got)
 	}
 }
+
+// An open result of the analytical engine takes far more than one of the row executor.
+func TestCursorsBeyondTheEngineUseTheRowExecutor(t *testing.T) {
+	s := nodetest.StartWith(t, node.Config{Memory: 256 * limit.MiB})
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t AS SELECT i AS id, repeat(md5(i::text), 64) AS body FROM generate_series(1, 12000) i", "SELECT count(*) FROM t")
+	before := fixture.LiveHeap()
+	for range 30 {
+		nodetest.Exec(t, s.Connect(t), "BEGIN", "DECLARE c NO SCROLL CURSOR FOR TABLE t", "MOVE 2 FROM c")
+	}
+	wantHeap(t, before, 50*limit.MiB)
+}
