@@ -78,17 +78,15 @@ func (n *Node) divideMemory() {
 	c.Log.TailBytes = cmp.Or(c.Log.TailBytes, b.share(24, 128*limit.MiB))
 }
 
-// programHeap is about what an empty server takes of Go's memory. If a small budget had to hold it too, the collector would never rest.
-const programHeap = 16 * limit.MiB
-
 // LimitHeap makes Go's collector keep the process within the part of the budget that the engine and Pebble leave. It applies to the whole
 // process, so the program calls it and not Open. A lower GOMEMLIMIT stays in force.
 func (c Config) LimitHeap() {
 	b := c.budget()
 	tables, views := b.tables(heap.Options{}), b.viewRows(heap.Options{})
 	outside := b.engine() + tables.Cache + views.Cache + 2*(tables.MemTable+views.MemTable)
-	debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), int64(b.total-outside+programHeap)))
+	gc := collector{wanted: b.total - outside, most: limit.Bytes(debug.SetMemoryLimit(-1))}
 	if os.Getenv("GOGC") == "" {
-		keepHeadroom(b.share(16, 128*limit.MiB))
+		gc.room = b.share(16, 128*limit.MiB)
 	}
+	gc.adjust()
 }
