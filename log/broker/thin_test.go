@@ -315,7 +315,7 @@ func (c *cutting) crash() int64 {
 	return c.mu.acked
 }
 
-// A log that never fills the largest file of its index returns the space too, but only once the history no longer needs the times.
+// A log that never fills the largest file of its index returns the space too, but keeps the times that the history needs.
 func TestIndexOfSmallLogFollowsRecordsAndHistory(t *testing.T) {
 	opts, now := cleaning(t, t.TempDir())
 	opts.TailBytes, opts.slotsPerFile = 1, 0

@@ -148,7 +148,7 @@ func (x *Index) Append(c Commit) error {
 	return nil
 }
 
-// isFull reports whether the last file takes no more appends. Thin leaves that file alone, so it gets no larger than the others together:
+// isFull reports whether the next append needs a new file. Thin leaves the last file alone, so the others together bound its size:
 // the index then follows what the log keeps, also under a load that would take days to fill the largest file.
 func (x *Index) isFull(last *file) bool {
 	slots := x.pending(last)

@@ -12,7 +12,7 @@ import (
 const maxGCPercent = 800
 
 // leastHeadroom is how far Go's memory limit stays above the live data. About a third of it goes to the runtime itself. Closer to its limit
-// the collector never rests, and frees no more for that.
+// the collector runs continuously, although it cannot free live data.
 const leastHeadroom = 48 * limit.MiB
 
 // collector has the settings of Go's garbage collector.
