@@ -63,7 +63,7 @@ type undoFiles struct {
 	committing, sealing iolock.Mutex
 	// obsolete has, for each file whose key is deleted, the sequence number of the deletion. No file is removed while its mutex is held.
 	obsolete struct {
-		sync.Mutex
+		iolock.Mutex
 		since map[undoFileID]pebble.SeqNum
 	}
 	mu struct {
