@@ -157,6 +157,7 @@ type Spill struct {
 	Transaction limit.Bytes   // of a transaction's changes: see txn.Options
 	Tick        int64         // records that take effect at once: see runner.Options
 	Batch       limit.Bytes   // of what is written to a heap at once: see heap.Options
+	Undo        int           // undo records between two removals of old ones: see heap.Options
 	Query       limit.Bytes   // of the rows that a query sorts, joins or groups: see exec.Options
 	State       bool          // views keep no state in memory between steps: see runner.Options
 	Checkpoint  int64         // records after which the views are saved: see runner.Options

@@ -60,11 +60,11 @@ func (n *Node) openRowStores() error {
 }
 
 func (n *Node) openHeapsAndColumns() (err error) {
-	if n.Tables, err = heap.Open(n.budget.tables(heap.Options{FS: n.dir.fs, Dir: n.dir.dir("tables"), VerifyOld: n.config.VerifyReplacedRows, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, Spill: n.spill, Fatal: n.fatal})); err != nil {
+	if n.Tables, err = heap.Open(n.budget.tables(heap.Options{FS: n.dir.fs, Dir: n.dir.dir("tables"), VerifyOld: n.config.VerifyReplacedRows, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal})); err != nil {
 		return n.unopened("tables", err)
 	}
 	n.onClose(n.Tables.Close)
-	if n.Views, err = heap.Open(n.budget.viewRows(heap.Options{FS: n.dir.fs, Dir: n.dir.dir("views"), WriteHeavy: true, UndoInFiles: true, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, Spill: n.spill, Fatal: n.fatal})); err != nil {
+	if n.Views, err = heap.Open(n.budget.viewRows(heap.Options{FS: n.dir.fs, Dir: n.dir.dir("views"), WriteHeavy: true, UndoInFiles: true, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal})); err != nil {
 		return n.unopened("views", err)
 	}
 	n.onClose(n.Views.Close)

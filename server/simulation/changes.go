@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -64,6 +65,13 @@ var changes = map[string]func(s *source, a, b, c int) change{
 	"tally":    (*source).tally,
 	"delete":   (*source).delete,
 	"raise":    (*source).raise,
+	"credit":   (*source).credit,
+	"count":    (*source).count,
+	"order":    (*source).order,
+	"cancel":   (*source).cancel,
+	"item":     (*source).item,
+	"recode":   (*source).recode,
+	"visit":    (*source).visit,
 	"truncate": (*source).truncate,
 	"admit":    (*source).admit,
 	"expel":    (*source).expel,
@@ -171,6 +179,38 @@ func (s *source) raise(team, amount, _ int) change {
 			}
 		},
 	}
+}
+
+// credit adds to one balance.
+func (s *source) credit(id, amount, _ int) change {
+	key := strconv.Itoa(id)
+	return change{
+		sql: fmt.Sprintf("UPDATE accounts SET balance = balance + %d WHERE id = %d", amount, id),
+		effect: func(w *world) {
+			if w.of("accounts")[key]["balance"] != "" {
+				w.add("accounts", key, "balance", amount)
+			}
+		},
+	}
+}
+
+// count puts an account into a team, with the team's size before that as its balance.
+func (s *source) count(id, team, _ int) change {
+	r := row{"id": strconv.Itoa(id), "team": strconv.Itoa(team)}
+	return change{
+		sql: fmt.Sprintf("INSERT INTO accounts (id, team, balance) SELECT %d, %d, count(*) FROM accounts WHERE team = %[2]d "+
+			"ON CONFLICT (id) DO UPDATE SET team = excluded.team, balance = excluded.balance, note = NULL", id, team),
+		effect: func(w *world) {
+			others := slices.DeleteFunc(w.rows("accounts"), func(other row) bool { return other["team"] != r["team"] })
+			w.of("accounts")[r["id"]] = r.with("balance", strconv.Itoa(len(others)))
+		},
+	}
+}
+
+// visit is an event of the stream that is dropped and declared again.
+func (s *source) visit(_, _, _ int) change {
+	id := s.next()
+	return insert("visits", id, row{"id": id}, "id")
 }
 
 func (s *source) truncate(_, _, _ int) change {

@@ -17,6 +17,9 @@ var modeled = map[string]string{
 	"admissions": "SELECT team, ticket FROM admissions",
 	"clicks":     "SELECT id, k, v, ts FROM clicks",
 	"ledger":     "SELECT k, id, amount, note, _revision FROM ledger",
+	"orders":     "SELECT id, code FROM orders",
+	"items":      "SELECT id, parent, ts FROM items",
+	"visits":     "SELECT id FROM visits",
 	"rejected":   "SELECT count(*) AS n FROM clicks__rejected HAVING count(*) > 0",
 	"readings":   "SELECT id, v, ts FROM readings",
 }
@@ -27,6 +30,9 @@ const definitionsQuery = "SELECT matviewname AS name, definition AS of FROM pg_m
 // check ends all faults, and then checks every guarantee on every server.
 func (r *run) check(o Operation) (err error) {
 	if err := r.heal(); err != nil {
+		return err
+	}
+	if err := r.resend(); err != nil {
 		return err
 	}
 	for _, s := range r.servers {
@@ -42,10 +48,31 @@ func (r *run) check(o Operation) (err error) {
 			return err
 		}
 	}
+	if o.has("past") {
+		if err := r.readPast(o); err != nil {
+			return err
+		}
+	}
+	if o.has("topics") {
+		if err := r.checkTopics(leader, r.model.worlds); err != nil {
+			return err
+		}
+	}
 	if o.has("erasures") {
 		return r.checkErasures(leader)
 	}
 	return nil
+}
+
+// settle ends the faults and the work in the background, and waits until the leader has applied all writes.
+func (r *run) settle() error {
+	if err := r.joinBackground(); err != nil {
+		return err
+	}
+	if r.disturbed || len(r.model.worlds) > 1 {
+		return r.check(Operation{})
+	}
+	return r.exec("SELECT FROM orders, items, accounts LIMIT 1")
 }
 
 // inspection reads one server.
@@ -72,21 +99,29 @@ func (in *inspection) checkAll(worlds []*world) ([]*world, error) {
 			queries[d["name"]] = "SELECT * FROM " + d["name"]
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(queries)) {
-		got, err := in.client.rows(in.at, queries[name])
-		if err != nil {
-			return nil, in.judge("reading "+name, err)
-		}
-		if worlds, err = narrow(worlds, name, got); err != nil {
+	names := slices.Sorted(maps.Keys(queries))
+	var statements []string
+	for _, name := range names {
+		statements = append(statements, queries[name])
+	}
+	results, err := in.client.query(in.at, statements...)
+	if err != nil {
+		return nil, in.judge("reading the relations", err)
+	}
+	for i, name := range names {
+		if worlds, err = narrow(worlds, name, results[i]); err != nil {
 			return nil, err
 		}
 	}
 	for _, d := range definitions {
-		if err := in.checkDefinition(d); err != nil {
+		if err := in.checkDefinition(d, worlds); err != nil {
 			return nil, err
 		}
 	}
 	if err := in.checkIndex("accounts"); err != nil {
+		return nil, err
+	}
+	if err := in.checkStores(); err != nil {
 		return nil, err
 	}
 	if in.isCopy {
@@ -126,11 +161,14 @@ func narrow(worlds []*world, relation string, got []row) (left []*world, _ error
 	return left, nil
 }
 
-func (in *inspection) checkDefinition(d row) error {
+func (in *inspection) checkDefinition(d row, worlds []*world) error {
 	name := d["name"]
 	if _, isView := views[name]; !isView {
 		if in.isPaused {
 			return nil
+		}
+		if d["of"] == "readings" {
+			return in.checkPublishedReadings(in.at, name, worlds)
 		}
 		return in.checkPublication(in.at, name, d["of"])
 	}
@@ -164,7 +202,7 @@ func (in *inspection) compareView(name string, variant int) error {
 		}
 		return nil
 	}
-	if wrong := got.minus(want); len(wrong) > 0 {
+	if wrong := ofAnyVariant(results[1]).minus(ofAnyVariant(results[0])); len(wrong) > 0 {
 		return violation("final rows are right", "%s has %s, which its query does not give", name, abbreviate(wrong))
 	}
 	if lost := in.finalRows[name].minus(got); len(lost) > 0 {
@@ -191,8 +229,9 @@ func (in *inspection) checkClosed(name string, variant int) error {
 	if err != nil {
 		return in.judge("reading "+name, err)
 	}
-	if missing := bagOf(results[0]).minus(bagOf(results[1])); len(missing) > 0 {
-		return violation("final rows are complete", "%s lacks %s", name, abbreviate(missing))
+	if missing := ofAnyVariant(results[0]).minus(ofAnyVariant(results[1])); len(missing) > 0 {
+		status, _ := in.client.rows(in.at, "SELECT name, watermark, late_rows, warning FROM miracledb_views") // It only explains the violation.
+		return violation("final rows are complete", "%s lacks %s; %v", name, abbreviate(missing), status)
 	}
 	return nil
 }
@@ -210,6 +249,20 @@ func (in *inspection) checkIndex(relation string) error {
 	}
 	if difference := describeDifference(bagOf(results[0]), bagOf(results[1])); difference != "" {
 		return violation("an index equals its relation", "%s by %s: %s", relation, column, difference)
+	}
+	return nil
+}
+
+// checkStores compares the tables with their indexes, and with the column store, which no query reads without the analytical engine.
+func (in *inspection) checkStores() error {
+	found, err := in.client.rows(in.at, "SELECT check_relation('accounts') AS accounts, check_relation('orders') AS orders, check_relation('items') AS items")
+	if err != nil {
+		return in.judge("checking the tables", err)
+	}
+	for table, findings := range found[0] {
+		if findings != "[]" {
+			return violation("the stores agree", "%s: %s", table, findings)
+		}
 	}
 	return nil
 }

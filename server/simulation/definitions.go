@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 )
 
 // refusals are the classes of SQLSTATE with which a definition may be refused: the object is missing or exists, others depend on it, it
@@ -109,17 +110,24 @@ func (r *run) addColumn(o Operation) error {
 // publish sends a relation to a topic of the publication's name.
 func (r *run) publish(o Operation) error {
 	name, relation := "p"+r.source.next(), o.subject()
-	if !isRelation(relation) || r.setup.has("small-journal") { // A publication's batches do not fit into such files.
+	if !isRelation(relation) && relation != "readings" || r.setup.has("small-journal") { // A publication's batches do not fit into such files.
 		return nil
 	}
+	r.published[name] = time.Now()
 	sql := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (topic = '%[1]s', format = 'debezium', copy_data = true)", name, relation)
 	return r.define(sql, false, func(w *world) { w.of("definitions")[name] = row{"name": name, "of": relation} })
 }
 
 // followedTables are the tables and streams that can be published and subscribed to.
-var followedTables = []string{"accounts", "clicks", "ledger", "admissions"}
+var followedTables = []string{"accounts", "clicks", "ledger", "admissions", "orders", "items"}
 
 func isRelation(name string) bool {
 	_, isView := views[name]
 	return isView || slices.Contains(followedTables, name)
+}
+
+// exec runs a statement that changes nothing in the model.
+func (r *run) exec(statement string) error {
+	_, err := r.client.query(r.leader(), statement)
+	return r.judge(statement, err)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/vfs"
 )
@@ -57,11 +58,6 @@ type erasureStatus struct {
 
 // checkErasures waits until all erasures are complete, and searches all files for the values that they have reached.
 func (r *run) checkErasures(at *server) error {
-	if len(r.erasures.notes) > 0 && r.mayHaveBackup { // The segments wait for the next backup.
-		if err := r.backUp(Operation{}); err != nil {
-			return err
-		}
-	}
 	var gone []string
 	for id, notes := range r.erasures.notes {
 		status, err := r.awaitErasure(at, id)
@@ -88,6 +84,12 @@ func (r *run) awaitErasure(at *server, id string) (status erasureStatus, err err
 		}
 		if err := json.Unmarshal([]byte(rows[0]["status"]), &status); err != nil {
 			return err
+		}
+		if bytes.Contains(status.Pending, []byte(backupDir)) { // The segments wait for the next backup.
+			if err := r.backUp(Operation{}); err != nil {
+				return err
+			}
+			time.Sleep(5 * time.Second)
 		}
 		if !status.Complete {
 			return violation("an erasure completes", "erasure %s waits for %s", id, status.Pending)

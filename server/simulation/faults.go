@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"context"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/simulation/machine"
 )
 
@@ -136,12 +138,16 @@ func (r *run) sleep(o Operation) error {
 }
 
 // stop stops a server in order. A single node starts again after the given time, and a member at the next operation or check.
+// With "power" the machine is then switched off.
 func (r *run) stop(o Operation) error {
 	s := r.victim(o)
 	r.disturbed = r.disturbed || len(r.servers) > 1 || r.background != nil
 	s.SetFree(machine.Capacity) // Otherwise the node would end its process, which the simulation cannot do.
 	if err := r.stopCleanly(s); err != nil {
 		return err
+	}
+	if o.has("power") {
+		s.Start().Crash(machine.Crash{PowerCut: true})
 	}
 	if len(r.servers) > 1 {
 		s.staysDown = o.duration("for") > 0
@@ -168,17 +174,43 @@ func (r *run) stopCleanly(s *server) error {
 	return r.judgeEnd(s)
 }
 
-// crash ends a process at once, or plans its end after so many changes of files.
+// crash ends a process at once, or plans its end after so many changes of files. With "all" it ends those of all members at once.
 func (r *run) crash(o Operation) error {
 	s := r.victim(o)
 	r.disturbed = true
 	c := machine.Crash{PowerCut: o.has("power"), KeptPercent: o.number("kept"), Seed: uint64(r.source.serial)}
-	if after := o.number("after"); after > 0 {
+	if o.has("all") {
+		for _, member := range r.servers {
+			member.current.Crash(c)
+		}
+	} else if after := o.number("after"); after > 0 {
 		s.PlanCrash(after, c)
 	} else {
 		s.current.Crash(c)
 	}
 	return nil
+}
+
+// flush writes stores to their files, as they do when their memory is full. After a crash they are ahead of the others.
+func (r *run) flush(o Operation) error {
+	s := r.victim(o)
+	if r.wasFull || !s.isServing() { // A flush would wait for space.
+		return nil
+	}
+	s.SetLatency(nil)
+	time.Sleep(50 * time.Millisecond) // The stores take the last writes meanwhile.
+	err := s.current.withNode(func(_ context.Context, n *node.Node) error {
+		for name, flush := range map[string]func() error{"tables": n.Tables.Flush, "views": n.Views.Flush, "columnar": n.Columnar.Flush} {
+			if !o.has(name) {
+				continue
+			}
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return r.judge("a flush", err)
 }
 
 // loseCheckpoint ends a single node, and removes the saved state of its views. It leaves out the runs in which the manual allows a gap then:

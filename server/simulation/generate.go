@@ -20,10 +20,26 @@ type generator struct {
 	*rand.Rand
 	withOpen bool
 	history  History
+	focus    focus
 	// views, changes and steps are those that this History uses.
 	views, changes []string
 	steps          []step
 }
+
+// focus is a relation with what concerns it. Most of a History works on one, so that its views, readers and faults meet the same rows.
+type focus struct {
+	relation               string
+	changes, subscriptions []string
+}
+
+var (
+	accountsFocus = focus{"accounts", []string{"put", "put", "put", "delete"}, []string{"accounts", "visible", "totals", "leaders"}}
+	clicksFocus   = focus{"clicks", []string{"click", "click", "click", "burst"}, []string{"clicks"}}
+	focuses       = []focus{accountsFocus, accountsFocus, clicksFocus, clicksFocus,
+		{"ledger", []string{"event", "event", "event", "event"}, []string{"events", "history", "handler", "account"}},
+		{"items", []string{"order", "order", "order", "cancel", "recode", "item", "item", "item", "item", "item"}, []string{"orders", "items"}},
+	}
+)
 
 // step adds some operations.
 type step struct {
@@ -37,10 +53,12 @@ type step struct {
 func Generate(seed uint64, withOpen bool) History {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0x5eed)), withOpen: withOpen}
 	options := g.some(slices.Sorted(maps.Keys(sizes)), 25)
-	options = append(options, g.some([]string{"archive", "tier", "policy-function", "slow-views"}, 35)...)
+	options = append(options, g.some([]string{"archive", "tier", "policy-function", "slow-views", "idempotent"}, 35)...)
 	options = append(options, g.some([]string{"cluster"}, 12)...)
 	g.add("setup partitions=%d %s", 1+g.IntN(3), strings.Join(options, " "))
 	g.changes = append(g.some(slices.Sorted(maps.Keys(changes)), 60), "put", "click", "event")
+	g.focus = focuses[g.IntN(len(focuses))]
+	g.changes = append(g.changes, slices.Repeat(g.focus.changes, 3)...)
 	g.chooseViews()
 	g.steps = slices.DeleteFunc(slices.Clone(optionalSteps), func(step) bool { return g.chance(55) })
 	g.steps = append(g.steps, step{40, (*generator).write}, step{3, (*generator).check})
@@ -52,20 +70,50 @@ func Generate(seed uint64, withOpen bool) History {
 			g.add("create %s", name)
 		}
 	}
+	g.addReaders()
 	if g.history[0].has("policy-function") { // The option would show nothing without a subscriber whose rights change.
 		g.add("subscribe visible")
 		g.add("subscribe viewed")
 		g.add("subscribe handler")
 		g.changes = append(g.changes, "put", "put", "admit", "expel")
 	}
-	for range 20 + g.IntN(40) {
-		g.draw(g.steps).add(g)
-	}
+	g.addSteps(15 + g.IntN(35))
 	if g.chance(3) {
 		g.add("rest")
 	}
+	if g.chance(50) {
+		g.restart()
+	}
 	g.insertUpkeep()
 	return g.history
+}
+
+// addReaders may add publications and subscribers that see the whole History.
+func (g *generator) addReaders() {
+	if g.chance(35) {
+		for _, name := range g.some(append([]string{g.focus.relation}, g.views...), 60) {
+			g.add("publish %s", name)
+		}
+	}
+	for _, name := range g.some(slices.Clone(g.focus.subscriptions), 40) {
+		g.subscribe(name)
+	}
+}
+
+// addSteps adds so many steps, and among them some of the episodes.
+func (g *generator) addSteps(count int) {
+	var steps []step
+	for range count {
+		steps = append(steps, g.draw(g.steps))
+	}
+	for _, e := range episodes {
+		if g.chance(e.weight) {
+			steps = slices.Insert(steps, len(steps)-g.IntN(count/2), e)
+		}
+	}
+	for _, s := range steps {
+		s.add(g)
+	}
 }
 
 // insertUpkeep inserts the operations that need a certain setup into the second half of a History.
@@ -113,12 +161,12 @@ var optionalSteps = []step{
 	}},
 	{2, func(g *generator) { g.add("add-column %s", g.oneOf("accounts", "clicks", "ledger")) }},
 	{4, func(g *generator) { g.add("publish %s", g.relation()) }},
-	{3, func(g *generator) { g.add("subscribe %s %s", g.relation(), g.maybe("pause=20ms")) }},
-	{3, func(g *generator) { g.add("subscribe %s", g.oneOf(slices.Sorted(maps.Keys(liveQueries))...)) }},
-	{3, func(g *generator) { g.add("erase %s key=%d", g.oneOf("accounts", "ledger", "ledger"), g.IntN(keys)) }},
+	{3, func(g *generator) { g.subscribe(g.relation()) }},
+	{3, func(g *generator) { g.subscribe(g.oneOf(slices.Sorted(maps.Keys(liveQueries))...)) }},
+	{2, (*generator).restart},
+	{3, (*generator).erase},
 	{5, func(g *generator) { g.add("%s", g.oneOf("mark", "past", "undo")) }},
 	{5, (*generator).restore},
-	{2, (*generator).regret},
 	{5, func(g *generator) { g.add("read %s %s", g.view(), g.member()) }},
 	{5, func(g *generator) { g.add("sleep for=%s", g.oneOf("10ms", "100ms", "1s", "4s", "4s", "35s")) }},
 	{3, func(g *generator) { g.add("stop %s for=%s", g.member(), g.oneOf("0s", "0s", "5s", "15m", "2h", "72h")) }},
@@ -130,6 +178,18 @@ var optionalSteps = []step{
 	{3, func(g *generator) { g.add("kafka-overtaken click(%d,1,1) click(%d,7,12)", g.IntN(keys), g.IntN(keys)) }},
 	{1, func(g *generator) { g.add("traffic seed=%d steps=%d", g.IntN(1000), 4+g.IntN(12)) }},
 	{3, func(g *generator) { g.add("cut %s %s", g.member(), g.maybe("deaf")) }},
+}
+
+// episodes take long, so a History has each at most once. The weight is the percentage of those that have it.
+var episodes = []step{
+	{30, (*generator).races},
+	{25, (*generator).crashRepeatedly},
+	{12, (*generator).suspend},
+	{8, (*generator).prune},
+	{10, func(g *generator) { g.add("compact") }},
+	{20, func(g *generator) { g.add("redeclare") }},
+	{20, (*generator).erase},
+	{25, (*generator).regret},
 }
 
 // add appends an operation from its text.
@@ -172,8 +232,9 @@ func (g *generator) draw(steps []step) step {
 // chooseViews picks a few views, each after the view that it reads.
 func (g *generator) chooseViews() {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(views)), func(name string) bool { return views[name].open && !g.withOpen })
+	focused := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.Contains(views[name].query, g.focus.relation) })
 	for range 2 + g.IntN(5) {
-		name := g.oneOf(names...)
+		name := g.oneOf(g.oneOf(names...), g.oneOf(focused...), g.oneOf(focused...))
 		for _, needed := range []string{views[name].needs, name} {
 			if needed != "" && !slices.Contains(g.views, needed) {
 				g.views = append(g.views, needed)
@@ -188,12 +249,17 @@ func (g *generator) chooseViews() {
 
 func (g *generator) check() { g.add("check") }
 
-func (g *generator) write() {
+// someChanges returns the words of one write.
+func (g *generator) someChanges() string {
 	words := make([]string, 1+g.IntN(4))
 	for i := range words {
 		words[i] = g.change()
 	}
-	g.add("%s %s", g.oneOf("sql", "sql", "sql", "sql", "rollback", "produce", "produce", "produce", "kafka-commit", g.oneOf("kafka-abort", "kafka-abandon"), "http"), strings.Join(words, " "))
+	return strings.Join(words, " ")
+}
+
+func (g *generator) write() {
+	g.add("%s %s", g.oneOf("sql", "sql", "sql", "sql", "rollback", "produce", "produce", "produce", "kafka-commit", g.oneOf("kafka-abort", "kafka-abandon"), "http"), g.someChanges())
 }
 
 func (g *generator) change() string {
@@ -206,6 +272,16 @@ func (g *generator) change() string {
 		return fmt.Sprintf("tally(%d,%d,%d)", g.IntN(accounts), 1+g.IntN(20), 1+g.IntN(8))
 	case name == "delete":
 		return fmt.Sprintf("delete(%d)", g.IntN(accounts))
+	case name == "order", name == "cancel":
+		return fmt.Sprintf("%s(%d)", name, g.IntN(orders))
+	case name == "recode":
+		return fmt.Sprintf("recode(%d,%d)", g.IntN(orders), g.IntN(2))
+	case name == "item":
+		return fmt.Sprintf("item(%d,%d)", g.IntN(3*orders), g.IntN(30))
+	case name == "credit", name == "count":
+		return fmt.Sprintf("%s(%d,%d)", name, g.IntN(accounts), g.IntN(teams))
+	case name == "visit":
+		return "visit()"
 	case name == "admit", name == "expel":
 		return fmt.Sprintf("%s(%d)", name, g.IntN(teams))
 	case name == "burst":
@@ -229,7 +305,7 @@ func (g *generator) restore() {
 	case 0:
 		g.add("backup")
 	case 1:
-		g.add("restore %s %s", g.oneOf("mark", "mark", "latest"), g.oneOf("", "paused", "member"))
+		g.add("restore %s %s", g.oneOf("mark", "mark by-time", "latest"), g.oneOf("", "paused", "member"))
 	default:
 		g.add("mark")
 	}
@@ -245,12 +321,74 @@ func (g *generator) regret() {
 	for range 1 + g.IntN(3) {
 		g.draw(g.steps).add(g)
 	}
-	g.add("restore mark %s", g.oneOf("", "paused", "member"))
+	if g.chance(50) {
+		g.erase()
+	}
+	g.add("restore mark %s %s", g.maybe("by-time"), g.oneOf("", "paused", "member"))
 }
 
 func (g *generator) crash() {
 	kind := g.oneOf("kill", "power", "power kept=50")
 	g.add("crash %s %s after=%d", kind, g.member(), g.IntN(1<<g.IntN(9)))
+}
+
+// restart ends servers at a moment at which their files differ in what they have made durable.
+func (g *generator) restart() {
+	switch g.IntN(4) {
+	case 0:
+		g.add("stop power %s", g.member())
+	case 1:
+		g.add("crash power all")
+	default:
+		if g.chance(50) { // The history moves on.
+			g.add("sleep for=3s")
+			g.write()
+		}
+		g.add("flush %s", strings.Join(g.some([]string{"tables", "views", "columnar"}, 55), " "))
+		g.add("crash %s %s", g.oneOf("kill", "power"), g.maybe("all"))
+	}
+}
+
+// crashRepeatedly crashes during the work that follows a write or a replacement, for which the other steps seldom leave time.
+func (g *generator) crashRepeatedly() {
+	for range 2 + g.IntN(3) {
+		name := g.view()
+		g.write()
+		g.add("read %s", name)
+		if g.chance(40) {
+			g.add("crash %s after=%d", g.oneOf("kill", "power"), 2+g.IntN(20))
+			g.add("replace %s variant=%d background", name, g.IntN(4))
+		} else {
+			g.add("crash %s after=%d", g.oneOf("kill", "power"), 2+g.IntN(6))
+		}
+		g.write()
+		g.add("sleep for=300ms")
+	}
+}
+
+func (g *generator) erase() {
+	relation := g.focus.relation
+	if relation != "accounts" && relation != "ledger" {
+		relation = g.oneOf("accounts", "ledger")
+	}
+	g.add("erase %s key=%d", relation, g.IntN(keys))
+}
+
+func (g *generator) subscribe(name string) {
+	g.add("subscribe %s %s %s", name, g.maybe("pause=20ms"), g.maybe("quota=1"))
+}
+
+func (g *generator) suspend() {
+	g.add("publish %s", g.oneOf("readings", g.relation()))
+	g.add("suspend reading(1) %s", g.someChanges())
+}
+
+func (g *generator) prune() {
+	for range 2 {
+		g.write()
+		g.add("backup")
+	}
+	g.add("prune keep=%d", 1+g.IntN(3))
 }
 
 func (g *generator) fill() {

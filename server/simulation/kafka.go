@@ -27,6 +27,9 @@ type producer struct {
 	sequences   map[partition]int32
 }
 
+// noProducer is the id of a producer that is not idempotent.
+const noProducer = -1
+
 type partition struct {
 	topic string
 	index int
@@ -37,7 +40,7 @@ func (c client) openProducer(s *server) (*producer, error) {
 	if err != nil {
 		return nil, errors.Join(errNotSent, err)
 	}
-	return &producer{conn: conn, sequences: map[partition]int32{}}, conn.SetDeadline(time.Now().Add(patience))
+	return &producer{conn: conn, id: noProducer, sequences: map[partition]int32{}}, conn.SetDeadline(time.Now().Add(patience))
 }
 
 func (p *producer) close() { _ = p.conn.Close() } // A connection in memory always closes.
@@ -71,13 +74,15 @@ func (p *producer) send(records []message) error {
 		}
 		b.Add(time.Now().UnixMilli(), m.key, m.value, headers...)
 	}
+	if p.id != noProducer {
+		b.Producer(p.id, p.epoch, p.sequences[to])
+		p.sequences[to] += int32(len(records))
+	}
 	if p.transaction != nil {
 		if err := p.enlist(to); err != nil {
 			return err
 		}
-		b.Producer(p.id, p.epoch, p.sequences[to])
 		b.MarkTransactional()
-		p.sequences[to] += int32(len(records))
 	}
 	batch, err := b.Build()
 	if err != nil {
@@ -92,8 +97,10 @@ func (p *producer) send(records []message) error {
 }
 
 // begin starts a transaction. All have one id, so each aborts the transaction that a fault has left open.
-func (p *producer) begin() error {
-	id := new("simulation")
+func (p *producer) begin() error { return p.register(new("simulation")) }
+
+// register gets a producer id, for a transactional id or for nil.
+func (p *producer) register(id *string) error {
 	response, err := call[*kmsg.InitProducerIDResponse](p, &kmsg.InitProducerIDRequest{TransactionalID: id, TransactionTimeoutMillis: 10_000}, 1)
 	if err != nil {
 		return err
@@ -127,6 +134,22 @@ func (c client) produce(s *server, records []message) error {
 	}
 	defer p.close()
 	return p.send(records)
+}
+
+// produceOnce sends the first batch of an idempotent producer, and returns its id. With noProducer it is a new producer.
+func (c client) produceOnce(s *server, id int64, records []message) (int64, error) {
+	p, err := c.openProducer(s)
+	if err != nil {
+		return id, err
+	}
+	defer p.close()
+	p.id = id
+	if id == noProducer {
+		if err := p.register(nil); err != nil {
+			return id, errors.Join(errNotSent, err)
+		}
+	}
+	return p.id, p.send(records)
 }
 
 // produceInTransaction sends each record as a batch, and then calls end.

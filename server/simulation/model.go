@@ -133,6 +133,28 @@ type model struct {
 
 func newModel() *model { return &model{worlds: []*world{newWorld()}, readable: map[string]bool{}} }
 
+// recordInAnyOrder applies concurrent transactions, with a world for each distinct result.
+func (m *model) recordInAnyOrder(effects []func(*world)) {
+	if len(effects) == 0 {
+		return
+	}
+	var all []*world
+	for i, first := range effects {
+		branch := &model{readable: m.readable}
+		for _, w := range m.worlds {
+			branch.worlds = append(branch.worlds, w.clone())
+		}
+		branch.record(acknowledged, first)
+		branch.recordInAnyOrder(slices.Concat(effects[:i], effects[i+1:]))
+		for _, w := range branch.worlds {
+			if !slices.ContainsFunc(all, w.equals) {
+				all = append(all, w)
+			}
+		}
+	}
+	m.worlds = all
+}
+
 // record applies a transaction to the worlds in which it has committed.
 func (m *model) record(o outcome, effect func(*world)) {
 	if o == refused {

@@ -13,6 +13,8 @@ import (
 // restorePoint is the last acknowledged operation "mark". Its zero value is none.
 type restorePoint struct {
 	name, position string
+	// time lies between the point and the next write.
+	time time.Time
 	// erasedSince is set once a key may have been erased after it. A read of the past may then show the key or not.
 	erasedSince bool
 	// restorable is set if a repository has begun before it. Otherwise records may be gone when the first backup reads the log.
@@ -35,18 +37,21 @@ func (r *run) mark(Operation) error {
 		return r.judge("a restore point", err)
 	}
 	r.marked = restorePoint{name: name, position: rows[0]["position"], restorable: r.hasBackup || r.setup.has("archive")}
+	time.Sleep(time.Millisecond)
+	r.marked.time = time.Now()
+	time.Sleep(time.Millisecond)
 	w := r.model.worlds[0]
 	w.mark = nil
 	w.mark = w.clone()
 	return nil
 }
 
-// readPast compares a table and a stream as of the mark with the model.
+// readPast compares tables and a stream as of the mark with the model.
 func (r *run) readPast(Operation) error {
 	if r.marked.name == "" || r.marked.erasedSince {
 		return nil
 	}
-	for _, relation := range []string{"accounts", "clicks"} {
+	for _, relation := range []string{"accounts", "orders", "items", "clicks"} {
 		got, err := r.client.rows(r.leader(), fmt.Sprintf("SET miracledb.as_of = '%s'", r.marked.position), modeled[relation])
 		if err != nil {
 			return r.judge("a read of the past", err, pastRefusals...)
@@ -77,13 +82,32 @@ func (r *run) backUp(Operation) error {
 	if !s.isServing() {
 		return nil
 	}
-	r.mayHaveBackup = true
 	err := s.current.withNode(func(ctx context.Context, n *node.Node) error {
 		_, err := n.Backup(ctx, backup.CreateOptions{Store: backup.NewDirectory(s.current.FS(), backupDir)})
 		return err
 	})
 	r.hasBackup = r.hasBackup || err == nil
 	return r.judge("a backup", err)
+}
+
+// prune removes the older backups, and verifies the others.
+func (r *run) prune(o Operation) error {
+	if !r.hasBackup {
+		return nil
+	}
+	ctx, store := context.Background(), backup.NewDirectory(r.client.FS(), backupDir)
+	pruned, err := backup.Prune(ctx, backup.PruneOptions{Store: store, Keep: o.number("keep")})
+	if err != nil {
+		return r.judge("pruning", err)
+	}
+	if len(pruned.Backups) > 0 && !r.setup.has("archive") {
+		r.marked.restorable = false
+	}
+	report, err := backup.Verify(ctx, store, backup.Full, nil)
+	if err != nil || len(report.Faults) > 0 {
+		return violation("backups stay whole", "%v %v", err, report.Faults)
+	}
+	return nil
 }
 
 // restore starts a copy of the database on a new machine, at the mark or at the present, and checks it like the original.
@@ -101,6 +125,9 @@ func (r *run) restore(o Operation) error {
 	target, worlds := backup.Target{Latest: true}, r.model.worlds
 	if o.has("mark") && r.marked.restorable {
 		target, worlds = backup.Target{Point: r.marked.name}, nil
+		if o.has("by-time") {
+			target = backup.Target{Time: r.marked.time}
+		}
 		for _, w := range r.model.worlds {
 			worlds = append(worlds, w.mark)
 		}
@@ -121,6 +148,9 @@ func (r *run) restore(o Operation) error {
 	}
 	copied := &inspection{run: r, at: s, finalRows: map[string]bag{}, isCopy: true, isPaused: o.has("paused")}
 	if _, err := copied.checkAll(worlds); err != nil {
+		return fmt.Errorf("in the copy of %v: %w", target, err)
+	}
+	if err := r.checkTopics(s, worlds); err != nil {
 		return fmt.Errorf("in the copy of %v: %w", target, err)
 	}
 	return r.stopCleanly(s)

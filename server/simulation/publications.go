@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // checkPublication waits until the changes in a publication's topic add up to its relation.
@@ -16,13 +17,9 @@ func (r *run) checkPublication(at *server, name, relation string) error {
 		if err != nil {
 			return r.judge("reading "+relation, err)
 		}
-		records, err := r.client.rows(at, fmt.Sprintf("SELECT _value::text AS value FROM %s WHERE _value IS NOT NULL ORDER BY _offset", name))
-		if err != nil && stateOf(err) != "42P01" { // The topic may be created with its first record.
-			return r.judge("reading "+name, err)
-		}
-		got, err := addUp(records)
+		got, err := r.readPublished(at, name)
 		if err != nil {
-			return violation("changes add up", "the publication %s of %s: %v", name, relation, err)
+			return err
 		}
 		if difference := r.erasures.describeDifference(got, want); difference != "" {
 			status, _ := r.client.rows(at, "SELECT * FROM miracledb_publications") // It only explains the violation.
@@ -30,6 +27,19 @@ func (r *run) checkPublication(at *server, name, relation string) error {
 		}
 		return nil
 	})
+}
+
+// readPublished returns the sum of the changes in a publication's topic.
+func (r *run) readPublished(at *server, name string) ([]row, error) {
+	records, err := r.client.rows(at, fmt.Sprintf("SELECT _value::text AS value FROM %s WHERE _value IS NOT NULL ORDER BY _offset", name))
+	if err != nil && stateOf(err) != "42P01" { // The topic may be created with its first record.
+		return nil, r.judge("reading "+name, err)
+	}
+	got, err := addUp(records)
+	if err != nil {
+		return nil, violation("changes add up", "the publication %s: %v", name, err)
+	}
+	return got, nil
 }
 
 // addUp applies records in Debezium's format to an empty relation.
@@ -52,4 +62,58 @@ func addUp(records []row) (rows []row, err error) {
 		}
 	}
 	return rows, nil
+}
+
+// checkPublishedReadings waits until a topic has each reading since its publication began, including those that have expired.
+func (r *run) checkPublishedReadings(at *server, name string, worlds []*world) error {
+	since := formatTime(r.published[name])
+	isEarlier := func(reading row) bool { return normalize(reading["ts"]) < since }
+	return eventually(func() error {
+		got, err := r.readPublished(at, name)
+		if err != nil {
+			return err
+		}
+		published := bagOf(slices.DeleteFunc(got, isEarlier))
+		var difference string
+		for _, w := range worlds {
+			difference = describeDifference(published, bagOf(slices.DeleteFunc(w.rows("readings"), isEarlier)))
+			if difference == "" {
+				return nil
+			}
+		}
+		return violation("changes add up", "the publication %s of readings: %s", name, difference)
+	})
+}
+
+// suspend disables all publications, and enables them once its changes are older than the retention and a short history.
+func (r *run) suspend(o Operation) error {
+	if err := r.settle(); err != nil {
+		return err
+	}
+	if err := r.enablePublications(false); err != nil {
+		return err
+	}
+	if err := r.writeSQL(o); err != nil {
+		return err
+	}
+	if err := r.skip(Operation{Words: []string{fmt.Sprint("for=", 3*retention)}}); err != nil {
+		return err
+	}
+	time.Sleep(5 * time.Second)
+	if err := r.writeSQL(o); err != nil {
+		return err
+	}
+	return r.enablePublications(true)
+}
+
+func (r *run) enablePublications(enabled bool) error {
+	for name := range r.published {
+		if r.model.worlds[0].of("definitions")[name] == nil {
+			continue
+		}
+		if err := r.exec(fmt.Sprintf("ALTER PUBLICATION %s SET (enabled = %t)", name, enabled)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

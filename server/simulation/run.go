@@ -44,6 +44,7 @@ var operations = map[string]func(*run, Operation) error{
 	"kafka-abandon":   (*run).produceInTransaction,
 	"kafka-overtaken": (*run).produceOvertaken,
 	"traffic":         (*run).sendTraffic,
+	"race":            (*run).race,
 	"http":            (*run).command,
 	"erase":           (*run).erase,
 
@@ -53,6 +54,9 @@ var operations = map[string]func(*run, Operation) error{
 	"index":      (*run).createIndex,
 	"add-column": (*run).addColumn,
 	"churn":      (*run).churn,
+	"redeclare":  (*run).redeclare,
+	"compact":    (*run).compact,
+	"suspend":    (*run).suspend,
 	"publish":    (*run).publish,
 	"subscribe":  (*run).subscribe,
 
@@ -60,11 +64,13 @@ var operations = map[string]func(*run, Operation) error{
 	"past":    (*run).readPast,
 	"undo":    (*run).undo,
 	"backup":  (*run).backUp,
+	"prune":   (*run).prune,
 	"restore": (*run).restore,
 
 	"sleep":  (*run).sleep,
 	"stop":   (*run).stop,
 	"crash":  (*run).crash,
+	"flush":  (*run).flush,
 	"forget": (*run).loseCheckpoint,
 	"fill":   (*run).fillDisk,
 	"slow":   (*run).slowDisk,
@@ -99,14 +105,18 @@ type run struct {
 	// background is the definition that is under way beside the operations, or nil.
 	background  *definition
 	subscribers []*subscriber
+	// unconfirmed are the batches that the next check sends again.
+	unconfirmed []sentBatch
+	// published has the time at which each publication was requested.
+	published map[string]time.Time
 	// finalRows has the rows that each final view has shown since it was created.
 	finalRows map[string]bag
 	// usage has the result of each operation "measure".
 	usage    []map[string]int
 	erasures erasures
 	marked   restorePoint
-	// mayHaveBackup is set once a backup has begun, and hasBackup once one has succeeded.
-	mayHaveBackup, hasBackup bool
+	// hasBackup is set once a backup has succeeded.
+	hasBackup bool
 }
 
 // Run plays a History, and returns the first Violation. It must be called in a testing/synctest bubble in which nothing else runs, and
@@ -124,7 +134,7 @@ func Run(h History, out io.Writer) error {
 			return err
 		}
 	}
-	if err := r.play(Operation{Verb: "check", Words: []string{"erasures"}}); err != nil {
+	if err := r.play(Operation{Verb: "check", Words: []string{"past", "topics", "erasures"}}); err != nil {
 		return err
 	}
 	if err := r.checkGrowth(); err != nil {
@@ -135,7 +145,7 @@ func Run(h History, out io.Writer) error {
 
 func newRun(setup Operation, out io.Writer) *run {
 	r := &run{setup: setup, network: machine.NewNetwork(), trace: &trace{out: out, began: time.Now()}, model: newModel(),
-		source: newSource(max(1, setup.number("partitions"))), exited: make(chan string, 64), finalRows: map[string]bag{}}
+		source: newSource(max(1, setup.number("partitions"))), exited: make(chan string, 64), finalRows: map[string]bag{}, published: map[string]time.Time{}}
 	r.erasures = erasures{events: map[string]bool{}, notes: map[string][]string{}}
 	members := 1
 	if setup.has("cluster") {

@@ -22,6 +22,8 @@ const (
 	archiveEvery          = time.Second
 )
 
+const createVisits = "CREATE TABLE visits (id int) WITH (append_only, keep_topic)"
+
 // schemaOf returns the statements that create the relations of a run.
 func schemaOf(setup Operation) []string {
 	partitions := max(1, setup.number("partitions"))
@@ -32,11 +34,15 @@ func schemaOf(setup Operation) []string {
 	return []string{
 		"CREATE TABLE accounts (id int PRIMARY KEY, team int, balance int, note text)",
 		"CREATE TABLE members (team int PRIMARY KEY, ticket int)",
+		"CREATE TABLE orders (id int PRIMARY KEY, code int UNIQUE)",
+		"CREATE TABLE items (id int PRIMARY KEY, parent int REFERENCES orders ON DELETE CASCADE, ts timestamptz)",
+		createVisits,
 		"CREATE TABLE admissions (team int, ticket int) WITH (append_only)",
 		fmt.Sprintf("CREATE TABLE clicks (id int, k int, v int, ts timestamptz) WITH (append_only, partitions = %d, event_time = 'ts', watermark = '%.0f seconds')",
 			partitions, watermark.Seconds()),
 		fmt.Sprintf("CREATE TABLE ledger (k text, id text, amount int, note text) WITH (append_only, partitions = %d, key = 'k', event_id = 'id')", partitions),
 		fmt.Sprintf("CREATE TABLE readings (id int, v int, ts timestamptz) WITH (append_only, retention = '%.0f seconds')", retention.Seconds()),
+		"COMMIT", // All definitions together would not fit into a small journal file.
 		"CREATE FUNCTION note_admission() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN INSERT INTO admissions VALUES (NEW.team, NEW.ticket); RETURN NULL; END$$",
 		"CREATE TRIGGER admitted AFTER INSERT ON members FOR EACH ROW EXECUTE FUNCTION note_admission()",
 		"CREATE FUNCTION is_member(wanted int) RETURNS boolean LANGUAGE plpgsql STABLE AS $$BEGIN RETURN EXISTS (SELECT FROM members WHERE team = wanted); END$$",
@@ -68,7 +74,9 @@ var sizes = map[string]func(*node.Config){
 	"frequent-checkpoints": func(c *node.Config) { c.Spill.Checkpoint = 20 },
 	"changes-on-disk":      func(c *node.Config) { c.Spill.Changes = 1 },
 	"slow-views":           func(c *node.Config) { c.BeforeStep = delayStep },
-	"short-history":        func(c *node.Config) { c.History = time.Minute },
+	"small-tail":           func(c *node.Config) { c.Log.TailBytes = 64 * limit.KiB },
+	"tiny-history":         func(c *node.Config) { c.History, c.Spill.Undo = time.Second, 1 },
+	"short-history":        func(c *node.Config) { c.History, c.Spill.Undo = time.Minute, 10 },
 }
 
 // delayStep makes every other view slow, and now and then any view, so that the views are at different Positions.

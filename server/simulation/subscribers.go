@@ -43,7 +43,8 @@ var liveQueries = map[string]subscription{
 		oracle: "SELECT id, ticket FROM accounts JOIN members USING (team) ORDER BY balance, id LIMIT 3"},
 	"account": {params: `["k1"]`, query: "SELECT note, _revision FROM ledger WHERE k = $1 ORDER BY _revision DESC LIMIT 3",
 		oracle: "SELECT note, _revision FROM ledger WHERE k = 'k1' ORDER BY _revision DESC LIMIT 3"},
-	"events": {followsEvents: true, query: "SELECT k, note, _revision FROM ledger", oracle: "SELECT k, note, _revision FROM ledger"},
+	"history": {followsEvents: true, query: "SELECT k, note, _revision FROM ledger WHERE k = 'k1'", oracle: "SELECT k, note, _revision FROM ledger WHERE k = 'k1'"},
+	"events":  {followsEvents: true, query: "SELECT k, note, _revision FROM ledger", oracle: "SELECT k, note, _revision FROM ledger"},
 }
 
 // subscriber follows the rules of the HTTP reference, through all faults.
@@ -53,8 +54,9 @@ type subscriber struct {
 	// pause is how long it takes for a message.
 	pause time.Duration
 	stop  context.CancelFunc
-	// token belongs to the subscriber's goroutine.
+	// token and quota belong to the subscriber's goroutine. quota is the number of tokens after which it hangs up, or 0.
 	token string
+	quota int
 
 	mu struct {
 		sync.Mutex
@@ -85,7 +87,7 @@ func (r *run) subscribe(o Operation) error {
 		what = subscription{query: "SELECT * FROM " + name, oracle: "SELECT * FROM " + name}
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	s := &subscriber{subscription: what, name: name, pause: o.duration("pause"), stop: stop}
+	s := &subscriber{subscription: what, name: name, pause: o.duration("pause"), quota: o.number("quota"), stop: stop}
 	s.mu.rows, s.mu.received = map[string]row{}, map[string]bool{}
 	if s.followsEvents {
 		s.token = "0/0"
@@ -108,6 +110,10 @@ func (r *run) pauseSubscribers(d time.Duration) {
 func (s *subscriber) follow(ctx context.Context, c client, servers []*server, t *trace) {
 	for attempt := 0; ; attempt++ {
 		err := s.read(ctx, c, servers[attempt%len(servers)], t)
+		if err == nil {
+			s.quota++
+			continue
+		}
 		s.mu.Lock()
 		s.mu.lastError = err
 		pause := max(time.Second, time.Until(s.mu.resumeAt))
@@ -118,7 +124,7 @@ func (s *subscriber) follow(ctx context.Context, c client, servers []*server, t 
 	}
 }
 
-// read takes the messages of one connection.
+// read takes the messages of one connection. It returns nil once it has had its quota.
 func (s *subscriber) read(ctx context.Context, c client, from *server, t *trace) error {
 	arguments := url.Values{"query": {s.query}, "snapshot": {"true"}}
 	if s.token != "" {
@@ -133,6 +139,7 @@ func (s *subscriber) read(ctx context.Context, c client, from *server, t *trace)
 		return err
 	}
 	defer func() { _ = body.Close() }() // Nothing was written.
+	tokens := 0
 	for lines := bufio.NewReader(body); ; {
 		line, err := lines.ReadString('\n')
 		if err != nil {
@@ -150,6 +157,12 @@ func (s *subscriber) read(ctx context.Context, c client, from *server, t *trace)
 			t.printf("subscriber of %s: %s", s.name, data)
 		}
 		s.take(e)
+		if e.Token != "" {
+			tokens++
+		}
+		if s.quota > 0 && tokens == s.quota {
+			return nil
+		}
 		clock.Sleep(ctx, s.pause)
 	}
 }

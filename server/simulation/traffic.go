@@ -34,7 +34,7 @@ type traffic struct {
 // trafficSteps are what the producers do, and what happens to them.
 var trafficSteps = []func(t *traffic, partition int) error{
 	(*traffic).sendNext, (*traffic).sendNext, (*traffic).sendRound, (*traffic).sendRound, (*traffic).sendOld, (*traffic).sendWrongTime,
-	(*traffic).sendTransaction, (*traffic).pause, (*traffic).interrupt, (*traffic).replaceViews,
+	(*traffic).sendBorderline, (*traffic).sendTransaction, (*traffic).pause, (*traffic).interrupt, (*traffic).replaceViews,
 }
 
 // sendTraffic plays the steps of a seed on a stream of their own.
@@ -59,11 +59,6 @@ func (r *run) sendTraffic(o Operation) error {
 		return err
 	}
 	return t.finish()
-}
-
-func (t *traffic) exec(statement string) error {
-	_, err := t.client.query(t.leader(), statement)
-	return t.judge(statement, err)
 }
 
 func (t *traffic) defineViews() error {
@@ -113,6 +108,17 @@ func (t *traffic) sendNext(partition int) error {
 
 func (t *traffic) sendOld(partition int) error {
 	return t.send(partition, t.clocks[partition]-t.IntN(12))
+}
+
+// sendBorderline sends the last event that is late, and the first that is not.
+func (t *traffic) sendBorderline(partition int) error {
+	if err := t.sendRound(partition); err != nil {
+		return err
+	}
+	if err := t.send(partition, t.lateness.watermark-1); err != nil {
+		return err
+	}
+	return t.send(partition, t.lateness.watermark)
 }
 
 func (t *traffic) sendRound(first int) error {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"maps"
 	"regexp"
 	"strconv"
 	"strings"
@@ -9,7 +10,7 @@ import (
 // view is a materialized view that a History can create.
 type view struct {
 	// query has $mark in a condition that holds for all rows, and may have $n. They stand for the variant, by which replacements differ.
-	// A view that keeps its rows when it is replaced has no $n.
+	// A view that keeps its rows when it is replaced has $n only in a column "variant", which shows the query that has computed a row.
 	query   string
 	options string
 	// needs is the materialized view that the query reads, or "".
@@ -32,13 +33,17 @@ const (
 
 const final = "emit = 'on_window_close'"
 
+// leaps is a pattern whose conditions all fail on the value 7.
+const leaps = " MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts MEASURES high.ts AS ts, high.id AS id PATTERN (low high) WITHIN INTERVAL '30' SECOND " +
+	"DEFINE low AS 100 / (v - 7) BETWEEN -40 AND 0, high AS 100 / (v - 7) NOT BETWEEN -40 AND 0 AND id <> $mark)"
+
 var views = map[string]view{
 	"by_team": {index: "n", query: "SELECT team, count(*) AS n, sum(balance) AS total, max(balance) AS most FROM accounts WHERE id <> $mark AND id % 5 <> $n GROUP BY team"},
 	"overall": {needs: "by_team", query: "SELECT count(*) AS teams, sum(total) + $n AS total, min(most) AS least FROM by_team WHERE n <> $mark"},
-	"joined":  {index: "ticket", query: "SELECT a.id, a.balance + $n AS balance, m.ticket FROM accounts a LEFT JOIN members m USING (team) WHERE a.id <> $mark"},
+	"joined":  {index: "ticket", query: "SELECT a.id, a.note, a.balance + $n AS balance, m.ticket FROM accounts a LEFT JOIN members m USING (team) WHERE a.id <> $mark"},
 	"outside": {query: "SELECT team, balance FROM accounts a WHERE NOT EXISTS (SELECT FROM members m WHERE m.team = a.team + $n) AND id <> $mark"},
-	"richest": {index: "id", query: "SELECT * FROM (SELECT team, id, row_number() OVER (PARTITION BY team ORDER BY balance DESC, id) AS place FROM accounts WHERE id <> $mark) r WHERE place <= 2 + $n"},
-	"running": {query: "SELECT id, sum(balance + $n) OVER (PARTITION BY team ORDER BY id) AS total FROM accounts WHERE id <> $mark"},
+	"richest": {index: "id", query: "SELECT * FROM (SELECT team, id, note, row_number() OVER (PARTITION BY team ORDER BY balance DESC, id) AS place FROM accounts WHERE id <> $mark) r WHERE place <= 2 + $n"},
+	"running": {query: "SELECT id, note, sum(balance + $n) OVER (PARTITION BY team ORDER BY id) AS total FROM accounts WHERE id <> $mark"},
 	"above":   {query: "SELECT id, note FROM accounts WHERE balance > (SELECT avg(balance) + $n FROM accounts) AND id <> $mark"},
 	"either":  {query: "SELECT team FROM accounts WHERE id <> $mark EXCEPT ALL SELECT team + $n FROM members"},
 	"reached": {query: "WITH RECURSIVE r (id) AS (SELECT team + $n FROM members UNION SELECT a.id FROM accounts a JOIN r ON a.balance = r.id) SELECT id FROM r WHERE id <> $mark"},
@@ -46,7 +51,11 @@ var views = map[string]view{
 	"medians": {query: "SELECT team, percentile_disc(0.5) WITHIN GROUP (ORDER BY balance + $n), string_agg(id::text, '-' ORDER BY id) AS ids FROM accounts WHERE id <> $mark GROUP BY team"},
 	"rivals": {needs: "by_team",
 		query: "SELECT a.team, b.team AS rival FROM by_team a JOIN (SELECT team, count(*) + $n AS n FROM accounts GROUP BY team) b USING (n) WHERE a.team <> $mark"},
-	"fragile": {query: "SELECT id, 100 / (balance - $n) AS share FROM accounts WHERE id <> $mark"},
+	"ordered":   {index: "code", query: "SELECT o.code, count(i.id) + $n AS n FROM orders o FULL JOIN items i ON i.parent = o.id WHERE coalesce(o.id, 0) <> $mark GROUP BY 1"},
+	"visited":   {query: "SELECT window_start, window_end, count(*) + $n AS n FROM session(items, ts, '6 seconds') WHERE id <> $mark GROUP BY 1, 2"},
+	"unmatched": {query: "SELECT a.id, b.team FROM accounts a LEFT JOIN accounts b ON b.team = (a.balance + $n) % 4 WHERE a.id <> $mark"},
+	"kinds":     {query: "SELECT team, count(DISTINCT balance / 4) + $n AS kinds, min(note) AS note FROM accounts WHERE id <> $mark GROUP BY team"},
+	"fragile":   {query: "SELECT id, 100 / (balance - $n) AS share FROM accounts WHERE id <> $mark"},
 	"shares": {options: "on_fault = 'skip'", query: "SELECT id, 100 / balance + $n AS share FROM accounts WHERE id <> $mark",
 		oracle: "SELECT id, 100 / balance + $n AS share FROM accounts WHERE balance IS DISTINCT FROM 0"},
 	"spent":    {query: "SELECT a.team, count(DISTINCT c.v) AS kinds, sum(c.v) + $n AS total FROM clicks c JOIN accounts a ON a.id = c.k WHERE c.id <> $mark GROUP BY a.team"},
@@ -56,17 +65,17 @@ var views = map[string]view{
 	"clean":    {index: "k", query: "SELECT id, k, v, ts FROM clicks WHERE v <> 3 AND id <> $mark"},
 	"by_key":   {needs: "clean", query: "SELECT k, count(*) + $n AS n FROM clean WHERE id <> $mark GROUP BY k"},
 	"closed": {options: final, closes: "window_end", index: "k",
-		query: "SELECT window_start, window_end, k, count(*) AS n, sum(v) AS total FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark GROUP BY 1, 2, 3"},
+		query: "SELECT window_start, window_end, k, count(*) AS n, sum(v) AS total, $n AS variant FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark GROUP BY 1, 2, 3"},
 	"chained": {options: final, closes: "window_end", needs: "clean",
-		query: "SELECT window_start, window_end, count(*) AS n FROM tumble(clean, ts, '10 seconds') WHERE id <> $mark GROUP BY 1, 2"},
+		query: "SELECT window_start, window_end, count(*) AS n, $n AS variant FROM tumble(clean, ts, '10 seconds') WHERE id <> $mark GROUP BY 1, 2"},
 	"hopping": {options: final, closes: "window_end",
-		query: "SELECT window_start, window_end, max(v) AS most FROM hop(clicks, ts, '10 seconds', '30 seconds') WHERE id <> $mark GROUP BY 1, 2"},
+		query: "SELECT window_start, window_end, max(v) AS most, $n AS variant FROM hop(clicks, ts, '10 seconds', '30 seconds') WHERE id <> $mark GROUP BY 1, 2"},
 	"sessions": {options: final, closes: "window_end",
-		query: "SELECT k, window_start, window_end, count(*) AS n FROM session(clicks, ts, '8 seconds', k) WHERE k <> $mark GROUP BY 1, 2, 3"},
-	"previous": {options: final, closes: "ts", query: "SELECT id, ts, lag(v) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE id <> $mark"},
-	"firsts":   {options: final, closes: "ts", query: "SELECT id, k, ts FROM deduplicate(clicks, ts, '20 seconds', k) WHERE id <> $mark"},
+		query: "SELECT k, window_start, window_end, count(*) AS n, $n AS variant FROM session(clicks, ts, '8 seconds', k) WHERE k <> $mark GROUP BY 1, 2, 3"},
+	"previous": {options: final, closes: "ts", query: "SELECT id, ts, lag(v) OVER (PARTITION BY k ORDER BY ts) AS before, $n AS variant FROM clicks WHERE id <> $mark"},
+	"firsts":   {options: final, closes: "ts", query: "SELECT id, k, ts, $n AS variant FROM deduplicate(clicks, ts, '20 seconds', k) WHERE id <> $mark"},
 	"pairs": {options: final, closes: "ts",
-		query: "SELECT a.id, b.id AS earlier, a.ts FROM clicks a JOIN clicks b ON a.k = b.k AND b.ts BETWEEN a.ts - interval '3 seconds' AND a.ts WHERE a.id <> $mark"},
+		query: "SELECT a.id, b.id AS earlier, a.ts, $n AS variant FROM clicks a JOIN clicks b ON a.k = b.k AND b.ts BETWEEN a.ts - interval '3 seconds' AND a.ts WHERE a.id <> $mark"},
 	"rises": {options: final, closes: "ts + interval '30 seconds'",
 		query: "SELECT * FROM clicks MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts MEASURES high.ts AS ts, high.id AS id PATTERN (low high) WITHIN INTERVAL '30' SECOND " +
 			"DEFINE low AS v < 5, high AS v >= 5 AND id <> $mark)"},
@@ -79,6 +88,8 @@ var views = map[string]view{
 	"ratios": {options: final + ", on_fault = 'skip'", closes: "ts",
 		query:  "SELECT id, ts, lag(100 / (v - 7)) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE id <> $mark",
 		oracle: "SELECT id, ts, lag(100 / (v - 7)) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE v <> 7"},
+	"leaps": {options: final + ", on_fault = 'skip'", closes: "ts + interval '30 seconds'",
+		query: "SELECT * FROM clicks" + leaps, oracle: "SELECT * FROM (SELECT * FROM clicks WHERE v <> 7) c" + leaps},
 	lookupView: {query: "SELECT c.id, a.balance FROM clicks c LEFT JOIN lookup(accounts) a ON a.id = c.k WHERE c.id <> $mark"},
 	tierView:   {query: "SELECT time_bucket('1 minute', ts) AS minute, count(*) AS n, sum(v) AS total FROM readings WHERE id <> $mark GROUP BY 1"},
 }
@@ -102,3 +113,14 @@ func (v view) oracleOf(variant int) string {
 
 // isModeled reports whether the model has the rows of a view.
 func isModeled(name string) bool { return name == lookupView || name == tierView }
+
+// ofAnyVariant counts rows without their column "variant".
+func ofAnyVariant(rows []row) bag {
+	b := bag{}
+	for _, r := range rows {
+		r = maps.Clone(r)
+		delete(r, "variant")
+		b[r.String()]++
+	}
+	return b
+}

@@ -35,6 +35,8 @@ type verdict struct {
 	Guarantee, Message, Trace string
 	// Abandoned is set if the history could not go on: see sleepsInOrder.
 	Abandoned bool
+	// IsLast is set if the worker ends, because Pebble has left a goroutine (leftByPebble) whose ticker would make all later days slow.
+	IsLast bool
 }
 
 // sleepsInOrder is in the stack of a commit that holds the sequencer's mutex while the log makes it wait. In real time that wait ends.
@@ -64,7 +66,7 @@ func (w *worker) start(t *testing.T) {
 	check(err)
 	check(os.Remove(w.output.Name()))
 	w.cmd = exec.Command(os.Args[0], "-test.run=^TestSeeds$", "-test.timeout=0")
-	w.cmd.Env = append(os.Environ(), workerEnv+"=1", "GOTRACEBACK=all", "GOGC=400")
+	w.cmd.Env = append([]string{workerEnv + "=1", "GOTRACEBACK=all", "GOGC=400"}, os.Environ()...)
 	w.cmd.Stdin, w.cmd.Stderr = input, w.output
 	verdicts, err := w.cmd.StdoutPipe()
 	check(err)
@@ -87,7 +89,7 @@ func (w *worker) run(t *testing.T, h History) (v verdict) {
 		if v.Abandoned {
 			w.abandoned++
 		}
-		if v.Abandoned || isLastOfWorker(h) {
+		if v.Abandoned || v.IsLast {
 			w.stop()
 		}
 		return v
@@ -100,8 +102,11 @@ func (w *worker) run(t *testing.T, h History) (v verdict) {
 	return v
 }
 
-// isLastOfWorker reports whether a history may leave a goroutine behind (leftByPebble), whose ticker would make all later days slow.
-func isLastOfWorker(h History) bool { return strings.Contains(h.String(), "\nfill") }
+func hasLeftovers() bool {
+	var stacks strings.Builder
+	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 2)
+	return leftByPebble.MatchString(stacks.String())
+}
 
 // stop ends the child, and returns its output.
 func (w *worker) stop() []byte {
@@ -144,10 +149,6 @@ func serveIfWorker(t *testing.T) bool {
 			err := Run(h, os.Stderr)
 			running.Store(0)
 			answer(err)
-			if isLastOfWorker(h) {
-				pprof.StopCPUProfile()
-				os.Exit(0)
-			}
 		}
 	})
 	return true
@@ -155,7 +156,7 @@ func serveIfWorker(t *testing.T) bool {
 
 // answer prints a verdict. After a failure it ends the process, whose bubble may have goroutines left.
 func answer(err error) {
-	var v verdict
+	v := verdict{IsLast: hasLeftovers()}
 	if err != nil {
 		v = verdict{Guarantee: "the history is valid", Message: err.Error()}
 	}
@@ -168,6 +169,10 @@ func answer(err error) {
 	_ = json.NewEncoder(os.Stdout).Encode(v)
 	if err != nil {
 		os.Exit(1)
+	}
+	if v.IsLast {
+		pprof.StopCPUProfile()
+		os.Exit(0)
 	}
 }
 

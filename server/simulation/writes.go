@@ -68,10 +68,44 @@ func (r *run) produce(o Operation) error {
 		}
 		batch := together(all[:n])
 		all = all[n:]
-		failure := r.client.produce(r.leader(), batch.records)
+		failure := r.sendBatch(batch.records)
 		err = r.finishWrite(batch, outcomeOfKafka(failure), failure)
 	}
 	return err
+}
+
+// sentBatch is the only batch of an idempotent producer.
+type sentBatch struct {
+	producer int64
+	records  []message
+	at       time.Time
+}
+
+func (r *run) sendBatch(records []message) error {
+	if !r.setup.has("idempotent") {
+		return r.client.produce(r.leader(), records)
+	}
+	id, err := r.client.produceOnce(r.leader(), noProducer, records)
+	if err == nil {
+		r.unconfirmed = append(r.unconfirmed, sentBatch{id, records, time.Now()})
+	}
+	return err
+}
+
+// resend repeats stored batches, as producers do that have missed the acknowledgment. That must change nothing.
+func (r *run) resend() error {
+	const deliveryTimeout = 2 * time.Minute
+	batches := r.unconfirmed
+	r.unconfirmed = nil
+	for _, b := range batches {
+		if time.Since(b.at) > deliveryTimeout {
+			continue
+		}
+		if _, err := r.client.produceOnce(r.leader(), b.producer, b.records); err != nil {
+			return r.judge("repeating a batch of "+b.records[0].topic, err)
+		}
+	}
+	return nil
 }
 
 // produceInTransaction leaves out the keyed stream, which takes no Kafka transactions. An abandoned transaction stays open until the
@@ -81,7 +115,7 @@ func (r *run) produceInTransaction(o Operation) error {
 	if len(all) == 0 {
 		return err
 	}
-	c := together(all)
+	c := inOneAppend(all)
 	err = r.client.produceInTransaction(r.leader(), c.records, func(p *producer) error {
 		if o.Verb == "kafka-abandon" {
 			return nil
@@ -123,7 +157,7 @@ func (r *run) command(o Operation) error {
 	if len(all) == 0 {
 		return err
 	}
-	c := together(all)
+	c := inOneAppend(all)
 	err = r.client.appendRecords(r.leader(), c.records)
 	return r.finishWrite(c, outcomeOfHTTP(err), err)
 }
