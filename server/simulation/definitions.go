@@ -52,7 +52,7 @@ func (r *run) joinBackground() error {
 	return r.judge(d.sql, d.err, refusals...)
 }
 
-// defineView creates or replaces a view.
+// defineView creates or replaces a view. With "held" its transaction stays open for a while.
 func (r *run) defineView(o Operation) error {
 	name, variant := o.subject(), o.number("variant")
 	v, known := views[name]
@@ -66,8 +66,12 @@ func (r *run) defineView(o Operation) error {
 	if v.options != "" {
 		sql += " WITH (" + v.options + ")"
 	}
+	sql += " AS " + instantiate(v.query, variant)
+	if held := o.duration("held"); held > 0 {
+		sql += fmt.Sprintf("; SELECT pg_sleep(%f)", held.Seconds())
+	}
 	// The model could not tell at which event a view with a temporal join has begun in the background.
-	return r.define(sql+" AS "+instantiate(v.query, variant), o.has("background") && name != lookupView, func(w *world) {
+	return r.define(sql, o.has("background") && name != lookupView, func(w *world) {
 		w.of("definitions")[name] = row{"name": name, "of": strconv.Itoa(variant)}
 	})
 }

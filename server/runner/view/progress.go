@@ -115,13 +115,29 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 	}
 	r := &resumption{Progress: p, missed: map[delta.RelationID]int{}}
 	for _, in := range v.program.Events() {
-		count, lost, err := from.CountAfter(ctx, in, p.At)
+		count, lost, err := countMissed(ctx, from, in, p)
 		if err != nil {
 			return nil, err
 		}
 		r.missed[in.ID], r.lost = count, r.lost || lost
 	}
 	return r, p.ReadEvents(source, v.rel.ID)
+}
+
+// countMissed is Reading.CountAfter for a progress. The rows with which a new input view begins stand for earlier events, although only a
+// backfill dates them before the definition. A follower and a replay have no backfill.
+func countMissed(ctx context.Context, from *viewstore.Reading, in *catalog.Relation, p *viewstore.Progress) (count int, lost bool, _ error) {
+	after := p.At
+	if in.AppendOnly && !p.Interrupted {
+		h, err := from.HeadOf(in.ID)
+		if err != nil {
+			return 0, false, err
+		}
+		if after.Less(h.Birth) {
+			after = h.Birth
+		}
+	}
+	return from.CountAfter(ctx, in, after)
 }
 
 // resumption is a progress with what the inputs have got since. missed, lost and empty are those of ivm.Resumption.
