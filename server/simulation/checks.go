@@ -49,6 +49,9 @@ func (r *run) check(o Operation) (err error) {
 		}
 	}
 	if o.has("past") {
+		if err := r.readMoments(leader); err != nil {
+			return err
+		}
 		if err := r.readPast(o); err != nil {
 			return err
 		}
@@ -197,7 +200,11 @@ func (in *inspection) compareView(name string, variant int) error {
 	}
 	want, got := bagOf(results[0]), bagOf(results[1])
 	if v.closes == "" {
-		if difference := describeDifference(got, want); difference != "" {
+		difference := describeDifference(got, want)
+		if in.erasures.unreached[name] {
+			difference = in.erasures.describeDifference(results[1], results[0])
+		}
+		if difference != "" {
 			return violation("a view equals its query", "%s: %s", name, difference)
 		}
 		return nil
@@ -287,7 +294,8 @@ func (r *run) readView(o Operation) error {
 	}
 	name := o.subject()
 	d := r.model.worlds[0].of("definitions")[name]
-	if len(r.model.worlds) > 1 || d == nil {
+	differs := func(w *world) bool { return !maps.Equal(d, w.of("definitions")[name]) }
+	if d == nil || slices.ContainsFunc(r.model.worlds, differs) {
 		return nil
 	}
 	variant, _ := strconv.Atoi(d["of"])

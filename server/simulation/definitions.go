@@ -62,6 +62,11 @@ func (r *run) defineView(o Operation) error {
 	sql := "CREATE MATERIALIZED VIEW " + name
 	if o.Verb == "replace" {
 		sql = "CREATE OR REPLACE MATERIALIZED VIEW " + name
+		for _, w := range r.model.worlds {
+			if slices.ContainsFunc(w.rows("definitions"), func(d row) bool { return d["of"] == name }) {
+				r.erasures.unreached[name] = true
+			}
+		}
 	}
 	if v.options != "" {
 		sql += " WITH (" + v.options + ")"

@@ -17,6 +17,8 @@ type erasures struct {
 	events map[string]bool
 	// notes has the notes of each acknowledged erasure, by its id.
 	notes map[string][]string
+	// unreached has the views that were replaced while they were published. They keep their events, even those that are erased later.
+	unreached map[string]bool
 }
 
 func (e *erasures) describeDifference(got, want []row) string {
@@ -42,6 +44,7 @@ func (r *run) erase(o Operation) error {
 	}
 	if result != refused {
 		r.marked.erasedSince = true
+		r.moments = nil
 		for _, note := range notes {
 			r.erasures.events[note] = relation == "ledger"
 		}
@@ -58,6 +61,12 @@ type erasureStatus struct {
 
 // checkErasures waits until all erasures are complete, and searches all files for the values that they have reached.
 func (r *run) checkErasures(at *server) error {
+	// An erasure waits for publications, and that of a failing view waits until its rows are corrected.
+	if len(r.erasures.notes) > 0 && r.model.worlds[0].of("definitions")["fragile"] != nil {
+		if err := r.writeSQL(Operation{Words: []string{"raise(0,9)", "raise(1,9)", "raise(2,9)", "raise(3,9)"}}); err != nil {
+			return err
+		}
+	}
 	var gone []string
 	for id, notes := range r.erasures.notes {
 		status, err := r.awaitErasure(at, id)

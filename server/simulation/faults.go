@@ -191,7 +191,8 @@ func (r *run) crash(o Operation) error {
 	return nil
 }
 
-// flush writes stores to their files, as they do when their memory is full. After a crash they are ahead of the others.
+// flush writes stores to their files, as they do when their memory is full. After a crash they are ahead of the others. With "checkpoint" it
+// saves everything, so that the next replay is short.
 func (r *run) flush(o Operation) error {
 	s := r.victim(o)
 	if r.wasFull || !s.isServing() { // A flush would wait for space.
@@ -199,7 +200,10 @@ func (r *run) flush(o Operation) error {
 	}
 	s.SetLatency(nil)
 	time.Sleep(50 * time.Millisecond) // The stores take the last writes meanwhile.
-	err := s.current.withNode(func(_ context.Context, n *node.Node) error {
+	err := s.current.withNode(func(ctx context.Context, n *node.Node) error {
+		if o.has("checkpoint") {
+			return n.Runner.Checkpoint(ctx)
+		}
 		for name, flush := range map[string]func() error{"tables": n.Tables.Flush, "views": n.Views.Flush, "columnar": n.Columnar.Flush} {
 			if !o.has(name) {
 				continue

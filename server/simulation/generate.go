@@ -32,14 +32,12 @@ type focus struct {
 	changes, subscriptions []string
 }
 
-var (
-	accountsFocus = focus{"accounts", []string{"put", "put", "put", "delete"}, []string{"accounts", "visible", "totals", "leaders"}}
-	clicksFocus   = focus{"clicks", []string{"click", "click", "click", "burst"}, []string{"clicks"}}
-	focuses       = []focus{accountsFocus, accountsFocus, clicksFocus, clicksFocus,
-		{"ledger", []string{"event", "event", "event", "event"}, []string{"events", "history", "handler", "account"}},
-		{"items", []string{"order", "order", "order", "cancel", "recode", "item", "item", "item", "item", "item"}, []string{"orders", "items"}},
-	}
-)
+var focuses = []focus{
+	{"accounts", []string{"put", "put", "put", "delete", "load"}, []string{"accounts", "visible", "totals", "leaders"}},
+	{"clicks", []string{"click", "click", "click", "burst"}, []string{"clicks"}},
+	{"ledger", []string{"event", "event", "event", "event"}, []string{"events", "history", "handler", "account"}},
+	{"items", []string{"order", "order", "order", "cancel", "cancel", "recode", "item", "item", "item", "item", "item"}, []string{"orders", "items"}},
+}
 
 // step adds some operations.
 type step struct {
@@ -53,7 +51,7 @@ type step struct {
 func Generate(seed uint64, withOpen bool) History {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0x5eed)), withOpen: withOpen}
 	options := g.some(slices.Sorted(maps.Keys(sizes)), 25)
-	options = append(options, g.some([]string{"archive", "tier", "policy-function", "slow-views", "idempotent"}, 35)...)
+	options = append(options, g.some([]string{"archive", "tier", "policy-function", "slow-views", "idempotent", "moments"}, 35)...)
 	options = append(options, g.some([]string{"cluster"}, 12)...)
 	g.add("setup partitions=%d %s", 1+g.IntN(3), strings.Join(options, " "))
 	g.changes = append(g.some(slices.Sorted(maps.Keys(changes)), 60), "put", "click", "event")
@@ -91,7 +89,7 @@ func Generate(seed uint64, withOpen bool) History {
 // addReaders may add publications and subscribers that see the whole History.
 func (g *generator) addReaders() {
 	if g.chance(35) {
-		for _, name := range g.some(append([]string{g.focus.relation}, g.views...), 60) {
+		for _, name := range g.some(append([]string{g.focus.relation}, g.views...), 80) {
 			g.add("publish %s", name)
 		}
 	}
@@ -184,6 +182,9 @@ var optionalSteps = []step{
 var episodes = []step{
 	{30, (*generator).races},
 	{25, (*generator).crashRepeatedly},
+	{25, (*generator).replayBriefly},
+	{15, (*generator).changeRights},
+	{25, (*generator).crashBeforeCheckpoint},
 	{12, (*generator).suspend},
 	{8, (*generator).prune},
 	{10, func(g *generator) { g.add("compact") }},
@@ -232,7 +233,10 @@ func (g *generator) draw(steps []step) step {
 // chooseViews picks a few views, each after the view that it reads.
 func (g *generator) chooseViews() {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(views)), func(name string) bool { return views[name].open && !g.withOpen })
-	focused := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.Contains(views[name].query, g.focus.relation) })
+	focused := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		v := views[name]
+		return !strings.Contains(v.query+views[v.needs].query, g.focus.relation)
+	})
 	for range 2 + g.IntN(5) {
 		name := g.oneOf(g.oneOf(names...), g.oneOf(focused...), g.oneOf(focused...))
 		for _, needed := range []string{views[name].needs, name} {
@@ -297,7 +301,13 @@ func (g *generator) change() string {
 }
 
 func (g *generator) replace() {
-	g.add("replace %s variant=%d %s", g.view(), g.IntN(4), g.maybe("background"))
+	if g.chance(70) {
+		g.add("replace %s variant=%d %s", g.view(), g.IntN(4), g.maybe("background"))
+		return
+	}
+	g.add("replace %s variant=%d held=500ms background", g.view(), g.IntN(4))
+	g.add("sleep for=100ms")
+	g.write()
 }
 
 func (g *generator) restore() {
@@ -321,7 +331,7 @@ func (g *generator) regret() {
 	for range 1 + g.IntN(3) {
 		g.draw(g.steps).add(g)
 	}
-	if g.chance(50) {
+	if g.chance(70) {
 		g.erase()
 	}
 	g.add("restore mark %s %s", g.maybe("by-time"), g.oneOf("", "paused", "member"))
@@ -340,10 +350,6 @@ func (g *generator) restart() {
 	case 1:
 		g.add("crash power all")
 	default:
-		if g.chance(50) { // The history moves on.
-			g.add("sleep for=3s")
-			g.write()
-		}
 		g.add("flush %s", strings.Join(g.some([]string{"tables", "views", "columnar"}, 55), " "))
 		g.add("crash %s %s", g.oneOf("kill", "power"), g.maybe("all"))
 	}
@@ -363,6 +369,41 @@ func (g *generator) crashRepeatedly() {
 		}
 		g.write()
 		g.add("sleep for=300ms")
+	}
+}
+
+// replayBriefly crashes soon after checkpoints. In a long replay, the other writes would hide what is forgotten of one.
+func (g *generator) replayBriefly() {
+	for range 3 + g.IntN(4) {
+		g.write()
+		g.add("flush checkpoint")
+		g.write()
+		g.add("flush %s", g.oneOf("tables", "tables", "tables views", "tables columnar", "views columnar"))
+		g.add("crash %s", g.oneOf("kill", "power"))
+		g.add("read %s", g.view())
+	}
+}
+
+// crashBeforeCheckpoint crashes when a replacement is in the log, and the checkpoint that follows it is not complete.
+func (g *generator) crashBeforeCheckpoint() {
+	for range 2 {
+		name := g.view()
+		g.add("read %s", name)
+		g.add("slow circuits by=200ms")
+		g.add("replace %s variant=%d background", name, 1+g.IntN(3))
+		g.add("sleep for=100ms")
+		g.write()
+		g.add("crash %s", g.oneOf("kill", "power"))
+	}
+}
+
+// changeRights changes a row together with the right to read it, in quick succession.
+func (g *generator) changeRights() {
+	g.subscribe(g.oneOf("visible", "viewed"))
+	team := g.IntN(teams)
+	for range 8 {
+		g.add("sleep for=%s", g.oneOf("20ms", "100ms"))
+		g.add("series expel(%d)/put(1,%[1]d,1) admit(%[1]d)/put(1,%[1]d,2)", team)
 	}
 }
 

@@ -51,13 +51,48 @@ func (r *run) readPast(Operation) error {
 	if r.marked.name == "" || r.marked.erasedSince {
 		return nil
 	}
-	for _, relation := range []string{"accounts", "orders", "items", "clicks"} {
-		got, err := r.client.rows(r.leader(), fmt.Sprintf("SET miracledb.as_of = '%s'", r.marked.position), modeled[relation])
-		if err != nil {
-			return r.judge("a read of the past", err, pastRefusals...)
+	return r.comparePast(r.leader(), r.marked.position, r.model.worlds[0].mark)
+}
+
+func (r *run) comparePast(at *server, asOf string, want *world) error {
+	relations := []string{"accounts", "orders", "items", "clicks"}
+	statements := []string{fmt.Sprintf("SET miracledb.as_of = '%s'", asOf)}
+	for _, relation := range relations {
+		statements = append(statements, modeled[relation])
+	}
+	results, err := r.client.query(at, statements...)
+	if err != nil {
+		return r.judge("a read of the past", err, pastRefusals...)
+	}
+	for i, relation := range relations {
+		if difference := describeDifference(bagOf(results[1+i]), bagOf(want.rows(relation))); difference != "" {
+			return violation("the past stays", "%s as of %s: %s", relation, asOf, difference)
 		}
-		if difference := describeDifference(bagOf(got), bagOf(r.model.worlds[0].mark.rows(relation))); difference != "" {
-			return violation("the past stays", "%s as of %s: %s", relation, r.marked.position, difference)
+	}
+	return nil
+}
+
+// moment is a time between two operations, with the only state that the database could have then.
+type moment struct {
+	time  time.Time
+	world *world
+}
+
+// noteMoment needs an option, because its pauses keep operations from overlapping with the work that earlier ones have caused.
+func (r *run) noteMoment() {
+	w := r.model.worlds[0]
+	if !r.setup.has("moments") || len(r.model.worlds) > 1 || len(r.moments) > 0 && r.moments[len(r.moments)-1].world.equals(w) {
+		return
+	}
+	time.Sleep(time.Millisecond)
+	r.moments = append(r.moments, moment{time.Now(), w.clone()})
+	time.Sleep(time.Millisecond)
+}
+
+func (r *run) readMoments(at *server) error {
+	for _, m := range r.moments {
+		if err := r.comparePast(at, formatTime(m.time), m.world); err != nil {
+			return err
 		}
 	}
 	return nil

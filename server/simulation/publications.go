@@ -99,7 +99,7 @@ func (r *run) suspend(o Operation) error {
 	if err := r.skip(Operation{Words: []string{fmt.Sprint("for=", 3*retention)}}); err != nil {
 		return err
 	}
-	time.Sleep(5 * time.Second)
+	time.Sleep(35 * time.Second) // The history moves on with each periodic checkpoint.
 	if err := r.writeSQL(o); err != nil {
 		return err
 	}

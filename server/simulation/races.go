@@ -21,7 +21,7 @@ type racer struct {
 }
 
 // isolationLevels are the kinds of racers that use SQL. Below SERIALIZABLE only a single change of one key is sure to have a serial order.
-var isolationLevels = map[string]string{"committed": "READ COMMITTED", "repeatable": "REPEATABLE READ", "serializable": "SERIALIZABLE"}
+var isolationLevels = map[string]string{"committed": "READ COMMITTED", "nested": "READ COMMITTED", "repeatable": "REPEATABLE READ", "serializable": "SERIALIZABLE"}
 
 // race runs writes concurrently. The result must be that of the acknowledged writes in some order.
 func (r *run) race(o Operation) error {
@@ -66,6 +66,9 @@ func (r *run) parseRacer(word string) (*racer, error) {
 	one.hold, _ = time.ParseDuration(parts[2])
 	all, err := r.parseChanges(Operation{Words: parts[3:]}, hasSQL)
 	one.change = together(all)
+	if one.kind == "nested" {
+		one.sql = "SAVEPOINT a; " + one.sql + "; SAVEPOINT b; " + one.sql + "; ROLLBACK TO b"
+	}
 	return one, err
 }
 
@@ -117,7 +120,7 @@ func (r *run) findOrder(at *server, racers []*racer) error {
 func (g *generator) races() {
 	for range 6 + g.IntN(10) {
 		family := g.oneOf("row", "row", "range", "range", "order", "order", "order", "event")
-		kinds := []string{"committed", "committed", "committed", "committed", "repeatable", "serializable", "produce", "kafka-commit"}
+		kinds := []string{"committed", "committed", "nested", "nested", "repeatable", "serializable", "produce", "kafka-commit"}
 		g.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] }) // A second Kafka transaction would fence the first.
 		var words []string
 		for _, kind := range kinds[:2+g.IntN(3)] {

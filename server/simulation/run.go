@@ -8,6 +8,7 @@ import (
 	"runtime/pprof"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/server/node"
@@ -37,6 +38,7 @@ func violation(guarantee, format string, arguments ...any) error {
 // operations has the function of each verb. Each must accept any state, and any subset of its words.
 var operations = map[string]func(*run, Operation) error{
 	"sql":             (*run).writeSQL,
+	"series":          (*run).writeSeries,
 	"rollback":        (*run).rollBack,
 	"produce":         (*run).produce,
 	"kafka-commit":    (*run).produceInTransaction,
@@ -114,6 +116,7 @@ type run struct {
 	// usage has the result of each operation "measure".
 	usage    []map[string]int
 	erasures erasures
+	moments  []moment
 	marked   restorePoint
 	// hasBackup is set once a backup has succeeded.
 	hasBackup bool
@@ -146,7 +149,7 @@ func Run(h History, out io.Writer) error {
 func newRun(setup Operation, out io.Writer) *run {
 	r := &run{setup: setup, network: machine.NewNetwork(), trace: &trace{out: out, began: time.Now()}, model: newModel(),
 		source: newSource(max(1, setup.number("partitions"))), exited: make(chan string, 64), finalRows: map[string]bag{}, published: map[string]time.Time{}}
-	r.erasures = erasures{events: map[string]bool{}, notes: map[string][]string{}}
+	r.erasures = erasures{events: map[string]bool{}, notes: map[string][]string{}, unreached: map[string]bool{}}
 	members := 1
 	if setup.has("cluster") {
 		members = 3
@@ -192,6 +195,12 @@ func (r *run) play(o Operation) error {
 	err := operations[o.Verb](r, o)
 	if err == nil && len(r.model.worlds) >= maxWorlds {
 		err = r.check(Operation{})
+	}
+	if err == nil {
+		r.noteMoment()
+	}
+	if message := r.trace.repair.Load(); message != nil {
+		return violation("a crash damages no file", "%s", *message)
 	}
 	if len(r.exited) > 0 {
 		return violation("a node keeps running", "%s has ended its process", <-r.exited)
@@ -302,6 +311,8 @@ type trace struct {
 	mu    sync.Mutex
 	out   io.Writer
 	began time.Time
+	// repair is a message about a file that a node has repaired, or nil. No fault of a History should make that necessary.
+	repair atomic.Pointer[string]
 }
 
 func (t *trace) printf(format string, arguments ...any) {
@@ -320,6 +331,9 @@ type prefixed struct {
 
 func (p prefixed) Write(line []byte) (int, error) {
 	p.trace.printf("%s %s", p.address, line)
+	if strings.Contains(string(line), "repaired damage") {
+		p.trace.repair.Store(new(string(line)))
+	}
 	return len(line), nil
 }
 

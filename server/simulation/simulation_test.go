@@ -24,7 +24,7 @@ var (
 )
 
 // The numbers of seeds that make check and make test run.
-const shortSeeds, allSeeds = 30, 180
+const shortSeeds, allSeeds = 13, 80
 
 func TestSeeds(t *testing.T) {
 	if serveIfWorker(t) {

@@ -66,7 +66,7 @@ func (w *worker) start(t *testing.T) {
 	check(err)
 	check(os.Remove(w.output.Name()))
 	w.cmd = exec.Command(os.Args[0], "-test.run=^TestSeeds$", "-test.timeout=0")
-	w.cmd.Env = append([]string{workerEnv + "=1", "GOTRACEBACK=all", "GOGC=400"}, os.Environ()...)
+	w.cmd.Env = append(os.Environ(), workerEnv+"=1", "GOTRACEBACK=all", "GOGC=400")
 	w.cmd.Stdin, w.cmd.Stderr = input, w.output
 	verdicts, err := w.cmd.StdoutPipe()
 	check(err)

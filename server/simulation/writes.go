@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -43,6 +44,24 @@ func (r *run) writeSQL(o Operation) error {
 	c := together(all)
 	_, err = r.client.query(r.leader(), "BEGIN", c.sql, "COMMIT")
 	return r.finishWrite(c, outcomeOfSQL(err), err)
+}
+
+// writeSeries commits each word, such as expel(1)/put(1,1,1), without a round trip in between.
+func (r *run) writeSeries(o Operation) error {
+	if err := r.settle(); err != nil {
+		return err
+	}
+	var statements []string
+	for _, word := range o.Words {
+		all, err := r.parseChanges(Operation{Words: strings.Split(word, "/")}, hasSQL)
+		if err != nil {
+			return err
+		}
+		c := together(all)
+		statements = append(statements, "BEGIN", c.sql, "COMMIT")
+		r.model.record(acknowledged, c.effect)
+	}
+	return r.exec(strings.Join(statements, "; "))
 }
 
 // rollBack commits the first change, and rolls the others back to a savepoint.
