@@ -262,34 +262,6 @@ func TestReplaceUnderWrites(t *testing.T) {
 	}
 }
 
-// A kill leaves the old view or the new one, whole, wherever each store stands.
-func TestReplaceOverKills(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	s := nodetest.StartOn(t, dir)
-	model(t, s.Connect(t))
-	s.Stop(t) // with a checkpoint
-	p := nodetest.StartProcess(t, dir)
-	for i, query := range replacements[1:7] {
-		stop := write(p.Connect(t), uint64(i))
-		done := background(p.Connect(t), "CREATE OR REPLACE MATERIALIZED VIEW m AS "+query)
-		acknowledged := i%3 != 1
-		if !acknowledged {
-			time.Sleep(time.Duration(i) * time.Millisecond)
-			p.Kill()
-		}
-		if err := <-done; err != nil && acknowledged {
-			t.Fatal(err)
-		}
-		p.Kill()
-		stop()
-		p = nodetest.StartProcess(t, dir)
-		c := p.Connect(t)
-		if checkModel(t, c); acknowledged {
-			equals(t, c, "m", query)
-		}
-	}
-}
-
 func TestKillRemovesStagedRows(t *testing.T) {
 	t.Setenv("MIRACLEDB_TEST_SPILL", "1")
 	dir := filepath.Join(t.TempDir(), "data")

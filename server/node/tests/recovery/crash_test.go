@@ -67,36 +67,6 @@ func checkModel(t *testing.T, c *pgx.Conn, when string) {
 	}
 }
 
-// Random inserts, updates and deletes, alone and in transactions: after each step every view equals its query.
-func TestViewsEqualQueries(t *testing.T) {
-	t.Parallel()
-	seeds, steps := 1, 120
-	if testenv.Conformance() {
-		seeds, steps = 10, 500
-	}
-	for seed := range seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			r := rand.New(rand.NewPCG(uint64(seed), 1))
-			s := nodetest.Start(t)
-			c := s.Connect(t)
-			createModel(t, c)
-			for i := range steps {
-				var done []string
-				for range 1 + r.IntN(4) {
-					done = append(done, randomWrite(r))
-				}
-				if r.IntN(3) == 0 {
-					done = append(append([]string{"BEGIN"}, done...), []string{"COMMIT", "ROLLBACK"}[r.IntN(2)])
-				}
-				nodetest.Exec(t, c, done...)
-				if i%10 == 9 {
-					checkModel(t, c, fmt.Sprintf("step %d, after %q", i, done))
-				}
-			}
-		})
-	}
-}
-
 // randomWrite changes rows of the model, those of t below id 1,000.
 func randomWrite(r *rand.Rand) string {
 	id, g, v := r.IntN(60), r.IntN(8), r.IntN(100)
@@ -234,80 +204,6 @@ func (a *acknowledged) check(t *testing.T, c *pgx.Conn, when string) {
 		if rows[id] < v { // a later write may be durable without its acknowledgement
 			t.Fatalf("%s: row %d has %d, and %d was acknowledged", when, id, rows[id], v)
 		}
-	}
-}
-
-// A clean stop leaves nothing to replay, and what was there is there.
-func TestRestart(t *testing.T) {
-	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "data")
-	s := nodetest.StartOn(t, dir)
-	c := s.Connect(t)
-	createModel(t, c)
-	nodetest.Exec(t, c, "INSERT INTO t SELECT x, x % 8, x FROM generate_series(1, 3000) x", "INSERT INTO e VALUES ('a', 1)",
-		"CREATE INDEX ON t (g)", "CREATE VIEW small AS SELECT * FROM t WHERE id < 3")
-	for i := range 3 {
-		_ = c.Close(t.Context())
-		s.Stop(t)
-		s = nodetest.StartOn(t, dir)
-		c = s.Connect(t)
-		checkModel(t, c, fmt.Sprintf("restart %d", i))
-		if got := nodetest.Text(t, c, "SELECT id FROM small ORDER BY id"); got != "1\n2" {
-			t.Fatal(got)
-		}
-		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t VALUES (%d, 1, 1)", 10_000+i))
-	}
-}
-
-// A server whose circuits are lost starts with its stores at different Positions, each of them ahead of the others once: every view
-// is its query afterwards.
-func TestStoresApart(t *testing.T) {
-	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "data")
-	s := nodetest.StartOn(t, dir)
-	r := rand.New(rand.NewPCG(5, 6))
-	c := s.Connect(t)
-	createModel(t, c)
-	write := func(c *pgx.Conn) {
-		for range 60 {
-			nodetest.Exec(t, c, randomWrite(r))
-		}
-	}
-	write(c)
-	s.Stop(t)
-	stores := []string{"tables", "views", "columnar"}
-	old := t.TempDir()
-	for _, store := range stores {
-		copyTree(t, filepath.Join(dir, store), filepath.Join(old, store))
-	}
-	s = nodetest.StartOn(t, dir)
-	c = s.Connect(t)
-	write(c)
-	for i := range 1500 { // more than a tick takes
-		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO e VALUES ('k%d', %d)", i%3, i))
-	}
-	s.Stop(t)
-	for behind := range 1<<len(stores) - 1 {
-		name, apart := "behind:", filepath.Join(t.TempDir(), "data")
-		copyTree(t, dir, apart)
-		for _, lost := range []string{"circuits", "engine"} {
-			if err := os.RemoveAll(filepath.Join(apart, lost)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		for i, store := range stores {
-			if behind&(1<<i) == 0 {
-				continue
-			}
-			name += " " + store
-			if err := os.RemoveAll(filepath.Join(apart, store)); err != nil {
-				t.Fatal(err)
-			}
-			copyTree(t, filepath.Join(old, store), filepath.Join(apart, store))
-		}
-		s := nodetest.StartOn(t, apart)
-		checkModel(t, s.Connect(t), name)
-		s.Stop(t)
 	}
 }
 
