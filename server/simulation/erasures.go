@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/vfs"
 )
@@ -16,6 +17,8 @@ type erasures struct {
 	events map[string]bool
 	// notes has the notes of each acknowledged erasure, by its id.
 	notes map[string][]string
+	// unreached has the views that were replaced while they were published. They keep their events, even those that are erased later.
+	unreached map[string]bool
 }
 
 func (e *erasures) describeDifference(got, want []row) string {
@@ -41,6 +44,7 @@ func (r *run) erase(o Operation) error {
 	}
 	if result != refused {
 		r.marked.erasedSince = true
+		r.moments = nil
 		for _, note := range notes {
 			r.erasures.events[note] = relation == "ledger"
 		}
@@ -57,8 +61,9 @@ type erasureStatus struct {
 
 // checkErasures waits until all erasures are complete, and searches all files for the values that they have reached.
 func (r *run) checkErasures(at *server) error {
-	if len(r.erasures.notes) > 0 && r.mayHaveBackup { // The segments wait for the next backup.
-		if err := r.backUp(Operation{}); err != nil {
+	// An erasure waits for publications, and that of a failing view waits until its rows are corrected.
+	if len(r.erasures.notes) > 0 && r.model.worlds[0].of("definitions")["fragile"] != nil {
+		if err := r.writeSQL(Operation{Words: []string{"raise(0,9)", "raise(1,9)", "raise(2,9)", "raise(3,9)"}}); err != nil {
 			return err
 		}
 	}
@@ -88,6 +93,12 @@ func (r *run) awaitErasure(at *server, id string) (status erasureStatus, err err
 		}
 		if err := json.Unmarshal([]byte(rows[0]["status"]), &status); err != nil {
 			return err
+		}
+		if bytes.Contains(status.Pending, []byte(backupDir)) { // The segments wait for the next backup.
+			if err := r.backUp(Operation{}); err != nil {
+				return err
+			}
+			time.Sleep(5 * time.Second)
 		}
 		if !status.Complete {
 			return violation("an erasure completes", "erasure %s waits for %s", id, status.Pending)

@@ -8,6 +8,7 @@ import (
 	"runtime/pprof"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miracledb/miracledb/server/node"
@@ -37,6 +38,7 @@ func violation(guarantee, format string, arguments ...any) error {
 // operations has the function of each verb. Each must accept any state, and any subset of its words.
 var operations = map[string]func(*run, Operation) error{
 	"sql":             (*run).writeSQL,
+	"series":          (*run).writeSeries,
 	"rollback":        (*run).rollBack,
 	"produce":         (*run).produce,
 	"kafka-commit":    (*run).produceInTransaction,
@@ -44,6 +46,7 @@ var operations = map[string]func(*run, Operation) error{
 	"kafka-abandon":   (*run).produceInTransaction,
 	"kafka-overtaken": (*run).produceOvertaken,
 	"traffic":         (*run).sendTraffic,
+	"race":            (*run).race,
 	"http":            (*run).command,
 	"erase":           (*run).erase,
 
@@ -53,6 +56,9 @@ var operations = map[string]func(*run, Operation) error{
 	"index":      (*run).createIndex,
 	"add-column": (*run).addColumn,
 	"churn":      (*run).churn,
+	"redeclare":  (*run).redeclare,
+	"compact":    (*run).compact,
+	"suspend":    (*run).suspend,
 	"publish":    (*run).publish,
 	"subscribe":  (*run).subscribe,
 
@@ -60,11 +66,13 @@ var operations = map[string]func(*run, Operation) error{
 	"past":    (*run).readPast,
 	"undo":    (*run).undo,
 	"backup":  (*run).backUp,
+	"prune":   (*run).prune,
 	"restore": (*run).restore,
 
 	"sleep":  (*run).sleep,
 	"stop":   (*run).stop,
 	"crash":  (*run).crash,
+	"flush":  (*run).flush,
 	"forget": (*run).loseCheckpoint,
 	"fill":   (*run).fillDisk,
 	"slow":   (*run).slowDisk,
@@ -99,14 +107,19 @@ type run struct {
 	// background is the definition that is under way beside the operations, or nil.
 	background  *definition
 	subscribers []*subscriber
+	// unconfirmed are the batches that the next check sends again.
+	unconfirmed []sentBatch
+	// published has the time at which each publication was requested.
+	published map[string]time.Time
 	// finalRows has the rows that each final view has shown since it was created.
 	finalRows map[string]bag
 	// usage has the result of each operation "measure".
 	usage    []map[string]int
 	erasures erasures
+	moments  []moment
 	marked   restorePoint
-	// mayHaveBackup is set once a backup has begun, and hasBackup once one has succeeded.
-	mayHaveBackup, hasBackup bool
+	// hasBackup is set once a backup has succeeded.
+	hasBackup bool
 }
 
 // Run plays a History, and returns the first Violation. It must be called in a testing/synctest bubble in which nothing else runs, and
@@ -124,7 +137,7 @@ func Run(h History, out io.Writer) error {
 			return err
 		}
 	}
-	if err := r.play(Operation{Verb: "check", Words: []string{"erasures"}}); err != nil {
+	if err := r.play(Operation{Verb: "check", Words: []string{"past", "topics", "erasures"}}); err != nil {
 		return err
 	}
 	if err := r.checkGrowth(); err != nil {
@@ -135,8 +148,8 @@ func Run(h History, out io.Writer) error {
 
 func newRun(setup Operation, out io.Writer) *run {
 	r := &run{setup: setup, network: machine.NewNetwork(), trace: &trace{out: out, began: time.Now()}, model: newModel(),
-		source: newSource(max(1, setup.number("partitions"))), exited: make(chan string, 64), finalRows: map[string]bag{}}
-	r.erasures = erasures{events: map[string]bool{}, notes: map[string][]string{}}
+		source: newSource(max(1, setup.number("partitions"))), exited: make(chan string, 64), finalRows: map[string]bag{}, published: map[string]time.Time{}}
+	r.erasures = erasures{events: map[string]bool{}, notes: map[string][]string{}, unreached: map[string]bool{}}
 	members := 1
 	if setup.has("cluster") {
 		members = 3
@@ -182,6 +195,12 @@ func (r *run) play(o Operation) error {
 	err := operations[o.Verb](r, o)
 	if err == nil && len(r.model.worlds) >= maxWorlds {
 		err = r.check(Operation{})
+	}
+	if err == nil {
+		r.noteMoment()
+	}
+	if message := r.trace.repair.Load(); message != nil {
+		return violation("a crash damages no file", "%s", *message)
 	}
 	if len(r.exited) > 0 {
 		return violation("a node keeps running", "%s has ended its process", <-r.exited)
@@ -292,6 +311,8 @@ type trace struct {
 	mu    sync.Mutex
 	out   io.Writer
 	began time.Time
+	// repair is a message about a file that a node has repaired, or nil. No fault of a History should make that necessary.
+	repair atomic.Pointer[string]
 }
 
 func (t *trace) printf(format string, arguments ...any) {
@@ -310,6 +331,9 @@ type prefixed struct {
 
 func (p prefixed) Write(line []byte) (int, error) {
 	p.trace.printf("%s %s", p.address, line)
+	if strings.Contains(string(line), "repaired damage") {
+		p.trace.repair.Store(new(string(line)))
+	}
 	return len(line), nil
 }
 
