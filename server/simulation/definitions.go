@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 )
 
 // refusals are the classes of SQLSTATE with which a definition may be refused: the object is missing or exists, others depend on it, it
@@ -51,7 +52,7 @@ func (r *run) joinBackground() error {
 	return r.judge(d.sql, d.err, refusals...)
 }
 
-// defineView creates or replaces a view.
+// defineView creates or replaces a view. With "held" its transaction stays open for a while.
 func (r *run) defineView(o Operation) error {
 	name, variant := o.subject(), o.number("variant")
 	v, known := views[name]
@@ -61,12 +62,21 @@ func (r *run) defineView(o Operation) error {
 	sql := "CREATE MATERIALIZED VIEW " + name
 	if o.Verb == "replace" {
 		sql = "CREATE OR REPLACE MATERIALIZED VIEW " + name
+		for _, w := range r.model.worlds {
+			if slices.ContainsFunc(w.rows("definitions"), func(d row) bool { return d["of"] == name }) {
+				r.erasures.unreached[name] = true
+			}
+		}
 	}
 	if v.options != "" {
 		sql += " WITH (" + v.options + ")"
 	}
+	sql += " AS " + instantiate(v.query, variant)
+	if held := o.duration("held"); held > 0 {
+		sql += fmt.Sprintf("; SELECT pg_sleep(%f)", held.Seconds())
+	}
 	// The model could not tell at which event a view with a temporal join has begun in the background.
-	return r.define(sql+" AS "+instantiate(v.query, variant), o.has("background") && name != lookupView, func(w *world) {
+	return r.define(sql, o.has("background") && name != lookupView, func(w *world) {
 		w.of("definitions")[name] = row{"name": name, "of": strconv.Itoa(variant)}
 	})
 }
@@ -109,17 +119,24 @@ func (r *run) addColumn(o Operation) error {
 // publish sends a relation to a topic of the publication's name.
 func (r *run) publish(o Operation) error {
 	name, relation := "p"+r.source.next(), o.subject()
-	if !isRelation(relation) || r.setup.has("small-journal") { // A publication's batches do not fit into such files.
+	if !isRelation(relation) && relation != "readings" || r.setup.has("small-journal") { // A publication's batches do not fit into such files.
 		return nil
 	}
+	r.published[name] = time.Now()
 	sql := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (topic = '%[1]s', format = 'debezium', copy_data = true)", name, relation)
 	return r.define(sql, false, func(w *world) { w.of("definitions")[name] = row{"name": name, "of": relation} })
 }
 
 // followedTables are the tables and streams that can be published and subscribed to.
-var followedTables = []string{"accounts", "clicks", "ledger", "admissions"}
+var followedTables = []string{"accounts", "clicks", "ledger", "admissions", "orders", "items"}
 
 func isRelation(name string) bool {
 	_, isView := views[name]
 	return isView || slices.Contains(followedTables, name)
+}
+
+// exec runs a statement that changes nothing in the model.
+func (r *run) exec(statement string) error {
+	_, err := r.client.query(r.leader(), statement)
+	return r.judge(statement, err)
 }
