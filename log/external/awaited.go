@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -48,15 +49,23 @@ func (l *Log) UpdateAwaited(ctx context.Context, topics []log.TopicID, awaited m
 	return len(awaited) < before, fault
 }
 
+// awaitCommitted adds the last committed offsets, and gives the writer a moment to name them. They may be those of its own records, and
+// an INSERT must not make its partition hold up the windows that it closes.
 func (l *Log) awaitCommitted(ctx context.Context, topics []log.TopicID, awaited map[log.Partition]int64) (fault error) {
+	const patience = 3 * time.Second
+	goals := map[log.Partition]int64{}
 	for _, t := range l.sharded(topics...) {
 		stable, err := l.listOffsets(ctx, t, l.cluster.admin.ListCommittedOffsets)
 		fault = errors.Join(fault, err)
+		maps.Copy(goals, stable)
 		for p, end := range stable {
 			if end > 0 {
 				awaited[p] = max(awaited[p], end-1)
 			}
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	_ = l.awaitRanges(ctx, goals, true) // What takes longer is a backlog, and stays awaited.
 	return fault
 }

@@ -307,6 +307,11 @@ func (l *Log) catchUpRanges(ctx context.Context, topics []log.Topic, strict, bac
 			}
 		}
 	}
+	return l.awaitRanges(ctx, goals, backlog)
+}
+
+// awaitRanges waits until appends name all offsets below some goals, and removes the goals that are reached.
+func (l *Log) awaitRanges(ctx context.Context, goals map[log.Partition]int64, backlog bool) error {
 	l.ranger.awaited.Add(1)
 	defer l.ranger.awaited.Add(-1)
 	for {
