@@ -33,6 +33,7 @@ type node struct {
 	columns   []int               // of an input: those it takes, nil for all
 	taken     arrow.Record        // the rows of an input in the running step, with all columns
 	key       *key                // of an input whose relation has one
+	width     rowWidth            // of an input
 	inputs    []Wire
 	readers   int
 	label     string
@@ -116,6 +117,7 @@ func New(g *Graph, output Wire, view delta.RelationID, schema *arrow.Schema) (*C
 	c.nodes[output].readers++
 	c.plan = c.hash()
 	c.connectFaults()
+	c.assumeWidths()
 	c.planPieces()
 	return c, nil
 }

@@ -76,6 +76,7 @@ func (c *Circuit) endStep() {
 	c.tail.rows = processors.Batch{}
 	for i := range c.nodes {
 		c.nodes[i].hasRight, c.nodes[i].taken = false, nil
+		c.nodes[i].width.learn()
 		if k := c.nodes[i].key; k != nil {
 			k.rows = nil
 		}

@@ -100,7 +100,7 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 	n := &f.nodes[w]
 	push := func(b processors.Batch) error { return f.push(ctx, w, b) }
 	if n.operator == nil {
-		return n.readWithKey(f.read, push)
+		return n.readWithKey(f.inPieces(n, f.read), push)
 	}
 	if !n.inherited {
 		for _, in := range slices.Backward(n.inputs) {
@@ -228,6 +228,7 @@ func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int
 		return 0, err
 	}
 	defer out.Release()
+	f.noteWidth(w, out.Bytes(), out.Len())
 	f.meter.Reset(taken)
 	if err := f.meter.Take(out.Bytes()); err != nil {
 		return 0, err

@@ -88,6 +88,7 @@ func (s *stepper) run(ctx context.Context, wires []processors.Batch, whole bool,
 			if wires[i], err = s.stepOperator(ctx, i, wires, whole); err == nil && (changed || wires[i].Len() > 0) {
 				laps.charge(n)
 				sizes[i] = wires[i].Bytes()
+				s.noteWidth(Wire(i), sizes[i], wires[i].Len())
 				err = s.account(i, sizes[i])
 			}
 		}
@@ -133,12 +134,15 @@ func (s *stepper) changeOf(n *node) processors.Batch {
 // pieceRows returns how many rows of an input's change are passed on at once.
 func (s *stepper) pieceRows(n *node) int {
 	all := s.changeOf(n)
-	if all.Len() == 0 || !s.takesPieces(n) || !n.reachesState || all.Footprint() <= int(s.sizes.Piece) {
+	if all.Len() == 0 || !s.takesPieces(n) || !n.reachesState {
 		return all.Len()
+	}
+	if all.Footprint() <= int(s.sizes.Piece) {
+		return min(all.Len(), s.mostRows(n))
 	}
 	b := op.Columns(all, n.columns)
 	defer b.Release()
-	return 1 + all.Len()/(1+b.Footprint()/int(s.sizes.Piece))
+	return min(1+all.Len()/(1+b.Footprint()/int(s.sizes.Piece)), s.mostRows(n))
 }
 
 // readInput returns the rows of an input. Of a large input it pushes all pieces but the last.

@@ -147,6 +147,14 @@ func TestFanOutOfATableFunctionStopsNoView(t *testing.T) {
 }
 
 // The change is small, but its partners are on disk and exceed the views' memory.
+func TestWideningExpressionStopsNoView(t *testing.T) {
+	const query = "SELECT count(*), sum(length(p)) FROM (SELECT DISTINCT id, repeat(p, 140) AS p FROM e) e"
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
+	nodetest.Exec(t, c, "CREATE TABLE e (id int, p text) WITH (append_only)", "CREATE MATERIALIZED VIEW early AS "+query,
+		"INSERT INTO e SELECT i, md5(i::text) FROM generate_series(1, 12000) i", "CREATE MATERIALIZED VIEW late AS "+query)
+	answers(t, c, "SELECT * FROM early, late", "12000|53760000|12000|53760000")
+}
+
 func TestUpdateWithEvictedPartnersStopsNoView(t *testing.T) {
 	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
 	nodetest.Exec(t, c, "CREATE TABLE d (k int PRIMARY KEY, w int)", "CREATE TABLE e (k int, note text) WITH (append_only)",

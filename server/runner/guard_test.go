@@ -96,7 +96,7 @@ func TestBadBackfillFailsItsStatement(t *testing.T) {
 	c := beside(t, nodetest.StartWith(t, node.Config{Memory: small}))
 	nodetest.Exec(t, c, "INSERT INTO t SELECT i, 0, 0 FROM generate_series(100, 3000) i")
 	fails(t, c, "CREATE MATERIALIZED VIEW bad AS SELECT id FROM t WHERE zk_verify('panic', id = 200)", "XX000")
-	fails(t, c, "CREATE MATERIALIZED VIEW bad AS SELECT max(repeat(id::text, 10000)) FROM t", "53200")
+	fails(t, c, "CREATE MATERIALIZED VIEW bad AS SELECT string_agg(repeat(id::text, 10000), ',') FROM t", "53200")
 	fails(t, c, "CREATE OR REPLACE MATERIALIZED VIEW good AS SELECT k, sum(v) AS n FROM t WHERE zk_verify('panic', id = 200) GROUP BY k", "XX000")
 	fails(t, c, "CREATE MATERIALIZED VIEW bad AS WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r", "54001")
 	nodetest.Exec(t, c, "UPDATE t SET v = 9 WHERE id = 1", "CREATE MATERIALIZED VIEW fits AS SELECT max(repeat(id::text, 200)) FROM t")
