@@ -24,6 +24,8 @@ type SessionsSpec struct {
 	// Watermark, when set, holds the rows of a session back until the watermark reaches its end, and then forgets them. Rows behind
 	// the watermark are dropped unless they fall into an open session.
 	Watermark *Watermark
+	// ShowsLast adds the last time of each row's session, after its start. It needs a Watermark.
+	ShowsLast bool
 }
 
 // Sessions puts out each row with the start of its session as one more column. A tick costs the changed rows and those whose
@@ -40,13 +42,18 @@ type Sessions struct {
 
 	out        [][]byte
 	outStarts  []arrow.Timestamp
+	outLasts   []arrow.Timestamp
 	outWeights []int64
 	key        []byte
 }
 
 // NewSessions makes Sessions over input columns of schema.
 func NewSessions(schema *arrow.Schema, spec SessionsSpec) (*Sessions, error) {
-	s := &Sessions{spec: spec, schema: pick(schema, append(slices.Clone(spec.Columns), spec.Time))}
+	shown := append(slices.Clone(spec.Columns), spec.Time)
+	if spec.ShowsLast {
+		shown = append(shown, spec.Time)
+	}
+	s := &Sessions{spec: spec, schema: pick(schema, shown)}
 	ordered := arrow.NewSchema(append(schema.Fields(), arrow.Field{Name: "order", Type: arrow.BinaryTypes.Binary}), nil)
 	if err := s.init(SortedInput{Schema: ordered, Keys: spec.Keys, Order: schema.NumFields(), Columns: spec.Columns}, SortedInput{Schema: schema}); err != nil {
 		return nil, err
@@ -232,6 +239,9 @@ func (s *Sessions) close(g uint32, end int64, size int) int {
 	start := s.from(s.starts, g, Before)
 	for _, r := range rows {
 		s.put(r.entry, start, -r.weight)
+		if s.spec.ShowsLast {
+			s.outLasts = append(s.outLasts, arrow.Timestamp(end))
+		}
 	}
 	s.rows.apply(g, rows)
 	if whole {
@@ -259,11 +269,16 @@ func (s *Sessions) batch() processors.Batch {
 	if len(s.out) == 0 {
 		return processors.Batch{}
 	}
-	starts := array.NewBuilder(memory.DefaultAllocator, s.schema.Field(len(s.spec.Columns)).Type).(*array.TimestampBuilder)
-	defer starts.Release()
-	starts.AppendValues(s.outStarts, nil)
-	b := processors.Batch{Rows: newRecord(s.schema, append(s.rows.rowCodec.DecodeRows(s.out), starts.NewArray()), len(s.out)), Weights: s.outWeights}
-	s.out, s.outStarts, s.outWeights = nil, nil, nil
+	times := array.NewBuilder(memory.DefaultAllocator, s.schema.Field(len(s.spec.Columns)).Type).(*array.TimestampBuilder)
+	defer times.Release()
+	times.AppendValues(s.outStarts, nil)
+	cols := append(s.rows.rowCodec.DecodeRows(s.out), times.NewArray())
+	if s.spec.ShowsLast {
+		times.AppendValues(s.outLasts, nil)
+		cols = append(cols, times.NewArray())
+	}
+	b := processors.Batch{Rows: newRecord(s.schema, cols, len(s.out)), Weights: s.outWeights}
+	s.out, s.outStarts, s.outLasts, s.outWeights = nil, nil, nil, nil
 	return b
 }
 

@@ -160,6 +160,7 @@ func (d *deriver) endsOfSessions(n *plan.Aggregate) (times eventTimes) {
 	return times
 }
 
+// sessions compiles the node that makes sessions. The column after its own is the last time of each session: see sessionsWithEnd.
 func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) {
 	call, width := sessionsOf(n), len(n.Input.Columns())
 	kept, _ := sidesOf(need, width)
@@ -178,6 +179,10 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) 
 	label := fmt.Sprintf("sessions by %v of $%d gap %v keep %v", spec.Keys, spec.Time, time.Duration(spec.Gap)*time.Microsecond, spec.Columns)
 	var sessions *op.Sessions
 	if c.derived.closesSessions(n) {
+		spec.ShowsLast = need[width+1]
+		if spec.ShowsLast {
+			label += " with their last time"
+		}
 		label += onClose
 		if spec.Watermark, err = c.sessionWatermark(n, func(watermark int64) bool { return sessions.Due(watermark) }); err != nil {
 			return nil, err
@@ -192,6 +197,9 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) 
 	out := &stream{at: map[int]int{width: len(kept)}, schema: sessions.Schema()}
 	out.carry(s, sortedColumns(kept), 0)
 	out.types, out.wire = append(out.types, call.Typ), c.graph.Add(sessions, label, s.wire)
+	if spec.ShowsLast {
+		out.at[width+1], out.types = len(kept)+1, append(out.types, call.Typ)
+	}
 	return out, nil
 }
 

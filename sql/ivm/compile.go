@@ -78,6 +78,9 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 		if sessionsOf(n) != nil {
 			return c.sessions(n, need)
 		}
+		if sessions := c.derived.sessionsWithEnd(n); sessions != nil {
+			return c.sessions(sessions, need)
+		}
 		if w := c.derived.finalWindow(n); w != nil {
 			return c.finalOver(n, w, need)
 		}

@@ -36,6 +36,7 @@ var largeStates = []struct {
 	{"distinct", "final: select window_start, count(distinct k), max(k) from tumble(s, ts, '1 day') group by 1", true},
 	{"sessions", "final: select k, window_start, window_end, count(*) from session(s, ts, '1 day', k) group by 1, 2, 3", true},
 	{"one-session", "final: select v, window_start, window_end, count(*), max(k) from session(s, ts, '1 day', v) group by 1, 2, 3", true},
+	{"rows-of-a-session", "final: select id, k, window_start, window_end from session(s, ts, '1 day', v)", true},
 	{"interval-join", "final: select a.id, b.id from s a left join s b on a.k = b.k and b.ts between a.ts + interval '1 ms' and a.ts + interval '1 day'", true},
 	{"deduplicate", "final: select id from deduplicate(s, ts, '1 day', k)", true},
 	{"pattern", "final: select * from s match_recognize (partition by k order by ts measures b.id as id pattern (a b) within interval '1' day define b as id > a.id)", true},

@@ -75,3 +75,14 @@ func findsEnd(n *plan.Window) bool {
 	return sessions != nil && call.Func.Name == "max" && call.Filter == nil && len(call.OrderBy) == 0 &&
 		len(call.PartitionBy) == len(sessions.PartitionBy)+1 && expr.Equal(call.Args[0], sessions.Args[0])
 }
+
+// sessionsWithEnd returns the final sessions below a node that only adds their last time, or nil. Their operator knows that time, while a window
+// function would have to hold a whole session in memory.
+func (d *deriver) sessionsWithEnd(n *plan.Window) *plan.Window {
+	whole := plan.Frame{End: plan.Bound{Kind: plan.UnboundedFollowing}}
+	if len(n.Calls) != 1 || !findsEnd(n) || n.Calls[0].Frame != whole || !d.of(n).bySession {
+		return nil
+	}
+	sessions, _ := d.lower(n.Input).(*plan.Window)
+	return sessions
+}
