@@ -21,7 +21,8 @@ type instance struct {
 	t       *testing.T
 	brokers string
 	name    string // the database's; "": the default one
-	fenced  bool   // its Run ends with ErrProducerFenced
+	shard   log.Shard
+	fenced  bool // its Run ends with ErrProducerFenced
 	stop    func()
 
 	replication int
@@ -32,7 +33,7 @@ type instance struct {
 }
 
 func (in *instance) options() Options {
-	return Options{Brokers: []string{in.brokers}, Name: in.name, Replication: in.replication, Security: in.security, Warn: func(text string) {
+	return Options{Shard: in.shard, Brokers: []string{in.brokers}, Name: in.name, Replication: in.replication, Security: in.security, Warn: func(text string) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		in.warned += text + "\n"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 )
@@ -119,5 +120,23 @@ func TestAdoptedRetention(t *testing.T) {
 	}
 	if strings.Contains(alarms, "topic cut") {
 		t.Errorf("an alarm about what is kept: %s", alarms)
+	}
+}
+
+// The cluster would remove records that a shard has not read.
+func TestAlteringAShardedTopicKeepsItsRetentionSuspended(t *testing.T) {
+	kafka := kafkatest.Borrow(t)
+	l := (&instance{t: t, brokers: kafka.Brokers[0], shard: log.ShardOf(0, 1)}).start(t)
+	id := logtest.NewTopicID().String()
+	for _, r := range []log.TopicRecord{
+		{ID: id, Name: "events", Partitions: 1, Sharded: true},
+		{ID: id, Name: "events", Partitions: 1, Config: map[string]string{"retention.ms": "1000", "segment.ms": "600000"}},
+	} {
+		_, err := log.Commit(t.Context(), l, log.Append{Batches: []log.PartitionBatch{logtest.Catalog(t, r)}})
+		must(t, err)
+	}
+	kafka.AwaitSetting("events", "segment.ms", "600000")
+	if got := kafka.Setting("events", "retention.ms"); got != "-1" {
+		t.Errorf("retention.ms is %s", got)
 	}
 }

@@ -41,6 +41,7 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 			return nil, nil, err
 		}
 		if before, known := l.TopicByID(id); known {
+			t.Sharded = before.Sharded // Only a topic's first record says so.
 			if err := l.alter(ctx, before, t); err != nil {
 				return nil, nil, err
 			}

@@ -127,7 +127,11 @@ func (k *kafkaShard) deleteExpired(ctx context.Context, snap *catalog.Snapshot, 
 	}
 	stored, now := k.storedEverywhere(ctx), orSystem(k.config.Log.Clock).Now()
 	for _, rel := range streams {
-		expired, fault := k.Log.PositionAt(now.Add(-k.external.Retention(rel.Topic)))
+		retention := k.external.Retention(rel.Topic)
+		if retention == 0 { // It was reset while the members answered.
+			continue
+		}
+		expired, fault := k.Log.PositionAt(now.Add(-retention))
 		if stored.Less(expired) {
 			expired = stored
 		}
