@@ -2,8 +2,11 @@ package lsm
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"time"
+
+	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/miracledb/miracledb/internal/vfs"
 )
@@ -33,10 +36,20 @@ func (p pebbleFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		pause := retryPause - time.Since(p.db.mu.failedAt)
 		p.db.mu.Unlock()
 		time.Sleep(pause) // also while the DB closes: the last flush would otherwise use up its attempts at once
+		return withBuffer(p.FS.Create(name, category))
 	case p.PathDir(name) == p.dir:
 		return p.db.WaitingFS().Create(name, category)
 	}
 	return p.FS.Create(name, category)
+}
+
+// Open reads ahead in the files that Pebble opens for a single scan.
+func (p pebbleFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := p.FS.Open(name, options...)
+	if err == nil && slices.Contains(options, pebblevfs.SequentialReadsOption) {
+		f = &sequentialFile{File: f}
+	}
+	return f, err
 }
 
 // Remove keeps an old marker until the new one is durable.

@@ -97,7 +97,7 @@ func (m *Map) awaitRun() error {
 }
 
 func (m *Map) writeRun(path string) (err error) {
-	f, err := m.fs.Create(path, vfs.WriteCategory)
+	f, err := withBuffer(m.fs.Create(path, vfs.WriteCategory))
 	if err != nil {
 		return err
 	}
