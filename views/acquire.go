@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -70,7 +72,11 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 
 // suits reports whether the version is as shared as a need asks.
 func (h *Held[V]) suits(n Need) bool {
-	return !n.Shared || h.shared && !slices.ContainsFunc(h.exempt, func(id delta.RelationID) bool { return n.All || slices.Contains(n.Views, id) })
+	return !n.Shared || h.shared && !h.exempts(n)
+}
+
+func (h *Held[V]) exempts(n Need) bool {
+	return slices.ContainsFunc(h.exempt, func(id delta.RelationID) bool { return n.All || slices.Contains(n.Views, id) })
 }
 
 // IsExpected reports whether a reader waits for the next version, and for no view.
@@ -122,7 +128,8 @@ func (h *Held[V]) findArrival(n Need, waits bool) chan struct{} {
 	return m.arrived[n.Views[i]]
 }
 
-// Await waits until the version has some views. No view passes a version that is held. Errors: those of AcquireFor.
+// Await waits until the version has some views. No view passes a version that is held. Errors: those of AcquireFor, and 40001 if a view had
+// passed the version before: see TryPass.
 func (h *Held[V]) Await(ctx context.Context, views ...delta.RelationID) error {
 	return h.await(ctx, Need{Views: views})
 }
@@ -134,12 +141,15 @@ func (h *Held[V]) await(ctx context.Context, n Need) error {
 	for {
 		h.latest.mu.Lock()
 		event, closed := h.findArrival(n, true), h.latest.mu.closed
+		isPassed := h.isPassed && h.exempts(n)
 		h.latest.mu.Unlock()
 		switch {
 		case event == nil:
 			return nil
 		case closed:
 			return errClosed
+		case isPassed:
+			return errs.SQL(codes.SerializationFailure, "a slow materialized view has no rows for position %v", h.Value.Position()).WithHint("Retry the transaction.")
 		}
 		if err := await(ctx, event, h.Value.Position()); err != nil {
 			return err

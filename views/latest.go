@@ -53,6 +53,8 @@ type Held[V Snapshot] struct {
 	missing map[delta.RelationID]struct{}
 	shared  bool
 	exempt  []delta.RelationID
+	// isKept says that one hold is that of Keep, and isPassed that the exempt views do not stop here.
+	isKept, isPassed bool
 }
 
 // Hold returns the first hold on a version that is not published. Its last holder closes it.
@@ -117,8 +119,10 @@ func (l *Latest[V]) retire(old []*Held[V]) []*Held[V] {
 	}
 	now := time.Now()
 	for len(l.mu.recent) > 0 && l.mu.recent[0].until.Before(now) {
+		l.mu.recent[0].held.isKept = false
 		old, l.mu.recent = append(old, l.mu.recent[0].held), l.mu.recent[1:]
 	}
+	l.mu.shared.isKept = true
 	l.mu.recent = append(l.mu.recent, kept[V]{l.mu.shared, now.Add(l.Keep)})
 	return old
 }
@@ -148,6 +152,14 @@ func (h *Held[V]) TryRetain() bool {
 		h.refs++
 	}
 	return h.refs > 0
+}
+
+// TryPass reports whether the exempt views may pass the version, because it is open only for Keep. The answer then stays the same.
+func (h *Held[V]) TryPass() bool {
+	h.latest.mu.Lock()
+	defer h.latest.mu.Unlock()
+	h.isPassed = h.isPassed || h.isKept && h.refs == 1
+	return h.isPassed
 }
 
 // IsOpen reports whether the version has a holder.

@@ -149,3 +149,25 @@ func TestReadersWaitOnlyForTheirViews(t *testing.T) {
 		}
 	})
 }
+
+func TestExemptViewsPassAVersionThatIsOnlyKept(t *testing.T) {
+	const slow, quick = 7, 8
+	l := views.Latest[version]{Keep: time.Hour}
+	var all []*views.Held[version]
+	for seq := range uint64(3) {
+		h := l.Prepare(version{seq, new(atomic.Int64)}, map[delta.RelationID]struct{}{slow: {}})
+		if err := errors.Join(l.Publish(h, true, slow), h.Release()); err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, h)
+	}
+	kept, read, newest := all[0], all[1].Retain(), all[2]
+	if !kept.TryPass() || read.TryPass() || newest.TryPass() || !kept.Retain().TryPass() {
+		t.Fatal("only the first version may be passed, and a later hold must not change that")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := kept.Await(ctx, slow); err == nil || ctx.Err() != nil || kept.Await(ctx, quick) != nil {
+		t.Errorf("only the reader of the view that has passed must fail, and at once: %v", err)
+	}
+}

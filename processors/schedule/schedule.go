@@ -71,8 +71,8 @@ type Step[T any] struct {
 
 // Options connect a Schedule to its driver.
 type Options[T any] struct {
-	// StopAfter returns the first stop after a tick that is not the newest.
-	StopAfter func(Tick) Tick
+	// StopAfter returns a task's first stop after a tick that is not the newest.
+	StopAfter func(T, Tick) Tick
 	// PreferredAfter returns the first preferred end after a tick, if there is one. No tick becomes one once a step has passed it.
 	PreferredAfter func(Tick) (Tick, bool)
 	// Merges reports whether a task passes the preferred ends.
@@ -295,7 +295,7 @@ func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 }
 
 func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
-	end := s.o.StopAfter(t.at)
+	end := s.o.StopAfter(t.Value, t.at)
 	for i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) && s.boundaries[i] < end; i++ {
 		if s.o.Passes == nil || !s.o.Passes(t.Value, s.boundaries[i]) {
 			end = s.boundaries[i]

@@ -28,7 +28,8 @@ type world struct {
 
 func newWorld() *world {
 	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, heavy: map[string]bool{}, merging: map[string]bool{}}
-	w.Schedule = New(Options[string]{StopAfter: w.stopAfter, PreferredAfter: w.preferredAfter, Merges: func(name string) bool { return w.merging[name] },
+	w.Schedule = New(Options[string]{StopAfter: func(_ string, at Tick) Tick { return w.stopAfter(at) },
+		PreferredAfter: w.preferredAfter, Merges: func(name string) bool { return w.merging[name] },
 		IsHeavy: func(s Step[string]) bool { return w.heavy[s.Task.Value] }})
 	return w
 }

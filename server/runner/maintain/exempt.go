@@ -23,8 +23,8 @@ type slowViews struct {
 }
 
 func (s *scheduler) findSlowViews() (slow slowViews) {
-	// Shards keep the version of every cut for their queries, and members of earlier releases ignore exemptions.
-	mayExempt := s.o.Versions.Keep == 0 && log.LevelOf(s.o.Log) > log.LevelChecked
+	// Members of earlier releases ignore exemptions.
+	mayExempt := log.LevelOf(s.o.Log) > log.LevelChecked
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	exempt := map[delta.RelationID]bool{}
@@ -58,6 +58,9 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	set[k.id] = true
 	rel, ok := s.mu.newest.Catalog.ByID(k.id)
 	if !ok || rel.Final || rel.Temporal || rel.AppendOnly || rel.KeepsRows || rel.Expires() || rel.Staged() || rel.PartOf != 0 || k.place.Holds() {
+		return false
+	}
+	if rel.Spread != nil && s.o.Versions.Keep > 0 { // The exchange reads its state at any cut.
 		return false
 	}
 	for reader := range s.mu.plan.Readers(k.id) {

@@ -85,11 +85,14 @@ func findFrame(list []*frame, number schedule.Tick) (int, bool) {
 }
 
 // findStop is schedule.Options.StopAfter. It holds the version, which could otherwise close before the step begins.
-func (s *scheduler) findStop(after schedule.Tick) schedule.Tick {
+func (s *scheduler) findStop(k *task, after schedule.Tick) schedule.Tick {
 	s.releaseCandidate()
 	s.widenGroup(after)
 	i, _ := findFrame(s.mu.stops, after+1)
 	for _, f := range s.mu.stops[i:] {
+		if slices.Contains(f.passing, k) && f.version.TryPass() {
+			continue
+		}
 		if f.version.TryRetain() {
 			s.mu.candidate = f.version
 			return f.number
