@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -180,6 +181,9 @@ func Following(v *version.Version, relations []*catalog.Relation) error {
 			stopped := errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err)
 			if exec.OutOfMemory(err) {
 				return stopped.WithHint("Raise --memory, or correct the data or the query. Then run CREATE OR REPLACE MATERIALIZED VIEW.")
+			}
+			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.Io {
+				return stopped.WithHint("Check the disk, and restart the server. If the view is still stopped, run CREATE OR REPLACE MATERIALIZED VIEW.")
 			}
 			return stopped.WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")
 		}
