@@ -68,7 +68,10 @@ func (n *Node) openHeapsAndColumns() (err error) {
 		return n.unopened("views", err)
 	}
 	n.onClose(n.Views.Close)
-	if n.Columnar, err = columnar.Open(n.budget.columns(columnar.Options{FS: n.dir.fs, Dir: n.dir.dir("columnar"), OutliveDamage: true, Bind: func(t row.Type) row.Type { return n.Catalog.Bind(t) }})); err != nil {
+	columns := columnar.Options{FS: n.dir.fs, Dir: n.dir.dir("columnar"), OutliveDamage: true,
+		Bind:        func(t row.Type) row.Type { return n.Catalog.Bind(t) },
+		MayCompress: func() bool { return log.LevelOf(n.Log) > log.LevelChecked }}
+	if n.Columnar, err = columnar.Open(n.budget.columns(columns)); err != nil {
 		return n.unopened("columnar", err)
 	}
 	n.onClose(n.Columnar.Close)

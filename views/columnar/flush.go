@@ -415,6 +415,7 @@ func (s *Store) commit(jobs []*job, m *manifest) (tried bool, err error) {
 	s.apply.Lock()
 	m.NextFile = s.apply.nextFile
 	s.apply.Unlock()
+	m.mayCompress = s.opts.MayCompress != nil && s.opts.MayCompress()
 	return writeManifest(s.fs, s.opts.Dir, m)
 }
 

@@ -9,6 +9,7 @@ import (
 	stdfs "io/fs"
 	"slices"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -26,6 +27,8 @@ type manifest struct {
 	// NextFile is above the number of every file ever named.
 	NextFile  uint64             `json:"next_file"`
 	Relations []manifestRelation `json:"relations"`
+
+	mayCompress bool
 }
 
 type manifestRelation struct {
@@ -71,7 +74,11 @@ const (
 	manifestVersion = 1
 	// derivedVersion is the version of a manifest with derived relations, which earlier releases must not open: they would show empty views.
 	derivedVersion = 2
-	manifestHeader = 16
+	// compressedVersion is that of a manifest whose body is compressed, which one of compressFrom bytes may be. Each flush lists all
+	// relations again, and most of that text repeats.
+	compressedVersion = 3
+	compressFrom      = 16 << 10
+	manifestHeader    = 16
 	// manifestMax bounds the body: 64 MiB list some 400,000 segments.
 	manifestMax = 64 << 20
 )
@@ -89,6 +96,12 @@ func encodeManifest(m *manifest) ([]byte, error) {
 	if slices.ContainsFunc(m.Relations, func(r manifestRelation) bool { return r.Derived != nil }) {
 		version = derivedVersion
 	}
+	if m.mayCompress && len(body) >= compressFrom {
+		version = compressedVersion
+		if body, err = compression.Encode(nil, body); err != nil {
+			return nil, err
+		}
+	}
 	b = append(b, version, 0, 0, 0)
 	b = binary.LittleEndian.AppendUint64(b, uint64(len(body)))
 	b = append(b, body...)
@@ -99,8 +112,8 @@ func decodeManifest(b []byte) (*manifest, error) {
 	if len(b) < manifestHeader+8 || string(b[:4]) != manifestMagic {
 		return nil, errors.New("it is not a manifest")
 	}
-	if b[4] != manifestVersion && b[4] != derivedVersion {
-		return nil, fmt.Errorf("it has version %d, this program reads %d and %d", b[4], manifestVersion, derivedVersion)
+	if b[4] < manifestVersion || b[4] > compressedVersion {
+		return nil, fmt.Errorf("it has version %d, this program reads %d to %d", b[4], manifestVersion, compressedVersion)
 	}
 	if n := binary.LittleEndian.Uint64(b[8:]); n > manifestMax || int(n) != len(b)-manifestHeader-8 {
 		return nil, fmt.Errorf("it has %d bytes for a body of %d", len(b), n)
@@ -109,8 +122,12 @@ func decodeManifest(b []byte) (*manifest, error) {
 	if got, want := xxh3.Hash(b[:end]), binary.LittleEndian.Uint64(b[end:]); got != want {
 		return nil, fmt.Errorf("its checksum is %016x, %016x was written", got, want)
 	}
+	body, err := expandBody(b[4], b[manifestHeader:end])
+	if err != nil {
+		return nil, err
+	}
 	m := &manifest{}
-	if err := json.Unmarshal(b[manifestHeader:end], m); err != nil {
+	if err := json.Unmarshal(body, m); err != nil {
 		return nil, err
 	}
 	for _, r := range m.Relations {
@@ -124,6 +141,19 @@ func decodeManifest(b []byte) (*manifest, error) {
 		}
 	}
 	return m, nil
+}
+
+// expandBody returns the JSON of a manifest's body.
+func expandBody(version byte, body []byte) ([]byte, error) {
+	if version != compressedVersion {
+		return body, nil
+	}
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(manifestMax), zstd.WithDecoderConcurrency(1))
+	if err != nil {
+		return nil, err
+	}
+	defer decoder.Close()
+	return decoder.DecodeAll(body, nil)
 }
 
 const manifestName = "manifest"

@@ -52,6 +52,8 @@ type Options struct {
 	SmallRows int64
 	// Bind binds an enum to the catalog, which knows the label that older rows have in an added column; nil: there are no enums.
 	Bind func(row.Type) row.Type
+	// MayCompress reports whether no earlier release will open a copy of the store, so that the manifest may be compressed; nil: one may.
+	MayCompress func() bool
 }
 
 func (o *Options) defaults() {
