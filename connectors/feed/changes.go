@@ -118,6 +118,9 @@ func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (
 	case !t.from.IsZero() && t.from.Less(f.o.Catalog.Vacated(rel)):
 		return Place{}, errs.New(errs.NotFound, "%q was dropped, renamed or rewritten after %v", rel.Name, t.from)
 	}
+	if err := f.o.checkTimeline(text, t.from); err != nil {
+		return Place{}, err
+	}
 	return Place{After: t.from}, (&reader{o: &f.o, rel: rel}).known(ctx, t.from)
 }
 

@@ -122,7 +122,8 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	holdsRows := q.Snapshot || strings.HasSuffix(q.From, mirrorMark)
+	from, _ := version.CutTimeline(q.From)
+	holdsRows := q.Snapshot || strings.HasSuffix(from, mirrorMark)
 	if holdsRows && q.Follow {
 		return nil, errs.New(errs.Invalid, "follow cannot be used with a snapshot").WithHint("Begin with from=0/0.")
 	}

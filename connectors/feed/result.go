@@ -46,10 +46,8 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 	sharded := o.Catalog.Current().Sharded(r.rel)
 	if d.request.Follow {
 		r.mark += sourceMark + strconv.FormatUint(uint64(r.rel.ID), 36)
-		if forks := o.Log.History().Forks; len(forks) > 0 && !sharded { // Each shard has its own timeline.
-			r.mark += timelineMark + forks[len(forks)-1].Timeline
-		}
 	}
+	r.mark += o.timelineMark()
 	r.namesEvents = r.rel.Events != nil || d.request.Follow && r.rel.Kind == catalog.Stream && !sharded
 	r.followsView = !d.mirror && o.isViewOfEvents(r.rel)
 	if len(d.query.Key()) == 0 && (r.store() != nil || r.rel.Events != nil) && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) { // a _rowid says nothing about its row

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -173,12 +172,12 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	if !given && !oldest.IsZero() {
 		return errs.New(errs.NotFound, "a user of an identity provider can resume only from a token that this subscription has sent to that user")
 	}
-	_, mark := cutMark(from)
-	own, _, _ := strings.Cut(r.mark, timelineMark)
-	mark, timeline, restored := strings.Cut(mark, timelineMark)
-	if restored && !oldest.IsZero() && !slices.ContainsFunc(r.o.Log.History().Forks, func(f log.Fork) bool { return f.Timeline == timeline }) {
-		return errs.New(errs.NotFound, "the token is of another restored copy of the database")
+	if err := r.o.checkTimeline(from, s.at.end()); err != nil {
+		return err
 	}
+	from, _ = version.CutTimeline(from)
+	_, mark := cutMark(from)
+	own, _ := version.CutTimeline(r.mark)
 	fromPosition := mark == "" && (s.request.Follow || parametric.CarriesEvents(s.feed.o.Catalog.Current(), r.rel)) // the client asks for later events, and holds no rows
 	namesSource := strings.Contains(mark, sourceMark)
 	if s.request.Follow && r.rel.Events != nil && !s.at.snapshot && !namesSource { // A place among events is the same for every role and query.

@@ -87,7 +87,7 @@ func (t token) String() string {
 func InSnapshot(token string) bool { return strings.Contains(token, ".s.") }
 
 // MarkSeparator begins the mark that ends a token if its rows are those of one role. Only that role can resume from the token.
-const MarkSeparator = "~"
+const MarkSeparator = version.MarkSeparator
 
 // mirrorMark ends the tokens of a subscriber that has begun with the snapshot of a view of events.
 const mirrorMark = MarkSeparator + "rows"
@@ -95,8 +95,24 @@ const mirrorMark = MarkSeparator + "rows"
 // sourceMark and a relation's ID end the tokens of a follower. Under another definition, its query may read the events of another relation.
 const sourceMark = MarkSeparator + "of-"
 
-// timelineMark and the name of the last restore follow that ID, because two restores of one backup give out the same Positions.
-const timelineMark = MarkSeparator + "in-"
+// TimelineMark returns the last mark of the tokens that this node gives out.
+func (f *Feed) TimelineMark() string { return f.o.timelineMark() }
+
+func (o *Options) timelineMark() string {
+	forks := o.Log.History().Forks
+	if o.Frozen && len(forks) > 0 { // Each restored shard has begun a timeline of its own, which gets no append.
+		forks = forks[:len(forks)-1]
+	}
+	return version.TimelineMark(forks)
+}
+
+// checkTimeline is version.CheckTimeline for a resume. Errors: NotFound.
+func (o *Options) checkTimeline(text string, p log.Position) error {
+	if err := version.CheckTimeline(o.Log, text, p); err != nil {
+		return errs.New(errs.NotFound, "%v", err)
+	}
+	return nil
+}
 
 func cutMark(text string) (place, mark string) {
 	place, _, _ = strings.Cut(text, MarkSeparator)

@@ -9,11 +9,11 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // answerBytes bounds the values of one answer.
@@ -250,7 +250,10 @@ func registerWait(api huma.API, o Options) {
 	huma.Register(api, huma.Operation{OperationID: "wait", Method: http.MethodGet, Path: "/v1/wait",
 		Summary: "Wait until an append is visible in tables and views", Description: "504: it did not become visible within the timeout, but may later."},
 		func(ctx context.Context, in *waitInput) (*waitOutput, error) {
-			p, err := delta.ParsePosition(in.Position)
+			p, err := version.ParseToken(in.Position)
+			if err == nil {
+				err = version.CheckTimeline(o.Log, in.Position, p)
+			}
 			if err != nil {
 				return nil, failure(err)
 			}

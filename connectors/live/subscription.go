@@ -53,6 +53,7 @@ type Subscription struct {
 	subject   string // see holder.user
 	query     *session.Standing
 	signer    *auth.Signer
+	timeline  string // the last mark of its tokens
 	group     *group
 	usage     *usage
 	bytes     limit.Bytes
@@ -106,6 +107,7 @@ func (h *Hub) open(ctx context.Context, r Request, apart bool) (*Subscription, e
 	for _, value := range r.Params {
 		s.bytes += limit.Bytes(len(value))
 	}
+	s.timeline = h.o.Feed.TimelineMark()
 	s.subject = auth.Subject(r.Claims)
 	if s.signer, err = auth.NewSigner(ctx, h.o.Log, r.User, r.Claims, r.Query, r.Params...); err != nil {
 		return nil, err
@@ -153,6 +155,10 @@ func (s *Subscription) await(ctx context.Context) (*change, error) {
 // resume finds the rows that a token stands for, and queues their difference from the present rows.
 func (s *Subscription) resume(ctx context.Context, token string, at log.Position, present *change) error {
 	token, given := s.signer.Verify(token)
+	if version.CheckTimeline(s.group.hub.o.Log, token, at) != nil {
+		return errOtherRows
+	}
+	token, _ = version.CutTimeline(token)
 	if token == s.token(at, present.digest) {
 		return nil
 	}
@@ -291,7 +297,7 @@ func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) 
 			last.Key = row.AppendJSONString(nil, string(last.Key))
 		}
 	}
-	last.Token = s.signer.Sign(s.token(at, s.digest))
+	last.Token = s.signer.Sign(s.token(at, s.digest) + s.timeline)
 	if first || last.Key != nil {
 		last.End = end
 	}

@@ -364,6 +364,9 @@ func (l *Log) checkEpoch(p log.Position) error {
 	return nil
 }
 
+// InHistory reports whether p is a Position that no fork has undone.
+func (l *Log) InHistory(p log.Position) bool { return l.checkEpoch(p) == nil }
+
 // History: see log.Log. The cluster moves the starts of partitions, so no moves are recorded.
 func (l *Log) History() log.History {
 	l.mu.RLock()

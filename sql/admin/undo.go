@@ -133,7 +133,7 @@ func (p *Procedures) undoTransaction(position string) (row.Value, error) {
 		return row.Null, err
 	}
 	ctx := p.s.Context()
-	if _, err := delta.ParsePosition(position); err != nil {
+	if _, err := version.ParseToken(position); err != nil {
 		return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid position %q", position).WithHint("Write it like '1/4711'. table_transactions() lists positions.")
 	}
 	at, err := p.reader.Moment(ctx, "undo_transaction", position)

@@ -3,14 +3,12 @@ package route
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
 	"github.com/zeebo/xxh3"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -42,14 +40,13 @@ func (s *Reader) Moment(ctx context.Context, name, text string) (log.Position, e
 
 // momentSince is Moment that fails with 72000 for a moment before start, unless that is zero.
 func (s *Reader) momentSince(ctx context.Context, name, text string, start time.Time) (log.Position, error) {
-	position, _, _ := strings.Cut(text, "~") // a subscriber's token may have a mark after its Position
-	if p, err := delta.ParsePosition(position); err == nil {
+	if p, err := version.ParseToken(text); err == nil {
 		reached, err := version.Reached(ctx, s.o.Log, p)
 		if err == nil && !reached {
 			err = errs.SQL(codes.InvalidParameterValue, "%s: position %s is in the future", name, text)
 		}
 		if err == nil {
-			err = version.RefuseUndone(s.o.Log, p)
+			err = version.CheckTimeline(s.o.Log, text, p)
 		}
 		if err != nil || start.IsZero() {
 			return p, err
@@ -162,8 +159,7 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 // isPassedCommit reports whether a Position, which a view has passed, is that of a commit that the user has named and that other views have.
 // An earlier state would look like a lost commit.
 func (s *Reader) isPassedCommit(v *version.Version, at log.Position) bool {
-	position, _, _ := strings.Cut(s.session.Modes().AsOf, "~")
-	if _, err := delta.ParsePosition(position); err != nil {
+	if _, err := version.ParseToken(s.session.Modes().AsOf); err != nil {
 		return false
 	}
 	if mark, _, err := v.LastMark(at); err != nil || mark != at {
