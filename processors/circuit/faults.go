@@ -6,6 +6,7 @@ import (
 
 	"github.com/apache/arrow/go/v17/arrow"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
 )
@@ -80,6 +81,25 @@ func (c *Circuit) endStep() {
 			k.rows = nil
 		}
 	}
+}
+
+// FindResultOperators returns the operators, as faults number them, that compute or read results. Those are groups and other rows that
+// outlast the events from which they came. hasResults says the same of an input.
+func (c *Circuit) FindResultOperators(hasResults func(delta.RelationID) bool) map[int]bool {
+	found := map[int]bool{}
+	for i := range c.nodes {
+		switch n := &c.nodes[i]; n.kind().(type) {
+		case nil:
+			found[i] = hasResults(n.relation)
+		case *op.Lookup, *op.Threshold: // They pass on the rows of their first input.
+			found[i] = found[int(n.inputs[0])]
+		case *op.Constant, *op.Map, *op.Filter, *op.Expand, op.Union, *op.Join, *op.ExpiringJoin, *op.Sequence:
+			found[i] = slices.ContainsFunc(n.inputs, func(w Wire) bool { return found[int(w)] })
+		default:
+			found[i] = true
+		}
+	}
+	return found
 }
 
 // findOrigin returns the node whose rows reach a wire through maps and filters alone.

@@ -83,7 +83,7 @@ func (t *tier) horizonAt(timing catalog.Timing, now time.Time) int64 {
 	if !timing.Expires() || timing.Reprieved(t.reprieve, now) {
 		return t.horizon
 	}
-	return max(t.horizon, t.open(t.line.inUnit(timing.Horizon(now))))
+	return max(t.horizon, t.bucketAt(timing.Horizon(now)))
 }
 
 // expires reports whether rows of a tier expire at a time.

@@ -38,6 +38,9 @@ func FaultKey(class FaultClass, source uint32, identity [16]byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{byte(class)}, source), identity[:]...)
 }
 
+// FaultSource returns the source in a FaultKey.
+func FaultSource(key []byte) uint32 { return binary.BigEndian.Uint32(key[1:]) }
+
 // Fault is one error of a view, which Count rows have.
 type Fault struct {
 	Class FaultClass

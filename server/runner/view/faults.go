@@ -85,27 +85,39 @@ func (v *view) readsExpiring() bool {
 }
 
 // expireFaults carries out tick.Orders.Faults. A fault ages from the first order that finds it, because the steps in which the members of a
-// cluster meet it end at different times.
+// cluster meet it end at different times. The fault of a result stays for as long as the view would have had its row.
 func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 	id := k.v.rel.ID
 	until, ordered := t.Frame.Orders.Faults[id]
-	if !ordered || !k.v.rel.SkipsFaults() {
+	if !ordered || !k.v.rel.SkipsFaults() || !k.v.isRunning() {
 		return nil
 	}
+	program, now := k.v.program, t.Frame.Moment.Now
+	ofResults, date := program.FindResultOperators(k.hasResults), program.DateResults(now)
 	b.ChangesFaults = true
 	isSetAside := func(key []byte) bool { return key[0] == byte(version.RowFault) }
 	return viewstore.VisitFaults(b, id, isSetAside, func(key []byte, f version.Fault) error {
-		if f.Seen > until {
+		isResult := ofResults[int(version.FaultSource(key))]
+		if f.Seen > until || f.Seen != 0 && isResult && !program.HasOutlived(k.v.rel, f.Seen, now) {
 			return nil
 		}
 		_, _, err := b.AddWeight(version.FaultsOf(id), key, nil, -f.Count)
 		if err != nil || f.Seen != 0 {
 			return err
 		}
-		f.Seen = t.Frame.Moment.Now.UnixMicro()
+		f.Seen = now.UnixMicro()
+		if isResult {
+			f.Seen = date
+		}
 		_, _, err = b.AddWeight(version.FaultsOf(id), key, f.AppendDetails(nil), f.Count)
 		return err
 	})
+}
+
+// hasResults reports whether an input has current rows, as opposed to events.
+func (k *Task) hasResults(id delta.RelationID) bool {
+	in, ok := k.catalog.ByID(id)
+	return ok && !in.OnlyAdds()
 }
 
 // hasFaults reports whether the heap has faults of a view.

@@ -163,3 +163,50 @@ func TestAsOfEndsWithHistory(t *testing.T) {
 	}
 	fixture.WantOutcomes(t, c, ago(11*time.Minute), "72000", ago(9*time.Minute), "2", second, "2")
 }
+
+func TestFaultOfAResultStaysWhileItsRowIsMissing(t *testing.T) {
+	t.Parallel()
+	now := clock.NewManual(fixture.NextHour())
+	s, c := fixture.StartAt(t, t.TempDir(), now)
+	nodetest.Exec(t, c, fixture.ReadsLatest, "CREATE TABLE s (k int, n int, at timestamptz) WITH (append_only, retention = '1 hour', event_time = 'at', watermark = '1 second')",
+		"CREATE MATERIALIZED VIEW sums AS SELECT k, sum(n) FROM s GROUP BY k")
+	for name, rest := range map[string]string{
+		"event":   ") AS SELECT sum(1 / n) FROM s",
+		"grouped": ") AS SELECT k, 1 / sum(n) AS v FROM s GROUP BY k",
+		"above":   ") AS SELECT k, 1 / sum AS v FROM sums",
+		"newest":  ") AS SELECT 1 / n AS v FROM (SELECT DISTINCT ON (k) n FROM s ORDER BY k, at DESC) x",
+		"tier":    ", retention = '1 hour') AS SELECT date_bin('10 hours', at, '" + now.Now().Format(time.RFC3339) + "'), k, 1 / sum(n) AS v FROM s GROUP BY 1, 2",
+		"hops":    ", retention = '1 minute') AS SELECT window_start, k, 1 / sum(n) AS v FROM hop(s, at, interval '10 minutes', interval '10 hours') GROUP BY 1, 2",
+		"closed":  ", retention = '10 hours', emit = 'on_window_close') AS SELECT time_bucket('1 minute', at), 1 / sum(n) AS v FROM s GROUP BY 1",
+	} {
+		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+name+" WITH (on_fault = 'skip'"+rest)
+	}
+	insert := func(values string) {
+		nodetest.Exec(t, c, "INSERT INTO s VALUES ("+values+", '"+now.Now().Format(time.RFC3339)+"')")
+	}
+	insert("1, 0")
+	now.Advance(2 * time.Minute)
+	insert("2, 1")
+	const faulty = "SELECT string_agg(name, ' ' ORDER BY name) FROM miracledb_views WHERE faults > 0"
+	const readAll = "SELECT FROM above, closed, event, grouped, hops, newest, tier"
+	nodetest.Exec(t, c, readAll)
+	nodetest.Expect(t, c, faulty, "above closed event grouped hops newest tier")
+	passUntilGone := func(view string, step time.Duration) {
+		nodetest.Until(t, "the fault of "+view+" to expire", func() bool {
+			end := s.Log.End()
+			now.Advance(step)
+			nodetest.Until(t, "an order of the writer", func() bool { return s.Log.End() != end })
+			nodetest.Exec(t, c, readAll)
+			return nodetest.Text(t, c, "SELECT faults FROM miracledb_views WHERE name = '"+view+"'") == "0"
+		})
+	}
+	passUntilGone("event", 30*time.Minute)
+	nodetest.Expect(t, c, faulty, "above closed grouped hops newest tier")
+	passUntilGone("hops", 5*time.Hour)
+	passUntilGone("tier", 5*time.Hour)
+	passUntilGone("closed", 5*time.Hour)
+	nodetest.Expect(t, c, faulty, "above grouped newest")
+	insert("1, 1")
+	nodetest.Eventually(t, c, "SELECT sum(faults) FROM miracledb_views", "0")
+	nodetest.Expect(t, c, "SELECT count(*) FROM grouped", "2")
+}

@@ -1,0 +1,41 @@
+package ivm
+
+import (
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// longestLead bounds the search for a tier's newest bucket.
+const longestLead = 100 * 365 * 24 * time.Hour
+
+// FindResultOperators is circuit.Circuit.FindResultOperators.
+func (p *Program) FindResultOperators(hasResults func(delta.RelationID) bool) map[int]bool {
+	return p.graph.FindResultOperators(hasResults)
+}
+
+// DateResults returns a time, in Unix microseconds, such that none of the view's present results is left once HasOutlived holds for it.
+// That is later than now if a tier has buckets of the future.
+func (p *Program) DateResults(now time.Time) int64 {
+	t, date := p.time.tier, now.UnixMicro()
+	for lead := time.Second; t != nil && lead < longestLead; lead *= 2 {
+		if !t.buckets.Has(t.bucketAt(date)+1, op.Never) {
+			break
+		}
+		date = now.Add(lead).UnixMicro()
+	}
+	return date
+}
+
+// HasOutlived reports whether the view's own retention has removed the results of a date by now.
+func (p *Program) HasOutlived(view *catalog.Relation, date int64, now time.Time) bool {
+	if t := p.time.tier; t != nil {
+		return t.bucketAt(date) < t.horizonAt(view.Timing, now)
+	}
+	return view.AppendOnly && view.Expires() && date <= view.Horizon(now)
+}
+
+// bucketAt is the earliest bucket that has not ended at a time in Unix microseconds.
+func (t *tier) bucketAt(micros int64) int64 { return t.open(t.line.inUnit(micros)) }
