@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -218,9 +219,16 @@ func (k *overKafka) judgeLacks(ctx context.Context, lacking map[string]lack, ref
 	if err != nil {
 		return err
 	}
+	untimed, err := k.findUntimed(ctx, lacking)
+	if err != nil {
+		return err
+	}
 	var lost []string
 	for _, rel := range k.Catalog.Current().WithInternal() {
 		why, err := k.incomplete(ctx, rel, lacking)
+		if why == "" && slices.Contains(untimed, rel.ID) {
+			why = runner.LacksTime
+		}
 		if dropped, ok := decided[rel.Topic]; ok && rel.Kind == catalog.Table {
 			why = fmt.Sprintf("has records that were checked without the dropped table %q, to which a foreign key connected it", dropped)
 		}
@@ -241,6 +249,15 @@ func (k *overKafka) judgeLacks(ctx context.Context, lacking map[string]lack, ref
 		return errs.New(errs.Corrupt, "cannot rebuild the data directory from the Kafka cluster: %s", strings.Join(lost, "; ")).WithHint("%s", k.incompleteLogHint)
 	}
 	return nil
+}
+
+// findUntimed is runner.FindUntimed if the stores have missed events of the time.
+func (k *overKafka) findUntimed(ctx context.Context, lacking map[string]lack) ([]delta.RelationID, error) {
+	topic, _ := k.Log.Topic(log.TimeTopic)
+	if _, missed := lacking[topic.ID.String()]; !missed {
+		return nil, nil
+	}
+	return runner.FindUntimed(ctx, k.Log)
 }
 
 // decidedByDropped is runner.DecidedByDropped from the first missing record of a topic that the log does not have any more.

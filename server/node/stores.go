@@ -143,8 +143,7 @@ func (n *Node) checkStores() (together bool, err error) {
 			return false, err
 		}
 	}
-	ignoresTime := n.traits.externalLog // Every new node is built from such a log, so a refusal would keep it from joining.
-	together, err = runner.CheckStores(context.Background(), o, ignoresTime)
+	together, err = runner.CheckStores(context.Background(), o)
 	if n.traits.solitary && (together && err == nil || errors.Is(err, runner.ErrIncompleteLog)) {
 		var failed error
 		var obstacle string

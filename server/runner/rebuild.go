@@ -24,8 +24,8 @@ var ErrIncompleteLog = errors.New("the log no longer has all records that the ro
 
 // CheckStores refuses to rebuild a missing store from a log that lacks some of its records. together is set when the other stores must be
 // rebuilt with it: a replay beside stores that have dropped expired rows neither sees those rows nor expires them. Of o it uses FS, Dir, Log,
-// Clock, Tables, Views and Columnar. ignoresTime accepts a log.TimeTopic that has lost events. Errors: ErrIncompleteLog.
-func CheckStores(ctx context.Context, o Options, ignoresTime bool) (together bool, err error) {
+// Clock, Tables, Views and Columnar. Errors: ErrIncompleteLog.
+func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 	saved, err := checkpoint.Exists(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
@@ -41,7 +41,6 @@ func CheckStores(ctx context.Context, o Options, ignoresTime bool) (together boo
 	if err != nil {
 		return false, err
 	}
-	c.ignoresTime = ignoresTime
 	together = !o.Tables.UndoFloor().IsZero() // a replay takes the changes of tables from their undo records
 	for id, rel := range c.alive {
 		together = together || len(empty) < stores && rel.Expires() && (empty["columnar"] || c.viewed[id] || rel.Kind == catalog.MaterializedView)
@@ -130,9 +129,13 @@ func (c *lineage) markInputs(view *catalog.Relation, marked map[delta.RelationID
 
 // check is CheckRebuild for all relations, or else for those that materialized views read.
 func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
-	lost, err := c.findUntimed(ctx)
+	untimed, err := c.findUntimed(ctx)
 	if err != nil {
 		return err
+	}
+	var lost []string
+	for _, id := range untimed {
+		lost = append(lost, fmt.Sprintf("stream %q %s", c.alive[id].Name, LacksTime))
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.alive)) {
 		rel := c.alive[id]
@@ -176,8 +179,6 @@ type lineage struct {
 	viewed map[delta.RelationID]bool // read by a materialized view, also through other views
 	topics map[log.TopicID]*origin
 	links  map[[2]log.TopicID]*link // by child and parent
-	// ignoresTime: see CheckStores.
-	ignoresTime bool
 }
 
 // origin is the topic of a table or stream.

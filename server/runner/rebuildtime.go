@@ -3,7 +3,6 @@ package runner
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -12,12 +11,20 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// findUntimed describes the streams whose watermarks decide the rows of a view, and that are older than the events in log.TimeTopic.
+// LacksTime follows the name of a stream that FindUntimed returns.
+const LacksTime = "lacks the events of " + log.TimeTopic + " that decided which of its rows were late"
+
+// FindUntimed returns the streams whose watermarks decide the rows of a view, and that are older than the events in log.TimeTopic.
 // A replay would take a stop or a wait of that time for silence, and drop punctual events as late.
-func (c *lineage) findUntimed(ctx context.Context) (lost []string, _ error) {
-	if c.ignoresTime {
-		return nil, nil
+func FindUntimed(ctx context.Context, l log.Log) ([]delta.RelationID, error) {
+	c, err := readLineage(ctx, l)
+	if err != nil {
+		return nil, err
 	}
+	return c.findUntimed(ctx)
+}
+
+func (c *lineage) findUntimed(ctx context.Context) (lost []delta.RelationID, _ error) {
 	inputs := map[delta.RelationID]bool{}
 	for _, rel := range c.alive {
 		if rel.Final || rel.Temporal {
@@ -34,7 +41,7 @@ func (c *lineage) findUntimed(ctx context.Context) (lost []string, _ error) {
 	for _, id := range slices.Sorted(maps.Keys(inputs)) {
 		rel := c.alive[id]
 		if rel.Kind == catalog.Stream && rel.Options["watermark"] != "" && c.mayHaveRecordsAt(rel.Topic, since) {
-			lost = append(lost, fmt.Sprintf("%s lacks the events that decided which rows of stream %q were late", log.TimeTopic, rel.Name))
+			lost = append(lost, id)
 		}
 	}
 	return lost, nil
@@ -45,14 +52,15 @@ func (c *lineage) findTimeStart(ctx context.Context) (log.Position, error) {
 	topic, _ := c.log.Topic(log.TimeTopic)
 	p := log.Partition{Topic: topic.ID}
 	bounds, _ := c.log.Bounds(p) // They are zero before the first start.
-	if bounds.Start == 0 {
+	if bounds.End == 0 {
 		return log.Position{}, nil
 	}
 	_, err := c.log.Read(ctx, p, 0, log.ReadLimit{MaxBytes: 1, GivenUp: true})
 	if !errors.Is(err, log.ErrOffsetOutOfRange) {
 		return log.Position{}, err
 	}
-	if bounds.Start == bounds.End {
+	bounds, _ = c.log.Bounds(p) // The start in a Kafka cluster is learned by reading.
+	if bounds.Start >= bounds.End {
 		return c.log.End(), nil
 	}
 	return c.log.PositionOf(p, bounds.Start)
