@@ -90,13 +90,16 @@ func needOfTypeName(names []string) Need {
 	return NeedOfType(oid)
 }
 
+// walkStored visits the nodes of a stored query or expression. One that does not parse has none, because no release reads it.
+func walkStored(stored string, visit func(protoreflect.Message)) {
+	if list, err := parse.Parse("SELECT (" + stored + "\n)"); err == nil {
+		parse.Walk(list[0].Tree.ProtoReflect(), visit)
+	}
+}
+
 // NeedOfSQL returns what the functions, operators and types of a stored query or expression need.
 func NeedOfSQL(stored string) (need Need) {
-	list, err := parse.Parse("SELECT (" + stored + "\n)")
-	if err != nil {
-		return need // no release reads it
-	}
-	parse.Walk(list[0].Tree.ProtoReflect(), func(m protoreflect.Message) {
+	walkStored(stored, func(m protoreflect.Message) {
 		switch n := m.Interface().(type) {
 		case *pg.FuncCall:
 			need.Raise(needOfCall(n))

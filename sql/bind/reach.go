@@ -32,8 +32,8 @@ type Reach struct {
 	Functions, Types map[[2]string]bool
 	// Catches says that a body has an exception handler, and so can tell which labels an enum lacks.
 	Catches bool
-	// Need is what a member of a cluster needs to compute the reach.
-	Need Need
+	// Need is what a member of a cluster needs to compute the reach, and Corrections is CorrectionsOfSQL for it.
+	Need, Corrections Need
 
 	ignoresMarks bool
 	builtins     map[*catalog.Routine][]*expr.Func
@@ -236,6 +236,7 @@ func (x *Reach) addTree(r *catalog.Routine, tree *pg.Node, path []string) {
 	var relations []string
 	with, ignored := map[string]bool{}, map[*pg.TypeName]bool{}
 	parse.Walk(tree.ProtoReflect(), func(m protoreflect.Message) {
+		x.Corrections.Raise(correctionOf(m))
 		switch n := m.Interface().(type) {
 		case *pg.CommonTableExpr:
 			with[n.Ctename] = true
