@@ -28,7 +28,6 @@ const moduleRoot = "../../../.."
 // withClusters has the releases whose clusters upgrade one member at a time, each with the definitions that it cannot read.
 var withClusters = map[string][]string{"2ea9ec983659": newDefinitions, "d78e690ce503": {
 	"CREATE TABLE strict (k text, id text) WITH (append_only, key = 'k', event_id = 'id', on_reused_id = 'refuse')",
-	"CREATE MATERIALIZED VIEW tails AS SELECT right('text', id::int) FROM inserted",
 	"CREATE INDEX ON inserted (int2send(id::int2))"}}
 
 // buildRelease returns the program of a commit: the one that MIRACLEDB_RELEASED_COMMIT names, or else a build from the Git history.
@@ -182,6 +181,10 @@ func upgradeCluster(t *testing.T, released string, unreadables []string) {
 					t.Fatalf("a cluster with the earlier release accepts %s", unreadable)
 				}
 			}
+			isLeaderUpgraded := leader <= stage+1
+			if stage < len(members)-1 && isLeaderUpgraded && executeOnLeader(t.Context(), members, correctedDefinition) == nil {
+				t.Fatalf("an upgraded leader of the earlier release's members accepts %s", correctedDefinition)
+			}
 			define(fmt.Sprintf(`CREATE TABLE t%[1]d_%[2]d (id int PRIMARY KEY, v int); INSERT INTO t%[1]d_%[2]d VALUES (1, 1), (2, 2);
 				CREATE UNIQUE INDEX ON t%[1]d_%[2]d (v) WHERE v > 0; TRUNCATE t%[1]d_%[2]d; INSERT INTO t%[1]d_%[2]d VALUES (2, 1)`, stage, leader))
 		}
@@ -197,7 +200,11 @@ func upgradeCluster(t *testing.T, released string, unreadables []string) {
 	for _, definition := range newDefinitions {
 		define(definition)
 	}
+	define(correctedDefinition)
 }
+
+// correctedDefinition is read by every release, but may get other rows in an earlier one.
+const correctedDefinition = "CREATE MATERIALIZED VIEW tails AS SELECT right('text', id::int) FROM inserted"
 
 // newDefinitions are refused until every member can read them.
 var newDefinitions = []string{
