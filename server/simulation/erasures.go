@@ -86,7 +86,7 @@ func (r *run) checkErasures(at *server) error {
 }
 
 func (r *run) awaitErasure(at *server, id string) (status erasureStatus, err error) {
-	err = eventually(func() error {
+	check := func() error {
 		rows, err := r.client.rows(at, "SELECT erasure_status("+id+") AS status")
 		if err != nil {
 			return r.judge("the status of an erasure", err)
@@ -104,7 +104,13 @@ func (r *run) awaitErasure(at *server, id string) (status erasureStatus, err err
 			return violation("an erasure completes", "erasure %s waits for %s", id, status.Pending)
 		}
 		return nil
-	})
+	}
+	// The wait for a backup may follow a minute's wait for an idle publication, so each has a bound of its own.
+	if !await(func() bool { return check() == nil || bytes.Contains(status.Pending, []byte(backupDir)) }) {
+		err = check()
+		return status, err
+	}
+	err = eventually(check)
 	return status, err
 }
 
