@@ -22,8 +22,12 @@ type Meter struct {
 type share struct {
 	sync.Locker
 	account *limit.Account
-	taken   int
+	// owed is the part of taken that the account does not have yet. Workers that count each row would otherwise wait for the lock.
+	taken, owed int
 }
+
+// mostOwed bounds share.owed.
+const mostOwed = 16 << 10
 
 // WithSharedMeter returns the context for one of several workers of a step. Its Meter holds lock while it uses the step's account, and
 // counts the worker's own memory in Taken and Reset. A worker does not call Keep or Shrink.
@@ -69,9 +73,14 @@ func (m Meter) Take(n int) error {
 		return nil
 	}
 	if s := m.share; s != nil {
+		s.taken += n
+		s.owed += n
+		if s.owed < mostOwed {
+			return nil
+		}
+		n, s.owed = s.owed, 0
 		s.Lock()
 		defer s.Unlock()
-		s.taken += n
 	}
 	err := m.account.Take(limit.Bytes(n))
 	for err != nil && m.relieved() {
@@ -103,7 +112,8 @@ func (m Meter) Reset(taken int) {
 	if s := m.share; s != nil {
 		s.Lock()
 		defer s.Unlock()
-		taken, s.taken = max(int(m.account.Work())+taken-s.taken, 0), taken
+		taken, s.taken = max(int(m.account.Work())+s.owed+taken-s.taken, 0), taken
+		s.owed = 0
 	}
 	if m.account != nil {
 		m.account.SetWork(limit.Bytes(taken))

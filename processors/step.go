@@ -24,15 +24,21 @@ type offeredWorkers struct {
 	leastRows int
 }
 
-// WithWorkers returns a context under which partitioned operators use the workers for steps of at least leastRows rows.
+// WithWorkers returns a context under which keyed operators use the workers for steps of at least leastRows rows.
 func WithWorkers(ctx context.Context, w Workers, leastRows int) context.Context {
 	return context.WithValue(ctx, workersKey{}, offeredWorkers{w, leastRows})
 }
 
+// HasWorkers reports whether a step of some rows is offered more than the calling goroutine.
+func HasWorkers(ctx context.Context, rows int) bool {
+	o, ok := ctx.Value(workersKey{}).(offeredWorkers)
+	return ok && rows >= o.leastRows
+}
+
 // WorkersOf returns the Workers for a step of some rows.
 func WorkersOf(ctx context.Context, rows int) Workers {
-	if o, ok := ctx.Value(workersKey{}).(offeredWorkers); ok && rows >= o.leastRows {
-		return o.workers
+	if HasWorkers(ctx, rows) {
+		return ctx.Value(workersKey{}).(offeredWorkers).workers
 	}
 	return InTurn
 }

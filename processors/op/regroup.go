@@ -20,7 +20,7 @@ type Groups struct {
 	Ends []int
 }
 
-// GroupFunc computes each group by itself from its rows in all inputs, and gives the rows of all results. It must be pure, and
+// GroupFunc computes each group by itself from its rows in all inputs, and gives the rows of all results. It must be pure and allow concurrent calls, and
 // a group without rows in the first input must have no result.
 type GroupFunc func(ctx context.Context, in []Groups) (arrow.Record, error)
 
@@ -330,7 +330,7 @@ func (r *Regroup) run(ctx context.Context, inputs []cuts, sign int64, take func(
 		inputs[i] = cuts{rows: c.rows[:0], ends: c.ends[:0], most: c.most}
 	}
 	compute := func(groups []Groups) error {
-		rec, err := r.spec.F(ctx, groups)
+		rec, err := r.spec.F.inShares(ctx, groups)
 		if err == nil {
 			take(rec)
 			rec.Release()

@@ -22,7 +22,7 @@ type RunningSpec struct {
 	ByPeers bool
 }
 
-// RunningFunc computes one result for each row, from that row and a carry that sums up the rows before it. It must be pure.
+// RunningFunc computes one result for each row, from that row and a carry that sums up the rows before it. It must be pure, and allow concurrent calls.
 // It returns the rows on which it has failed, in their order. They have no result, and leave no trace in the carry.
 type RunningFunc func(ctx context.Context, runs *Runs) (arrow.Record, []RowFault, error)
 
@@ -30,7 +30,9 @@ type RunningFunc func(ctx context.Context, runs *Runs) (arrow.Record, []RowFault
 type Runs struct {
 	Rows arrow.Record
 	// Peers says of each row whether it must be computed together with the row before it.
-	Peers  []bool
+	Peers []bool
+	// Blocks begin at the row Start.
+	Start  int
 	Blocks []Block
 }
 
@@ -265,7 +267,7 @@ func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
 		weight := int64(2*i - 1)
 		side.Rows = decodeRows(r.rows.rowCodec, side.rows)
 		defer side.Rows.Release()
-		rec, faults, err := r.spec.F(ctx, &side.Runs)
+		rec, faults, err := r.spec.F.inShares(ctx, &side.Runs)
 		if err != nil {
 			return processors.Batch{}, err
 		}

@@ -32,7 +32,7 @@ type SequenceSpec struct {
 }
 
 // Machine computes the output of the partitions that have a turn. Group i of rows has the released rows of turns[i], in order. The Machine
-// returns its output with an event time for each row. It must be deterministic.
+// returns its output with an event time for each row. It must be deterministic, and allow concurrent calls.
 type Machine func(ctx context.Context, rows Groups, turns []Turn, watermark int64) (out arrow.Record, times []int64, err error)
 
 // Turn is one partition during one call of a Machine.
@@ -225,7 +225,7 @@ func (s *Sequence) run(ctx context.Context, r *round) (processors.Batch, error) 
 	}
 	rows := Groups{decodeRows(s.rows.rowCodec, encoded), r.ends}
 	defer rows.Rows.Release()
-	out, times, err := s.spec.Machine(ctx, rows, turns, r.watermark)
+	out, times, err := s.spec.Machine.inShares(ctx, rows, turns, r.watermark)
 	if err != nil {
 		return processors.Batch{}, err
 	}

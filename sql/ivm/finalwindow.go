@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
@@ -186,10 +187,11 @@ type windowMachine struct {
 	framed         *subplan
 	framedColumns  []int
 	order          []orderKey
-	// window is finalWindow.closes, compiled, and last is the latest result of lastOfWindow.
-	window func(int64) int64
-	last   int64
-	time   *timed
+	// window is finalWindow.closes, compiled, and last is the latest result of lastOfWindow. Workers hold closing while they use them.
+	closing sync.Mutex
+	window  func(int64) int64
+	last    int64
+	time    *timed
 }
 
 type orderKey struct {
@@ -308,10 +310,8 @@ func (m *windowMachine) computeFramed(ctx context.Context, rows []row.Row, from,
 	if len(m.framedColumns) == 0 {
 		return out, nil
 	}
-	m.framed.inputs[0].group = rows
-	defer func() { m.framed.inputs[0].group = nil }()
 	next := -from
-	return out, m.framed.each(ctx, func(results []row.Row) error {
+	return out, m.framed.each(ctx, &groupSource{[][]row.Row{rows}}, func(results []row.Row) error {
 		for _, r := range results { // they keep their order, which is that of the window
 			if next >= 0 && next < len(out) {
 				for k, column := range m.framedColumns {
@@ -371,6 +371,8 @@ func (m *windowMachine) forget(p *partition, next int) {
 
 // forgetClosed removes a partition once its window has closed.
 func (m *windowMachine) forgetClosed(p *partition) {
+	m.closing.Lock()
+	defer m.closing.Unlock()
 	if len(p.rows) == 0 || m.window(p.Times[0]) < m.window(p.watermark) {
 		p.Drop, p.Wake = len(p.rows), op.Never
 		clear(p.carry)

@@ -62,7 +62,8 @@ type boundedView struct {
 	rows    int64
 	sum     uint64
 	// see, if set, is shown each row.
-	see func(b processors.Batch, i int)
+	see     func(b processors.Batch, i int)
+	workers processors.Workers
 }
 
 func newBoundedView(tb testing.TB, sql string, memory limit.Bytes) *boundedView {
@@ -132,6 +133,9 @@ func (v *boundedView) step(now time.Time, rows []row.Row, weight int64, relation
 	ctx := processors.WithAccount(v.tb.Context(), &v.account)
 	ctx = processors.WithFaults(ctx, func(f processors.Fault) error { return f.Err })
 	ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(size / 32), Take: v.add})
+	if v.workers != nil {
+		ctx = processors.WithWorkers(ctx, v.workers, 0)
+	}
 	v.p.At(Moment{Now: now}, v.timing)
 	v.steps++
 	out, err := v.p.Circuit.Step(ctx, inputs, delta.Position{Epoch: 1, Sequence: v.steps})

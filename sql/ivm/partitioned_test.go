@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
@@ -60,6 +61,37 @@ func TestPartitionedWindowsCloseInOrder(t *testing.T) {
 		v.step(end, eventsFrom(0, 1, end), 1, streamS)
 		if len(v.p.Partitioned()) != 1 || len(times) != 3000 || !slices.IsSorted(times) {
 			t.Errorf("pieces of %v: %d partitioned operators have closed %d groups, in order: %t", piece, len(v.p.Partitioned()), len(times), slices.IsSorted(times))
+		}
+	}
+}
+
+func TestWorkersShareWindowFunctionsAndKeepTheOrder(t *testing.T) {
+	for _, sql := range []string{
+		"select id, sum(id) over (partition by id % 50 order by id) from s",
+		"select id, ntile(3) over (partition by id % 50 order by id) from s",
+		"late: select id, lag(id) over (partition by id % 50, time_bucket('10 minutes', ts) order by ts) from s",
+		"late: select id from deduplicate(s, ts, '1 day', k)",
+		"late: select * from (select id, ts, id % 50 as g from s) s match_recognize (partition by g order by ts measures b.id as id pattern (a b) define b as id > a.id)",
+	} {
+		var rows [2][]string
+		shares := 0
+		for i := range rows {
+			v, start := newBoundedView(t, sql, limit.GiB), timeOfAppend(0)
+			v.see = func(b processors.Batch, at int) {
+				rows[i] = append(rows[i], string(row.EncodeRow(nil, row.RowAt(b.Rows, at, outputSchema(v.p), nil))))
+			}
+			if i == 1 {
+				v.workers = func(tasks int, do func(int) error) error {
+					shares += tasks
+					return workers.EachOn(4, tasks, func(_, task int) error { return do(task) })
+				}
+			}
+			end := start.AddDate(0, 0, 3)
+			v.step(end, eventsFrom(1, 3000, start), 1, streamS)
+			v.step(end, eventsFrom(0, 1, end), 1, streamS)
+		}
+		if shares < 4 || len(rows[0]) < 1000 || !slices.Equal(rows[0], rows[1]) {
+			t.Errorf("%s: %d shares give %d rows, and one call gives %d", sql, shares, len(rows[1]), len(rows[0]))
 		}
 	}
 }

@@ -23,7 +23,11 @@ type runningWindow struct {
 	carryWidth int
 	sub        *subplan
 	time       *timed
-	// rows and values are the buffers of read.
+}
+
+// peerReader has the buffers in which one call of a runningWindow reads its rows.
+type peerReader struct {
+	in     *subplanInput
 	rows   []row.Row
 	values []row.Value
 }
@@ -147,11 +151,11 @@ func (c *compiler) running(out *stream, functions []*running, in op.SortedInput,
 
 func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record, faults []op.RowFault, err error) {
 	meter := processors.MeterOf(ctx)
-	defer func() { w.rows, w.values = nil, nil }()
+	reader := peerReader{in: &w.in}
 	b := row.NewBuilder(nil, w.sub.output)
 	defer b.Release()
 	env := w.time.exprContext()
-	carry, shown, next := make(row.Row, w.carryWidth), make(row.Row, len(w.sub.shown)), 0
+	carry, shown, next := make(row.Row, w.carryWidth), make(row.Row, len(w.sub.shown)), runs.Start
 	for i := range runs.Blocks {
 		block := &runs.Blocks[i]
 		if !block.Continues {
@@ -167,7 +171,7 @@ func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record,
 			for next++; next < block.End && runs.Peers[next]; {
 				next++
 			}
-			peers, err := w.read(meter, runs.Rows, first, next)
+			peers, err := reader.read(meter, runs.Rows, first, next)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -189,7 +193,7 @@ func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record,
 }
 
 // read returns rows [from, to) of a record. They are valid until the next call.
-func (w *runningWindow) read(meter processors.Meter, rec arrow.Record, from, to int) ([]row.Row, error) {
+func (w *peerReader) read(meter processors.Meter, rec arrow.Record, from, to int) ([]row.Row, error) {
 	width := len(w.in.types)
 	if size := (to - from) * width; size > len(w.values) {
 		if err := meter.Take((size - len(w.values)) * row.ValueBytes); err != nil {

@@ -25,7 +25,7 @@ import (
 )
 
 // subplan is a part of a view's plan that the row executor runs over rows which an operator hands it. Scans of made-up
-// relations stand for the operator's inputs, and the subplan is the executor's Source for them.
+// relations stand for the operator's inputs.
 type subplan struct {
 	inputs   []*subplanInput
 	prepared *exec.Prepared
@@ -37,8 +37,7 @@ type subplan struct {
 
 type subplanInput struct {
 	types  []row.Type
-	read   []int     // the columns that the operator hands over; the others are NULL
-	group  []row.Row // the rows of the group that is being computed
+	read   []int // the columns that the operator hands over; the others are NULL
 	naming naming
 }
 
@@ -84,20 +83,19 @@ func (p *subplan) run(ctx context.Context, groups []op.Groups) (arrow.Record, er
 			return nil, err
 		}
 		rows[i] = in.rowsOf(groups[i].Rows)
-		defer func() { in.group = nil }()
 	}
 	b := row.NewBuilder(nil, p.output)
 	defer b.Release()
-	from := make([]int, len(groups))
+	from, current := make([]int, len(groups)), &groupSource{make([][]row.Row, len(groups))}
 	for g := range groups[0].Ends {
-		for i, in := range p.inputs {
+		for i := range p.inputs {
 			end := groups[i].Ends[g]
-			in.group, from[i] = rows[i][from[i]:end:end], end
+			current.inputs[i], from[i] = rows[i][from[i]:end:end], end
 		}
-		if len(p.inputs[0].group) == 0 {
+		if len(current.inputs[0]) == 0 {
 			continue
 		}
-		if err := p.runGroup(ctx, b); err != nil {
+		if err := p.runGroup(ctx, current, b); err != nil {
 			return nil, stopOnRunaway(err)
 		}
 	}
@@ -113,10 +111,10 @@ func stopOnRunaway(err error) error {
 	return err
 }
 
-func (p *subplan) runGroup(ctx context.Context, b *row.Builder) error {
+func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Builder) error {
 	meter, shown := processors.MeterOf(ctx), make(row.Row, len(p.shown))
 	total := 0
-	return p.each(ctx, func(rows []row.Row) error {
+	return p.each(ctx, group, func(rows []row.Row) error {
 		size := int64(0)
 		for _, r := range rows {
 			for _, col := range p.shown {
@@ -140,9 +138,9 @@ func (p *subplan) runGroup(ctx context.Context, b *row.Builder) error {
 	})
 }
 
-// each runs the plan over the current group of each input, and yields its rows in batches.
-func (p *subplan) each(ctx context.Context, yield func([]row.Row) error) error {
-	result, err := p.prepared.Run(ctx, p, expr.InZone(cmp.Or(p.zone, time.UTC)), RunOptions(ctx))
+// each runs the plan over one group, and yields its rows in batches.
+func (p *subplan) each(ctx context.Context, group *groupSource, yield func([]row.Row) error) error {
+	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.zone, time.UTC)), RunOptions(ctx))
 	if err != nil {
 		return err
 	}
@@ -175,14 +173,17 @@ func (in *subplanInput) rowsOf(rec arrow.Record) []row.Row {
 	return rows
 }
 
+// groupSource is the exec.Source of a subplan. It has the rows of one group in each input.
+type groupSource struct{ inputs [][]row.Row }
+
 // Get implements exec.Source.
-func (p *subplan) Get(context.Context, *catalog.Relation, []row.Value, []int, plan.LockStrength) (row.Row, bool, error) {
+func (*groupSource) Get(context.Context, *catalog.Relation, []row.Value, []int, plan.LockStrength) (row.Row, bool, error) {
 	return nil, false, errs.New(errs.Internal, "an operator's input has no key to read by")
 }
 
 // Scan implements exec.Source.
-func (p *subplan) Scan(_ context.Context, r *exec.ScanRequest) (exec.Iterator, error) {
-	return &groupRows{p.inputs[r.Relation.ID].group}, nil
+func (g *groupSource) Scan(_ context.Context, r *exec.ScanRequest) (exec.Iterator, error) {
+	return &groupRows{g.inputs[r.Relation.ID]}, nil
 }
 
 // groupRows yields its rows as one batch.

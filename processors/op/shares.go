@@ -1,0 +1,99 @@
+package op
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+)
+
+// Regroup, Running and Sequence spend most of their time in a function of the plan, which treats each group by itself. They divide the groups
+// of one call among the workers, and join the results in their order. So their state stays whole, and the rows come as from a single call.
+
+// share is the groups [from, to) of a call.
+type share struct{ from, to int }
+
+// divideCall returns shares with about equal numbers of rows, given where each group ends. mayBegin, unless it is nil, says whether a group
+// may be the first of a share.
+func divideCall(ctx context.Context, ends []int, mayBegin func(group int) bool) (shares []share) {
+	const mostShares = 8
+	from, taken := 0, 0
+	if len(ends) > 1 && processors.HasWorkers(ctx, ends[len(ends)-1]) {
+		least := ends[len(ends)-1]/mostShares + 1
+		for to := 1; to < len(ends); to++ {
+			if ends[to-1]-taken >= least && (mayBegin == nil || mayBegin(to)) {
+				shares = append(shares, share{from, to})
+				from, taken = to, ends[to-1]
+			}
+		}
+	}
+	return append(shares, share{from, len(ends)})
+}
+
+// computeShares calls compute for each share of some rows, side by side, and returns all results as one record.
+func computeShares(ctx context.Context, rows arrow.Record, shares int, compute func(ctx context.Context, i int) (arrow.Record, error)) (arrow.Record, error) {
+	var meter sync.Mutex
+	results := make([]processors.Batch, shares)
+	defer releaseAll(results)
+	err := processors.WorkersOf(ctx, int(rows.NumRows()))(shares, func(i int) (err error) {
+		results[i].Rows, err = compute(processors.WithSharedMeter(ctx, &meter), i)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	all, err := Union{}.Step(ctx, delta.Position{}, results)
+	if err == nil && all.Rows == nil {
+		all = results[0].Retain()
+	}
+	return all.Rows, err
+}
+
+// inShares is the function on all workers.
+func (f GroupFunc) inShares(ctx context.Context, in []Groups) (arrow.Record, error) {
+	shares := divideCall(ctx, in[0].Ends, nil)
+	if len(shares) == 1 {
+		return f(ctx, in)
+	}
+	return computeShares(ctx, in[0].Rows, len(shares), func(ctx context.Context, i int) (arrow.Record, error) {
+		return f(ctx, someGroups(in, shares[i].from, shares[i].to))
+	})
+}
+
+// inShares is the Machine on all workers.
+func (m Machine) inShares(ctx context.Context, rows Groups, turns []Turn, watermark int64) (arrow.Record, []int64, error) {
+	shares := divideCall(ctx, rows.Ends, nil)
+	if len(shares) == 1 {
+		return m(ctx, rows, turns, watermark)
+	}
+	times := make([][]int64, len(shares))
+	all, err := computeShares(ctx, rows.Rows, len(shares), func(ctx context.Context, i int) (out arrow.Record, err error) {
+		s := shares[i]
+		out, times[i], err = m(ctx, someGroups([]Groups{rows}, s.from, s.to)[0], turns[s.from:s.to], watermark)
+		return out, err
+	})
+	return all, slices.Concat(times...), err
+}
+
+// inShares is the function on all workers.
+func (f RunningFunc) inShares(ctx context.Context, runs *Runs) (arrow.Record, []RowFault, error) {
+	var blocks Groups
+	for _, b := range runs.Blocks {
+		blocks.Ends = append(blocks.Ends, b.End)
+	}
+	shares := divideCall(ctx, blocks.Ends, func(i int) bool { return !runs.Blocks[i].Continues })
+	if len(shares) == 1 {
+		return f(ctx, runs)
+	}
+	faults := make([][]RowFault, len(shares))
+	all, err := computeShares(ctx, runs.Rows, len(shares), func(ctx context.Context, i int) (out arrow.Record, err error) {
+		s := shares[i]
+		out, faults[i], err = f(ctx, &Runs{Rows: runs.Rows, Peers: runs.Peers, Start: blocks.start(s.from), Blocks: runs.Blocks[s.from:s.to]})
+		return out, err
+	})
+	return all, slices.Concat(faults...), err
+}
