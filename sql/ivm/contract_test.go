@@ -247,6 +247,9 @@ func noteOperators(v reflect.Value, visited map[uintptr]bool, met map[string]boo
 			noteOperators(v.Index(i), visited, met)
 		}
 	case reflect.Struct:
+		if strings.HasSuffix(v.Type().PkgPath(), "internal/lsm") { // Its goroutines change it meanwhile.
+			return
+		}
 		if strings.HasSuffix(v.Type().PkgPath(), "processors/op") {
 			met[v.Type().Name()] = true
 		}
