@@ -19,7 +19,7 @@ type exchangeFault struct {
 // runExchange carries the results of the shards into the log while the node leads. A node that holds all rows runs it too, because a
 // database keeps the stages of its views wherever it is restored.
 func (n *Node) runExchange(ctx context.Context, t *term) error {
-	return exchange.Run(ctx, exchange.Options{Log: t.log, Sequencer: t.sequencer, Catalog: n.Catalog, Tables: n.Tables, Versions: n.Versions,
+	return exchange.Run(ctx, exchange.Options{Exempt: n.Runner.Exempt, Log: t.log, Sequencer: t.sequencer, Catalog: n.Catalog, Tables: n.Tables, Versions: n.Versions,
 		Shards: n.shards, Feed: n.Bus.Feed, Tally: n.spill.NewTally, Clock: orSystem(n.config.Log.Clock),
 		Failed: func(err error) {
 			n.streams.Lock()

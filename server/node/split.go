@@ -20,6 +20,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner/apply"
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/exchange"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -174,7 +175,7 @@ func (k *kafkaShard) recordSplit(ctx context.Context, body []byte) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	at, err := exchange.AppendCut(ctx, l, time.Now(), nil)
+	at, err := exchange.AppendCut(ctx, l, time.Now(), tick.Orders{})
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func (e *exchange) updateAwaited(ctx context.Context) error {
 	if !a.hasArrived {
 		return nil
 	}
-	at, err := AppendCut(ctx, e.Log, e.Clock.Now(), nil)
+	at, err := e.appendCut(ctx, nil)
 	if err == nil {
 		e.at, a.hasArrived = at, false
 	}

@@ -50,6 +50,8 @@ type Options struct {
 	Feed   *feed.Feed
 	Tally  func() *spill.Tally
 	Clock  clock.Clock
+	// Exempt returns the views that are too slow to end a step at each of the exchange's cuts.
+	Exempt func() []delta.RelationID
 	// Failed is told why a round has failed, or nil after one that has not.
 	Failed func(error)
 }
@@ -113,7 +115,7 @@ func (e *exchange) awaitNews(ctx context.Context) {
 			return
 		}
 		if e.waits || !timedOut {
-			if at, err := AppendCut(ctx, e.Log, e.Clock.Now(), nil); err == nil { // the next round reports a log that fails
+			if at, err := e.appendCut(ctx, nil); err == nil { // the next round reports a log that fails
 				e.at = at
 			}
 			return
@@ -129,10 +131,14 @@ func (e *exchange) pausedViewIsUsed() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(e.paused)), func(id delta.RelationID) bool { return !unused[id] })
 }
 
+func (e *exchange) appendCut(ctx context.Context, announcements []ivm.Announcement) (log.Position, error) {
+	return AppendCut(ctx, e.Log, e.Clock.Now(), tick.Orders{Announcements: announcements, Exempt: e.Exempt()})
+}
+
 // AppendCut appends a shared cut, and waits until it is durable.
-func AppendCut(ctx context.Context, l log.Log, now time.Time, announcements []ivm.Announcement) (at log.Position, err error) {
+func AppendCut(ctx context.Context, l log.Log, now time.Time, orders tick.Orders) (at log.Position, err error) {
 	topic, _ := l.Topic(catalog.TimeTopic)
-	batch, err := (&tick.Orders{Announcements: announcements}).Batch(now)
+	batch, err := orders.Batch(now)
 	if err != nil {
 		return at, err
 	}
@@ -177,7 +183,7 @@ func (e *exchange) round(ctx context.Context) error {
 	through, err := e.findThrough(s.Version)
 	if list := e.announcements(s); err == nil && list != nil && !log.HasOlderMembers(e.Log) { // they would not obey
 		s.Release()
-		at, err := AppendCut(ctx, e.Log, e.Clock.Now(), list)
+		at, err := e.appendCut(ctx, list)
 		if err != nil {
 			return err
 		}

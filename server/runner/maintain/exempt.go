@@ -22,6 +22,9 @@ type slowViews struct {
 	blocking time.Duration
 }
 
+// Exempt returns the views that a cut should exempt if another component appends it.
+func (r *Views) Exempt() []delta.RelationID { return r.o.scheduler.findSlowViews().exempt }
+
 func (s *scheduler) findSlowViews() (slow slowViews) {
 	// Members of earlier releases ignore exemptions.
 	mayExempt := log.LevelOf(s.o.Log) > log.LevelChecked

@@ -33,7 +33,8 @@ func TestSlowViewDelaysNoCutOnShards(t *testing.T) {
 	c := cluster.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id serial PRIMARY KEY)", "CREATE MATERIALIZED VIEW slow AS SELECT count(*) AS n FROM t",
 		"CREATE MATERIALIZED VIEW above AS SELECT -n AS n FROM slow", "CREATE MATERIALIZED VIEW quick AS SELECT count(*) AS n FROM t",
-		"CREATE TABLE events (k int) WITH (append_only, partitions = 2, shard_key = 'k')", "INSERT INTO events SELECT generate_series(1, 10)")
+		"CREATE TABLE events (k int) WITH (append_only, partitions = 2, shard_key = 'k')", "INSERT INTO events SELECT generate_series(1, 10)", createReadings)
+	second := 0
 	countStates := func(view string) string {
 		token := nodetest.Text(t, c, "SELECT max(_token) FROM changes('"+view+"', snapshot => true, follow => false)")
 		return fmt.Sprintf("(SELECT count(DISTINCT n) FROM changes('%s', since => '%s', follow => false))", view, token)
@@ -41,7 +42,8 @@ func TestSlowViewDelaysNoCutOnShards(t *testing.T) {
 	hasMoreCuts := "SELECT " + countStates("quick") + " > 10 + " + countStates("above")
 	nodetest.Until(t, "the quick view to have more cuts", func() bool {
 		for range 60 {
-			nodetest.Exec(t, c, "INSERT INTO t DEFAULT VALUES")
+			second++ // Each reading makes the exchange announce a watermark in a cut of its own.
+			nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t DEFAULT VALUES; INSERT INTO readings VALUES (1, to_timestamp(%d))", second))
 			time.Sleep(30 * time.Millisecond)
 		}
 		nodetest.Expect(t, c, "SELECT count(*) FROM events, above, quick WHERE k + above.n + quick.n = k", "10")
