@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -46,7 +44,7 @@ func (p pebbleFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 // Open reads ahead in the files that Pebble opens for a single scan.
 func (p pebbleFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	f, err := p.FS.Open(name, options...)
-	if err == nil && slices.Contains(options, pebblevfs.SequentialReadsOption) {
+	if err == nil && slices.Contains(options, vfs.SequentialReads) {
 		f = &sequentialFile{File: f}
 	}
 	return f, err
