@@ -50,12 +50,11 @@ func (r *Rows) Next(ctx context.Context) ([]row.Row, error) {
 	if len(events) > 0 && (!events[0].Shape.SameColumns(r.shape) || relabeled(events[0].Shape, r.shape)) {
 		return nil, redefined(r.shape.Relation)
 	}
-	mark := r.bus.Feed.TimelineMark()
 	rows := make([]row.Row, len(events))
 	for i, e := range events {
 		token, before := row.Null, row.Null
 		if !e.Resume.Snapshot {
-			token = row.NewText(e.Resume.After.String() + mark)
+			token = row.NewText(e.Resume.After.String())
 		}
 		if e.Op == feed.Update {
 			before = row.NewText(string(r.before.AppendJSON(nil, e.Before)))

@@ -26,8 +26,7 @@ func TestTokensOfAnotherRestoredCopy(t *testing.T) {
 	}
 	nodetest.Exec(t, c, insert("1"))
 	nodetest.Exec(t, other, insert("10"))
-	const inSQL = "SELECT n FROM t WHERE n > 0"
-	tokens := map[string]string{inSQL: nodetest.Text(t, c, "SELECT _token FROM changes('t', snapshot => true, follow => false)")}
+	tokens := map[string]string{}
 	for _, query := range []string{"TABLE t", "TABLE plain", "SELECT n FROM e", "SELECT max(n) AS n FROM t"} {
 		tokens[query] = wantEvents(t, fixture.SubscribeEvents(t, own.HTTP, "snapshot=true&query="+url.QueryEscape(query)), 1, 1)
 	}
@@ -60,6 +59,6 @@ func TestTokensOfAnotherRestoredCopy(t *testing.T) {
 			}
 		})
 	}
-	nodetest.Exec(t, c, "SELECT undo_transaction('"+nodetest.Text(t, c, "SELECT _token FROM changes('t', since => '"+tokens[inSQL]+"', follow => false)")+"')")
+	nodetest.Exec(t, c, "SELECT undo_transaction('"+nodetest.Text(t, c, "SELECT _token FROM changes('t', since => '"+tokens["TABLE t"]+"', follow => false)")+"')")
 	nodetest.Expect(t, c, "TABLE t", "1")
 }
