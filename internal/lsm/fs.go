@@ -64,7 +64,10 @@ func (p pebbleFS) syncBeforeMarker(name string) error {
 	if !strings.HasPrefix(p.PathBase(name), "marker.manifest.") {
 		return nil
 	}
-	return vfs.SyncDir(p.FS, p.PathDir(name))
+	if p.PathDir(name) != p.dir {
+		return vfs.SyncDir(p.FS, p.PathDir(name))
+	}
+	return vfs.SyncDir(p.db.WaitingFS(), p.dir) // A failure would be fatal.
 }
 
 // WaitingFS returns the DB's file system, on which creating and writing files waits for space as WaitForSpace does.
@@ -81,6 +84,15 @@ func (w waitingFS) Unwrap() vfs.FS { return w.FS }
 // MkdirAll waits for space.
 func (w waitingFS) MkdirAll(dir string, perm os.FileMode) error {
 	return w.db.WaitForSpace(func() error { return w.FS.MkdirAll(dir, perm) })
+}
+
+// OpenDir waits for a file descriptor.
+func (w waitingFS) OpenDir(name string) (dir vfs.File, err error) {
+	err = w.db.WaitForSpace(func() error {
+		dir, err = w.FS.OpenDir(name)
+		return err
+	})
+	return dir, err
 }
 
 // Create waits for space, and so do the file's writes.

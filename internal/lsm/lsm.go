@@ -239,15 +239,21 @@ func (db *DB) await(done <-chan struct{}) error {
 // WaitForSpace calls write until it no longer fails for lack of space or file descriptors, or the DB closes. It is for what a store must
 // write beside Pebble's own files.
 func (db *DB) WaitForSpace(write func() error) error {
-	for {
+	// A lack of descriptors is often brief, and would be fatal to a new manifest. So a DB that opens or closes still tries for a moment.
+	const lastAttempts, lastPause = 50, 10 * time.Millisecond
+	for left := lastAttempts; ; {
 		err := write()
-		if !vfs.Scarce(err) || !db.waits.Load() {
+		if vfs.Scarce(err) && db.waits.Load() {
+			db.noteFailure(err)
+			if db.sleep(retryPause) {
+				continue
+			}
+		}
+		if !vfs.NoDescriptors(err) || left == 0 {
 			return err
 		}
-		db.noteFailure(err)
-		if !db.sleep(retryPause) {
-			return err
-		}
+		left--
+		time.Sleep(lastPause)
 	}
 }
 
