@@ -76,8 +76,8 @@ type Saved any
 // Splicer is a writer of checkpoints that can store bytes ahead of a checkpoint, and include them in that checkpoint and in later ones.
 type Splicer interface {
 	io.Writer
-	// Store stores bytes, which it borrows, without adding them to the checkpoint.
-	Store([]byte) (Saved, error)
+	// Store stores what a function writes, without adding it to the checkpoint. After an error the result is nil.
+	Store(write func(io.Writer) error) (Saved, error)
 	// Has reports whether Splice can use the bytes.
 	Has(Saved) bool
 	// Splice has the effect of a Write of the bytes.

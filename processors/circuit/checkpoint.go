@@ -63,14 +63,25 @@ func (c *Circuit) Checkpoint(w io.Writer) error {
 	if err := head.Close(); err != nil {
 		return err
 	}
-	for _, n := range c.nodes {
-		if s, ok := n.operator.(processors.Stateful); ok {
-			if err := s.Checkpoint(w); err != nil {
-				return err
-			}
+	for i := range c.nodes {
+		if err := c.nodes[i].checkpoint(w); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// checkpoint writes the state of a node. An operator with evicted state has no journal, because a mere read moves state between its
+// memory and its disk.
+func (n *node) checkpoint(w io.Writer) error {
+	s, ok := n.operator.(processors.Stateful)
+	switch {
+	case !ok:
+		return nil
+	case n.attached:
+		return s.Checkpoint(w)
+	}
+	return n.saver.Checkpoint(s, w)
 }
 
 // Restore implements processors.Circuit.

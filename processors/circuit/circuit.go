@@ -44,6 +44,7 @@ type node struct {
 	attached  bool        // it may have state on disk
 	read      int         // the bytes that it has read from disk
 	resident  limit.Bytes // what stayed in memory at the last eviction
+	saver     op.Saver
 	// firstRow is where the running step's rows begin in the batch of its input: see stepPaced.
 	firstRow int
 	// needsWhole says that an operator after the node must get a tick in one step, and reachesState that an operator after it has state.

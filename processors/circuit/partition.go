@@ -82,7 +82,7 @@ func (n *node) restore(r *bufio.Reader) error {
 			return err
 		}
 	}
-	return n.operator.(processors.Stateful).Restore(r)
+	return op.Restore(n.operator.(processors.Stateful), r)
 }
 
 // Partitioned returns the operators whose images can be saved in the background.

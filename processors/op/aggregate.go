@@ -184,6 +184,7 @@ func (a *Aggregate) load(in []processors.Batch, emits bool) error {
 			return err
 		}
 	}
+	a.groups.Touch(a.touched...) // The group without keys needs no Upsert.
 	a.store.schedule(a.touched)
 	return nil
 }

@@ -112,6 +112,8 @@ func (d *Derivations) readGroup(id uint32, r *record) {
 	}
 }
 
+func (d *Derivations) freeGroup(id uint32) { clear(d.wordsOf(id)) }
+
 func (d *Derivations) clearGroups() { d.rows, d.words = state.Table{}, nil }
 
 // Size implements processors.Stateful.

@@ -22,6 +22,7 @@
 // in between, at the end of a tick never.
 //
 // An operator with groups keeps them in a store (store.go), which moves them between memory and disk and finds those that are due (timers.go).
+// A checkpoint has the same records of the groups that have changed since the operator's image (saving.go).
 //
 // What an operator cannot compute, because an expression fails on it, is left out and reported as a fault (faults.go).
 //

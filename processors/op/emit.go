@@ -14,6 +14,7 @@ var faulted = place{length: 1}
 // emit puts out the touched groups' changes and removes the groups that are empty.
 func (a *Aggregate) emit() (processors.Batch, error) {
 	var present, gone []uint32
+	a.groups.Touch(a.touched...)
 	for _, g := range a.touched {
 		if a.words[int(g)*a.stride] != 0 || len(a.spec.Keys) == 0 {
 			present = append(present, g)
@@ -164,31 +165,14 @@ func (a *Aggregate) changes(old, present []uint32, changed []int32, cols []arrow
 // settle remembers what was put out, and forgets the groups that are gone.
 func (a *Aggregate) settle(old, present []uint32, changed []int32, gone []uint32) {
 	for _, g := range old {
-		if e := a.emitted[g]; e != faulted {
-			a.bytes.Remove(e.ref, int(e.length))
-		}
-		a.emitted[g] = place{}
+		freePlace(&a.bytes, &a.emitted[g])
 	}
 	for _, i := range changed {
 		b := a.results.Row(int(i))
 		a.emitted[present[i]] = place{a.bytes.Add(b), uint32(len(b))}
 	}
 	for _, g := range gone {
-		words := a.words[int(g)*a.stride:][:a.stride]
-		for i, acc := range a.accs {
-			switch acc := acc.(type) {
-			case heavy:
-				acc.drop(words[a.slabs[i].at:])
-			case floatSum:
-				clearSum(&a.bytes, words[a.slabs[i].at:])
-			}
-		}
-		clear(words)
-		if a.showCodec != nil {
-			a.bytes.Remove(a.shown[g].ref, int(a.shown[g].length))
-			a.shown[g] = place{}
-			a.spellings.forget(g)
-		}
+		a.freeGroup(g)
 		a.groups.Delete(g)
 	}
 }

@@ -101,6 +101,24 @@ func (a *Aggregate) readGroup(g uint32, r *record) {
 	}
 }
 
+func (a *Aggregate) freeGroup(g uint32) {
+	words := a.words[int(g)*a.stride:][:a.stride]
+	for i, acc := range a.accs {
+		switch acc := acc.(type) {
+		case heavy:
+			acc.drop(words[a.slabs[i].at:])
+		case floatSum:
+			clearSum(&a.bytes, words[a.slabs[i].at:])
+		}
+	}
+	clear(words)
+	freePlace(&a.bytes, &a.emitted[g])
+	if a.showCodec != nil {
+		freePlace(&a.bytes, &a.shown[g])
+		a.spellings.forget(g)
+	}
+}
+
 func (a *Aggregate) clearGroups() {
 	a.groups, a.bytes, a.spellings = state.Table{}, state.Arena{}, spellings{}
 	a.words, a.shown, a.emitted, a.touchedIn, a.touched = nil, nil, nil, nil, nil
@@ -152,10 +170,7 @@ func (d *distinctSet) forgetGone(groups *state.Table) {
 }
 
 // Attach implements Evictor.
-func (m *Multiplicity) Attach(d Disk) {
-	m.store.of = m
-	m.store.attach(d)
-}
+func (m *Multiplicity) Attach(d Disk) { m.store.attach(d) }
 
 // Evict implements Evictor.
 func (m *Multiplicity) Evict() { m.store.evict() }
@@ -181,6 +196,12 @@ func (m *Multiplicity) readGroup(id uint32, r *record) {
 	}
 	m.shown[id] = r.place(&m.bytes)
 	r.spellings(&m.spellings, id)
+}
+
+func (m *Multiplicity) freeGroup(id uint32) {
+	clear(m.countsOf(id))
+	freePlace(&m.bytes, &m.shown[id])
+	m.spellings.forget(id)
 }
 
 func (m *Multiplicity) clearGroups() {
@@ -222,6 +243,14 @@ func (s *sortedGroups) readGroup(g uint32, r *record) {
 	s.failing[g] = true
 }
 
+func (s *sortedGroups) freeGroup(g uint32) {
+	for _, in := range s.inputs {
+		in.rows.Clear(in.roots[g])
+		in.roots[g] = 0
+	}
+	delete(s.failing, g)
+}
+
 func (s *sortedGroups) clearGroups() {
 	s.groups, s.slots, s.failing = state.Table{}, nil, nil
 	s.keys, s.encoded = state.Rows{}, state.Rows{}
@@ -239,6 +268,11 @@ func (t *TopK) readGroup(g uint32, r *record) {
 	t.sortedGroups.readGroup(g, r)
 	t.emitted = extend(t.emitted, t.groups.IDs())
 	t.emitted[g] = r.place(&t.bytes)
+}
+
+func (t *TopK) freeGroup(g uint32) {
+	t.sortedGroups.freeGroup(g)
+	freePlace(&t.bytes, &t.emitted[g])
 }
 
 func (t *TopK) clearGroups() {

@@ -67,6 +67,7 @@ type Multiplicity struct {
 // NewMultiplicity makes a Multiplicity over inputs of the given columns.
 func NewMultiplicity(schema *arrow.Schema, spec MultiplicitySpec) (*Multiplicity, error) {
 	m := &Multiplicity{spec: spec, input: schema, schema: pick(schema, spec.Show)}
+	m.store.of = m
 	var err error
 	if m.keyCodec, err = state.NewKeyCodec(pick(schema, spec.Keys), 0); err != nil {
 		return nil, err
@@ -126,6 +127,7 @@ func (m *Multiplicity) extendRows() {
 
 func (m *Multiplicity) emit() processors.Batch {
 	stride := m.spec.Inputs + 1
+	m.rows.Touch(m.touched...)
 	var lost, won []uint32
 	var weights, plus []int64
 	respelled := m.spellings.choose(m.touched, m.shown, &m.bytes, func(id uint32) (rows int64) {
@@ -166,9 +168,7 @@ func (m *Multiplicity) emit() processors.Batch {
 			any |= c
 		}
 		if any == 0 {
-			m.bytes.Remove(m.shown[id].ref, int(m.shown[id].length))
-			m.shown[id] = place{}
-			m.spellings.forget(id)
+			m.freeGroup(id)
 			m.rows.Delete(id)
 		}
 	}

@@ -21,7 +21,7 @@ func partitionOf(hash uint64) int { return int(hash % Partitions) }
 
 // Partitioned is an operator whose state is divided by key among copies of the operator (partitionkinds.go). A step sends each row to the
 // partition of its key, and returns the outputs in the order of the partitions, however many workers have computed them. The partitions
-// are also saved one at a time, between their steps: see partitionsave.go.
+// are also saved one at a time, between their steps: see saving.go.
 type Partitioned struct {
 	faults
 	whole  partitionable
@@ -38,16 +38,18 @@ type Partitioned struct {
 
 // keyedInput is an input of an operator that can be partitioned.
 type keyedInput struct {
-	schema             *arrow.Schema
-	keys               []int
-	keyCodec, rowCodec *state.Codec
+	schema   *arrow.Schema
+	keys     []int
+	keyCodec *state.Codec
 }
 
 type partition struct {
-	// The mutex is held while the operator is changed or saved, and guards saved.
+	// The mutex is held while the operator is changed or saved, and guards saver and isAttached.
 	sync.Mutex
 	operator partitionable
-	saved    savedPartition
+	saver    Saver
+	// isAttached says that the operator may have evicted state.
+	isAttached bool
 	// entries and memory are the operator's size after its last change. They belong to the goroutine of the step.
 	entries int
 	memory  limit.Bytes
@@ -74,7 +76,6 @@ func NewPartitioned(whole processors.Operator) (_ *Partitioned, err error) {
 		if in.keyCodec, err = state.NewKeyCodec(pick(in.schema, in.keys), 0); err != nil {
 			return nil, err
 		}
-		in.rowCodec, _ = state.NewCodec(in.schema, 0) // without a codec, a partition that changes is saved whole
 	}
 	p.whole.scatter(p)
 	return p, p.each(func(*partition) error { return nil })
@@ -145,18 +146,15 @@ func (p *Partitioned) workers(ctx context.Context, rows int) processors.Workers 
 
 // stepPartition may run beside the steps of the other partitions.
 func (p *Partitioned) stepPartition(ctx context.Context, part *partition, to delta.Position, in []processors.Batch) (out processors.Batch, err error) {
-	overflowed := 0
 	if o := processors.OverflowOf(ctx); o.Take != nil {
 		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: o.Bytes / Partitions, Take: func(b processors.Batch) error {
 			p.lock.Lock()
 			defer p.lock.Unlock()
-			overflowed += b.Footprint()
 			return o.Take(b)
 		}})
 	}
 	err = p.work(ctx, part, func(ctx context.Context, part *partition) error {
 		out, err = part.operator.Step(ctx, to, in)
-		part.saved.record(p, in, overflowed+out.Bytes())
 		return err
 	})
 	return out, err
@@ -183,7 +181,6 @@ func (part *partition) change(do func(*partition) error) error {
 	defer part.Unlock()
 	err := do(part)
 	part.entries, part.memory = part.operator.Size()
-	part.memory += limit.Bytes(cap(part.saved.steps))
 	return err
 }
 
@@ -221,7 +218,7 @@ func (p *Partitioned) Attach(d Disk) {
 	p.sequential = true
 	_ = p.each(func(part *partition) error {
 		part.operator.Attach(d)
-		part.saved = savedPartition{unrepeatable: true}
+		part.isAttached = true
 		return nil
 	})
 }

@@ -13,6 +13,7 @@ import (
 // partitionable is an operator in which rows with different keys do not affect each other.
 type partitionable interface {
 	Evictor
+	journaled
 	// newPartition returns an empty copy of the operator, and describes its inputs in p.
 	newPartition(p *Partitioned) (partitionable, error)
 	// scatter moves the state to those copies.

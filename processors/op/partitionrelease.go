@@ -36,7 +36,6 @@ func (p *Partitioned) Release(ctx context.Context, size int) (_ processors.Batch
 		}
 		return p.work(ctx, &p.partitions[i], func(ctx context.Context, part *partition) (err error) {
 			outs[i], left[i], err = part.operator.(timedPartition).releaseBefore(ctx, until, size)
-			part.saved.record(p, make([]processors.Batch, len(p.inputs)), outs[i].Bytes()+due[i]*dueGroupBytes)
 			return err
 		})
 	})

@@ -156,6 +156,7 @@ func (s *sortedGroups) touch(g uint32) {
 
 // settle ends a tick, and updates the timers. With sweep it forgets the groups that have no rows.
 func (s *sortedGroups) settle(sweep bool) {
+	s.groups.Touch(s.touched...)
 	for _, g := range s.touched {
 		s.slots[g] = 0
 		if sweep && !slices.ContainsFunc(s.inputs, func(r *sortedRows) bool { return r.roots[g] != 0 }) {

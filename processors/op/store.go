@@ -60,6 +60,8 @@ type grouped interface {
 	appendGroup(dst []byte, g uint32) []byte
 	// readGroup fills a group that was just added to the table.
 	readGroup(g uint32, r *record)
+	// freeGroup frees what a group has beside its key.
+	freeGroup(g uint32)
 	// clearGroups frees all groups.
 	clearGroups()
 }
@@ -339,6 +341,14 @@ func appendPlace(dst []byte, arena *state.Arena, p place) []byte {
 		return binary.AppendVarint(dst, -1-int64(p.length))
 	}
 	return appendBytes(dst, arena.At(p.ref, int(p.length)))
+}
+
+// freePlace frees the bytes of a place, if it has any.
+func freePlace(arena *state.Arena, p *place) {
+	if p.ref != 0 {
+		arena.Remove(p.ref, int(p.length))
+	}
+	*p = place{}
 }
 
 func (r *record) place(arena *state.Arena) place {

@@ -176,10 +176,8 @@ func (t *TopK) load(g uint32) {
 
 // remember keeps now as what was put out for a group.
 func (t *TopK) remember(g uint32) {
-	if e := t.emitted[g]; e.ref != 0 {
-		t.bytes.Remove(e.ref, int(e.length))
-	}
-	t.emitted[g], t.list = place{}, t.list[:0]
+	freePlace(&t.bytes, &t.emitted[g])
+	t.list = t.list[:0]
 	for _, r := range t.now.list {
 		t.list = append(binary.AppendUvarint(t.list, uint64(len(r.entry))), r.entry...)
 		t.list = binary.AppendUvarint(t.list, uint64(r.count))

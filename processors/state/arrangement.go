@@ -54,9 +54,7 @@ func (a *Arrangement) Update(keys, rows *Rows, weights []int64, entries []uint32
 	}
 	rows.Hash()
 	a.rows.Upsert(rows, entries)
-	m := a.rows.IDs()
-	a.weights, a.degrees = Extend(a.weights, m), Extend(a.degrees, m)
-	a.next, a.prev = Extend(a.next, m), Extend(a.prev, m)
+	a.extendEntries()
 	for i, e := range entries[:n] {
 		if a.next[e] == 0 {
 			a.link(a.keyIDs[i], e)
@@ -69,6 +67,13 @@ func (a *Arrangement) Update(keys, rows *Rows, weights []int64, entries []uint32
 			a.zero = append(a.zero, e)
 		}
 	}
+}
+
+// extendEntries makes room for the entries that were added to the table.
+func (a *Arrangement) extendEntries() {
+	m := a.rows.IDs()
+	a.weights, a.degrees = Extend(a.weights, m), Extend(a.degrees, m)
+	a.next, a.prev = Extend(a.next, m), Extend(a.prev, m)
 }
 
 func (a *Arrangement) link(key, e uint32) {
@@ -109,7 +114,10 @@ func (a *Arrangement) Weight(e uint32) int64 { return a.weights[e] }
 func (a *Arrangement) Degree(e uint32) int64 { return a.degrees[e] }
 
 // SetDegree sets it.
-func (a *Arrangement) SetDegree(e uint32, d int64) { a.degrees[e] = d }
+func (a *Arrangement) SetDegree(e uint32, d int64) {
+	a.degrees[e] = d
+	a.rows.Touch(e)
+}
 
 // Sweep removes the entries that were left with weight zero.
 func (a *Arrangement) Sweep() {
@@ -117,23 +125,63 @@ func (a *Arrangement) Sweep() {
 		if !a.rows.Has(e) || a.weights[e] != 0 {
 			continue
 		}
-		key := binary.LittleEndian.Uint32(a.rows.Key(e))
-		next, prev := a.next[e], a.prev[e]
-		if next >= linkOffset {
-			a.prev[next-linkOffset] = prev
-		}
-		if prev >= linkOffset {
-			a.next[prev-linkOffset] = next
-		} else if next >= linkOffset {
-			a.heads[key] = next
-		} else {
-			a.heads[key] = 0
+		if key := a.keyOf(e); a.detach(key, e) {
 			a.keys.Delete(key)
 		}
-		a.next[e], a.prev[e], a.degrees[e] = 0, 0, 0
 		a.rows.Delete(e)
 	}
 	a.zero = a.zero[:0]
+}
+
+func (a *Arrangement) keyOf(e uint32) uint32 { return binary.LittleEndian.Uint32(a.rows.Key(e)) }
+
+// detach takes an entry out of the chain of its key, and reports whether that is empty then.
+func (a *Arrangement) detach(key, e uint32) (isEmpty bool) {
+	next, prev := a.next[e], a.prev[e]
+	a.next[e], a.prev[e] = 0, 0
+	a.weights[e], a.degrees[e] = 0, 0
+	if next >= linkOffset {
+		a.prev[next-linkOffset] = prev
+	}
+	switch {
+	case prev >= linkOffset:
+		a.next[prev-linkOffset] = next
+	case next >= linkOffset:
+		a.heads[key] = next
+	default:
+		a.heads[key] = 0
+		return true
+	}
+	return false
+}
+
+// Journals returns the keys and the entries with their encoding. An entry's record is its weight and its degree.
+func (a *Arrangement) Journals() Journals {
+	keys := Records{
+		Table:  &a.keys,
+		Append: func(dst []byte, _ uint32, _ int) ([]byte, bool) { return dst, true },
+		Free:   func(uint32, bool) {},
+		Read:   func(uint32, []byte) { a.heads = Extend(a.heads, a.keys.IDs()) },
+	}
+	entries := Records{
+		Table: &a.rows,
+		Append: func(dst []byte, e uint32, _ int) ([]byte, bool) {
+			return binary.AppendVarint(binary.AppendVarint(dst, a.weights[e]), a.degrees[e]), true
+		},
+		Free: func(e uint32, keyStays bool) {
+			if !keyStays {
+				a.detach(a.keyOf(e), e)
+			}
+		},
+		Read: func(e uint32, record []byte) {
+			a.extendEntries()
+			if a.next[e] == 0 {
+				a.link(a.keyOf(e), e)
+			}
+			a.weights[e], a.degrees[e] = sumsOf(record)
+		},
+	}
+	return Journals{keys, entries}
 }
 
 // Len is the number of entries, Keys of keys.

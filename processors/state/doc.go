@@ -7,7 +7,8 @@
 //	Ordered      many small ordered multisets: extremes under retraction, top-k
 //	Cold         what a structure has evicted to disk, through a Backing that the runner supplies
 //	Pages        the evicted parts of large ordered multisets
-//	Writer, Reader  the checkpoint form of all of these, with a checksum per section
+//	Writer, Reader  the image of all of these in a checkpoint, with a checksum per section
+//	Journals     the keys of Tables that have changed since their image
 //
 // Values that belong to a key are the owner's own slices, indexed by the key's id. Ids are reused after Delete, so owners
 // delete only at the end of a tick, and reset what they hold for the id.

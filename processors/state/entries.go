@@ -1,9 +1,7 @@
 package state
 
-import "encoding/binary"
-
 // Entries is one more than the highest id of an entry. An id that is not in use has weight zero.
 func (a *Arrangement) Entries() int { return a.rows.IDs() }
 
 // Key is the bytes of the key of entry e.
-func (a *Arrangement) Key(e uint32) []byte { return a.keys.Key(binary.LittleEndian.Uint32(a.Row(e))) }
+func (a *Arrangement) Key(e uint32) []byte { return a.keys.Key(a.keyOf(e)) }

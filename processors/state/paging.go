@@ -175,6 +175,16 @@ func (o *Ordered) each(t uint32, f func(n uint32)) {
 	}
 }
 
+// Exceeds reports whether the keys that a multiset has in memory take more than so many bytes. It visits no more than those.
+func (o *Ordered) Exceeds(root uint32, bytes int) bool { return o.subtractKeys(root, bytes) < 0 }
+
+func (o *Ordered) subtractKeys(t uint32, bytes int) int {
+	for ; t != 0 && bytes >= 0; t = o.nodes[t].right {
+		bytes = o.subtractKeys(o.nodes[t].left, bytes) - o.KeyLen(t)
+	}
+	return bytes
+}
+
 // ReadSet adds the multiset that AppendSet has written at the start of b.
 func (o *Ordered) ReadSet(b []byte) (root uint32, rest []byte) {
 	root, rest = o.readEntries(b)

@@ -32,6 +32,7 @@ type Table struct {
 	free    []uint32
 	arena   Arena
 	fetched uint64 // what guess has read, so that the compiler keeps the reads
+	journal *journal
 }
 
 // Len is the number of keys.
@@ -119,7 +120,7 @@ func (t *Table) Used() []uint32 {
 
 // Memory is the bytes that the Table takes.
 func (t *Table) Memory() int64 {
-	return t.arena.Memory() + int64(cap(t.slots))*8 + int64(cap(t.entries)) + int64(cap(t.free))*4
+	return t.arena.Memory() + t.journal.memory() + int64(cap(t.slots))*8 + int64(cap(t.entries)) + int64(cap(t.free))*4
 }
 
 // blockKeys is how many keys are found together: enough for their cache misses to overlap, and so few that their pages stay in
@@ -139,6 +140,7 @@ func (t *Table) Upsert(keys *Rows, ids []uint32) {
 			ids[i] = t.upsert(key, keys.Hashes[i])
 		}
 	}
+	t.Touch(ids[:n]...)
 }
 
 // Lookup gives ids[i] the id of keys' row i or None.
@@ -217,6 +219,12 @@ func (t *Table) upsert(key []byte, hash uint64) uint32 {
 		id = uint32(t.IDs())
 		t.entries = Extend(t.entries, len(t.entries)+entrySize)
 	}
+	t.setKey(id, key, tag, slot)
+	return id
+}
+
+// setKey gives a free id a key, whose empty slot find has returned.
+func (t *Table) setKey(id uint32, key []byte, tag, slot uint32) {
 	e := t.entries[int(id)<<entryBits:][:entrySize]
 	if len(key) < entrySize {
 		copy(e, key)
@@ -227,7 +235,6 @@ func (t *Table) upsert(key []byte, hash uint64) uint32 {
 		e[entrySize-1] = inArena
 	}
 	t.slots[slot] = uint64(tag)<<32 | uint64(id+1)
-	return id
 }
 
 // reserve makes room for n more keys; callers cut large batches, since keys that turn out to be old are counted too.
@@ -277,6 +284,7 @@ func (t *Table) Delete(id uint32) {
 	}
 	clear(e)
 	t.free = append(t.free, id)
+	t.Touch(id)
 }
 
 // Checkpoint writes the Table.

@@ -156,14 +156,18 @@ func (v *contractView) step(appends []tick, from, to int) {
 	maps.DeleteFunc(v.results, func(_ string, weight int64) bool { return weight == 0 })
 }
 
-func (v *contractView) restart() {
+func (v *contractView) checkpoint() *memorySplicer {
 	var saved memorySplicer
-	old := v.p
-	if err := old.Circuit.Checkpoint(&saved); err != nil {
+	if err := v.p.Circuit.Checkpoint(&saved); err != nil {
 		v.t.Fatal(err)
 	}
+	return &saved
+}
+
+func (v *contractView) restart() {
+	old, saved := v.p, v.checkpoint()
 	v.compile()
-	if err := v.p.Circuit.Restore(&saved); err != nil {
+	if err := v.p.Circuit.Restore(saved); err != nil {
 		v.t.Fatal(err)
 	}
 	v.disk.restored(v.p, old)
@@ -226,6 +230,9 @@ func checkContract(t *testing.T, q contractQuery, seed uint64, met map[string]bo
 		disturbed.disk.sometimes(disturbed.p)
 		if rng.IntN(3) == 0 {
 			disturbed.restart()
+		}
+		if rng.IntN(4) > 0 { // The next checkpoint has this one's images, and journals.
+			disturbed.checkpoint()
 		}
 	}
 	return hadResults

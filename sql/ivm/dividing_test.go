@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -23,14 +24,20 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// memorySplicer keeps stored images in memory, and counts how many it has spliced.
+// memorySplicer keeps stored images in memory, and counts their bytes, and how many it has spliced.
 type memorySplicer struct {
 	bytes.Buffer
-	spliced int
+	stored, spliced int
 }
 
-func (s *memorySplicer) Store(b []byte) (processors.Saved, error) { return bytes.Clone(b), nil }
-func (s *memorySplicer) Has(saved processors.Saved) bool          { return saved != nil }
+func (s *memorySplicer) Store(write func(io.Writer) error) (processors.Saved, error) {
+	var image bytes.Buffer
+	err := write(&image)
+	s.stored += image.Len()
+	return image.Bytes(), err
+}
+
+func (s *memorySplicer) Has(saved processors.Saved) bool { return saved != nil }
 
 func (s *memorySplicer) Splice(saved processors.Saved) error {
 	s.spliced++

@@ -25,27 +25,33 @@ func eventsFrom(first, count int64, start time.Time) (rows []row.Row) {
 	return rows
 }
 
-func TestCheckpointOfOpenWindowsCostsWhatHasChanged(t *testing.T) {
+func TestCheckpointCostsWhatHasChanged(t *testing.T) {
 	for name, sql := range map[string]string{
-		"windows":  "late: select k, window_start, count(*) from tumble(s, ts, '1 day') group by 1, 2",
-		"sessions": "late: select k, window_start, window_end, count(*) from session(s, ts, '1 day', k) group by 1, 2, 3",
-		"join":     "late: select a.id, b.id from s a join s b on a.k = b.k and b.ts between a.ts + interval '1 ms' and a.ts + interval '1 day'",
+		"groups":      "select k, count(*), count(distinct id) from s group by 1",
+		"distinct":    "select distinct k from s",
+		"top":         "select * from (select k, id, row_number() over (partition by k order by ts) as n from s) x where n <= 2",
+		"running":     "select id, sum(id) over (partition by k order by ts) from s",
+		"windows":     "late: select k, window_start, count(*) from tumble(s, ts, '1 day') group by 1, 2",
+		"sessions":    "late: select k, window_start, window_end, count(*) from session(s, ts, '1 day', k) group by 1, 2, 3",
+		"join":        "late: select a.id, b.id from s a join s b on a.k = b.k and b.ts between a.ts + interval '1 ms' and a.ts + interval '1 day'",
+		"deduplicate": "late: select id from deduplicate(s, ts, '1 day', k)",
+		"pattern":     "late: select * from s match_recognize (partition by k order by ts measures b.id as id pattern (a b) within interval '1' day define b as id > a.id)",
 	} {
-		v, start := newBoundedView(t, sql, limit.GiB), timeOfAppend(0)
-		now := start.Add(12 * time.Hour)
-		v.p.SetSizes(circuit.Sizes{Partition: 64 * limit.KiB})
-		v.step(now, eventsFrom(0, 20_000, start), 1, streamS)
-		v.step(now, eventsFrom(0, 1, start), 1, streamS)
-		var whole memorySplicer
-		var changed countingSplicer
-		v.must(v.p.Circuit.Checkpoint(&whole))
-		for _, p := range v.p.Partitioned() {
-			v.must(p.SaveImages(t.Context(), &changed))
-		}
-		v.step(now, eventsFrom(5000, 200, start), 1, streamS)
-		v.must(v.p.Circuit.Checkpoint(&changed))
-		if changed.Len() > whole.Len()/20 {
-			t.Errorf("%s: %d of %d bytes are written after a hundredth of the keys have changed", name, changed.Len(), whole.Len())
+		for _, partition := range []limit.Bytes{0, 64 * limit.KiB} {
+			v, start := newBoundedView(t, sql, limit.GiB), timeOfAppend(0)
+			now := start.Add(12 * time.Hour)
+			v.p.SetSizes(circuit.Sizes{Partition: partition})
+			v.step(now, eventsFrom(0, 20_000, start), 1, streamS)
+			v.step(now, eventsFrom(0, 1, start), 1, streamS)
+			var whole, changed countingSplicer
+			v.must(v.p.Circuit.Checkpoint(&whole))
+			for range 3 { // A key costs the same however often it has changed.
+				v.step(now, eventsFrom(5000, 200, start.Add(5*time.Hour)), 1, streamS)
+			}
+			v.must(v.p.Circuit.Checkpoint(&changed))
+			if written := changed.Len() + changed.stored; written > (whole.Len()+whole.stored)/20 {
+				t.Errorf("%s, partitions from %v: %d of %d bytes are written after a hundredth of the keys have changed", name, partition, written, whole.stored)
+			}
 		}
 	}
 }

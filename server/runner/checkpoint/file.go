@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -64,13 +65,17 @@ type circuitFile struct {
 // serialize takes all that the file needs from the view, between two steps.
 func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	f.evicted = c.Store != nil
-	if f.packs == nil && !f.evicted && c.Program.Memory() < indexFrom {
+	if f.packs == nil && !f.evicted && c.Program.Memory() < cmp.Or(c.LargeFrom, indexFrom) {
 		return errs.Guard(func() error { return c.Program.Circuit.Checkpoint(&f.state) })
 	}
 	if f.packs == nil {
 		f.packs = f.previous.pieces.beginNext(fs, f.path+packsSuffix)
 	}
-	if err := errs.Guard(func() error { return c.Program.Circuit.Checkpoint(f.packs) }); err != nil || !f.evicted {
+	var out io.Writer = f.packs
+	if c.IsForOlderMembers {
+		out = struct{ io.Writer }{out} // This is no processors.Splicer.
+	}
+	if err := errs.Guard(func() error { return c.Program.Circuit.Checkpoint(out) }); err != nil || !f.evicted {
 		return err
 	}
 	return c.Store.Checkpoint(f.path + storeSuffix)

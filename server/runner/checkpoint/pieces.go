@@ -71,6 +71,9 @@ type pieceWriter struct {
 	size     int64
 	open     []byte // the bytes of the unfinished piece
 	hash     uint64
+	// syncsEarly is set while no view waits for the writer. Each sync of the log also waits for all that is in the disk's write cache.
+	syncsEarly bool
+	synced     int64
 }
 
 func (w *pieceWriter) Write(b []byte) (int, error) {
@@ -122,23 +125,31 @@ func (w *pieceWriter) writeToPack(b []byte) (err error) {
 		}
 		w.pack = pack
 	}
-	_, err = w.pack.Write(b)
-	return err
+	if _, err := w.pack.Write(b); err != nil {
+		return err
+	}
+	if !w.syncsEarly || w.size-w.synced < vfs.WriteOutPiece {
+		return nil
+	}
+	w.synced = w.size
+	return w.pack.SyncData()
 }
 
-// Store implements processors.Splicer. It must precede the first Write. It syncs as it goes, because each sync of the log also waits for
-// all that is in the disk's write cache.
-func (w *pieceWriter) Store(b []byte) (processors.Saved, error) {
-	var err error
-	for synced := w.size; len(b) > 0 && err == nil; b = b[min(len(b), leastPiece):] {
-		if _, err = w.Write(b[:min(len(b), leastPiece)]); err == nil && w.size-synced >= vfs.WriteOutPiece {
-			synced, err = w.size, w.pack.SyncData()
-		}
+// Store implements processors.Splicer.
+func (w *pieceWriter) Store(write func(io.Writer) error) (processors.Saved, error) {
+	if err := w.cut(); err != nil {
+		return nil, err
 	}
-	err = errors.Join(err, w.cut())
-	stored := w.list
+	written := w.list
 	w.list = nil
-	return stored, err
+	defer func() { w.list = written }()
+	if err := write(w); err != nil {
+		return nil, err
+	}
+	if err := w.cut(); err != nil {
+		return nil, err
+	}
+	return w.list, nil
 }
 
 // Has implements processors.Splicer.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/lsm"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
@@ -27,6 +28,10 @@ type Circuit struct {
 	Definitions []*catalog.Relation
 	// Progress has the ivm.Progress.Times from which the state can be rebuilt without its file. It may be nil.
 	Progress []byte
+	// IsForOlderMembers asks for bare images, because a member of an earlier release may copy the checkpoint.
+	IsForOlderMembers bool
+	// LargeFrom takes the place of indexFrom in tests.
+	LargeFrom limit.Bytes
 }
 
 // Writer writes one checkpoint. Its calls come in this order: optionally NameOperators for each view and then SaveImages, Add for each
@@ -74,7 +79,7 @@ func (w *Writer) newFile(c Circuit) *circuitFile {
 // NameOperators gives SaveImages the partitioned operators of a circuit, which hold most of any large state.
 func (w *Writer) NameOperators(c Circuit) {
 	f := w.newFile(c)
-	if f.unchanged || len(c.Program.Partitioned()) == 0 {
+	if f.unchanged || c.IsForOlderMembers || len(c.Program.Partitioned()) == 0 {
 		return
 	}
 	packs := f.previous.pieces.beginNext(w.fs, f.path+packsSuffix)
@@ -90,7 +95,10 @@ func (w *Writer) NameOperators(c Circuit) {
 func (w *Writer) SaveImages(ctx context.Context) error {
 	for p, packs := range w.mu.operators {
 		// A view whose step has panicked meanwhile is not in the checkpoint, and Add meets any other panic again.
-		if err := errs.Guard(func() error { return p.SaveImages(ctx, packs) }); err != nil && errs.StackOf(err) == "" {
+		packs.syncsEarly = true
+		err := errs.Guard(func() error { return p.SaveImages(ctx, packs) })
+		packs.syncsEarly = false
+		if err != nil && errs.StackOf(err) == "" {
 			return err
 		}
 	}

@@ -207,8 +207,8 @@ func (c *source) beginCheckpoint() error {
 	return nil
 }
 
-// gainsFromImages reports whether a view with partitioned state is near the newest tick. One that is far behind would have to add all its
-// steps up to the cut to its images, and its readers wait anyway.
+// gainsFromImages reports whether a view with partitioned state is near the newest tick. One that is far behind would outdate its
+// images before the cut, and its readers wait anyway.
 func (s *scheduler) gainsFromImages() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

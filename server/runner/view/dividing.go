@@ -29,7 +29,7 @@ func (o *Env) circuitPiece() limit.Bytes {
 
 func (o *Env) circuitSizes() circuit.Sizes {
 	s := circuit.Sizes{Piece: o.circuitPiece()}
-	if o.Memory.Limit() >= partitionShare*partitionFrom && (o.OlderMembers == nil || !o.OlderMembers()) {
+	if o.Memory.Limit() >= partitionShare*partitionFrom && !o.hasOlderMembers() {
 		s.Partition = partitionFrom
 	}
 	return cmp.Or(o.Sizes, s)

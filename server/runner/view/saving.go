@@ -89,8 +89,11 @@ func (k *Task) admit(size limit.Bytes) bool {
 	return false
 }
 
+func (o *Env) hasOlderMembers() bool { return o.OlderMembers != nil && o.OlderMembers() }
+
 func (v *view) describeCircuit() checkpoint.Circuit {
-	return checkpoint.Circuit{View: v.rel.ID, Program: v.program, Edition: v.edition, Store: v.store}
+	return checkpoint.Circuit{View: v.rel.ID, Program: v.program, Edition: v.edition, Store: v.store,
+		IsForOlderMembers: v.o.hasOlderMembers(), LargeFrom: v.o.Sizes.Partition}
 }
 
 // NameOperators is checkpoint.Writer.NameOperators for the view.
