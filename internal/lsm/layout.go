@@ -19,15 +19,18 @@ type Layout struct {
 
 func (l *Layout) configure(o *pebble.Options) {
 	o.Comparer = new(*pebble.DefaultComparer)
-	o.Comparer.Split = func(key []byte) int {
-		if n := l.Group(key); n > 0 {
-			return n
-		}
-		return len(key)
-	}
+	o.Comparer.Split = func(key []byte) int { return len(l.prefixOf(key)) }
 	o.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) {
 		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, appendEnd(nil, key[:min(l.Section, len(key))]), nil
 	}
+}
+
+// prefixOf returns what Bloom filters hold of a key: the prefix of its group, or else the whole key.
+func (l *Layout) prefixOf(key []byte) []byte {
+	if n := l.Group(key); n > 0 {
+		return key[:n]
+	}
+	return key
 }
 
 // areGroups reports whether each range has exactly the keys of one group. It is false for a nil Layout.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -30,9 +31,10 @@ type Map struct {
 	// unflushed is what the memtable takes for the commits since the last flush began.
 	unflushed int
 	value     []byte
-	// layout is nil for a Map without a Cache.
-	layout *Layout
-	run    run
+	// layout and coverage are nil for a Map without a Cache.
+	layout   *Layout
+	coverage *coverage
+	run      run
 }
 
 // OpenMap creates a Map in dir, which belongs to it. The Map takes about the given memory. It begins with the files of a checkpoint, if there
@@ -41,22 +43,27 @@ func OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*
 	return openMap(fs, dir, memory, nil, checkpoint)
 }
 
-// Cache is a cache of blocks that several Maps share.
+// Cache is a cache of blocks and a filter of keys (filter.go) that several Maps share.
 type Cache struct {
 	blocks *pebble.Cache
 	layout Layout
+	filter atomic.Pointer[filter]
+	// maps counts the Maps that were opened.
+	maps atomic.Uint64
 }
 
 // NewCache returns an empty Cache. All its Maps have one Layout.
-func NewCache(size limit.Bytes, layout Layout) *Cache {
-	return &Cache{pebble.NewCache(int64(size)), layout}
+func NewCache(blocks, filter limit.Bytes, layout Layout) *Cache {
+	c := &Cache{blocks: pebble.NewCache(int64(blocks)), layout: layout}
+	c.filter.Store(newFilter(filter, 0))
+	return c
 }
 
 // Close frees the Cache once its Maps are closed.
 func (c *Cache) Close() { c.blocks.Unref() }
 
 // OpenMap is the package's OpenMap for a Map that is read by key, and written in long ascending runs. The Map's own memory holds only its
-// writes. A read of a missing key is cheap as long as the Cache holds the Bloom filters, which take 10 bits for each key.
+// writes. A read of a missing key is cheap as long as the filter has some bits for each key. Only the writer may read by key or by group.
 func (c *Cache) OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
 	return openMap(fs, dir, memory, c, checkpoint)
 }
@@ -102,13 +109,14 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 		const baseFactor = 64
 		o.Cache, o.LBaseMaxBytes = shared.blocks, baseFactor*o.LBaseMaxBytes
 		// Most keys are written more often than they are read. So merges are rare, and blocks are by row.
-		o.L0CompactionThreshold = 16
+		o.L0CompactionThreshold = 32
 		o.Experimental.ReadSamplingMultiplier = -1
 		o.Experimental.EnableColumnarBlocks = func() bool { return false }
 		o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 		o.Levels[0].IndexBlockSize = 32 << 10
 		m.layout, m.run.section = &shared.layout, shared.layout.Section
 		m.layout.configure(o)
+		m.coverage = &coverage{cache: shared, seed: shared.maps.Add(1), sections: map[string]*section{}}
 	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
@@ -168,6 +176,9 @@ func (m *Map) Commit() error {
 	if err := m.awaitRun(); err != nil || m.out.Empty() {
 		return err
 	}
+	if err := m.coverage.addBatch(m.out); err != nil {
+		return mapError(err)
+	}
 	commit := m.applyBatch
 	if m.hasLongRun() {
 		commit = m.ingestRun
@@ -199,9 +210,13 @@ func (m *Map) applyBatch() error {
 
 // Get returns a copy of a key's value; nil: the key does not exist.
 func (m *Map) Get(key []byte) ([]byte, error) {
+	if m.coverage.lacks(key) {
+		return nil, nil
+	}
 	value, closer, err := m.db.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
+		m.coverage.noteMiss(key)
+		return nil, m.extendCoverage()
 	} else if err != nil {
 		return nil, mapError(err)
 	}
@@ -212,14 +227,21 @@ func (m *Map) Get(key []byte) ([]byte, error) {
 // Find yields those of some ascending keys that exist, with their indexes. It sees no write that is made meanwhile. It is much cheaper than
 // a Get for each, which opens every level again and does not use the Bloom filters of the last.
 func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) (err error) {
+	if err := m.extendCoverage(); err != nil {
+		return err
+	}
 	it, err := m.db.NewIter(&pebble.IterOptions{UseL6Filters: true})
 	if err != nil {
 		return mapError(err)
 	}
 	defer func() { err = mapError(it.Close()) }()
 	for i := 0; i < len(keys) && it.Error() == nil; i++ {
-		if it.SeekPrefixGE(keys[i]) && bytes.Equal(it.Key(), keys[i]) {
+		switch {
+		case m.coverage.lacks(keys[i]):
+		case it.SeekPrefixGE(keys[i]) && bytes.Equal(it.Key(), keys[i]):
 			yield(i, it.Value())
+		default:
+			m.coverage.noteMiss(keys[i])
 		}
 	}
 	return nil
@@ -227,18 +249,26 @@ func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) (err erro
 
 // Scan yields the keys in each of several ascending ranges until yield returns false. It sees no write that is made meanwhile.
 func (m *Map) Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) (err error) {
+	areGroups := m.layout.areGroups(ranges)
+	if areGroups {
+		if err := m.extendCoverage(); err != nil {
+			return err
+		}
+	}
 	it, err := m.db.NewIter(&pebble.IterOptions{UseL6Filters: true})
 	if err != nil {
 		return mapError(err)
 	}
 	defer func() { err = mapError(it.Close()) }()
-	areGroups := m.layout.areGroups(ranges)
 	for i, r := range ranges {
-		if areGroups {
-			it.SeekPrefixGE(r[0])
-		} else {
+		switch {
+		case !areGroups:
 			it.SetBounds(r[0], r[1])
 			it.SeekGE(r[0])
+		case m.coverage.lacks(r[0]):
+			continue
+		case !it.SeekPrefixGE(r[0]):
+			m.coverage.noteMiss(r[0])
 		}
 		for ; it.Valid(); it.Next() {
 			if !yield(i, it.Key(), it.Value()) {

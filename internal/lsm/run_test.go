@@ -14,13 +14,15 @@ import (
 // groupBytes is the length of a group's prefix in the section "g", so that ten consecutive keys form a group.
 const groupBytes = 1 + 7
 
+var testLayout = Layout{Section: 1, Group: func(key []byte) int {
+	if len(key) >= groupBytes && key[0] == 'g' {
+		return groupBytes
+	}
+	return 0
+}}
+
 func openRuns(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
-	cache := NewCache(4*limit.MiB, Layout{Section: 1, Group: func(key []byte) int {
-		if len(key) >= groupBytes && key[0] == 'g' {
-			return groupBytes
-		}
-		return 0
-	}})
+	cache := NewCache(4*limit.MiB, 32*limit.KiB, testLayout)
 	defer cache.Close()
 	return cache.OpenMap(fs, dir, memory, checkpoint...)
 }

@@ -51,7 +51,7 @@ func (e *evicting) use(p *Program, files ...string) {
 	d.NewTally = func() circuit.Tally { return space.NewTally() }
 	d.Open = func() (_ state.Backing, err error) {
 		if e.stores[p] == nil {
-			cache := lsm.NewCache(limit.MiB, storeLayout)
+			cache := lsm.NewCache(limit.MiB, 64, storeLayout)
 			defer cache.Close()
 			e.stores[p], err = cache.OpenMap(e.fs, fmt.Sprint("store", e.rng.Int()), 0, files...)
 		}

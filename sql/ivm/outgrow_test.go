@@ -85,7 +85,7 @@ func newBoundedView(tb testing.TB, sql string, memory limit.Bytes) *boundedView 
 	disk := circuit.Disk{Least: memory / 16, Large: memory / 256, NewTally: func() circuit.Tally { return space.NewTally() }}
 	disk.Open = func() (_ state.Backing, err error) {
 		if v.store == nil {
-			cache := lsm.NewCache(max(memory/6, 2*limit.MiB), storeLayout)
+			cache := lsm.NewCache(max(memory/8, 2*limit.MiB), memory/10, storeLayout)
 			defer cache.Close()
 			v.store, err = cache.OpenMap(vfs.Default, tb.TempDir(), memory/32)
 			tb.Cleanup(func() { v.must(v.store.Close()) })

@@ -19,11 +19,13 @@ const (
 	storeShare = 32
 	// largeShare is the size from which the state of one key is read in parts.
 	largeShare = 256
-	// cacheShare is the size of the cache that the stores share.
-	cacheShare = 6
+	// cacheShare and filterShare are the sizes of the cache and of the filter of keys that the stores share.
+	cacheShare  = 8
+	filterShare = 10
 	// maxStoreMemory bounds the memtables of one view's store.
 	maxStoreMemory = 128 * limit.MiB
 	maxStoreCache  = 4 * limit.GiB
+	maxStoreFilter = limit.GiB
 )
 
 func (o *Env) storeMemory() limit.Bytes { return min(o.Memory.Limit()/storeShare, maxStoreMemory) }
@@ -41,9 +43,11 @@ func (o *Env) openStore(files []string) (*lsm.Map, error) {
 	c := &o.storeCache
 	c.mu.Lock()
 	if c.users == 0 {
-		size := min(o.Memory.Limit()/cacheShare, maxStoreCache)
-		c.cache, c.account.Pool = lsm.NewCache(size, lsm.Layout{Section: state.PartPrefix, Group: state.GroupPrefix}), o.Memory
-		c.account.SetState(size)
+		blocks := min(o.Memory.Limit()/cacheShare, maxStoreCache)
+		filter := min(o.Memory.Limit()/filterShare, maxStoreFilter)
+		c.cache = lsm.NewCache(blocks, filter, lsm.Layout{Section: state.PartPrefix, Group: state.GroupPrefix})
+		c.account.Pool = o.Memory
+		c.account.SetState(blocks + filter)
 	}
 	c.users++
 	cache := c.cache
@@ -61,6 +65,7 @@ func (c *storeCache) leave() {
 	c.users--
 	if c.users == 0 {
 		c.cache.Close()
+		c.cache = nil
 		c.account.Close()
 	}
 }
