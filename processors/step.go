@@ -70,8 +70,8 @@ const rowOverhead = 32
 // Footprint estimates the memory for processing the batch.
 func (b Batch) Footprint() int { return b.Bytes() + rowOverhead*b.Len() }
 
-// Saved names bytes that a Splicer has stored. nil names nothing.
-type Saved any
+// Saved names bytes that a Splicer has stored. A checkpoint may have that name, which is then valid after a restart. An empty Saved names nothing.
+type Saved []byte
 
 // Splicer is a writer of checkpoints that can store bytes ahead of a checkpoint, and include them in that checkpoint and in later ones.
 type Splicer interface {

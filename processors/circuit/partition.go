@@ -82,7 +82,7 @@ func (n *node) restore(r *bufio.Reader) error {
 			return err
 		}
 	}
-	return op.Restore(n.operator.(processors.Stateful), r)
+	return n.saver.Restore(n.operator.(processors.Stateful), r)
 }
 
 // Partitioned returns the operators whose images can be saved in the background.

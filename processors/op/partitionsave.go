@@ -42,7 +42,7 @@ func (p *Partitioned) Restore(from io.Reader) error {
 		return errs.New(errs.Corrupt, "not the checkpoint of a partitioned operator")
 	}
 	return p.each(func(part *partition) error {
-		if err := Restore(part.operator, in); err != nil {
+		if err := part.saver.Restore(part.operator, in); err != nil {
 			return err
 		}
 		r := state.NewReader(in)

@@ -1,7 +1,6 @@
 package op
 
 import (
-	"bufio"
 	"compress/gzip"
 	"maps"
 	"os"
@@ -45,7 +44,7 @@ func TestStepsAfterTheImagesOfARelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := Restore(p, bufio.NewReader(saved)); err != nil {
+	if err := p.Restore(saved); err != nil {
 		t.Fatal(err)
 	}
 	out, err := p.Step(t.Context(), delta.Position{}, []processors.Batch{numbers(59, 61), numbers(28, 32)})

@@ -58,6 +58,7 @@ func (s *Saver) Checkpoint(operator processors.Stateful, out io.Writer) (err err
 		return err
 	}
 	w := state.NewWriter(to)
+	w.Bytes(s.image)
 	o.journals().Checkpoint(w)
 	return w.Close()
 }
@@ -69,13 +70,19 @@ func (s *Saver) reusesImage(o journaled, to processors.Splicer, most int) bool {
 
 func (s *Saver) writeImage(o journaled, w io.Writer) error {
 	o.journals().Begin()
-	_, memory := o.Size()
-	*s = Saver{most: max(int(memory)/journalShare, leastJournal)}
+	*s = Saver{most: journalBound(o)}
 	return o.Checkpoint(w)
 }
 
-// Restore reads what a Saver has written into an operator that has not stepped.
-func Restore(operator processors.Stateful, in *bufio.Reader) error {
+// journalBound returns Saver.most for an operator that equals its image.
+func journalBound(o journaled) int {
+	_, memory := o.Size()
+	return max(int(memory)/journalShare, leastJournal)
+}
+
+// Restore reads what Checkpoint has written into an operator that has not stepped. The next Checkpoint may use the same image.
+func (s *Saver) Restore(operator processors.Stateful, in *bufio.Reader) error {
+	*s = Saver{}
 	o, isJournaled := operator.(journaled)
 	if start, _ := in.Peek(len(journaledMagic)); !isJournaled || string(start) != journaledMagic {
 		return operator.Restore(in)
@@ -84,7 +91,9 @@ func Restore(operator processors.Stateful, in *bufio.Reader) error {
 	if err := o.Restore(in); err != nil {
 		return err
 	}
-	return o.journals().Restore(state.NewReader(in))
+	r := state.NewReader(in)
+	*s = Saver{image: r.Bytes(maxWords), most: journalBound(o)}
+	return o.journals().Restore(r)
 }
 
 // SaveImages prepares the next Checkpoint. It updates the journal of each partition, or stores a new image if that is missing or about to

@@ -10,7 +10,7 @@ import (
 
 // A Table with a journal notes the ids that have changed since an image of it was written. The image and the journal together are a
 // checkpoint that costs what has changed. An image keeps the ids, so an entry of the journal names its key by id, and so may the keys of
-// another Table. A Table that is emptied or restored has no journal, and so needs a new image.
+// another Table. A Table that is emptied has no journal, and so needs a new image.
 type journal struct {
 	// changed has a bit for each id that has changed since its last entry.
 	changed []uint64
@@ -125,7 +125,7 @@ func (all Journals) Checkpoint(w *Writer) {
 	}
 }
 
-// Restore reads a section that has what Checkpoint wrote, and applies it to the restored images.
+// Restore reads the rest of a section, which has what Checkpoint wrote, and applies it to the restored images.
 func (all Journals) Restore(in *Reader) error {
 	journals := make([][]byte, len(all))
 	for i := range all {
@@ -176,8 +176,10 @@ func cutJournalEntry(entries []byte) (e journalEntry, rest []byte) {
 	return e, rest
 }
 
-// apply takes the last entry of each id. It removes all old keys first, because a key may have moved to another id.
+// apply takes the last entry of each id, and lets the journal go on. It removes all old keys first, because a key may have moved to another id.
 func (r Records) apply(entries []byte) error {
+	resumed := &journal{entries: entries}
+	defer func() { r.journal = resumed }()
 	if len(entries) == 0 {
 		return nil
 	}
@@ -190,6 +192,7 @@ func (r Records) apply(entries []byte) error {
 		last = Extend(last, int(e.id)+1)
 		last[e.id] = len(entries) - len(rest) + 1
 		rest = next
+		resumed.count++
 	}
 	each := func(do func(id uint32, e journalEntry)) {
 		for id, at := range last {

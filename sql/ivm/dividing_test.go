@@ -24,16 +24,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// memorySplicer keeps stored images in memory, and counts their bytes, and how many it has spliced.
+// memorySplicer keeps stored images in memory, and counts how many it has spliced.
 type memorySplicer struct {
 	bytes.Buffer
-	stored, spliced int
+	spliced int
 }
 
 func (s *memorySplicer) Store(write func(io.Writer) error) (processors.Saved, error) {
 	var image bytes.Buffer
 	err := write(&image)
-	s.stored += image.Len()
 	return image.Bytes(), err
 }
 
@@ -41,7 +40,7 @@ func (s *memorySplicer) Has(saved processors.Saved) bool { return saved != nil }
 
 func (s *memorySplicer) Splice(saved processors.Saved) error {
 	s.spliced++
-	_, err := s.Write(saved.([]byte))
+	_, err := s.Write(saved)
 	return err
 }
 

@@ -1,6 +1,7 @@
 package ivm
 
 import (
+	"io"
 	"slices"
 	"testing"
 	"time"
@@ -13,10 +14,28 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// countingSplicer counts what a checkpoint writes beside the images that it has already.
-type countingSplicer struct{ memorySplicer }
+// namingSplicer gives its images short names, and counts what a checkpoint writes beside them.
+type namingSplicer struct {
+	memorySplicer
+	images  [][]byte
+	written int
+}
 
-func (*countingSplicer) Splice(processors.Saved) error { return nil }
+func (s *namingSplicer) Write(b []byte) (int, error) {
+	s.written += len(b)
+	return s.memorySplicer.Write(b)
+}
+
+func (s *namingSplicer) Store(write func(io.Writer) error) (processors.Saved, error) {
+	image, err := s.memorySplicer.Store(write)
+	s.images = append(s.images, image)
+	s.written += len(image)
+	return processors.Saved{byte(len(s.images) - 1)}, err
+}
+
+func (s *namingSplicer) Splice(name processors.Saved) error {
+	return s.memorySplicer.Splice(s.images[name[0]])
+}
 
 func eventsFrom(first, count int64, start time.Time) (rows []row.Row) {
 	for id := first; id < first+count; id++ {
@@ -43,14 +62,23 @@ func TestCheckpointCostsWhatHasChanged(t *testing.T) {
 			v.p.SetSizes(circuit.Sizes{Partition: partition})
 			v.step(now, eventsFrom(0, 20_000, start), 1, streamS)
 			v.step(now, eventsFrom(0, 1, start), 1, streamS)
-			var whole, changed countingSplicer
-			v.must(v.p.Circuit.Checkpoint(&whole))
-			for range 3 { // A key costs the same however often it has changed.
-				v.step(now, eventsFrom(5000, 200, start.Add(5*time.Hour)), 1, streamS)
-			}
-			v.must(v.p.Circuit.Checkpoint(&changed))
-			if written := changed.Len() + changed.stored; written > (whole.Len()+whole.stored)/20 {
-				t.Errorf("%s, partitions from %v: %d of %d bytes are written after a hundredth of the keys have changed", name, partition, written, whole.stored)
+			var saved namingSplicer
+			v.must(v.p.Circuit.Checkpoint(&saved))
+			whole := saved.written
+			for round, restarts := range []bool{false, true} {
+				if restarts {
+					v.p = newBoundedView(t, sql, limit.GiB).p
+					v.must(v.p.Circuit.Restore(&saved))
+				}
+				for range 3 { // A key costs the same however often it has changed.
+					v.step(now, eventsFrom(int64(5000+200*round), 200, start.Add(5*time.Hour)), 1, streamS)
+				}
+				saved.Reset()
+				saved.written = 0
+				v.must(v.p.Circuit.Checkpoint(&saved))
+				if saved.written > whole/20 {
+					t.Errorf("%s, partitions from %v, restart %t: %d of %d bytes are written for a hundredth of the keys", name, partition, restarts, saved.written, whole)
+				}
 			}
 		}
 	}

@@ -3,9 +3,9 @@ package checkpoint
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"io"
-	"slices"
 
 	"github.com/zeebo/xxh3"
 
@@ -149,21 +149,34 @@ func (w *pieceWriter) Store(write func(io.Writer) error) (processors.Saved, erro
 	if err := w.cut(); err != nil {
 		return nil, err
 	}
-	return w.list, nil
+	var name processors.Saved
+	for _, p := range w.list {
+		name = binary.LittleEndian.AppendUint64(name, p.Sum[0])
+		name = binary.LittleEndian.AppendUint64(name, p.Sum[1])
+	}
+	return name, nil
+}
+
+// find returns the pieces that Store has named by their checksums, or nil if one is not known.
+func (w *pieceWriter) find(name processors.Saved) (stored []piece) {
+	const sumBytes = 16
+	for ; len(name) >= sumBytes; name = name[sumBytes:] {
+		p, ok := w.known[[2]uint64{binary.LittleEndian.Uint64(name), binary.LittleEndian.Uint64(name[8:])}]
+		if !ok {
+			return nil
+		}
+		stored = append(stored, p)
+	}
+	return stored
 }
 
 // Has implements processors.Splicer.
-func (w *pieceWriter) Has(s processors.Saved) bool {
-	stored, ok := s.([]piece)
-	return ok && !slices.ContainsFunc(stored, func(p piece) bool { return w.known[p.Sum].Length == 0 })
-}
+func (w *pieceWriter) Has(s processors.Saved) bool { return w.find(s) != nil }
 
 // Splice implements processors.Splicer.
 func (w *pieceWriter) Splice(s processors.Saved) error {
 	err := w.cut()
-	for _, p := range s.([]piece) {
-		w.list = append(w.list, w.known[p.Sum])
-	}
+	w.list = append(w.list, w.find(s)...)
 	return err
 }
 
