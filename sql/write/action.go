@@ -176,6 +176,9 @@ func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Chan
 		}
 	}
 	err = s.children(ctx, ref, keys, func(key []byte, c txn.Change) error {
+		if s.lenient {
+			return child.followIfAllowed(ctx, ref, key, c)
+		}
 		if action(ref.fk, c.New) == catalog.Restrict {
 			return s.refuse(ctx, ref, key, c)
 		}
@@ -187,10 +190,14 @@ func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Chan
 	return child.Conclude()
 }
 
-// skipAction reports whether the action of a foreign key is disabled, as triggers are. The key is then checked at the transaction's end.
+// skipAction reports whether the action of a foreign key is disabled, as triggers are. Unless the statement is lenient, the key
+// is then checked at the transaction's end.
 func (s *Statement) skipAction(ref reference) bool {
 	if s.origin != SQL || !ref.parent.ActionsDisabled && (s.o.Replica == nil || !s.o.Replica()) {
 		return false
+	}
+	if s.lenient {
+		return true
 	}
 	s.putOff = true
 	if !slices.Contains(s.skipped, ref.fk.ID) {

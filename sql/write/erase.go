@@ -5,13 +5,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-
-	"github.com/jeroenrinzema/psql-wire/codes"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -47,13 +47,78 @@ func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte
 	return cmp.Or(err, closeErr)
 }
 
-// EndErasure is End for an erasure that is repeated after a restore. Rows may refer to the key that were gone when it was first erased.
-// They do not keep it.
+// EndErasure is End for an erasure that is repeated after a restore, and that nothing may refuse. Rows may refer to the key that were gone
+// when it was first erased. Each gets the action of its foreign key, or stays as it is if a constraint forbids that.
 func (t *Table) EndErasure(ctx context.Context) error {
-	t.Transaction.all = new(false) // no check waits for the commit
-	err := t.End(ctx)
-	if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.ForeignKeyViolation {
+	if err := t.db.o.Sequencer.Current(ctx, 0); err != nil {
+		return err
+	}
+	t.lenient = true
+	return t.tx.Since(t.before, func(changes []txn.Change) error { return t.act(ctx, changes) })
+}
+
+// followIfAllowed is follow for a lenient statement. It checks the changed row at once, and takes the change back if it is refused.
+func (t *Table) followIfAllowed(ctx context.Context, ref reference, key []byte, c txn.Change) error {
+	if action(ref.fk, c.New) == catalog.Restrict {
 		return nil
 	}
-	return err
+	const savepoint = "action"
+	own := t.StatementSince(t.tx.Count())
+	t.tx.SavepointKeepingLocks(savepoint)
+	err := t.follow(ctx, ref, key, c)
+	if err == nil {
+		err = own.judgeChangedRow(ctx)
+	}
+	if isRefusal(err) {
+		err = t.tx.RollbackTo(savepoint)
+	}
+	if err != nil {
+		return err
+	}
+	return t.tx.Release(savepoint)
+}
+
+// judgeChangedRow checks the references that the statement's one row has changed, and its deferrable unique values. The row's other
+// references may lack their parents, whose actions are still to come.
+func (s *Statement) judgeChangedRow(ctx context.Context) error {
+	var old row.Row
+	return s.tx.Since(s.before, func(changes []txn.Change) error {
+		for _, c := range changes {
+			if c.Old != nil { // A row that gets another primary key takes two changes.
+				old = c.Old
+			}
+			if c.New == nil {
+				continue
+			}
+			if err := s.judgeNewValues(ctx, c.Relation, old, c.New); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (s *Statement) judgeNewValues(ctx context.Context, rel *catalog.Relation, old, r row.Row) error {
+	for i := range rel.ForeignKeys {
+		if fk := &rel.ForeignKeys[i]; !keepsReference(fk, old, r) {
+			if err := s.refers(ctx, rel, fk, r, nil); err != nil {
+				return err
+			}
+		}
+	}
+	for i := range rel.Indexes {
+		if x := &rel.Indexes[i]; x.Unique && x.Deferrable {
+			if err := s.distinct(ctx, rel, x); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// isRefusal reports whether an error comes from a row or a definition, so that no later attempt would succeed.
+func isRefusal(err error) bool {
+	ofTheServer := []errs.Kind{errs.Internal, errs.Limit, errs.Unavailable, errs.Canceled, errs.Corrupt, errs.Unknown}
+	e, ok := errors.AsType[*errs.Error](err)
+	return ok && !slices.Contains(ofTheServer, e.Kind)
 }

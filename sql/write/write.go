@@ -113,6 +113,8 @@ type Statement struct {
 	tables  []*catalog.Relation // that were opened for writing
 	all     bool                // others may have changed too
 	inert   bool                // the actions of foreign keys were not taken
+	// lenient leaves a row as it is if the action of its foreign key is refused: see EndErasure.
+	lenient bool
 }
 
 // Statement begins one.
