@@ -12,11 +12,12 @@ import (
 )
 
 // addErasures gives a restore the erasures after its target: those of its own timeline, and of the main timeline if that descends from it.
-// An erasure that was rehearsed on another copy does not count.
-func (q *planner) addErasures(p *plan) {
+// An erasure that was rehearsed on another copy does not count. It returns the least Time of the erasures after the target.
+func (q *planner) addErasures(p *plan) (firstLater int64) {
+	firstLater = log.FirstUncommittedErasure(p.history.Properties, p.time)
 	newestFirst := slices.SortedFunc(slices.Values(q.all), func(a, b *Manifest) int { return b.Created.Compare(a.Created) })
 	if len(newestFirst) == 0 {
-		return
+		return firstLater
 	}
 	main, _ := preferred(newestFirst)
 	for _, m := range newestFirst {
@@ -28,13 +29,15 @@ func (q *planner) addErasures(p *plan) {
 			known = m.chain.History.Properties
 		}
 		maps.Copy(p.history.Properties, log.ListErasures(p.history.Properties, log.Erasures(known)))
+		firstLater = min(firstLater, log.FirstUncommittedErasure(known, p.time))
 	}
+	return firstLater
 }
 
 // leaveOutErasures takes the erasures that the options name off the restored list, and warns of those that the first start repeats.
-func (q *planner) leaveOutErasures(p *plan) error {
+func (q *planner) leaveOutErasures(p *plan, firstLater int64) error {
 	all := log.Erasures(p.history.Properties)
-	isLater := func(e log.Erased) bool { return e.Time > p.time.UnixNano() }
+	isLater := func(e log.Erased) bool { return e.Time >= firstLater }
 	for _, at := range slices.CompactFunc(slices.SortedFunc(slices.Values(q.WithoutErasures), time.Time.Compare), time.Time.Equal) {
 		before := len(all)
 		all = slices.DeleteFunc(all, func(e log.Erased) bool { return isLater(e) && time.Unix(0, e.Time).UnixMicro() == at.UnixMicro() })

@@ -43,8 +43,8 @@ func (q *planner) route(ctx context.Context, p *plan, force bool) error {
 			WithHint("Choose a target in that range, or restore what is left with --allow-incomplete.")
 	}
 	p.incomplete, p.warnings, p.history = len(lacks) > 0, append(p.warnings, lacks...), x.History.Until(until)
-	q.addErasures(p)
-	if err := q.leaveOutErasures(p); err != nil {
+	firstLater := q.addErasures(p)
+	if err := q.leaveOutErasures(p, firstLater); err != nil {
 		return err
 	}
 	if x.History.Unrecorded.Later(until) {

@@ -2,12 +2,14 @@ package log
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Erased identifies the erasure of one key without revealing the key. The log lists all erasures among its properties. A restore to an earlier
@@ -69,10 +71,48 @@ func ListErasures(properties map[string][]byte, list []Erased) map[string][]byte
 	return changes
 }
 
-// RecordErasures adds erasures to the list of a log.
-func RecordErasures(ctx context.Context, l PropertyStore, list []Erased) error {
+// RecordErasures adds erasures to the list of a log. committed is the time of their one append, or zero if that is not known.
+func RecordErasures(ctx context.Context, l PropertyStore, list []Erased, committed time.Time) error {
 	if len(list) == 0 {
 		return nil
 	}
-	return l.ChangeProperties(ctx, func(p *Properties) (map[string][]byte, error) { return ListErasures(p.Values, list), nil })
+	first := slices.MinFunc(list, func(a, b Erased) int { return cmp.Compare(a.Time, b.Time) })
+	return l.ChangeProperties(ctx, func(p *Properties) (map[string][]byte, error) {
+		changes := ListErasures(p.Values, list)
+		if len(changes) > 0 && !committed.IsZero() { // Erasures that a restore repeats are listed already.
+			known := p.Values[erasingProperty]
+			kept := known[max(0, len(known)-(maxErasing-1)*binary.Size(erasing{})):]
+			changes[erasingProperty], _ = binary.Append(slices.Clip(kept), binary.BigEndian, erasing{first.Time, committed.UnixNano()})
+		}
+		return changes, nil
+	})
+}
+
+// erasing is the time from a transaction's first erasure until its commit, in Unix nanoseconds. Such transactions exclude each other.
+type erasing struct{ Began, Committed int64 }
+
+const (
+	// erasingProperty lists the newest of those transactions, because an Erased has only the time of its call.
+	erasingProperty = "erasing"
+	// maxErasing bounds that property, which each erasure writes whole.
+	maxErasing = 1000
+)
+
+// FirstUncommittedErasure returns the least Time of the erasures that were not committed at a moment.
+func FirstUncommittedErasure(properties map[string][]byte, at time.Time) int64 {
+	value := properties[erasingProperty]
+	list := make([]erasing, len(value)/binary.Size(erasing{}))
+	_, _ = binary.Decode(value, binary.BigEndian, list) // value is long enough
+	first := at.UnixNano() + 1
+	for _, e := range list {
+		if e.Committed > at.UnixNano() {
+			first = min(first, e.Began)
+		}
+	}
+	return first
+}
+
+// isOfErasures reports whether a property describes erasures, which no restore takes back.
+func isOfErasures(name string) bool {
+	return strings.HasPrefix(name, erasuresPrefix) || name == erasingProperty
 }

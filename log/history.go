@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -73,8 +72,8 @@ const (
 func (h *History) NoteChange(at Stamp, p *Properties, changes map[string][]byte) {
 	before := map[string][]byte{}
 	for name, value := range changes {
-		if strings.HasPrefix(name, erasuresPrefix) {
-			continue // no restore takes an erasure back
+		if isOfErasures(name) {
+			continue
 		}
 		if old := p.Values[name]; (old == nil) != (value == nil) || !bytes.Equal(old, value) {
 			before[name] = old

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
@@ -31,7 +32,7 @@ func (d *Database) ReconcileErasures(ctx context.Context) error {
 			return fmt.Errorf("erasing keys of %q again: %w", rel.Name, err)
 		}
 	}
-	return log.RecordErasures(ctx, d.o.Log, slices.Collect(maps.Keys(unlisted)))
+	return log.RecordErasures(ctx, d.o.Log, slices.Collect(maps.Keys(unlisted)), time.Time{})
 }
 
 func (d *Database) eraseAgain(ctx context.Context, rel *catalog.Relation, erasures []*catalog.Erasure) error {

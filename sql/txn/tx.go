@@ -223,7 +223,7 @@ func (tx *Tx) settled(ctx context.Context, t *log.Ticket) (log.Position, error) 
 		}
 		return log.Position{}, &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the outcome of the commit is not known", Err: err}
 	}
-	_ = log.RecordErasures(wait, tx.seq.o.Log, tx.Erasures()) // the next term lists those that are missing
+	_ = log.RecordErasures(wait, tx.seq.o.Log, tx.Erasures(), t.Time) // the next term lists those that are missing
 	if tx.early {
 		return t.Position, nil
 	}

@@ -1,10 +1,14 @@
 package events_test
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -57,4 +61,35 @@ func TestNoReferencingRowRefusesARepeatedErasure(t *testing.T) {
 			t.Errorf("%s has %q, want %q", child.name, got, child.want)
 		}
 	}
+}
+
+func TestRestoreToAMomentBeforeTheCommitOfAnErasure(t *testing.T) {
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE people (name text PRIMARY KEY)", "INSERT INTO people VALUES ('mistaken')")
+	repo := fixture.NewRepo(t)
+	fixture.BackUp(t, s, repo)
+	nodetest.Exec(t, c, "BEGIN")
+	id := nodetest.Text(t, c, "SELECT erase_key('people', 'mistaken')")
+	nodetest.Exec(t, s.Connect(t), "SELECT create_restore_point('open')")
+	nodetest.Exec(t, c, "COMMIT")
+	committed := time.Now()
+	mistake, err := backup.ParseTime(nodetest.Text(t, c, "SELECT erasure_status("+id+")->>'time'"))
+	fixture.MustSucceed(t, err)
+	fixture.BackUp(t, s, repo)
+
+	o := backup.RestoreOptions{Store: repo, Data: filepath.Join(t.TempDir(), "copy"), Target: backup.Target{Point: "open"}, DryRun: true}
+	result, err := node.Restore(t.Context(), o)
+	fixture.MustSucceed(t, err)
+	if warnings := strings.Join(result.Warnings, "\n"); !strings.Contains(warnings, mistake.UTC().Format(time.RFC3339Nano)) {
+		t.Errorf("no warning names the erasure: %q", warnings)
+	}
+	o.WithoutErasures, o.DryRun = []time.Time{mistake}, false
+	after := o
+	after.Target = backup.Target{Time: committed}
+	if _, err := node.Restore(t.Context(), after); !errs.Is(err, errs.NotFound) {
+		t.Errorf("a target at the commit: %v", err)
+	}
+	_, err = node.Restore(t.Context(), o)
+	fixture.MustSucceed(t, err)
+	nodetest.Expect(t, nodetest.StartOn(t, o.Data).Connect(t), "TABLE people", "mistaken")
 }
