@@ -21,9 +21,16 @@ import (
 // ensureAll creates, adopts or changes the topics of an append in the cluster, before anything is written to them. When the append is refused
 // after all, an empty topic is left behind, which the next one of its name replaces. begins are the start offsets of the partitions.
 func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begins []ref, err error) {
+	if len(it.topics) == 0 {
+		return nil, nil, nil
+	}
+	l.mu.RLock()
+	after := l.mu.topics.Clone()
+	l.mu.RUnlock()
 	last := map[string]log.TopicRecord{}
 	for _, r := range it.topics {
-		r.Vacant, r.Sharded = r.Vacant || last[r.ID].Vacant, r.Sharded || last[r.ID].Sharded
+		after.Apply(r)
+		r.Vacant = r.Vacant || last[r.ID].Vacant
 		last[r.ID] = r
 	}
 	for _, r := range it.topics {
@@ -33,7 +40,7 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 			continue
 		}
 		id, _ := topics.ParseID(r.ID)
-		t := log.Topic{ID: id, Name: cmp.Or(r.Becomes, r.Name), Partitions: r.Partitions, Config: r.Config, Sharded: r.Sharded}
+		t := log.Topic{ID: id, Name: cmp.Or(r.Becomes, r.Name), Partitions: r.Partitions, Config: r.Config, Sharded: after.ByID[id].Sharded}
 		if err := checkReserved(t.Name); err != nil {
 			return nil, nil, err
 		}
@@ -41,7 +48,6 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 			return nil, nil, err
 		}
 		if before, known := l.TopicByID(id); known {
-			t.Sharded = before.Sharded // Only a topic's first record says so.
 			if err := l.alter(ctx, before, t); err != nil {
 				return nil, nil, err
 			}
