@@ -13,7 +13,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"golang.org/x/sys/unix"
 
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -24,45 +23,6 @@ import (
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
-// smallDisk is a file system of the test's own.
-type smallDisk string
-
-func mountSmallDisk(t *testing.T) smallDisk {
-	t.Helper()
-	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=200m"); err != nil {
-		t.Skipf("a small disk cannot be made here: %v", err)
-	}
-	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-	return smallDisk(dir)
-}
-
-func (d smallDisk) config() node.Config {
-	return node.Config{Data: filepath.Join(string(d), "data"),
-		Log: broker.Options{JournalFileSize: 4 * limit.MiB, Reserve: 16 * limit.MiB, CleanInterval: 100 * time.Millisecond}}
-}
-
-func (d smallDisk) free() limit.Bytes {
-	var st unix.Statfs_t
-	_ = unix.Statfs(string(d), &st)
-	return limit.Bytes(st.Bavail) * limit.Bytes(st.Bsize)
-}
-
-// fill takes all space but left, as another program would, and returns what gives it back.
-func (d smallDisk) fill(t *testing.T, left limit.Bytes) (empty func()) {
-	t.Helper()
-	f, err := os.CreateTemp(string(d), "filler")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for piece := make([]byte, 4096); d.free() > left && err == nil; {
-		_, err = f.Write(piece)
-	}
-	_ = f.Close()
-	time.Sleep(200 * time.Millisecond) // the log notices
-	return func() { _ = os.Remove(f.Name()) }
-}
-
 func until(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for end := time.Now().Add(70 * time.Second); !holds(); time.Sleep(50 * time.Millisecond) {
@@ -70,14 +30,6 @@ func until(t *testing.T, what string, holds func() bool) {
 			t.Fatalf("waited in vain until %s", what)
 		}
 	}
-}
-
-func awaitBallast(t *testing.T, s *nodetest.Server) {
-	t.Helper()
-	until(t, "there is a ballast", func() bool {
-		_, err := os.Stat(filepath.Join(s.Data, "ballast"))
-		return err == nil
-	})
 }
 
 func flushStores(s *nodetest.Server) error {
@@ -95,16 +47,16 @@ func TestFullDiskAllowsDropAndTruncate(t *testing.T) {
 	}{{"DROP TABLE big CASCADE", 0}, {"TRUNCATE big, child", 0}, {"TRUNCATE big CASCADE", 12 * limit.MiB}} {
 		t.Run(tc.statement, func(t *testing.T) {
 			t.Parallel() // each waits for a checkpoint
-			disk := mountSmallDisk(t)
-			s := nodetest.StartWith(t, disk.config())
+			disk := fixture.MountSmallDisk(t)
+			s := nodetest.StartWith(t, disk.Config())
 			c := s.Connect(t)
 			nodetest.Exec(t, c, `CREATE TABLE big (id int PRIMARY KEY, v text); CREATE TABLE child (id int PRIMARY KEY REFERENCES big); CREATE TABLE small (id int);
 				CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM big; CREATE ROLE reader; GRANT SELECT ON big TO reader`, loadBig, "INSERT INTO child VALUES (1)")
-			awaitBallast(t, s)
+			fixture.AwaitBallast(t, s.Data)
 			if err := flushStores(s); err != nil {
 				t.Fatal(err)
 			}
-			disk.fill(t, tc.left)
+			disk.Fill(t, tc.left)
 			fixture.WantOutcomes(t, c, "INSERT INTO small VALUES (1)", "53100", "CREATE TABLE more (id int)", "53100", tc.statement, "")
 			fixture.WantAnswer(t, s, "", "GET /v1/health", "", 200, `"ready":true`)
 			until(t, "the table's space is free", func() bool { return bytesBelow(s.Data, "tables", "columnar", "log/partitions") < limit.MiB })
@@ -116,7 +68,7 @@ func TestFullDiskAllowsDropAndTruncate(t *testing.T) {
 				"SELECT has_table_privilege('reader', 'big', 'SELECT')", "t")
 			fixture.WantAnswer(t, s, "", "POST /v1/append", `{"records": [{"topic": "big", "value": {"id": 2, "v": "produced"}}, {"topic": "big", "value": "bad"}]}`, 200, `"offset":1`)
 			s.Stop(t)
-			fixture.WantOutcomes(t, nodetest.StartWith(t, disk.config()).Connect(t), "SELECT v FROM big ORDER BY id", "new\nproduced", "TABLE counted", "2",
+			fixture.WantOutcomes(t, nodetest.StartWith(t, disk.Config()).Connect(t), "SELECT v FROM big ORDER BY id", "new\nproduced", "TABLE counted", "2",
 				"SELECT count(*) FROM big__rejected", "1")
 		})
 	}
@@ -136,18 +88,18 @@ func bytesBelow(data string, folders ...string) (n limit.Bytes) {
 
 func TestAnotherProgramFillsTheDisk(t *testing.T) {
 	t.Parallel()
-	disk := mountSmallDisk(t)
-	s := nodetest.StartWith(t, disk.config())
+	disk := fixture.MountSmallDisk(t)
+	s := nodetest.StartWith(t, disk.Config())
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE big (id int PRIMARY KEY, v text); CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM big",
 		"CREATE TABLE filled WITH (append_only) AS SELECT generate_series(1, 50000) AS n")
-	awaitBallast(t, s)
+	fixture.AwaitBallast(t, s.Data)
 	for i := range 40 { // a flush of a few rows fits where the MANIFEST's next page does not
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO big VALUES (%d, 'x')", i))
 		if i%20 != 19 {
 			continue
 		}
-		empty := disk.fill(t, limit.Bytes(i/20)*4096)
+		empty := disk.Fill(t, limit.Bytes(i/20)*4096)
 		for range 2 {
 			_ = flushStores(s)
 		}
@@ -160,19 +112,19 @@ func TestAnotherProgramFillsTheDisk(t *testing.T) {
 	}
 	s.Stop(t)
 
-	disk.fill(t, 0)
-	s = nodetest.StartWith(t, disk.config()) // in the ballast's space
+	disk.Fill(t, 0)
+	s = nodetest.StartWith(t, disk.Config()) // in the ballast's space
 	fixture.WantOutcomes(t, s.Connect(t), "TABLE counted", "40")
 	s.Stop(t)
 
-	empty := disk.fill(t, 0)
-	config := disk.config()
+	empty := disk.Fill(t, 0)
+	config := disk.Config()
 	config.Kafka.HostPort, config.PG.HostPort, config.HTTP.HostPort = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	if err := fixture.OpenAndClose(config); err == nil || !strings.Contains(err.Error(), "the disk is full") {
 		t.Errorf("a start without any space: %v", err)
 	}
 	empty()
-	fixture.WantOutcomes(t, nodetest.StartWith(t, disk.config()).Connect(t), "TABLE counted", "40")
+	fixture.WantOutcomes(t, nodetest.StartWith(t, disk.Config()).Connect(t), "TABLE counted", "40")
 }
 
 // flipByte damages the largest file below a folder that has the suffix.
@@ -258,22 +210,22 @@ func wantDamage(t *testing.T, c *pgx.Conn, query, folder string) {
 
 func TestFullDiskDuringIndexFillAndSpill(t *testing.T) {
 	t.Parallel()
-	disk := mountSmallDisk(t)
-	config := disk.config()
+	disk := fixture.MountSmallDisk(t)
+	config := disk.Config()
 	config.Spill = node.Spill{Transaction: 64 * limit.KiB, Batch: 64 * limit.KiB}
 	config.Memory = node.LeastMemory // the index must not fit into the memtables
 	s := nodetest.StartWith(t, config)
 	c, other := s.Connect(t), s.Connect(t)
 	const load = "INSERT INTO big SELECT i, repeat(md5(i::text), 3) FROM generate_series(1, 100000) i"
 	nodetest.Exec(t, c, "CREATE TABLE big (id int PRIMARY KEY, v text)", "CREATE TABLE events (n int) WITH (append_only)", load, "CHECKPOINT", "BEGIN")
-	awaitBallast(t, s)
-	empty := disk.fill(t, 0)
+	fixture.AwaitBallast(t, s.Data)
+	empty := disk.Fill(t, 0)
 	fixture.WantOutcomes(t, c, "UPDATE big SET v = v || '!'", "53100", "ROLLBACK", "", "BEGIN", "", "CREATE INDEX ON big (v)", "53100", "ROLLBACK", "")
 	empty()
 	until(t, "writes go on", func() bool { return fixture.Outcome(t, c, "UPDATE big SET v = 'y' WHERE id = 1") == "" })
 
 	// The log's reserve leaves room for the commit, and none for the entries. Beside a new type, they are written after the commit.
-	empty = disk.fill(t, 18*limit.MiB)
+	empty = disk.Fill(t, 18*limit.MiB)
 	defer empty()
 	outcome := make(chan error, 1)
 	go func() {
@@ -297,16 +249,16 @@ func TestFullDiskDuringIndexFillAndSpill(t *testing.T) {
 // A backfill that finds no space fails, and leaves the other views readable.
 func TestFullDiskDuringBackfill(t *testing.T) {
 	t.Parallel()
-	disk := mountSmallDisk(t)
-	config := disk.config()
+	disk := fixture.MountSmallDisk(t)
+	config := disk.Config()
 	config.Memory = node.LeastMemory
 	s := nodetest.StartWith(t, config)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t SELECT generate_series(1, 30000)",
 		"CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM t", "CHECKPOINT", "SET statement_timeout = '1min'")
-	awaitBallast(t, s)
+	fixture.AwaitBallast(t, s.Data)
 	const create = "CREATE MATERIALIZED VIEW wide AS SELECT id, repeat(md5(id::text), 40) FROM t"
-	empty := disk.fill(t, 0)
+	empty := disk.Fill(t, 0)
 	defer empty()
 	fixture.WantOutcomes(t, c, create, "53100", "TABLE counted", "30000")
 	empty()
@@ -317,12 +269,12 @@ func TestFullDiskDuringBackfill(t *testing.T) {
 // The index of a Kafka cluster's commits opens before the stores do, and must not be the first to meet a full disk.
 func TestStartOverKafkaOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	disk := mountSmallDisk(t)
-	disk.fill(t, 512*limit.KiB)
+	disk := fixture.MountSmallDisk(t)
+	disk.Fill(t, 512*limit.KiB)
 	silentBroker, err := net.Listen("tcp", "127.0.0.1:0")
 	fixture.MustSucceed(t, err)
 	defer silentBroker.Close()
-	config := disk.config()
+	config := disk.Config()
 	config.Brokers, config.PG.HostPort, config.HTTP.HostPort = []string{silentBroker.Addr().String()}, "127.0.0.1:0", "127.0.0.1:0"
 	if err := fixture.OpenAndClose(config); err == nil || !strings.Contains(err.Error(), "the disk is full") {
 		t.Errorf("the start: %v", err)

@@ -15,15 +15,15 @@ import (
 
 func TestFullDiskTakesWhatFreesSpace(t *testing.T) {
 	t.Parallel()
-	disk := mountSmallDisk(t)
-	s := nodetest.StartWith(t, disk.config())
+	disk := fixture.MountSmallDisk(t)
+	s := nodetest.StartWith(t, disk.Config())
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE s (id int) WITH (append_only)", "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE, v int, w int)",
 		"CREATE MATERIALIZED VIEW copied AS TABLE s", "CREATE MATERIALIZED VIEW sums AS SELECT v, sum(u) FROM t GROUP BY v", "CREATE INDEX by_sum ON sums (sum)",
 		"CREATE PUBLICATION p FOR TABLE s, t WITH (topic = 'out.{table}', enabled = false)", "CREATE DATABASE other",
 		"INSERT INTO t VALUES (1, 1, 1, 1)", "INSERT INTO s VALUES (1)")
 	nodetest.Exec(t, c, "CREATE TABLE kept (id int) WITH (append_only, keep_topic)", "INSERT INTO kept VALUES (1)", "DROP TABLE kept")
-	disk.fill(t, 12*limit.MiB)
+	disk.Fill(t, 12*limit.MiB)
 	fixture.WantOutcomes(t, c, "CREATE TABLE kept (id int) WITH (append_only, retention = '1 day')", "53100")
 	for _, needsSpace := range []string{"INSERT INTO s VALUES (2)", "CREATE TABLE more (id int)", "CREATE INDEX ON t (v)", "COMMENT ON TABLE t IS 'x'",
 		"CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT v, sum(u + 1) FROM t GROUP BY v", "ALTER TABLE t ALTER w TYPE text",
@@ -41,13 +41,13 @@ func TestFullDiskTakesWhatFreesSpace(t *testing.T) {
 
 func TestFullDiskHealsByRetention(t *testing.T) {
 	t.Parallel()
-	disk := mountSmallDisk(t)
-	s := nodetest.StartWith(t, disk.config())
+	disk := fixture.MountSmallDisk(t)
+	s := nodetest.StartWith(t, disk.Config())
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE big (id int, v text) WITH (append_only, retention = '1 day')", loadBig)
 	fixture.ProduceValues(t, s.Kafka, "big", "not JSON")
 	fixture.MustSucceed(t, s.Runner.Checkpoint(t.Context()))
-	disk.fill(t, 12*limit.MiB)
+	disk.Fill(t, 12*limit.MiB)
 
 	fixture.WantAnswer(t, s, "", "POST /v1/append", `{"records": [{"topic": "big", "value": {"id": 0}}]}`, 503, `"code":"53100"`)
 	admin := kadm.NewClient(fixture.NewKafkaClient(t, s.Kafka))
