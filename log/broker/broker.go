@@ -86,7 +86,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 		}
 	}
 	if !a.Reserve {
-		if err := b.checkRoom(); err != nil {
+		if err := b.CheckRoom(); err != nil {
 			return nil, err
 		}
 		b.member.pace(ctx)

@@ -62,7 +62,7 @@ func (s *space) look() {
 	var e *errs.Error
 	if free < reserve {
 		e = errs.New(errs.Unavailable, "the disk is full: %v are free, and %v are reserved for the stores", free, reserve).
-			WithHint("Free space on the volume of %s, DROP or TRUNCATE a table, or shorten a retention; no restart is needed.", s.opts.Dir)
+			WithHint("Free space on the volume of the data directory, DROP or TRUNCATE a table, or shorten a retention; no restart is needed.")
 		e.State = codes.DiskFull
 	}
 	if before := s.short.Swap(e); (before == nil) != (e == nil) && s.changed != nil {
@@ -70,8 +70,8 @@ func (s *space) look() {
 	}
 }
 
-// checkRoom returns the error of an append for which this node, or a majority of its cluster, has too little room.
-func (b *Broker) checkRoom() error {
+// CheckRoom returns the error of an append for which this node, or a majority of its cluster, has too little room.
+func (b *Broker) CheckRoom() error {
 	if err := b.space.check(); err != nil || b.member == nil {
 		return err
 	}

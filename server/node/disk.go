@@ -58,6 +58,9 @@ func (n *Node) findStartSpace() error {
 // Room: see session.Disk.
 func (d *disk) Room() limit.Bytes { return d.n.files.Room() }
 
+// RefusesAppends: see session.Disk.
+func (d *disk) RefusesAppends() bool { return d.n.files.CheckRoom() != nil }
+
 // Release: see session.Disk.
 func (d *disk) Release() {
 	if d.removeBallast() {

@@ -172,6 +172,9 @@ func (r *raftMember) clusterOptions() *broker.Cluster {
 			if d := r.repair.stopped.Load(); d != nil {
 				report.Lacks = d.Reason
 			}
+			if r.config.WithoutViews {
+				report.Lacks = "it runs with --without-views"
+			}
 			return report
 		},
 		Behind: func(leader log.Member) {

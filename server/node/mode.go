@@ -168,6 +168,7 @@ type logFiles interface {
 	Verify(context.Context) error
 	Holds() []log.Hold
 	Room() limit.Bytes
+	CheckRoom() error
 	Checkpoint(context.Context) error
 	Prove(log.Position) error
 	Covered(*broker.Linked, log.Position) []broker.Prefix
@@ -181,6 +182,7 @@ func (noLogFiles) Damages() []broker.Damage                             { return
 func (noLogFiles) Verify(context.Context) error                         { return nil }
 func (noLogFiles) Holds() []log.Hold                                    { return nil }
 func (noLogFiles) Room() limit.Bytes                                    { return math.MaxInt64 }
+func (noLogFiles) CheckRoom() error                                     { return nil }
 func (noLogFiles) Checkpoint(context.Context) error                     { return nil }
 func (noLogFiles) Prove(log.Position) error                             { return nil }
 func (noLogFiles) Covered(*broker.Linked, log.Position) []broker.Prefix { return nil }

@@ -306,6 +306,8 @@ func (s *frame) fill(ctx context.Context, w *writer, p *prepared, query plan.Nod
 type Disk interface {
 	// Room is how much may be written before appends are refused; it is negative while they are.
 	Room() limit.Bytes
+	// RefusesAppends reports whether this disk is full, or those of too many other members are.
+	RefusesAppends() bool
 	// Release comes before a commit that frees space. It finds the little space that this takes, also when nothing is free.
 	Release()
 	// AwaitStores calls wait, which waits for the stores to write. If they have no space, it cancels wait after a few seconds and returns 53100.
@@ -346,5 +348,5 @@ func (s *Session) tooLargeToDelete(tables []*catalog.Relation) bool {
 		}
 		size += s.db.stores.Size(rel)
 	}
-	return int64(s.db.o.Disk.Room()) < truncateCost*size
+	return s.db.o.Disk.RefusesAppends() || int64(s.db.o.Disk.Room()) < truncateCost*size
 }
