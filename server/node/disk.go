@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -21,7 +22,8 @@ import (
 )
 
 const (
-	// ballastName is a file that only takes space. It is removed when another program has left none for a start or a DROP.
+	// ballastName is a file that only takes space. It is removed when another program has left none for a start, a DROP, or the
+	// checkpoint after which expired records can be removed.
 	ballastName = "ballast"
 	ballastSize = 32 * limit.MiB
 	// startSpace is about what the stores write when they open.
@@ -79,6 +81,29 @@ func (d *disk) isStalled() bool {
 	return d.isExhausted() && errors.Join(d.n.Tables.Err(), d.n.Views.Err(), d.n.Columnar.Err()) != nil
 }
 
+// isFull reports whether appends are refused or stores wait. A log in a Kafka cluster takes appends whatever this disk has left.
+func (d *disk) isFull() bool { return d.Room() < 0 || d.isStalled() }
+
+// checkTemporaryRoom refuses new rows of temporary tables, which bypass the log and would otherwise take the space of the stores.
+func (d *disk) checkTemporaryRoom() error {
+	if d.roomOfFiles() < 0 {
+		return errs.SQL(codes.DiskFull, "the disk is full, so temporary tables cannot be written").WithHint("Free some space; no restart is needed.")
+	}
+	return nil
+}
+
+// roomOfFiles is Room, also for a node whose log is in a Kafka cluster and so keeps no reserve on this disk.
+func (d *disk) roomOfFiles() limit.Bytes {
+	if !d.n.traits.externalLog {
+		return d.Room()
+	}
+	u, err := d.n.dir.fs.GetDiskUsage(d.n.dir.path)
+	if err != nil {
+		return d.Room()
+	}
+	return limit.Bytes(u.AvailBytes) - 2*ballastSize
+}
+
 // AwaitStores: see session.Disk.
 func (d *disk) AwaitStores(ctx context.Context, wait func(context.Context) error) error {
 	bounded, cancel := context.WithCancel(ctx)
@@ -124,12 +149,22 @@ func (d *disk) createBallast() {
 	d.ballast.Lock()
 	defer d.ballast.Unlock()
 	path := d.n.dir.dir(ballastName)
-	if _, err := d.n.dir.fs.Stat(path); !errors.Is(err, os.ErrNotExist) || d.Room() < 2*ballastSize {
+	if _, err := d.n.dir.fs.Stat(path); !errors.Is(err, os.ErrNotExist) || d.roomOfFiles() < 2*ballastSize {
 		return
 	}
 	if f, err := d.n.dir.fs.Create(path, vfs.WriteCategory); err == nil {
 		_ = errors.Join(f.Preallocate(0, int64(ballastSize)), f.Close())
 	}
+}
+
+// tendBallast removes the ballast if the log can free space only after a checkpoint that has none. Otherwise it puts the ballast back.
+func (d *disk) tendBallast() {
+	isHeld := func(u broker.Usage) bool { return u.Held > 0 }
+	if d.isStalled() && slices.ContainsFunc(d.n.files.Usage(), isHeld) {
+		d.removeBallast()
+		return
+	}
+	d.createBallast()
 }
 
 // damage is a store's first Corrupt error.
@@ -171,7 +206,7 @@ func (d damage) remedy(path string) string {
 func (d *disk) watch(ctx context.Context) error {
 	logged, wasFull := map[string]bool{}, false
 	for {
-		full := d.Room() < 0 || d.isStalled()
+		full := d.isFull()
 		if full && !wasFull {
 			d.n.slog.Error("the disk is full: writes fail or wait until there is space", "data", d.n.dir.path)
 		}
@@ -192,7 +227,7 @@ func (d *disk) watch(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if clock.Sleep(ctx, watchEvery) {
-			d.createBallast()
+			d.tendBallast()
 		}
 	}
 }
@@ -215,6 +250,8 @@ func (d *disk) alarms(v httpapi.Viewer, raise func(severity, message, hint strin
 	}
 	if d.Room() < 0 {
 		raise("error", "the disk is full: writes are refused", "Free some space, DROP or TRUNCATE a table, or shorten a retention; no restart is needed.")
+	} else if d.isStalled() {
+		raise("error", "the disk is full: tables and views cannot be stored", "Free some space, DROP a table, or shorten a retention; no restart is needed.")
 	}
 }
 

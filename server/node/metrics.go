@@ -75,7 +75,7 @@ func (r resources) Collect(to chan<- prometheus.Metric) {
 		gauge(diskFreeMetric, h.Disk.Free)
 	}
 	var full, backedUp int64
-	if n.disk.Room() < 0 {
+	if n.disk.isFull() {
 		full = 1
 	}
 	gauge(diskFullMetric, full)

@@ -303,7 +303,7 @@ func (n *Node) openSQL() (err error) {
 	if err := n.openChanges(); err != nil {
 		return err
 	}
-	if n.temporaries, err = temporary.Open(n.dir.fs, n.dir.dir("temporary"), n.spill, n.fatal); err != nil {
+	if n.temporaries, err = temporary.Open(n.dir.fs, n.dir.dir("temporary"), n.spill, n.disk.checkTemporaryRoom, n.fatal); err != nil {
 		return err
 	}
 	n.onClose(n.temporaries.Close)
@@ -364,6 +364,7 @@ func (n *Node) compile(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.
 // defined keeps a table's topic under the sequencer's order, and topics that want schemas under the registry's.
 func (n *Node) defined(before, after *catalog.Relation) {
 	if after == nil {
+		n.disk.removeBallast() // The session of a DROP does this only on the node that writes.
 		if _, owned := n.Catalog.Current().ByTopic(before.Topic); !owned && !before.Topic.IsZero() {
 			n.Log.Admit(before.Topic, nil)
 		}

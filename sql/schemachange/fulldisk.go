@@ -38,7 +38,7 @@ func fillsStore(old, next *catalog.Relation) bool {
 	if old == nil {
 		return next.Kind == catalog.MaterializedView || next.Kind != catalog.Raw && next.Starts != nil
 	}
-	return next.Kind == catalog.MaterializedView && !next.SameRows(old) || hasOtherIndex(next, old)
+	return next.Kind == catalog.MaterializedView && !next.SameRows(old) || HasOtherIndex(next, old)
 }
 
 // keepsLess reports whether a definition has a shorter retention, or lacks an index or a column.
@@ -51,11 +51,11 @@ func keepsLess(old, next *catalog.Relation) bool {
 			return true
 		}
 	}
-	return hasOtherIndex(old, next)
+	return HasOtherIndex(old, next)
 }
 
-// hasOtherIndex reports whether a definition has an index that another lacks.
-func hasOtherIndex(rel, other *catalog.Relation) bool {
+// HasOtherIndex reports whether a definition has an index that another lacks.
+func HasOtherIndex(rel, other *catalog.Relation) bool {
 	return slices.ContainsFunc(rel.Indexes, func(x catalog.Index) bool {
 		return !slices.ContainsFunc(other.Indexes, func(y catalog.Index) bool { return x.ID == y.ID })
 	})

@@ -314,6 +314,10 @@ func (s *Session) commit(ctx context.Context) error {
 		return err
 	}
 	own := s.takeTemporary()
+	if err := s.checkTemporaryRoom(own); err != nil {
+		s.endTx(false)
+		return err
+	}
 	defined := tx.Records()
 	awaited := slices.DeleteFunc(slices.Clone(defined), s.onlyGrantsOrComments)
 	filled, err := s.backfill(ctx, defined)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -47,6 +48,19 @@ func (t *temporaries) relation(id delta.RelationID) *catalog.Relation {
 type temporaryPart struct {
 	defined []*catalog.Record
 	changed []txn.Change
+}
+
+// checkTemporaryRoom refuses the commit of new rows or indexes of temporary tables on a full disk.
+func (s *Session) checkTemporaryRoom(p temporaryPart) error {
+	addsRow := func(c txn.Change) bool { return c.New != nil }
+	addsIndex := func(r *catalog.Record) bool {
+		old := s.temporaries.relation(r.ID)
+		return old != nil && r.Relation != nil && schemachange.HasOtherIndex(r.Relation, old)
+	}
+	if slices.ContainsFunc(p.changed, addsRow) || slices.ContainsFunc(p.defined, addsIndex) {
+		return s.db.o.Temporary.CheckRoom()
+	}
+	return nil
 }
 
 // takeTemporary takes the session's own part out of the transaction, right before its commit, and applies ON COMMIT to it.

@@ -28,6 +28,7 @@ type Store struct {
 	fs    vfs.FS
 	dir   string
 	space *spill.Space
+	room  func() error
 	fatal func(error)
 	next  atomic.Uint32
 	open  atomic.Pointer[heap.Store] // nil until the first table is made
@@ -40,12 +41,12 @@ type Store struct {
 	}
 }
 
-// Open removes what an earlier run left in dir. fatal is heap.Options.Fatal.
-func Open(fs vfs.FS, dir string, space *spill.Space, fatal func(error)) (*Store, error) {
+// Open removes what an earlier run left in dir. room returns an error while the disk is full, and fatal is heap.Options.Fatal.
+func Open(fs vfs.FS, dir string, space *spill.Space, room func() error, fatal func(error)) (*Store, error) {
 	if err := fs.RemoveAll(dir); err != nil {
 		return nil, errs.New(errs.Unavailable, "temporary tables: %w", err)
 	}
-	s := &Store{fs: fs, dir: dir, space: space, fatal: fatal}
+	s := &Store{fs: fs, dir: dir, space: space, room: room, fatal: fatal}
 	s.next.Store(uint32(catalog.FirstTemporaryID))
 	s.mu.changed, s.mu.indexes = map[delta.RelationID]delta.Position{}, map[delta.RelationID]bool{}
 	s.mu.position.Epoch = 1
@@ -82,12 +83,18 @@ func (s *Store) Prepare() error {
 	if s.mu.closed {
 		return errs.New(errs.Unavailable, "the server is stopping")
 	}
+	if err := s.room(); err != nil { // A heap that cannot write its first files would stop the server.
+		return err
+	}
 	h, err := heap.Open(heap.Options{FS: s.fs, Dir: s.dir, Cache: memory, MemTable: memory, Spill: s.space, Fatal: s.fatal})
 	if err == nil {
 		s.open.Store(h)
 	}
 	return err
 }
+
+// CheckRoom fails while the disk is full. It comes before a commit that adds rows or entries, because Write and Define would wait for space.
+func (s *Store) CheckRoom() error { return s.room() }
 
 // Changed reports when a table's rows changed last: two equal answers mean the same rows.
 func (s *Store) Changed(rel delta.RelationID) delta.Position {
@@ -182,6 +189,9 @@ func (s *Store) Define(old, next *catalog.Relation) error {
 // removes them. Other sessions can write between its batches.
 func (s *Store) BuildIndex(ctx context.Context, from heap.Reader, rel *catalog.Relation, x *catalog.Index) (delta.RelationID, error) {
 	if err := s.Prepare(); err != nil {
+		return 0, err
+	}
+	if err := s.room(); err != nil {
 		return 0, err
 	}
 	id := s.ID()

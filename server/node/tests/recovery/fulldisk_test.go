@@ -67,3 +67,47 @@ func TestFullDiskHealsByRetention(t *testing.T) {
 	until(t, "the rows have left the column store", func() bool { return bytesBelow(s.Data, "columnar") < limit.MiB })
 	until(t, "writes go on", func() bool { return fixture.Outcome(t, c, "INSERT INTO big VALUES (1)") == "" })
 }
+
+// The expired records are all that can be freed, and they stay until a checkpoint, which needs space itself.
+func TestRetentionHealsADiskWithoutAnySpace(t *testing.T) {
+	t.Parallel()
+	disk := fixture.MountSmallDisk(t)
+	s := nodetest.StartWith(t, disk.Config())
+	c := s.Connect(t)
+	fixture.AwaitBallast(t, s.Data)
+	nodetest.Exec(t, c, "CREATE TABLE s (v text) WITH (append_only, retention = '4 seconds')", "CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM s",
+		"INSERT INTO s SELECT encode(gen_random_bytes(1024), 'hex') FROM generate_series(1, 256)")
+	hasRecords := func() bool { return bytesBelow(s.Data, "log/partitions") > 128*limit.KiB }
+	until(t, "the records are in a segment", hasRecords)
+	defer disk.Fill(t, 0)()
+	until(t, "the records have left the log", func() bool { return !hasRecords() })
+	nodetest.Expect(t, c, "TABLE counted", "256")
+}
+
+func TestFullDiskRefusesTemporaryRows(t *testing.T) {
+	t.Parallel()
+	disk := fixture.MountSmallDisk(t)
+	s := nodetest.StartWith(t, disk.Config())
+	c := s.Connect(t)
+	empty := disk.Fill(t, 0)
+	fixture.WantOutcomes(t, c, "CREATE TEMP TABLE t (id int)", "53100")
+	empty()
+	fixture.WantOutcomes(t, c, "CREATE TEMP TABLE t (id int)", "", "INSERT INTO t VALUES (1), (2)", "")
+	defer disk.Fill(t, 0)()
+	fixture.WantOutcomes(t, c, "INSERT INTO t VALUES (3)", "53100", "UPDATE t SET id = 0", "53100", "CREATE INDEX ON t (id)", "53100")
+	nodetest.Expect(t, c, "SELECT sum(id) FROM t", "3")
+	fixture.WantOutcomes(t, c, "TRUNCATE t", "", "DROP TABLE t", "")
+}
+
+// Only roles that monitor the server may learn its paths.
+func TestRefusalOfAFullDiskHasNoPath(t *testing.T) {
+	t.Parallel()
+	disk := fixture.MountSmallDisk(t)
+	s := nodetest.StartWith(t, disk.Config())
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (id int)", "CREATE USER ann", "GRANT INSERT ON t TO ann")
+	disk.Fill(t, 12*limit.MiB)
+	status, answer := fixture.Request(t, s, "ann", "POST", "/v1/query", `{"sql": "INSERT INTO t VALUES (1)"}`)
+	if !strings.Contains(answer, "53100") || strings.Contains(answer, string(disk)) {
+		t.Errorf("%d: %s", status, answer)
+	}
+}
