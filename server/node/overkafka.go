@@ -162,18 +162,31 @@ func (k *overKafka) openCluster(ctx context.Context, connect connector) error {
 	}
 	if id := string(l.Properties().Values[clusterIDProperty]); id != "" && id != k.dir.meta.ClusterID {
 		k.dir.meta.ClusterID = id
-		err = k.dir.writeMeta()
-	}
-	if key := l.Properties().Values[signingKeyProperty]; key != nil && err == nil && !k.dir.has(signingKey) {
-		if err = k.dir.fs.MkdirAll(filepath.Dir(k.dir.dir(signingKey)), 0o700); err == nil {
-			err = vfs.Replace(k.dir.fs, k.dir.dir(signingKey), key)
+		if err := k.dir.writeMeta(); err != nil {
+			return err
 		}
 	}
-	return err
+	return k.adoptSigningKey()
+}
+
+// adoptSigningKey gives a directory without a signing key the one that the Kafka cluster has, if any.
+func (k *overKafka) adoptSigningKey() error {
+	key := k.external.Properties().Values[signingKeyProperty]
+	if key == nil || k.dir.has(signingKey) {
+		return nil
+	}
+	k.disk.removeBallast()
+	if err := k.dir.fs.MkdirAll(filepath.Dir(k.dir.dir(signingKey)), 0o700); err != nil {
+		return err
+	}
+	return vfs.Replace(k.dir.fs, k.dir.dir(signingKey), key)
 }
 
 // storeIdentity stores the database's id and signing key in a Kafka cluster that lacks them.
 func (k *overKafka) storeIdentity(ctx context.Context) error {
+	if err := k.adoptSigningKey(); err != nil { // This node may have started before the first writer had stored the key.
+		return err
+	}
 	if _, err := merkle.OpenKey(k.dir.dir(signingKey)); err != nil {
 		return err
 	}
