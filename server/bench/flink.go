@@ -39,7 +39,7 @@ func startFlink(ctx context.Context, jars, dir string, options ...string) (_ *fl
 		if err != nil {
 			return nil, err
 		}
-		jars = filepath.Join(cache, "miracledb-test", "flink-kafka-"+flinkVersion, "lib", "*")
+		jars = filepath.Join(cache, "miracledb-test", "flink-rocksdb-"+flinkVersion, "lib", "*")
 	}
 	if found, _ := filepath.Glob(filepath.Join(filepath.Dir(jars), "flink-table-*.jar")); len(found) == 0 {
 		return nil, errs.New(errs.Unavailable, "Apache Flink %s, the peer, is not in %s", flinkVersion, jars).

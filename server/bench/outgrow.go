@@ -6,7 +6,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -50,7 +54,7 @@ var openKeysViews = []openKeysView{
 
 // Validate returns every fault at once.
 func (o OutgrowOptions) Validate() error {
-	var names []string
+	names := []string{flinkCase}
 	for _, v := range openKeysViews {
 		names = append(names, v.name)
 	}
@@ -74,24 +78,36 @@ func Outgrow(ctx context.Context, o OutgrowOptions) (*Result, error) {
 		if o.Progress != nil {
 			o.Progress(v.name, 0, 0)
 		}
-		run := func(memory string, f *Figures) error {
-			return ServerOptions{Memory: memory}.newServer("", o.Pprof).runFresh(ctx, func(s *server, conn *pgx.Conn) error {
-				r := outgrowRun{o: o, view: v, server: s, day: time.Now().UTC().AddDate(0, 0, -7).Truncate(24 * time.Hour)}
-				return r.measure(ctx, conn, f)
-			})
-		}
-		c := Case{Name: v.name}
-		err := run(o.Memory, &c.Figures)
+		own, err := o.run(ctx, v, o.Memory)
+		c, saving := Case{Name: v.name, Figures: own.load}, Case{Name: v.name + ": checkpoint", Figures: own.saving}
+		saving.Ratio = round(saving.MiB / max(saving.Size, 0.001))
 		if err == nil && o.Ample != "" {
-			c.Peer = &Figures{}
-			err = run(o.Ample, c.Peer)
+			var peer *outgrowRun
+			peer, err = o.run(ctx, v, o.Ample)
+			c.Peer, saving.Peer = &peer.load, &peer.saving
 			c.Ratio = round(c.CPU / cmp.Or(c.Peer.CPU, clockTick.Seconds()))
 		}
 		result.checkCase("rows", v.name, err)
-		result.Cases = append(result.Cases, c)
+		result.Cases = append(result.Cases, c, saving)
+	}
+	if slices.Contains(o.Cases, flinkCase) {
+		f, err := o.runFlink(ctx)
+		result.checkCase("rows", flinkCase, err)
+		result.Cases = append(result.Cases, Case{Name: flinkCase, Figures: f})
 	}
 	return result, ctx.Err()
 }
+
+func (o OutgrowOptions) run(ctx context.Context, v openKeysView, memory string) (*outgrowRun, error) {
+	r := &outgrowRun{o: o, view: v, day: lastWeek()}
+	err := ServerOptions{Memory: memory}.newServer("", o.Pprof).runFresh(ctx, func(s *server, _ *pgx.Conn) error {
+		r.server = s
+		return r.measure(ctx)
+	})
+	return r, err
+}
+
+func lastWeek() time.Time { return time.Now().UTC().AddDate(0, 0, -7).Truncate(24 * time.Hour) }
 
 // outgrowRun is the run of one view on one server.
 type outgrowRun struct {
@@ -100,35 +116,99 @@ type outgrowRun struct {
 	server *server
 	// day has all events but the last, which closes it.
 	day time.Time
+	// load has the CPU time and the written bytes of the events, and the time from a kill until the view is readable. saving has the size
+	// of a checkpoint, what the next one adds to it, and the time of a start from it.
+	load, saving Figures
 }
 
-// measure opens all keys, kills the server, lets some keys return, and closes all. Seconds is the time from the kill until the view is readable.
-func (r *outgrowRun) measure(ctx context.Context, conn *pgx.Conn, f *Figures) error {
+// measure opens all keys, kills the server, lets some keys return between two checkpoints, and closes all.
+func (r *outgrowRun) measure(ctx context.Context) (err error) {
 	s := r.server
-	if err := r.openKeys(ctx, conn); err != nil {
+	kill := func() error {
+		s.kill()
+		return nil
+	}
+	if err := r.count(ctx, r.openKeys); err != nil {
 		return err
 	}
+	if r.load.Seconds, err = r.restart(ctx, kill); err != nil {
+		return err
+	}
+	var before, after map[uint64]int64
+	stop := func() (err error) {
+		if err := s.stop(); err != nil {
+			return err
+		}
+		before = after
+		after, err = sizesByInode(filepath.Join(s.dir, "circuits"))
+		return err
+	}
+	for _, work := range []func(context.Context, *pgx.Conn) error{r.returnKeys, r.closeKeys} {
+		if r.saving.Seconds, err = r.restart(ctx, stop); err != nil {
+			return err
+		}
+		if err := r.count(ctx, work); err != nil {
+			return err
+		}
+	}
+	var size, added int64
+	for inode, bytes := range after {
+		size += bytes
+		if before[inode] != bytes {
+			added += bytes
+		}
+	}
+	r.saving.Size, r.saving.MiB = round(float64(size)/(1<<20)), round(float64(added)/(1<<20))
+	r.load.PeakRSS = s.memory.peakAnonymousMiB()
+	return nil
+}
+
+// sizesByInode lists the files below a folder. A checkpoint links the files that it shares with the one before.
+func sizesByInode(dir string) (map[uint64]int64, error) {
+	sizes := map[uint64]int64{}
+	err := filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() {
+			sizes[info.Sys().(*syscall.Stat_t).Ino] = info.Size()
+		}
+		return err
+	})
+	return sizes, err
+}
+
+// count adds what the server takes for some work, until it is idle again, to the figures of the load.
+func (r *outgrowRun) count(ctx context.Context, work func(context.Context, *pgx.Conn) error) error {
+	s := r.server
 	cpu, written := s.cpu(), s.written()
-	s.kill()
-	killed := time.Now()
-	if _, err := s.start(ctx); err != nil {
-		return err
-	}
 	conn, err := s.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }()
-	if _, err := answerRows(ctx, conn, sumOpenKeys); err != nil {
+	if err := work(ctx, conn); err != nil {
 		return err
 	}
-	f.Seconds = seconds(time.Since(killed))
-	if err := r.closeKeys(ctx, conn); err != nil {
-		return err
+	err = s.waitIdle(ctx, idleWindow/4)
+	r.load.CPU = round(r.load.CPU + (s.cpu() - cpu).Seconds())
+	r.load.MiB = round(r.load.MiB + float64(s.written()-written)/(1<<20))
+	return err
+}
+
+// restart returns the seconds from the end of the server until the view is readable again.
+func (r *outgrowRun) restart(ctx context.Context, end func() error) (float64, error) {
+	if err := end(); err != nil {
+		return 0, err
 	}
-	f.CPU, f.PeakRSS = seconds(cpu+s.cpu()), s.memory.peakAnonymousMiB()
-	f.MiB = round(float64(written+s.written()) / (1 << 20))
-	return nil
+	ended := time.Now()
+	if _, err := r.server.start(ctx); err != nil {
+		return 0, err
+	}
+	conn, err := r.server.connect(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	_, err = answerRows(ctx, conn, sumOpenKeys)
+	return seconds(time.Since(ended)), err
 }
 
 const sumOpenKeys = "SET miracledb.read = latest; SET miracledb.route = row; SELECT count(*), sum(n) FROM v"
@@ -144,7 +224,15 @@ func (r *outgrowRun) openKeys(ctx context.Context, conn *pgx.Conn) error {
 			return err
 		}
 	}
-	if err := r.produce(ctx, 1, r.day); err != nil {
+	if err := r.o.produce(ctx, r.server.kafka, 1, r.day); err != nil {
+		return err
+	}
+	_, err := answerRows(ctx, conn, sumOpenKeys)
+	return err
+}
+
+func (r *outgrowRun) returnKeys(ctx context.Context, conn *pgx.Conn) error {
+	if err := r.o.produce(ctx, r.server.kafka, returningShare, r.day.Add(time.Hour)); err != nil {
 		return err
 	}
 	_, err := answerRows(ctx, conn, sumOpenKeys)
@@ -152,9 +240,6 @@ func (r *outgrowRun) openKeys(ctx context.Context, conn *pgx.Conn) error {
 }
 
 func (r *outgrowRun) closeKeys(ctx context.Context, conn *pgx.Conn) error {
-	if err := r.produce(ctx, returningShare, r.day.Add(12*time.Hour)); err != nil {
-		return err
-	}
 	if _, err := conn.Exec(ctx, "INSERT INTO e VALUES ('last', 1, false, $1)", r.day.AddDate(0, 0, 3)); err != nil {
 		return err
 	}
@@ -168,20 +253,20 @@ func (r *outgrowRun) closeKeys(ctx context.Context, conn *pgx.Conn) error {
 
 // produce sends an event for each key whose number is a multiple of every, within an hour. A key is random text, so its place in the state
 // is random too.
-func (r *outgrowRun) produce(ctx context.Context, every int, from time.Time) error {
-	client, err := bulkProducer(r.server.kafka)
+func (o OutgrowOptions) produce(ctx context.Context, broker string, every int, from time.Time) error {
+	client, err := bulkProducer(broker)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	var produced kgo.FirstErrPromise
-	key := make([]byte, r.o.Width/2)
-	for n := every; n <= r.o.Keys; n += every {
+	key := make([]byte, o.Width/2)
+	for n := every; n <= o.Keys; n += every {
 		random := rand.NewPCG(uint64(n), 1)
 		for i := range key {
 			key[i] = byte(random.Uint64())
 		}
-		at := from.Add(time.Hour / time.Duration(r.o.Keys) * time.Duration(n)).Format(time.RFC3339Nano)
+		at := from.Add(time.Hour / time.Duration(o.Keys) * time.Duration(n)).Format(time.RFC3339Nano)
 		value := fmt.Appendf(nil, `{"k":"%s","n":%d,"again":%t,"ts":"%s"}`, hex.EncodeToString(key), n, every > 1, at)
 		client.Produce(ctx, &kgo.Record{Topic: "e", Value: value}, produced.Promise())
 	}
