@@ -39,6 +39,9 @@ func (p *Pool) Limit() Bytes {
 // MaxState bounds the state of all accounts.
 func (p *Pool) MaxState() Bytes { return p.Size / 4 * 3 }
 
+// Excess is by how much the state of all accounts exceeds MaxState. It is negative if the state fits.
+func (p *Pool) Excess() Bytes { return Bytes(p.state.Load()) - p.MaxState() }
+
 // room bounds the working memory of all accounts.
 func (p *Pool) room() Bytes { return p.Size - min(Bytes(p.state.Load()), p.MaxState()) }
 

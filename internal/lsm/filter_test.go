@@ -65,7 +65,7 @@ func (m *filtered) search(t *testing.T, from, to int) {
 	}
 }
 
-// Two Maps share a filter that is replaced many times, and are opened from their checkpoints in between.
+// Two Maps share a filter that is replaced many times, and are suspended or opened from their checkpoints in between.
 func TestFilterHidesNoKey(t *testing.T) {
 	t.Parallel()
 	const keys = 5000
@@ -92,6 +92,11 @@ func TestFilterHidesNoKey(t *testing.T) {
 			m.model = map[int]bool{}
 		}
 		m.change(t, random, keys)
+		if random.IntN(10) == 0 {
+			must(t, m.Suspend())
+			must(t, m.Checkpoint("suspended"))
+			must(t, m.Resume())
+		}
 		from := 10 * random.IntN(keys/10-50)
 		m.search(t, from, from+500)
 	}

@@ -23,11 +23,14 @@ import (
 // All errors are Unavailable, and never Corrupt: the contents can be computed again, so their damage must not stop a store. After an error for
 // which vfs.Scarce is true nothing is lost, and Commit may be called again.
 type Map struct {
-	fs       vfs.FS
-	dir      string
-	db       *DB
-	out      *pebble.Batch
-	memTable int
+	fs      vfs.FS
+	dir     string
+	options *pebble.Options
+	// db and out are nil while the Map is suspended. suspendedBytes is the size of its files then.
+	suspendedBytes limit.Bytes
+	db             *DB
+	out            *pebble.Batch
+	memTable       int
 	// unflushed is what the memtable takes for the commits since the last flush began.
 	unflushed int
 	value     []byte
@@ -70,7 +73,7 @@ func (c *Cache) OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ..
 
 func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoint []string) (*Map, error) {
 	m := &Map{fs: fs, dir: dir, memTable: max(int(memory/3), 256<<10)}
-	options := m.pebbleOptions(len(checkpoint) > 0, shared)
+	m.options = m.pebbleOptions(len(checkpoint) > 0, shared)
 	err := fs.RemoveAll(dir)
 	if err == nil {
 		err = fs.MkdirAll(dir, 0o700)
@@ -83,17 +86,59 @@ func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoin
 		}
 	}
 	if err == nil {
-		m.db, err = Open(dir, Options{Pebble: options})
+		err = m.open()
 	}
 	if err != nil {
 		_ = fs.RemoveAll(dir) // a start removes what stays
 		return nil, mapError(err)
 	}
-	options.FormatMajorVersion = Format
-	options.EnsureDefaults()
-	m.run.writer = options.MakeWriterOptions(0, m.db.TableFormat())
-	m.out = m.db.NewBatch(pebble.WithMaxRetainedSizeBytes(2 * m.runSize()))
+	m.options.ErrorIfNotExists = true
+	complete := m.options.Clone()
+	complete.FormatMajorVersion = Format
+	complete.EnsureDefaults()
+	m.run.writer = complete.MakeWriterOptions(0, m.db.TableFormat())
 	return m, nil
+}
+
+func (m *Map) open() (err error) {
+	if m.db, err = Open(m.dir, Options{Pebble: m.options}); err != nil {
+		return err
+	}
+	m.out = m.db.NewBatch(pebble.WithMaxRetainedSizeBytes(2 * m.runSize()))
+	return nil
+}
+
+// Suspend frees the memory and the descriptors of the Map, and keeps its files. Only Bytes, Checkpoint and Close may precede Resume.
+func (m *Map) Suspend() error {
+	if m.IsSuspended() {
+		return nil
+	}
+	if err := m.flush(); err != nil {
+		return err
+	}
+	m.suspendedBytes = m.Bytes()
+	return mapError(m.closeDB())
+}
+
+// IsSuspended reports whether the Map needs a Resume.
+func (m *Map) IsSuspended() bool { return m.db == nil }
+
+// Resume opens the Map if it is suspended.
+func (m *Map) Resume() error {
+	if !m.IsSuspended() {
+		return nil
+	}
+	return mapError(m.open())
+}
+
+func (m *Map) closeDB() error {
+	if m.run.ingested != nil {
+		m.db.StopWaiting()
+		<-m.run.ingested
+	}
+	err := errors.Join(m.out.Close(), m.db.Close())
+	m.db, m.out = nil, nil
+	return err
 }
 
 func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
@@ -321,30 +366,48 @@ func (m *Map) Cursor(prefix []byte) (next func() (key, value []byte, err error),
 func (m *Map) NewIter(o *pebble.IterOptions) (*pebble.Iterator, error) { return m.db.NewIter(o) }
 
 // Bytes is the size of the files.
-func (m *Map) Bytes() limit.Bytes { return limit.Bytes(m.db.Metrics().Total().TablesSize) }
+func (m *Map) Bytes() limit.Bytes {
+	if m.IsSuspended() {
+		return m.suspendedBytes
+	}
+	return limit.Bytes(m.db.Metrics().Total().TablesSize)
+}
 
-// Checkpoint links the present contents into a new folder, durably. It writes only what has changed since the last flush.
-func (m *Map) Checkpoint(dir string) error {
+// flush puts all writes into files.
+func (m *Map) flush() error {
 	if err := m.Commit(); err != nil {
 		return err
 	}
 	if err := m.db.Flush(); err != nil {
 		return mapError(err)
 	}
+	m.unflushed = 0
+	return nil
+}
+
+// Checkpoint links the present contents into a new folder, durably. It writes only what has changed since the last flush.
+func (m *Map) Checkpoint(dir string) (err error) {
+	if m.IsSuspended() {
+		if err := m.Resume(); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, m.Suspend()) }()
+	}
+	if err := m.flush(); err != nil {
+		return err
+	}
 	if err := m.fs.RemoveAll(dir); err != nil {
 		return mapError(err)
 	}
-	m.unflushed = 0
 	return mapError(m.db.Checkpoint(dir))
 }
 
 // Close removes the Map. Its checkpoints stay.
-func (m *Map) Close() error {
-	if m.run.ingested != nil {
-		m.db.StopWaiting()
-		<-m.run.ingested
+func (m *Map) Close() (err error) {
+	if !m.IsSuspended() {
+		err = m.closeDB()
 	}
-	return mapError(errors.Join(m.out.Close(), m.db.Close(), m.fs.RemoveAll(m.dir)))
+	return mapError(errors.Join(err, m.fs.RemoveAll(m.dir)))
 }
 
 // SumMerger adds pairs of varints. Its name is stored in Pebble's files. It must not be a DeletableValueMerger, on which compactions

@@ -68,25 +68,26 @@ func (c *Circuit) evictable(n *node) limit.Bytes {
 	return n.memory - n.resident
 }
 
-// Evictable is about how much memory Evict frees; 0 when that is not worth it.
-func (c *Circuit) Evictable() (sum limit.Bytes) {
+// Movable is about how much memory Evict frees.
+func (c *Circuit) Movable() (sum limit.Bytes) {
 	for i := range c.nodes {
 		sum += c.evictable(&c.nodes[i])
 	}
-	if sum < c.disk.Least {
-		return 0
-	}
 	return sum
+}
+
+// Evictable is Movable, or 0 when that is not worth a store on disk.
+func (c *Circuit) Evictable() limit.Bytes {
+	if sum := c.Movable(); sum >= c.disk.Least {
+		return sum
+	}
+	return 0
 }
 
 // MayExceed reports whether a new circuit may continue although other circuits have filled the pool. That is so while little of its state,
 // with other bytes, must stay in memory: the rest is evicted as soon as that is worth it, and theirs when the circuit joins them.
 func (c *Circuit) MayExceed(other limit.Bytes) bool {
-	fixed := c.memory + other
-	for i := range c.nodes {
-		fixed -= c.evictable(&c.nodes[i])
-	}
-	return fixed < 2*c.disk.Least
+	return c.memory+other-c.Movable() < 2*c.disk.Least
 }
 
 // Evict moves the state of the circuit's large operators to disk, between steps. An error breaks the circuit.

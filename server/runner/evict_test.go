@@ -102,6 +102,32 @@ func TestManyViewsBeyondMemory(t *testing.T) {
 	}
 }
 
+// No view is large enough for an eviction, and the stores of all would not fit either.
+func TestMoreViewsThanTheMemoryHasStores(t *testing.T) {
+	const views, keys = 24, 2500
+	t.Setenv(nodetest.DefaultLogEnv, "1")
+	t.Setenv(nodetest.LeastMemoryEnv, "1")
+	t.Setenv(nodetest.SteadyEnv, "1")
+	p := nodetest.StartProcess(t, filepath.Join(t.TempDir(), "data"))
+	c := p.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (k text, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 second')")
+	for i := range views {
+		nodetest.Exec(t, c, fmt.Sprintf(`CREATE MATERIALIZED VIEW v%d WITH (emit = 'on_window_close') AS
+			SELECT md5(k), window_start, count(*) AS n FROM tumble(s, ts, '1 hour') GROUP BY k, 2`, i))
+	}
+	for from := 0; from < 2*keys; from += 500 {
+		if from == keys {
+			p = p.Restart(t).Await(t)
+			c = p.Connect(t)
+		}
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO s SELECT %s, '2026-01-01Z' FROM generate_series(%d, %[2]d + 499) i", wide("i"), from%keys))
+	}
+	nodetest.Exec(t, c, "INSERT INTO s VALUES ('last', '2026-01-02Z')")
+	for i := range views {
+		nodetest.Expect(t, c, fmt.Sprintf("SELECT count(*), min(n), max(n) FROM v%d", i), fmt.Sprint(keys, "|2|2"))
+	}
+}
+
 // An idle view holds most of the pool. It moves to disk for another view's large step, within a tick or in a backfill.
 func TestAStepEvictsOtherViews(t *testing.T) {
 	const (

@@ -69,6 +69,9 @@ func (p *Program) UseDisk(d circuit.Disk, evicted bool) error { return p.graph.U
 // Evictable is circuit.Circuit.Evictable.
 func (p *Program) Evictable() limit.Bytes { return p.graph.Evictable() }
 
+// Movable is circuit.Circuit.Movable.
+func (p *Program) Movable() limit.Bytes { return p.graph.Movable() }
+
 // Evict is circuit.Circuit.Evict.
 func (p *Program) Evict() error { return p.graph.Evict() }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// The state of all views shares one pool. A task that finds the pool short claims the tasks with the most state, and evicts it. When nothing
-// more can be evicted, one view stops.
+// The state of all views shares one pool. A task that finds the pool short claims the tasks with the most state, and evicts it. If the state
+// is still too large, views are suspended, which also moves small states and closes their stores. If that cannot suffice, one view stops.
 
 // reliefPatience is how long a step that lacks memory waits for other steps before it considers overdrawing the pool.
 const reliefPatience = 3 * time.Second
@@ -36,6 +36,12 @@ func (k *task) FitState(isHeavy bool) {
 			continue
 		}
 		// A task in a step comes here itself, and may have state to evict.
+		if list := s.findSuspendable(all - pool.MaxState()); list != nil {
+			if !s.suspendFirst(list, k) {
+				return
+			}
+			continue
+		}
 		victim := s.chooseVictim(all)
 		if victim == nil || len(s.byEvictable()) > 0 || !s.withTask(victim, k, victim.StopForMemory) {
 			return
@@ -55,15 +61,41 @@ func (s *scheduler) withTask(k, self *task, do func()) bool {
 	return true
 }
 
-// byEvictable returns the tasks that have evictable state, the largest first.
-func (s *scheduler) byEvictable() []*task {
+// bySize returns the tasks whose size is not zero, the largest first, and the sum of their sizes.
+func (s *scheduler) bySize(sizeOf func(*task) int64) (list []*task, sum limit.Bytes) {
 	sizes := map[*task]int64{}
-	list := slices.DeleteFunc(slices.Clone(*s.tasks.Load()), func(k *task) bool {
-		sizes[k] = k.Memory.Evictable.Load()
-		return sizes[k] == 0
-	})
+	for _, k := range *s.tasks.Load() {
+		if size := sizeOf(k); size > 0 {
+			sizes[k] = size
+			list = append(list, k)
+			sum += limit.Bytes(size)
+		}
+	}
 	slices.SortStableFunc(list, func(a, b *task) int { return cmp.Compare(sizes[b], sizes[a]) })
+	return list, sum
+}
+
+func (s *scheduler) byEvictable() []*task {
+	list, _ := s.bySize(func(k *task) int64 { return k.Memory.Evictable.Load() })
 	return list
+}
+
+// findSuspendable returns the tasks whose suspension frees memory. It returns nil unless there is an excess that they can remove together,
+// because a view that must stop anyway should not send all others to disk.
+func (s *scheduler) findSuspendable(excess limit.Bytes) []*task {
+	if excess <= 0 {
+		return nil
+	}
+	list, sum := s.bySize(func(k *task) int64 { return k.Memory.Releasable.Load() })
+	if sum < excess {
+		return nil
+	}
+	return list
+}
+
+// suspendFirst suspends the first of some tasks that is not in use, and reports whether there was one.
+func (s *scheduler) suspendFirst(list []*task, self *task) bool {
+	return slices.ContainsFunc(list, func(k *task) bool { return s.withTask(k, self, k.Suspend) })
 }
 
 func (s *scheduler) hasMostEvictable(k *task) bool {
@@ -78,7 +110,9 @@ func (s *scheduler) evictLargest(self *task) bool {
 }
 
 // EvictIdle implements view.Neighbours.
-func (s *scheduler) EvictIdle() bool { return s.evictLargest(nil) }
+func (s *scheduler) EvictIdle() bool {
+	return s.evictLargest(nil) || s.o.Memory != nil && s.suspendFirst(s.findSuspendable(s.o.Memory.Excess()), nil)
+}
 
 // NeedsRoom reports whether the next steps may need more memory than the pool has free. That is assumed whenever a view
 // has evicted state, which its steps must read back.

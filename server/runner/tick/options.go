@@ -84,7 +84,7 @@ type Options struct {
 
 	// Memory is what the state and the steps of all views share; nil: there is no limit.
 	Memory *limit.Pool
-	// EvictAlways moves all state of views to disk after every step. It is for tests.
+	// EvictAlways moves all state of views to disk after every step, and suspends their stores at each checkpoint. It is for tests.
 	EvictAlways bool
 	// ChangeMemory is how much of the changes that wait for views stays in memory; 0: as suits Memory.
 	ChangeMemory limit.Bytes

@@ -2,6 +2,7 @@ package view
 
 import (
 	"cmp"
+	"errors"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/limit"
@@ -14,7 +15,7 @@ import (
 // The sizes that govern eviction. A share of N stands for 1/N of the views' memory pool.
 const (
 	// leastShare is the smallest state that is worth evicting. It exceeds storeShare, the memory that the view's store
-	// on disk needs, so that an eviction frees memory.
+	// on disk needs, so that an eviction frees memory. A smaller state moves only when its store is suspended too.
 	leastShare = 16
 	storeShare = 32
 	// largeShare is the size from which the state of one key is read in parts.
@@ -26,6 +27,8 @@ const (
 	maxStoreMemory = 128 * limit.MiB
 	maxStoreCache  = 4 * limit.GiB
 	maxStoreFilter = limit.GiB
+	// leastReleased is the smallest state that is worth the files of a store, even if that takes no memory.
+	leastReleased = 64 * limit.KiB
 )
 
 func (o *Env) storeMemory() limit.Bytes { return min(o.Memory.Limit()/storeShare, maxStoreMemory) }
@@ -106,25 +109,73 @@ func (v *view) awaitSpace(write func() error) error {
 	return v.o.Patient(v.o.Stopping, again, write)
 }
 
-// patientStore is the state.Backing of a view. A write that meets a full disk stays in the Map's batch, so only the commit is repeated.
+// patientStore is the state.Backing of a view. It resumes a suspended store, and waits while the disk is full.
 type patientStore struct {
-	*lsm.Map
-	v *view
+	store *lsm.Map
+	v     *view
 }
 
-func (s patientStore) Put(key, value []byte) error { return s.finish(s.Map.Put(key, value)) }
-func (s patientStore) Delete(key []byte) error     { return s.finish(s.Map.Delete(key)) }
-func (s patientStore) DeleteRange(from, to []byte) error {
-	return s.finish(s.Map.DeleteRange(from, to))
-}
-func (s patientStore) Add(key []byte, a, b int64) error { return s.finish(s.Map.Add(key, a, b)) }
-func (s patientStore) Commit() error                    { return s.finish(s.Map.Commit()) }
+// errSuspended makes a circuit assume that something is due. The step that follows resumes the store.
+var errSuspended = errors.New("the store is suspended")
 
-func (s patientStore) finish(err error) error {
-	if err == nil || !vfs.Scarce(err) {
+func (s patientStore) resume() error {
+	switch {
+	case !s.store.IsSuspended():
+		return nil
+	case s.v.mustNotWait:
+		return errSuspended
+	}
+	return s.v.awaitSpace(s.store.Resume)
+}
+
+// write calls do. A write that meets a full disk stays in the Map's batch, so only the commit is repeated.
+func (s patientStore) write(do func() error) error {
+	if err := s.resume(); err != nil {
 		return err
 	}
-	return s.v.awaitSpace(s.Map.Commit)
+	if err := do(); err == nil || !vfs.Scarce(err) {
+		return err
+	}
+	return s.v.awaitSpace(s.store.Commit)
+}
+
+func (s patientStore) Put(key, value []byte) error {
+	return s.write(func() error { return s.store.Put(key, value) })
+}
+
+func (s patientStore) Delete(key []byte) error {
+	return s.write(func() error { return s.store.Delete(key) })
+}
+
+func (s patientStore) DeleteRange(from, to []byte) error {
+	return s.write(func() error { return s.store.DeleteRange(from, to) })
+}
+
+func (s patientStore) Add(key []byte, a, b int64) error {
+	return s.write(func() error { return s.store.Add(key, a, b) })
+}
+
+func (s patientStore) Commit() error { return s.write(s.store.Commit) }
+
+func (s patientStore) Get(key []byte) ([]byte, error) {
+	if err := s.resume(); err != nil {
+		return nil, err
+	}
+	return s.store.Get(key)
+}
+
+func (s patientStore) Find(keys [][]byte, yield func(int, []byte)) error {
+	if err := s.resume(); err != nil {
+		return err
+	}
+	return s.store.Find(keys, yield)
+}
+
+func (s patientStore) Scan(ranges [][2][]byte, yield func(int, []byte, []byte) bool) error {
+	if err := s.resume(); err != nil {
+		return err
+	}
+	return s.store.Scan(ranges, yield)
 }
 
 // closeStore deletes the state that the view has evicted.
@@ -137,11 +188,13 @@ func (v *view) closeStore() {
 }
 
 // memory returns the memory of the view's state, including that of its store on disk.
-func (v *view) memory() limit.Bytes {
-	if v.store == nil {
-		return v.program.Memory()
+func (v *view) memory() limit.Bytes { return v.program.Memory() + v.storeMemory() }
+
+func (v *view) storeMemory() limit.Bytes {
+	if v.store == nil || v.store.IsSuspended() {
+		return 0
 	}
-	return v.program.Memory() + v.o.storeMemory()
+	return v.o.storeMemory()
 }
 
 func (v *view) evictable() limit.Bytes {
@@ -157,5 +210,31 @@ func (v *view) evict() error {
 	if err == nil {
 		v.account.SetState(v.memory())
 	}
+	return err
+}
+
+// releasable is the memory that suspend frees.
+func (v *view) releasable() limit.Bytes {
+	if !v.isRunning() || v.role != serving {
+		return 0
+	}
+	if size := v.program.Movable() + v.storeMemory(); size >= leastReleased {
+		return size
+	}
+	return 0
+}
+
+// suspend evicts a state of any size, and closes its store until the next use. So memory does not bound the number of views.
+func (v *view) suspend() error {
+	if v.program.Movable() > 0 {
+		if err := v.evict(); err != nil {
+			return err
+		}
+	}
+	if v.store == nil {
+		return nil
+	}
+	err := v.awaitSpace(v.store.Suspend)
+	v.account.SetState(v.memory())
 	return err
 }

@@ -29,8 +29,8 @@ func (v *view) releaseMemory() {
 
 // memoryUse is what other goroutines know of a task's memory, as of its last step.
 type memoryUse struct {
-	State, Evictable, Worked, Loaded atomic.Int64
-	Evicted, Spared, Partitioned     atomic.Bool
+	State, Evictable, Releasable, Worked, Loaded atomic.Int64
+	Evicted, Spared, Partitioned                 atomic.Bool
 	// needsSmallTicks belongs to the task's owner.
 	needsSmallTicks bool
 }
@@ -40,6 +40,7 @@ func (k *Task) noteMemory() {
 	m, v := &k.Memory, cmp.Or(k.v, &view{phase: stopped})
 	m.State.Store(int64(v.account.State()))
 	m.Evictable.Store(int64(v.evictable()))
+	m.Releasable.Store(int64(v.releasable()))
 	m.Worked.Store(int64(v.worked))
 	m.Loaded.Store(int64(v.loaded))
 	m.Evicted.Store(v.store != nil)
@@ -95,6 +96,17 @@ func (k *Task) Evict() {
 		return
 	}
 	if err := k.v.evict(); err != nil {
+		k.stopView(err)
+	}
+}
+
+// Suspend frees all memory of the view that can move to disk, even if its next step must read that back. If that fails, the view stops.
+func (k *Task) Suspend() {
+	defer k.noteMemory()
+	if k.v == nil || k.v.releasable() == 0 {
+		return
+	}
+	if err := k.v.suspend(); err != nil {
 		k.stopView(err)
 	}
 }

@@ -69,6 +69,8 @@ func (k *Task) NeedsTick(now time.Time, isRested bool, others ivm.Running) bool 
 	case k.unreported || k.isRetryDue(now):
 		return true
 	}
+	v.mustNotWait = true
+	defer func() { v.mustNotWait = false }()
 	return v.broken == nil && (v.isEmpty() && !v.rel.Staged() || v.program.Restless && isRested || v.program.Due(now, others))
 }
 

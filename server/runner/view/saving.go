@@ -112,6 +112,9 @@ func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapsho
 		return cleanup, nil
 	}
 	v.program.SetSizes(k.o.circuitSizes()) // The last member may have been upgraded.
+	if k.o.EvictAlways && v.store != nil {
+		_ = v.store.Suspend() // Add meets the error again.
+	}
 	c := v.describeCircuit()
 	c.Definitions = v.findOutdated(snap)
 	if k.isRebuildable() {
