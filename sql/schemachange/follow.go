@@ -50,7 +50,7 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 			return err
 		}
 	}
-	return d.computeAgain(whole, c.Before)
+	return d.computeAgain(whole, c.Before, c.After)
 }
 
 // replaceView is replace for a view whose new query may have more columns.
@@ -151,7 +151,7 @@ func cannotFollow(r *catalog.Relation, dependent string, why error) error {
 
 // computeAgain has materialized views computed again: those of a list, and those that read the plain views in it. A tier that keeps expired
 // rows cannot be, and keeps the columns that it was compiled with.
-func (d *definer) computeAgain(views []*catalog.Relation, before *catalog.Snapshot) error {
+func (d *definer) computeAgain(views []*catalog.Relation, before, after *catalog.Snapshot) error {
 	for i := 0; i < len(views); i++ {
 		v := views[i]
 		if v.Kind == catalog.View {
@@ -170,6 +170,9 @@ func (d *definer) computeAgain(views []*catalog.Relation, before *catalog.Snapsh
 		now, _ := d.s.snapshot().ByID(v.ID)
 		next := clone(now)
 		next.Generation++
+		if err := d.retypeParts(d.ctx, next, after); err != nil {
+			return err
+		}
 		if err := d.add(&catalog.Record{ID: v.ID, Relation: next}); err != nil {
 			return err
 		}

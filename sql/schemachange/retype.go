@@ -49,10 +49,8 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 			return err
 		}
 	}
-	if view.Staged() {
-		if err := d.retypeParts(ctx, next, q); err != nil {
-			return err
-		}
+	if err := d.retypeParts(ctx, next, d.s.snapshot()); err != nil {
+		return err
 	}
 	// A running circuit has left out casts that had no effect under the old type. A view that keeps history continues unless it has such a cast.
 	keepsHistory := view.Temporal || view.Final || view.KeepsRows || view.AppendOnly && view.Expires() || d.s.snapshot().Outlived(view) != nil

@@ -53,7 +53,7 @@ func (d *definer) distribute(ctx context.Context, view *catalog.Relation, query 
 		view.SharedTime = view.Final || plan.ReadsLateRows(query)
 		if view.Spread = dist.SpreadOf(query, snap); view.Spread == nil || stage.Finer != nil {
 			view.Spread, view.Stage = nil, stage
-			if err := d.defineParts(ctx, view, query); err != nil {
+			if err := d.defineParts(ctx, view, query, snap); err != nil {
 				return err
 			}
 		} else if len(whole.EventTimes) > 0 && storesAsStream(view, whole, query) { // its readers may wait for its watermark
@@ -84,8 +84,8 @@ func compileAs(ctx context.Context, view *catalog.Relation, query plan.Node) (*i
 }
 
 // defineParts completes the new Stage of a view. The parts have no ids yet.
-func (d *definer) defineParts(ctx context.Context, view *catalog.Relation, query plan.Node) error {
-	stages, err := divide(view, query, d.s.snapshot())
+func (d *definer) defineParts(ctx context.Context, view *catalog.Relation, query plan.Node, snap *catalog.Snapshot) error {
+	stages, err := divide(view, query, snap)
 	switch {
 	case err != nil:
 		return err
@@ -221,14 +221,21 @@ func CompileStored(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Quer
 	}), o)
 }
 
-// retypeParts gives a view new parts if its old parts do not fit the new types of its inputs.
-func (d *definer) retypeParts(ctx context.Context, view *catalog.Relation, query plan.Node) error {
-	if _, err := definedStages(view, d.s.snapshot()); err == nil {
+// retypeParts gives a view new parts if its old parts do not fit the columns that its inputs have in snap.
+func (d *definer) retypeParts(ctx context.Context, view *catalog.Relation, snap *catalog.Snapshot) error {
+	if !view.Staged() {
 		return nil
+	}
+	if _, err := definedStages(view, snap); err == nil {
+		return nil
+	}
+	query, err := ViewQuery(view, snap)
+	if err != nil {
+		return err
 	}
 	view.Stage = &catalog.Stage{Unplaced: view.Stage.Unplaced, Finer: view.Stage.Finer}
 	view.Generation++
-	return d.defineParts(ctx, view, query)
+	return d.defineParts(ctx, view, optimize.WithPartials(query), snap)
 }
 
 // partialsBytes is the size of a segment of the topic of partial results, and of its largest record. One group's state can be far larger than

@@ -45,7 +45,7 @@ func TestSecondStage(t *testing.T) {
 		{"another key", anotherKey}, {"one state of a view", oneState}, {"one watermark", oneWatermark}, {"rows of any shard expire", expiryInShards},
 		{"append-only views are published and expire", viewsExpire}, {"the order of a filter", orderOfFilters}, {"kept rows", keptRowsStayInTheirShards},
 		{"large groups", largeGroups}, {"warnings", viewWarnings}, {"unused views pause", unusedViewsPause},
-		{"status without a shard", statusWithoutAShard}} {
+		{"whole rows", wholeRows}, {"status without a shard", statusWithoutAShard}} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, w) })
 	}
 }
@@ -110,6 +110,20 @@ func ordinaryViews(t *testing.T, w *twins) {
 	nodetest.Refused(t, w.conn, "TABLE pg_catalog.miracledb_partials", "42P01")
 	nodetest.Refused(t, w.conn, "CREATE TABLE leak (part bigint) WITH (append_only, topic = '__partials')", "42939")
 	nodetest.Refused(t, w.conn, "CREATE TABLE leak (part bigint) WITH (append_only, topic = '__partials."+w.Name+"')", "42939")
+}
+
+// The parts of these views have all columns of a table, so they change with it.
+func wholeRows(t *testing.T, w *twins) {
+	w.exec(t, `CREATE TABLE regions (id int PRIMARY KEY, name text); INSERT INTO regions VALUES (1, 'north'), (2, 'south');
+		CREATE TABLE visits (k int, region int) WITH (append_only, partitions = 2, shard_key = 'k');
+		CREATE VIEW described AS SELECT to_jsonb(r.*) AS j, n FROM regions r JOIN (SELECT region, count(*) AS n FROM visits GROUP BY 1) v ON region = id;
+		CREATE MATERIALIZED VIEW through_view AS TABLE described;
+		CREATE MATERIALIZED VIEW listed AS SELECT region, jsonb_agg(r.* ORDER BY k) FROM visits JOIN regions r ON region = id GROUP BY 1`)
+	for i, change := range []string{"ADD size int DEFAULT 5", "RENAME size TO area", "ADD rank serial"} {
+		w.exec(t, "ALTER TABLE regions "+change, fmt.Sprintf("INSERT INTO visits VALUES (%d, 1), (%[1]d, 2)", i))
+		w.sameFeeds(t, follow(t, w.Nodes[1], "through_view", "listed"))
+	}
+	w.exec(t, "DROP TABLE regions, visits CASCADE")
 }
 
 func anotherKey(t *testing.T, w *twins) {
