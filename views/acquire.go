@@ -70,8 +70,11 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 	}
 }
 
-// suits reports whether the version is as shared as a need asks.
+// suits reports whether the version may show the views of a need, and is as shared as that asks.
 func (h *Held[V]) suits(n Need) bool {
+	if slices.ContainsFunc(h.withdrawn, func(id delta.RelationID) bool { return slices.Contains(n.Views, id) }) {
+		return false
+	}
 	return !n.Shared || h.shared && !h.exempts(n)
 }
 

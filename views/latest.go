@@ -53,6 +53,8 @@ type Held[V Snapshot] struct {
 	missing map[delta.RelationID]struct{}
 	shared  bool
 	exempt  []delta.RelationID
+	// withdrawn are the views that no new reader gets in this version.
+	withdrawn []delta.RelationID
 	// isKept says that one hold is that of Keep, and isPassed that the exempt views do not stop here.
 	isKept, isPassed bool
 }
@@ -88,6 +90,20 @@ func (l *Latest[V]) Publish(h *Held[V], shared bool, exempt ...delta.RelationID)
 	}
 	l.mu.Unlock()
 	return release(old)
+}
+
+// Withdraw makes the readers of some views wait for the next version, because the published ones have erased rows. A view that is behind
+// would otherwise show those long after the erasure. The holders of a version keep it.
+func (l *Latest[V]) Withdraw(views ...delta.RelationID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, h := range l.mu.open {
+		for _, id := range views {
+			if !slices.Contains(h.withdrawn, id) {
+				h.withdrawn = append(h.withdrawn, id)
+			}
+		}
+	}
 }
 
 func notify(waiters *chan struct{}) {

@@ -8,7 +8,6 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -74,25 +73,9 @@ func (r *reader) nextCut(v *version.Version, at log.Position, outages []outage) 
 		if err != nil {
 			return v.At, err
 		}
-		if unknown == nil && !slices.Contains(m.Exempt, r.rel.ID) &&
-			!slices.ContainsFunc(outages, func(o outage) bool { return o.from.Less(cut) && cut.Less(o.to) }) {
+		if unknown == nil && !slices.Contains(m.Exempt, r.rel.ID) && !slices.ContainsFunc(outages, func(o outage) bool { return o.covers(cut) }) {
 			return cut, nil
 		}
 		at = log.Position{Epoch: cut.Epoch, Sequence: cut.Sequence + 1}
 	}
-}
-
-// historyAtCuts is storedHistory of a view in a replicated database. A place inside a span says where that span ends: the member that
-// began it may have left out cuts.
-func (r *reader) historyAtCuts(v *version.Version, from Place, fn func(log.Position, heap.Difference) error) error {
-	outages, err := r.outages(v, from.After)
-	if err != nil {
-		return err
-	}
-	return r.o.Views.HistoryInSpans(r.snapshot(v), r.rel.ID, from.After, func(at log.Position) (log.Position, error) {
-		if from.Skip > 0 && !from.Within.Less(at) {
-			return from.Within, nil
-		}
-		return r.nextCut(v, at, outages)
-	}, fn)
 }

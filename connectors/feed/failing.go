@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -12,10 +13,33 @@ import (
 )
 
 // While a view has faults its stored rows lack the failing ones, and are not the result of its query. Nobody is sent those states: the
-// changes of such a time count as one transaction, which is the one that ends it.
+// changes of such a time count as one transaction, which is the one that ends it. So do the changes that a reader still lacks at an erasure,
+// because the states before that have the erased rows.
 
 // outage is a time in which a view could not be read: it could at from, or the reader starts there, and it can again at to.
 type outage struct{ from, to log.Position }
+
+func (o outage) covers(at log.Position) bool { return o.from.Less(at) && at.Less(o.to) }
+
+// findErasure returns the last Position between another and a version at which an erasure has computed the view again. It returns the
+// other Position if there is none, or if the view was stopped there.
+func (r *reader) findErasure(v *version.Version, after log.Position) (log.Position, error) {
+	if r.rel.Kind != catalog.MaterializedView || r.rel.AppendOnly {
+		return after, nil
+	}
+	for _, e := range slices.Backward(r.o.Catalog.Erasures()) {
+		if !after.Less(e.At) {
+			break
+		}
+		if v.At.Less(e.At) || !slices.Contains(e.Views, r.rel.ID) {
+			continue
+		}
+		if _, unknown, err := r.o.findUnknown(r.rel, e.At); err != nil || !unknown {
+			return e.At, err
+		}
+	}
+	return after, nil
+}
 
 // outages returns those of the relation that end after a Position. The view can be read at the version.
 func (r *reader) outages(v *version.Version, after log.Position) (list []outage, err error) {
@@ -38,8 +62,9 @@ func (r *reader) outages(v *version.Version, after log.Position) (list []outage,
 
 // snapshotAt returns where the rows of a snapshot that was asked for at a Position are read: there, or at the end of the outage that it is in.
 func (r *reader) snapshotAt(v *version.Version, at log.Position) (log.Position, error) {
-	if restarted := restartedAt(v, r.rel); at.Less(restarted) {
-		at = restarted
+	at, err := r.findErasure(v, later(at, restartedAt(v, r.rel)))
+	if err != nil {
+		return at, err
 	}
 	list, err := r.outages(v, at)
 	if err == nil && len(list) > 0 {
@@ -63,30 +88,30 @@ func (r *reader) failedAt(v *version.Version, at log.Position) (bool, error) {
 	return failing.Origin != 0, err
 }
 
-var errOutage = errors.New("the history has reached an outage")
-
-// storedHistory is heap.Store.History with each outage as one change.
-func (r *reader) storedHistory(v *version.Version, from log.Position, fn func(log.Position, heap.Difference) error) error {
-	list, err := r.outages(v, from)
+// storedHistory is heap.Store.History in spans, each of which ends at a state that may be sent. A place inside a span says where that span
+// ends: it may have begun before an erasure, or on a member that has left out cuts.
+func (r *reader) storedHistory(v *version.Version, from Place, fn func(log.Position, heap.Difference) error) error {
+	outages, err := r.outages(v, from.After)
 	if err != nil {
 		return err
 	}
-	for _, o := range list {
-		err := r.store().History(r.snapshot(v), r.rel.ID, from, func(at log.Position, d heap.Difference) error {
-			if o.from.Less(at) {
-				return errOutage
-			}
-			return fn(at, d)
-		})
-		if err == nil || errors.Is(err, errOutage) {
-			err = r.store().Changes(r.rel.ID, o.from, o.to, func(d heap.Difference) error { return fn(o.to, d) })
-		}
-		if err != nil {
-			return err
-		}
-		from = o.to
+	erased, err := r.findErasure(v, from.After)
+	if err != nil {
+		return err
 	}
-	return r.store().History(r.snapshot(v), r.rel.ID, from, fn)
+	return r.store().HistoryInSpans(r.snapshot(v), r.rel.ID, from.After, func(at log.Position) (log.Position, error) {
+		if from.Skip > 0 && !from.Within.Less(at) {
+			return from.Within, nil
+		}
+		at = later(at, erased)
+		if r.atCuts(v) {
+			return r.nextCut(v, at, outages)
+		}
+		if i := slices.IndexFunc(outages, func(o outage) bool { return o.covers(at) }); i >= 0 {
+			return outages[i].to, nil
+		}
+		return at, nil
+	}, fn)
 }
 
 // readableFrom returns the Position of a version at or after another, and fails unless the relation can be read there.

@@ -145,13 +145,11 @@ func (r *reader) history(ctx context.Context, v *version.Version, from Place, fn
 		return r.viewHistory(ctx, v, from, fn)
 	case r.store() == nil:
 		return r.appended(ctx, v, from.After, v.At, fn)
-	case r.atCuts(v):
-		return r.historyAtCuts(v, from, changed)
 	}
 	if err := v.Tables.Await(ctx, r.rel.ID); err != nil {
 		return err
 	}
-	return r.storedHistory(v, from.After, changed)
+	return r.storedHistory(v, from, changed)
 }
 
 // rowsAt visits the rows that the relation had at a Position, which is not after the version.

@@ -119,8 +119,13 @@ func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos lo
 			continue
 		}
 		held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{At: pos, Views: version.IDs(append(s.db.o.Catalog.Current().PartsOf(r.Relation), r.Relation)...)})
-		if e, ok := errors.AsType[*errs.Error](context.Cause(ctx)); err != nil && ok && e.State == codes.AdminShutdown {
+		cause, interrupted := errors.AsType[*errs.Error](context.Cause(ctx))
+		if err != nil && interrupted && cause.State == codes.AdminShutdown {
 			return nil // the session ends, and its last answer is that it has committed
+		}
+		if err != nil && interrupted && cause.State == codes.QueryCanceled { // An error would deny the commit.
+			s.warn(codes.Warning, "canceling the wait for %s %q: the transaction has committed", r.Relation.Kind.Word(), r.Relation.Name)
+			return nil
 		}
 		if err != nil {
 			return err

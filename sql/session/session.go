@@ -359,8 +359,13 @@ func (s *Session) commit(ctx context.Context) error {
 	if len(indexes) > 0 {
 		_ = s.db.o.WaitApplied(ctx, pos) // else the applier fills the indexes itself
 	}
-	defer s.awaitStages(ctx, defined, pos)
-	return s.awaitDefined(ctx, awaited, pos)
+	if len(awaited) > 0 && s.statementContext().Done() == nil {
+		var done func()
+		watched, done = s.watch(ctx, s.activity().Query)
+		defer done()
+	}
+	defer s.awaitStages(watched, defined, pos)
+	return s.awaitDefined(watched, awaited, pos)
 }
 
 // completeChanges does what the statements of a transaction have left to its commit.

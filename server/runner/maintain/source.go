@@ -387,6 +387,9 @@ func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error
 // conclude publishes the version of a tick, once what a replay could not repeat is durable.
 func (c *source) conclude(t *tick.Tick, made held) error {
 	o := c.o
+	for _, e := range t.Erasures {
+		o.Versions.Withdraw(e.Views...)
+	}
 	isReadable := made != nil && !t.To.Less(o.Together) && !t.To.Less(o.TablesAt)
 	// Without a checkpoint, a restart would have to copy the parent shard again.
 	c.checkpoints.isOwed = c.checkpoints.isOwed || t.From == o.Split.At && !t.From.IsZero()

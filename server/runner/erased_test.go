@@ -1,0 +1,107 @@
+package runner_test
+
+import (
+	"bufio"
+	"context"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// listen subscribes with a snapshot. The function that it returns reads the next messages, up to the first that contains a text.
+func listen(t *testing.T, s *nodetest.Server, request url.Values) (readUntil func(text string) string) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	get, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.HTTP+"/v1/subscribe?snapshot=true&"+request.Encode(), nil)
+	answer, err := http.DefaultClient.Do(get)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = answer.Body.Close() })
+	lines := bufio.NewScanner(answer.Body)
+	return func(text string) (all string) {
+		for !strings.Contains(all, text) {
+			if !lines.Scan() {
+				t.Fatalf("the subscription ends without %s: %v\n%s", text, lines.Err(), all)
+			}
+			all += lines.Text() + "\n"
+		}
+		return all
+	}
+}
+
+func findView(s *nodetest.Server, name string) delta.RelationID {
+	view, _ := s.Catalog.Current().In(catalog.DatabaseID).Lookup("public", name)
+	return view.ID
+}
+
+func TestViewThatIsBehindSendsNoErasedRow(t *testing.T) {
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{BeforeStep: func(ctx context.Context, id delta.RelationID) {
+		slow.wait(ctx, id)
+		clock.Sleep(ctx, 100*time.Millisecond) // The readers have time to see each state.
+	}})
+	c, eraser := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE people (id int PRIMARY KEY, name text); INSERT INTO people VALUES (1, 'first')",
+		"CREATE MATERIALIZED VIEW names AS TABLE people", "CREATE MATERIALIZED VIEW list AS SELECT array_agg(name) FROM names",
+		"CREATE PUBLICATION early FOR TABLE names WITH (topic = 'early')")
+	subscribers := map[string]func(string) string{
+		"the view":      listen(t, s, url.Values{"relation": {"names"}}),
+		"its reader":    listen(t, s, url.Values{"relation": {"list"}}),
+		"a query on it": listen(t, s, url.Values{"query": {"SELECT max(name) FROM names"}}),
+	}
+	for _, readUntil := range subscribers {
+		readUntil("first")
+	}
+	slow.hold(findView(s, "names"))
+	nodetest.Exec(t, c, "INSERT INTO people VALUES (2, 'secret')", "CREATE PUBLICATION late FOR TABLE names WITH (topic = 'late')")
+	erased := make(chan error)
+	go func() {
+		_, err := eraser.Exec(t.Context(), "SELECT erase_key('people', 2)")
+		erased <- err
+	}()
+	nodetest.Eventually(t, c, "SELECT count(*) FROM people", "1")
+	nodetest.Exec(t, c, "CREATE TABLE ticks () WITH (append_only)", "TABLE ticks") // The erasure's version is published.
+	slow.open()
+	if err := <-erased; err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Exec(t, c, "INSERT INTO people VALUES (3, 'last')")
+	for name, readUntil := range subscribers {
+		if got := readUntil("last"); strings.Contains(got, "secret") {
+			t.Errorf("the subscriber of %s got\n%s", name, got)
+		}
+	}
+	for _, topic := range []string{"early", "late"} {
+		query := "SELECT string_agg(_value::jsonb ->> 'name', ' ' ORDER BY _offset) FROM " + topic
+		nodetest.Eventually(t, c, "SELECT ("+query+") LIKE '%last'", "t")
+		nodetest.Expect(t, c, query, "first last")
+	}
+}
+
+func TestTimeoutEndsTheWaitOfACommitForItsViews(t *testing.T) {
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{BeforeStep: slow.wait})
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE people (id int PRIMARY KEY); INSERT INTO people VALUES (1), (2), (3)", "CREATE MATERIALIZED VIEW ids AS TABLE people")
+	slow.hold(findView(s, "ids"))
+	defer slow.open()
+	nodetest.Exec(t, c, "INSERT INTO people VALUES (4)", "SET statement_timeout = '1s'")
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	for _, statement := range []string{"SELECT erase_key('people', 1)", "BEGIN", "SELECT erase_key('people', 2)", "COMMIT"} {
+		if _, err := c.Exec(ctx, statement); err != nil {
+			t.Fatalf("%s: %v", statement, err)
+		}
+	}
+	slow.open()
+	answers(t, c, "RESET statement_timeout; TABLE ids ORDER BY 1", "3\n4")
+}
