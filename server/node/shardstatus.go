@@ -45,6 +45,7 @@ func (s *shardSet) openShards() {
 	s.Versions.Keep = dist.KeepCuts
 	s.shards = dist.Open(dist.Options{Database: fmt.Sprint(s.dir.meta.origin), Shard: s.config.Shard, Peers: s.peers,
 		Members: s.shardMembers, Versions: s.Versions, Catalog: s.Catalog, UsedElsewhere: s.reports.usedViews,
+		Lag: func(view delta.RelationID) time.Duration { return s.Runner.Lag(view) },
 		Work: func(ctx context.Context, v dist.Version, task *dist.Task) (dist.Rows, error) {
 			return s.term().database.Work(ctx, v, task)
 		}})

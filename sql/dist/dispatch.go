@@ -52,6 +52,8 @@ type Options struct {
 	Catalog  *catalog.Catalog
 	// UsedElsewhere returns Cluster.UsedHere of the other members, as they have last reported it.
 	UsedElsewhere func() []delta.RelationID
+	// Lag returns the age of the oldest change that a view lacks on this node.
+	Lag func(view delta.RelationID) time.Duration
 	// Work runs a task over this node's rows.
 	Work func(context.Context, Version, *Task) (Rows, error)
 }
@@ -86,7 +88,7 @@ func Open(o Options) *Cluster {
 	c.mu.cuts, c.mu.slow, c.mu.lent = map[log.Position]*Cut{}, map[member]bool{}, map[Version]int{}
 	c.mu.listed = map[member]time.Time{}
 	c.serve()
-	c.ServeStream(statusStream(o.Catalog))
+	c.ServeStream(statusServer{c, o.Catalog, o.Versions}.stream())
 	return c
 }
 

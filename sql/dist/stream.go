@@ -47,6 +47,9 @@ type Team struct {
 	held    Version
 	cut     *Cut
 	workers []assignment
+
+	cluster  *Cluster
+	versions *views.Latest[*version.Version]
 }
 
 // Convene returns the Team of the newest shared cut, which is at or after a Position and has some views on this node. The caller releases
@@ -57,7 +60,7 @@ func (c *Cluster) Convene(ctx context.Context, versions *views.Latest[*version.V
 		if err != nil {
 			return nil, err
 		}
-		t := &Team{Version: held.Value, held: held, workers: []assignment{{member: member{shard: c.Shard()}}}}
+		t := &Team{Version: held.Value, held: held, cluster: c, versions: versions, workers: []assignment{{member: member{shard: c.Shard()}}}}
 		if !c.Partial() {
 			return t, nil
 		}

@@ -16,8 +16,12 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// statusPatience is how long a status table waits for the other shards.
-const statusPatience = 5 * time.Second
+const (
+	// statusPatience is how long a status table waits for the other shards.
+	statusPatience = 5 * time.Second
+	// statusLag is the lag from which it shows a view's earlier state instead of waiting for the view.
+	statusLag = 2 * time.Second
+)
 
 // askShards returns the state of the views in all shards. Without an answer it warns once, and returns nil.
 func (e *environment) askShards(request dist.StatusRequest) (all map[delta.RelationID]dist.ViewStatus) {
@@ -28,6 +32,7 @@ func (e *environment) askShards(request dist.StatusRequest) (all map[delta.Relat
 	ctx, cancel := context.WithTimeout(s.statementContext(), statusPatience)
 	defer cancel()
 	o := &s.db.o
+	request.Patience = statusLag
 	team, err := o.Shards.Convene(ctx, o.Versions, o.Log.End())
 	if err == nil {
 		defer team.Release()
@@ -40,15 +45,7 @@ func (e *environment) askShards(request dist.StatusRequest) (all map[delta.Relat
 	return all
 }
 
-// inShards returns the relations that the shards maintain for a view.
-func inShards(snap *catalog.Snapshot, view *catalog.Relation) []*catalog.Relation {
-	if view.Spread != nil {
-		return []*catalog.Relation{view}
-	}
-	return snap.PartsOf(view)
-}
-
-// addShardStatus gives each view the faults and late rows of all shards, and the worst of their states.
+// addShardStatus gives each view the faults and late rows of all shards, and the worst of their states and lags.
 func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Status) {
 	ask := sync.OnceValue(func() map[delta.RelationID]dist.ViewStatus { return e.askShards(dist.StatusRequest{}) })
 	for i := range list {
@@ -57,7 +54,7 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 			v.Unavailable = e.noShards
 		}
 		late := int64(0)
-		for _, rel := range inShards(snap, v.Relation) {
+		for _, rel := range snap.InShards(v.Relation) {
 			all, known := ask()[rel.ID]
 			if !known || v.Broken != nil {
 				continue
@@ -66,6 +63,7 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 				v.Faults = 0
 			}
 			late += all.Late
+			v.Lag = max(v.Lag, all.Lag)
 			v.Faults, v.Late = v.Faults+all.Faults, late
 			if err := all.Trouble.Err(snap, v.Relation); err != nil {
 				v.Backfilling = false
@@ -79,7 +77,7 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 
 // withShardFaults returns the first faults of a view in all shards. own are those that this node has under the view's id.
 func (e *environment) withShardFaults(view *catalog.Relation, own []version.Fault, most int) []version.Fault {
-	relations := inShards(e.s.snapshot(), view)
+	relations := e.s.snapshot().InShards(view)
 	if relations == nil {
 		return own
 	}

@@ -56,6 +56,14 @@ func (s *Snapshot) PartsOf(view *Relation) (parts []*Relation) {
 	return parts
 }
 
+// InShards returns the relations that the shards maintain for a view: the view itself, its parts, or none.
+func (s *Snapshot) InShards(view *Relation) []*Relation {
+	if view.Spread != nil {
+		return []*Relation{view}
+	}
+	return s.PartsOf(view)
+}
+
 // Staged reports whether a relation, which may be nil, is the second stage of a view.
 func (r *Relation) Staged() bool { return r != nil && r.Stage != nil && r.PartOf == 0 }
 

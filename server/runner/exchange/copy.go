@@ -39,15 +39,14 @@ func appendKey(key []byte, shard int, change feed.ShardChange) []byte {
 	return binary.BigEndian.AppendUint64(key, uint64(shard)<<48|uint64(change.N))
 }
 
-// copyViews brings the table of partial results to the survey's cut. If that fails, it copies each view by itself, so that a view whose
+// copyViews brings the partial results of some groups to the survey's cut. If that fails, it copies each view by itself, so that a view whose
 // rows the log refuses fails alone.
-func (e *exchange) copyViews(ctx context.Context, s survey, through map[int64]log.Position) error {
-	e.written, e.paused = 0, map[delta.RelationID]bool{}
+func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, through map[int64]log.Position) error {
 	partials, ok := s.Version.Catalog.Partials()
 	if !ok {
 		return nil
 	}
-	all := slices.DeleteFunc(s.Version.Catalog.Relations(), func(r *catalog.Relation) bool {
+	all := slices.DeleteFunc(findViews(s.Version.Catalog, groups...), func(r *catalog.Relation) bool {
 		return !r.Exchanged() || through[version.ProgressPart(r)].IsZero()
 	})
 	unused := e.Shards.Unused(e.Catalog.Current())
@@ -102,7 +101,7 @@ func passes(err error) bool {
 // copier is one transaction of the exchange. Nothing else writes the table, so it takes no locks.
 type copier struct {
 	*exchange
-	survey   survey
+	survey   *survey
 	partials *catalog.Relation
 	through  map[int64]log.Position
 	tx       *txn.Tx
@@ -239,7 +238,7 @@ func (c *copier) comparePart(ctx context.Context, part *catalog.Relation) error 
 // removeDropped deletes the rows of parts and views that no longer exist, once for each catalog.
 func (c *copier) removeDropped() error {
 	snap := c.survey.Version.Catalog
-	if c.swept == snap {
+	if c.swept == snap || c.survey.Version.At != c.at { // An earlier cut lacks the newest views.
 		return nil
 	}
 	maps.DeleteFunc(c.copied, func(id delta.RelationID, _ log.Position) bool { _, ok := snap.ByID(id); return !ok })

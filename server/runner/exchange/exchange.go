@@ -36,6 +36,8 @@ const (
 	busyRows = 500
 	// retryEvery is how long the rounds leave out a view whose rows the log has refused.
 	retryEvery = 3 * time.Second
+	// slowAfter is the lag at which a round goes on without a view, and how often the exchange then looks whether the view has caught up.
+	slowAfter = 100 * time.Millisecond
 )
 
 // Options are the parts of the writer that the exchange works with. Log and Sequencer are those of its term.
@@ -72,12 +74,20 @@ type exchange struct {
 	written int
 	waits   bool
 	awaited awaited
+	// quietSince is when awaitNews has last found or appended a cut.
+	quietSince time.Time
+	// groups are those of the catalog grouped.
+	groups  []group
+	grouped *catalog.Snapshot
+	// behind are the surveys that wait for slow views.
+	behind []*survey
 }
 
 // Run exchanges until ctx ends.
 func Run(ctx context.Context, o Options) error {
 	e := &exchange{Options: o, copied: map[delta.RelationID]log.Position{}, refused: map[int64]refusal{}}
 	e.awaited.offsets = map[log.Partition]int64{}
+	defer e.forgetBehind()
 	var snap *catalog.Snapshot
 	for needed := false; ctx.Err() == nil; {
 		if now := o.Catalog.Current(); now != snap {
@@ -90,6 +100,8 @@ func Run(ctx context.Context, o Options) error {
 		active := needed || sweeps && e.swept != snap
 		if active {
 			err = errs.Guard(func() error { return e.round(ctx) })
+		} else {
+			e.forgetBehind()
 		}
 		o.Failed(err)
 		if err != nil || !active {
@@ -103,21 +115,29 @@ func Run(ctx context.Context, o Options) error {
 	return nil
 }
 
-// awaitNews returns when there is a later cut, or when a paused view is used again.
+// awaitNews returns when there is a later cut, when a paused view is used again, or when it is time to look at the slow views.
 func (e *exchange) awaitNews(ctx context.Context) {
+	patience := clockEvery
+	if len(e.behind) > 0 {
+		patience = slowAfter
+	}
 	for ctx.Err() == nil && !e.pausedViewIsUsed() {
-		patient, cancel := context.WithTimeout(ctx, clockEvery)
+		patient, cancel := context.WithTimeout(ctx, patience)
 		held, err := e.Versions.AcquireFor(patient, views.Need{At: log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}, Shared: true})
 		timedOut := patient.Err() != nil
 		cancel()
 		if err == nil {
 			_ = held.Release() // nothing is written through it
+			e.quietSince = time.Now()
 			return
 		}
-		if e.waits || !timedOut {
+		if e.waits && time.Since(e.quietSince) >= clockEvery || !timedOut {
 			if at, err := e.appendCut(ctx, nil); err == nil { // the next round reports a log that fails
-				e.at = at
+				e.at, e.quietSince = at, time.Now()
 			}
+			return
+		}
+		if len(e.behind) > 0 {
 			return
 		}
 	}
@@ -150,64 +170,32 @@ func AppendCut(ctx context.Context, l log.Log, now time.Time, orders tick.Orders
 	return ticket.Position, err
 }
 
-// survey is the state of all shards at one cut.
-type survey struct {
-	*dist.Team
-	status map[delta.RelationID]dist.ViewStatus
-}
-
-func (e *exchange) survey(ctx context.Context) (s survey, err error) {
-	if s.Team, err = e.Shards.Convene(ctx, e.Versions, e.at); err != nil {
-		return s, err
-	}
-	e.at = s.Version.At
-	if s.Size() != e.shards {
-		e.shards = s.Size()
-		clear(e.copied)
-	}
-	if s.status, err = s.Status(ctx, e.Catalog, dist.StatusRequest{}); err != nil {
-		s.Release()
-	}
-	return s, err
-}
-
+// round exchanges the slow views that have reached their cuts, and then all others at the newest cut.
 func (e *exchange) round(ctx context.Context) error {
+	e.written, e.paused, e.waits = 0, map[delta.RelationID]bool{}, false
 	if err := e.updateAwaited(ctx); err != nil {
 		return err
 	}
-	s, err := e.survey(ctx)
+	if err := e.resume(ctx); err != nil {
+		return err
+	}
+	s, err := e.convene(ctx)
 	if err != nil {
 		return err
 	}
-	// The watermarks are those of the first survey, so that is how far the input has taken effect.
-	through, err := e.findThrough(s.Version)
-	if list := e.announcements(s); err == nil && list != nil && !log.HasOlderMembers(e.Log) { // they would not obey
-		s.Release()
-		at, err := e.appendCut(ctx, list)
-		if err != nil {
-			return err
-		}
-		e.at = at
-		if s, err = e.survey(ctx); err != nil {
-			return err
-		}
+	if snap := s.Version.Catalog; snap != e.grouped {
+		e.grouped, e.groups = snap, findGroups(snap)
 	}
-	defer s.Release()
-	if err != nil {
-		return err
-	}
-	return e.copyViews(ctx, s, through)
+	s.groups = slices.DeleteFunc(slices.Clone(e.groups), e.isBehind)
+	return e.advance(ctx, s, slowAfter)
 }
 
-func (e *exchange) announcements(s survey) (all []ivm.Announcement) {
-	e.waits = false
-	for _, id := range slices.Sorted(maps.Keys(s.status)) {
-		if status := s.status[id]; status.Trouble.Stopped == "" { // a stopped view has not seen its shard's partitions
-			list, waits := ivm.Announce(id, status.Times, s.Version.Catalog, s.Version.Time, e.awaited.has)
-			all, e.waits = append(all, list...), e.waits || waits
-		}
+// forgetBehind releases the surveys that wait for slow views.
+func (e *exchange) forgetBehind() {
+	for _, s := range e.behind {
+		s.Release()
 	}
-	return all
+	e.behind = nil
 }
 
 // findThrough returns the Position up to which the first stage of each Exchanged view has its input, by version.ProgressPart. That is

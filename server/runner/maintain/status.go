@@ -39,6 +39,14 @@ func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relat
 	return max(0, s.o.Clock.Now().Sub(k.behindSince)), waitsFor
 }
 
+// Lag returns the age of the oldest change that a view lacks.
+func (r *Views) Lag(id delta.RelationID) (lag time.Duration) {
+	if k := r.o.scheduler.find(id); k != nil {
+		lag, _ = r.o.scheduler.findLag(k)
+	}
+	return lag
+}
+
 // Status reports what the materialized views are doing. A view that is being replaced has two entries: first the view
 // that serves queries, then its replacement.
 func (r *Views) Status() (list []version.Status) {
@@ -78,6 +86,9 @@ func withoutParts(list []version.Status) []version.Status {
 		v := &list[i]
 		v.Entries, v.Memory, v.Disk = v.Entries+part.Entries, v.Memory+part.Memory, v.Disk+part.Disk
 		v.CPU, v.Load, v.OwnLag = v.CPU+part.CPU, v.Load+part.Load, v.OwnLag+part.OwnLag
+		if part.Lag > v.Lag {
+			v.Lag, v.WaitsFor = part.Lag, part.WaitsFor
+		}
 		v.Unbounded = slices.Concat(v.Unbounded, part.Unbounded)
 		if part.Closing {
 			v.Watermark, v.Late, v.Closing = part.Watermark, part.Late, true

@@ -1,0 +1,72 @@
+package exchange
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// group is a set of views that are exchanged at the same cuts, so that a reader of several never sees an event in only some of them.
+type group []delta.RelationID
+
+func (g group) overlaps(other group) bool {
+	return slices.ContainsFunc(g, func(id delta.RelationID) bool { return slices.Contains(other, id) })
+}
+
+// findGroups divides the views that the shards maintain. Exchanged views are together if they have a sharded source, or a reader, in common.
+func findGroups(snap *catalog.Snapshot) (groups []group) {
+	joined := map[delta.RelationID]delta.RelationID{}
+	root := func(id delta.RelationID) delta.RelationID {
+		for joined[id] != 0 {
+			id = joined[id]
+		}
+		return id
+	}
+	relations := snap.Relations()
+	for _, rel := range relations {
+		together := snap.ExchangedSources(rel)
+		if rel.Exchanged() {
+			together = append(together, slices.DeleteFunc(snap.WithSources(rel), func(in *catalog.Relation) bool { return !snap.Sharded(in) })...)
+		}
+		for _, other := range together {
+			if a, b := root(together[0].ID), root(other.ID); a != b {
+				joined[max(a, b)] = min(a, b)
+			}
+		}
+	}
+	places := map[delta.RelationID]int{}
+	for _, view := range relations {
+		if snap.InShards(view) == nil && !view.Exchanged() {
+			continue
+		}
+		i, found := places[root(view.ID)]
+		if !found {
+			i, groups = len(groups), append(groups, nil)
+			places[root(view.ID)] = i
+		}
+		groups[i] = append(groups[i], view.ID)
+	}
+	return groups
+}
+
+// findViews returns the definitions of the views of some groups, as far as they exist.
+func findViews(snap *catalog.Snapshot, groups ...group) (views []*catalog.Relation) {
+	for _, id := range slices.Concat(groups...) {
+		if view, ok := snap.ByID(id); ok {
+			views = append(views, view)
+		}
+	}
+	return views
+}
+
+// findInShards returns the relations that the shards maintain for some groups, in the order of their ids.
+func findInShards(snap *catalog.Snapshot, groups ...group) (ids []delta.RelationID) {
+	for _, view := range findViews(snap, groups...) {
+		for _, rel := range snap.InShards(view) {
+			ids = append(ids, rel.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}

@@ -1,0 +1,137 @@
+package exchange
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// survey is a cut that all shards hold until some views have been exchanged at it. A slow view stays with its survey while the others go on
+// with later ones, because it would never have reached the newest cut.
+type survey struct {
+	*dist.Team
+	// groups have the views that are yet to be exchanged, and status is the shards' last answer about them.
+	groups []group
+	status map[delta.RelationID]dist.ViewStatus
+	// awaited is the exchange's at the cut. Records that have arrived since then are not in the status.
+	awaited awaited
+	// through is nil until the watermarks of the groups have been announced. They are those of an earlier survey, so that is how far the input
+	// has taken effect: see findThrough.
+	through map[int64]log.Position
+}
+
+// convene returns a survey of the newest cut, without views.
+func (e *exchange) convene(ctx context.Context) (*survey, error) {
+	team, err := e.Shards.Convene(ctx, e.Versions, e.at)
+	if err != nil {
+		return nil, err
+	}
+	e.at = team.Version.At
+	if team.Size() != e.shards {
+		e.shards = team.Size()
+		clear(e.copied)
+	}
+	return &survey{Team: team, awaited: awaited{offsets: maps.Clone(e.awaited.offsets)}}, nil
+}
+
+// resume continues the surveys that wait for slow views. A view with another definition, or in another set of shards, begins again.
+func (e *exchange) resume(ctx context.Context) error {
+	for range len(e.behind) {
+		s, now := e.behind[0], e.Catalog.Current()
+		e.behind = e.behind[1:]
+		s.groups = slices.DeleteFunc(s.groups, func(g group) bool {
+			return s.Size() != e.shards || slices.ContainsFunc(g, func(id delta.RelationID) bool { return s.Version.Catalog.Version(id) != now.Version(id) })
+		})
+		if len(s.groups) == 0 {
+			s.Release()
+			continue
+		}
+		if err := e.advance(ctx, s, time.Nanosecond); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isBehind reports whether a view of a group is in one of those surveys.
+func (e *exchange) isBehind(g group) bool {
+	return slices.ContainsFunc(e.behind, func(s *survey) bool { return slices.ContainsFunc(s.groups, g.overlaps) })
+}
+
+// advance exchanges the views of a survey that have reached its cut in all shards. It keeps the survey for the others, or releases it.
+func (e *exchange) advance(ctx context.Context, s *survey, patience time.Duration) error {
+	ready, err := s.takeReady(ctx, e.Catalog, patience)
+	if err == nil {
+		err = e.exchangeReady(ctx, s, ready)
+	}
+	if err == nil && len(s.groups) > 0 {
+		e.behind = append(e.behind, s)
+	} else {
+		s.Release()
+	}
+	return err
+}
+
+// takeReady asks the shards, and removes the groups of which no view is behind.
+func (s *survey) takeReady(ctx context.Context, c *catalog.Catalog, patience time.Duration) (ready []group, err error) {
+	snap := s.Version.Catalog
+	request := dist.StatusRequest{Only: findInShards(snap, s.groups...), Patience: patience}
+	if len(request.Only) > 0 {
+		if s.status, err = s.Status(ctx, c, request); err != nil {
+			return nil, err
+		}
+	}
+	var rest []group
+	for _, g := range s.groups {
+		if slices.ContainsFunc(findInShards(snap, g), func(id delta.RelationID) bool { return s.status[id].Behind }) {
+			rest = append(rest, g)
+		} else {
+			ready = append(ready, g)
+		}
+	}
+	s.groups = rest
+	return ready, nil
+}
+
+// exchangeReady copies the rows of some groups. If their watermarks have moved, it announces those, and leaves the rows to a survey of that cut.
+func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) error {
+	if s.through != nil {
+		return e.copyViews(ctx, s, ready, s.through)
+	}
+	through, err := e.findThrough(s.Version)
+	if err != nil {
+		return err
+	}
+	list := e.announcements(s, ready)
+	if list == nil || log.HasOlderMembers(e.Log) { // they would not obey
+		return e.copyViews(ctx, s, ready, through)
+	}
+	at, err := e.appendCut(ctx, list)
+	if err != nil {
+		return err
+	}
+	e.at = at
+	next, err := e.convene(ctx)
+	if err != nil {
+		return err
+	}
+	next.groups, next.through = ready, through
+	return e.advance(ctx, next, slowAfter)
+}
+
+func (e *exchange) announcements(s *survey, ready []group) (all []ivm.Announcement) {
+	for _, id := range findInShards(s.Version.Catalog, ready...) {
+		if status := s.status[id]; status.Trouble.Stopped == "" { // a stopped view has not seen its shard's partitions
+			list, waits := ivm.Announce(id, status.Times, s.Version.Catalog, s.Version.Time, s.awaited.has)
+			all, e.waits = append(all, list...), e.waits || waits
+		}
+	}
+	return all
+}
