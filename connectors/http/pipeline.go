@@ -68,13 +68,7 @@ func registerPipeline(api huma.API, o Options) {
 			defer func() { _ = held.Release() }()
 			out := &pipelineOutput{}
 			out.Body.Nodes, out.Body.Edges = []pipelineNode{}, []pipelineEdge{}
-			lagAt := func(at log.Position) int64 {
-				if first, behind := timeOf(ctx, o.Log, at); behind {
-					return max(1, time.Since(first).Milliseconds())
-				}
-				return 0
-			}
-			lag := lagAt(held.Value.At)
+			lag := lagOf(ctx, o.Log, held.Value.At)
 			before, _ := o.Log.PositionAt(time.Now().Add(-rateWindow)) // zero: the log is younger
 			snap := o.Catalog.Current().In(catalog.DatabaseID)
 			for _, rel := range snap.Relations() {
@@ -110,7 +104,7 @@ func registerPipeline(api huma.API, o Options) {
 				version.Inspect(o.Versions, rel, func(at *version.Version) {
 					n.Stopped = cmp.Or(v.Reason(rel, at.View(rel.ID).Broken), v.Failure(at, rel))
 					if at.At.Less(held.Value.At) {
-						n.Lag = lagAt(at.At)
+						n.Lag = lagOf(ctx, o.Log, at.At)
 					}
 				})
 				out.Body.Nodes = append(out.Body.Nodes, n)
@@ -118,6 +112,14 @@ func registerPipeline(api huma.API, o Options) {
 			}
 			return out, nil
 		})
+}
+
+// lagOf returns the age in milliseconds of the first append after a Position, or 0 if there is none.
+func lagOf(ctx context.Context, l log.Log, at log.Position) int64 {
+	if first, behind := timeOf(ctx, l, at); behind {
+		return max(1, time.Since(first).Milliseconds())
+	}
+	return 0
 }
 
 // reads are the edges from what a view reads.

@@ -32,6 +32,7 @@ type relation struct {
 	Bytes      int64        `json:"bytes,omitempty"`
 	Changed    *time.Time   `json:"changed,omitempty" doc:"when a row changed last"`
 	Rejected   *int64       `json:"rejected,omitempty" doc:"number of records in the relation's __rejected"`
+	Lag        int64        `json:"lag_ms,omitempty" doc:"age of the oldest append that a materialized view has not applied"`
 	Stopped    string       `json:"stopped,omitempty" doc:"why a materialized view has stopped"`
 }
 
@@ -97,6 +98,9 @@ func registerSchema(api huma.API, o Options) {
 					r.Changed = changes.last(ctx, at, rel)
 				}
 				r.Stopped = cmp.Or(v.Reason(rel, at.View(rel.ID).Broken), v.Failure(at, rel))
+				if rel.Kind == catalog.MaterializedView {
+					r.Lag = lagOf(ctx, o.Log, at.At)
+				}
 			})
 			out.Body.Relations = append(out.Body.Relations, r)
 		}

@@ -1581,6 +1581,10 @@ components:
             - "null"
         kind:
           type: string
+        lag_ms:
+          description: age of the oldest append that a materialized view has not applied
+          format: int64
+          type: integer
         name:
           type: string
         query:

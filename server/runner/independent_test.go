@@ -2,10 +2,13 @@ package runner_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -55,6 +58,31 @@ func waits(t *testing.T, c *pgx.Conn, query string) {
 	nodetest.Exec(t, c, "ROLLBACK", "SET statement_timeout = '40s'")
 }
 
+// findLagging returns the views that the studio's list shows as half a second behind.
+func findLagging(t *testing.T, s *nodetest.Server) (names []string) {
+	answer, err := http.Get("http://" + s.HTTP + "/v1/schema")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = answer.Body.Close() }()
+	var schema struct {
+		Relations []struct {
+			Name string
+			Lag  int64 `json:"lag_ms"`
+		}
+	}
+	if err := json.NewDecoder(answer.Body).Decode(&schema); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range schema.Relations {
+		if r.Lag >= 500 {
+			names = append(names, r.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 func TestSlowViewDelaysNoOtherRelation(t *testing.T) {
 	for name, columns := range map[string]string{"incremental": "count(*)", "recomputed": "count(*), random() < 2"} {
 		t.Run(name, func(t *testing.T) {
@@ -78,6 +106,9 @@ func TestSlowViewDelaysNoOtherRelation(t *testing.T) {
 				waits(t, c, query)
 			}
 			answers(t, c, "SELECT name, waits_for FROM miracledb_views WHERE lag > '100 ms' ORDER BY 1", "above|slow\nslow|")
+			if got := findLagging(t, s); !slices.Equal(got, []string{"above", "slow"}) {
+				t.Errorf("/v1/schema says that these views lag: %v", got)
+			}
 			answers(t, other, "SET miracledb.read = independent; TABLE size", "99")
 			answers(t, early, "SELECT count FROM slow", "0") // a session that has seen nothing newer need not wait
 			fails(t, c, "TABLE ratios", "division by zero")

@@ -72,8 +72,17 @@
     return [summary(n), `own lag ${duration(n.own_lag_ms ?? 0)}, CPU ${duration(n.cpu_ms)} (${Math.round(100 * (n.cpu_load ?? 0))}% now)`]
   }
 
+  /** slowest follows the inputs of a view that is a second behind to the view that holds it up, which may be the view itself. */
+  function slowest(n: Flow): Flow {
+    const inputs = new Set(lines.filter((e) => e.to === n.id).map((e) => e.from))
+    const cause = all.find((x) => inputs.has(x.id) && x.kind === 'materialized view' && x.lag_ms >= 1000)
+    return cause ? slowest(cause) : n
+  }
+
   function summary(n: Flow): string {
     if (n.stopped) return 'error: ' + n.stopped.slice(0, 30)
+    const cause = n.kind === 'materialized view' && n.lag_ms >= 1000 ? slowest(n) : n
+    if (cause !== n) return `${lag(n.lag_ms)} behind, waits for ${cause.name.slice(0, 20)}`
     const parts = [n.kind === 'view' ? '' : count(n.rows) + (n.rows === 1 ? ' row' : ' rows')]
     if (n.kind === 'materialized view') parts.unshift(lag(n.lag_ms) + ' behind')
     else if (n.kind !== 'view') parts.unshift(count(n.rate) + '/s')

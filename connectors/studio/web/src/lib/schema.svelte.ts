@@ -39,13 +39,15 @@ export interface Relation {
   /** when a row changed last */
   changed?: string
   rejected?: number
+  /** how far a live view is behind the log */
+  lag_ms?: number
   /** why a live view follows no more */
   stopped?: string
 }
 
 let relations = $state.raw<Relation[]>([])
 let definitions = $state.raw<Relation[]>([])
-const state = $state({ loaded: false, rate: -1, behind: 0 })
+const state = $state({ loaded: false, rate: -1 })
 
 export const schema = {
   /** without the server's own topics; moves with every measure */
@@ -63,10 +65,6 @@ export const schema = {
   get rate(): number {
     return state.rate
   },
-  /** how many milliseconds live views are behind the log */
-  get behind(): number {
-    return state.behind
-  },
   /** records a second that a stream takes */
   rateOf(r: { schema: string; name: string }): number {
     return rates.get(r.schema + '.' + r.name) ?? 0
@@ -77,7 +75,6 @@ export const schema = {
 }
 
 let shape = ''
-let youngest = Infinity
 // The last counts, the oldest first: a rate over some seconds does not jump.
 let counted: { at: number; records: Map<string, number> }[] = []
 let rates = $state.raw(new Map<string, number>())
@@ -85,7 +82,7 @@ let rates = $state.raw(new Map<string, number>())
 /** refresh reads the schema and its measures. */
 export async function refresh(): Promise<void> {
   const answer = await request('/v1/schema')
-  const body = (await answer.json()) as { relations: Relation[]; fresh_as_of: string }
+  const body = (await answer.json()) as { relations: Relation[] }
   relations = body.relations.filter((r) => !r.internal)
   const next = JSON.stringify(relations.map((r) => [r.schema, r.name, r.kind, r.columns]))
   if (next !== shape) {
@@ -105,10 +102,6 @@ export async function refresh(): Promise<void> {
   rates = flow
   if (counted.length && at - counted[0].at > 900) state.rate = [...flow.values()].reduce((sum, r) => sum + r, 0)
   counted = [...counted.slice(-2), { at, records }]
-  // The server's clock may differ from this one: the freshest answer that was seen counts as now.
-  const age = Date.now() - Date.parse(body.fresh_as_of)
-  youngest = Math.min(youngest, age)
-  state.behind = age - youngest
   state.loaded = true
 }
 

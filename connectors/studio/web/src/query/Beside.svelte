@@ -11,7 +11,7 @@
       [
         ['Rows', r.rows === undefined ? '' : count(r.rows)],
         ['Arriving', r.kind === 'stream' ? count(schema.rateOf(r)) + '/s' : ''],
-        ['Lag', r.kind === 'materialized view' ? lag(schema.behind) : ''],
+        ['Lag', r.kind === 'materialized view' ? lag(r.lag_ms ?? 0) : ''],
         ['Size', r.bytes ? bytes(r.bytes) : ''],
         ['Key', r.key?.join(', ') ?? ''],
         ['Reads', r.reads?.join(', ') ?? ''],

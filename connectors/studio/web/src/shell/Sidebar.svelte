@@ -59,7 +59,7 @@
   }
 
   function measure(r: Relation): string {
-    if (r.kind === 'materialized view') return lag(schema.behind)
+    if (r.kind === 'materialized view') return lag(r.lag_ms ?? 0)
     return r.rows === undefined ? '' : count(r.rows)
   }
 </script>
