@@ -55,8 +55,8 @@ type Held[V Snapshot] struct {
 	exempt  []delta.RelationID
 	// withdrawn are the views that no new reader gets in this version.
 	withdrawn []delta.RelationID
-	// isKept says that one hold is that of Keep, and isPassed that the exempt views do not stop here.
-	isKept, isPassed bool
+	// isPassed says that the exempt views do not stop here.
+	isPassed bool
 }
 
 // Hold returns the first hold on a version that is not published. Its last holder closes it.
@@ -135,10 +135,8 @@ func (l *Latest[V]) retire(old []*Held[V]) []*Held[V] {
 	}
 	now := time.Now()
 	for len(l.mu.recent) > 0 && l.mu.recent[0].until.Before(now) {
-		l.mu.recent[0].held.isKept = false
 		old, l.mu.recent = append(old, l.mu.recent[0].held), l.mu.recent[1:]
 	}
-	l.mu.shared.isKept = true
 	l.mu.recent = append(l.mu.recent, kept[V]{l.mu.shared, now.Add(l.Keep)})
 	return old
 }
@@ -174,7 +172,9 @@ func (h *Held[V]) TryRetain() bool {
 func (h *Held[V]) TryPass() bool {
 	h.latest.mu.Lock()
 	defer h.latest.mu.Unlock()
-	h.isPassed = h.isPassed || h.isKept && h.refs == 1
+	if !h.isPassed && h.refs == 1 {
+		h.isPassed = slices.ContainsFunc(h.latest.mu.recent, func(k kept[V]) bool { return k.held == h })
+	}
 	return h.isPassed
 }
 
