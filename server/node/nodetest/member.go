@@ -11,12 +11,14 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
@@ -56,6 +58,16 @@ func NewVariant(name string, configure func(*node.Config)) Variant {
 	variants[Variant(name)] = configure
 	return Variant(name)
 }
+
+// FirstViewIsSlow delays each step of the first view that takes one.
+var FirstViewIsSlow = NewVariant("first view is slow", func(c *node.Config) {
+	var first atomic.Uint32
+	c.BeforeStep = func(ctx context.Context, id delta.RelationID) {
+		if first.CompareAndSwap(0, uint32(id)) || first.Load() == uint32(id) {
+			clock.Sleep(ctx, 500*time.Millisecond)
+		}
+	}
+})
 
 // Member is one process of a Cluster. Its addresses stay the same over restarts.
 type Member struct {

@@ -1,30 +1,16 @@
 package cluster_test
 
 import (
-	"context"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/clock"
-	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
-var firstViewIsSlow = nodetest.NewVariant("first view is slow", func(c *node.Config) {
-	var first atomic.Uint32
-	c.BeforeStep = func(ctx context.Context, id delta.RelationID) {
-		if first.CompareAndSwap(0, uint32(id)) || first.Load() == uint32(id) {
-			clock.Sleep(ctx, 400*time.Millisecond)
-		}
-	}
-})
-
 func TestSlowViewDelaysNoCutOfAnotherView(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{Variant: firstViewIsSlow})
+	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{Variant: nodetest.FirstViewIsSlow})
 	leader := cluster.Leader(t)
 	c, follower := leader.ConnectToLeader(t), cluster.Others(leader)[0]
 	nodetest.Exec(t, c, "CREATE TABLE t (id serial PRIMARY KEY)", "CREATE MATERIALIZED VIEW slow AS SELECT count(*) AS n FROM t",

@@ -6,7 +6,6 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,19 +17,10 @@ import (
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
-var firstViewIsSlow = nodetest.NewVariant("first view is slow", func(c *node.Config) {
-	var first atomic.Uint32
-	c.BeforeStep = func(ctx context.Context, id delta.RelationID) {
-		if first.CompareAndSwap(0, uint32(id)) || first.Load() == uint32(id) {
-			clock.Sleep(ctx, 500*time.Millisecond)
-		}
-	}
-})
-
 func TestSlowViewDelaysNoCutOnShards(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewSharded(t, kafkatest.Borrow(t))
-	cluster.Variant = firstViewIsSlow
+	cluster.Variant = nodetest.FirstViewIsSlow
 	cluster.Add(t, "1/2")
 	cluster.Add(t, "2/2")
 	cluster.Await(t)
