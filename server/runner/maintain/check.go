@@ -102,7 +102,7 @@ func digestRelations(ctx context.Context, v *version.Version) (list []Checked, e
 // endChecks releases the kept versions whose time is up, and then the oldest versions until no more than most remain.
 func (c *source) endChecks(most int) {
 	for len(c.checks) > most || len(c.checks) > 0 && time.Now().After(c.checks[0].until) {
-		_ = c.checks[0].held.Release() // releasing only closes snapshots
+		release(c.checks[0].held)
 		c.checks = slices.Delete(c.checks, 0, 1)
 	}
 }

@@ -128,8 +128,7 @@ func (s *scheduler) endGroup() {
 // for a reader that depends on the order of changes. Elsewhere such a view skips to the next stop.
 func (s *scheduler) pinForQueries(isCut bool, passing []*task) {
 	f := s.mu.newest
-	for place := range s.mu.plan.Awake() {
-		k := place.Value
+	for k := range s.eachAwake {
 		switch {
 		case slices.Contains(passing, k):
 			k.hasPassed = true
@@ -169,8 +168,8 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 // addVersion makes v the version of the newest frame. It returns the hold on the version before.
 func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, err error) {
 	v.Missing = map[delta.RelationID]struct{}{}
-	for place := range s.mu.plan.Awake() {
-		if k := place.Value; s.mu.byID[k.id] == k {
+	for k := range s.eachAwake {
+		if s.mu.byID[k.id] == k {
 			v.Missing[k.id] = struct{}{}
 		}
 	}
@@ -318,8 +317,7 @@ func (s *scheduler) forgetPassed() (unused []held) {
 // dropVersions returns all holds, after the last step.
 func (s *scheduler) dropVersions() []held {
 	unused, pins := []held{s.mu.last}, s.mu.pins
-	for place := range s.mu.plan.Awake() {
-		k := place.Value
+	for k := range s.eachAwake {
 		unused, pins = append(unused, k.shown), append(pins, k.pins...)
 		k.shown, k.pins = nil, nil
 	}
@@ -333,8 +331,8 @@ func (s *scheduler) dropVersions() []held {
 // findComplete returns the Position that all views have reached.
 func (s *scheduler) findComplete() log.Position {
 	at := s.mu.newest.At
-	for place := range s.mu.plan.Awake() {
-		if k := place.Value; k.Fill == nil && k.from.At.Less(at) {
+	for k := range s.eachAwake {
+		if k.Fill == nil && k.from.At.Less(at) {
 			at = k.from.At
 		}
 	}

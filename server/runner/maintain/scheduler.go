@@ -240,8 +240,8 @@ func (s *scheduler) await(ctx context.Context, holds func() bool) error {
 
 // isLevel reports whether all views are at the newest tick. The caller holds the mutex.
 func (s *scheduler) isLevel() bool {
-	for place := range s.mu.plan.Awake() {
-		if place.Value.Fill == nil {
+	for k := range s.eachAwake {
+		if k.Fill == nil {
 			return false
 		}
 	}

@@ -245,7 +245,7 @@ var canceled = func() context.Context {
 	return ctx
 }()
 
-// AddStored adds a task for each view of the catalog at the start, and returns them in the order of s.tasks.
+// addStored adds a task for each view of the catalog at the start, and returns them in the order of s.tasks.
 func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 	s.mu.Lock()
 	defer s.mu.Unlock()

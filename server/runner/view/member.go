@@ -29,10 +29,20 @@ func (v *view) hasPast(snap *catalog.Snapshot) bool {
 	if v.rel.Staged() { // its parts have the past
 		return false
 	}
-	return v.rel.Final || v.rel.Temporal || v.rel.KeepsRows || v.rel.AppendOnly && v.rel.Expires() || v.program != nil && !v.isRecomputed() && slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
+	return isDefinedByPast(v.rel) || v.program != nil && !v.isRecomputed() && slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
 		in, ok := snap.ByID(id)
-		return ok && in.Expires() && (in.OnlyAdds() || v.program.Keeps(id))
+		return ok && v.keepsExpired(in)
 	})
+}
+
+// isDefinedByPast reports whether a view's definition alone makes its rows depend on when they were computed.
+func isDefinedByPast(rel *catalog.Relation) bool {
+	return rel.Final || rel.Temporal || rel.KeepsRows || rel.AppendOnly && rel.Expires()
+}
+
+// keepsExpired reports whether the view keeps the results of rows that expire from an input.
+func (v *view) keepsExpired(in *catalog.Relation) bool {
+	return in.Expires() && (in.OnlyAdds() || v.program.Keeps(in.ID))
 }
 
 // isSpared reports whether a view should be the last to be stopped for lack of memory, because it might never get its

@@ -1,7 +1,6 @@
 package view
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -174,5 +173,5 @@ func (k *Task) isUncomputed(at delta.Position) (bool, error) {
 		return true, err
 	}
 	unknown, err := k.o.Views.FindUnknown(k.v.rel.ID, at, m)
-	return unknown != nil, cmp.Or(err)
+	return unknown != nil, err
 }

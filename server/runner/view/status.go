@@ -128,7 +128,7 @@ func (d *described) measure(now time.Time) []ivm.Activity {
 			before = first.nodes[i]
 		}
 		own := usage(n.Usage, before.Usage)
-		nodes[i] = (ivm.Activity{Rate: float64(n.Rows-before.Rows) / seconds, OwnLag: own.OwnLag})
+		nodes[i] = ivm.Activity{Rate: float64(n.Rows-before.Rows) / seconds, OwnLag: own.OwnLag}
 		if len(n.Inputs) > 0 {
 			d.Operators = append(d.Operators, version.OperatorUsage{Number: i, Usage: own})
 		}

@@ -122,17 +122,17 @@ func (t *Step) outcomeOf(id delta.RelationID) *Outcome {
 // Input is a relation that a step reads.
 type Input struct {
 	Relation delta.RelationID
-	// Outcome is that of a view at the end of the step, and nil for other relations. held is schedule.Input.Held.
+	// Outcome is that of a view at the end of the step, and nil for other relations. Held is schedule.Input.Held.
 	Outcome *Outcome
 	Held    bool
 }
 
 // Definition is what one tick does to the definition of a task's view.
 type Definition struct {
-	// Before is the view's id before the tick, or 0 for a new view. after is nil if the view is dropped. It may have another id.
+	// Before is the view's id before the tick, or 0 for a new view. After is nil if the view is dropped. It may have another id.
 	Before delta.RelationID
 	After  *catalog.Relation
-	// Fill is the backfill that was running for after, or nil.
+	// Fill is the backfill that was running for After, or nil.
 	Fill *Backfill
 }
 
@@ -143,7 +143,7 @@ func (d *Definition) ID() delta.RelationID {
 	return d.After.ID
 }
 
-// arrivals is the relation under which the changes.Buffer has the order of the appends to streams with a watermark. No object has its id.
+// Arrivals is the relation under which the changes.Buffer has the order of the appends to streams with a watermark. No object has its id.
 const Arrivals delta.RelationID = 1<<28 - 1
 
 // Announce wakes the readers that wait for the view. Those of a view that is gone must look again too.

@@ -30,7 +30,7 @@ func (o *Env) Verify(ctx context.Context, at *version.Version, rel *catalog.Rela
 		switch in, ok := at.Catalog.ByID(id); {
 		case ok && rel.Temporal && in.Kind == catalog.Table:
 			return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps earlier rows of %q", rel.Name, in.Name)
-		case ok && in.Expires() && (in.OnlyAdds() || v.program.Keeps(id)):
+		case ok && v.keepsExpired(in):
 			return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps what expires from %q", rel.Name, in.Name)
 		}
 	}
