@@ -53,8 +53,10 @@ type Held[V Snapshot] struct {
 	missing map[delta.RelationID]struct{}
 	shared  bool
 	exempt  []delta.RelationID
-	// isKept says that one hold is that of Keep, and isPassed that the exempt views do not stop here.
-	isKept, isPassed bool
+	// withdrawn are the views that no new reader gets in this version.
+	withdrawn []delta.RelationID
+	// isPassed says that the exempt views do not stop here.
+	isPassed bool
 }
 
 // Hold returns the first hold on a version that is not published. Its last holder closes it.
@@ -90,6 +92,20 @@ func (l *Latest[V]) Publish(h *Held[V], shared bool, exempt ...delta.RelationID)
 	return release(old)
 }
 
+// Withdraw makes the readers of some views wait for the next version, because the published ones have erased rows. A view that is behind
+// would otherwise show those long after the erasure. The holders of a version keep it.
+func (l *Latest[V]) Withdraw(views ...delta.RelationID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, h := range l.mu.open {
+		for _, id := range views {
+			if !slices.Contains(h.withdrawn, id) {
+				h.withdrawn = append(h.withdrawn, id)
+			}
+		}
+	}
+}
+
 func notify(waiters *chan struct{}) {
 	if *waiters != nil {
 		close(*waiters)
@@ -119,10 +135,8 @@ func (l *Latest[V]) retire(old []*Held[V]) []*Held[V] {
 	}
 	now := time.Now()
 	for len(l.mu.recent) > 0 && l.mu.recent[0].until.Before(now) {
-		l.mu.recent[0].held.isKept = false
 		old, l.mu.recent = append(old, l.mu.recent[0].held), l.mu.recent[1:]
 	}
-	l.mu.shared.isKept = true
 	l.mu.recent = append(l.mu.recent, kept[V]{l.mu.shared, now.Add(l.Keep)})
 	return old
 }
@@ -158,7 +172,9 @@ func (h *Held[V]) TryRetain() bool {
 func (h *Held[V]) TryPass() bool {
 	h.latest.mu.Lock()
 	defer h.latest.mu.Unlock()
-	h.isPassed = h.isPassed || h.isKept && h.refs == 1
+	if !h.isPassed && h.refs == 1 {
+		h.isPassed = slices.ContainsFunc(h.latest.mu.recent, func(k kept[V]) bool { return k.held == h })
+	}
 	return h.isPassed
 }
 
