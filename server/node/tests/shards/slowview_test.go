@@ -101,14 +101,18 @@ func TestSlowViewInOneShard(t *testing.T) {
 	}
 	awaitAll("slow")
 	for _, held := range cluster.Nodes {
-		open := holdFrom(t, held, "slow")
+		open := holdFrom(t, held, "slow_keys")
+		before, _ := totals["slow_total"].Rows()
 		for range 2 {
 			addMinute()
 			awaitAll("quick")
 		}
 		for _, m := range cluster.Nodes {
 			nodetest.Eventually(t, m.Connect(t), "SELECT string_agg(name || ' ' || state, ', ' ORDER BY name) FROM miracledb_views WHERE lag > '1 s'",
-				"slow_keys live, slow_total live, slow_windows live")
+				"slow_keys live, slow_windows live")
+		}
+		if now, _ := totals["slow_total"].Rows(); now != before {
+			t.Errorf("a view has gone from %s to %s without the final view of the same stream", before, now)
 		}
 		open()
 		awaitAll("slow")
