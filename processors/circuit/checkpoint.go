@@ -111,7 +111,7 @@ func (c *Circuit) Restore(in io.Reader) error {
 	for i, n := range c.nodes {
 		if _, ok := n.operator.(processors.Stateful); ok {
 			c.nodes[i].stepping = false
-			if err := c.nodes[i].restore(r); err != nil {
+			if err := c.restore(i, r); err != nil {
 				return errs.New(errs.KindOf(err), "operator %d (%s): %w", i, n.label, err)
 			}
 			c.measure(&c.nodes[i])

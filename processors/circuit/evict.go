@@ -1,6 +1,7 @@
 package circuit
 
 import (
+	"bufio"
 	"math"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -19,6 +20,8 @@ type Disk struct {
 	Least, Large limit.Bytes
 	// Evicting, when set, is called before an eviction, and its result after it.
 	Evicting func() (done func())
+	// EvictsRestored makes Restore evict each operator or partition once it is read, for a checkpoint that is larger than memory.
+	EvictsRestored bool
 	// Always evicts all state after every operator's step. It is for tests.
 	Always bool
 }
@@ -46,17 +49,52 @@ func (c *Circuit) attach(i int) error {
 	if n.attached {
 		return nil
 	}
-	backing, err := c.disk.Open()
+	d, err := c.openDisk(i)
 	if err != nil {
 		return err
 	}
-	take := func(bytes int) error {
-		n.read += bytes
-		return c.step.Meter.Take(bytes)
-	}
-	n.evictor().Attach(op.NewDisk(state.NewCold(backing, i, int(min(c.disk.Large, math.MaxInt32)), take)))
+	n.evictor().Attach(d)
 	n.attached = true
 	return nil
+}
+
+// openDisk returns the evicted state of a node.
+func (c *Circuit) openDisk(i int) (op.Disk, error) {
+	backing, err := c.disk.Open()
+	if err != nil {
+		return op.Disk{}, err
+	}
+	take := func(bytes int) error {
+		c.nodes[i].read += bytes
+		return c.step.Meter.Take(bytes)
+	}
+	return op.NewDisk(state.NewCold(backing, i, int(min(c.disk.Large, math.MaxInt32)), take)), nil
+}
+
+// restore reads the state of a stateful node, and evicts it if the Disk asks for that.
+func (c *Circuit) restore(i int, r *bufio.Reader) error {
+	n := &c.nodes[i]
+	if !c.disk.EvictsRestored || n.evictor() == nil {
+		return n.restore(r)
+	}
+	if err := n.partitionLike(r); err != nil {
+		return err
+	}
+	p, isPartitioned := n.operator.(*op.Partitioned)
+	if !isPartitioned {
+		if err := n.restore(r); err != nil {
+			return err
+		}
+		return c.evict(i)
+	}
+	d, err := c.openDisk(i)
+	if err != nil {
+		return err
+	}
+	if err := p.RestoreTo(r, &d); err != nil {
+		return err
+	}
+	return c.evict(i)
 }
 
 // evictable is about how much memory an eviction of a node frees. The state that stayed in memory after the last eviction would

@@ -75,12 +75,18 @@ func (n *node) waits() bool {
 	return ok
 }
 
-// restore reads the state of a stateful node, which is partitioned if the checkpoint's was.
-func (n *node) restore(r *bufio.Reader) error {
+// partitionLike partitions the node's operator if the checkpoint that comes next is that of a partitioned one.
+func (n *node) partitionLike(r *bufio.Reader) error {
 	if start, _ := r.Peek(len(op.PartitionedMagic)); string(start) == op.PartitionedMagic {
-		if err := n.partition(); err != nil {
-			return err
-		}
+		return n.partition()
+	}
+	return nil
+}
+
+// restore reads the state of a stateful node into memory.
+func (n *node) restore(r *bufio.Reader) error {
+	if err := n.partitionLike(r); err != nil {
+		return err
 	}
 	return n.saver.Restore(n.operator.(processors.Stateful), r)
 }

@@ -35,8 +35,10 @@ func (p *Partitioned) Checkpoint(out io.Writer) error {
 }
 
 // Restore implements processors.Stateful. It reads no further than its own bytes if it gets a bufio.Reader.
-func (p *Partitioned) Restore(from io.Reader) error {
-	in := bufio.NewReader(from)
+func (p *Partitioned) Restore(in io.Reader) error { return p.RestoreTo(bufio.NewReader(in), nil) }
+
+// RestoreTo is Restore that evicts each partition before it reads the next, unless d is nil. Attach and Evict must then follow.
+func (p *Partitioned) RestoreTo(in *bufio.Reader, d *Disk) error {
 	magic := make([]byte, len(PartitionedMagic))
 	if _, err := io.ReadFull(in, magic); err != nil || string(magic) != PartitionedMagic {
 		return errs.New(errs.Corrupt, "not the checkpoint of a partitioned operator")
@@ -50,7 +52,12 @@ func (p *Partitioned) Restore(from io.Reader) error {
 		if err := r.Close(); err != nil {
 			return err
 		}
-		return p.repeat(part, &record{steps})
+		if err := p.repeat(part, &record{steps}); err != nil || d == nil {
+			return err
+		}
+		part.operator.Attach(*d)
+		part.operator.Evict()
+		return nil
 	})
 }
 

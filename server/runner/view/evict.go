@@ -80,9 +80,14 @@ func (c *storeCache) size() limit.Bytes {
 	return c.account.State()
 }
 
-// useDisk allows the view's circuit to evict state to disk. files are the files of evicted state in the checkpoint that
-// is being loaded, if any.
-func (v *view) useDisk(files ...string) error {
+// useDisk allows the view's circuit to evict state to disk.
+func (v *view) useDisk() error {
+	v.program.SetSizes(v.o.circuitSizes())
+	return v.program.UseDisk(v.newDisk(nil), false)
+}
+
+// newDisk returns the place of the view's evicted state, which begins with the files of a checkpoint.
+func (v *view) newDisk(files []string) circuit.Disk {
 	o, pool := v.o, v.o.Memory.Limit()
 	d := circuit.Disk{Least: pool / leastShare, Large: pool / largeShare, Evicting: func() func() { return v.watched.Pause() }}
 	d.NewTally = func() circuit.Tally { return o.Tally() }
@@ -98,8 +103,7 @@ func (v *view) useDisk(files ...string) error {
 		})
 		return patientStore{v.store, v}, err
 	}
-	v.program.SetSizes(o.circuitSizes())
-	return v.program.UseDisk(d, len(files) > 0)
+	return d
 }
 
 // awaitSpace repeats a write while the disk is full. A backfill fails its statement instead, and a view that is being dropped gives up.

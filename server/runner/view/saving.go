@@ -1,16 +1,12 @@
 package view
 
 import (
-	"errors"
-
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/views/catalog"
 )
-
-var errNotAdmitted = errors.New("the checkpoint does not fit into memory")
 
 // Restore loads the view's circuit from a checkpoint, which may be nil. A circuit whose file is missing, damaged or written for another
 // plan stays empty, and is computed from its inputs later.
@@ -27,10 +23,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	k.saved = savedProgress{saved.Position(), saved.Time(), saved.Progress(v.rel.ID)}
 	read := func() error {
 		return saved.Read(v.rel.ID, v.program, func(s checkpoint.State) error {
-			if !k.admit(limit.Bytes(s.Size)) {
-				return errNotAdmitted
-			}
-			return v.load(s)
+			return v.load(s, k.reserve(limit.Bytes(s.Size)))
 		})
 	}
 	k.o.routes.remove(v.program)
@@ -47,7 +40,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	case err == nil:
 		v.start()
 		v.program.MoveTo(saved.Position()) // The file may be that of an earlier checkpoint.
-	case errors.Is(err, errNotAdmitted), k.stopIfPanicked(err):
+	case k.stopIfPanicked(err):
 	case errs.Is(err, errs.Conflict), errs.Is(err, errs.Corrupt):
 		k.open(v.rel)
 	default:
@@ -59,34 +52,37 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	return nil
 }
 
-// load restores the circuit's state from its checkpoint.
-func (v *view) load(s checkpoint.State) error {
+// load restores the circuit's state from its checkpoint. A state that does not fit goes to disk, because the inputs of a view may lack
+// rows that it has counted.
+func (v *view) load(s checkpoint.State, fits bool) error {
+	d := v.newDisk(s.Store)
+	d.EvictsRestored = !fits || v.o.EvictAlways
 	err := errs.Guard(func() error {
+		v.program.SetSizes(v.o.circuitSizes())
+		if err := v.program.UseDisk(d, false); err != nil {
+			return err
+		}
 		if err := v.program.Circuit.Restore(s); err != nil {
 			return err
 		}
-		return v.useDisk(s.Store...)
+		return v.program.UseDisk(d, len(s.Store) > 0)
 	})
+	if d.EvictsRestored {
+		v.edition++
+	}
 	v.settle()
 	v.loaded = v.account.State()
 	return err
 }
 
-// admit reserves memory for the view's checkpoint, evicting other views if necessary, and reports whether the checkpoint
-// should be loaded. It should if it fits, or if the view is spared and so cannot do without it.
-func (k *Task) admit(size limit.Bytes) bool {
-	v := k.v
-	for !v.account.SetState(size) && k.o.Neighbours.EvictIdle() {
+// reserve takes memory for the view's checkpoint, evicts other views if necessary, and reports whether the checkpoint fits.
+func (k *Task) reserve(size limit.Bytes) (fits bool) {
+	for !k.v.account.SetState(size) {
+		if !k.o.Neighbours.EvictIdle() {
+			return false
+		}
 	}
-	if v.account.SetState(size) || k.isSpared(v) {
-		return true
-	}
-	// Any other view is computed again from its inputs, and can evict state while that happens.
-	if v.rel.Final || v.rel.Temporal || k.o.Replicated {
-		k.stopView(k.o.Memory.Exhausted("the view's state", size))
-	}
-	v.account.SetState(0)
-	return false
+	return true
 }
 
 func (o *Env) hasOlderMembers() bool { return o.OlderMembers != nil && o.OlderMembers() }
