@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views/version"
@@ -79,6 +80,10 @@ func newScheduler(o *options) *scheduler {
 func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
 	k := next.Task.Value
 	if k.wasSlow || len(k.definitions) > 0 || !k.Latest().Running && k.Latest().Broken == nil {
+		return true
+	}
+	// A few rows can read or release much of a large state, and light steps would begin one after another while they all wait for memory.
+	if pool := s.o.Memory; pool.Busy() && (k.Memory.Evicted.Load() || limit.Bytes(k.Memory.State.Load()) > pool.Size/smallShare) {
 		return true
 	}
 	rows := 0

@@ -76,7 +76,8 @@ func (v *view) relieve(ctx context.Context) (again bool) {
 // overdraw spares a step that would fit if it ran alone, unless the pool is far exceeded.
 func (v *view) overdraw() bool {
 	a := &v.account
-	if a.Spared || a.Work() >= a.Pool.Size-a.Pool.MaxState() || a.Pool.Used() > a.Pool.Size+a.Pool.Size/4 {
+	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0)
+	if a.Spared || a.Work() >= room || a.Pool.Used() > a.Pool.Size+a.Pool.Size/4 {
 		return false
 	}
 	a.Spared = true // until runGuarded returns
