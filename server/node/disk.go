@@ -194,7 +194,8 @@ func (d *disk) remedy(alone string) string {
 
 func (d damage) remedy(path string) string {
 	if d.folder == "circuits" {
-		return "Check the disk. The views are computed again; restore a backup if miracledb_views shows one as stopped or with a gap."
+		return "Check the disk. The views are computed again, and only tiers and final views keep what expired events had contributed. " +
+			"Restore a backup if another view needs that, or if miracledb_views shows one as stopped or with a gap."
 	}
 	if d.folder == "tables" {
 		return views.Remedy(path)

@@ -128,6 +128,28 @@ func TestMoreViewsThanTheMemoryHasStores(t *testing.T) {
 	}
 }
 
+// The events have expired, so only the checkpoints have the groups. Each state is larger than the views' memory after the restart.
+func TestRestartWithLessMemory(t *testing.T) {
+	const keys = 40_000
+	config := node.Config{Data: t.TempDir(), Memory: limit.GiB}
+	s := nodetest.StartWith(t, config)
+	c := s.Connect(t)
+	insert := func(count int) string {
+		return fmt.Sprintf("INSERT INTO s SELECT %s, '2026-01-01Z' FROM generate_series(1, %d) i", wide("i"), count)
+	}
+	nodetest.Exec(t, c, "CREATE TABLE s (k text, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 second')",
+		"CREATE MATERIALIZED VIEW groups AS SELECT md5(k), count(*) AS n FROM s GROUP BY k",
+		"CREATE MATERIALIZED VIEW sessions WITH (emit = 'on_window_close') AS SELECT md5(k), window_end, count(*) AS n FROM session(s, ts, '1 hour', k) GROUP BY k, window_start, 2",
+		insert(keys), "ALTER TABLE s SET (retention = '1 second')")
+	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
+	s.Stop(t)
+	config.Memory = node.LeastMemory
+	c = nodetest.StartWith(t, config).Connect(t)
+	nodetest.Exec(t, c, insert(200), "INSERT INTO s VALUES ('last', '2026-01-02Z')")
+	nodetest.Expect(t, c, "SELECT count(*), sum(n) FROM groups", fmt.Sprint(keys+1, "|", keys+201))
+	nodetest.Expect(t, c, "SELECT count(*), sum(n) FROM sessions", fmt.Sprint(keys, "|", keys+200))
+}
+
 // An idle view holds most of the pool. It moves to disk for another view's large step, within a tick or in a backfill.
 func TestAStepEvictsOtherViews(t *testing.T) {
 	const (
@@ -323,6 +345,20 @@ func TestDamagedEvictedState(t *testing.T) {
 			c = latest(t, s)
 		}
 		equals(t, c, "v", query)
+	}
+}
+
+func TestMissingFileOfACheckpointIsReported(t *testing.T) {
+	s := nodetest.Start(t)
+	nodetest.Exec(t, latest(t, s), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t", "INSERT INTO t VALUES (1)")
+	s.Stop(t)
+	dir := filepath.Join(s.Data, "circuits")
+	paths, _ := filepath.Glob(filepath.Join(dir, "*", "*.circuit"))
+	if len(paths) != 1 || os.Remove(paths[0]) != nil {
+		t.Fatalf("the checkpoint has %v", paths)
+	}
+	if err := checkpoint.FindDamage(vfs.Default, dir); !errs.Is(err, errs.Corrupt) {
+		t.Errorf("the damage is %v", err)
 	}
 }
 

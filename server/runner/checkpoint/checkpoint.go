@@ -161,7 +161,7 @@ func FindDamage(fs vfs.FS, dir string) error {
 				}
 				return err
 			})
-			if errs.Is(err, errs.Corrupt) && !errors.Is(err, stdfs.ErrNotExist) { // a view that stops removes its file
+			if errs.Is(err, errs.Corrupt) && !(m.isReleased && errors.Is(err, stdfs.ErrNotExist)) {
 				return err
 			}
 		}

@@ -37,6 +37,9 @@ type manifest struct {
 	Streams ivm.Streams `json:"streams,omitempty"`
 	// Progress maps the name of a circuit's file to Circuit.Progress.
 	Progress map[string][]byte `json:"progress,omitempty"`
+
+	// isReleased says that a release up to 0.20261228 has written the checkpoint. Those remove the file of a view that stops.
+	isReleased bool
 }
 
 func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch, Sequence: m.Sequence} }
@@ -80,9 +83,9 @@ func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
-	m := &manifest{}
 	text, sum, _ := bytes.Cut(all, []byte("\n"))
-	if len(sum) > 0 && string(sum) != sumLine(text) { // released versions wrote no checksum
+	m := &manifest{isReleased: len(sum) == 0} // They wrote no checksum.
+	if !m.isReleased && string(sum) != sumLine(text) {
 		return nil, errs.New(errs.Corrupt, "checkpoint %s: its checksum does not match", path)
 	}
 	if err := json.Unmarshal(text, m); err != nil {
