@@ -19,7 +19,7 @@ func (c *conn) flush() error {
 	}
 	_, err := c.net.Write(c.out)
 	c.out = c.out[:0]
-	if cap(c.out) > 1<<20 {
+	if cap(c.out) > 4*flushAt { // Nothing counts what idle connections keep.
 		c.out = nil
 	}
 	return err

@@ -43,9 +43,17 @@ func (r *Rows) Next(context.Context) ([]row.Row, error) {
 	}
 	r.refused = r.src.s.results.resize(&r.held, size)
 	if r.refused != nil {
+		r.release()
 		return nil, r.refused
 	}
 	return batch, err
+}
+
+// release frees the batch that was refused, because the client may keep its failed transaction open.
+func (r *Rows) release() {
+	_ = r.src.s.results.resize(&r.held, 0) // Less is never refused.
+	_ = r.rows.Close()                     // The refusal is the error to report.
+	r.rows = nil
 }
 
 // Answered returns the name of the executor, and the Position of the version that it reads. That is zero for the newest rows of tables.
@@ -53,11 +61,20 @@ func (r *Rows) Answered() (engine string, at log.Position) { return r.engine, r.
 
 // Close ends the query.
 func (r *Rows) Close() error {
+	if r.rows == nil {
+		return r.src.close()
+	}
 	return errors.Join(r.src.s.results.resize(&r.held, 0), r.rows.Close(), r.src.close())
 }
 
-// sparedResults is what a session's results may hold however short memory is, so that an ordinary statement is never refused.
-const sparedResults = limit.MiB
+// sparedResults returns what a session's results may hold although memory is short, so that an ordinary statement is not refused. Many
+// sessions with that much would take any memory, so it shrinks to two ordinary batches once they have taken the pool twice.
+func sparedResults(pool *limit.Pool) limit.Bytes {
+	if pool != nil && pool.Used() > 2*pool.Size {
+		return 256 * limit.KiB
+	}
+	return limit.MiB
+}
 
 // overdrawn reports whether others than the holder of some memory have taken well more than a pool. Holders that can spill never do that.
 func overdrawn(pool *limit.Pool, own limit.Bytes) bool {
@@ -80,7 +97,7 @@ func (o *openResults) resize(held *limit.Bytes, size limit.Bytes) error {
 	others := memory.Work() - *held
 	*held = size
 	memory.SetWork(others + size)
-	if size > 0 && others+size > sparedResults && overdrawn(memory.Pool, size) {
+	if size > 0 && others+size > sparedResults(memory.Pool) && overdrawn(memory.Pool, size) {
 		return memory.Pool.Exhausted("keeping the cursors and portals of this session open", others+size)
 	}
 	return nil

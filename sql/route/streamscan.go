@@ -156,7 +156,7 @@ func (c *columnIterator) hold(rec arrow.Record) error {
 		size += sizeOf(column.Data())
 	}
 	c.memory.SetWork(size)
-	if size > sparedResults && overdrawn(c.memory.Pool, size) {
+	if size > sparedResults(c.memory.Pool) && overdrawn(c.memory.Pool, size) {
 		return c.memory.Pool.Exhausted("the scan of a stream", size)
 	}
 	return nil

@@ -154,6 +154,26 @@ func TestCursorsShareABound(t *testing.T) {
 	nodetest.Expect(t, last, "SELECT count(body) FROM wide", "500")
 }
 
+// Each session holds less than it is always allowed to.
+func TestManySessionsWithOneWideRow(t *testing.T) {
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+	before, refused := fixture.LiveHeap(), 0
+	for range 150 {
+		_, err := s.Connect(t).Exec(t.Context(), "BEGIN; DECLARE c NO SCROLL CURSOR FOR SELECT repeat('x', 1000000) || i FROM generate_series(1, 9) i; FETCH 1 FROM c")
+		if err != nil && fixture.StateOfError(err) != "53200" {
+			t.Fatal(err)
+		}
+		if err != nil {
+			refused++
+		}
+	}
+	if refused == 0 || refused > 130 {
+		t.Errorf("%d of 150 cursors are refused", refused)
+	}
+	wantHeap(t, before, 130*limit.MiB)
+	nodetest.Expect(t, s.Connect(t), "SELECT count(*) FROM generate_series(1, 1000)", "1000")
+}
+
 func TestStateOfALiveQueryOutgrowsItsMemory(t *testing.T) {
 	s := nodetest.StartWith(t, node.Config{Memory: 256 * limit.MiB})
 	c := s.Connect(t)
