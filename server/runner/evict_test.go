@@ -350,7 +350,10 @@ func TestDamagedEvictedState(t *testing.T) {
 
 func TestMissingFileOfACheckpointIsReported(t *testing.T) {
 	s := nodetest.Start(t)
-	nodetest.Exec(t, latest(t, s), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t", "INSERT INTO t VALUES (1)")
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE e (k int) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT k, count(*) FROM e GROUP BY k",
+		"INSERT INTO e VALUES (1)", "ALTER TABLE e SET (retention = '1 second')")
+	nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0")
 	s.Stop(t)
 	dir := filepath.Join(s.Data, "circuits")
 	paths, _ := filepath.Glob(filepath.Join(dir, "*", "*.circuit"))
@@ -360,6 +363,7 @@ func TestMissingFileOfACheckpointIsReported(t *testing.T) {
 	if err := checkpoint.FindDamage(vfs.Default, dir); !errs.Is(err, errs.Corrupt) {
 		t.Errorf("the damage is %v", err)
 	}
+	nodetest.Eventually(t, latest(t, nodetest.StartOn(t, s.Data)), "SELECT state, warning LIKE '%gap:%' FROM miracledb_views", "live|t")
 }
 
 func TestDamagedManifestIsReported(t *testing.T) {

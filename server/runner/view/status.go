@@ -1,6 +1,7 @@
 package view
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -96,6 +97,9 @@ func (k *Task) Describe() {
 	}
 	if p := d.program; p != nil {
 		d.Class, d.Reason, d.Unbounded = p.Class.String(), p.Reason, p.Unbounded
+	}
+	if v.lacksExpired {
+		d.Unbounded = append(slices.Clip(d.Unbounded), "gap: the view had lost its state, and was computed again without the events that have expired")
 	}
 	if d.now.nodes != nil && v.store != nil {
 		d.Disk = v.store.Bytes()

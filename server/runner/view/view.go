@@ -70,6 +70,8 @@ type view struct {
 	// unrelieved is set once a view that is not serving has waited in vain for other steps to free memory. It does not ask
 	// again.
 	unrelieved bool
+	// lacksExpired is set when the view has lost its state, and was computed again from inputs that have lost rows.
+	lacksExpired bool
 	// mustNotWait is set while the scheduler asks the circuit a question under its mutex.
 	mustNotWait bool
 	// account tracks the memory of the circuit's state and of the running step. loaded is the size of the state when it
