@@ -29,7 +29,7 @@ const dictionaryEntryBits = 20
 // distributionOf examines a column of some records.
 func distributionOf(records []arrow.Record, column int) distribution {
 	var seen sketch
-	rows, values, packed, width := 0, 0, 0, 0
+	values, packed, width := 0, 0, 0
 	for _, rec := range records {
 		a := array.NewSlice(rec.Column(column), 0, min(rec.NumRows(), trialRows))
 		if a.NullN() < a.Len() {
@@ -41,7 +41,6 @@ func distributionOf(records []arrow.Record, column int) distribution {
 				packed, width = packed+packedBytes(a, parquet.DeltaBinaryPacked.EncodeInt64), 64
 			}
 		}
-		rows += a.Len()
 		values += a.Len() - a.NullN()
 		a.Release()
 	}
@@ -50,7 +49,7 @@ func distributionOf(records []arrow.Record, column int) distribution {
 	switch {
 	case values >= leastClustered && float64(8*packed)/n < min(dictionaryBits, float64(width)*3/4):
 		return clustered
-	case values >= max(rows/2, leastClustered) && distinct >= n*4/5: // Few rows are a whole file, or a whole row group.
+	case values >= trialRows/2 && distinct >= n*4/5:
 		return diverse
 	}
 	return repeating
