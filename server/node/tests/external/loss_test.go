@@ -81,6 +81,7 @@ func TestNewDirectoryAfterCompaction(t *testing.T) {
 	const query = "SELECT (SELECT sum(v) FROM replaced), (SELECT sum(v) FROM opaque), sum(v) FROM events"
 	s.config.Cluster.AcceptLoss = true
 	s.start()
+	s.ExemptFromReplay("events") // Kafka goes on compacting the records that made it begin.
 	s.expect(query, "5|2|8")
 	s.Stop(t)
 	if s.config.Cluster.AcceptLoss = false; s.refusal() != "" {
