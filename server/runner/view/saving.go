@@ -43,6 +43,8 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	case k.stopIfPanicked(err):
 	case errs.Is(err, errs.Conflict), errs.Is(err, errs.Corrupt):
 		k.open(v.rel)
+	case errs.Is(err, errs.Limit): // An eviction has met a damaged store, which concerns this view alone.
+		k.stopView(err)
 	default:
 		return err
 	}
