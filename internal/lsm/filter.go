@@ -54,7 +54,7 @@ func (f *filter) add(key []byte, seed uint64) {
 	word.Or(mask)
 }
 
-// isWorn reports whether a new filter is worth its scans. Those cost no more than the writes since the last.
+// isWorn reports whether the filter is overloaded and most of its keys come from commits, which bounds the cost of scanning again.
 func (f *filter) isWorn() bool {
 	written, scanned := f.written.Load(), f.scanned.Load()
 	return written > scanned && written+scanned > keysPerWord*int64(len(f.words))

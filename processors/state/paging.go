@@ -175,7 +175,7 @@ func (o *Ordered) each(t uint32, f func(n uint32)) {
 	}
 }
 
-// Exceeds reports whether the keys that a multiset has in memory take more than so many bytes. It visits no more than those.
+// Exceeds reports whether the keys that a multiset has in memory take more than so many bytes. It stops counting at that limit.
 func (o *Ordered) Exceeds(root uint32, bytes int) bool { return o.subtractKeys(root, bytes) < 0 }
 
 func (o *Ordered) subtractKeys(t uint32, bytes int) int {
