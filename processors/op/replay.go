@@ -46,9 +46,8 @@ func (a *Aggregate) Replays() bool { return true }
 func (a *Aggregate) Replay(yield func(processors.Batch) error) error {
 	return a.store.replay(&a.groups, func(groups []uint32, first bool) error {
 		for _, g := range groups {
-			if e := a.emitted[g]; first && e.ref != 0 {
-				a.bytes.Remove(e.ref, int(e.length))
-				a.emitted[g] = place{}
+			if first && a.emitted[g] != faulted {
+				freePlace(&a.bytes, &a.emitted[g])
 			}
 		}
 		for i := range a.slabs { // a restored operator has not set them yet
