@@ -194,7 +194,7 @@ func findConflict(c *catalog.Catalog, a, b log.Split) *catalog.Relation {
 	for _, rel := range snap.WithInternal() {
 		inherits := func(s log.Split) bool { return s.Uneven && !s.At.Less(c.Created(rel)) }
 		if rel.Spread != nil && rel.Spread.Partitions == 0 && (inherits(a) || inherits(b)) &&
-			(rel.Final || rel.Temporal || rel.KeepsRows || rel.AppendOnly && rel.Expires() || snap.Outlived(rel) != nil) {
+			(rel.DefinedByPast() || snap.Outlived(rel) != nil) {
 			return rel
 		}
 	}

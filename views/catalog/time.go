@@ -94,3 +94,8 @@ func (s *Snapshot) WithSources(rel *Relation) []*Relation {
 	}
 	return list
 }
+
+// DefinedByPast reports whether a view's definition alone makes its rows depend on when they were computed.
+func (r *Relation) DefinedByPast() bool {
+	return r.Final || r.Temporal || r.KeepsRows || r.AppendOnly && r.Expires()
+}

@@ -63,7 +63,7 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	}
 	closed := v.rel.Final && !v.rel.Staged() && v.program.Continuable() && (v.rel.KeepsRows || keepsClosed && hasRows)
 	if !closed && (v.origin == created || !k.preservesHistory(v) || !v.program.Lacks(from.Expiry)) {
-		v.lacksExpired = v.origin == stateLost && hasRows && v.hasPast(k.catalog) && !isDefinedByPast(v.rel) && v.program.Lacks(from.Expiry)
+		v.lacksExpired = v.origin == stateLost && hasRows && v.hasPast(k.catalog) && !v.rel.DefinedByPast() && v.program.Lacks(from.Expiry)
 		return v.compare(ctx, from)
 	}
 	if !v.program.Continuable() {

@@ -29,15 +29,10 @@ func (v *view) hasPast(snap *catalog.Snapshot) bool {
 	if v.rel.Staged() { // its parts have the past
 		return false
 	}
-	return isDefinedByPast(v.rel) || v.program != nil && !v.isRecomputed() && slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
+	return v.rel.DefinedByPast() || v.program != nil && !v.isRecomputed() && slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
 		in, ok := snap.ByID(id)
 		return ok && v.keepsExpired(in)
 	})
-}
-
-// isDefinedByPast reports whether a view's definition alone makes its rows depend on when they were computed.
-func isDefinedByPast(rel *catalog.Relation) bool {
-	return rel.Final || rel.Temporal || rel.KeepsRows || rel.AppendOnly && rel.Expires()
 }
 
 // keepsExpired reports whether the view keeps the results of rows that expire from an input.

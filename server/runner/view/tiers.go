@@ -94,5 +94,5 @@ func (k *Task) followFill(in *catalog.Relation, f *filled) {
 // needsCheckpoint reports whether the view might get other rows if a later start computed it from its inputs.
 func (k *Task) needsCheckpoint() bool {
 	v := k.v
-	return v != nil && v.broken == nil && (v.program.Windowed() || isDefinedByPast(v.rel) || k.catalog.Outlived(v.rel) != nil)
+	return v != nil && v.broken == nil && (v.program.Windowed() || v.rel.DefinedByPast() || k.catalog.Outlived(v.rel) != nil)
 }
