@@ -25,6 +25,8 @@ type Connection struct {
 	subscriptions []*Subscription
 	wake          chan struct{}
 	sent          time.Time
+	// postponed says that the changes up to the last common Position have not been sent, because they may have erased rows.
+	postponed bool
 }
 
 // ConnectionOptions tie a Connection to its client.
@@ -82,7 +84,8 @@ func (c *Connection) Run(ctx context.Context) (err error) {
 			if c.o.Authenticated != nil {
 				err = c.o.Authenticated()
 			}
-			if time.Since(c.sent) >= idleAfter || slices.ContainsFunc(c.subscriptions, func(s *Subscription) bool { return s.query.Check(ctx) != nil }) {
+			isDue := c.postponed || time.Since(c.sent) >= idleAfter
+			if isDue || slices.ContainsFunc(c.subscriptions, func(s *Subscription) bool { return s.query.Check(ctx) != nil }) {
 				signal(c.wake)
 			}
 		}
@@ -107,6 +110,9 @@ func (c *Connection) advance(ctx context.Context) error {
 		if err := c.o.Ended(s.id, s.explain(ctx, why)); err != nil {
 			return err
 		}
+	}
+	if c.postponed {
+		return nil
 	}
 	defer c.forgetUnsent()
 	return c.send(ctx, at)
@@ -150,7 +156,8 @@ func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
 }
 
 // align returns a Position that the groups of all subscriptions have computed, and dequeues the changes up to it. Groups skip versions as they
-// please, so it asks those that are behind to stop at the version of the one that is furthest.
+// please, so it asks those that are behind to stop at the version of the one that is furthest. If those changes may have erased rows,
+// they stay queued, and cancel out when they are merged with those of the erasure.
 func (c *Connection) align(ctx context.Context) (at log.Position, failed map[*Subscription]error, err error) {
 	c.hub.mu.Lock()
 	defer c.hub.mu.Unlock()
@@ -163,9 +170,12 @@ func (c *Connection) align(ctx context.Context) (at log.Position, failed map[*Su
 			err = c.waitWhile(ctx, func(g *group) bool { return g.shared.at.Value.At.Less(at) })
 		}
 	}
+	c.postponed = c.hasErasedRows(at)
 	failed = map[*Subscription]error{}
 	for _, s := range c.subscriptions {
-		s.dequeue(at)
+		if !c.postponed {
+			s.dequeue(at)
+		}
 		if s.shared.err != nil {
 			failed[s] = s.shared.err
 		}
@@ -180,6 +190,20 @@ func (c *Connection) groups(yield func(*group) bool) {
 			return
 		}
 	}
+}
+
+// hasErasedRows reports whether a change up to a Position was computed from a view that a later erasure has computed again.
+// A version is chosen before a view that is behind reaches it, so the erasure may have committed long ago.
+func (c *Connection) hasErasedRows(at log.Position) bool {
+	for _, e := range slices.Backward(c.hub.o.Catalog.Erasures()) {
+		if !at.Less(e.At) {
+			break
+		}
+		if slices.ContainsFunc(c.subscriptions, func(s *Subscription) bool { return s.hasChangesOf(e.Views, at) }) {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *Connection) findGroup(test func(*group) bool) *group {

@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -26,6 +27,7 @@ type Options struct {
 	Database *session.Database
 	Feed     *feed.Feed
 	Log      log.Log
+	Catalog  *catalog.Catalog
 	Versions *views.Latest[*version.Version]
 	// Memory is the pool of all circuits and results.
 	Memory *limit.Pool

@@ -21,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parametric"
 	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // entry is a row as subscribers get it. key and value are JSON, and sort compares as ORDER BY does.
@@ -75,6 +76,8 @@ type change struct {
 	holders        int // see unsent.hold
 	pairing        sync.Once
 	pairs          []pair
+	// reads are the relations that the query's functions have read for the later state.
+	reads []*catalog.Relation
 }
 
 // pair is the row of one key before and after a change. The zero entry is no row.
@@ -139,7 +142,7 @@ func (r *result) commit(at log.Position) *change {
 	if len(pending) == 0 {
 		return nil
 	}
-	c := &change{at: at}
+	c := &change{at: at, reads: r.reads.Relations}
 	for e, weight := range pending {
 		was := r.rows[e]
 		is := was + weight
@@ -165,7 +168,7 @@ func (r *result) commit(at log.Position) *change {
 // snapshot returns the change from no rows to the present rows, in their order.
 func (r *result) snapshot() *change {
 	if r.sorted == nil {
-		r.sorted = &change{digest: r.digest}
+		r.sorted = &change{digest: r.digest, reads: r.reads.Relations}
 		for e, count := range r.rows {
 			for n := range count {
 				r.sorted.added = append(r.sorted.added, e.numbered(n))

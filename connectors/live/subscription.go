@@ -15,12 +15,14 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/connectors/tabular"
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/session"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -245,6 +247,16 @@ func (s *Subscription) dequeue(at log.Position) {
 		signal(s.shared.wake)
 	}
 	s.merge()
+}
+
+// hasChangesOf reports whether an unsent or queued change up to a Position was computed from one of some views.
+// The caller holds the hub's mutex.
+func (s *Subscription) hasChangesOf(views []delta.RelationID, at log.Position) bool {
+	isListed := func(rel *catalog.Relation) bool { return slices.Contains(views, rel.ID) }
+	readsOne := func(c *change) bool {
+		return !at.Less(c.at) && (slices.ContainsFunc(s.group.plan.Relations, isListed) || slices.ContainsFunc(c.reads, isListed))
+	}
+	return slices.ContainsFunc(s.unsent, readsOne) || slices.ContainsFunc(s.shared.queue, readsOne)
 }
 
 // end detaches the subscription from its result. The caller holds the hub's mutex.

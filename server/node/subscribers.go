@@ -29,8 +29,8 @@ func (n *Node) openLogins() {
 }
 
 func (n *Node) newHub(d *session.Database) *live.Hub {
-	return live.New(live.Options{Database: d, Feed: n.Bus.Feed, Log: n.Log, Versions: n.Versions, Memory: n.budget.statements,
-		Spill: n.spill, EvictAlways: n.config.Spill.State})
+	return live.New(live.Options{Database: d, Feed: n.Bus.Feed, Log: n.Log, Catalog: n.Catalog, Versions: n.Versions,
+		Memory: n.budget.statements, Spill: n.spill, EvictAlways: n.config.Spill.State})
 }
 
 // LiveQueries returns the figures of the present term's live queries.

@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coder/websocket"
+	"github.com/coder/websocket/wsjson"
+
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/server/node"
@@ -38,6 +41,32 @@ func listen(t *testing.T, s *nodetest.Server, request url.Values) (readUntil fun
 	}
 }
 
+// listenTogether is listen for queries that share a WebSocket.
+func listenTogether(t *testing.T, s *nodetest.Server, queries ...string) (readUntil func(text string) string) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	socket, _, err := websocket.Dial(ctx, "ws://"+s.HTTP+"/v1/subscribe", &websocket.DialOptions{Subprotocols: []string{"miracledb.v1"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = socket.CloseNow() })
+	for _, query := range queries {
+		if err := wsjson.Write(ctx, socket, map[string]string{"type": "subscribe", "id": query, "query": query}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return func(text string) (all string) {
+		for !strings.Contains(all, text) {
+			_, message, err := socket.Read(ctx)
+			if err != nil {
+				t.Fatalf("the connection ends without %s: %v\n%s", text, err, all)
+			}
+			all += string(message) + "\n"
+		}
+		return all
+	}
+}
+
 func findView(s *nodetest.Server, name string) delta.RelationID {
 	view, _ := s.Catalog.Current().In(catalog.DatabaseID).Lookup("public", name)
 	return view.ID
@@ -52,17 +81,22 @@ func TestViewThatIsBehindSendsNoErasedRow(t *testing.T) {
 	c, eraser := s.Connect(t), s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE people (id int PRIMARY KEY, name text); INSERT INTO people VALUES (1, 'first')",
 		"CREATE MATERIALIZED VIEW names AS TABLE people", "CREATE MATERIALIZED VIEW list AS SELECT array_agg(name) FROM names",
+		"CREATE FUNCTION greatest_name() RETURNS text LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT max(name) FROM names); END'",
 		"CREATE PUBLICATION early FOR TABLE names WITH (topic = 'early')")
 	subscribers := map[string]func(string) string{
 		"the view":      listen(t, s, url.Values{"relation": {"names"}}),
 		"its reader":    listen(t, s, url.Values{"relation": {"list"}}),
 		"a query on it": listen(t, s, url.Values{"query": {"SELECT max(name) FROM names"}}),
+		// These two are at a version before the view is: that of the other query, or one that was chosen without regard to the view.
+		"a query beside another": listenTogether(t, s, "SELECT count(*) FROM people", "SELECT name FROM names"),
+		"a function":             listen(t, s, url.Values{"query": {"SELECT greatest_name()"}}),
 	}
 	for _, readUntil := range subscribers {
 		readUntil("first")
 	}
 	slow.hold(findView(s, "names"))
 	nodetest.Exec(t, c, "INSERT INTO people VALUES (2, 'secret')", "CREATE PUBLICATION late FOR TABLE names WITH (topic = 'late')")
+	clock.Sleep(t.Context(), 300*time.Millisecond) // The live queries choose their next version.
 	erased := make(chan error)
 	go func() {
 		_, err := eraser.Exec(t.Context(), "SELECT erase_key('people', 2)")
@@ -85,6 +119,27 @@ func TestViewThatIsBehindSendsNoErasedRow(t *testing.T) {
 		nodetest.Eventually(t, c, "SELECT ("+query+") LIKE '%last'", "t")
 		nodetest.Expect(t, c, query, "first last")
 	}
+}
+
+// The erasure does not change the query's result, so no later change follows the one that has waited.
+func TestChangeThatWaitedForAnErasureIsSent(t *testing.T) {
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{BeforeStep: func(ctx context.Context, id delta.RelationID) {
+		slow.wait(ctx, id)
+		clock.Sleep(ctx, 100*time.Millisecond) // The reader has time to see each state.
+	}})
+	c, eraser := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE people (id int PRIMARY KEY, name text); INSERT INTO people VALUES (1, 'first'), (2, 'erased')",
+		"CREATE MATERIALIZED VIEW names AS TABLE people",
+		"CREATE FUNCTION greatest_name() RETURNS text LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT max(name) FROM names); END'")
+	readUntil := listen(t, s, url.Values{"query": {"SELECT greatest_name()"}})
+	readUntil("first")
+	slow.hold(findView(s, "names"))
+	nodetest.Exec(t, c, "INSERT INTO people VALUES (3, 'kept')")
+	clock.Sleep(t.Context(), 300*time.Millisecond) // The live query chooses its next version.
+	nodetest.Exec(t, eraser, "SET statement_timeout = '1s'", "SELECT erase_key('people', 2)")
+	slow.open()
+	readUntil("kept")
 }
 
 func TestTimeoutEndsTheWaitOfACommitForItsViews(t *testing.T) {
