@@ -183,8 +183,8 @@ func (e *exporter) exportMember(ctx context.Context, v *version.Version, i int, 
 		return errs.New(errs.Internal, "relation %d of a publication does not exist", e.members[i].Relation)
 	}
 	err := e.o.Allowed(e.publication.OwnerID(), rel, "")
-	if err == nil && rel.Kind == catalog.MaterializedView && e.o.Views.DurablePosition().Less(v.View(rel.ID).Changed) {
-		err = e.o.Views.Flush()
+	if err == nil && rel.Kind == catalog.MaterializedView && v.View(rel.ID).Broken == nil {
+		err = e.o.Views.FlushReached(v.At, rel.ID)
 	}
 	if err == nil {
 		var changes int64

@@ -238,7 +238,8 @@ func (w *writer) commit(ctx context.Context, p part, whole bool) error {
 	if all {
 		w.stored, w.storedAt = time.Now(), w.events.Position()
 	}
-	made, views := map[delta.RelationID]*progress{}, false
+	made := map[delta.RelationID]*progress{}
+	var views []delta.RelationID
 	for i, m := range w.members {
 		if !all && p.made[i] == nil {
 			continue
@@ -249,15 +250,16 @@ func (w *writer) commit(ctx context.Context, p part, whole bool) error {
 			next.Place = w.events.Place(i)
 		}
 		made[m.ID] = &next
-		rel, _ := w.events.Catalog().ByID(m.Relation)
-		views = views || rel.Kind == catalog.MaterializedView
+		if rel, _ := w.events.Catalog().ByID(m.Relation); rel.Kind == catalog.MaterializedView {
+			views = append(views, rel.ID)
+		}
 	}
 	if len(made) == 0 {
 		return nil
 	}
-	if views && w.o.Views.DurablePosition().Less(w.events.Position()) {
+	if len(views) > 0 {
 		w.flushed = time.Now()
-		if err := w.o.Views.Flush(); err != nil {
+		if err := w.o.Views.FlushReached(w.events.Position(), views...); err != nil {
 			return err
 		}
 	}

@@ -378,6 +378,11 @@ func (g *generator) replayBriefly() {
 		g.write()
 		g.add("flush checkpoint")
 		g.write()
+		if g.chance(30) { // The replay must know the view where this publication stands, although other stores are ahead.
+			g.add("publish %s", g.view())
+			g.add("sleep for=100ms")
+			g.write()
+		}
 		g.add("flush %s", g.oneOf("tables", "tables", "tables views", "tables columnar", "views columnar"))
 		g.add("crash %s", g.oneOf("kill", "power"))
 		g.add("read %s", g.view())

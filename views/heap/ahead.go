@@ -59,6 +59,46 @@ func (s *Store) SetComplete(pos delta.Position) error {
 	return nil
 }
 
+// FlushReached makes it durable that some relations have reached pos, whether or not they were written there. The caller must have read
+// them at pos. Without this a replay would have to compute them at pos, which it cannot do for each relation.
+func (s *Store) FlushReached(pos delta.Position, relations ...delta.RelationID) error {
+	if len(relations) == 0 || !s.DurablePosition().Less(pos) {
+		return nil
+	}
+	if err := s.noteReached(pos, relations); err != nil {
+		return wrap("commit", err)
+	}
+	return s.Flush()
+}
+
+// noteReached has a key of its own, because it must not overwrite the later Position of a batch that is being ingested.
+func (s *Store) noteReached(pos delta.Position, relations []delta.RelationID) error {
+	s.files.committing.Lock()
+	defer s.files.committing.Unlock()
+	out := s.db.NewBatch()
+	defer func() { _ = out.Close() }()
+	for _, rel := range relations {
+		if !s.PositionOf(rel).Less(pos) {
+			continue
+		}
+		if err := out.Set(metaKey(metaReached, rel), pos.AppendBinary(nil), nil); err != nil {
+			return err
+		}
+	}
+	if out.Empty() {
+		return nil
+	}
+	if err := s.apply(out); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, rel := range relations {
+		s.mu.ahead[rel] = later(s.mu.ahead[rel], pos)
+	}
+	return nil
+}
+
 // Complete returns the Position that all relations have reached.
 func (s *Store) Complete() delta.Position {
 	s.mu.RLock()
@@ -147,7 +187,7 @@ func (b *Batch) pruneAhead(floor delta.Position) (err error) {
 	defer s.mu.Unlock()
 	for rel, pos := range s.mu.ahead {
 		if _, exists := s.mu.stats[rel]; !exists && pos.Less(floor) && pos.Less(s.mu.complete) {
-			err = errors.Join(err, b.b.Delete(metaKey(metaAhead, rel), nil))
+			err = errors.Join(err, b.b.Delete(metaKey(metaAhead, rel), nil), b.b.Delete(metaKey(metaReached, rel), nil))
 			delete(s.mu.ahead, rel)
 		}
 	}
@@ -155,7 +195,15 @@ func (b *Batch) pruneAhead(floor delta.Position) (err error) {
 }
 
 func (s *Store) loadAhead() error {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaAhead, UpperBound: []byte{spaceMeta, metaAhead[1] + 1}})
+	if err := s.raiseAhead(metaAhead); err != nil {
+		return err
+	}
+	return s.raiseAhead(metaReached)
+}
+
+// raiseAhead reads the relations' Positions under the keys of one name.
+func (s *Store) raiseAhead(name []byte) error {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: name, UpperBound: []byte{spaceMeta, name[1] + 1}})
 	if err != nil {
 		return wrap("open", err)
 	}
@@ -165,9 +213,11 @@ func (s *Store) loadAhead() error {
 		if err != nil {
 			return err
 		}
-		if s.mu.ahead[rel], err = delta.DecodePosition(it.Value()); err != nil {
+		pos, err := delta.DecodePosition(it.Value())
+		if err != nil {
 			return err
 		}
+		s.mu.ahead[rel] = later(s.mu.ahead[rel], pos)
 	}
 	return wrap("open", it.Error())
 }

@@ -25,6 +25,7 @@ var (
 	metaPosition = []byte{spaceMeta, 'p'}
 	metaNewest   = []byte{spaceMeta, 'n'} // the Position, if not all relations have reached it: see ahead.go
 	metaAhead    = []byte{spaceMeta, 'a'} // + relation -> its own Position
+	metaReached  = []byte{spaceMeta, 'l'} // + relation -> a Position that it has reached without a write
 	metaOmission = []byte{spaceMeta, 'o'} // + Omission.To -> its From and IDs
 	metaFloor    = []byte{spaceMeta, 'u'}
 	metaStats    = []byte{spaceMeta, 's'} // + relation -> rows, bytes
