@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,8 @@ const (
 	retryPause = 200 * time.Millisecond
 	// flushAttempts is the number of failures after which Flush gives up.
 	flushAttempts = 10
+	// keptJobFailures lies above the number of flushes and compactions that fail side by side.
+	keptJobFailures = 64
 )
 
 // Options configure a DB.
@@ -57,10 +60,10 @@ type DB struct {
 		failure  error // the last one in the background, until a flush succeeds
 		failures int
 		failedAt time.Time
-		// jobFailure is the error with which the last flush or compaction has ended.
-		jobFailure error
-		damage     error // the first that was found
-		fatal      error
+		// jobFailures are the latest errors of flushes and compactions. Other jobs may end before Pebble reports one of them.
+		jobFailures []error
+		damage      error // the first that was found
+		fatal       error
 		// flushed is closed when the flush that was started last has ended.
 		flushed <-chan struct{}
 	}
@@ -95,8 +98,10 @@ func BaseLevel(memTable limit.Bytes) int64 { return int64(min(4*memTable, 64*lim
 func (db *DB) endJob(err error, flush bool) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	db.mu.jobFailure = err
-	if flush && err == nil {
+	if err != nil {
+		earlier := db.mu.jobFailures
+		db.mu.jobFailures = append(earlier[max(len(earlier)-keptJobFailures, 0):], err)
+	} else if flush {
 		db.mu.failure = nil
 	}
 }
@@ -106,7 +111,7 @@ func (db *DB) endJob(err error, flush bool) {
 func (db *DB) failedInBackground(err error) {
 	db.noteFailure(err)
 	db.mu.Lock()
-	ofJob := db.mu.jobFailure != nil && errors.Is(err, db.mu.jobFailure)
+	ofJob := slices.ContainsFunc(db.mu.jobFailures, func(of error) bool { return errors.Is(err, of) })
 	db.mu.Unlock()
 	if !ofJob {
 		db.sleep(retryPause)

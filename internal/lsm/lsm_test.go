@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -110,6 +111,34 @@ func TestMapAfterAFatalError(t *testing.T) {
 	_ = m.Close() // it must return
 }
 
+func TestMapResumesOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	for _, full := range []string{"MANIFEST", ".log", ".dbtmp", "marker", ""} {
+		d := newDisk(syscall.ENOSPC, writesTo(full))
+		m, err := OpenMap(d, "map", 0)
+		must(t, err)
+		must(t, errors.Join(m.Put(key(1), []byte("kept")), m.Commit(), m.Suspend()))
+		d.broken.Store(true)
+		resumed := make(chan error)
+		go func() { resumed <- m.Resume() }()
+		select {
+		case err = <-resumed:
+		case <-time.After(30 * time.Second):
+			t.Fatalf("without space for %q, Resume has made %d attempts and not returned", full, d.refusals.Load())
+		}
+		if err != nil && !vfs.Scarce(err) {
+			t.Errorf("without space for %q, Resume returns %v", full, err)
+		}
+		d.broken.Store(false)
+		must(t, m.Resume())
+		must(t, errors.Join(m.Put(key(2), nil), m.Commit(), m.Suspend(), m.Resume()))
+		if value, err := m.Get(key(1)); string(value) != "kept" {
+			t.Errorf("after a lack of space for %q, the Map has %q: %v", full, value, err)
+		}
+		must(t, m.Close())
+	}
+}
+
 // While flushes fail, Pebble pauses between its attempts without holding the mutex that snapshots need.
 func TestFailingFlushesBlockNoSnapshot(t *testing.T) {
 	t.Parallel()
@@ -142,6 +171,25 @@ func TestFailingFlushesBlockNoSnapshot(t *testing.T) {
 }
 
 // Stores of released versions have this format, and members of those versions read no other.
+// Pebble holds its mutex while it reports a failed flush, and has released it since the flush has ended.
+func TestFailedFlushDoesNotPauseAfterAnotherJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, began := &DB{}, time.Now()
+		full := errors.New("no space for the flush")
+		db.endJob(full, true)
+		db.endJob(nil, false)
+		db.endJob(errors.New("no space for the compaction"), false)
+		db.failedInBackground(full)
+		if paused := time.Since(began); paused != 0 {
+			t.Errorf("the report of a flush has paused for %v", paused)
+		}
+		db.failedInBackground(errors.New("no descriptor for the statistics"))
+		if paused := time.Since(began); paused != retryPause {
+			t.Errorf("the report of other work has paused for %v", paused)
+		}
+	})
+}
+
 func TestFormat(t *testing.T) {
 	db, err := Open("db", Options{Pebble: &pebble.Options{FS: vfs.NewMem()}})
 	must(t, err)

@@ -101,11 +101,26 @@ func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoin
 }
 
 func (m *Map) open() (err error) {
+	if err := m.removeLogs(); err != nil {
+		return err
+	}
 	if m.db, err = Open(m.dir, Options{Pebble: m.options}); err != nil {
 		return err
 	}
 	m.out = m.db.NewBatch(pebble.WithMaxRetainedSizeBytes(2 * m.runSize()))
 	return nil
+}
+
+// removeLogs removes Pebble's write-ahead logs, which are empty. Pebble would flush them while it opens, and on a full disk it would
+// repeat that flush without end.
+func (m *Map) removeLogs() error {
+	names, err := m.fs.List(m.dir)
+	for _, name := range names {
+		if err == nil && strings.HasSuffix(name, ".log") {
+			err = m.fs.Remove(m.fs.PathJoin(m.dir, name))
+		}
+	}
+	return err
 }
 
 // Suspend frees the memory and the descriptors of the Map, and keeps its files. Only Bytes, Checkpoint and Close may precede Resume.
