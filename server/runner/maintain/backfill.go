@@ -165,7 +165,9 @@ func (s *scheduler) abandon(k *task) error {
 	s.mu.backfills = slices.DeleteFunc(s.mu.backfills, func(other *task) bool { return other == k })
 	s.mu.plan.Abandon(k.place)
 	s.listTasks()
+	unused := k.dropVersions()
 	s.mu.Unlock()
+	release(unused...)
 	s.unclaim(k)
 	return err
 }

@@ -282,9 +282,9 @@ func (s *scheduler) complete(t *step) (unused []held) {
 		unused, k.shown = append(unused, k.shown), t.Version
 	}
 	if !k.place.Awake() {
-		unused, k.shown = append(unused, k.shown), nil
+		unused = append(unused, k.dropVersions()...)
 	}
-	for ; len(k.pins) > 0 && (k.pins[0].until <= t.Ticks.To || !k.place.Awake()); k.pins = k.pins[1:] {
+	for ; len(k.pins) > 0 && k.pins[0].until <= t.Ticks.To; k.pins = k.pins[1:] {
 		unused = append(unused, k.pins[0].held)
 	}
 	k.passVisit(t.Ticks.To)
@@ -316,15 +316,24 @@ func (s *scheduler) forgetPassed() (unused []held) {
 
 // dropVersions returns all holds, after the last step.
 func (s *scheduler) dropVersions() []held {
-	unused, pins := []held{s.mu.last}, s.mu.pins
+	unused := []held{s.mu.last}
 	for k := range s.eachAwake {
-		unused, pins = append(unused, k.shown), append(pins, k.pins...)
-		k.shown, k.pins = nil, nil
+		unused = append(unused, k.dropVersions()...)
 	}
-	for _, p := range pins {
+	for _, p := range s.mu.pins {
 		unused = append(unused, p.held)
 	}
 	s.mu.last, s.mu.pins = nil, nil
+	return unused
+}
+
+// dropVersions returns the holds of a task that is no longer awake.
+func (k *task) dropVersions() []held {
+	unused := []held{k.shown}
+	for _, p := range k.pins {
+		unused = append(unused, p.held)
+	}
+	k.shown, k.pins = nil, nil
 	return unused
 }
 
