@@ -27,10 +27,7 @@ func (r *reader) findErasure(v *version.Version, after log.Position) (log.Positi
 	if r.rel.Kind != catalog.MaterializedView || r.rel.AppendOnly {
 		return after, nil
 	}
-	for _, e := range slices.Backward(r.o.Catalog.Erasures()) {
-		if !after.Less(e.At) {
-			break
-		}
+	for _, e := range slices.Backward(r.o.Catalog.ErasuresAfter(after)) {
 		if v.At.Less(e.At) || !slices.Contains(e.Views, r.rel.ID) {
 			continue
 		}

@@ -195,10 +195,7 @@ func (c *Connection) groups(yield func(*group) bool) {
 // hasErasedRows reports whether a change up to a Position was computed from a view that a later erasure has computed again.
 // A version is chosen before a view that is behind reaches it, so the erasure may have committed long ago.
 func (c *Connection) hasErasedRows(at log.Position) bool {
-	for _, e := range slices.Backward(c.hub.o.Catalog.Erasures()) {
-		if !at.Less(e.At) {
-			break
-		}
+	for _, e := range c.hub.o.Catalog.ErasuresAfter(at) {
 		if slices.ContainsFunc(c.subscriptions, func(s *Subscription) bool { return s.hasChangesOf(e.Views, at) }) {
 			return true
 		}

@@ -72,12 +72,17 @@ func findView(s *nodetest.Server, name string) delta.RelationID {
 	return view.ID
 }
 
-func TestViewThatIsBehindSendsNoErasedRow(t *testing.T) {
-	var slow heldViews
-	s := nodetest.StartWith(t, node.Config{BeforeStep: func(ctx context.Context, id delta.RelationID) {
+// startWithSlowViews starts a server whose readers have time to see each state of a view.
+func startWithSlowViews(t *testing.T) (*nodetest.Server, *heldViews) {
+	slow := &heldViews{}
+	return nodetest.StartWith(t, node.Config{BeforeStep: func(ctx context.Context, id delta.RelationID) {
 		slow.wait(ctx, id)
-		clock.Sleep(ctx, 100*time.Millisecond) // The readers have time to see each state.
-	}})
+		clock.Sleep(ctx, 100*time.Millisecond)
+	}}), slow
+}
+
+func TestViewThatIsBehindSendsNoErasedRow(t *testing.T) {
+	s, slow := startWithSlowViews(t)
 	c, eraser := s.Connect(t), s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE people (id int PRIMARY KEY, name text); INSERT INTO people VALUES (1, 'first')",
 		"CREATE MATERIALIZED VIEW names AS TABLE people", "CREATE MATERIALIZED VIEW list AS SELECT array_agg(name) FROM names",
@@ -123,11 +128,7 @@ func TestViewThatIsBehindSendsNoErasedRow(t *testing.T) {
 
 // The erasure does not change the query's result, so no later change follows the one that has waited.
 func TestChangeThatWaitedForAnErasureIsSent(t *testing.T) {
-	var slow heldViews
-	s := nodetest.StartWith(t, node.Config{BeforeStep: func(ctx context.Context, id delta.RelationID) {
-		slow.wait(ctx, id)
-		clock.Sleep(ctx, 100*time.Millisecond) // The reader has time to see each state.
-	}})
+	s, slow := startWithSlowViews(t)
 	c, eraser := s.Connect(t), s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE people (id int PRIMARY KEY, name text); INSERT INTO people VALUES (1, 'first'), (2, 'erased')",
 		"CREATE MATERIALIZED VIEW names AS TABLE people",

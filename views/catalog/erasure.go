@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
@@ -67,6 +68,12 @@ func (c *Catalog) Erasures() []*Erasure {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clip(c.mu.erasures)
+}
+
+// ErasuresAfter returns those of Erasures that follow a Position.
+func (c *Catalog) ErasuresAfter(at log.Position) []*Erasure {
+	all := c.Erasures()
+	return all[sort.Search(len(all), func(i int) bool { return at.Less(all[i].At) }):]
 }
 
 // ErasedKeys has the Position of the last erasure of each key.
