@@ -153,6 +153,8 @@ var features = []feature{
 	}},
 	{name: "late rows", run: func(x *trial) {
 		x.write(createStream, "CREATE MATERIALIZED VIEW @_late AS SELECT * FROM late_rows(@)", passFirstMinute)
+		// On shards a row is late only after the writer has announced the watermark.
+		x.await("t", "SELECT watermark > '2026-01-01 00:01Z' FROM miracledb_views WHERE name = '@_late'")
 		x.write("INSERT INTO @ VALUES ('k1', 7, '2026-01-01 00:00:01Z')")
 		x.await("7", "SELECT n FROM @_late")
 	}},
