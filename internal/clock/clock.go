@@ -18,6 +18,14 @@ type System struct{}
 // Now is time.Now.
 func (System) Now() time.Time { return time.Now() }
 
+// OrSystem returns c, or the machine's clock if c is nil.
+func OrSystem(c Clock) Clock {
+	if c == nil {
+		return System{}
+	}
+	return c
+}
+
 // Manual is a clock that moves only when told; for tests.
 type Manual struct {
 	mu struct {

@@ -120,6 +120,16 @@ func KindOf(err error) Kind {
 	return Internal
 }
 
+// HintOf returns the outermost hint in an error. The parts that an error passes on its way up add none of their own.
+func HintOf(err error) string {
+	for e, ok := errors.AsType[*Error](err); ok; e, ok = errors.AsType[*Error](e.Err) {
+		if e.Hint != "" {
+			return e.Hint
+		}
+	}
+	return ""
+}
+
 // Is reports whether err has kind k.
 func Is(err error, k Kind) bool { return err != nil && KindOf(err) == k }
 

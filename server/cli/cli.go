@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miracledb/miracledb/features"
-	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/internal/errs"
 )
 
 // usage is an error of how the command was called.
@@ -30,7 +30,7 @@ func Main(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return 0
 	}
 	fmt.Fprintln(stderr, "miracledb: "+plainDenials.Replace(err.Error()))
-	if hint := cmp.Or(node.Hint(err), aclHint(err)); hint != "" {
+	if hint := cmp.Or(errs.HintOf(err), aclHint(err)); hint != "" {
 		fmt.Fprintln(stderr, "hint: "+hint)
 	}
 	var u usage

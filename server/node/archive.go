@@ -178,10 +178,10 @@ func (n *Node) healthOfArchive(v httpapi.Viewer, raise func(severity, message, h
 			errs.New(errs.Corrupt, "%w", s.Damage).WithHint("`miracledb backup verify` lists it. The alarm ends when those backups are pruned."))
 	}
 	raiseStanding(s.Standing, raise)
-	if !s.Gap.IsZero() && orSystem(n.config.Log.Clock).Now().Sub(s.Gap) < releaseAlarm {
+	if !s.Gap.IsZero() && clock.OrSystem(n.config.Log.Clock).Now().Sub(s.Gap) < releaseAlarm {
 		raise("warning", "the archive has a gap: records left the log before their upload", "Times in the gap cannot be restored. The archive continues with a new snapshot.")
 	}
-	if !s.Restarted.IsZero() && orSystem(n.config.Log.Clock).Now().Sub(s.Restarted) < releaseAlarm {
+	if !s.Restarted.IsZero() && clock.OrSystem(n.config.Log.Clock).Now().Sub(s.Restarted) < releaseAlarm {
 		raise("error", "the archive was found emptied or damaged, and has begun again",
 			"Run `miracledb backup verify`: earlier times may be lost. A new repository has the key that this server started with.")
 	}
@@ -235,7 +235,7 @@ func (n *Node) cutOf(topic log.TopicID) (cut log.Position) {
 	if !isTable && topic != log.CatalogTopicID && t.Name != log.TimeTopic {
 		return cut
 	}
-	before := orSystem(n.config.Log.Clock).Now().Add(-n.config.TableLogRetention)
+	before := clock.OrSystem(n.config.Log.Clock).Now().Add(-n.config.TableLogRetention)
 	old, err := n.Log.PositionAt(before)
 	if err != nil || n.Log.History().Reprieve().After(before) {
 		return cut

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/server/runner/exchange"
 )
 
@@ -20,7 +22,7 @@ type exchangeFault struct {
 // database keeps the stages of its views wherever it is restored.
 func (n *Node) runExchange(ctx context.Context, t *term) error {
 	return exchange.Run(ctx, exchange.Options{Exempt: n.Runner.Exempt, Log: t.log, Sequencer: t.sequencer, Catalog: n.Catalog, Tables: n.Tables, Versions: n.Versions,
-		Shards: n.shards, Feed: n.Bus.Feed, Tally: n.spill.NewTally, Clock: orSystem(n.config.Log.Clock),
+		Shards: n.shards, Feed: n.Bus.Feed, Tally: n.spill.NewTally, Clock: clock.OrSystem(n.config.Log.Clock),
 		Failed: func(err error) {
 			n.streams.Lock()
 			defer n.streams.Unlock()
@@ -36,6 +38,6 @@ func (n *Node) raiseExchangeFault(raise raiseAlarm) {
 	fault := n.streams.exchange
 	n.streams.Unlock()
 	if fault.err != nil && time.Since(fault.since) > exchangeAlarm {
-		raise("error", "views that merge the results of shards, and their watermarks, stand still: "+fault.err.Error(), Hint(fault.err))
+		raise("error", "views that merge the results of shards, and their watermarks, stand still: "+fault.err.Error(), errs.HintOf(fault.err))
 	}
 }

@@ -42,7 +42,7 @@ func (k *overKafka) expired(missing external.Lack, cause *errs.Error) error {
 	if c := k.lacks.latest.Load(); c != nil && !c.end.Less(missing.Position) && k.whyNeeded(c.snap, c.time, missing) == "" {
 		return nil
 	}
-	now, end, definitions := orSystem(k.config.Log.Clock).Now(), k.Log.End(), newCatalog()
+	now, end, definitions := clock.OrSystem(k.config.Log.Clock).Now(), k.Log.End(), newCatalog()
 	if err := apply.ReadCatalog(&runner.Options{Log: k.Log, Catalog: definitions}, end); err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (k *kafkaShard) deleteExpired(ctx context.Context, snap *catalog.Snapshot, 
 	if len(streams) == 0 {
 		return nil
 	}
-	stored, now := k.storedEverywhere(ctx), orSystem(k.config.Log.Clock).Now()
+	stored, now := k.storedEverywhere(ctx), clock.OrSystem(k.config.Log.Clock).Now()
 	for _, rel := range streams {
 		retention := k.external.Retention(rel.Topic)
 		if retention == 0 { // It was reset while the members answered.

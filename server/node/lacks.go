@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -69,7 +70,7 @@ func (k *overKafka) noteLack(missing external.Lack) {
 	}
 	before, known := k.dir.meta.Lacks[key]
 	// Compaction removes a delete no sooner than Tombstones after the row's earlier records, which stores that began later never saw.
-	at := orSystem(k.config.Log.Clock).Now()
+	at := clock.OrSystem(k.config.Log.Clock).Now()
 	age := at.Sub(k.dir.meta.Begun)
 	overdue := at.Sub(missing.Time) >= missing.Tombstones && age >= missing.Tombstones && (!k.dir.meta.Fresh || age >= rebuildGrace)
 	now := lack{Cut: before.Cut || !missing.Compacted, Deletes: before.Deletes || overdue, After: before.After, Time: missing.Time}
@@ -293,7 +294,7 @@ func (k *overKafka) incomplete(ctx context.Context, rel *catalog.Relation, lacki
 	switch {
 	case err != nil:
 		return "", err
-	case k.whyNeeded(k.Catalog.Current(), orSystem(k.config.Log.Clock).Now(), external.Lack{Topic: rel.Topic, Position: newest, Time: missed.Time}) == "":
+	case k.whyNeeded(k.Catalog.Current(), clock.OrSystem(k.config.Log.Clock).Now(), external.Lack{Topic: rel.Topic, Position: newest, Time: missed.Time}) == "":
 		return "", nil
 	case missed.Cut || rel.Kind == catalog.Stream:
 		return "lacks records that the cluster has removed from topic " + rel.TopicName, nil

@@ -35,16 +35,6 @@ const (
 // raftOperator implements httpapi.Cluster for a Raft cluster, and collects its metrics.
 type raftOperator struct{ *raftMember }
 
-// Hint returns the outermost hint in an error. The parts that an error passes on its way up add none of their own.
-func Hint(err error) string {
-	for e, ok := errors.AsType[*errs.Error](err); ok; e, ok = errors.AsType[*errs.Error](e.Err) {
-		if e.Hint != "" {
-			return e.Hint
-		}
-	}
-	return ""
-}
-
 // memberNotes is raft.Report.Notes.
 func (p *peerSet) memberNotes() map[string]string {
 	notes := maps.Clone(p.sharedFlags())
@@ -116,7 +106,7 @@ func memberWarnings(s raft.Status, raise func(severity, message, hint string)) {
 		warn := func(hint, format string, args ...any) {
 			raise("warning", fmt.Sprintf("member %d ", m.ID)+fmt.Sprintf(format, args...), hint)
 		}
-		hint := cmp.Or(Hint(m.Problem), fmt.Sprintf("Start it again. If it is permanently lost, run `miracledb cluster remove %d` before another node joins.", m.ID))
+		hint := cmp.Or(errs.HintOf(m.Problem), fmt.Sprintf("Start it again. If it is permanently lost, run `miracledb cluster remove %d` before another node joins.", m.ID))
 		switch {
 		case m.Role == raft.RoleJoining:
 			warn("It is removed after ten minutes in which it copies nothing.", "was admitted and has not started yet")
@@ -144,7 +134,7 @@ func memberWarnings(s raft.Status, raise func(severity, message, hint string)) {
 		}
 	}
 	if s.Shortage != nil {
-		raise("error", s.Shortage.Error(), Hint(s.Shortage))
+		raise("error", s.Shortage.Error(), errs.HintOf(s.Shortage))
 	}
 	if voters == 2 {
 		raise("warning", "the cluster has two voters, and stops when either fails", "Add a third node with --join.")

@@ -63,7 +63,7 @@ func (n *Node) expireFailures(ctx context.Context, t *term) error {
 		if n.config.WithoutViews || log.LevelOf(n.Log) < log.LevelOwnSettings { // an earlier release would ignore the orders
 			continue
 		}
-		now := orSystem(n.config.Log.Clock).Now()
+		now := clock.OrSystem(n.config.Log.Clock).Now()
 		if orders := x.decide(now); orders.ExpiresFailures() {
 			_ = x.order(ctx, t, orders, now) // the log has reported why, and the next step tries again
 		}

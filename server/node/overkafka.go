@@ -219,7 +219,7 @@ func (k *overKafka) grown(ctx context.Context, t log.Topic, partitions int32) er
 // alarms raises the alarms of a Kafka cluster that the viewer may see.
 func (k *overKafka) alarms(_ context.Context, v httpapi.Viewer, raise raiseAlarm) {
 	l := k.external
-	alarm := func(err error) { raise("error", err.Error(), Hint(err)) }
+	alarm := func(err error) { raise("error", err.Error(), errs.HintOf(err)) }
 	if err := l.Outage(); err != nil {
 		alarm(err)
 	}

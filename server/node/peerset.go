@@ -52,7 +52,7 @@ func (p *peerSet) servePeers(ground *group) {
 
 func (p *peerSet) warnOfCluster(err error) {
 	told := []any{"error", err}
-	if hint := Hint(err); hint != "" {
+	if hint := errs.HintOf(err); hint != "" {
 		told = append(told, "hint", hint)
 	}
 	p.slog.Warn("cluster", told...)

@@ -90,7 +90,7 @@ func (p *pruner) prune(ctx context.Context) error {
 }
 
 func (p *pruner) commit(ctx context.Context, r *catalog.Record) error {
-	encoder := ingest.NewEncoder(orSystem(p.config.Log.Clock).Now(), nil, 0)
+	encoder := ingest.NewEncoder(clock.OrSystem(p.config.Log.Clock).Now(), nil, 0)
 	if err := encoder.Catalog(r); err != nil {
 		return err
 	}

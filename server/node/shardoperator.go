@@ -61,7 +61,7 @@ func (s *shardSet) raiseWarnings(raise raiseAlarm) {
 		}
 		switch {
 		case !m.Reachable:
-			warn(cmp.Or(Hint(h.fault), "A member that has stopped leaves the list within seconds."), "is not reachable: %v", cmp.Or(h.fault, errors.New("it does not answer")))
+			warn(cmp.Or(errs.HintOf(h.fault), "A member that has stopped leaves the list within seconds."), "is not reachable: %v", cmp.Or(h.fault, errors.New("it does not answer")))
 		case h.Lag > warnLag:
 			warn("", "is %s behind", h.Lag.Round(time.Second))
 		}

@@ -188,7 +188,7 @@ func (k *kafkaShard) alarms(ctx context.Context, v httpapi.Viewer, raise raiseAl
 
 func (k *kafkaShard) raiseGroupFault(raise raiseAlarm) {
 	if err := k.member.GroupFault(); err != nil {
-		raise("error", err.Error(), Hint(err))
+		raise("error", err.Error(), errs.HintOf(err))
 	}
 }
 

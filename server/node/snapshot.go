@@ -106,15 +106,8 @@ func (d *dataDir) snapshot(ctx context.Context, l log.Log, c clock.Clock, linkSt
 		s.linked = linked
 		s.Log, s.At.Position, s.Term, s.Index, s.Files = true, linked.At, linked.Term, linked.Index, append(s.Files, linked.Files...)
 	}
-	s.Time = orSystem(c).Now().UTC()
+	s.Time = clock.OrSystem(c).Now().UTC()
 	return s, nil
-}
-
-func orSystem(c clock.Clock) clock.Clock {
-	if c == nil {
-		return clock.System{}
-	}
-	return c
 }
 
 // linkStores links the stores of a stopped server as they are, also after a crash. Where the lowest one stands is not known.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -42,7 +43,7 @@ func (n *Node) openRowStores() error {
 	if err == nil && n.traits.externalLog && (together || n.Tables.Position().IsZero() || n.Columnar.DurablePosition().IsZero()) {
 		n.dir.meta.Rebuilding = true
 		if together || n.Tables.Position().IsZero() {
-			n.dir.meta.Begun, n.dir.meta.Fresh = orSystem(n.config.Log.Clock).Now(), true
+			n.dir.meta.Begun, n.dir.meta.Fresh = clock.OrSystem(n.config.Log.Clock).Now(), true
 		}
 		err = n.dir.writeMeta()
 	}
@@ -136,7 +137,7 @@ func (n *Node) dropUnfinishedColumns() error {
 
 // checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. together: see runner.CheckStores.
 func (n *Node) checkStores() (together bool, err error) {
-	o := runner.Options{FS: n.dir.fs, Dir: n.dir.dir("circuits"), Log: n.Log, Clock: orSystem(n.config.Log.Clock), Catalog: newCatalog(),
+	o := runner.Options{FS: n.dir.fs, Dir: n.dir.dir("circuits"), Log: n.Log, Clock: clock.OrSystem(n.config.Log.Clock), Catalog: newCatalog(),
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar}
 	if !n.traits.externalLog && !n.dir.has(rebuildSignal) {
 		if err := runner.CheckAges(context.Background(), o); errors.Is(err, runner.ErrIncompleteLog) {

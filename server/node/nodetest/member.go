@@ -20,6 +20,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
 )
@@ -228,7 +229,7 @@ func serveMember(text string) error {
 	defer stop()
 	err = node.Serve(ctx, c, slog.Default(), func(n *node.Node) error { return runMember(ctx, n, spec.Control) })
 	if err != nil {
-		slog.Error("ended", "error", err, "hint", node.Hint(err))
+		slog.Error("ended", "error", err, "hint", errs.HintOf(err))
 	}
 	return err
 }
