@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -119,10 +120,10 @@ func (a *analyzer) userCollation(path []string) *catalog.UserType {
 func (b *Binder) UserCollation(path []string) *catalog.UserType { return b.a.userCollation(path) }
 
 // qualifyCollations gives the users' collations in a traced text their schemas.
-func (a *analyzer) qualifyCollations(t *textEdits) {
+func (a *analyzer) qualifyCollations(t *textedit.Editor) {
 	for _, u := range a.trace.types {
-		if i, ok := t.index(u.at); ok && u.named != nil && u.named.Locale != "" && i+1 < len(t.tokens) { // the location is that of COLLATE
-			t.name(t.tokens[i+1].Start, parse.QuoteName(u.named.Schema)+"."+parse.QuoteName(u.named.Name))
+		if i, ok := t.Index(u.at); ok && u.named != nil && u.named.Locale != "" && i+1 < len(t.Tokens) { // the location is that of COLLATE
+			t.Name(t.Tokens[i+1].Start, parse.QuoteName(u.named.Schema)+"."+parse.QuoteName(u.named.Name))
 		}
 	}
 }

@@ -8,6 +8,8 @@
 // types, place.go says what is allowed where, and rights.go collects the privileges that a statement needs. text.go binds
 // the expressions that the catalog stores as text; viewtext.go and viewedit.go write and rewrite the stored queries of views.
 //
+// What needs no scope and no catalog is in the packages outputname, rowpattern and textedit below this one.
+//
 // The package deliberately does not choose an executor, and no executor imports it.
 //
 // # Only the binder knows collations

@@ -17,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind/outputname"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -151,7 +152,7 @@ func evaluate(sql string, now time.Time) (string, error) {
 	if !v.IsNull() {
 		value = string(row.Format{Location: berlin, Now: now.UnixMicro()}.AppendText(nil, e.Type(), v))
 	}
-	return fmt.Sprintf("%s %s = %s", outputName(target.Val), t, value), nil
+	return fmt.Sprintf("%s %s = %s", outputname.Of(target.Val), t, value), nil
 }
 
 // TestDescribeAgainstPostgres compares what preparing a statement says: the types of its parameters and columns, or the

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -44,7 +45,7 @@ func (c Change) Follow(b *Bound) (_ string, err error) {
 	}
 	var first error
 	for _, how := range []spelling{renamed, qualified, aliased} {
-		sql, err := b.edited(func(t *textEdits) { c.respell(b, t, how) })
+		sql, err := b.edited(func(t *textedit.Editor) { c.respell(b, t, how) })
 		if err == nil {
 			if err = b.MeansThe(b.text.with(sql, of), c.After); err == nil {
 				return sql, nil
@@ -82,7 +83,7 @@ func (b *Bound) resolved() (list []use) {
 
 func (c Change) moved() bool { return c.Old.Schema != c.New.Schema || c.Old.Name != c.New.Name }
 
-func (c Change) respell(b *Bound, t *textEdits, how spelling) {
+func (c Change) respell(b *Bound, t *textedit.Editor, how spelling) {
 	is := func(n *pg.RangeVar) bool { return n != nil && n.Schemaname == c.Old.Schema && n.Relname == c.Old.Name }
 	listed := map[int32]bool{} // the entries with a list of the old names
 	bare := map[int32]bool{}   // those inside a time window, where a relation has no alias
@@ -127,18 +128,18 @@ func (c Change) respell(b *Bound, t *textEdits, how spelling) {
 		}
 		q.wanted = q.wanted || len(ref.Fields) > 1 && q.changed || len(ref.Fields) > 2 && u.of(c.Old) && (c.moved() || how == aliased)
 		b.respellColumn(t, u, q, name)
-		if _, last := t.dotted(u.at); name != u.name && b.named(u) && slices.Contains(unnamed, ref) && b.text.Part == QueryPart {
-			t.replace(last.End, last.End, " AS "+parse.QuoteName(u.name)) // the query around knows it by this name
+		if _, last := t.Dotted(u.at); name != u.name && b.named(u) && slices.Contains(unnamed, ref) && b.text.Part == QueryPart {
+			t.Replace(last.End, last.End, " AS "+parse.QuoteName(u.name)) // the query around knows it by this name
 		}
 	}
 	for at, r := range b.a.trace.literals {
 		if r.ID == c.Old.ID && c.moved() {
-			t.literal(at, fullName(c.New))
+			t.Literal(at, fullName(c.New))
 		}
 	}
 	for at, position := range b.a.trace.outputs {
 		if how == qualified {
-			t.name(at, strconv.Itoa(position))
+			t.Name(at, strconv.Itoa(position))
 		}
 	}
 }
@@ -150,17 +151,17 @@ type qualifier struct {
 	wanted, changed bool
 }
 
-func (b *Bound) respellColumn(t *textEdits, u use, q qualifier, name string) {
-	switch _, last := t.dotted(u.at); {
+func (b *Bound) respellColumn(t *textedit.Editor, u use, q qualifier, name string) {
+	switch _, last := t.Dotted(u.at); {
 	case b.named(u) && q.wanted:
-		t.name(u.at, q.text+"."+parse.QuoteName(name))
+		t.Name(u.at, q.text+"."+parse.QuoteName(name))
 	case b.named(u) && name != u.name:
-		t.replace(last.Start, last.End, parse.QuoteName(name))
+		t.Replace(last.Start, last.End, parse.QuoteName(name))
 	case b.named(u):
 	case last.Token != pg.Token_ASCII_42 && q.changed: // a whole row
-		t.name(u.at, q.text)
+		t.Name(u.at, q.text)
 	case len(b.refs[u.at].Fields) > 1 && q.wanted:
-		t.name(u.at, q.text+".*")
+		t.Name(u.at, q.text+".*")
 	}
 }
 
@@ -169,30 +170,30 @@ func fullName(r *catalog.Relation) string {
 }
 
 // relation gives a relation in FROM its new name, and the old one as its alias.
-func (c Change) relation(t *textEdits, n *pg.RangeVar, how spelling) {
-	first, last := t.dotted(n.Location)
+func (c Change) relation(t *textedit.Editor, n *pg.RangeVar, how spelling) {
+	first, last := t.Dotted(n.Location)
 	if first == nil {
 		return
 	}
 	if c.moved() {
-		t.replace(first.Start, last.End, fullName(c.New))
+		t.Replace(first.Start, last.End, fullName(c.New))
 	}
 	alias, from, to := c.Old.Name, last.End, last.End
 	if n.Alias != nil {
-		i, _ := t.index(last.End)
-		if t.tokens[i].Token == pg.Token_AS {
+		i, _ := t.Index(last.End)
+		if t.Tokens[i].Token == pg.Token_AS {
 			i++
 		}
-		alias, to = n.Alias.Aliasname, t.tokens[i].End
+		alias, to = n.Alias.Aliasname, t.Tokens[i].End
 		if len(n.Alias.Colnames) > 0 {
-			to = t.closing(to).End
+			to = t.Closing(to).End
 		}
 	}
 	switch {
 	case how == aliased:
-		t.replace(from, to, " "+parse.QuoteName(alias)+c.oldNames(t.src, parse.Names(n.Alias.GetColnames())))
+		t.Replace(from, to, " "+parse.QuoteName(alias)+c.oldNames(t.Source, parse.Names(n.Alias.GetColnames())))
 	case n.Alias == nil && c.Old.Name != c.New.Name:
-		t.replace(from, to, " "+parse.QuoteName(alias))
+		t.Replace(from, to, " "+parse.QuoteName(alias))
 	}
 }
 
@@ -234,9 +235,9 @@ func (c Change) oldNames(text string, given []string) string {
 func clipped(name string) string { return strings.ToValidUTF8(name[:min(len(name), 56)], "") }
 
 // window gives the relation of a time window its new name. The old name becomes the alias of the call.
-func (c Change) window(t *textEdits, n *pg.RangeFunction) {
-	t.name(windowRelation(n).Location, fullName(c.New))
-	if end := t.closing(windowCall(n).Location); end != nil && n.Alias == nil && c.Old.Name != c.New.Name {
-		t.replace(end.End, end.End, " "+parse.QuoteName(c.Old.Name))
+func (c Change) window(t *textedit.Editor, n *pg.RangeFunction) {
+	t.Name(windowRelation(n).Location, fullName(c.New))
+	if end := t.Closing(windowCall(n).Location); end != nil && n.Alias == nil && c.Old.Name != c.New.Name {
+		t.Replace(end.End, end.End, " "+parse.QuoteName(c.Old.Name))
 	}
 }

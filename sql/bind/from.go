@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/outputname"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -281,7 +282,7 @@ func (a *analyzer) rangeFunction(rf *pg.RangeFunction, l *queryLevel, around *sc
 				return nil, err
 			}
 		}
-		if len(calls) == 1 && rf.Alias != nil && len(cols) == 1 && cols[0].Name == outputName(call.node) {
+		if len(calls) == 1 && rf.Alias != nil && len(cols) == 1 && cols[0].Name == outputname.Of(call.node) {
 			cols[0].Name = rf.Alias.Aliasname // a function of one column is named as a whole
 		}
 		f.Calls = append(f.Calls, e)
@@ -294,7 +295,7 @@ func (a *analyzer) rangeFunction(rf *pg.RangeFunction, l *queryLevel, around *sc
 	if rf.Alias != nil {
 		it.alias = rf.Alias.Aliasname
 	} else if len(calls) > 0 {
-		it.alias = outputName(calls[0].node)
+		it.alias = outputname.Of(calls[0].node)
 	}
 	return a.item(withFieldColumns(f, records), it, rf.Alias, l)
 }

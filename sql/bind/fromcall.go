@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/outputname"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -33,7 +34,7 @@ func (a *analyzer) functionCall(s *scope, n *pg.Node, defs []*pg.Node) (expr.Exp
 		}
 	}
 	e = a.settle(e)
-	cols := []plan.Column{{Name: outputName(n), Type: e.Type()}}
+	cols := []plan.Column{{Name: outputname.Of(n), Type: e.Type()}}
 	call, ok := e.(*expr.Call)
 	if ok && len(call.Func.SetColumns) > 0 {
 		cols = setColumns(call)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 )
@@ -106,14 +107,14 @@ func (b *Binder) Zone() string {
 
 // WithTypedLiterals returns an expression with a cast behind each literal, so that it keeps its value when a column gets another type.
 func (b *Bound) WithTypedLiterals() (string, error) {
-	return b.edited(func(t *textEdits) {
+	return b.edited(func(t *textedit.Editor) {
 		for at, typ := range b.a.trace.typed {
-			i, ok := t.index(at)
-			if name := expr.FormatType(typ.OID, -1); ok && (i+1 == len(t.tokens) || t.tokens[i+1].Token != pg.Token_TYPECAST) {
+			i, ok := t.Index(at)
+			if name := expr.FormatType(typ.OID, -1); ok && (i+1 == len(t.Tokens) || t.Tokens[i+1].Token != pg.Token_TYPECAST) {
 				if typ.OID == row.BPChar { // character alone means character(1)
 					name = "bpchar"
 				}
-				t.replace(t.tokens[i].End, t.tokens[i].End, "::"+name)
+				t.Replace(t.Tokens[i].End, t.Tokens[i].End, "::"+name)
 			}
 		}
 	})

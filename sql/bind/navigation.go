@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/rowpattern"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -115,7 +116,7 @@ func (r *recognizer) classified(fc *pg.FuncCall) int {
 	if !isPlainCall(fc, "classifier") || len(fc.Args) != 1 || len(fc.Args[0].GetColumnRef().GetFields()) != 1 {
 		return -1
 	}
-	return indexOfName(r.names, parse.LastName(fc.Args[0].GetColumnRef().Fields))
+	return rowpattern.IndexOfName(r.names, parse.LastName(fc.Args[0].GetColumnRef().Fields))
 }
 
 // checkNavigation checks FIRST, LAST, PREV or NEXT. read has the shift of a PREV or NEXT around the call.
@@ -164,7 +165,7 @@ func (r *recognizer) checkAggregate(n *pg.Node) (expr.Expr, error) {
 	fc := n.GetFuncCall()
 	if parse.LastName(fc.Funcname) == "count" && len(fc.Args) == 1 && endsInStar(fc.Args[0]) && !fc.AggDistinct {
 		fields := fc.Args[0].GetColumnRef().GetFields()
-		if len(fields) == 2 && indexOfName(r.names, parse.LastName(fields[:1])) >= 0 {
+		if len(fields) == 2 && rowpattern.IndexOfName(r.names, parse.LastName(fields[:1])) >= 0 {
 			fc = &pg.FuncCall{Funcname: fc.Funcname, AggStar: true, AggFilter: fc.AggFilter, Location: fc.Location}
 		}
 	}
@@ -207,7 +208,7 @@ func (r *recognizer) checkArgument(written *pg.Node, check func() (expr.Expr, er
 func (r *recognizer) setsNamed(n *pg.Node, sets []int) []int {
 	set := r.classified(n.GetFuncCall())
 	if fields := n.GetColumnRef().GetFields(); len(fields) > 0 {
-		if set = indexOfName(r.names, parse.LastName(fields[:1])); set < 0 || len(fields) == 1 && r.inputColumn(n) >= 0 {
+		if set = rowpattern.IndexOfName(r.names, parse.LastName(fields[:1])); set < 0 || len(fields) == 1 && r.inputColumn(n) >= 0 {
 			set = len(r.names)
 		}
 	}

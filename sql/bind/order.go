@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/outputname"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -140,7 +141,7 @@ func (q *selection) expression(n *pg.Node, in place) (int, error) {
 			return i, nil
 		}
 	}
-	q.targets = append(q.targets, target{expr: e, loc: parse.Location(n), junk: true, col: plan.Column{Name: outputName(n), Type: e.Type()}})
+	q.targets = append(q.targets, target{expr: e, loc: parse.Location(n), junk: true, col: plan.Column{Name: outputname.Of(n), Type: e.Type()}})
 	return len(q.targets) - 1, nil
 }
 

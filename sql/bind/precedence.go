@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -130,7 +131,7 @@ func InCatalog(statements string) string {
 	if err != nil {
 		return statements // running them reports the error
 	}
-	t := &textEdits{src: statements}
+	t := &textedit.Editor{Source: statements}
 	for _, st := range list {
 		var relations []*pg.RangeVar
 		with := map[string]bool{}
@@ -138,7 +139,7 @@ func InCatalog(statements string) string {
 			switch n := m.Interface().(type) {
 			case *pg.FuncCall:
 				if len(n.Funcname) == 1 {
-					t.replace(n.Location, n.Location, "pg_catalog.")
+					t.Replace(n.Location, n.Location, "pg_catalog.")
 				}
 			case *pg.CommonTableExpr:
 				with[n.Ctename] = true
@@ -148,11 +149,11 @@ func InCatalog(statements string) string {
 		})
 		for _, rv := range relations {
 			if rv.Schemaname == "" && !with[rv.Relname] && st.Tree.GetSelectStmt() != nil {
-				t.replace(rv.Location, rv.Location, "pg_catalog.")
+				t.Replace(rv.Location, rv.Location, "pg_catalog.")
 			}
 		}
 	}
-	return t.text(0, len(statements))
+	return t.Apply(0, len(statements))
 }
 
 // QualifyBuiltins returns a stored query, expression or standard body with pg_catalog before each call that a routine could take over along a search path.
@@ -164,8 +165,8 @@ func QualifyBuiltins(stored string, in *catalog.Snapshot, path []string) string 
 	if strings.HasPrefix(stored, "RETURN ") || strings.HasPrefix(stored, "BEGIN ATOMIC") {
 		prefix, suffix = "CREATE FUNCTION f() ", ""
 	}
-	t := &textEdits{src: prefix + stored + suffix}
-	list, err := parse.Parse(t.src)
+	t := &textedit.Editor{Source: prefix + stored + suffix}
+	list, err := parse.Parse(t.Source)
 	if err != nil {
 		return stored
 	}
@@ -181,9 +182,9 @@ func QualifyBuiltins(stored string, in *catalog.Snapshot, path []string) string 
 		name := builtinName(fc)
 		for _, schema := range path {
 			if len(in.Overloads(schema, name)) > 0 { // also an overload with closer types takes a call
-				t.replace(fc.Location, fc.Location, "pg_catalog.")
+				t.Replace(fc.Location, fc.Location, "pg_catalog.")
 			}
 		}
 	})
-	return t.text(len(prefix), len(prefix)+len(stored))
+	return t.Apply(len(prefix), len(prefix)+len(stored))
 }

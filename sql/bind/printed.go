@@ -7,6 +7,7 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/miracledb/miracledb/sql/bind/outputname"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -49,7 +50,7 @@ func firstTargets(sel *pg.SelectStmt) []*pg.Node {
 
 func hasName(target *pg.Node, name string) bool {
 	t := target.GetResTarget()
-	return t.Name == name || t.Name == "" && outputName(t.Val) == name
+	return t.Name == name || t.Name == "" && outputname.Of(t.Val) == name
 }
 
 // withOutputNames changes the tree of a query to have other output names, and returns its text; "" if it cannot.

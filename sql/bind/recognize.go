@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/rowpattern"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -121,19 +122,18 @@ func (r *recognizer) checkWithin() error {
 }
 
 func (r *recognizer) checkPattern() error {
-	c, n := &patternCompiler{}, r.node
-	c.declareVariables(r.clause.Pattern)
-	c.compile(r.clause.Pattern)
-	if c.tooLarge() || len(c.variables) > maxPatternVariables {
+	n := r.node
+	steps, variables, fits := rowpattern.Compile(r.clause.Pattern)
+	if !fits {
 		return r.errorf(r.clause.Location, codes.StatementTooComplex, "the row pattern is too large").
-			WithDetail("A pattern has at most %d variables, and at most %d steps once its quantifiers and permutations are written out.", maxPatternVariables, maxPatternSteps).
+			WithDetail("A pattern has at most %d variables, and at most %d steps once its quantifiers and permutations are written out.", rowpattern.MaxVariables, rowpattern.MaxSteps).
 			WithHint("Use + or * with a condition on count(), instead of a large bound.")
 	}
-	if n.WithUnmatched && slices.ContainsFunc(c.steps, func(s plan.PatternStep) bool { return s.Excluded }) {
+	if n.WithUnmatched && slices.ContainsFunc(steps, func(s plan.PatternStep) bool { return s.Excluded }) {
 		return r.errorf(r.clause.Location, codes.Syntax, "a pattern cannot exclude rows under ALL ROWS PER MATCH WITH UNMATCHED ROWS")
 	}
-	r.names, n.Steps, n.Pattern, n.Define = c.variables, c.steps, r.clause.Pattern.String(), make([]expr.Expr, len(c.variables))
-	for i, v := range c.variables {
+	r.names, n.Steps, n.Pattern, n.Define = variables, steps, r.clause.Pattern.String(), make([]expr.Expr, len(variables))
+	for i, v := range variables {
 		n.Variables, n.Sets = append(n.Variables, v.Label), append(n.Sets, []int{i})
 	}
 	return nil
@@ -141,7 +141,7 @@ func (r *recognizer) checkPattern() error {
 
 // variable returns the index of a variable that the pattern has, or if subsets is set, that of a subset too.
 func (r *recognizer) variable(name parse.Name, subsets bool) (int, error) {
-	i := indexOfName(r.names, name.Text)
+	i := rowpattern.IndexOfName(r.names, name.Text)
 	if i < 0 || !subsets && i >= len(r.node.Variables) {
 		return 0, r.errorf(name.Location, codes.UndefinedObject, "pattern variable %q does not appear in PATTERN", name.Text)
 	}
@@ -152,11 +152,11 @@ func (r *recognizer) variable(name parse.Name, subsets bool) (int, error) {
 func (r *recognizer) checkSubsets() error {
 	n := r.node
 	for _, subset := range r.clause.Subsets {
-		if indexOfName(r.names, subset.Text) >= 0 {
+		if rowpattern.IndexOfName(r.names, subset.Text) >= 0 {
 			return r.errorf(subset.Location, codes.DuplicateAlias, "pattern variable %q is already defined", subset.Text)
 		}
-		if len(r.names) == maxPatternVariables {
-			return r.errorf(subset.Location, codes.StatementTooComplex, "a row pattern has at most %d variables and subsets", maxPatternVariables)
+		if len(r.names) == rowpattern.MaxVariables {
+			return r.errorf(subset.Location, codes.StatementTooComplex, "a row pattern has at most %d variables and subsets", rowpattern.MaxVariables)
 		}
 		var members []int
 		for _, member := range subset.Members {
@@ -171,7 +171,7 @@ func (r *recognizer) checkSubsets() error {
 	}
 	n.Sets = append(n.Sets, slices.Concat(n.Sets[:len(n.Variables)]...))
 	input := *r.input
-	if indexOfName(r.names, input.alias) >= 0 { // the variable hides the name of the input
+	if rowpattern.IndexOfName(r.names, input.alias) >= 0 { // the variable hides the name of the input
 		input.alias = ""
 	}
 	r.scope.items, r.scope.pattern = []*item{&input}, r

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/outputname"
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
@@ -36,7 +37,7 @@ func (a *analyzer) sqlValue(v *pg.SQLValueFunction) (expr.Expr, error) {
 	def := sqlValues[v.Op]
 	f := expr.Lookup(def.function)
 	if f == nil {
-		return nil, a.at(v.Location, errs.SQL(codes.FeatureNotSupported, "%s is not supported", sqlValueName(v.Op)))
+		return nil, a.at(v.Location, errs.SQL(codes.FeatureNotSupported, "%s is not supported", outputname.OfSQLValue(v.Op)))
 	}
 	call := &expr.Call{Func: f, Typ: row.T(f.Ret), Pos: a.pos(v.Location)}
 	to := row.T(def.typ)

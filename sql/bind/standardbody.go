@@ -7,6 +7,7 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plpgsql"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -15,7 +16,7 @@ import (
 // ResolveBody binds the names in a RETURN or BEGIN ATOMIC body for good, as those of a view. It rewrites r.Body in its canonical form,
 // with one statement on each line, and fills r.Uses.
 func ResolveBody(r *catalog.Routine, o Options) error {
-	text, err := newTextEdits(r.Body)
+	text, err := textedit.New(r.Body)
 	if err != nil {
 		return err
 	}
@@ -23,7 +24,7 @@ func ResolveBody(r *catalog.Routine, o Options) error {
 		a.canonicalEdits(text, a.st.Tree)
 		a.noteUses(&r.Uses)
 	})
-	r.Body = text.text(0, len(r.Body))
+	r.Body = text.Apply(0, len(r.Body))
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -239,4 +240,14 @@ func Value(sql string, over *catalog.Relation, into row.Type, in *catalog.Snapsh
 		e, err = b.a.coerce(e, into, expr.Assignment, -1, "")
 	}
 	return e, b.a.st.Source, err
+}
+
+// edited returns a bound text after some edits.
+func (b *Bound) edited(change func(*textedit.Editor)) (string, error) {
+	t, err := textedit.New(b.a.st.Source)
+	if err != nil {
+		return "", err
+	}
+	change(t)
+	return t.Apply(len(t.Source)-len(*b.text.SQL), len(t.Source)), nil
 }

@@ -5,6 +5,7 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind/outputname"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -48,7 +49,7 @@ func (a *analyzer) targetList(s *scope, list []*pg.Node, in place) ([]target, er
 		}
 		t := target{expr: e, loc: parse.Location(rt.Val), col: plan.Column{Name: rt.Name, Type: e.Type()}}
 		if rt.Name == "" {
-			t.col.Name = outputName(rt.Val)
+			t.col.Name = outputname.Of(rt.Val)
 		}
 		t.col.Relation, t.col.Attribute = origin(s, e)
 		t.col.Collation = a.collationOf(e).ofColumn(e.Type())

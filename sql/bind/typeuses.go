@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -36,7 +37,7 @@ func (c TypeChange) Respell(text Text) (out Respelled, err error) {
 	} else {
 		plan.WalkExpr(b.value, 0, func(e expr.Expr, _ int) { out.LabelsAsText = out.LabelsAsText || c.readsLabels(e) })
 	}
-	out.Text, err = b.edited(func(t *textEdits) {
+	out.Text, err = b.edited(func(t *textedit.Editor) {
 		for _, u := range b.a.trace.types {
 			c.respell(t, u)
 		}
@@ -44,7 +45,7 @@ func (c TypeChange) Respell(text Text) (out Respelled, err error) {
 	return out, err
 }
 
-func (c TypeChange) respell(t *textEdits, u typeUse) {
+func (c TypeChange) respell(t *textedit.Editor, u typeUse) {
 	switch {
 	case u.literal != nil && u.literal.Typ.EnumOID() == c.New.OID():
 		next := row.NewEnum(row.Enum{OID: c.New.OID(), Labels: c.New.Labels}).Type()
@@ -52,11 +53,11 @@ func (c TypeChange) respell(t *textEdits, u typeUse) {
 			next = next.Array()
 		}
 		if label := u.literal.Value.Text(next); label != u.literal.Value.Text(u.literal.Typ) {
-			t.literal(u.at, label)
+			t.Literal(u.at, label)
 		}
 	case u.named != nil && u.named.ID == c.New.ID && (u.named.Name != c.New.Name || u.named.Schema != c.New.Schema):
-		if first, _ := t.dotted(u.at); first != nil && t.src[first.Start:first.End] != `"`+strconv.FormatUint(uint64(c.New.ID), 10)+`"` {
-			t.name(u.at, parse.QuoteName(c.New.Schema)+"."+parse.QuoteName(c.New.Name))
+		if first, _ := t.Dotted(u.at); first != nil && t.Source[first.Start:first.End] != `"`+strconv.FormatUint(uint64(c.New.ID), 10)+`"` {
+			t.Name(u.at, parse.QuoteName(c.New.Schema)+"."+parse.QuoteName(c.New.Name))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/parse"
 )
 
@@ -21,12 +22,12 @@ func (a *analyzer) queryText(query *pg.Node) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	t, err := newTextEdits(a.st.Source[:to])
+	t, err := textedit.New(a.st.Source[:to])
 	if err != nil {
 		return "", err
 	}
 	a.canonicalEdits(t, query)
-	text := strings.TrimSpace(t.text(from, to))
+	text := strings.TrimSpace(t.Apply(from, to))
 	if with := query.GetSelectStmt().GetWithClause(); with != nil && with.Location < 0 { // the grammar has added it to CREATE RECURSIVE VIEW
 		cte := with.Ctes[0].GetCommonTableExpr()
 		columns := parse.Names(cte.Aliascolnames)
@@ -40,38 +41,38 @@ func (a *analyzer) queryText(query *pg.Node) (string, error) {
 
 // canonicalEdits make a traced text independent of the session and of columns that are added later: relations and types get their
 // schemas, each * is written out, and literals get a spelling with one meaning.
-func (a *analyzer) canonicalEdits(t *textEdits, tree *pg.Node) {
+func (a *analyzer) canonicalEdits(t *textedit.Editor, tree *pg.Node) {
 	w := &nameWalker{a: a}
 	w.walk(tree.ProtoReflect(), nil)
-	t.edits = append(t.edits, w.edits...)
+	t.Edits = append(t.Edits, w.edits...)
 	a.qualifyCollations(t)
 	for at, r := range a.called {
-		if first, last := t.dotted(at); first != nil {
-			t.replace(first.Start, last.Start, parse.QuoteName(r.Qualifier())+".")
+		if first, last := t.Dotted(at); first != nil {
+			t.Replace(first.Start, last.Start, parse.QuoteName(r.Qualifier())+".")
 		}
 	}
 	for at, text := range a.spelled {
-		t.literal(at, text)
+		t.Literal(at, text)
 	}
 	for at, r := range a.trace.literals {
-		t.literal(at, fullName(r))
+		t.Literal(at, fullName(r))
 	}
 	for at, columns := range a.trace.stars {
 		if at >= 0 {
-			t.name(at, columns)
+			t.Name(at, columns)
 			continue
 		}
-		i, _ := t.index(-at)
-		for i > 0 && t.tokens[i].Token != pg.Token_TABLE {
+		i, _ := t.Index(-at)
+		for i > 0 && t.Tokens[i].Token != pg.Token_TABLE {
 			i--
 		}
-		t.replace(t.tokens[i].Start, t.tokens[i].End, "SELECT "+columns+" FROM")
+		t.Replace(t.Tokens[i].Start, t.Tokens[i].End, "SELECT "+columns+" FROM")
 	}
 }
 
 // Canonical returns the canonical form of a text. Earlier releases stored other forms.
 func (b *Bound) Canonical() (string, error) {
-	return b.edited(func(t *textEdits) { b.a.canonicalEdits(t, b.a.st.Tree) })
+	return b.edited(func(t *textedit.Editor) { b.a.canonicalEdits(t, b.a.st.Tree) })
 }
 
 func (b *Bound) canonical() (*Bound, error) {
@@ -85,7 +86,7 @@ func (b *Bound) canonical() (*Bound, error) {
 // qualifiedQuery returns a view's query with every column qualified, or as it is if that would change its meaning.
 func qualifiedQuery(b *Bound) string {
 	view := b.text.Of
-	sql, err := b.edited(func(t *textEdits) { Change{Old: view, New: view}.respell(b, t, qualified) })
+	sql, err := b.edited(func(t *textedit.Editor) { Change{Old: view, New: view}.respell(b, t, qualified) })
 	if err != nil || b.MeansThe(b.text.with(sql, view), b.a.o.Catalog) != nil {
 		return *b.text.SQL
 	}
@@ -105,7 +106,7 @@ func (a *analyzer) dependencies(tree *pg.Node) []delta.RelationID {
 // nameWalker finds the relations that a parse tree names and WITH names do not hide.
 type nameWalker struct {
 	a     *analyzer
-	edits []edit
+	edits []textedit.Edit
 	ids   []delta.RelationID
 	// write puts the schemas into the tree, and leaves the text alone.
 	write bool
@@ -192,7 +193,7 @@ func (w *nameWalker) name(rv *pg.RangeVar, hidden []string) {
 		return
 	}
 	if rv.Schemaname == "" {
-		w.edits = append(w.edits, edit{rv.Location, rv.Location, parse.QuoteName(r.Schema) + "."})
+		w.edits = append(w.edits, textedit.Edit{From: rv.Location, To: rv.Location, Text: parse.QuoteName(r.Schema) + "."})
 	}
 }
 
@@ -206,7 +207,7 @@ func (w *nameWalker) typeName(t *pg.TypeName) {
 	case w.write:
 		t.Names = append([]*pg.Node{pg.MakeStrNode(u.Schema)}, t.Names...)
 	default:
-		w.edits = append(w.edits, edit{t.Location, t.Location, parse.QuoteName(u.Schema) + "."})
+		w.edits = append(w.edits, textedit.Edit{From: t.Location, To: t.Location, Text: parse.QuoteName(u.Schema) + "."})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/calendar"
 )
 
 // Buckets divides a time line as time_bucket does. A point of the line is microseconds since 1970, or an integer. A point's
@@ -91,7 +92,7 @@ func (b *Buckets) align(origin, offset row.Value, elapsed bool) {
 		b.Origin, b.Days, b.Elapsed = monthNumber(b.Origin)+int64(months), int64(days), micros
 		return
 	}
-	day, clock := dayAndTime(b.Origin)
+	day, clock := calendar.DayAndTime(b.Origin)
 	b.Origin = (addMonths(day, months)+int64(days))*microsPerDay + clock
 	switch {
 	case b.Zone != nil && !elapsed:
@@ -180,7 +181,7 @@ func (b *Buckets) start(n int64) int64 {
 	if b.Months != 0 {
 		day = row.DateFromCivil(0, int(b.Origin+n*b.Months)+1, 1) + b.Days
 	} else {
-		day, rest = dayAndTime(b.Origin)
+		day, rest = calendar.DayAndTime(b.Origin)
 		day += n * (b.Width / microsPerDay)
 	}
 	if max(day, day+b.Elapsed/microsPerDay) > lastCalendarDay {
@@ -210,7 +211,7 @@ func (b *Buckets) instant(local int64) int64 {
 }
 
 func monthNumber(micros int64) int64 {
-	day, _ := dayAndTime(micros)
+	day, _ := calendar.DayAndTime(micros)
 	y, m, _ := row.CivilFromDate(day)
 	return int64(y*12 + m - 1)
 }
@@ -229,7 +230,7 @@ func Point(v row.Value) int64 { return dateAsTimestamp(v).Int() }
 func ValueAt(typ row.OID, point int64) row.Value {
 	switch typ {
 	case row.Date:
-		day, _ := dayAndTime(point)
+		day, _ := calendar.DayAndTime(point)
 		return row.NewDate(day)
 	case row.Timestamp, row.TimestampTZ:
 		return row.NewTimestamp(point)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/calendar"
 )
 
 // scalarCasts are the casts that compute, by (from, to); those over text forms are in cast.go.
@@ -200,15 +201,6 @@ func dateToZoned(ctx *Ctx, v row.Value) (row.Value, error) {
 	return localToZoned(ctx, t)
 }
 
-// dayAndTime splits microseconds into days, rounded down, and the rest.
-func dayAndTime(micros int64) (day, rest int64) {
-	day, rest = micros/microsPerDay, micros%microsPerDay
-	if rest < 0 {
-		day, rest = day-1, rest+microsPerDay
-	}
-	return day, rest
-}
-
 func timestampToDate(v row.Value) (row.Value, error) {
 	switch v.IsInf() {
 	case 1:
@@ -216,7 +208,7 @@ func timestampToDate(v row.Value) (row.Value, error) {
 	case -1:
 		return row.NewDate(math.MinInt32), nil
 	}
-	day, _ := dayAndTime(v.Int())
+	day, _ := calendar.DayAndTime(v.Int())
 	return row.NewDate(day), nil
 }
 
@@ -224,7 +216,7 @@ func timestampToTime(v row.Value) (row.Value, error) {
 	if v.IsInf() != 0 {
 		return row.Null, nil
 	}
-	_, rest := dayAndTime(v.Int())
+	_, rest := calendar.DayAndTime(v.Int())
 	return row.NewTime(rest), nil
 }
 
@@ -233,7 +225,7 @@ func zonedToTimeTZ(ctx *Ctx, v row.Value) (row.Value, error) {
 		return row.Null, nil
 	}
 	offset := row.ZoneOffset(v.Int(), ctx.location())
-	_, rest := dayAndTime(v.Int() + int64(offset)*microsPerSecond)
+	_, rest := calendar.DayAndTime(v.Int() + int64(offset)*microsPerSecond)
 	return row.NewTimeTZ(rest, int32(-offset)), nil
 }
 
@@ -244,6 +236,6 @@ func timeToTimeTZ(ctx *Ctx, v row.Value) (row.Value, error) {
 
 func intervalToTime(v row.Value) (row.Value, error) {
 	_, _, micros := v.Interval()
-	_, rest := dayAndTime(micros)
+	_, rest := calendar.DayAndTime(micros)
 	return row.NewTime(rest), nil
 }

@@ -5,6 +5,9 @@
 // columns, sql/duck writes it as DuckDB SQL where DuckDB gives PostgreSQL's answer. One tree, one answer: a differential
 // test compares them with each other and with PostgreSQL.
 //
+// Algorithms that need neither the tree nor a Ctx are packages below this one: calendar, formatting, elementary, charset and rawcipher.
+// The signatures of their functions are declared here, with all others.
+//
 // The package deliberately knows no relation, no plan (a subquery is an opaque Subplan) and no session beyond Env.
 //
 // # Functions are compared with PostgreSQL's

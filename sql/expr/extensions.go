@@ -17,6 +17,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/rawcipher"
 )
 
 // IsExtension reports whether the functions of one of PostgreSQL's extensions are built in, so that CREATE EXTENSION has nothing to do.
@@ -123,8 +124,8 @@ var extensionFuncs = []def{
 
 // cipherFuncs are of pgcrypto too. They are a family of their own, because they were added after the others had their numbers.
 var cipherFuncs = []def{
-	{"encrypt(bytea,bytea,text) bytea", 0, rawCipherFunc("encrypt")},
-	{"decrypt(bytea,bytea,text) bytea", 0, rawCipherFunc("decrypt")},
-	{"encrypt_iv(bytea,bytea,bytea,text) bytea", 0, rawCipherFunc("encrypt_iv")},
-	{"decrypt_iv(bytea,bytea,bytea,text) bytea", 0, rawCipherFunc("decrypt_iv")},
+	{"encrypt(bytea,bytea,text) bytea", 0, rawcipher.Func("encrypt")},
+	{"decrypt(bytea,bytea,text) bytea", 0, rawcipher.Func("decrypt")},
+	{"encrypt_iv(bytea,bytea,bytea,text) bytea", 0, rawcipher.Func("encrypt_iv")},
+	{"decrypt_iv(bytea,bytea,bytea,text) bytea", 0, rawcipher.Func("decrypt_iv")},
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/calendar"
 )
 
 var (
@@ -17,7 +18,7 @@ var (
 
 // The ranges of PostgreSQL's dates and timestamps, as days and microseconds since 1970.
 const (
-	firstDate      = -2440588
+	firstDate      = calendar.JulianEpoch
 	lastDate       = 2145042905
 	firstTimestamp = -210866803200000000
 )
@@ -143,7 +144,7 @@ func addInterval(t, span row.Value, zone row.Zone) (_ row.Value, err error) {
 		if n == 0 || t.IsInf() != 0 {
 			continue
 		}
-		day, clock := dayAndTime(t.Int() + int64(zone.OffsetAt(t.Int()))*microsPerSecond)
+		day, clock := calendar.DayAndTime(t.Int() + int64(zone.OffsetAt(t.Int()))*microsPerSecond)
 		if step == 0 {
 			day = addMonths(day, n)
 		} else {
@@ -259,13 +260,13 @@ func dateAddTimeTZ(a, b row.Value) (row.Value, error) {
 
 func timeAdd(a, b row.Value) (row.Value, error) {
 	_, _, micros := b.Interval()
-	_, rest := dayAndTime(a.Int() + micros%microsPerDay)
+	_, rest := calendar.DayAndTime(a.Int() + micros%microsPerDay)
 	return row.NewTime(rest), nil
 }
 
 func timeSubInterval(a, b row.Value) (row.Value, error) {
 	_, _, micros := b.Interval()
-	_, rest := dayAndTime(a.Int() - micros%microsPerDay)
+	_, rest := calendar.DayAndTime(a.Int() - micros%microsPerDay)
 	return row.NewTime(rest), nil
 }
 
@@ -338,8 +339,8 @@ func age(a, b row.Value) (row.Value, error) {
 	if neg {
 		a, b = b, a
 	}
-	ad, at := dayAndTime(a.Int())
-	bd, bt := dayAndTime(b.Int())
+	ad, at := calendar.DayAndTime(a.Int())
+	bd, bt := calendar.DayAndTime(b.Int())
 	ay, am, aday := row.CivilFromDate(ad)
 	by, bm, bday := row.CivilFromDate(bd)
 	micros, days, months := at-bt, aday-bday, (ay-by)*12+am-bm

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/formatting"
 )
 
 // pathTime is a result of the jsonpath method datetime(): a date, a time or a timestamp, with or without a time zone.
@@ -51,40 +52,17 @@ func emitDatetime(item pathItem, args []string, emit pathSink) error {
 	return pathErrorf(invalidDatetimeItem, "datetime format is not recognized: \"%s\"", text)
 }
 
-// typeOfTemplate returns the type that has the fields of a template, or 0 if no type has.
-func typeOfTemplate(template string) (row.OID, error) {
-	const dated, timed, zoned = 1, 2, 4
-	parts, err := splitTemplate(template, dateWords, true)
-	fields := 0
-	for _, p := range parts {
-		switch strings.TrimRight(p.word, "0123456789") {
-		case "":
-			if !p.quoted && !strings.Contains("-./,':; ", p.text) {
-				return 0, badFormat("invalid datetime format separator: \"%s\"", p.text)
-			}
-		case "FX":
-		case "TZ", "TZH", "TZM", "OF":
-			fields |= zoned
-		case "HH", "MI", "SS", "SSSS", "SSSSS", "MS", "US", "FF", "AM", "PM", "A.M.", "P.M.":
-			fields |= timed
-		default:
-			fields |= dated
-		}
-	}
-	return [...]row.OID{dated: row.Date, timed: row.Time, timed | zoned: row.TimeTZ, dated | timed: row.Timestamp, dated | timed | zoned: row.TimestampTZ}[fields], err
-}
-
 func readPathTime(text, template string) (t *pathTime, err error) {
 	t = &pathTime{}
-	if t.oid, err = typeOfTemplate(template); err != nil {
+	if t.oid, err = formatting.TypeOf(template); err != nil {
 		return nil, err
 	}
-	r := timeReader{exact: true, standard: true}
-	t.day, t.micros, err = r.parse(text, template)
+	r, err := formatting.ParseStandardTime(text, template)
+	t.day, t.micros = r.Day, r.Micros
 	switch {
 	case err != nil:
 	case t.oid == 0:
-		err = badFormat("datetime format has neither a date alone nor a time")
+		err = errs.SQL(codes.InvalidDatetimeFormat, "datetime format has neither a date alone nor a time")
 	case t.oid == row.Date:
 		_, err = date(t.day)
 	case t.day < firstDate || t.day >= row.EndTimestamp/microsPerDay:
@@ -93,11 +71,11 @@ func readPathTime(text, template string) (t *pathTime, err error) {
 	if err != nil {
 		return nil, pathError{err}
 	}
-	if r.precision > 0 {
-		unit := tenTo(int32(6 - r.precision)).Int64()
+	if r.Precision > 0 {
+		unit := tenTo(int32(6 - r.Precision)).Int64()
 		t.micros = (t.micros + unit/2) / unit * unit
 	}
-	t.east = int64(r.zoneSign * (r.zoneHour*3600 + r.zoneMinute*60))
+	t.east = int64(r.East)
 	return t, nil
 }
 

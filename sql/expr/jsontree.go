@@ -10,6 +10,9 @@ import (
 // JSON values are text here (jsonb is normalised text), so the functions cut pieces out of the text and need no tree: a
 // document that was accepted once is known to be well formed.
 
+// blanks are the white space of C's isspace.
+const blanks = " \t\n\v\f\r"
+
 // jsonSpace skips blanks.
 func jsonSpace(s string, i int) int {
 	for i < len(s) && (s[i] == ' ' || s[i] == '\t' || s[i] == '\n' || s[i] == '\r') {

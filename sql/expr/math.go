@@ -8,6 +8,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/elementary"
 )
 
 func floatSqrt(a row.Value) (row.Value, error) {
@@ -38,12 +39,12 @@ func floatPower(a, b row.Value) (row.Value, error) {
 	case x < 0 && math.Floor(y) != y:
 		return row.Null, errComplexPower
 	}
-	return float(nearestPow(x, y), false, isInf(x, y), x == 0 || isInf(x, y))
+	return float(elementary.Pow(x, y), false, isInf(x, y), x == 0 || isInf(x, y))
 }
 
 func floatExp(a row.Value) (row.Value, error) {
 	x := a.Float()
-	return float(wide{hi: x}.exp(), false, isInf(x), isInf(x))
+	return float(elementary.Exp(x), false, isInf(x), isInf(x))
 }
 
 func floatLogWith(log func(float64) float64) unaryFunc {
@@ -90,11 +91,10 @@ func trigonometric(f func(float64) float64) unaryFunc {
 }
 
 func degrees(f float64) float64 { return f / (math.Pi / 180) }
-func radians(f float64) float64 { return f * (math.Pi / 180) }
 
 // floatRadians can underflow.
 func floatRadians(a row.Value) (row.Value, error) {
-	return float(radians(a.Float()), false, true, a.Float() == 0)
+	return float(elementary.Radians(a.Float()), false, true, a.Float() == 0)
 }
 
 func floatSign(a row.Value) (row.Value, error) {
@@ -300,12 +300,12 @@ var mathematics = []def{
 	{"pow(numeric,numeric) numeric", 0, numericPower},
 	{"exp(float8) float8", 0, floatExp},
 	{"exp(numeric) numeric", 0, numericExp},
-	{"ln(float8) float8", 0, floatLogWith(nearestLog)},
+	{"ln(float8) float8", 0, floatLogWith(elementary.Log)},
 	{"ln(numeric) numeric", 0, numericLn},
-	{"log(float8) float8", 0, floatLogWith(nearestLog10)},
+	{"log(float8) float8", 0, floatLogWith(elementary.Log10)},
 	{"log(numeric) numeric", 0, numericLog10},
 	{"log(numeric,numeric) numeric", 0, numericLog},
-	{"log10(float8) float8", 0, floatLogWith(nearestLog10)},
+	{"log10(float8) float8", 0, floatLogWith(elementary.Log10)},
 	{"log10(numeric) numeric", 0, numericLog10},
 	{"ceil(float8) float8", 0, floatFunc(math.Ceil)},
 	{"ceil(numeric) numeric", 0, numericCeil},
@@ -339,23 +339,25 @@ var mathematics = []def{
 	{"pi() float8", 0, func([]row.Value) (row.Value, error) { return row.NewFloat(math.Pi), nil }},
 	{"degrees(float8) float8", 0, floatFunc(degrees)},
 	{"radians(float8) float8", 0, floatRadians},
-	{"sin(float8) float8", 0, trigonometric(nearestSin)},
-	{"cos(float8) float8", 0, trigonometric(nearestCos)},
-	{"tan(float8) float8", 0, trigonometric(nearestTan)},
-	{"cot(float8) float8", 0, trigonometric(func(f float64) float64 { return 1 / nearestTan(f) })},
-	{"asin(float8) float8", 0, domainFunc(nearestAsin, -1, 1)},
-	{"acos(float8) float8", 0, domainFunc(nearestAcos, -1, 1)},
-	{"atan(float8) float8", 0, floatFunc(nearestAtan)},
-	{"atan2(float8,float8) float8", 0, func(a, b row.Value) (row.Value, error) { return row.NewFloat(nearestAtan2(a.Float(), b.Float())), nil }},
-	{"sinh(float8) float8", 0, unchecked(hyperbolic(math.Sinh))},
-	{"cosh(float8) float8", 0, unchecked(hyperbolic(math.Cosh))},
+	{"sin(float8) float8", 0, trigonometric(elementary.Sin)},
+	{"cos(float8) float8", 0, trigonometric(elementary.Cos)},
+	{"tan(float8) float8", 0, trigonometric(elementary.Tan)},
+	{"cot(float8) float8", 0, trigonometric(func(f float64) float64 { return 1 / elementary.Tan(f) })},
+	{"asin(float8) float8", 0, domainFunc(elementary.Asin, -1, 1)},
+	{"acos(float8) float8", 0, domainFunc(elementary.Acos, -1, 1)},
+	{"atan(float8) float8", 0, floatFunc(elementary.Atan)},
+	{"atan2(float8,float8) float8", 0, func(a, b row.Value) (row.Value, error) {
+		return row.NewFloat(elementary.Atan2(a.Float(), b.Float())), nil
+	}},
+	{"sinh(float8) float8", 0, unchecked(elementary.Hyperbolic(math.Sinh))},
+	{"cosh(float8) float8", 0, unchecked(elementary.Hyperbolic(math.Cosh))},
 	{"tanh(float8) float8", 0, floatFunc(math.Tanh)},
 	{"asinh(float8) float8", 0, floatFunc(math.Asinh)},
 	{"acosh(float8) float8", 0, domainFunc(math.Acosh, 1, math.Inf(1))},
 	{"atanh(float8) float8", 0, domainFunc(math.Atanh, -1, 1)},
-	{"sind(float8) float8", 0, trigonometric(sinDegrees)},
-	{"cosd(float8) float8", 0, trigonometric(cosDegrees)},
-	{"tand(float8) float8", 0, trigonometric(tanDegrees)},
+	{"sind(float8) float8", 0, trigonometric(elementary.SinDegrees)},
+	{"cosd(float8) float8", 0, trigonometric(elementary.CosDegrees)},
+	{"tand(float8) float8", 0, trigonometric(elementary.TanDegrees)},
 }
 
 func numericScale(a row.Value) (row.Value, error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/regex"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/charset"
 )
 
 // texts makes a function of one string.
@@ -447,8 +448,8 @@ var strs = []def{
 	{"sha512(bytea) bytea", 0, sum(func(b []byte) []byte { s := sha512.Sum512(b); return s[:] })},
 	{"encode(bytea,text) text", 0, encode},
 	{"decode(text,text) bytea", 0, decode},
-	{"convert_from(bytea,name) text", stable, convertFrom},
-	{"convert_to(text,name) bytea", stable, convertTo},
+	{"convert_from(bytea,name) text", stable, charset.ConvertFrom},
+	{"convert_to(text,name) bytea", stable, charset.ConvertTo},
 	{"get_byte(bytea,int4) int4", 0, getByte},
 	{"set_byte(bytea,int4,int4) bytea", 0, setByte},
 	{"to_hex(int4) text", 0, toHex32},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/charset"
 )
 
 // Version is what version() says: clients read PostgreSQL's number in it.
@@ -335,8 +336,8 @@ var systemFuncs = []def{
 	{"pg_column_size(any) int4", stable, binder(columnSize)},
 	{"pg_client_encoding() name", stable, constant(row.NewText("UTF8"))},
 	{"getdatabaseencoding() name", stable, constant(row.NewText("UTF8"))},
-	{"pg_encoding_to_char(int4) name", stable, encodingName},
-	{"pg_char_to_encoding(name) int4", stable, encodingNumber},
+	{"pg_encoding_to_char(int4) name", stable, charset.Name},
+	{"pg_char_to_encoding(name) int4", stable, charset.Number},
 	{"pg_size_pretty(int8) text", 0, sizePretty},
 	{"pg_size_pretty(numeric) text", 0, sizePretty},
 	{"pg_size_bytes(text) int8", 0, sizeBytes},

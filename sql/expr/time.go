@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/calendar"
 )
 
 func (c *Ctx) now() row.Value { return row.NewTimestamp(c.Now.UnixMicro()) }
@@ -114,7 +115,7 @@ func timeTZToZone(ctx *Ctx, args []row.Value) (row.Value, error) {
 	if magnitude(offset) >= 16*3600 { // no text or record could hold the result
 		return row.Null, errs.SQL(codes.InvalidTimeZoneDisplacementValue, "time zone displacement out of range")
 	}
-	_, rest := dayAndTime(args[1].Int() + int64(args[1].West())*microsPerSecond + offset*microsPerSecond)
+	_, rest := calendar.DayAndTime(args[1].Int() + int64(args[1].West())*microsPerSecond + offset*microsPerSecond)
 	return row.NewTimeTZ(rest, int32(-offset)), nil
 }
 
@@ -312,6 +313,8 @@ func zonedAge(ctx *Ctx, args []row.Value) (row.Value, error) {
 
 // today is midnight of the current date.
 func (c *Ctx) today() row.Value {
-	day, _ := dayAndTime(row.UTCToLocal(c.now().Int(), c.location()))
+	day, _ := calendar.DayAndTime(row.UTCToLocal(c.now().Int(), c.location()))
 	return row.NewTimestamp(day * microsPerDay)
 }
+
+func isDigit(c byte) bool { return c >= '0' && c <= '9' }

@@ -1,6 +1,9 @@
 package expr
 
-import "github.com/miracledb/miracledb/internal/row"
+import (
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/formatting"
+)
 
 // dateTime holds the functions and operators of dates, times and intervals (PostgreSQL 9.9).
 var dateTime = []def{
@@ -115,5 +118,5 @@ func timeOfDay(ctx *Ctx, args []row.Value) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
-	return formatTime(ctx, "Dy Mon DD HH24:MI:SS.US YYYY TZ", v, true)
+	return formatting.FormatTime("Dy Mon DD HH24:MI:SS.US YYYY TZ", v, ctx.location())
 }

@@ -7,43 +7,8 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/calendar"
 )
-
-// clockParts are a local date and time taken apart.
-type clockParts struct {
-	day                  int64 // since 1970
-	year, month, mday    int
-	micros               int64 // since midnight
-	hour, minute, second int
-}
-
-// clockOf has no date, and any number of hours.
-func clockOf(micros int64) clockParts {
-	return clockParts{micros: micros, hour: int(micros / microsPerHour), minute: int(micros / (60 * microsPerSecond) % 60), second: int(micros / microsPerSecond % 60)}
-}
-
-func (p clockParts) on(day int64) clockParts {
-	p.day = day
-	p.year, p.month, p.mday = row.CivilFromDate(day)
-	return p
-}
-
-func partsOf(local int64) clockParts {
-	day, micros := dayAndTime(local)
-	return clockOf(micros).on(day)
-}
-
-// dayOfWeek is 0 for Sunday.
-func dayOfWeek(day int64) int { return int(((day+4)%7 + 7) % 7) }
-
-func isoDayOfWeek(day int64) int { return (dayOfWeek(day)+6)%7 + 1 }
-
-// isoWeek is the ISO 8601 year and week of a day.
-func isoWeek(day int64) (year, week int) {
-	thursday := day + int64(4-isoDayOfWeek(day))
-	year, _, _ = row.CivilFromDate(thursday)
-	return year, int(thursday-row.DateFromCivil(year, 1, 1))/7 + 1
-}
 
 // dateField normalises the spelling of a field of EXTRACT or date_trunc; "" when there is none.
 func dateField(s string) string {
@@ -98,8 +63,8 @@ func whole(n int) row.Value { return row.NewNumeric(int64(n), 0) }
 
 // extractLocal is EXTRACT over a local date and time; utc is the instant for epoch and offset the zone's, east, when
 // zoned.
-func extractLocal(field string, p clockParts, utc int64, offset int, zoned bool, typ string) (row.Value, error) {
-	secondMicros := p.micros % (60 * microsPerSecond)
+func extractLocal(field string, p calendar.Parts, utc int64, offset int, zoned bool, typ string) (row.Value, error) {
+	secondMicros := p.Micros % (60 * microsPerSecond)
 	switch dateField(field) {
 	case "microseconds":
 		return row.NewNumeric(secondMicros, 0), nil
@@ -108,14 +73,14 @@ func extractLocal(field string, p clockParts, utc int64, offset int, zoned bool,
 	case "second":
 		return row.NewNumeric(secondMicros, 6), nil
 	case "minute":
-		return whole(p.minute), nil
+		return whole(p.Minute), nil
 	case "hour":
-		return whole(p.hour), nil
+		return whole(p.Hour), nil
 	case "epoch":
 		return row.NewNumeric(utc, 6), nil
 	case "julian":
-		whole := row.NewNumeric(p.day+2440588, 0)
-		part, err := numericDiv(row.NewNumeric(p.micros, 0), row.NewNumeric(microsPerDay, 0))
+		whole := row.NewNumeric(p.Day+2440588, 0)
+		part, err := numericDiv(row.NewNumeric(p.Micros, 0), row.NewNumeric(microsPerDay, 0))
 		if err != nil {
 			return row.Null, err
 		}
@@ -138,34 +103,34 @@ func extractLocal(field string, p clockParts, utc int64, offset int, zoned bool,
 }
 
 // extractDay is the fields of a date.
-func extractDay(field string, p clockParts) (row.Value, bool) {
+func extractDay(field string, p calendar.Parts) (row.Value, bool) {
 	switch field {
 	case "day":
-		return whole(p.mday), true
+		return whole(p.MonthDay), true
 	case "month":
-		return whole(p.month), true
+		return whole(p.Month), true
 	case "quarter":
-		return whole((p.month-1)/3 + 1), true
+		return whole((p.Month-1)/3 + 1), true
 	case "week":
-		_, w := isoWeek(p.day)
+		_, w := calendar.ISOWeek(p.Day)
 		return whole(w), true
 	case "year":
-		return whole(visibleYear(p.year)), true
+		return whole(visibleYear(p.Year)), true
 	case "isoyear":
-		y, _ := isoWeek(p.day)
+		y, _ := calendar.ISOWeek(p.Day)
 		return whole(visibleYear(y)), true
 	case "decade":
-		return whole(floorDiv(p.year, 10)), true
+		return whole(floorDiv(p.Year, 10)), true
 	case "century":
-		return whole(period(p.year, 100)), true
+		return whole(calendar.Period(p.Year, 100)), true
 	case "millennium":
-		return whole(period(p.year, 1000)), true
+		return whole(calendar.Period(p.Year, 1000)), true
 	case "dow":
-		return whole(dayOfWeek(p.day)), true
+		return whole(calendar.DayOfWeek(p.Day)), true
 	case "isodow":
-		return whole(isoDayOfWeek(p.day)), true
+		return whole(calendar.ISODayOfWeek(p.Day)), true
 	case "doy":
-		return whole(int(p.day-row.DateFromCivil(p.year, 1, 1)) + 1), true
+		return whole(int(p.Day-row.DateFromCivil(p.Year, 1, 1)) + 1), true
 	}
 	return row.Null, false
 }
@@ -176,14 +141,6 @@ func visibleYear(y int) int {
 		return y - 1
 	}
 	return y
-}
-
-// period is the century or millennium of a year: the first has year 1, there is no zeroth.
-func period(year, length int) int {
-	if year > 0 {
-		return (year + length - 1) / length
-	}
-	return -((length - 1 - (year - 1)) / length)
 }
 
 // extractInfinite is EXTRACT of an infinity: infinite for what grows for ever, NULL for what cycles.
@@ -205,7 +162,7 @@ func extractTimestamp(field, v row.Value) (row.Value, error) {
 	if s := v.IsInf(); s != 0 {
 		return extractInfinite(field.Str(), s, typ)
 	}
-	return extractLocal(field.Str(), partsOf(v.Int()), v.Int(), 0, false, typ)
+	return extractLocal(field.Str(), calendar.PartsOf(v.Int()), v.Int(), 0, false, typ)
 }
 
 func extractZoned(ctx *Ctx, args []row.Value) (row.Value, error) {
@@ -215,12 +172,12 @@ func extractZoned(ctx *Ctx, args []row.Value) (row.Value, error) {
 		return extractInfinite(field, s, typ)
 	}
 	offset := row.ZoneOffset(v.Int(), ctx.location())
-	return extractLocal(field, partsOf(v.Int()+int64(offset)*microsPerSecond), v.Int(), offset, true, typ)
+	return extractLocal(field, calendar.PartsOf(v.Int()+int64(offset)*microsPerSecond), v.Int(), offset, true, typ)
 }
 
 func extractDate(field, v row.Value) (row.Value, error) {
 	name := dateField(field.Str())
-	if _, known := extractDay(name, clockParts{}); v.IsInf() != 0 && (known || name == "epoch" || name == "julian") {
+	if _, known := extractDay(name, calendar.Parts{}); v.IsInf() != 0 && (known || name == "epoch" || name == "julian") {
 		return extractInfinite(field.Str(), v.IsInf(), "date")
 	}
 	switch name {
@@ -229,7 +186,7 @@ func extractDate(field, v row.Value) (row.Value, error) {
 	case "julian":
 		return row.NewNumeric(v.Int()+2440588, 0), nil
 	}
-	if out, ok := extractDay(name, clockParts{}.on(v.Int())); ok {
+	if out, ok := extractDay(name, calendar.Parts{}.On(v.Int())); ok {
 		return out, nil
 	}
 	return row.Null, noField(field.Str(), "date")
@@ -238,7 +195,7 @@ func extractDate(field, v row.Value) (row.Value, error) {
 func extractTime(field, v row.Value) (row.Value, error) {
 	switch dateField(field.Str()) {
 	case "microseconds", "milliseconds", "second", "minute", "hour", "epoch":
-		return extractLocal(field.Str(), clockOf(v.Int()), v.Int(), 0, false, "")
+		return extractLocal(field.Str(), calendar.ClockOf(v.Int()), v.Int(), 0, false, "")
 	}
 	return row.Null, noField(field.Str(), "time without time zone")
 }
@@ -246,7 +203,7 @@ func extractTime(field, v row.Value) (row.Value, error) {
 func extractTimeTZ(field, v row.Value) (row.Value, error) {
 	switch dateField(field.Str()) {
 	case "microseconds", "milliseconds", "second", "minute", "hour", "epoch", "timezone", "timezone_hour", "timezone_minute":
-		return extractLocal(field.Str(), clockOf(v.Int()), v.Int()+int64(v.West())*microsPerSecond, -int(v.West()), true, "")
+		return extractLocal(field.Str(), calendar.ClockOf(v.Int()), v.Int()+int64(v.West())*microsPerSecond, -int(v.West()), true, "")
 	}
 	return row.Null, noField(field.Str(), "time with time zone")
 }
@@ -320,35 +277,35 @@ func zonedPart(ctx *Ctx, args []row.Value) (row.Value, error) {
 
 // truncLocal cuts a local time to a field.
 func truncLocal(field string, local int64, typ string) (int64, error) {
-	p := partsOf(local)
+	p := calendar.PartsOf(local)
 	midnight := func(y, m, d int) int64 { return row.DateFromCivil(y, m, d) * microsPerDay }
 	switch dateField(field) {
 	case "microseconds":
 		return local, nil
 	case "milliseconds":
-		return p.day*microsPerDay + p.micros/1000*1000, nil
+		return p.Day*microsPerDay + p.Micros/1000*1000, nil
 	case "second":
-		return p.day*microsPerDay + p.micros/microsPerSecond*microsPerSecond, nil
+		return p.Day*microsPerDay + p.Micros/microsPerSecond*microsPerSecond, nil
 	case "minute":
-		return p.day*microsPerDay + p.micros/(60*microsPerSecond)*(60*microsPerSecond), nil
+		return p.Day*microsPerDay + p.Micros/(60*microsPerSecond)*(60*microsPerSecond), nil
 	case "hour":
-		return p.day*microsPerDay + p.micros/microsPerHour*microsPerHour, nil
+		return p.Day*microsPerDay + p.Micros/microsPerHour*microsPerHour, nil
 	case "day":
-		return p.day * microsPerDay, nil
+		return p.Day * microsPerDay, nil
 	case "week":
-		return (p.day - int64(isoDayOfWeek(p.day)-1)) * microsPerDay, nil
+		return (p.Day - int64(calendar.ISODayOfWeek(p.Day)-1)) * microsPerDay, nil
 	case "month":
-		return midnight(p.year, p.month, 1), nil
+		return midnight(p.Year, p.Month, 1), nil
 	case "quarter":
-		return midnight(p.year, (p.month-1)/3*3+1, 1), nil
+		return midnight(p.Year, (p.Month-1)/3*3+1, 1), nil
 	case "year":
-		return midnight(p.year, 1, 1), nil
+		return midnight(p.Year, 1, 1), nil
 	case "decade":
-		return midnight(floorDiv(p.year, 10)*10, 1, 1), nil
+		return midnight(floorDiv(p.Year, 10)*10, 1, 1), nil
 	case "century":
-		return midnight(floorDiv(p.year-1, 100)*100+1, 1, 1), nil
+		return midnight(floorDiv(p.Year-1, 100)*100+1, 1, 1), nil
 	case "millennium":
-		return midnight(floorDiv(p.year-1, 1000)*1000+1, 1, 1), nil
+		return midnight(floorDiv(p.Year-1, 1000)*1000+1, 1, 1), nil
 	}
 	return 0, noUnit(field, typ)
 }

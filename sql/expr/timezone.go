@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/calendar"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
 const (
-	microsPerSecond = int64(1_000_000)
-	microsPerHour   = 3600 * microsPerSecond
-	microsPerDay    = 24 * microsPerHour
+	microsPerSecond = calendar.MicrosPerSecond
+	microsPerHour   = calendar.MicrosPerHour
+	microsPerDay    = calendar.MicrosPerDay
 )
 
 var (

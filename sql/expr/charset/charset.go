@@ -1,4 +1,4 @@
-package expr
+package charset
 
 import (
 	"slices"
@@ -29,14 +29,16 @@ func findEncoding(name string) int {
 	return slices.IndexFunc(encodings, func(e string) bool { return e == encodingAliases[name] || encodingPunctuation.Replace(e) == name })
 }
 
-func encodingName(a row.Value) (row.Value, error) {
+// Name is pg_encoding_to_char.
+func Name(a row.Value) (row.Value, error) {
 	if n := a.Int(); n >= 0 && n < int64(len(encodings)) {
 		return row.NewText(encodings[n]), nil
 	}
 	return row.NewText(""), nil
 }
 
-func encodingNumber(a row.Value) (row.Value, error) {
+// Number is pg_char_to_encoding.
+func Number(a row.Value) (row.Value, error) {
 	return row.NewInt(int64(findEncoding(a.Str()))), nil
 }
 
@@ -57,7 +59,8 @@ func untranslatable(c rune, encoding string) error {
 	return errs.SQL(codes.UntranslatableCharacter, "character 0x%02x has no equivalent in encoding \"%s\"", c, encoding)
 }
 
-func convertTo(text, name row.Value) (row.Value, error) {
+// ConvertTo is convert_to.
+func ConvertTo(text, name row.Value) (row.Value, error) {
 	set, err := characterSet(name.Str(), text.Str())
 	if set == nil {
 		return row.NewBytes([]byte(text.Str())), err
@@ -73,7 +76,8 @@ func convertTo(text, name row.Value) (row.Value, error) {
 	return row.NewBytes(out), nil
 }
 
-func convertFrom(data, name row.Value) (row.Value, error) {
+// ConvertFrom is convert_from.
+func ConvertFrom(data, name row.Value) (row.Value, error) {
 	s := data.Str()
 	set, err := characterSet(name.Str(), s)
 	if err != nil {

@@ -1,4 +1,4 @@
-package bind
+package outputname
 
 import (
 	"strings"
@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/parse"
 )
 
-// outputName is the name PostgreSQL gives an unnamed SELECT column (FigureColname).
-func outputName(n *pg.Node) string {
+// Of is the name PostgreSQL gives an unnamed SELECT column (FigureColname).
+func Of(n *pg.Node) string {
 	if name, _ := nameOf(n); name != "" {
 		return name
 	}
@@ -55,7 +55,7 @@ func nameOf(n *pg.Node) (name string, good bool) {
 		}
 		return "greatest", true
 	case *pg.Node_SqlvalueFunction:
-		return sqlValueName(x.SqlvalueFunction.Op), true
+		return OfSQLValue(x.SqlvalueFunction.Op), true
 	case *pg.Node_GroupingFunc:
 		return "grouping", true
 	case *pg.Node_CoalesceExpr:
@@ -104,10 +104,10 @@ func firstColumn(s *pg.SelectStmt) string {
 	if t.GetName() != "" {
 		return t.Name
 	}
-	return outputName(t.GetVal())
+	return Of(t.GetVal())
 }
 
-// sqlValueName is the keyword of CURRENT_DATE and its kin, which stands in the tree by its precision too.
-func sqlValueName(op pg.SQLValueFunctionOp) string {
+// OfSQLValue is the keyword of CURRENT_DATE and its kin, which stands in the tree by its precision too.
+func OfSQLValue(op pg.SQLValueFunctionOp) string {
 	return strings.ToLower(strings.TrimSuffix(strings.TrimPrefix(op.String(), "SVFOP_"), "_N"))
 }

@@ -1,4 +1,4 @@
-package expr
+package formatting
 
 import (
 	"strings"
@@ -7,6 +7,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 )
 
 // templatePart is one pattern of to_char and its relatives (PostgreSQL 9.8) with its modifiers, or one literal character.
@@ -103,17 +104,25 @@ func ordinal(digits, pattern string) string {
 	return cased(pattern, suffix)
 }
 
-// templates holds the functions that format and read by a template (PostgreSQL 9.8).
-var templates = []def{
-	{"to_char(timestamp,text) text", stable, toCharTimestamp},
-	{"to_char(timestamptz,text) text", stable, toCharZoned},
-	{"to_char(interval,text) text", stable, toCharTimestamp},
-	{"to_char(numeric,text) text", stable, toCharNumber(numericDigits)},
-	{"to_char(int4,text) text", stable, toCharNumber(integerDigits(32))},
-	{"to_char(int8,text) text", stable, toCharNumber(integerDigits(64))},
-	{"to_char(float4,text) text", stable, toCharNumber(floatDigits(6))},
-	{"to_char(float8,text) text", stable, toCharNumber(floatDigits(15))},
-	{"to_date(text,text) date", stable, toDate},
-	{"to_timestamp(text,text) timestamptz", stable, toTimestamp},
-	{"to_number(text,text) numeric", stable, toNumber},
+// TypeOf returns the type that has the fields of a template, or 0 if no type has.
+func TypeOf(template string) (row.OID, error) {
+	const dated, timed, zoned = 1, 2, 4
+	parts, err := splitTemplate(template, dateWords, true)
+	fields := 0
+	for _, p := range parts {
+		switch strings.TrimRight(p.word, "0123456789") {
+		case "":
+			if !p.quoted && !strings.Contains("-./,':; ", p.text) {
+				return 0, badFormat("invalid datetime format separator: \"%s\"", p.text)
+			}
+		case "FX":
+		case "TZ", "TZH", "TZM", "OF":
+			fields |= zoned
+		case "HH", "MI", "SS", "SSSS", "SSSSS", "MS", "US", "FF", "AM", "PM", "A.M.", "P.M.":
+			fields |= timed
+		default:
+			fields |= dated
+		}
+	}
+	return [...]row.OID{dated: row.Date, timed: row.Time, timed | zoned: row.TimeTZ, dated | timed: row.Timestamp, dated | timed | zoned: row.TimestampTZ}[fields], err
 }

@@ -1,4 +1,4 @@
-package expr
+package rawcipher
 
 import (
 	"bytes"
@@ -73,8 +73,8 @@ func (c rawCipher) apply(data []byte, key, iv string, encrypt bool) error {
 	return nil
 }
 
-// rawCipherFunc returns encrypt, decrypt, encrypt_iv or decrypt_iv, whose arguments are (data, key [, iv], type).
-func rawCipherFunc(name string) func([]row.Value) (row.Value, error) {
+// Func returns encrypt, decrypt, encrypt_iv or decrypt_iv, whose arguments are (data, key [, iv], type).
+func Func(name string) func([]row.Value) (row.Value, error) {
 	encrypt, failure := strings.HasPrefix(name, "encrypt"), "Decryption failed"
 	if encrypt {
 		failure = "Encryption failed"

@@ -1,7 +1,6 @@
-package expr
+package formatting
 
 import (
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -12,83 +11,43 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// digitsFunc returns a number as a template needs it: Roman, with an exponent, or shifted and rounded. It may shorten the template's fraction.
-type digitsFunc func(t *numberTemplate, v row.Value) (string, error)
+// DigitsFunc returns a number as a template needs it: Roman, with an exponent, or shifted and rounded. It may shorten the template's fraction.
+type DigitsFunc func(t *NumberTemplate, v row.Value) (string, error)
 
-func numericDigits(t *numberTemplate, v row.Value) (_ string, err error) {
-	switch {
-	case t.roman:
-		n, err := numericToInt(v, 32)
-		return roman(float64(n.Int())), err
-	case t.exponent && !finite(v):
-		return t.noExponent(), nil
-	case t.exponent:
-		n, scale := bigOf(v)
-		digits, exponent := len(strings.TrimPrefix(n.String(), "-")), 0
-		if n.Sign() != 0 {
-			exponent = digits - 1 - int(scale)
-		}
-		mantissa, err := fromBig(bigDivide(n, tenTo(int32(digits-1)), int32(t.after)), int32(t.after))
-		return fmt.Sprintf("%se%+03d", mantissa.AppendNumeric(nil), exponent), err
-	case t.shifts:
-		factor, _ := fromBig(tenTo(int32(t.shift)), 0)
-		if v, err = numericMul(v, factor); err != nil {
-			return "", err
-		}
-	}
-	return string(row.RoundNumeric(v, int32(min(t.after, maxResultScale))).AppendNumeric(nil)), nil
-}
-
-func integerDigits(width int) digitsFunc {
-	return func(t *numberTemplate, v row.Value) (string, error) {
-		if t.exponent && width == 32 {
-			return floatDigits(15)(t, row.NewFloat(float64(v.Int())))
-		}
-		if t.shifts && !t.roman {
-			factor, err := floatToInt(math.Pow10(t.shift), width)
-			if err == nil {
-				_, err = intMul(width)(v, factor)
-			}
-			if err != nil {
-				return "", err
-			}
-		}
-		return numericDigits(t, row.NumericFromInt(v.Int()))
-	}
-}
-
-// floatDigits shows no more of the fraction than the type's precision allows.
-func floatDigits(precision int) digitsFunc {
-	return func(t *numberTemplate, v row.Value) (string, error) {
+// FloatDigits shows no more of the fraction than the type's precision allows.
+func FloatDigits(precision int) DigitsFunc {
+	return func(t *NumberTemplate, v row.Value) (string, error) {
 		f := v.Float()
 		text := func(f float64, decimals int) string {
-			if isInf(f) || f != f {
+			if math.IsInf(f, 0) || f != f {
 				return row.NewFloat(f).Text(row.T(row.Float8))
 			}
 			return strconv.FormatFloat(f, 'f', decimals, 64)
 		}
 		switch {
-		case t.roman:
-			return roman(math.RoundToEven(f)), nil
-		case t.exponent && (isInf(f) || f != f):
-			return t.noExponent(), nil
-		case t.exponent:
-			return strconv.FormatFloat(f, 'e', t.after, 64), nil
+		case t.Roman:
+			return Roman(math.RoundToEven(f)), nil
+		case t.Exponent && (math.IsInf(f, 0) || f != f):
+			return t.NoExponent(), nil
+		case t.Exponent:
+			return strconv.FormatFloat(f, 'e', t.After, 64), nil
 		case precision < 15:
-			f = float64(float32(f) * float32(math.Pow10(t.shift)))
+			f = float64(float32(f) * float32(math.Pow10(t.Shift)))
 		default:
-			f *= math.Pow10(t.shift)
+			f *= math.Pow10(t.Shift)
 		}
-		t.after = max(min(t.after, precision-len(text(math.Abs(f), 0))), 0)
-		return text(f, t.after), nil
+		t.After = max(min(t.After, precision-len(text(math.Abs(f), 0))), 0)
+		return text(f, t.After), nil
 	}
 }
 
-func (t *numberTemplate) noExponent() string {
-	return strings.Repeat("#", t.before) + "." + strings.Repeat("#", t.after+4)
+// NoExponent is what a template with an exponent shows of NaN and the infinities.
+func (t *NumberTemplate) NoExponent() string {
+	return strings.Repeat("#", t.before) + "." + strings.Repeat("#", t.After+4)
 }
 
-func roman(f float64) string {
+// Roman writes a whole number in Roman numerals, or # signs if they cannot express it.
+func Roman(f float64) string {
 	if !(f >= 1 && f <= 3999) {
 		return strings.Repeat("#", 15)
 	}
@@ -101,8 +60,8 @@ func roman(f float64) string {
 	return s
 }
 
-// toCharNumber makes to_char of one type of number.
-func toCharNumber(digitsOf digitsFunc) binaryFunc {
+// ToCharNumber makes to_char of one type of number.
+func ToCharNumber(digitsOf DigitsFunc) func(v, template row.Value) (row.Value, error) {
 	return func(v, template row.Value) (row.Value, error) {
 		t, err := parseNumberTemplate(template.Str())
 		if err != nil || template.Str() == "" {
@@ -112,9 +71,9 @@ func toCharNumber(digitsOf digitsFunc) binaryFunc {
 		switch {
 		case err != nil:
 			return row.Null, err
-		case t.exponent && digits[0] != '-':
+		case t.Exponent && digits[0] != '-':
 			return row.NewText(" " + digits), nil
-		case t.exponent:
+		case t.Exponent:
 			return row.NewText(digits), nil
 		}
 		return newNumberWriter(t, digits).write()
@@ -123,7 +82,7 @@ func toCharNumber(digitsOf digitsFunc) binaryFunc {
 
 // numberWriter lays digits into a template.
 type numberWriter struct {
-	*numberTemplate
+	*NumberTemplate
 	digits string // with the point, without the sign
 	symbol byte   // + or -
 	// padding is the number of the template's places before the first digit.
@@ -136,19 +95,19 @@ type numberWriter struct {
 	out                             []byte
 }
 
-func newNumberWriter(t *numberTemplate, digits string) *numberWriter {
-	w := &numberWriter{numberTemplate: t, symbol: '+', last: -1, digits: digits}
-	if t.roman {
+func newNumberWriter(t *NumberTemplate, digits string) *numberWriter {
+	w := &numberWriter{NumberTemplate: t, symbol: '+', last: -1, digits: digits}
+	if t.Roman {
 		w.symbol = 0
 		return w
 	}
 	if digits[0] == '-' {
 		w.symbol, w.digits = '-', digits[1:]
 	}
-	t.before += t.shift
+	t.before += t.Shift
 	whole, _, _ := strings.Cut(w.digits, ".")
 	if w.padding = t.before - len(whole); w.padding < 0 {
-		w.padding, w.digits = 0, strings.Repeat("#", t.before)+"."+strings.Repeat("#", t.after)
+		w.padding, w.digits = 0, strings.Repeat("#", t.before)+"."+strings.Repeat("#", t.After)
 	}
 	w.needsSign = !t.minus && (t.plus || t.sign || !t.fill || w.symbol == '-')
 	t.brackets = t.brackets && (t.plus || t.minus || !t.fill || w.symbol == '-')
@@ -156,7 +115,7 @@ func newNumberWriter(t *numberTemplate, digits string) *numberWriter {
 	if t.fill && t.point && strings.Contains(w.digits, ".") {
 		w.last = max(len(strings.TrimRight(w.digits, "0"))-1, min(len(w.digits)-1, t.zeroTo-w.padding))
 	}
-	w.closeAt = t.before + t.after - 2
+	w.closeAt = t.before + t.After - 2
 	if w.needsSign || w.padding > 0 {
 		w.closeAt++
 	}
@@ -181,7 +140,7 @@ func (w *numberWriter) write() (row.Value, error) {
 		case "":
 			w.out = append(w.out, p.text...)
 		case "9", "0", ".", "D":
-			if !w.roman && !w.digit(p.word == "0") {
+			if !w.Roman && !w.digit(p.word == "0") {
 				return row.NewText(string(w.out)), nil
 			}
 		case ",", "G":
@@ -193,7 +152,7 @@ func (w *numberWriter) write() (row.Value, error) {
 		case "PL":
 			w.put('+', w.symbol == '+')
 		case "SG":
-			if w.roman {
+			if w.Roman {
 				return row.NewText(string(w.out)), nil
 			}
 			w.put(w.symbol, true)
@@ -203,7 +162,7 @@ func (w *numberWriter) write() (row.Value, error) {
 			}
 			w.out = append(w.out, cased(p.text, w.digits)...)
 		case "TH":
-			if w.roman || w.digits[0] == '#' || w.symbol == '-' || w.point {
+			if w.Roman || w.digits[0] == '#' || w.symbol == '-' || w.point {
 				continue
 			}
 			if !isDigit(w.digits[len(w.digits)-1]) {
@@ -218,7 +177,7 @@ func (w *numberWriter) write() (row.Value, error) {
 // digit fills one place, with the signs beside it. It reports false when the digits are used up, which ends the text.
 func (w *numberWriter) digit(forced bool) bool {
 	// The 0 of 0.5 is left out, unless FM leaves nothing else.
-	loneZero := !w.zeros && w.next == 0 && w.digits[0] == '0' && w.after != 0
+	loneZero := !w.zeros && w.next == 0 && w.digits[0] == '0' && w.After != 0
 	onlyZero := w.last >= 0 && w.digits[w.last] == '.'
 	leadingZero := w.zeros && w.place >= w.zeroFrom
 	if w.needsSign && (w.place >= w.padding || leadingZero) && (!loneZero || onlyZero) && !w.signTrails {

@@ -1,9 +1,6 @@
-package expr
+package elementary
 
 import "math"
-
-// Go's elementary functions are often wrong in the last digit, and Pow in several: its Log10(1000) is below 3. The C library that
-// PostgreSQL uses nearly always returns the nearest float. These do too, by computing with twice the precision, on every machine alike.
 
 // wide is the sum of two floats, of which the second is below the last digit of the first.
 type wide struct{ hi, lo float64 }
@@ -72,22 +69,25 @@ func wideLog(x float64) wide {
 
 func ordinary(x float64) bool { return x != 0 && math.Abs(x) <= math.MaxFloat64 }
 
-func nearestLog(x float64) float64 {
+// Exp returns e to the power x.
+func Exp(x float64) float64 { return wide{hi: x}.exp() }
+
+func Log(x float64) float64 {
 	if !ordinary(x) {
 		return math.Log(x)
 	}
 	return wideLog(x).hi
 }
 
-func nearestLog10(x float64) float64 {
+func Log10(x float64) float64 {
 	if !ordinary(x) {
 		return math.Log(x)
 	}
 	return wideLog(x).times(wideLog10E).hi
 }
 
-// nearestPow takes a negative base only with a whole exponent.
-func nearestPow(x, y float64) float64 {
+// Pow takes a negative base only with a whole exponent.
+func Pow(x, y float64) float64 {
 	if !ordinary(x) || !(math.Abs(y) < 1e300) || y == 0 || y == 1 || y == 2 || y == -1 || y == 0.5 {
 		return math.Pow(x, y)
 	}
@@ -131,9 +131,9 @@ func circular(own func(float64) float64, of func(sin, cos wide) wide) func(float
 }
 
 var (
-	nearestSin = circular(math.Sin, func(sin, _ wide) wide { return sin })
-	nearestCos = circular(math.Cos, func(_, cos wide) wide { return cos })
-	nearestTan = circular(math.Tan, wide.over)
+	Sin = circular(math.Sin, func(sin, _ wide) wide { return sin })
+	Cos = circular(math.Cos, func(_, cos wide) wide { return cos })
+	Tan = circular(math.Tan, wide.over)
 )
 
 // angleOf improves a guess of the angle of the point (x, y).
@@ -145,8 +145,8 @@ func angleOf(guess float64, y, x wide) float64 {
 	return guess + y.times(cos).minus(x.times(sin)).hi/math.FMA(x.hi, cos.hi, y.hi*sin.hi)
 }
 
-func nearestAtan2(y, x float64) float64 { return angleOf(math.Atan2(y, x), wide{hi: y}, wide{hi: x}) }
-func nearestAtan(x float64) float64     { return nearestAtan2(x, 1) }
+func Atan2(y, x float64) float64 { return angleOf(math.Atan2(y, x), wide{hi: y}, wide{hi: x}) }
+func Atan(x float64) float64     { return Atan2(x, 1) }
 
 // otherSide is the root of 1 - x².
 func otherSide(x float64) wide {
@@ -158,11 +158,11 @@ func otherSide(x float64) wide {
 	return root
 }
 
-func nearestAsin(x float64) float64 { return angleOf(math.Asin(x), wide{hi: x}, otherSide(x)) }
-func nearestAcos(x float64) float64 { return angleOf(math.Acos(x), otherSide(x), wide{hi: x}) }
+func Asin(x float64) float64 { return angleOf(math.Asin(x), wide{hi: x}, otherSide(x)) }
+func Acos(x float64) float64 { return angleOf(math.Acos(x), otherSide(x), wide{hi: x}) }
 
-// hyperbolic keeps sinh and cosh from overflowing where only the exponential function does.
-func hyperbolic(f func(float64) float64) func(float64) float64 {
+// Hyperbolic keeps sinh and cosh from overflowing where only the exponential function does.
+func Hyperbolic(f func(float64) float64) func(float64) float64 {
 	return func(x float64) float64 {
 		if size := math.Abs(x); size > 22 && size < 800 {
 			return math.Copysign(wide{hi: size}.minus(wideLn2).exp(), f(x))
@@ -189,32 +189,34 @@ func quadrant(degrees float64) (angle, sinSign, cosSign float64) {
 // sineOf and cosineOf take degrees in [0, 90]. They are scaled to be exact at 30 and 60, as PostgreSQL's are.
 func sineOf(angle float64) float64 {
 	if angle <= 30 || angle != angle {
-		return nearestSin(radians(angle)) / nearestSin(radians(30)) / 2
+		return Sin(Radians(angle)) / Sin(Radians(30)) / 2
 	}
 	return cosineOf(90 - angle)
 }
 
 func cosineOf(angle float64) float64 {
 	if angle <= 60 {
-		return 1 - (1-nearestCos(radians(angle)))/(1-nearestCos(radians(60)))/2
+		return 1 - (1-Cos(Radians(angle)))/(1-Cos(Radians(60)))/2
 	}
 	return sineOf(90 - angle)
 }
 
-func sinDegrees(degrees float64) float64 {
+func SinDegrees(degrees float64) float64 {
 	angle, sign, _ := quadrant(degrees)
 	return sign * sineOf(angle)
 }
 
-func cosDegrees(degrees float64) float64 {
+func CosDegrees(degrees float64) float64 {
 	angle, _, sign := quadrant(degrees)
 	return sign * cosineOf(angle)
 }
 
-func tanDegrees(degrees float64) float64 {
+func TanDegrees(degrees float64) float64 {
 	angle, sinSign, cosSign := quadrant(degrees)
 	if tan := sinSign * cosSign * (sineOf(angle) / cosineOf(angle) / (sineOf(45) / cosineOf(45))); tan != 0 {
 		return tan
 	}
 	return 0
 }
+
+func Radians(f float64) float64 { return f * (math.Pi / 180) }

@@ -1,4 +1,4 @@
-package expr
+package formatting
 
 import (
 	"strings"
@@ -12,7 +12,7 @@ import (
 
 // numberReader reads a text by a template of to_number: each part of the template takes at most what it stands for.
 type numberReader struct {
-	t             *numberTemplate
+	t             *NumberTemplate
 	s             string
 	sign          byte // 0: none was read
 	digits        []byte
@@ -49,7 +49,7 @@ func (r *numberReader) digit(word string) {
 	switch c := r.s[0]; {
 	case isDigit(c) && !r.point:
 		r.before++
-	case isDigit(c) && r.after == r.t.after:
+	case isDigit(c) && r.after == r.t.After:
 		return
 	case isDigit(c):
 		r.after++
@@ -99,13 +99,18 @@ func (r *numberReader) part(word string) {
 	}
 }
 
-func toNumber(a, b row.Value) (row.Value, error) {
+// ToNumber makes to_number. unshift divides a numeric by a power of ten, for a template with a V.
+func ToNumber(unshift func(v row.Value, digits int) (row.Value, error)) func(text, template row.Value) (row.Value, error) {
+	return func(text, template row.Value) (row.Value, error) { return readNumber(text, template, unshift) }
+}
+
+func readNumber(a, b row.Value, unshift func(row.Value, int) (row.Value, error)) (row.Value, error) {
 	t, err := parseNumberTemplate(b.Str())
 	if err != nil || b.Str() == "" {
 		return row.Null, err
 	}
-	if t.roman || t.exponent {
-		return row.Null, errs.SQL(codes.FeatureNotSupported, "\"%s\" not supported for input", map[bool]string{true: "RN", false: "EEEE"}[t.roman])
+	if t.Roman || t.Exponent {
+		return row.Null, errs.SQL(codes.FeatureNotSupported, "\"%s\" not supported for input", map[bool]string{true: "RN", false: "EEEE"}[t.Roman])
 	}
 	r := &numberReader{t: t, s: a.Str()}
 	for _, p := range t.parts {
@@ -118,19 +123,15 @@ func toNumber(a, b row.Value) (row.Value, error) {
 	if text == "" {
 		return row.Null, errs.SQL(codes.InvalidTextRepresentation, "invalid input syntax for type numeric: \" \"")
 	}
-	if whole, _, _ := strings.Cut(strings.TrimLeft(text, "0"), "."); len(whole) > t.before+t.shift {
+	if whole, _, _ := strings.Cut(strings.TrimLeft(text, "0"), "."); len(whole) > t.before+t.Shift {
 		return row.Null, errs.SQL(codes.NumericValueOutOfRange, "numeric field overflow")
 	}
 	if r.sign == '-' {
 		text = "-" + text
 	}
 	v, err := row.NumericFromString(text)
-	if err != nil || !t.shifts {
+	if err != nil || !t.Shifts {
 		return v, err
 	}
-	factor, err := numericPowerInt(row.NewNumeric(10, 0), -int64(t.shift))
-	if err != nil {
-		return row.Null, err
-	}
-	return numericMul(v, factor)
+	return unshift(v, t.Shift)
 }

@@ -1,4 +1,4 @@
-package bind
+package rowpattern
 
 import (
 	"slices"
@@ -7,11 +7,20 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// maxPatternSteps bounds the program of a row pattern, in which counted repetitions and permutations are written out.
-const maxPatternSteps = 20_000
+// MaxSteps bounds the program of a row pattern, in which counted repetitions and permutations are written out.
+const MaxSteps = 20_000
 
-// maxPatternVariables bounds the variables and subsets of a row pattern. Each of them is a copy of the input's columns in the scope.
-const maxPatternVariables = 250
+// MaxVariables bounds the variables and subsets of a row pattern. Each of them is a copy of the input's columns in the scope.
+const MaxVariables = 250
+
+// Compile returns the program of a row pattern, and its variables in the order of their first use. fits is false if the pattern exceeds
+// MaxSteps or MaxVariables.
+func Compile(t *parse.Pattern) (steps []plan.PatternStep, variables []parse.Name, fits bool) {
+	c := &patternCompiler{}
+	c.declareVariables(t)
+	c.compile(t)
+	return c.steps, c.variables, !c.tooLarge() && len(c.variables) <= MaxVariables
+}
 
 // patternCompiler translates a row pattern into the steps of a backtracking matcher. The order in which the matcher tries alternatives is
 // the standard's order of preference.
@@ -24,12 +33,12 @@ type patternCompiler struct {
 }
 
 func (c *patternCompiler) tooLarge() bool {
-	return len(c.steps) > maxPatternSteps || c.visited > 4*maxPatternSteps
+	return len(c.steps) > MaxSteps || c.visited > 4*MaxSteps
 }
 
 // declareVariables lists the variables of a pattern in the order of their first use.
 func (c *patternCompiler) declareVariables(t *parse.Pattern) {
-	if t.Kind == parse.PatternVariable && len(c.variables) <= maxPatternVariables && indexOfName(c.variables, t.Variable.Text) < 0 {
+	if t.Kind == parse.PatternVariable && len(c.variables) <= MaxVariables && IndexOfName(c.variables, t.Variable.Text) < 0 {
 		c.variables = append(c.variables, t.Variable)
 	}
 	for _, part := range t.Parts {
@@ -37,7 +46,8 @@ func (c *patternCompiler) declareVariables(t *parse.Pattern) {
 	}
 }
 
-func indexOfName(names []parse.Name, text string) int {
+// IndexOfName returns the index of the variable with a name, or -1.
+func IndexOfName(names []parse.Name, text string) int {
 	return slices.IndexFunc(names, func(n parse.Name) bool { return n.Text == text })
 }
 
@@ -53,7 +63,7 @@ func (c *patternCompiler) compile(t *parse.Pattern) {
 	}
 	switch t.Kind {
 	case parse.PatternVariable:
-		c.steps = append(c.steps, plan.PatternStep{Variable: indexOfName(c.variables, t.Variable.Text), Excluded: c.excluding})
+		c.steps = append(c.steps, plan.PatternStep{Variable: IndexOfName(c.variables, t.Variable.Text), Excluded: c.excluding})
 	case parse.PatternStart:
 		c.add(plan.StepStart)
 	case parse.PatternEnd:

@@ -1,6 +1,7 @@
-package expr
+package formatting
 
 import (
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/calendar"
 )
 
 var (
@@ -19,7 +21,7 @@ var (
 
 // timeWriter is to_char of a timestamp or an interval.
 type timeWriter struct {
-	clockParts
+	calendar.Parts
 	yearDay  int
 	interval bool
 	zone     string
@@ -27,8 +29,8 @@ type timeWriter struct {
 	out      []byte
 }
 
-// formatTime is to_char of a timestamp, timestamptz (zoned) or interval.
-func formatTime(ctx *Ctx, template string, v row.Value, zoned bool) (row.Value, error) {
+// FormatTime is to_char of a timestamp, timestamptz or interval. zone is nil unless v is a timestamptz.
+func FormatTime(template string, v row.Value, zone *time.Location) (row.Value, error) {
 	if v.IsInf() != 0 || template == "" {
 		return row.Null, nil
 	}
@@ -37,17 +39,17 @@ func formatTime(ctx *Ctx, template string, v row.Value, zoned bool) (row.Value, 
 		return row.Null, err
 	}
 	w := timeWriter{interval: v.Kind() == row.KindInterval}
-	if zoned {
-		w.zone, w.east = time.UnixMicro(v.Int()).In(ctx.location()).Zone()
+	if zone != nil {
+		w.zone, w.east = time.UnixMicro(v.Int()).In(zone).Zone()
 	}
 	if w.interval {
 		months, days, micros := v.Interval()
-		w.clockParts = clockOf(micros)
-		w.year, w.month, w.mday = int(months/12), int(months%12), int(days)
-		w.day, w.yearDay = row.DateFromCivil(w.year, w.month, w.mday), int(months)*30+int(days)
+		w.Parts = calendar.ClockOf(micros)
+		w.Year, w.Month, w.MonthDay = int(months/12), int(months%12), int(days)
+		w.Day, w.yearDay = row.DateFromCivil(w.Year, w.Month, w.MonthDay), int(months)*30+int(days)
 	} else {
-		w.clockParts = partsOf(v.Int() + int64(w.east)*microsPerSecond)
-		w.yearDay = int(w.day-row.DateFromCivil(w.year, 1, 1)) + 1
+		w.Parts = calendar.PartsOf(v.Int() + int64(w.east)*calendar.MicrosPerSecond)
+		w.yearDay = int(w.Day-row.DateFromCivil(w.Year, 1, 1)) + 1
 	}
 	for _, p := range parts {
 		from := len(w.out)
@@ -74,10 +76,12 @@ func (w *timeWriter) number(n, width int, fill bool) {
 	if n < 0 {
 		w.out, n, width = append(w.out, '-'), -n, width-1
 	}
-	for digits := max(decimalDigits(uint64(n)), 1); digits < width && !fill; digits++ {
+	var buffer [20]byte
+	text := strconv.AppendInt(buffer[:0], int64(n), 10)
+	for digits := len(text); digits < width && !fill; digits++ {
 		w.out = append(w.out, '0')
 	}
-	w.out = strconv.AppendInt(w.out, int64(n), 10)
+	w.out = append(w.out, text...)
 }
 
 // signed is width, and one more for the sign of a negative n.
@@ -97,25 +101,25 @@ func (w *timeWriter) name(p templatePart, name string, width int) {
 
 // clock writes a number of the time of day, and reports whether p is one.
 func (w *timeWriter) clock(p templatePart) bool {
-	fraction := int(w.micros % microsPerSecond)
+	fraction := int(w.Micros % calendar.MicrosPerSecond)
 	switch p.word {
 	case "HH", "HH12":
-		hour := w.hour % 12
+		hour := w.Hour % 12
 		if hour == 0 {
 			hour = 12
 		}
-		w.number(hour, signed(2, w.hour), p.fill)
+		w.number(hour, signed(2, w.Hour), p.fill)
 	case "HH24":
-		w.number(w.hour, signed(2, w.hour), p.fill)
+		w.number(w.Hour, signed(2, w.Hour), p.fill)
 	case "MI":
-		w.number(w.minute, signed(2, w.minute), p.fill)
+		w.number(w.Minute, signed(2, w.Minute), p.fill)
 	case "SS":
-		w.number(w.second, signed(2, w.second), p.fill)
+		w.number(w.Second, signed(2, w.Second), p.fill)
 	case "SSSS", "SSSSS":
-		w.number(int(w.micros/microsPerSecond), 0, true)
+		w.number(int(w.Micros/calendar.MicrosPerSecond), 0, true)
 	case "MS", "US", "FF1", "FF2", "FF3", "FF4", "FF5", "FF6":
 		digits := fractionDigits(p.word)
-		w.number(fraction/int(powersOf10[6-digits]), digits, false)
+		w.number(fraction/int(math.Pow10(6-digits)), digits, false)
 	default:
 		return false
 	}
@@ -142,14 +146,14 @@ func (w *timeWriter) shownYear(year int) int {
 
 // calendar writes a number of the date, and reports whether p is one.
 func (w *timeWriter) calendar(p templatePart) bool {
-	year := w.shownYear(w.year)
+	year := w.shownYear(w.Year)
 	switch p.word {
 	case "YYYY":
 		w.number(year, signed(4, year), p.fill)
 	case "YYY", "YY", "Y":
 		w.yearEnd(p, year)
 	case "IYYY", "IYY", "IY", "I":
-		if iso, _ := isoWeek(w.day); p.word == "IYYY" {
+		if iso, _ := calendar.ISOWeek(w.Day); p.word == "IYYY" {
 			w.number(w.shownYear(iso), signed(4, year), p.fill)
 		} else {
 			w.yearEnd(p, w.shownYear(iso))
@@ -159,38 +163,38 @@ func (w *timeWriter) calendar(p templatePart) bool {
 		w.out = append(w.out, ',')
 		w.number(year%1000, 3, false)
 	case "CC":
-		century := period(w.year, 100)
+		century := calendar.Period(w.Year, 100)
 		if w.interval {
-			century = w.year / 100
+			century = w.Year / 100
 		}
 		w.number(century, signed(2, century), p.fill)
 	case "Q":
-		if w.month != 0 {
-			w.number((w.month-1)/3+1, 0, true)
+		if w.Month != 0 {
+			w.number((w.Month-1)/3+1, 0, true)
 		}
 	case "MM":
-		w.number(w.month, signed(2, w.month), p.fill)
+		w.number(w.Month, signed(2, w.Month), p.fill)
 	case "DD":
-		w.number(w.mday, 2, p.fill)
+		w.number(w.MonthDay, 2, p.fill)
 	case "DDD":
 		w.number(w.yearDay, 3, p.fill)
 	case "WW":
 		w.number((w.yearDay-1)/7+1, 2, p.fill)
 	case "W":
-		w.number((w.mday-1)/7+1, 0, true)
+		w.number((w.MonthDay-1)/7+1, 0, true)
 	case "IW":
-		_, week := isoWeek(w.day)
+		_, week := calendar.ISOWeek(w.Day)
 		w.number(week, 2, p.fill)
 	case "IDDD":
-		_, week := isoWeek(w.day)
-		w.number((week-1)*7+isoDayOfWeek(w.day), 3, p.fill)
+		_, week := calendar.ISOWeek(w.Day)
+		w.number((week-1)*7+calendar.ISODayOfWeek(w.Day), 3, p.fill)
 	case "J":
-		w.number(int(w.day-firstDate), 0, true)
+		w.number(int(w.Day-calendar.JulianEpoch), 0, true)
 	case "D":
-		w.number(dayOfWeek(w.day)+1, 0, true)
+		w.number(calendar.DayOfWeek(w.Day)+1, 0, true)
 		return !w.interval
 	case "ID":
-		w.number(isoDayOfWeek(w.day), 0, true)
+		w.number(calendar.ISODayOfWeek(w.Day), 0, true)
 		return !w.interval
 	default:
 		return false
@@ -200,27 +204,27 @@ func (w *timeWriter) calendar(p templatePart) bool {
 
 func (w *timeWriter) yearEnd(p templatePart, year int) {
 	digits := len(p.word)
-	w.number(year%int(powersOf10[digits]), signed(digits, w.shownYear(w.year)), p.fill || digits == 1)
+	w.number(year%int(math.Pow10(digits)), signed(digits, w.shownYear(w.Year)), p.fill || digits == 1)
 }
 
 // named writes a word that intervals have too, and reports whether p is one.
 func (w *timeWriter) named(p templatePart) bool {
 	switch p.word {
 	case "AM", "PM", "A.M.", "P.M.":
-		if w.hour%24 >= 12 {
+		if w.Hour%24 >= 12 {
 			w.name(p, "P"+p.word[1:], 0)
 		} else {
 			w.name(p, "A"+p.word[1:], 0)
 		}
 	case "RM":
 		switch {
-		case w.month > 0:
-			w.name(p, romans[w.month-1], 4)
-		case w.month < 0:
-			w.name(p, romans[12+w.month], 4)
-		case w.year > 0:
+		case w.Month > 0:
+			w.name(p, romans[w.Month-1], 4)
+		case w.Month < 0:
+			w.name(p, romans[12+w.Month], 4)
+		case w.Year > 0:
 			w.name(p, "XII", 4)
-		case w.year < 0:
+		case w.Year < 0:
 			w.name(p, "I", 4)
 		}
 	case "FX":
@@ -239,19 +243,19 @@ func (w *timeWriter) dated(p templatePart) {
 		if len(p.word) > 2 {
 			eras = [2]string{"A.D.", "B.C."}
 		}
-		if w.year > 0 {
+		if w.Year > 0 {
 			w.name(p, eras[0], 0)
 		} else {
 			w.name(p, eras[1], 0)
 		}
 	case "MONTH":
-		w.name(p, monthNames[w.month-1], 9)
+		w.name(p, monthNames[w.Month-1], 9)
 	case "MON":
-		w.name(p, monthNames[w.month-1][:3], 0)
+		w.name(p, monthNames[w.Month-1][:3], 0)
 	case "DAY":
-		w.name(p, dayNames[dayOfWeek(w.day)], 9)
+		w.name(p, dayNames[calendar.DayOfWeek(w.Day)], 9)
 	case "DY":
-		w.name(p, dayNames[dayOfWeek(w.day)][:3], 0)
+		w.name(p, dayNames[calendar.DayOfWeek(w.Day)][:3], 0)
 	case "TZ":
 		w.name(p, w.zone, 0)
 	case "TZM":
@@ -271,11 +275,3 @@ func (w *timeWriter) dated(p templatePart) {
 }
 
 func abs(n int) int { return max(n, -n) }
-
-func toCharTimestamp(ctx *Ctx, args []row.Value) (row.Value, error) {
-	return formatTime(ctx, args[1].Str(), args[0], false)
-}
-
-func toCharZoned(ctx *Ctx, args []row.Value) (row.Value, error) {
-	return formatTime(ctx, args[1].Str(), args[0], true)
-}

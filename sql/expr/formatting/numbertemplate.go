@@ -1,4 +1,4 @@
-package expr
+package formatting
 
 import (
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -6,22 +6,22 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// numberTemplate is a parsed template of to_char and to_number for numbers (PostgreSQL 9.8).
-type numberTemplate struct {
+// NumberTemplate is a parsed template of to_char and to_number for numbers (PostgreSQL 9.8).
+type NumberTemplate struct {
 	parts []templatePart
-	// before and after count the digits on either side of the point, and shift those behind a V.
-	before, after, shift int
+	// before and After count the digits on either side of the point, and Shift those behind a V.
+	before, After, Shift int
 	// Leading zeros are shown from the digit zeroFrom on, if zeros is set, and FM keeps trailing zeros up to the digit zeroTo.
 	zeroFrom, zeroTo int
 	// signAt is the number of digits before an S that precedes the point, or -1.
 	signAt                                       int
-	fill, zeros, blank, point, shifts            bool
-	sign, minus, plus, brackets, roman, exponent bool // S, MI, PL, PR, RN, EEEE; SG is MI and PL
+	fill, zeros, blank, point, Shifts            bool
+	sign, minus, plus, brackets, Roman, Exponent bool // S, MI, PL, PR, RN, EEEE; SG is MI and PL
 }
 
-func parseNumberTemplate(s string) (*numberTemplate, error) {
+func parseNumberTemplate(s string) (*NumberTemplate, error) {
 	parts, err := splitTemplate(s, numberWords, false)
-	t := &numberTemplate{parts: parts, signAt: -1}
+	t := &NumberTemplate{parts: parts, signAt: -1}
 	for _, p := range parts {
 		if problem := t.conflict(p.word); problem != "" {
 			return nil, errs.SQL(codes.Syntax, "%s", problem)
@@ -32,17 +32,17 @@ func parseNumberTemplate(s string) (*numberTemplate, error) {
 }
 
 // conflict reports why a pattern cannot follow the earlier ones.
-func (t *numberTemplate) conflict(word string) string {
+func (t *NumberTemplate) conflict(word string) string {
 	point, signs := word == "." || word == "D", t.sign || t.minus || t.plus
 	switch {
 	case word == "":
-	case t.exponent:
+	case t.Exponent:
 		return `"EEEE" must be the last pattern used`
 	case (word == "9" || word == "0") && t.brackets:
 		return `"` + word + `" must be ahead of "PR"`
 	case point && t.point:
 		return "multiple decimal points"
-	case point && t.shifts, word == "V" && t.point:
+	case point && t.Shifts, word == "V" && t.point:
 		return `cannot use "V" and decimal point together`
 	case word == "S" && t.sign:
 		return `cannot use "S" twice`
@@ -50,28 +50,28 @@ func (t *numberTemplate) conflict(word string) string {
 		return `cannot use "S" and "PL"/"MI"/"SG"/"PR" together`
 	case word == "PR" && signs:
 		return `cannot use "PR" and "S"/"PL"/"MI"/"SG" together`
-	case word == "EEEE" && (signs || t.blank || t.fill || t.brackets || t.roman || t.shifts):
+	case word == "EEEE" && (signs || t.blank || t.fill || t.brackets || t.Roman || t.Shifts):
 		return `"EEEE" is incompatible with other formats`
 	}
 	return ""
 }
 
-func (t *numberTemplate) add(word string) {
+func (t *NumberTemplate) add(word string) {
 	switch word {
 	case "9", "0":
 		if word == "0" && !t.zeros && !t.point {
 			t.zeros, t.zeroFrom = true, t.before
 		}
 		switch {
-		case t.shifts && word == "9":
-			t.shift++
+		case t.Shifts && word == "9":
+			t.Shift++
 		case t.point:
-			t.after++
+			t.After++
 		default:
 			t.before++
 		}
 		if word == "0" {
-			t.zeroTo = t.before + t.after
+			t.zeroTo = t.before + t.After
 		}
 	case "S":
 		t.sign = true
@@ -79,7 +79,7 @@ func (t *numberTemplate) add(word string) {
 			t.signAt = t.before
 		}
 	case "B":
-		t.blank = t.blank || t.before+t.after == 0
+		t.blank = t.blank || t.before+t.After == 0
 	case ".", "D":
 		t.point = true
 	case "FM":
@@ -93,10 +93,10 @@ func (t *numberTemplate) add(word string) {
 	case "PR":
 		t.brackets = true
 	case "RN":
-		t.roman = true
+		t.Roman = true
 	case "V":
-		t.shifts = true
+		t.Shifts = true
 	case "EEEE":
-		t.exponent = true
+		t.Exponent = true
 	}
 }

@@ -1,7 +1,8 @@
-package expr
+package formatting
 
 import (
 	"cmp"
+	"math"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr/calendar"
 )
 
 // blanks are the white space of C's isspace.
@@ -132,7 +134,6 @@ func integerLength(s string) int {
 // number reads a field and returns the characters that it took.
 func (r *timeReader) number(field *int, p templatePart, width int, fixed bool) (int, error) {
 	s := strings.TrimLeft(r.rest, blanks)
-	shown := s[:characters(s, int64(width))]
 	length := integerLength(s)
 	if fixed {
 		if len(s) < width {
@@ -142,7 +143,7 @@ func (r *timeReader) number(field *int, p templatePart, width int, fixed bool) (
 		length = integerLength(s[:width])
 	}
 	if length == 0 || fixed && length < width {
-		return 0, badFormat("invalid value \"%s\" for \"%s\"", shown, p.text).WithDetail("Value must be an integer of %d characters.", width)
+		return 0, badFormat("invalid value \"%.*s\" for \"%s\"", width, s, p.text).WithDetail("Value must be an integer of %d characters.", width)
 	}
 	n, err := strconv.ParseInt(s[:length], 10, 32)
 	if err != nil {
@@ -294,9 +295,9 @@ func (r *timeReader) numberField(p templatePart, fixed bool) error {
 	case p.word == "TZM":
 		r.zoneSign = cmp.Or(r.zoneSign, 1)
 	case field == &r.millis:
-		r.millis *= int(powersOf10[max(3-taken, 0)])
+		r.millis *= int(math.Pow10(max(3-taken, 0)))
 	case field == &r.micros:
-		r.micros *= int(powersOf10[max(6-taken, 0)])
+		r.micros *= int(math.Pow10(max(6-taken, 0)))
 		if p.word != "US" {
 			r.precision = width
 		}
@@ -364,7 +365,7 @@ func (r *timeReader) fullYear() int {
 
 func isoYearStart(year int) int64 {
 	fourth := row.DateFromCivil(year, 1, 4)
-	return fourth - int64(isoDayOfWeek(fourth)-1)
+	return fourth - int64(calendar.ISODayOfWeek(fourth)-1)
 }
 
 func (r *timeReader) outOfRange() error {
@@ -376,7 +377,7 @@ func (r *timeReader) outOfRange() error {
 func (r *timeReader) date() (int64, error) {
 	year, month, day, yearDay := r.fullYear(), 1, 1, r.yearDay
 	if r.julian != 0 {
-		year, month, day = row.CivilFromDate(int64(r.julian) + firstDate)
+		year, month, day = row.CivilFromDate(int64(r.julian) + calendar.JulianEpoch)
 	}
 	if r.week != 0 && r.iso {
 		weekday := 0 // from Monday
@@ -439,34 +440,33 @@ func (r *timeReader) parse(text, template string) (day, micros int64, err error)
 	if min(r.zoneHour, r.zoneMinute) < 0 || r.zoneHour > 15 || r.zoneMinute > 59 {
 		return 0, 0, errs.SQL(codes.InvalidTimeZoneDisplacementValue, "time zone displacement out of range: \"%s\"", text)
 	}
-	return day, int64(hour*3600+minute*60+second)*microsPerSecond + int64(fraction), nil
+	return day, int64(hour*3600+minute*60+second)*calendar.MicrosPerSecond + int64(fraction), nil
 }
 
-func toDate(a, b row.Value) (row.Value, error) {
-	var r timeReader
-	day, _, err := r.parse(a.Str(), b.Str())
-	if err != nil {
-		return row.Null, err
-	}
-	return date(day)
+// Time is a local date and time that was read by a template. Its day may be beyond the range of any SQL type.
+type Time struct {
+	// Day counts from 1970, and Micros from its midnight.
+	Day, Micros int64
+	// Zoned says that the text has a time zone, and East is its offset in seconds.
+	Zoned bool
+	East  int
+	// Precision is the digit of a pattern FF1 to FF6, or 0. Micros is not rounded to it.
+	Precision int
 }
 
-func toTimestamp(ctx *Ctx, args []row.Value) (row.Value, error) {
+// ParseTime reads a text as to_timestamp and to_date do.
+func ParseTime(text, template string) (Time, error) {
 	var r timeReader
-	day, micros, err := r.parse(args[0].Str(), args[1].Str())
-	if err != nil {
-		return row.Null, err
-	}
-	if day < firstDate-1 || day >= row.EndTimestamp/microsPerDay {
-		return row.Null, errTimestampRange
-	}
-	zone := row.ZoneOf(ctx.location())
-	if r.zoneSign != 0 {
-		zone = row.FixedZone(r.zoneSign * (r.zoneHour*3600 + r.zoneMinute*60))
-	}
-	v, err := instantOf(row.NewTimestamp(day*microsPerDay+micros), zone)
-	if err != nil || r.precision == 0 {
-		return v, err
-	}
-	return row.ApplyTypmod(row.Type{OID: row.TimestampTZ, Mod: int32(r.precision) + 1}, v, true)
+	return r.parseTime(text, template)
+}
+
+// ParseStandardTime reads a text as a jsonpath does: it must match the whole template and its separators.
+func ParseStandardTime(text, template string) (Time, error) {
+	r := timeReader{exact: true, standard: true}
+	return r.parseTime(text, template)
+}
+
+func (r *timeReader) parseTime(text, template string) (Time, error) {
+	day, micros, err := r.parse(text, template)
+	return Time{Day: day, Micros: micros, Zoned: r.zoneSign != 0, East: r.zoneSign * (r.zoneHour*3600 + r.zoneMinute*60), Precision: r.precision}, err
 }
