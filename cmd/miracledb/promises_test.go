@@ -115,7 +115,8 @@ func listCommands(c *cobra.Command, have map[string]bool) {
 func listMetrics(t *testing.T, s *nodetest.Server, have map[string]bool) {
 	_, text := request(t, s, "GET /metrics")
 	files, _ := filepath.Glob("../../server/node/*.go")
-	for _, file := range files {
+	parts, _ := filepath.Glob("../../server/node/*/*.go")
+	for _, file := range append(files, parts...) {
 		if source, err := os.ReadFile(file); err == nil && !strings.HasSuffix(file, "_test.go") {
 			text += string(source)
 		}

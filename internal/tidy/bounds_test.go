@@ -38,16 +38,16 @@ func findAll(pattern, text string) (found []string) {
 
 // Whatever a server stores needs a row in a table of sizing.md, which says what bounds it.
 func TestEverythingStoredNamesItsBound(t *testing.T) {
-	node := readSources(t, "server/node/*.go", "backup/restore.go")
-	stored := findAll(`\.dir\("([a-z/]+)"\)`, node)
-	for _, name := range findAll(`\.dir\((?:backup\.)?(\w+Folder|ballastName)\)`, node) {
+	node := readSources(t, "server/node/*.go", "server/node/*/*.go", "backup/restore.go")
+	stored := findAll(`\.Join\("([a-z/]+)"\)`, node)
+	for _, name := range findAll(`\.Join\((?:backup\.|datadir\.)?(\w+Folder|ballastName)\)`, node) {
 		stored = append(stored, findAll(`\b`+name+` += "(\w+)"`, node)...)
 	}
 	for _, name := range findAll(`join\(o\.Dir, "(\w+)"\)`, readSources(t, "log/broker/broker.go")) {
 		stored = append(stored, "log/"+name)
 	}
 	stored = append(stored, findAll(`"(__[a-z_]+-?|_schemas)"`, readSources(t, "log/log.go"))...)
-	stored = append(stored, findAll(`Topic += "(_\w+)"`, readSources(t, "log/*/*.go", "views/*/*.go", "connectors/*/*.go", "server/node/*.go", "sql/*/*.go"))...)
+	stored = append(stored, findAll(`Topic += "(_\w+)"`, readSources(t, "log/*/*.go", "views/*/*.go", "connectors/*/*.go", "server/node/*.go", "server/node/*/*.go", "sql/*/*.go"))...)
 
 	bounded := map[string]bool{}
 	for _, names := range findAll(`(?m)^\| ([^|]+) \| [^|]+ \| [^|]+ \|$`, readSources(t, "docs/operate/sizing.md")) {

@@ -22,7 +22,9 @@ var rows = [][]string{
 	{"sql", "sql/auth", "sql/parse", "sql/expr/calendar", "sql/expr/formatting", "sql/expr/elementary", "sql/expr/charset", "sql/expr/rawcipher", "sql/expr", "sql/plan", "sql/optimize", "sql/parametric", "sql/statistics", "sql/physical", "sql/ingest", "sql/exec", "sql/ivm/vector", "sql/ivm", "sql/duck/...", "sql/dist", "sql/plpgsql", "sql/routine", "sql/bind/outputname", "sql/bind/rowpattern", "sql/bind/textedit", "sql/bind", "sql/bind/ddl", "sql/txn/buffer", "sql/txn", "sql/txn/txntest", "sql/write", "sql/temporary", "sql/settings", "sql/pgcatalog", "sql/route", "sql/schemachange", "sql/admin", "sql/session", "sql/pgwire", "sql/pgwire/programs", "sql/logictest", "sql/isolationtest", "sql/historytest"},
 	{"backup"},
 	{"connectors/...", "features/..."},
-	{"deploy", "server/runner/changes", "server/runner/tick", "server/runner/apply", "server/runner/watchdog", "server/runner/checkpoint", "server/runner/viewstore", "server/runner/inspect", "server/runner/columnwriter", "server/runner/view", "server/runner/maintain", "server/runner/exchange", "server/runner", "server/node", "server/node/nodetest", "server/node/tests/...", "server/simulation/machine", "server/simulation", "server/bench/flights", "server/bench", "server/cli"},
+	{"deploy", "server/runner/changes", "server/runner/tick", "server/runner/apply", "server/runner/watchdog", "server/runner/checkpoint", "server/runner/viewstore", "server/runner/inspect", "server/runner/columnwriter", "server/runner/view", "server/runner/maintain", "server/runner/exchange", "server/runner",
+		"server/node/tasks", "server/node/httpserver", "server/node/tunnel", "server/node/kafkametrics", "server/node/memory", "server/node/datadir", "server/node/replica", "server/node/losses", "server/node/purge", "server/node/expiry", "server/node/clone", "server/node/mode", "server/node/peerset", "server/node/single", "server/node/raftmember", "server/node/shardset", "server/node/overkafka",
+		"server/node", "server/node/nodetest", "server/node/tests/...", "server/simulation/machine", "server/simulation", "server/bench/flights", "server/bench", "server/cli"},
 	{"cmd/..."},
 }
 

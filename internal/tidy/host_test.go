@@ -30,7 +30,7 @@ var usesRealMachine = map[string]string{
 	"log/external":                 "it needs a real Kafka cluster",
 	"server/node/backup.go":        "the commands for a stopped server run on the real machine",
 	"server/node/host.go":          "it is the real machine",
-	"server/node/loan.go":          "it reads the memory of the process",
+	"server/node/memory/loan.go":   "it reads the memory of the process",
 	"server/node/metrics.go":       "it reads the memory of the engine's process",
 	"server/node/nodetest":         "it starts real servers for tests",
 	"server/node/tests":            "it starts real servers for tests",

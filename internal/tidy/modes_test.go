@@ -11,9 +11,8 @@ import (
 	"testing"
 )
 
-// modeFiles are the files of server/node that choose a mode, validate the flags that choose it, or implement one.
-var modeFiles = []string{"config.go", "membership.go", "secure.go", "mode.go",
-	"single.go", "members.go", "overkafka.go", "kafkawriter.go", "shards.go", "restoredshards.go", "peerset.go"}
+// modeFiles are the files of server/node that choose a mode, or validate the flags that choose it.
+var modeFiles = []string{"config.go", "membership.go", "secure.go", "mode.go"}
 
 // modeQuestions are the fields and methods of node.Config that tell the mode.
 var modeQuestions = []string{"Brokers", "ClusterAddress", "Follow", "Replicate", "clustered", "sharded", "kafkaMember", "restoredSet"}
@@ -23,23 +22,24 @@ var logKinds = []string{"log.SharedLog", "log.Replicated", "*broker.Broker", "*e
 
 // asksForTheMode lists the packages and files outside log and the mode's own files that may ask, each with its reason.
 var asksForTheMode = map[string]string{
-	"backup":                        "offsets in a Kafka cluster do not rise with Positions, so a backup renumbers them and needs every append",
-	"connectors/feed/reader.go":     "only a member of a sharded cluster can resume the exchange of a paused view",
-	"connectors/http/topics.go":     "only a Kafka cluster has topics that the database has not declared",
-	"features/zk/merkle/removal.go": "the leader writes through its term's handle, and a feature cannot import the node",
-	"server/node/nodetest":          "tests inspect a member's roles",
-	"server/node/snapshot.go":       "it links the log's files for stopped servers too, which have no mode",
-	"server/node/tests":             "tests fake a member's roles",
-	"server/runner/exchange":        "it implements the exchange between shards",
-	"server/runner/rebuild.go":      "a shard holds only some partitions",
-	"sql/route/past.go":             "over Kafka, a node that catches up has no state of its views between long ticks",
-	"sql/schemachange":              "a topic in a Kafka cluster may exist already, or belong to another program",
-	"sql/session/catchup.go":        "producers write to a Kafka cluster past the sequencer, so statements first wait for their records",
-	"sql/txn":                       "a Kafka cluster orders a commit only after it has taken the records",
-	"views/version/reach.go":        "a client's Position may come from a member that is ahead",
+	"backup":                          "offsets in a Kafka cluster do not rise with Positions, so a backup renumbers them and needs every append",
+	"connectors/feed/reader.go":       "only a member of a sharded cluster can resume the exchange of a paused view",
+	"connectors/http/topics.go":       "only a Kafka cluster has topics that the database has not declared",
+	"features/zk/merkle/removal.go":   "the leader writes through its term's handle, and a feature cannot import the node",
+	"server/node/datadir/snapshot.go": "it links the log's files for stopped servers too, which have no mode",
+	"server/node/nodetest":            "tests inspect a member's roles",
+	"server/node/overkafka":           "it implements the modes over Kafka",
+	"server/node/tests":               "tests fake a member's roles",
+	"server/runner/exchange":          "it implements the exchange between shards",
+	"server/runner/rebuild.go":        "a shard holds only some partitions",
+	"sql/route/past.go":               "over Kafka, a node that catches up has no state of its views between long ticks",
+	"sql/schemachange":                "a topic in a Kafka cluster may exist already, or belong to another program",
+	"sql/session/catchup.go":          "producers write to a Kafka cluster past the sequencer, so statements first wait for their records",
+	"sql/txn":                         "a Kafka cluster orders a commit only after it has taken the records",
+	"views/version/reach.go":          "a client's Position may come from a member that is ahead",
 }
 
-// TestOnlyModesAskForTheMode keeps conditions on the mode out of shared code. In server/node, use a trait or a part of the mode: see mode.go.
+// TestOnlyModesAskForTheMode keeps conditions on the mode out of shared code. In server/node, use a trait or a part of the mode: see server/node/mode.
 func TestOnlyModesAskForTheMode(t *testing.T) {
 	used := map[string]bool{}
 	for _, p := range packages(t) {

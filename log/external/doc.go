@@ -14,6 +14,6 @@
 // __commits whose order is the order of Positions, for records that Kafka's clients produced too. Stores and views are the same and are
 // kept in the data directory, which can be removed while the cluster has all their records. The Kafka listener is off then. A database has
 // a name in the cluster (--brokers-name), so that several share one. The cluster may remove records at any time, so the directory records
-// what its stores have missed, and a rebuild is validated after its replay, when the rejected records are known (server/node/lacks.go).
+// what its stores have missed, and a rebuild is validated after its replay, when the rejected records are known (server/node/overkafka/lacks.go).
 // DESIGN.md says how an append gets its Position once its offsets are known, and what a crash leaves.
 package external

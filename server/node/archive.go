@@ -16,6 +16,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/raftmember"
+	"github.com/miracledb/miracledb/server/node/replica"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -71,7 +73,7 @@ func (n *Node) openArchive() (err error) {
 			return err
 		}
 	}
-	n.archive.store, err = backup.OpenOn(n.dir.fs, c.URL)
+	n.archive.store, err = backup.OpenOn(n.dir.FS, c.URL)
 	return err
 }
 
@@ -90,7 +92,7 @@ func (n *Node) runArchive(ctx context.Context) error {
 	o.Notice = func(text string) { n.slog.Warn(text) }
 	confirm := n.confirmTerm(n.term())
 	o.Confirm = func(ctx context.Context) error { // unlike a reader, it does not wait for the stores
-		ctx, cancel := context.WithTimeout(ctx, confirmWithin)
+		ctx, cancel := context.WithTimeout(ctx, replica.ConfirmWithin)
 		defer cancel()
 		return confirm(ctx)
 	}
@@ -118,7 +120,7 @@ func (n *Node) runArchive(ctx context.Context) error {
 
 // archiver returns the archiver; nil: the node does not archive now.
 func (n *Node) archiver() *backup.Archiver {
-	if !n.term().leads {
+	if !n.term().Leads {
 		return nil
 	}
 	return n.archive.running.Load()
@@ -214,7 +216,7 @@ func (n *Node) collectArchive(to chan<- prometheus.Metric) {
 	if a := n.archiver(); a != nil {
 		s = a.Status()
 	}
-	if cmp.Or(s.Err, s.SnapshotErr, s.PruneErr, s.Damage) != nil || s.Retired || s.SupersededBy != "" || s.Rival != "" || archiveStopped(n.raftStatus()) {
+	if cmp.Or(s.Err, s.SnapshotErr, s.PruneErr, s.Damage) != nil || s.Retired || s.SupersededBy != "" || s.Rival != "" || raftmember.ArchiveStopped(n.parts.RaftStatus()) {
 		failing = 1
 	}
 	to <- prometheus.MustNewConstMetric(archiveLagMetric, prometheus.GaugeValue, s.Lag.Seconds())
@@ -240,7 +242,7 @@ func (n *Node) cutOf(topic log.TopicID) (cut log.Position) {
 	if err != nil || n.Log.History().Reprieve().After(before) {
 		return cut
 	}
-	if n.archive.store == nil || topic == log.CatalogTopicID && !n.term().leads { // each member compacts its own copy
+	if n.archive.store == nil || topic == log.CatalogTopicID && !n.term().Leads { // each member compacts its own copy
 		return old
 	}
 	if a := n.archiver(); a != nil {

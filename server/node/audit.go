@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/node/mode"
 )
 
 const (
@@ -70,7 +71,7 @@ func (n *Node) writeAudit(ctx context.Context) error {
 		if err == nil {
 			continue
 		}
-		if !errors.Is(err, errNoPeers) {
+		if !errors.Is(err, mode.ErrNoPeers) {
 			n.slog.Error("events are missing in "+AuditTopic, "events", len(list), "error", err)
 		}
 		for _, e := range list {

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/broker"
+	"github.com/miracledb/miracledb/server/node/datadir"
 )
 
 // Backup makes a backup of the running node. Errors: those of backup.Create.
@@ -26,7 +27,7 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 		return nil, err
 	}
 	n.backups.released.Delete(o.Store.URL())
-	if err := n.files.Checkpoint(ctx); err != nil {
+	if err := n.parts.Files.Checkpoint(ctx); err != nil {
 		n.slog.Warn("the backup succeeded, but a crash now would lose its hold on the log", "error", err)
 	}
 	return m, nil
@@ -34,8 +35,8 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 
 // backupOptions adds what a backup needs to know of the running node.
 func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
-	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.databaseID(), n.tool(), n.dir.paused, n.digests
-	o.Shard, o.Join = n.config.Shard, n.joinBackupSet
+	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.parts.DatabaseID(), n.tool(), n.dir.Paused, n.digests
+	o.Shard, o.Join = n.config.Shard, n.parts.JoinBackupSet
 	if o.Clock == nil {
 		o.Clock = n.config.Log.Clock
 	}
@@ -68,11 +69,11 @@ func tool() string {
 // BackupStopped makes a backup of the data directory of a server that does not run. Errors: NotFound (there is no
 // server's data), Unavailable (a server uses it), and those of backup.Create.
 func BackupStopped(ctx context.Context, data string, o backup.CreateOptions) (m *backup.Manifest, err error) {
-	err = withStopped(ctx, data, func(l *broker.Broker, d *dataDir) error {
-		o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = l, d.meta.ClusterID, tool(), d.paused, d.storedDigests(l)
-		o.Shard = d.meta.Shard
+	err = withStopped(ctx, data, func(l *broker.Broker, d *datadir.Dir) error {
+		o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = l, d.Meta.ClusterID, tool(), d.Paused, storedDigests(d, l)
+		o.Shard = d.Meta.Shard
 		o.Snapshot = func(ctx context.Context) (*backup.Image, error) {
-			s, err := d.snapshot(ctx, l, o.Clock, d.linkStores)
+			s, err := d.Snapshot(ctx, l, o.Clock, d.LinkStores)
 			if err != nil {
 				return nil, err
 			}
@@ -86,39 +87,40 @@ func BackupStopped(ctx context.Context, data string, o backup.CreateOptions) (m 
 
 // WithStoppedHolds runs f on the holds of a server that does not run. Errors: see BackupStopped, and f's.
 func WithStoppedHolds(ctx context.Context, data string, f func(log.Holder) error) error {
-	return withStopped(ctx, data, func(l *broker.Broker, _ *dataDir) error { return f(l) })
+	return withStopped(ctx, data, func(l *broker.Broker, _ *datadir.Dir) error { return f(l) })
 }
 
 // ChangeUsersStopped changes the users of a server that does not run. Errors: see BackupStopped, and f's.
 func ChangeUsersStopped(ctx context.Context, data string, f func(*access.Store) error) error {
-	return withStopped(ctx, data, func(l *broker.Broker, _ *dataDir) error { return f(access.NewStore(l)) })
+	return withStopped(ctx, data, func(l *broker.Broker, _ *datadir.Dir) error { return f(access.NewStore(l)) })
 }
 
 // openStopped opens the directory of a server that does not run, and has a log of its own.
-func openStopped(data string) (*dataDir, error) {
+func openStopped(data string) (*datadir.Dir, error) {
 	if _, err := vfs.Default.Stat(filepath.Join(data, backup.LogFolder)); err != nil {
 		hint := "Name the server's data directory with --data."
-		if _, err := vfs.Default.Stat(filepath.Join(data, storeFolders[0])); err == nil {
+		if _, err := vfs.Default.Stat(filepath.Join(data, datadir.StoreFolders[0])); err == nil {
 			hint = "The log of a server with --brokers is in its Kafka cluster: start the server, and name it with --server."
 		}
 		return nil, errs.New(errs.NotFound, "there is no log in %s: %w", data, err).WithHint("%s", hint)
 	}
-	return openDataDir(vfs.Default, data)
+	d := datadir.At(vfs.Default, data)
+	return d, d.Open()
 }
 
 // withStopped runs f on the log of a server that does not run.
-func withStopped(ctx context.Context, data string, f func(*broker.Broker, *dataDir) error) (err error) {
+func withStopped(ctx context.Context, data string, f func(*broker.Broker, *datadir.Dir) error) (err error) {
 	d, err := openStopped(data)
-	if errors.Is(err, errInUse) {
-		return errs.New(errs.Unavailable, "%w %s", errInUse, data).
+	if errors.Is(err, datadir.ErrInUse) {
+		return errs.New(errs.Unavailable, "%w %s", datadir.ErrInUse, data).
 			WithHint("Stop it, or leave out --data to send the command to the running server.")
 	}
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, d.close()) }()
+	defer func() { err = errors.Join(err, d.Close()) }()
 	// Without the catalog any topic may be a stream's.
-	l, err := broker.Open(broker.Options{Dir: d.dir(backup.LogFolder), Keeps: func(log.TopicID) bool { return true }})
+	l, err := broker.Open(broker.Options{Dir: d.Join(backup.LogFolder), Keeps: func(log.TopicID) bool { return true }})
 	if errors.Is(err, broker.ErrMember) {
 		return errs.New(errs.Invalid, "%s belongs to a member of a cluster, and cannot be opened on its own", data).
 			WithHint("Send the command to a running member. If there is none, copy the directory, run `miracledb cluster reset` on the copy, and use that.")

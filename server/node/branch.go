@@ -9,13 +9,14 @@ import (
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/node/datadir"
 )
 
 // Branch builds a paused copy with an identity of its own in the directory data: of the present if target is nil, and otherwise from the
 // archive. Errors: Invalid, Unsupported, and those of backup.Restore.
 func (n *Node) Branch(ctx context.Context, data string, target *backup.Target) (r *backup.Result, err error) {
-	switch inside, _ := filepath.Rel(n.dir.path, data); {
-	case n.traits.externalLog:
+	switch inside, _ := filepath.Rel(n.dir.Path, data); {
+	case n.traits.ExternalLog:
 		return nil, errs.New(errs.Unsupported, "a server with --brokers cannot be branched: its log is in the Kafka cluster").
 			WithHint("Make a backup, and restore it with --paused.")
 	case !filepath.IsAbs(data) || filepath.IsLocal(inside):
@@ -26,12 +27,12 @@ func (n *Node) Branch(ctx context.Context, data string, target *backup.Target) (
 	if err := n.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	o := backup.RestoreOptions{FS: n.dir.fs, Data: data, Paused: true, Target: backup.Target{Latest: true}}
+	o := backup.RestoreOptions{FS: n.dir.FS, Data: data, Paused: true, Target: backup.Target{Latest: true}}
 	if target == nil {
-		r, err = backup.Branch(ctx, n.asBranch(forServer(ctx, o)), n.Log, n.backupOptions(backup.CreateOptions{}).Snapshot)
+		r, err = backup.Branch(ctx, n.asBranch(datadir.ForServer(ctx, o)), n.Log, n.backupOptions(backup.CreateOptions{}).Snapshot)
 	} else {
 		o.Target = *target
-		r, err = n.branchFromArchive(ctx, n.asBranch(forServer(ctx, o)))
+		r, err = n.branchFromArchive(ctx, n.asBranch(datadir.ForServer(ctx, o)))
 	}
 	if err != nil {
 		return nil, err
@@ -57,10 +58,10 @@ func (n *Node) branchFromArchive(ctx context.Context, o backup.RestoreOptions) (
 func (n *Node) asBranch(o backup.RestoreOptions) backup.RestoreOptions {
 	finish := o.Finish
 	o.Finish = func(folder string, r *backup.Result) error {
-		if err := n.dir.fs.Remove(filepath.Join(folder, signingKey)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := n.dir.FS.Remove(filepath.Join(folder, datadir.SigningKey)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		r.ClusterID, r.Shard = newClusterID(), n.dir.meta.Shard
+		r.ClusterID, r.Shard = datadir.NewClusterID(), n.dir.Meta.Shard
 		return finish(folder, r)
 	}
 	return o

@@ -17,21 +17,21 @@ import (
 // openChanges opens the change feed and what stands on it. It comes before the runner, which asks the publisher what history it needs.
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live,
-		Shards: n.shards, Frozen: n.traits.frozen, Split: n.dir.meta.Split,
-		Tally: n.spill.NewTally, Memory: n.budget.subscribers(),
-		Caller: func(user string) (sql.Caller, error) { return n.term().database.Caller(user) }})
+		Shards: n.shards, Frozen: n.traits.Frozen, Split: n.dir.Meta.Split,
+		Tally: n.spill.NewTally, Memory: n.budget.Subscribers(),
+		Caller: func(user string) (sql.Caller, error) { return n.term().Database.Caller(user) }})
 	n.openLogins()
 	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}
-	n.publisher, err = publish.Open(publish.Options{Log: n.Log, Catalog: n.Catalog, Views: n.Views, Bus: n.Bus, Schemas: n.Schemas, Hosts: n.config.WebhookHosts, Logger: n.slog,
-		Iceberg: n.config.Iceberg, ExportDir: filepath.Join(n.dir.path, "iceberg"), Shards: n.shards, Paused: n.dir.paused,
+	n.Publisher, err = publish.Open(publish.Options{Log: n.Log, Catalog: n.Catalog, Views: n.Views, Bus: n.Bus, Schemas: n.Schemas, Hosts: n.config.WebhookHosts, Logger: n.slog,
+		Iceberg: n.config.Iceberg, ExportDir: filepath.Join(n.dir.Path, "iceberg"), Shards: n.shards, Paused: n.dir.Paused,
 		Route: func(ctx context.Context, records *schemachange.Records, topic string) error {
-			return n.term().database.RouteTopic(ctx, records, topic)
+			return n.term().Database.RouteTopic(ctx, records, topic)
 		},
 		Allowed: func(role uint32, rel *catalog.Relation, topic string) error {
 			if topic == "" {
-				return n.term().database.MayFollow(role, rel)
+				return n.term().Database.MayFollow(role, rel)
 			}
-			return n.term().database.MayPublish(role, rel, topic)
+			return n.term().Database.MayPublish(role, rel, topic)
 		}})
 	n.registerHolders()
 	return err

@@ -39,7 +39,7 @@ func (changeMetrics) Describe(to chan<- *prometheus.Desc) {
 
 func (c changeMetrics) Collect(to chan<- prometheus.Metric) {
 	t, snap := c.n.term(), c.n.Catalog.Current()
-	if t == nil || !t.leads {
+	if t == nil || !t.Leads {
 		return
 	}
 	var labels []string
@@ -63,7 +63,7 @@ func (c changeMetrics) Collect(to chan<- prometheus.Metric) {
 	}
 	for _, pub := range snap.Publications() {
 		database, _ := snap.DatabaseByID(max(pub.Database, catalog.DatabaseID))
-		st := c.n.publisher.Status(pub)
+		st := c.n.Publisher.Status(pub)
 		labels = []string{database.Name, pub.Name}
 		gauge(publicationState, 1, st.State)
 		gauge(publicationLag, st.Lag.Seconds())

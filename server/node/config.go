@@ -26,6 +26,7 @@ import (
 	"github.com/miracledb/miracledb/log/external"
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/server/node/raftmember"
 )
 
 // Address is where a door listens. One that nobody asked for moves to the next free port when it is taken.
@@ -114,7 +115,7 @@ type Config struct {
 	Registry registry.RemoteOptions
 	// Log is the sizes of the log in Data, which gives its Dir.
 	Log broker.Options
-	// Memory is the budget of the server and its analytical engine together; 0: DefaultMemory.
+	// Memory is the budget of the server and its analytical engine together; 0: memory.DefaultTotal.
 	Memory limit.Bytes
 	// WithoutViews starts for repairs: no materialized view is computed or can be read.
 	WithoutViews bool
@@ -147,7 +148,7 @@ type Config struct {
 	WarmEngine bool
 
 	// replacement is set by Serve.
-	replacement *replacement
+	replacement *raftmember.Replacement
 	// VerifyReplacedRows stops the node if a commit carries another old row than the heap has. It is for tests.
 	VerifyReplacedRows bool
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/datadir"
+	"github.com/miracledb/miracledb/server/node/mode"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/inspect"
 	"github.com/miracledb/miracledb/sql/ivm"
@@ -82,27 +84,27 @@ func (n *Node) endOf(id log.TopicID, at log.Position) (sum int64, _ error) {
 
 // storedDigests is backup.CreateOptions.Digest for a stopped server. It gives none unless the stores open and stand at the log's end:
 // a backup of a crashed or damaged directory must still work.
-func (d *dataDir) storedDigests(l log.Log) func(context.Context, log.Position) (log.Position, []backup.Digest, error) {
+func storedDigests(d *datadir.Dir, l log.Log) func(context.Context, log.Position) (log.Position, []backup.Digest, error) {
 	return func(ctx context.Context, at log.Position) (log.Position, []backup.Digest, error) {
-		if slices.ContainsFunc(storeFolders, func(name string) bool { return !d.has(name) }) {
+		if slices.ContainsFunc(datadir.StoreFolders, func(name string) bool { return !d.Has(name) }) {
 			return at, nil, nil
 		}
-		digests, _ := d.readDigests(ctx, l, at)
+		digests, _ := readDigests(ctx, d, l, at)
 		return at, digests, ctx.Err()
 	}
 }
 
-func (d *dataDir) readDigests(ctx context.Context, l log.Log, at log.Position) (_ []backup.Digest, err error) {
+func readDigests(ctx context.Context, d *datadir.Dir, l log.Log, at log.Position) (_ []backup.Digest, err error) {
 	var opened Node // for its closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
-	o := runner.Options{FS: d.fs, Dir: d.dir("circuits"), Log: l, Catalog: newCatalog()}
+	o := runner.Options{FS: d.FS, Dir: d.Join("circuits"), Log: l, Catalog: mode.NewCatalog()}
 	for name, store := range map[string]**heap.Store{"tables": &o.Tables, "views": &o.Views} {
-		if *store, err = heap.Open(heap.Options{FS: d.fs, Dir: d.dir(name)}); err != nil {
+		if *store, err = heap.Open(heap.Options{FS: d.FS, Dir: d.Join(name)}); err != nil {
 			return nil, err
 		}
 		opened.onClose((*store).Close)
 	}
-	if o.Columnar, err = columnar.Open(columnar.Options{FS: d.fs, Dir: d.dir("columnar"), Bind: o.Catalog.Bind}); err != nil {
+	if o.Columnar, err = columnar.Open(columnar.Options{FS: d.FS, Dir: d.Join("columnar"), Bind: o.Catalog.Bind}); err != nil {
 		return nil, err
 	}
 	opened.onClose(o.Columnar.Close)

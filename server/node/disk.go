@@ -40,7 +40,7 @@ const (
 	stopPatience = 20 * time.Second
 )
 
-// disk watches the data directory's volume and the stores on it. It implements session.Disk.
+// disk watches the data directory's volume and the stores on it. It implements session.Disk and raftmember.Disk.
 type disk struct {
 	n *Node
 	// circuits is the damage that the start has found in a checkpoint; nil: none.
@@ -51,17 +51,17 @@ type disk struct {
 // findStartSpace comes before the log or a store opens. It refuses a start for which they have no space.
 func (n *Node) findStartSpace() error {
 	n.disk.removeBallast()
-	if u, err := n.dir.fs.GetDiskUsage(n.dir.path); err == nil && limit.Bytes(u.AvailBytes) < startSpace {
+	if u, err := n.dir.FS.GetDiskUsage(n.dir.Path); err == nil && limit.Bytes(u.AvailBytes) < startSpace {
 		return fmt.Errorf("startup needs %v, and %v are free: %w", startSpace, limit.Bytes(u.AvailBytes), syscall.ENOSPC)
 	}
 	return nil
 }
 
 // Room: see session.Disk.
-func (d *disk) Room() limit.Bytes { return d.n.files.Room() }
+func (d *disk) Room() limit.Bytes { return d.n.parts.Files.Room() }
 
 // RefusesAppends: see session.Disk.
-func (d *disk) RefusesAppends() bool { return d.n.files.CheckRoom() != nil }
+func (d *disk) RefusesAppends() bool { return d.n.parts.Files.CheckRoom() != nil }
 
 // Release: see session.Disk.
 func (d *disk) Release() {
@@ -72,7 +72,7 @@ func (d *disk) Release() {
 
 // isExhausted reports whether so little space is free that the stores may be unable to write a file.
 func (d *disk) isExhausted() bool {
-	u, err := d.n.dir.fs.GetDiskUsage(d.n.dir.path)
+	u, err := d.n.dir.FS.GetDiskUsage(d.n.dir.Path)
 	return d.Room() < 0 || err == nil && limit.Bytes(u.AvailBytes) < 2*ballastSize
 }
 
@@ -94,10 +94,10 @@ func (d *disk) checkTemporaryRoom() error {
 
 // roomOfFiles is Room, also for a node whose log is in a Kafka cluster and so keeps no reserve on this disk.
 func (d *disk) roomOfFiles() limit.Bytes {
-	if !d.n.traits.externalLog {
+	if !d.n.traits.ExternalLog {
 		return d.Room()
 	}
-	u, err := d.n.dir.fs.GetDiskUsage(d.n.dir.path)
+	u, err := d.n.dir.FS.GetDiskUsage(d.n.dir.Path)
 	if err != nil {
 		return d.Room()
 	}
@@ -140,19 +140,19 @@ func (d *disk) boundStop(serving, running context.Context) {
 func (d *disk) removeBallast() (removed bool) {
 	d.ballast.Lock()
 	defer d.ballast.Unlock()
-	u, err := d.n.dir.fs.GetDiskUsage(d.n.dir.path)
-	return err == nil && limit.Bytes(u.AvailBytes) < ballastSize && d.n.dir.fs.Remove(d.n.dir.dir(ballastName)) == nil
+	u, err := d.n.dir.FS.GetDiskUsage(d.n.dir.Path)
+	return err == nil && limit.Bytes(u.AvailBytes) < ballastSize && d.n.dir.FS.Remove(d.n.dir.Join(ballastName)) == nil
 }
 
 // createBallast creates it if it is missing and there is room to spare. A file system that cannot preallocate has none.
 func (d *disk) createBallast() {
 	d.ballast.Lock()
 	defer d.ballast.Unlock()
-	path := d.n.dir.dir(ballastName)
-	if _, err := d.n.dir.fs.Stat(path); !errors.Is(err, os.ErrNotExist) || d.roomOfFiles() < 2*ballastSize {
+	path := d.n.dir.Join(ballastName)
+	if _, err := d.n.dir.FS.Stat(path); !errors.Is(err, os.ErrNotExist) || d.roomOfFiles() < 2*ballastSize {
 		return
 	}
-	if f, err := d.n.dir.fs.Create(path, vfs.WriteCategory); err == nil {
+	if f, err := d.n.dir.FS.Create(path, vfs.WriteCategory); err == nil {
 		_ = errors.Join(f.Preallocate(0, int64(ballastSize)), f.Close())
 	}
 }
@@ -160,7 +160,7 @@ func (d *disk) createBallast() {
 // tendBallast removes the ballast if the log can free space only after a checkpoint that has none. Otherwise it puts the ballast back.
 func (d *disk) tendBallast() {
 	isHeld := func(u broker.Usage) bool { return u.Held > 0 }
-	if d.isStalled() && slices.ContainsFunc(d.n.files.Usage(), isHeld) {
+	if d.isStalled() && slices.ContainsFunc(d.n.parts.Files.Usage(), isHeld) {
 		d.removeBallast()
 		return
 	}
@@ -184,9 +184,17 @@ func (d *disk) damages() (found []damage) {
 	return found
 }
 
-// remedy is a member's remedy in a cluster, whose other members have the data, and otherwise that of a lone node.
-func (d *disk) remedy(alone string) string {
-	if !d.n.traits.externalLog && len(d.n.roles.Members()) > 1 {
+// FindDamagedStore: see raftmember.Disk.
+func (d *disk) FindDamagedStore() string {
+	if found := d.damages(); len(found) > 0 {
+		return found[0].folder
+	}
+	return ""
+}
+
+// Remedy is a member's remedy in a cluster, whose other members have the data, and otherwise that of a lone node.
+func (d *disk) Remedy(alone string) string {
+	if !d.n.traits.ExternalLog && len(d.n.roles.Members()) > 1 {
 		return broker.RepairHint
 	}
 	return alone
@@ -209,19 +217,19 @@ func (d *disk) watch(ctx context.Context) error {
 	for {
 		full := d.isFull()
 		if full && !wasFull {
-			d.n.slog.Error("the disk is full: writes fail or wait until there is space", "data", d.n.dir.path)
+			d.n.slog.Error("the disk is full: writes fail or wait until there is space", "data", d.n.dir.Path)
 		}
 		wasFull = full
 		for _, one := range d.damages() {
 			if !logged[one.folder] {
 				logged[one.folder] = true
-				d.n.slog.Error("a store is damaged", "store", one.folder, "error", one.err, "remedy", d.remedy(one.remedy(d.n.dir.dir(one.folder))))
+				d.n.slog.Error("a store is damaged", "store", one.folder, "error", one.err, "remedy", d.Remedy(one.remedy(d.n.dir.Join(one.folder))))
 			}
 		}
-		for _, one := range d.n.files.Damages() {
+		for _, one := range d.n.parts.Files.Damages() {
 			if key := one.Err.Error(); !logged[key] {
 				logged[key] = true
-				d.n.slog.Error("the log is damaged", "topic", one.Topic, "partition", one.Partition, "error", one.Err, "remedy", d.remedy(broker.Remedy))
+				d.n.slog.Error("the log is damaged", "topic", one.Topic, "partition", one.Partition, "error", one.Err, "remedy", d.Remedy(broker.Remedy))
 			}
 		}
 		if ctx.Err() != nil {
@@ -238,16 +246,16 @@ func (d *disk) alarms(v httpapi.Viewer, raise func(severity, message, hint strin
 	for _, one := range d.damages() {
 		message, path := "the store "+one.folder+" is damaged", one.folder
 		if v.Monitors() {
-			message, path = message+": "+one.err.Error(), d.n.dir.dir(one.folder)
+			message, path = message+": "+one.err.Error(), d.n.dir.Join(one.folder)
 		}
-		raise("error", message, d.remedy(one.remedy(path)))
+		raise("error", message, d.Remedy(one.remedy(path)))
 	}
-	for _, one := range d.n.files.Damages() {
+	for _, one := range d.n.parts.Files.Damages() {
 		if !v.Monitors() {
-			raise("error", "the log is damaged", d.remedy(broker.Remedy))
+			raise("error", "the log is damaged", d.Remedy(broker.Remedy))
 			break
 		}
-		raise("error", fmt.Sprintf("the log is damaged in partition %d of topic %q: %v", one.Partition, one.Topic, one.Err), d.remedy(broker.Remedy))
+		raise("error", fmt.Sprintf("the log is damaged in partition %d of topic %q: %v", one.Partition, one.Topic, one.Err), d.Remedy(broker.Remedy))
 	}
 	if d.Room() < 0 {
 		raise("error", "the disk is full: writes are refused", "Free some space, DROP or TRUNCATE a table, or shorten a retention; no restart is needed.")

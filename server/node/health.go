@@ -16,6 +16,8 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/kafka"
+	"github.com/miracledb/miracledb/server/node/datadir"
+	"github.com/miracledb/miracledb/server/node/mode"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -25,19 +27,7 @@ const (
 	littleSpace = 0.1
 	// lateViews is how far views may be behind before it is an alarm.
 	lateViews = time.Minute
-	// lastBackupName is the file that remembers the last backup.
-	lastBackupName = "last-backup.json"
 )
-
-// raiseAlarm adds an alarm to a report.
-type raiseAlarm = func(severity, message, hint string)
-
-// appendAlarms returns the raiseAlarm that appends to a list.
-func appendAlarms(list *[]httpapi.Alarm) raiseAlarm {
-	return func(severity, message, hint string) {
-		*list = append(*list, httpapi.Alarm{Severity: severity, Message: message, Hint: hint})
-	}
-}
 
 // flow reports what a materialized view does.
 func (n *Node) flow(id delta.RelationID) (httpapi.Flow, bool) {
@@ -69,7 +59,7 @@ func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOption
 func (n *Node) rememberBackup(repo string, m *backup.Manifest) {
 	b, merr := json.Marshal(httpapi.Backup{Repo: repo, ID: m.ID, Until: m.ToTime})
 	if merr == nil {
-		merr = vfs.Replace(n.dir.fs, n.dir.dir(lastBackupName), b)
+		merr = vfs.Replace(n.dir.FS, n.dir.Join(datadir.LastBackupName), b)
 	}
 	if merr != nil {
 		n.slog.Warn("the backup succeeded, but /v1/health will not show it", "error", merr)
@@ -81,8 +71,8 @@ func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 	t := n.term()
 	h := httpapi.Health{Alarms: []httpapi.Alarm{}, Role: t.role(), Version: n.tool(), Started: n.started, Groups: []httpapi.Group{}}
 	select {
-	case <-t.ready:
-		h.Ready = t.leads || log.Recovering(n.ready) == nil
+	case <-t.Ready:
+		h.Ready = t.Leads || log.Recovering(n.ready) == nil
 	default:
 		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "the server is recovering", Hint: "It answers queries once it has read the log."})
 	}
@@ -90,27 +80,27 @@ func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 	runtime.ReadMemStats(&m)
 	h.Memory = int64(m.Sys)
 	n.healthOfListeners(&h, v)
-	raise := appendAlarms(&h.Alarms)
-	if h.Ready && t.leads {
+	raise := mode.AppendAlarms(&h.Alarms)
+	if h.Ready && t.Leads {
 		t.subscriber.Alarms(v.Superuser(), raise)
-		n.publisher.Alarms(raise)
+		n.Publisher.Alarms(raise)
 	}
 	if h.Ready {
 		n.backupAlarms(raise)
 		h.Archive = n.healthOfArchive(v, raise)
 	}
-	if !t.leads {
-		n.replica.alarms(raise)
+	if !t.Leads {
+		n.parts.Replica.Alarms(raise)
 	}
-	n.mode.alarms(ctx, v, raise)
+	n.mode.Alarms(ctx, v, raise)
 	n.shardAlarms(v, raise)
-	n.reportStreams().raise(n.Catalog.Current(), v, "this node", raise)
+	n.reportStreams().Raise(n.Catalog.Current(), v, "this node", raise)
 	n.healthOfDisk(&h)
 	n.disk.alarms(v, raise)
 	n.provider.Alarms(v.Monitors(), raise)
 	n.healthOfViews(ctx, &h, v)
 	n.healthOfAccess(&h, v)
-	if b, err := vfs.ReadFile(n.dir.fs, n.dir.dir(lastBackupName)); err == nil {
+	if b, err := vfs.ReadFile(n.dir.FS, n.dir.Join(datadir.LastBackupName)); err == nil {
 		if err := json.Unmarshal(b, &h.Backup); err != nil {
 			h.Backup = nil
 		}
@@ -141,7 +131,7 @@ func (n *Node) healthOfListeners(h *httpapi.Health, v httpapi.Viewer) {
 			}
 		}
 	}
-	h.Doors = append(h.Doors, httpapi.Door{Name: "PostgreSQL", Address: pg, Connections: count(int64(len(n.term().database.Activities())))}, httpapi.Door{Name: "HTTP", Address: http})
+	h.Doors = append(h.Doors, httpapi.Door{Name: "PostgreSQL", Address: pg, Connections: count(int64(len(n.term().Database.Activities())))}, httpapi.Door{Name: "HTTP", Address: http})
 }
 
 func count(n int64) *int {
@@ -167,10 +157,10 @@ func groupOf(g *kafka.GroupMetrics, v httpapi.Viewer) httpapi.Group {
 }
 
 func (n *Node) healthOfDisk(h *httpapi.Health) {
-	h.Disk = httpapi.Disk{Path: n.dir.path, Total: -1, Free: -1}
+	h.Disk = httpapi.Disk{Path: n.dir.Path, Total: -1, Free: -1}
 	if l, ok := n.Log.(kafka.Log); ok {
 		_, h.Disk.Total, h.Disk.Free = l.Volume()
-	} else if u, err := n.dir.fs.GetDiskUsage(n.dir.path); err == nil {
+	} else if u, err := n.dir.FS.GetDiskUsage(n.dir.Path); err == nil {
 		h.Disk.Total, h.Disk.Free = int64(u.TotalBytes), int64(u.AvailBytes)
 	}
 	if d := h.Disk; d.Total > 0 && float64(d.Free) < littleSpace*float64(d.Total) {

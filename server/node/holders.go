@@ -11,7 +11,7 @@ import (
 
 // registerHolders connects the readers of history, apart from the views, with the column store, which removes rows.
 func (n *Node) registerHolders() {
-	n.publisher.RegisterHolds(&n.holders)
+	n.Publisher.RegisterHolds(&n.holders)
 	n.holders.Register("shards", views.ExpiringRows, n.listUncopiedParts)
 	n.Columnar.Hold(func(id delta.RelationID) (log.Position, bool) { return n.holders.Floor(views.ExpiringRows, id) })
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -46,9 +47,9 @@ func (n *Node) holdReleased(h log.Hold) {
 
 // backupAlarms raises the alarms about holds and a paused copy. They name no repository, since roles without privileges see them too.
 func (n *Node) backupAlarms(raise func(severity, message, hint string)) {
-	if n.dir.paused {
+	if n.dir.Paused {
 		raise("warning", "this restored copy is paused: it runs no subscriptions, publications or webhooks, and no archive",
-			"To resume them, remove "+pausedSignal+" from the data directory and restart the server.")
+			"To resume them, remove "+datadir.PausedSignal+" from the data directory and restart the server.")
 	}
 	for _, at := range n.backups.released.Range {
 		if time.Since(at.(time.Time)) < releaseAlarm {
@@ -56,10 +57,10 @@ func (n *Node) backupAlarms(raise func(severity, message, hint string)) {
 			break
 		}
 	}
-	for _, h := range n.files.Holds() {
+	for _, h := range n.parts.Files.Holds() {
 		var gone error
 		if path, ok := strings.CutPrefix(h.Repo, "file://"); ok {
-			_, gone = n.dir.fs.Stat(path)
+			_, gone = n.dir.FS.Stat(path)
 		}
 		if h.Bytes > int64(largeHold) || h.Bytes > 0 && (gone != nil || clock.OrSystem(n.config.Log.Clock).Now().Sub(h.Since) > staleHold) {
 			raise("warning", fmt.Sprintf("the log keeps %v of expired records for the next backup, since %s", limit.Bytes(h.Bytes), h.Since.Format(time.RFC3339)),

@@ -6,22 +6,24 @@ import (
 	"net"
 
 	"github.com/miracledb/miracledb/log/kafka"
+	"github.com/miracledb/miracledb/server/node/kafkametrics"
+	"github.com/miracledb/miracledb/server/node/tasks"
 )
 
 // serveKafka serves Kafka clients for one term. Over a Kafka cluster there is no such listener: clients go there.
-func (n *Node) serveKafka(t *term, parts *group) error {
-	l, ok := t.log.(kafka.Log)
+func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
+	l, ok := t.Log.(kafka.Log)
 	if !ok {
 		return nil
 	}
 	role, _ := n.role()
 	plainHost, plainPort := n.advertisedKafka(n.listeners.kafka)
 	tlsHost, tlsPort := n.advertisedKafka(n.listeners.kafkaTLS)
-	ks, err := kafka.Open(parts.ctx, kafka.Options{Log: l, Catalog: t.database, ClusterID: n.dir.meta.ClusterID, NodeID: int32(role.Self), Cluster: n.kafkaCluster,
+	ks, err := kafka.Open(parts.Context(), kafka.Options{Log: l, Catalog: t.Database, ClusterID: n.dir.Meta.ClusterID, NodeID: int32(role.Self), Cluster: n.parts.KafkaCluster,
 		AdvertisedHost: plainHost, AdvertisedPort: int32(plainPort), AdvertisedTLSHost: tlsHost, AdvertisedTLSPort: int32(tlsPort), Report: n.report, Gate: n.gate,
-		MaxConnections: connections(maxKafka), InflightBytes: n.budget.kafkaRequests(),
+		MaxConnections: connections(maxKafka), InflightBytes: n.budget.KafkaRequests(),
 		Authentication: n.config.kafkaAuthentication(), SessionLifetime: n.config.KafkaSession, OffsetsRetention: n.config.OffsetsRetention,
-		SuperUsers: n.config.SuperUsers, EveryoneWithoutACL: n.config.EveryoneWithoutACL, Judge: t.database.Guard().Topic})
+		SuperUsers: n.config.SuperUsers, EveryoneWithoutACL: n.config.EveryoneWithoutACL, Judge: t.Database.Guard().Topic})
 	if err != nil {
 		return err
 	}
@@ -33,10 +35,10 @@ func (n *Node) serveKafka(t *term, parts *group) error {
 		listeners = append(listeners, tls.NewListener(lend(n.listeners.kafkaTLS), n.tls.kafka.Config()))
 	}
 	n.kafka.Store(ks)
-	n.metrics.registry.MustRegister(kafkaMetrics{ks})
-	parts.run("Kafka", func(ctx context.Context) error {
+	n.metrics.registry.MustRegister(kafkametrics.Collector{Server: ks})
+	parts.Run("Kafka", func(ctx context.Context) error {
 		defer n.kafka.Store(nil)
-		defer n.metrics.registry.Unregister(kafkaMetrics{ks})
+		defer n.metrics.registry.Unregister(kafkametrics.Collector{Server: ks})
 		return ks.Serve(ctx, listeners...)
 	})
 	return nil

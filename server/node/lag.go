@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -19,7 +20,7 @@ import (
 func (n *Node) recoveryPatience() time.Duration {
 	forks := n.Log.History().Forks
 	restored := len(forks) > 0 && forks[len(forks)-1].Resumed.IsZero()
-	if !n.traits.solitary || n.sandbox || restored || n.dir.has(rebuildSignal) || n.rebuild != tick.FromLog || n.config.WithoutViews {
+	if !n.traits.Solitary || n.sandbox || restored || n.dir.Has(datadir.RebuildSignal) || n.rebuild != tick.FromLog || n.config.WithoutViews {
 		return 0
 	}
 	return cmp.Or(n.config.RecoveryPatience, 3*time.Second)

@@ -49,3 +49,12 @@ func (n *Node) clientListeners() []net.Listener {
 	l := n.listeners
 	return slices.DeleteFunc([]net.Listener{l.kafka, l.kafkaTLS, l.pg, l.pgLeader, l.http}, func(ln net.Listener) bool { return ln == nil })
 }
+
+// closeAllButHTTP closes the sockets of the listeners that cannot tell a client why the node is unavailable.
+func (n *Node) closeAllButHTTP() {
+	for _, ln := range n.clientListeners() {
+		if ln != n.listeners.http {
+			_ = ln.Close()
+		}
+	}
+}

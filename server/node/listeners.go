@@ -2,14 +2,16 @@ package node
 
 import (
 	"context"
-	"errors"
+	"io"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/miracledb/miracledb/connectors/fault"
 	"github.com/miracledb/miracledb/connectors/feed"
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/identity"
@@ -22,9 +24,10 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/httpserver"
+	"github.com/miracledb/miracledb/server/node/tunnel"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/version"
 )
 
 // The connection limit of each listener. A Kafka or HTTP connection costs two goroutines and their buffers, and a PostgreSQL one a session.
@@ -41,8 +44,8 @@ const (
 func connections(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
 
 // clientLimits are those of the HTTP listener.
-func clientLimits(parting time.Duration) httpLimits {
-	return httpLimits{connections: connections(maxHTTP), header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute, parting: parting}
+func clientLimits(parting time.Duration) httpserver.Limits {
+	return httpserver.Limits{Connections: connections(maxHTTP), Header: 10 * time.Second, Idle: 2 * time.Minute, Stall: time.Minute, Parting: parting}
 }
 
 // maxSessions bounds the SQL sessions of all protocols.
@@ -53,12 +56,12 @@ func (n *Node) handler(t *term) http.Handler {
 	name, _, _ := net.SplitHostPort(n.addresses().HTTP)
 	o := identity.Options{Gate: n.gate, Sessions: n.sessions, Provider: n.provider,
 		Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Connections: connections(maxHTTP)}
-	o.Admit = requireSameRole
-	if !t.leads {
-		o.Admit = func(next http.Handler) http.Handler { return httpapi.OnFollower(n.replica, next) }
+	o.Admit = tunnel.RequireSameRole
+	if !t.Leads {
+		o.Admit = func(next http.Handler) http.Handler { return httpapi.OnFollower(n.replication(), next) }
 	}
-	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, websocket.Reconnecting(httpapi.AfterRecovery(t.ready, identity.New(o, n.routes(t))))))
-	if !t.leads {
+	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, websocket.Reconnecting(httpapi.AfterRecovery(t.Ready, identity.New(o, n.routes(t))))))
+	if !t.Leads {
 		h = httpapi.KeepHeader(h)
 	}
 	if n.config.Secure {
@@ -68,14 +71,14 @@ func (n *Node) handler(t *term) http.Handler {
 }
 
 func (n *Node) routes(t *term) http.Handler {
-	d := t.database
-	return httpapi.New(httpapi.Options{Database: d, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: t.ready, Unready: n.unready,
-		Backup: n.backupFor, Branch: n.Branch, Flow: n.flow, Health: n.health, Log: t.log, Versions: n.Versions, Size: d.Size, Visible: n.visible,
-		Guard: d.Guard(), Caller: d.Caller, May: d.May, Cluster: n.operator,
+	d := t.Database
+	return httpapi.New(httpapi.Options{Database: d, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: t.Ready, Unready: n.unready,
+		Backup: n.backupFor, Branch: n.Branch, Flow: n.flow, Health: n.health, Log: t.Log, Versions: n.Versions, Size: d.Size, Visible: n.visible,
+		Guard: d.Guard(), Caller: d.Caller, May: d.May, Cluster: n.parts.Operator,
 		AppendHistory: func(ctx context.Context, batch []byte) error { return n.appendOwn(ctx, httpapi.HistoryTopic, batch) },
-		Registry:      registry.Authorize(registry.New(n.Schemas, n.dir.meta.ClusterID), d, n.Log),
+		Registry:      registry.Authorize(registry.New(n.Schemas, n.dir.Meta.ClusterID), d, n.Log),
 		MCP:           func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
-		Schemas:       n.Schemas, LoadSchemas: n.loadSchemas,
+		Schemas:       n.Schemas, LoadSchemas: n.parts.LoadSchemas,
 		Subscribe: websocket.Handler(n.Bus.Feed, t.hub)})
 }
 
@@ -83,16 +86,16 @@ func (n *Node) routes(t *term) http.Handler {
 func (n *Node) unready(leader bool) error {
 	role, _ := n.role()
 	switch t := n.term(); {
-	case !t.continues(role):
+	case !t.Continues(role):
 		return errs.New(errs.Unavailable, "the node's role is changing")
-	case !t.leads && leader:
+	case !t.Leads && leader:
 		return errs.New(errs.Unavailable, "this node is a follower")
-	case !t.leads:
-		if err := n.replica.unready(); err != nil {
+	case !t.Leads:
+		if err := n.parts.Replica.Unready(); err != nil {
 			return err
 		}
-		return n.unfit()
-	case n.outage() != nil:
+		return n.parts.Unfit()
+	case n.parts.Outage() != nil:
 		return errs.New(errs.Unavailable, "the Kafka cluster is not available")
 	}
 	return nil
@@ -106,17 +109,12 @@ func (n *Node) live(ctx context.Context, q feed.Request) (feed.Query, error) {
 			return tabular.Arguments(f, types, q.Params)
 		}
 	}
-	return n.term().database.LiveWith(ctx, r)
+	return n.term().Database.LiveWith(ctx, r)
 }
 
 // visible waits until there is a version at or after a Position.
 func (n *Node) visible(ctx context.Context, p log.Position) (log.Position, error) {
-	held, err := n.Versions.Acquire(ctx, p)
-	if err != nil {
-		return log.Position{}, err
-	}
-	at := held.Value.At
-	return at, errors.Join(version.RefuseUndone(n.Log, p), held.Release())
+	return n.AwaitVersion(ctx, n.Log, p)
 }
 
 // metrics are the node's, for /metrics.
@@ -154,17 +152,50 @@ func (m *metrics) observe(n *Node) {
 		func() float64 { return float64(n.Runner.Complete().Sequence) })
 	m.registry.MustRegister(viewFaults{n}, viewUsage{n}, changeMetrics{n}, resources{n})
 	m.observeLiveQueries(n)
-	m.addGauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.term().database.Activities())) })
+	m.addGauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.term().Database.Activities())) })
 }
 
 // observeRole adds the gauges of a node that may be a follower.
 func (m *metrics) observeRole(n *Node) {
 	m.addGauge("miracledb_leader", "1 on the leader, 0 on a follower.", func() float64 {
-		if n.term().leads {
+		if n.term().Leads {
 			return 1
 		}
 		return 0
 	})
 	m.addGauge("miracledb_age_seconds", "Time since this node's tables last had every commit, as a leader with a majority has confirmed.",
-		func() float64 { return n.replica.Age().Seconds() })
+		func() float64 { return n.parts.Replica.Age().Seconds() })
+}
+
+// sniffing returns the HTTP listener that takes TLS too, if the node has a certificate.
+func (n *Node) sniffing(ln net.Listener) net.Listener {
+	if n.tls.http == nil {
+		return ln
+	}
+	return httpserver.Sniff(ln, n.tls.http.Config())
+}
+
+// answerWhileOpening gives HTTP clients a reason until stop is called. Nobody is authenticated yet, so it must tell no detail.
+func (n *Node) answerWhileOpening(ctx context.Context, reason error) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	answer := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/healthz" {
+			_, _ = io.WriteString(w, "ok\n")
+			return
+		}
+		w.Header().Set("Retry-After", "1")
+		fault.Write(w, reason)
+	}
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		ln := lend(n.listeners.http)
+		defer func() { _ = ln.Close() }()
+		if err := httpserver.Serve(ctx, n.sniffing(ln), http.HandlerFunc(answer), clientLimits(aloneParting)); ctx.Err() == nil && err != nil {
+			n.report(err)
+		}
+	})
+	return func() {
+		cancel()
+		serving.Wait()
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/fault"
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -79,17 +80,17 @@ func (r resources) Collect(to chan<- prometheus.Metric) {
 		full = 1
 	}
 	gauge(diskFullMetric, full)
-	gauge(damagedMetric, int64(len(n.disk.damages())+len(n.files.Damages())))
-	gauge(budgetMetric, int64(n.budget.total))
+	gauge(damagedMetric, int64(len(n.disk.damages())+len(n.parts.Files.Damages())))
+	gauge(budgetMetric, int64(n.budget.Total))
 	if n.Engine != nil {
 		gauge(engineMemoryMetric, residentMemory(n.Engine.PID()))
 	}
-	gauge(poolUsedMetric, int64(n.budget.views.Used()), "views")
-	gauge(poolLimitMetric, int64(n.budget.views.MaxState()), "views")
-	gauge(poolUsedMetric, int64(n.budget.statements.Used()), "statements")
-	gauge(poolLimitMetric, int64(n.budget.statements.Size), "statements")
+	gauge(poolUsedMetric, int64(n.budget.Views.Used()), "views")
+	gauge(poolLimitMetric, int64(n.budget.Views.MaxState()), "views")
+	gauge(poolUsedMetric, int64(n.budget.Statements.Used()), "statements")
+	gauge(poolLimitMetric, int64(n.budget.Statements.Size), "statements")
 	gauge(maxSessionsMetric, int64(maxSessions()))
-	if st, err := n.dir.fs.Stat(n.dir.dir(lastBackupName)); err == nil {
+	if st, err := n.dir.FS.Stat(n.dir.Join(datadir.LastBackupName)); err == nil {
 		backedUp = st.ModTime().Unix() // the backup's own time is that of the last append, which is old on an idle server
 	}
 	gauge(backupMetric, backedUp)

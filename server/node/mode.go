@@ -1,155 +1,60 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	"math"
+	"errors"
 	"net"
+	"sync"
 	"time"
 
-	httpapi "github.com/miracledb/miracledb/connectors/http"
-	"github.com/miracledb/miracledb/connectors/publish"
-	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/broker"
-	"github.com/miracledb/miracledb/log/kafka"
-	"github.com/miracledb/miracledb/log/raft"
-	"github.com/miracledb/miracledb/sql/dist"
-	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/server/node/mode"
+	"github.com/miracledb/miracledb/server/node/overkafka"
+	"github.com/miracledb/miracledb/server/node/peerset"
+	"github.com/miracledb/miracledb/server/node/raftmember"
+	"github.com/miracledb/miracledb/server/node/replica"
+	"github.com/miracledb/miracledb/server/node/shardset"
+	"github.com/miracledb/miracledb/server/node/single"
+	"github.com/miracledb/miracledb/server/node/tasks"
+	"github.com/miracledb/miracledb/sql/admin"
+	"github.com/miracledb/miracledb/sql/settings"
 )
 
-// mode is one way to run a node: where its log is, and which other nodes share that log. The methods are listed in the order in which
-// the node calls them.
-type mode interface {
-	// enter prepares the data directory and connects to other nodes. The listeners are open, and the stores are not.
-	enter(ctx context.Context) error
-	// openLog opens the log, and passes it to Node.useLog.
-	openLog(ctx context.Context) error
-	// attach opens the parts that need the catalog and the schema registry.
-	attach() error
-	// run starts the goroutines that outlast terms. The ground group stops after the stores' group.
-	run(ground, stores *group)
-	// beginTerm is the last step before a term serves clients. The first call closes Node.recovered.
-	beginTerm(ctx context.Context, t *term) error
-	// runTerm starts the goroutines that end with the term.
-	runTerm(t *term, parts *group)
-	// alarms raises the alarms that the viewer may see.
-	alarms(ctx context.Context, v httpapi.Viewer, raise raiseAlarm)
-	// finish runs after the log has stopped.
-	finish() error
-}
+// Log is the node's log: its own, or a Kafka cluster.
+type Log = mode.Log
 
-// chooseMode is the only place that decides by the flags how a node runs. The mode sets the node's traits.
-func chooseMode(n *Node) mode {
+// chooseMode is the only place that decides by the flags how a node runs.
+func (n *Node) chooseMode() mode.Mode {
 	switch c := n.config; {
 	case c.kafkaMember():
-		return newKafkaShard(n)
+		return overkafka.NewShard(n.kafkaOptions(), n.shardOptions(), n.newPeerSet())
 	case c.restoredSet():
-		return newRestoredShard(n)
+		return shardset.NewRestored(shardset.Options{Env: n.env(), Shard: c.Shard, Streams: n.reportStreams}, n.newSingle(), n.newPeerSet(), c.Join)
 	case c.clustered():
-		return newRaftMember(n)
+		return raftmember.New(n.raftOptions(), n.newSingle(), n.newPeerSet())
 	case len(c.Brokers) > 0 && c.Follow:
-		return newKafkaFollower(n)
+		return overkafka.NewFollower(n.kafkaOptions())
 	case len(c.Brokers) > 0:
-		return newKafkaWriter(n)
+		return overkafka.NewWriter(n.kafkaOptions(), n.newTrial)
 	}
-	return newSingle(n)
+	return n.newSingle()
 }
 
-// traits are the facts about a mode on which the code of all modes may depend.
-type traits struct {
-	// solitary: no other process reads or writes the log.
-	solitary bool
-	// servesKafka: the node has Kafka listeners.
-	servesKafka bool
-	// externalLog: the log is in a Kafka cluster, whose clients write to it directly.
-	externalLog bool
-	// failsOver: the node may be a follower, so a leader's terms end.
-	failsOver bool
-	// sharedTicks: all nodes end their ticks at the same Positions. It is runner.Options.Replicated.
-	sharedTicks bool
-	// frozen: the log never grows.
-	frozen bool
-	// fenceDelay is how long a leader's failure may precede the news that the leader was replaced.
-	fenceDelay time.Duration
-}
+func (n *Node) useMode(m mode.Mode) { n.mode, n.traits = m, m.Traits() }
 
-// modeParts are the parts that only some modes have. A mode replaces the defaults of newModeParts while it opens.
-type modeParts struct {
-	// files is the part of the log that is stored in the data directory.
-	files logFiles
-	// roles reports who leads, and replica how far this node is behind. replica is nil unless the node fails over.
-	roles   log.Replicated
-	replica *replica
-	// operator, kafkaCluster and shards are nil where the mode has no such cluster, as the options that take them allow.
-	operator     httpapi.Cluster
-	kafkaCluster *kafka.Cluster
-	shards       *dist.Cluster
-
-	// schemasReadOnly is why the schema registry refuses writes; nil: it accepts them.
-	schemasReadOnly error
-	// loadSchemas is httpapi.Options.LoadSchemas.
-	loadSchemas func(ctx context.Context, ids []int32) error
-	// incompleteLogHint is the remedy for stores that the log cannot rebuild; "": the remedy of a log in the data directory.
-	incompleteLogHint string
-	// databaseID identifies the database in backups.
-	databaseID func() string
-	// joinBackupSet is backup.CreateOptions.Join.
-	joinBackupSet func(context.Context, string, log.Position) (time.Time, log.Position, error)
-	// outage returns why a leader cannot write; nil: it can.
-	outage func() error
-	// unfit returns why a follower should get no clients, although it answers; nil: it is fit.
-	unfit func() error
-	// relationDefined is called for each new definition of a relation.
-	relationDefined func(before, after *catalog.Relation)
-	// viewStopped is called when a materialized view stops.
-	viewStopped func(hasPast bool)
-	// forward appends a batch to one of ownTopics through the leader.
-	forward func(ctx context.Context, topic string, batch []byte) error
-	// dialLeader opens a tunnel to the leader for a client of this node. Errors: Unsupported (this node or the leader has no tunnels), Unavailable.
-	dialLeader func(context.Context, tunneledClient) (net.Conn, error)
-	// raftStatus is empty outside a Raft cluster.
-	raftStatus func() raft.Status
-	// verify checks the stored checksums, for a check of the cluster.
-	verify func(context.Context) error
-	// afterFailure gets the error that ends the node, and returns it or ErrReopen.
-	afterFailure func(error) error
-	// beforePublishing runs before a leader starts its publications, and handOver before a leader stops in order.
-	beforePublishing, handOver func(context.Context)
-}
-
-func newModeParts(n *Node) modeParts {
-	return modeParts{
-		files:            noLogFiles{},
-		loadSchemas:      func(context.Context, []int32) error { return nil },
-		databaseID:       func() string { return n.dir.meta.ClusterID },
-		outage:           func() error { return nil },
-		unfit:            func() error { return nil },
-		relationDefined:  func(_, _ *catalog.Relation) {},
-		viewStopped:      func(bool) {},
-		forward:          func(context.Context, string, []byte) error { return errNoPeers },
-		dialLeader:       func(context.Context, tunneledClient) (net.Conn, error) { return nil, errNoPeers },
-		raftStatus:       func() raft.Status { return raft.Status{} },
-		verify:           func(ctx context.Context) error { return n.files.Verify(ctx) },
-		afterFailure:     func(err error) error { return err },
-		beforePublishing: func(context.Context) {},
-		handOver:         func(context.Context) {},
+// openLog takes the log and the other parts from the mode.
+func (n *Node) openLog(ctx context.Context) error {
+	parts, err := n.mode.OpenLog(ctx)
+	if err != nil {
+		return err
 	}
-}
-
-// Log is the node's log: its own, or a Kafka cluster.
-type Log interface {
-	httpapi.Log
-	publish.Log
-	AdmitTxns(log.TxnHook)
-	RefuseUntil(ready <-chan struct{})
-	Run(context.Context) error
-	Close() error
-}
-
-// useLog makes l the node's log, which the node closes. The node leads it forever, unless the mode then calls useReplica.
-func (n *Node) useLog(l Log) {
-	n.Log, n.roles = l, soleLeader{l}
-	n.onClose(l.Close)
+	n.parts, n.Log, n.roles = parts, parts.Log, soleLeader{parts.Log}
+	if parts.Replica != nil {
+		n.roles = parts.Replica.Log
+	}
+	return nil
 }
 
 // soleLeader is the log.Replicated of a node that has one term.
@@ -161,28 +66,114 @@ func (s soleLeader) Role() (log.Role, <-chan struct{}) {
 func (s soleLeader) Members() []log.Member                         { return nil }
 func (s soleLeader) Confirm(context.Context) (log.Position, error) { return s.log.End(), nil }
 
-// logFiles is what a node asks of the log's files in its data directory. *broker.Broker implements it.
-type logFiles interface {
-	Usage() []broker.Usage
-	Damages() []broker.Damage
-	Verify(context.Context) error
-	Holds() []log.Hold
-	Room() limit.Bytes
-	CheckRoom() error
-	Checkpoint(context.Context) error
-	Prove(log.Position) error
-	Covered(*broker.Linked, log.Position) []broker.Prefix
+func (n *Node) env() mode.Env {
+	return mode.Env{Dir: n.dir, Logger: n.slog, Stores: &n.Stores, OnClose: n.onClose, AnswerWhileOpening: n.answerWhileOpening,
+		Recovered: n.recovered, Ready: n.ready,
+		EndRecovery: func() { close(n.recovered) },
+		Term:        func() *mode.Term { return &n.term().Term },
+		Replication: replica.Options{
+			MaxAge:      cmp.Or(n.config.MaxAge, settings.DefaultMaxAge),
+			WaitApplied: func(ctx context.Context, p log.Position) error { return n.Runner.WaitApplied(ctx, p) },
+			DiskFull:    func() bool { return n.disk.Room() < 0 }}}
 }
 
-// noLogFiles stands for a log in a Kafka cluster.
-type noLogFiles struct{}
+func (n *Node) newSingle() *single.Mode {
+	options := n.config.Log
+	options.Uptime = n.config.Host.Uptime
+	options.Rows = func(ctx context.Context, t log.Topic) (log.Rows, bool) { return n.compaction.Rows(ctx, t) } // asked once the log runs
+	options.HistoryStart = n.findHistoryStart
+	options.AfterPause = n.markPause
+	options.Keeps, options.Released = n.keeps, n.holdReleased
+	options.BeforeRemoval = func(ctx context.Context, p log.Partition, below int64) error {
+		return n.trees().BeforeRemoval(ctx, p, below)
+	}
+	if retention := n.config.TableLogRetention; retention > 0 {
+		options.Cut, options.CutRoll = n.cutOf, retention/cutSteps
+	}
+	return single.New(single.Options{Env: n.env(), Log: options, Throttle: n.markingWaits(n.newThrottle()), Replicate: n.config.Replicate})
+}
 
-func (noLogFiles) Usage() []broker.Usage                                { return nil }
-func (noLogFiles) Damages() []broker.Damage                             { return nil }
-func (noLogFiles) Verify(context.Context) error                         { return nil }
-func (noLogFiles) Holds() []log.Hold                                    { return nil }
-func (noLogFiles) Room() limit.Bytes                                    { return math.MaxInt64 }
-func (noLogFiles) CheckRoom() error                                     { return nil }
-func (noLogFiles) Checkpoint(context.Context) error                     { return nil }
-func (noLogFiles) Prove(log.Position) error                             { return nil }
-func (noLogFiles) Covered(*broker.Linked, log.Position) []broker.Prefix { return nil }
+// findHistoryStart is broker.Options.HistoryStart.
+func (n *Node) findHistoryStart() time.Time {
+	if log.Recovering(n.recovered) != nil {
+		return time.Time{}
+	}
+	return n.Runner.HistoryStart()
+}
+
+func (n *Node) newPeerSet() *peerset.Set {
+	c := n.config
+	return peerset.New(peerset.Options{Env: n.env(), TLS: c.ClusterTLS, Dial: c.ClusterDial, SharedFlags: sync.OnceValue(c.sharedFlags), WithoutViews: c.WithoutViews,
+		TakeForwarded: n.takeForwarded, AcceptTunnel: n.acceptTunnel,
+		Listen: func() (net.Listener, error) { return c.Host.Listen(c.ClusterAddress) },
+		Self: func() log.Member {
+			return log.Member{Addresses: n.addresses(), Follow: c.Follow, Version: c.Version, Level: log.Level}
+		},
+		Purges: func() []admin.PurgeProgress { return n.purger.Own() }})
+}
+
+func (n *Node) raftOptions() raftmember.Options {
+	c := n.config
+	return raftmember.Options{Env: n.env(), Join: c.Join, Follow: c.Follow, WithoutViews: c.WithoutViews, Keep: c.ClusterKeep, PlainLog: c.Log, Replacement: c.replacement,
+		Disk: n.disk, Metrics: n.metrics.registry, Snapshot: n.Snapshot, SaveCounters: n.saveCounters, Kafka: n.kafka.Load,
+		RefuseClients: n.closeAllButHTTP, TakeFormerLeader: n.takeFormerLeader, BeginWait: n.beginWait,
+		Audit: func(ctx context.Context, detail string) { n.gate.NoteRequest(ctx, identity.Door, "cluster", detail) }}
+}
+
+func (n *Node) kafkaOptions() overkafka.Options {
+	c := n.config
+	return overkafka.Options{Env: n.env(), Connection: c.Cluster.options, Brokers: c.Brokers, Registry: c.Registry, Shard: c.Shard, Follow: c.Follow,
+		Version: c.Version, Clock: c.Log.Clock,
+		AcceptsLoss: n.acceptsLoss, AnnounceLosses: n.announceLosses, RaiseExchangeFault: n.raiseExchangeFault, Fatal: n.fatal,
+		MakeRoom: func() { n.disk.removeBallast() }}
+}
+
+func (n *Node) shardOptions() overkafka.ShardOptions {
+	return overkafka.ShardOptions{Resume: n.config.Cluster.Resume, Snapshot: n.Snapshot, Streams: n.reportStreams, Replay: n.replayRestored,
+		IsBackingUp: func() bool { return n.backups.running.Load() > 0 }}
+}
+
+// newTrial returns a follower on the directory and the listeners of a writer that has not opened its log yet.
+func (n *Node) newTrial() overkafka.Trial {
+	c := n.config
+	c.Follow = true
+	f := newNode(c, n.slog, n.dir)
+	f.listeners, f.tls = n.listeners, n.tls
+	open := func(ctx context.Context) error {
+		if err := f.openStores(ctx); err != nil {
+			return err
+		}
+		return f.openSQL()
+	}
+	return overkafka.Trial{Follower: f.mode, Open: open, Run: f.runTrial, Close: f.Close}
+}
+
+// runTrial is overkafka.Trial.Run.
+func (n *Node) runTrial(ctx context.Context, fn func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	base := context.WithoutCancel(ctx)
+	ground, follow := tasks.NewGroup(base, cancel0(cancel)), tasks.NewGroup(base, cancel0(cancel))
+	ground.Run("log", n.Log.Run)
+	follow.Run("column store", n.Columnar.Run)
+	follow.Run("views", n.Runner.Run)
+	follow.Run("stores", n.awaitFatal)
+	err := fn(ctx)
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	follow.Stop()
+	err = errors.Join(err, n.Runner.Close())
+	ground.Stop()
+	return err
+}
+
+// replayRestored is overkafka.ShardOptions.Replay.
+func (n *Node) replayRestored(ctx context.Context, fn func(context.Context, overkafka.Replay) error) error {
+	replay := newNode(n.config, n.slog, n.dir)
+	replay.useMode(shardset.NewReplaying(replay.env(), replay.newSingle()))
+	return replay.runSandbox(ctx, func(ctx context.Context) error {
+		replay.onClose(replay.Runner.Close)
+		return fn(ctx, overkafka.Replay{Stores: &replay.Stores, Log: replay.Log, Trees: replay.trees()})
+	})
+}

@@ -13,26 +13,29 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/connectors/identity"
-	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/features/zk/merkle"
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/clock"
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/log/schemas"
+	"github.com/miracledb/miracledb/server/node/datadir"
+	"github.com/miracledb/miracledb/server/node/losses"
+	"github.com/miracledb/miracledb/server/node/memory"
+	"github.com/miracledb/miracledb/server/node/mode"
+	"github.com/miracledb/miracledb/server/node/purge"
+	"github.com/miracledb/miracledb/server/node/tasks"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/ivm"
-	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/temporary"
 	"github.com/miracledb/miracledb/sql/write"
@@ -46,33 +49,32 @@ import (
 // Node is one server.
 type Node struct {
 	config Config
-	budget budget
+	budget memory.Budget
 	slog   *slog.Logger
-	dir    *dataDir
+	dir    *datadir.Dir
 	disk   *disk
 	// sandbox says that the node is only opened to be read, and does not run its analytical engine.
 	sandbox bool
 
-	mode   mode
-	traits traits
-	modeParts
+	mode   mode.Mode
+	traits mode.Traits
+	parts  mode.Parts
+	// roles reports who leads.
+	roles log.Replicated
+	// shards is nil unless queries run across shards.
+	shards *dist.Cluster
 
-	Log        Log
-	Catalog    *catalog.Catalog
-	Tables     *heap.Store
+	Log Log
+	mode.Stores
 	Views      *heap.Store
 	Columnar   *columnar.Store
 	Mirrors    *columnar.Store
-	Versions   *views.Latest[*version.Version]
-	Runner     *runner.Runner
 	rebuild    tick.Rebuild // of this start
 	compaction *runner.Compaction
 	Engine     *duck.Engine
-	Schemas    *schemas.Store
 	Bus        *bus.Bus
-	publisher  *publish.Publisher
 	holders    views.Holders
-	purger     *purger
+	purger     *purge.Purger
 	backups    backupState
 	archive    archiveState
 
@@ -87,7 +89,8 @@ type Node struct {
 	gate         *access.Gate
 	audited      chan access.Event
 	metrics      *metrics
-	streams      streamFaults
+	streams      losses.Streams
+	exchange     exchangeFault
 	started      time.Time
 	running      time.Time // since Run was called
 	announced    sync.Once
@@ -113,20 +116,20 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	n := newNode(c, l)
+	n := newNode(c, l, datadir.At(c.Host.FS, c.Data))
 	defer func() {
 		if err != nil {
-			err = errors.Join(n.afterFailure(n.explainFullDisk(err)), n.Close())
+			err = errors.Join(n.mode.AfterFailure(n.explainFullDisk(err)), n.Close())
 		}
 	}()
-	if n.dir, err = openDataDir(c.Host.FS, c.Data); err != nil {
+	if err := n.dir.Open(); err != nil {
 		return nil, err
 	}
-	n.onClose(n.dir.close)
+	n.onClose(n.dir.Close)
 	if err := n.openArchive(); err != nil {
 		return nil, err
 	}
-	if err := n.dir.checkShard(c.Shard); err != nil {
+	if err := n.dir.CheckShard(c.Shard); err != nil {
 		return nil, err
 	}
 	if err := n.openTLS(); err != nil {
@@ -138,7 +141,7 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	if err := n.findStartSpace(); err != nil {
 		return nil, err
 	}
-	if err := n.mode.enter(ctx); err != nil {
+	if err := n.mode.Enter(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.openStores(ctx); err != nil {
@@ -150,12 +153,12 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	return n, nil
 }
 
-func newNode(c Config, l *slog.Logger) *Node {
-	n := &Node{config: c, slog: l, recovered: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 8), audited: make(chan access.Event, auditPending), metrics: newMetrics(), started: time.Now()}
+// newNode returns a node that has opened nothing. It neither opens nor closes dir.
+func newNode(c Config, l *slog.Logger, dir *datadir.Dir) *Node {
+	n := &Node{config: c, slog: l, dir: dir, recovered: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 8), audited: make(chan access.Event, auditPending), metrics: newMetrics(), started: time.Now()}
 	n.divideMemory()
-	n.disk, n.purger = &disk{n: n}, &purger{Node: n}
-	n.modeParts = newModeParts(n)
-	n.mode = chooseMode(n)
+	n.disk, n.parts = &disk{n: n}, mode.NewParts(nil, dir)
+	n.useMode(n.chooseMode())
 	return n
 }
 
@@ -163,7 +166,7 @@ func (n *Node) onClose(f func() error) { n.closers = append(n.closers, f) }
 
 func (n *Node) listen() error {
 	var plain, encrypted Address
-	if n.traits.servesKafka {
+	if n.traits.ServesKafka {
 		plain, encrypted = n.config.kafkaListeners()
 	} else if n.config.Kafka.Asked {
 		n.slog.Warn("ignoring --kafka: this server has no Kafka listener, because its database belongs to a Kafka cluster", "address", n.config.Kafka.HostPort)
@@ -226,11 +229,11 @@ func (n *Node) openTLS() (err error) {
 
 // openSpill empties the directory of temporary data, and the one in which earlier releases kept large transactions.
 func (n *Node) openSpill() (err error) {
-	if err := n.dir.fs.RemoveAll(n.dir.dir("transactions")); err != nil {
+	if err := n.dir.FS.RemoveAll(n.dir.Join("transactions")); err != nil {
 		return err
 	}
-	buffer := n.budget.viewRows(heap.Options{Batch: n.config.Spill.Batch}).Batch
-	n.spill, err = spill.Open(spill.Options{FS: n.dir.fs, Dir: n.dir.dir("spill"), Memory: n.budget.temporary(), Buffer: buffer, Room: n.disk.Room})
+	buffer := n.budget.ViewRows(heap.Options{Batch: n.config.Spill.Batch}).Batch
+	n.spill, err = spill.Open(spill.Options{FS: n.dir.FS, Dir: n.dir.Join("spill"), Memory: n.budget.Temporary(), Buffer: buffer, Room: n.disk.Room})
 	return err
 }
 
@@ -241,14 +244,14 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err := n.findStartSpace(); err != nil { // a clone or a restore may have taken the space
 		return err
 	}
-	n.disk.circuits = checkpoint.FindDamage(n.dir.fs, n.dir.dir("circuits"))
-	if err := n.dir.fs.RemoveAll(n.dir.dir(linksFolder)); err != nil {
+	n.disk.circuits = checkpoint.FindDamage(n.dir.FS, n.dir.Join("circuits"))
+	if err := n.dir.FS.RemoveAll(n.dir.Join(datadir.LinksFolder)); err != nil {
 		return err
 	}
-	if err := n.mode.openLog(ctx); err != nil {
+	if err := n.openLog(ctx); err != nil {
 		return err
 	}
-	if err := n.dir.raiseFormat(log.LevelOf(n.Log)); err != nil {
+	if err := n.dir.RaiseFormat(log.LevelOf(n.Log)); err != nil {
 		return err
 	}
 	n.Log.RefuseUntil(n.recovered)
@@ -260,7 +263,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		return err
 	}
 	// Checkpoints flush the mirrors. A mirror that is flushed in between does not outlast a crash.
-	if n.Mirrors, err = columnar.Open(n.budget.columns(columnar.Options{FS: n.dir.fs, Dir: n.dir.dir("columnar/views"), OutliveDamage: true, FlushEvery: time.Hour})); err != nil {
+	if n.Mirrors, err = columnar.Open(n.budget.Columns(columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar/views"), OutliveDamage: true, FlushEvery: time.Hour})); err != nil {
 		return err
 	}
 	n.onClose(n.Mirrors.Close)
@@ -271,11 +274,11 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 
 // openEngine leaves Engine nil where a child process could not read the node's files.
 func (n *Node) openEngine() (err error) {
-	if n.dir.fs != vfs.Default {
+	if n.dir.FS != vfs.Default {
 		return nil
 	}
 	n.Engine, err = duck.Open(duck.Options{Command: n.config.EngineCommand, MemoryLimit: n.config.EngineMemory, Report: n.engineFailed,
-		Lazy: !n.config.WarmEngine, TempDir: n.dir.dir("engine"), Directories: []string{n.dir.dir("columnar")}})
+		Lazy: !n.config.WarmEngine, TempDir: n.dir.Join("engine"), Directories: []string{n.dir.Join("columnar")}})
 	if err != nil {
 		return err
 	}
@@ -283,42 +286,35 @@ func (n *Node) openEngine() (err error) {
 	return nil
 }
 
-// newCatalog returns a catalog of the system relations alone.
-func newCatalog() *catalog.Catalog {
-	c := catalog.New(pgcatalog.Relations()...)
-	c.Compile(func(r *catalog.Relation) (catalog.Program, error) { return bind.CompileIndexes(r) })
-	return c
-}
-
 func (n *Node) openSQL() (err error) {
-	n.Catalog = newCatalog()
-	n.Schemas = schemas.New(schemas.Options{Log: termWriter{n.Log, n}, Clock: clock.System{}, ReadOnly: n.schemasReadOnly,
+	n.Catalog = mode.NewCatalog()
+	n.Schemas = schemas.New(schemas.Options{Log: termWriter{n.Log, n}, Clock: clock.System{}, ReadOnly: n.parts.SchemasReadOnly,
 		Create: func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
-			return n.term().database.CreateTopic(ctx, name, partitions, config)
+			return n.term().Database.CreateTopic(ctx, name, partitions, config)
 		}})
-	if err := n.mode.attach(); err != nil {
+	if n.shards, err = n.mode.Attach(); err != nil {
 		return err
 	}
 	n.announceLosses()
 	if err := n.openChanges(); err != nil {
 		return err
 	}
-	if n.temporaries, err = temporary.Open(n.dir.fs, n.dir.dir("temporary"), n.spill, n.disk.checkTemporaryRoom, n.fatal); err != nil {
+	if n.temporaries, err = temporary.Open(n.dir.FS, n.dir.Join("temporary"), n.spill, n.disk.checkTemporaryRoom, n.fatal); err != nil {
 		return err
 	}
 	n.onClose(n.temporaries.Close)
 	n.Versions.Asked = func() { n.Runner.Hurry() }
 	n.compaction = runner.NewCompaction(n.Log, n.codec)
 	markTime := n.markTime
-	if n.traits.failsOver {
+	if n.traits.FailsOver {
 		markTime = nil // a leader's runner gets the term's handle
 	}
-	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.sharedTicks,
-		ChangeMemory: n.config.Spill.Changes, BeforeStep: n.config.BeforeStep, EvictAlways: n.config.Spill.State, Frozen: n.traits.frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.fs, Dir: n.dir.dir("circuits"), Log: n.Log, Catalog: n.Catalog,
+	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.SharedTicks,
+		ChangeMemory: n.config.Spill.Changes, BeforeStep: n.config.BeforeStep, EvictAlways: n.config.Spill.State, Frozen: n.traits.Frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
-		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().sequencer.Applied(p) }, Defined: n.defined,
-		Cuts: n.publisher.Cuts(), Holders: &n.holders, Memory: n.budget.views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
-		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.meta.Shard, Split: n.dir.meta.Split,
+		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().Sequencer.Applied(p) }, Defined: n.defined,
+		Cuts: n.Publisher.Cuts(), Holders: &n.holders, Memory: n.budget.Views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
+		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.Meta.Shard, Split: n.dir.Meta.Split,
 		OlderMembers:      func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
 		CheckpointRecords: n.config.Spill.Checkpoint, Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {
@@ -329,20 +325,22 @@ func (n *Node) openSQL() (err error) {
 		return rel
 	}
 	n.Log.AdmitTxns(func(ctx context.Context, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
-		return n.term().sequencer.AdmitTxn(table)(ctx, batches, submit)
+		return n.term().Sequencer.AdmitTxn(table)(ctx, batches, submit)
 	})
+	n.purger = purge.New(purge.Options{Dir: n.dir, Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors,
+		Runner: n.Runner, Publisher: n.Publisher, Codec: n.codec, MarkTime: n.markTime, Holds: n.parts.Files.Holds, Solitary: n.traits.Solitary, Members: n.parts.AskPurges})
 	n.openTerm()
 	return nil
 }
 
 func (n *Node) markTime(ctx context.Context, freesSpace bool) error {
 	t, key := n.term(), "tick"
-	if log.Recovering(t.ready) != nil {
+	if log.Recovering(t.Ready) != nil {
 		key = catalog.WaitKey
 	}
-	mark := t.database.MarkTime
+	mark := t.Database.MarkTime
 	if freesSpace {
-		mark = t.database.MarkTimeInReserve
+		mark = t.Database.MarkTimeInReserve
 	}
 	_, err := mark(ctx, key)
 	return err
@@ -370,14 +368,14 @@ func (n *Node) defined(before, after *catalog.Relation) {
 		}
 		return
 	}
-	n.relationDefined(before, after)
+	n.parts.RelationDefined(before, after)
 	n.setHook(after, after.AsTable().Kind == catalog.Table || after.Options["on_fault"] == "refuse")
 }
 
 // orderStream puts a stream's topic under the sequencer's order until the stream's next definition: see txn.Options.OrderStream.
 func (n *Node) orderStream(ctx context.Context, stream *catalog.Relation) error {
 	n.setHook(stream, true)
-	behindEarlier, err := n.term().database.MarkTime(ctx, "tick")
+	behindEarlier, err := n.term().Database.MarkTime(ctx, "tick")
 	if err != nil {
 		return err
 	}
@@ -394,7 +392,7 @@ func (n *Node) setHook(rel *catalog.Relation, ordered bool) {
 			return rel
 		}
 		hook = func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-			return n.term().sequencer.Admit(current)(ctx, a, submit)
+			return n.term().Sequencer.Admit(current)(ctx, a, submit)
 		}
 	}
 	if t, ok := n.Log.TopicByID(rel.Topic); ok {
@@ -428,78 +426,50 @@ func (n *Node) KafkaTLSAddress() string {
 // Ready is closed once recovery is over and every listener answers. A follower must also have caught up with a leader.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
-// group runs functions until the first of them fails or its context ends.
-type group struct {
-	wg     sync.WaitGroup
-	ctx    context.Context
-	cancel context.CancelFunc
-	fail   func(error)
-}
-
-func newGroup(ctx context.Context, fail func(error)) *group {
-	g := &group{fail: fail}
-	g.ctx, g.cancel = context.WithCancel(ctx)
-	return g
-}
-
-func (g *group) run(name string, f func(context.Context) error) {
-	g.wg.Add(1)
-	go func() {
-		defer g.wg.Done()
-		if err := f(g.ctx); err != nil && !errors.Is(err, context.Canceled) {
-			g.fail(errs.New(errs.KindOf(err), "%s: %w", name, err))
-		} else if g.ctx.Err() == nil {
-			g.fail(errs.New(errs.Internal, "%s ended unexpectedly", name))
-		}
-	}()
-}
-
-func (g *group) stop() {
-	g.cancel()
-	g.wg.Wait()
-}
-
 // Run serves until ctx ends or a part fails, and gives the fault.
 func (n *Node) Run(ctx context.Context) error {
 	n.running = time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	base := context.WithoutCancel(ctx)
-	ground, stores, records := newGroup(base, cancel0(cancel)), newGroup(base, cancel0(cancel)), newGroup(base, cancel0(cancel))
-	ground.run("memory", returnMemory)
-	stores.run("block cache", n.lendMemory)
-	ground.run("log", n.Log.Run)
-	ground.run("disk", n.disk.watch)
-	ground.run("identity provider", n.provider.Run)
-	ground.run("stop", func(running context.Context) error { n.disk.boundStop(ctx, running); return nil })
+	ground, stores, records := tasks.NewGroup(base, cancel0(cancel)), tasks.NewGroup(base, cancel0(cancel)), tasks.NewGroup(base, cancel0(cancel))
+	ground.Run("memory", memory.Release)
+	stores.Run("block cache", func(ctx context.Context) error { return n.budget.Lend(ctx, n.Tables) })
+	ground.Run("log", n.Log.Run)
+	ground.Run("disk", n.disk.watch)
+	ground.Run("identity provider", n.provider.Run)
+	ground.Run("stop", func(running context.Context) error { n.disk.boundStop(ctx, running); return nil })
 	if n.Engine != nil {
-		stores.run("analytical engine", n.Engine.Run)
+		stores.Run("analytical engine", n.Engine.Run)
 	}
-	stores.run("column store", n.Columnar.Run)
-	stores.run("mirrors of views", n.Mirrors.Run)
-	stores.run("views", n.Runner.Run)
-	if n.traits.sharedTicks && !n.traits.frozen {
-		stores.run("features", func(ctx context.Context) error { expr.RunMembers(ctx, n.Log, n.dir.dir(featuresFolder)); return nil })
+	stores.Run("column store", n.Columnar.Run)
+	stores.Run("mirrors of views", n.Mirrors.Run)
+	stores.Run("views", n.Runner.Run)
+	if n.traits.SharedTicks && !n.traits.Frozen {
+		stores.Run("features", func(ctx context.Context) error {
+			expr.RunMembers(ctx, n.Log, n.dir.Join(datadir.FeaturesFolder))
+			return nil
+		})
 	} else {
-		stores.run("Merkle trees", func(ctx context.Context) error { n.trees().Follow(ctx); return nil })
+		stores.Run("Merkle trees", func(ctx context.Context) error { n.trees().Follow(ctx); return nil })
 	}
-	stores.run("stores", n.awaitFatal)
-	if n.traits.failsOver {
-		stores.run("age", n.replica.watch)
+	stores.Run("stores", n.awaitFatal)
+	if n.traits.FailsOver {
+		stores.Run("age", n.watchAge)
 		n.metrics.observeRole(n)
 	}
-	n.mode.run(ground, stores)
-	records.run("audit", n.writeAudit)
-	records.run("erasures", n.purger.run)
+	n.mode.Run(ground, stores)
+	records.Run("audit", n.writeAudit)
+	records.Run("erasures", n.purger.Run)
 	n.metrics.observe(n)
 	context.AfterFunc(ctx, n.Runner.BeginStop)
 	n.serveTerms(ctx, cancel0(cancel))
-	records.stop()
+	records.Stop()
 	n.finishArchive(ctx)
-	stores.stop()
+	stores.Stop()
 	err := n.Runner.Close()
-	ground.stop()
-	if failed := n.mode.finish(); failed != nil {
+	ground.Stop()
+	if failed := n.mode.Finish(); failed != nil {
 		return errors.Join(failed, err)
 	}
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
@@ -530,7 +500,7 @@ func (n *Node) announce() {
 		if n.config.Secure {
 			scheme, k, h = "https://", cmp.Or(k, n.KafkaTLSAddress()), n.advertised(h)
 		}
-		told := []any{"kafka", k, "postgresql", p, "http", scheme + h, "data", n.dir.path, "after", time.Since(n.running).Round(time.Millisecond).String()}
+		told := []any{"kafka", k, "postgresql", p, "http", scheme + h, "data", n.dir.Path, "after", time.Since(n.running).Round(time.Millisecond).String()}
 		if a := n.KafkaTLSAddress(); a != "" {
 			told = append(told, "kafka-tls", a)
 		}
@@ -555,5 +525,5 @@ func (n *Node) closeFrom(first int) (err error) {
 
 // trees are the Merkle trees of the log. There are none until a client asks for a root.
 func (n *Node) trees() *merkle.Store {
-	return &merkle.Store{Log: n.Log, Dir: filepath.Dir(n.dir.dir(signingKey)), Shared: n.Runner.Replicated(), External: n.dir.meta.Log != ""}
+	return &merkle.Store{Log: n.Log, Dir: filepath.Dir(n.dir.Join(datadir.SigningKey)), Shared: n.Runner.Replicated(), External: n.dir.Meta.Log != ""}
 }

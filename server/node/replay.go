@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/memory"
+	"github.com/miracledb/miracledb/server/node/mode"
+	"github.com/miracledb/miracledb/server/node/tasks"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/inspect"
 	"github.com/miracledb/miracledb/views"
@@ -21,16 +24,16 @@ import (
 func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[delta.RelationID]inspect.Digest, err error) {
 	var opened Node // for its closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
-	o := runner.Options{Replicated: n.Runner.Replicated(), FS: n.dir.fs, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: newCatalog(), LargeTick: n.config.Spill.Tick,
-		Versions: &views.Latest[*version.Version]{}, Spill: n.spill, Codec: n.codec, Compile: n.compile, Memory: n.config.budget().views, MarkTime: func(context.Context, bool) error { return nil }}
+	o := runner.Options{Replicated: n.Runner.Replicated(), FS: n.dir.FS, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: mode.NewCatalog(), LargeTick: n.config.Spill.Tick,
+		Versions: &views.Latest[*version.Version]{}, Spill: n.spill, Codec: n.codec, Compile: n.compile, Memory: memory.NewBudget(n.config.Memory).Views, MarkTime: func(context.Context, bool) error { return nil }}
 	for name, store := range map[string]**heap.Store{"tables": &o.Tables, "views": &o.Views} {
-		if *store, err = heap.Open(heap.Options{FS: n.dir.fs, Dir: filepath.Join(dir, name), Spill: n.spill, Fatal: n.fatal}); err != nil {
+		if *store, err = heap.Open(heap.Options{FS: n.dir.FS, Dir: filepath.Join(dir, name), Spill: n.spill, Fatal: n.fatal}); err != nil {
 			return nil, err
 		}
 		opened.onClose((*store).Close)
 	}
 	for name, store := range map[string]**columnar.Store{"columnar": &o.Columnar, "mirrors": &o.Mirrors} {
-		if *store, err = columnar.Open(columnar.Options{FS: n.dir.fs, Dir: filepath.Join(dir, name), Bind: o.Catalog.Bind}); err != nil {
+		if *store, err = columnar.Open(columnar.Options{FS: n.dir.FS, Dir: filepath.Join(dir, name), Bind: o.Catalog.Bind}); err != nil {
 			return nil, err
 		}
 		opened.onClose((*store).Close)
@@ -43,10 +46,10 @@ func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[d
 	defer r.Discard()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	parts := newGroup(ctx, cancel0(cancel))
-	defer parts.stop()
-	parts.run("column store", o.Columnar.Run)
-	parts.run("replay", r.Run)
+	parts := tasks.NewGroup(ctx, cancel0(cancel))
+	defer parts.Stop()
+	parts.Run("column store", o.Columnar.Run)
+	parts.Run("replay", r.Run)
 	held, err := o.Versions.Acquire(ctx, to)
 	if err != nil {
 		return nil, errors.Join(context.Cause(ctx), err)
@@ -82,6 +85,6 @@ func (l logPrefix) ReadFrom(ctx context.Context, after log.Position, maxBytes in
 // MemberOptions returns what a second runner over the node's log, and its feed, need besides their stores. Tests run a
 // member of a cluster in the same process with them.
 func (n *Node) MemberOptions() (runner.Options, feed.Options) {
-	return runner.Options{Replicated: true, Catalog: newCatalog(), Codec: n.codec, Compile: n.compile, LargeTick: n.config.Spill.Tick, Clock: n.config.Log.Clock, Spill: n.spill},
+	return runner.Options{Replicated: true, Catalog: mode.NewCatalog(), Codec: n.codec, Compile: n.compile, LargeTick: n.config.Spill.Tick, Clock: n.config.Log.Clock, Spill: n.spill},
 		feed.Options{Codec: n.codec, Query: n.live}
 }

@@ -16,12 +16,12 @@ func ResetCluster(data string) (end log.Position, err error) {
 	if err != nil {
 		return end, err
 	}
-	defer func() { err = errors.Join(err, d.close()) }()
-	options := d.logOptions()
+	defer func() { err = errors.Join(err, d.Close()) }()
+	options := d.LogOptions()
 	id, err := broker.ClusterID(options)
-	if id != "" && !slices.Contains(d.meta.FormerClusters, id) {
-		d.meta.FormerClusters = append(d.meta.FormerClusters, id)
-		err = d.writeMeta()
+	if id != "" && !slices.Contains(d.Meta.FormerClusters, id) {
+		d.Meta.FormerClusters = append(d.Meta.FormerClusters, id)
+		err = d.WriteMeta()
 	}
 	if err != nil {
 		return end, err

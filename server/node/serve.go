@@ -5,28 +5,26 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/node/mode"
+	"github.com/miracledb/miracledb/server/node/raftmember"
 )
 
-// ErrReopen ends Run when a clone is ready to replace the node's data. Opening the node again installs it.
-var ErrReopen = errs.New(errs.Unavailable, "the node must be opened again")
-
-// Serve opens a node, gives it to run and closes it, and does so again after ErrReopen.
+// Serve opens a node, gives it to run and closes it, and does so again after mode.ErrReopen.
 func Serve(ctx context.Context, c Config, l *slog.Logger, run func(*Node) error) error {
-	c.replacement = &replacement{}
+	c.replacement = &raftmember.Replacement{}
 	for {
 		n, err := open(ctx, c, l)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return nil // stopped while it was joining
-		case errors.Is(err, ErrReopen):
+		case errors.Is(err, mode.ErrReopen):
 			continue
 		case err != nil:
 			return err
 		}
-		err = n.afterFailure(run(n))
+		err = n.mode.AfterFailure(run(n))
 		// A damaged store may also fail to close.
-		if closing := n.Close(); closing != nil && !c.replacement.due || !errors.Is(err, ErrReopen) {
+		if closing := n.Close(); closing != nil && !c.replacement.IsDue() || !errors.Is(err, mode.ErrReopen) {
 			return errors.Join(err, closing)
 		}
 	}

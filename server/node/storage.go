@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"github.com/miracledb/miracledb/backup"
-	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -20,14 +20,14 @@ var otherFiles = []struct {
 	{"key indexes", []string{backup.LogFolder + "/keys"}},
 	{"view checkpoints", []string{"circuits"}},
 	{"temporary files", []string{"engine", "spill", "subscriptions", "temporary"}},
-	{"features", []string{featuresFolder}},
+	{"features", []string{datadir.FeaturesFolder}},
 }
 
 // storage is session.Options.Storage.
 func (n *Node) storage() (all []pgcatalog.Stored) {
-	topics := n.files.Usage()
+	topics := n.parts.Files.Usage()
 	snap, byTopic := n.Catalog.Current(), map[log.TopicID]int{}
-	rest := n.dir.size("tables", "views", "columnar")
+	rest := n.dir.Size("tables", "views", "columnar")
 	for _, rel := range snap.Relations() {
 		if rel.Kind != catalog.Table && rel.Kind != catalog.Stream && rel.Kind != catalog.MaterializedView && rel.Kind != catalog.Rejected {
 			continue
@@ -35,7 +35,7 @@ func (n *Node) storage() (all []pgcatalog.Stored) {
 		if owner, ok := snap.ByTopic(rel.Topic); ok && owner.ID == rel.ID {
 			byTopic[rel.Topic] = len(all)
 		}
-		_, size := n.term().database.Size(rel)
+		_, size := n.term().Database.Size(rel)
 		all, rest = append(all, pgcatalog.Stored{Relation: rel, Store: size}), rest-size
 	}
 	for _, u := range topics {
@@ -53,22 +53,11 @@ func (n *Node) storage() (all []pgcatalog.Stored) {
 	}
 	all = append(all, pgcatalog.Stored{Kind: "files", Name: "undo records and other files of the stores", Store: max(rest, 0)})
 	for _, f := range otherFiles {
-		s := pgcatalog.Stored{Kind: "files", Name: f.name, Store: n.dir.size(f.folders...)}
+		s := pgcatalog.Stored{Kind: "files", Name: f.name, Store: n.dir.Size(f.folders...)}
 		if strings.HasPrefix(f.folders[0], backup.LogFolder) {
 			s.Store, s.Log = 0, s.Store
 		}
 		all = append(all, s)
 	}
 	return all
-}
-
-// size is that of the files in folders. Those that vanish meanwhile do not count.
-func (d *dataDir) size(folders ...string) (size int64) {
-	for _, folder := range folders {
-		files, _ := vfs.Walk(d.fs, d.dir(folder)) // A folder that cannot be read counts as empty.
-		for _, f := range files {
-			size += f.Size
-		}
-	}
-	return size
 }

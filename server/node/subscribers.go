@@ -18,19 +18,19 @@ const logoutSubject = "/logout"
 func (n *Node) openLogins() {
 	store := termWriter{n.Log, n}
 	n.provider = identity.NewProvider(n.config.JWT, n.slog)
-	n.sessions = &identity.Sessions{Cluster: func() string { return n.databaseID() }, Store: store,
+	n.sessions = &identity.Sessions{Cluster: func() string { return n.parts.DatabaseID() }, Store: store,
 		Secret: func(ctx context.Context) ([]byte, error) { return feed.Secret(ctx, store) },
 		Share: func(ctx context.Context, logout []byte) error {
-			if n.term().leads {
+			if n.term().Leads {
 				return identity.RecordLogout(ctx, store, logout)
 			}
-			return n.forward(ctx, logoutSubject, logout)
+			return n.parts.Forward(ctx, logoutSubject, logout)
 		}}
 }
 
 func (n *Node) newHub(d *session.Database) *live.Hub {
 	return live.New(live.Options{Database: d, Feed: n.Bus.Feed, Log: n.Log, Catalog: n.Catalog, Versions: n.Versions,
-		Memory: n.budget.statements, Spill: n.spill, EvictAlways: n.config.Spill.State})
+		Memory: n.budget.Statements, Spill: n.spill, EvictAlways: n.config.Spill.State})
 }
 
 // LiveQueries returns the figures of the present term's live queries.

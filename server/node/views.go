@@ -12,7 +12,7 @@ func (n *Node) broken(rel *catalog.Relation, hasPast bool, err error) {
 		args = append(args, "stack", stack)
 	}
 	n.slog.Error("a materialized view has stopped following", args...)
-	n.viewStopped(hasPast)
+	n.parts.ViewStopped(hasPast)
 }
 
 func (n *Node) engineFailed(err error) {

@@ -2,9 +2,7 @@ package node
 
 import (
 	"context"
-	"errors"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/clock"
@@ -45,7 +43,7 @@ func (n *Node) markWait(ctx context.Context) {
 		return
 	}
 	if n.hasWatermarks() {
-		_, _ = n.term().database.MarkTime(ctx, catalog.WaitKey) // a log that refuses appends has reported why
+		_, _ = n.term().Database.MarkTime(ctx, catalog.WaitKey) // a log that refuses appends has reported why
 	}
 }
 
@@ -72,41 +70,11 @@ func (n *Node) markPause(now time.Time) (topic string, batch []byte) {
 	return catalog.TimeTopic, batch
 }
 
-const (
-	// producerPatience is more than the time for which Kafka's clients wait for an answer by default: 30 seconds in Java, and 60 in librdkafka.
-	producerPatience = 65 * time.Second
-	// pingMethod has an empty answer. An earlier release answers with an error, which serves as well.
-	pingMethod   = "ping"
-	pingPatience = time.Second
-)
-
-// awaitFormerLeader marks a wait while the former leader neither answers nor refuses a call. Its producers learn of the failover only when
-// their requests time out.
-func (r *raftMember) awaitFormerLeader(ctx context.Context) {
-	former := r.formerLeader.Swap(nil)
-	if former == nil || !r.hasWatermarks() {
-		return
+// takeFormerLeader is raftmember.Options.TakeFormerLeader.
+func (n *Node) takeFormerLeader() *log.Member {
+	former := n.formerLeader.Swap(nil)
+	if former == nil || !n.hasWatermarks() {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, producerPatience)
-	defer cancel()
-	defer r.beginWait(ctx)()
-	for waits := true; waits; waits = clock.Sleep(ctx, waitMarkEvery) {
-		if r.responds(ctx, former) {
-			return
-		}
-	}
-}
-
-// responds reports whether a member answers or refuses two calls. The first may end only because this node gives its connection up.
-func (r *raftMember) responds(ctx context.Context, m *log.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, pingPatience)
-	defer cancel()
-	deadline, _ := ctx.Deadline()
-	for range 2 {
-		_, err := r.peers.Call(ctx, m.Addresses.Cluster, pingMethod, nil)
-		if !time.Now().Before(deadline) || errors.Is(err, syscall.EHOSTUNREACH) {
-			return false
-		}
-	}
-	return true
+	return former
 }

@@ -1,0 +1,287 @@
+package purge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/connectors/publish"
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/node/datadir"
+	"github.com/miracledb/miracledb/server/runner"
+	"github.com/miracledb/miracledb/sql/admin"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+const (
+	// purgeEvery is how often a node looks for new erasures. After a failure it waits longer, up to purgeAtLeastEvery.
+	purgeEvery, purgeAtLeastEvery = 500 * time.Millisecond, 15 * time.Second
+	// purgedFile has the Position of the last erasure that is complete. It lies in the log's folder, so a clone or a restore begins without it.
+	purgedFile = "purged"
+	// restoredPatience bounds how long a restored server purges before it serves clients.
+	restoredPatience = time.Minute
+)
+
+// purgeableLog is a log in the data directory: see broker.Broker.
+type purgeableLog interface {
+	PurgeRecords(ctx context.Context, p log.Partition, below int64, remove func(record.Batch, log.Effect) ([]byte, error)) error
+	PurgeJournal(context.Context) error
+	Sweep(context.Context, ...log.TopicID) error
+}
+
+// Options are the places that may have erased data, and what a Purger needs to make them release it.
+type Options struct {
+	Dir               *datadir.Dir
+	Log               log.Log
+	Catalog           *catalog.Catalog
+	Tables, Views     *heap.Store
+	Columnar, Mirrors *columnar.Store
+	Runner            *runner.Runner
+	Publisher         *publish.Publisher
+	Codec             func(*catalog.Relation) (*ingest.Codec, error)
+	// MarkTime is runner.Options.MarkTime. It may fail on a follower.
+	MarkTime func(ctx context.Context, freesSpace bool) error
+	// Holds lists the backup repositories for which the log keeps records.
+	Holds func() []log.Hold
+	// Solitary says that no other process reads or writes the log.
+	Solitary bool
+	// Members asks all members for their progress; nil: the node is alone.
+	Members func(context.Context) []admin.PurgeProgress
+}
+
+// Purger removes the bytes of erased keys from a node's files. Every member runs its own, and each step may be repeated after a crash.
+type Purger struct {
+	Options
+	// computed is a Position by which the views of the erasures in the checkpoint were computed.
+	computed log.Position
+	mu       struct {
+		sync.Mutex
+		progress [len(purgeParts)]admin.PurgeProgress
+	}
+}
+
+// New returns a Purger, and starts nothing.
+func New(o Options) *Purger { return &Purger{Options: o} }
+
+// purgeParts are purged in this order. The checkpoint comes first, because no replay may need what the others remove.
+var purgeParts = [...]string{"checkpoints", "stores", "journal", "segments"}
+
+func (p *Purger) path() string { return filepath.Join(p.Dir.Join(backup.LogFolder), purgedFile) }
+
+// Run purges until ctx ends.
+func (p *Purger) Run(ctx context.Context) error {
+	text, _ := vfs.ReadFile(p.Dir.FS, p.path())
+	done, _ := delta.ParsePosition(string(text)) // without it, everything is purged again
+	for i := range purgeParts {
+		p.note(i, done, nil)
+	}
+	backoff := clock.Backoff{First: purgeEvery, Longest: purgeAtLeastEvery}
+	for clock.Sleep(ctx, purgeEvery) {
+		all := p.Catalog.Erasures()
+		if len(all) == 0 || !done.Less(all[len(all)-1].At) || p.Runner.Published().Less(all[len(all)-1].At) {
+			continue
+		}
+		began := time.Now()
+		if p.round(ctx, all) != nil {
+			backoff.Sleep(ctx)
+			continue
+		}
+		backoff.Reset()
+		done = all[len(all)-1].At
+		_ = p.recordDone(done)              // Without the record, the next start purges again.
+		clock.Sleep(ctx, time.Since(began)) // a round rewrites much, so the next erasures gather
+	}
+	return nil
+}
+
+// recordDone writes purgedFile. The removals must be durable first, or a power failure could bring back files that nothing purges again.
+func (p *Purger) recordDone(through log.Position) error {
+	for _, folder := range append([]string{backup.LogFolder}, datadir.StoreFolders...) {
+		if err := vfs.SyncTree(p.Dir.FS, p.Dir.Join(folder)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return vfs.Replace(p.Dir.FS, p.path(), []byte(through.String()))
+}
+
+// AwaitRestored waits for the purge of the erasures from before a restore. The restored topics have the erased records again, and the restored
+// consumer groups would read them. It gives up at the first obstacle, which only a running server can remove.
+func (p *Purger) AwaitRestored(ctx context.Context) error {
+	forks, last := p.Log.History().Forks, log.Position{}
+	for _, e := range p.Catalog.Erasures() {
+		if n := len(forks); n > 0 && (forks[n-1].Resumed.IsZero() || e.Time < forks[n-1].Resumed.UnixNano()) {
+			last = e.At
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, restoredPatience)
+	defer cancel()
+	for parts := p.Own(); p.Solitary && parts[len(parts)-1].Through.Less(last); parts = p.Own() {
+		if slices.ContainsFunc(parts, func(part admin.PurgeProgress) bool { return part.Reason != "" }) || !clock.Sleep(ctx, purgeEvery/10) {
+			break
+		}
+	}
+	return nil
+}
+
+// round purges each part of the erasures that it has yet to complete.
+func (p *Purger) round(ctx context.Context, all []*catalog.Erasure) error {
+	_ = p.MarkTime(ctx, false) // also if the round fails at once: an append lets publications store their places
+	ctx, stop := context.WithCancel(ctx)
+	var ticking sync.WaitGroup
+	defer ticking.Wait()
+	defer stop()
+	ticking.Go(func() { // only an append replaces the newest version, which holds old files, and makes the journal begin a file
+		for clock.Sleep(ctx, purgeEvery) {
+			_ = p.MarkTime(ctx, false) // a follower gets the leader's cuts
+		}
+	})
+	journal := func(ctx context.Context, _ []*catalog.Erasure) error { return p.Log.(purgeableLog).PurgeJournal(ctx) }
+	for i, purge := range [len(purgeParts)]func(context.Context, []*catalog.Erasure) error{p.purgeCheckpoints, p.purgeStores, journal, p.purgeSegments} {
+		through := p.Own()[i].Through
+		if first := slices.IndexFunc(all, func(e *catalog.Erasure) bool { return through.Less(e.At) }); first >= 0 {
+			if err := purge(ctx, all[first:]); err != nil {
+				p.note(i, through, err)
+				return err
+			}
+			p.note(i, all[len(all)-1].At, nil)
+		}
+	}
+	return nil
+}
+
+func (p *Purger) purgeCheckpoints(ctx context.Context, erasures []*catalog.Erasure) error {
+	var computed []delta.RelationID
+	for _, e := range erasures {
+		computed = append(computed, e.Views...)
+	}
+	at, err := p.Runner.SaveCheckpoint(ctx, computed)
+	if p.computed.Less(at) && err == nil {
+		p.computed = at
+	}
+	return err
+}
+
+// purgeStores removes the undo records that may have erased data, once publications have read them, and then purges the stores.
+func (p *Purger) purgeStores(ctx context.Context, erasures []*catalog.Erasure) (err error) {
+	snap, last := p.Catalog.Current(), map[delta.RelationID]log.Position{}
+	for _, e := range erasures {
+		last[e.Of.ID] = e.At
+		for _, id := range e.Views {
+			last[id] = p.computed
+		}
+		if rejected, ok := snap.RejectedOf(e.Of.ID); ok {
+			last[rejected.ID] = e.At
+		}
+	}
+	for id, at := range last {
+		rel, ok := snap.ByID(id)
+		switch pub := p.Publisher.Awaits(snap, id, at); {
+		case !ok:
+		case pub != nil && !rel.OnlyAdds() && !pub.Exports():
+			return errs.New(errs.Conflict, "publication %q has yet to send the deletions", pub.Name)
+		case rel.Kind == catalog.MaterializedView:
+			if err == nil {
+				err = p.Views.Forget(id, at, nil)
+			}
+			if err == nil {
+				err = p.Views.Forget(version.FaultsOf(id), at, nil)
+			}
+		case rel.Kind == catalog.Rejected:
+			if err == nil {
+				err = p.Tables.Forget(id, at, nil)
+			}
+		}
+	}
+	for rel, keys := range catalog.KeysByRelation(erasures) {
+		if err == nil {
+			err = p.Tables.Forget(rel.ID, last[rel.ID], func(at log.Position, key []byte) bool { return !keys[rows.DigestOfKey(rel, key)].Less(at) })
+		}
+	}
+	for _, store := range []views.Store{p.Tables, p.Views, p.Columnar, p.Mirrors} {
+		if err == nil {
+			err = store.Purge(ctx)
+		}
+	}
+	return err
+}
+
+// purgeSegments removes the erased records from their topics.
+func (p *Purger) purgeSegments(ctx context.Context, erasures []*catalog.Erasure) error {
+	l := p.Log.(purgeableLog)
+	if err := p.purgeCheckpoints(ctx, nil); err != nil {
+		return err
+	}
+	if err := l.Sweep(ctx); err != nil { // a checkpoint moves the pins
+		return err
+	}
+	var topics []log.TopicID
+	var failed error
+	for _, e := range erasures {
+		if slices.Contains(topics, e.Topic) {
+			continue
+		}
+		topics = append(topics, e.Topic)
+		topic, _ := p.Log.TopicByID(e.Topic) // a dropped topic has no partitions
+		erased := ingest.ErasedFrom(e.Topic, erasures, p.Catalog, p.Codec)
+		for i := range topic.Partitions {
+			partition := log.Partition{Topic: topic.ID, Index: i}
+			below, err := p.Log.EndAt(partition, erased.Last)
+			if err != nil {
+				return err
+			}
+			purgeRecordsErr := l.PurgeRecords(ctx, partition, below, erased.Remove)
+			failed = cmp.Or(failed, purgeRecordsErr)
+		}
+	}
+	sweepErr := l.Sweep(ctx, topics...)
+	return cmp.Or(failed, sweepErr)
+}
+
+func (p *Purger) note(part int, through log.Position, obstacle error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.progress[part] = (admin.PurgeProgress{Part: purgeParts[part], Through: through})
+	if obstacle != nil {
+		p.mu.progress[part].Reason = obstacle.Error()
+	}
+}
+
+// Own returns the progress of this node.
+func (p *Purger) Own() []admin.PurgeProgress {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.mu.progress[:])
+}
+
+// Progress implements admin.Purges.
+func (p *Purger) Progress(ctx context.Context) []admin.PurgeProgress {
+	if p.Members == nil {
+		return p.Own()
+	}
+	return p.Members(ctx)
+}
+
+// Backups implements admin.Purges.
+func (p *Purger) Backups() (names []string) {
+	for _, h := range p.Holds() {
+		names = append(names, h.Repo)
+	}
+	return names
+}

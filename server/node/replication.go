@@ -1,0 +1,86 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"github.com/miracledb/miracledb/connectors/identity"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/server/node/replica"
+	"github.com/miracledb/miracledb/server/node/tunnel"
+	"github.com/miracledb/miracledb/sql/pgcatalog"
+	"github.com/miracledb/miracledb/sql/pgwire"
+)
+
+// replication adds what only the node knows to its Replica. It implements session.Replication and httpapi.Follower.
+type replication struct {
+	*replica.Replica
+	n *Node
+}
+
+func (n *Node) replication() replication { return replication{n.parts.Replica, n} }
+
+// MayQuery: see session.Replication. A member that has just started is given the time to find its leader.
+func (r replication) MayQuery(user string) error {
+	err := r.MayLogIn()
+	if err == nil {
+		return nil
+	}
+	s, role := r.n.parts.RaftStatus(), r.n.gate.Store.Current().Role(user)
+	if s.Self != 0 && s.Leader == 0 && time.Since(r.n.running) > r.MaxAge && role != nil && role.Superuser {
+		return nil
+	}
+	return err
+}
+
+// Replayed: see session.Replication.
+func (r replication) Replayed() (log.Position, time.Time) {
+	at := r.n.Tables.Position()
+	committed, _ := r.n.Log.TimeOf(at)
+	return at, committed
+}
+
+// Standbys: see session.Replication.
+func (r replication) Standbys() (list []pgcatalog.Standby) {
+	s := r.n.parts.RaftStatus()
+	for _, m := range s.Members {
+		if m.Reachable && m.ID != s.Self {
+			list = append(list, pgcatalog.Standby{Member: m.Member, Flushed: cmp.Or(m.Report.End, m.Report.Position), Replayed: m.Report.Position,
+				FlushLag: m.Lag - m.Report.Lag, ReplayLag: m.Lag, Reported: time.Now().Add(-m.Contact)})
+		}
+	}
+	return list
+}
+
+// Remedy: see session.Replication.
+func (r replication) Remedy(alone string) string { return r.n.disk.Remedy(alone) }
+
+// DialLeader: see httpapi.Follower.
+func (r replication) DialLeader(request *http.Request) (net.Conn, error) {
+	address, _ := netip.ParseAddrPort(request.RemoteAddr)
+	client := tunnel.Describe(identity.Door, pgwire.Origin{Address: address, TLS: request.TLS})
+	client.Role = access.RoleOf(request.Context())
+	return r.n.parts.DialLeader(request.Context(), client)
+}
+
+// catchUp waits until the tables have every record that was acknowledged anywhere before the call.
+func (n *Node) catchUp(ctx context.Context) error {
+	if n.traits.FailsOver {
+		return n.parts.Replica.Confirm(ctx)
+	}
+	return n.term().Sequencer.CatchUp(ctx)
+}
+
+// watchAge runs the Replica until ctx ends. A follower is ready once it has caught up.
+func (n *Node) watchAge(ctx context.Context) error {
+	return n.parts.Replica.Watch(ctx, func() {
+		if t := n.term(); !t.Leads && log.Recovering(t.Ready) == nil {
+			n.announce()
+		}
+	})
+}

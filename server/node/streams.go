@@ -1,0 +1,25 @@
+package node
+
+import (
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node/losses"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// announceLosses makes reads fail wherever the data directory lacks rows. Every program that queries a directory passes here, so none can
+// take one shard for the whole database.
+func (n *Node) announceLosses() {
+	var alone log.Shard
+	if n.shards == nil {
+		alone = n.dir.Meta.Shard
+	}
+	n.streams.Announce(n.Catalog, n.dir.Meta.Lost, alone)
+}
+
+// noteRejected is runner.Options.Rejected.
+func (n *Node) noteRejected(rel *catalog.Relation, records int) {
+	n.metrics.rejected(rel, records)
+	n.streams.NoteRejected(rel, records)
+}
+
+func (n *Node) reportStreams() losses.Report { return n.streams.Report(n.Catalog.Current()) }
