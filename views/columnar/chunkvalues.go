@@ -183,17 +183,33 @@ func (d *dictionary) keysOf(values *valueList) []uint64 {
 		}
 		return d.wanted
 	}
-	for i := range d.wanted {
-		value, key := values.at(i), uint64(1)
-		if len(value) >= 8 {
-			value, key = nil, xxh3.Hash(value)|hashedKey
+	if values.width != 0 {
+		for i := range d.wanted {
+			d.wanted[i] = xxh3.Hash(values.at(i)) | hashedKey
 		}
-		for _, b := range value {
-			key = key<<8 | uint64(b)
-		}
-		d.wanted[i] = key
+		return d.wanted
 	}
-	return d.wanted
+	keys, data, offsets := d.wanted, values.data, values.offsets
+	data = data[:offsets[len(keys)]] // what lies behind may belong to another goroutine
+	for i := range keys {
+		rest, n := data[offsets[i]:], uint(offsets[i+1]-offsets[i])
+		switch {
+		case n >= 8:
+			keys[i] = xxh3.Hash(rest[:n]) | hashedKey
+		case len(rest) >= 8:
+			keys[i] = shortKey(rest, n)
+		default:
+			var padded [8]byte
+			copy(padded[:], rest)
+			keys[i] = shortKey(padded[:], n)
+		}
+	}
+	return keys
+}
+
+// shortKey returns the key of the text in the first n of at least 8 bytes. A loop over so few bytes would cost more than finding their slot.
+func shortKey(text []byte, n uint) uint64 {
+	return binary.LittleEndian.Uint64(text)&(1<<(8*n)-1) | uint64(n)<<56
 }
 
 // cachedSlots is the number of slots that stay in the processor's nearest caches.
@@ -208,23 +224,36 @@ func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 		}
 	}
 	d.fetched = fetched
+	first := len(dst)
+	dst = slices.Grow(dst, len(keys))[:first+len(keys)]
+	numbers := dst[first:]
 	for i, key := range keys {
-		at, hashed := d.home(key), values.width != 8 && key >= hashedKey
-		s := &d.slots[at]
-		for s.number != 0 && (s.key != key || hashed && !bytes.Equal(d.values.at(int(s.number-1)), values.at(i))) {
-			at = (at + 1) & (len(d.slots) - 1)
-			s = &d.slots[at]
-		}
-		if s.number != 0 {
-			dst = append(dst, s.number-1)
-			continue
-		}
-		d.values.add(values.at(i))
-		dst, d.keys = append(dst, int32(len(d.keys))), append(d.keys, key)
-		*s = (dictionarySlot{key, int32(len(d.keys))})
-		if 2*len(d.keys) > len(d.slots) {
-			d.resize(64 - d.shift + 2)
+		// Most values are found in their home slot by their key alone.
+		if s := d.slots[d.home(key)]; s.key == key && s.number != 0 && (key < hashedKey || values.width == 8) {
+			numbers[i] = s.number - 1
+		} else {
+			numbers[i] = d.findOrAdd(key, values.at(i))
 		}
 	}
 	return dst
+}
+
+// findOrAdd returns the number of a value that has a key.
+func (d *dictionary) findOrAdd(key uint64, value []byte) int32 {
+	at, hashed := d.home(key), d.values.width != 8 && key >= hashedKey
+	s := &d.slots[at]
+	for s.number != 0 && (s.key != key || hashed && !bytes.Equal(d.values.at(int(s.number-1)), value)) {
+		at = (at + 1) & (len(d.slots) - 1)
+		s = &d.slots[at]
+	}
+	if s.number != 0 {
+		return s.number - 1
+	}
+	d.values.add(value)
+	d.keys = append(d.keys, key)
+	*s = dictionarySlot{key, int32(len(d.keys))}
+	if 2*len(d.keys) > len(d.slots) {
+		d.resize(64 - d.shift + 2)
+	}
+	return int32(len(d.keys) - 1)
 }

@@ -424,3 +424,32 @@ print(c.sql("select sum(i64::hugeint), sum(dec38), sum(len(li)), sum(len(s)), mi
 		t.Fatalf("sum of dec38 is not %s:\n%s", sum.ToString(4), out)
 	}
 }
+
+// BenchmarkTextSegmentWrite writes events with a counter, URLs that repeat, and a text that does not.
+func BenchmarkTextSegmentWrite(b *testing.B) {
+	schema := arrow.NewSchema([]arrow.Field{
+		{Name: "offset", Type: arrow.PrimitiveTypes.Int64, Nullable: true},
+		{Name: "url", Type: arrow.BinaryTypes.String, Nullable: true},
+		{Name: "extra", Type: arrow.BinaryTypes.String, Nullable: true},
+	}, nil)
+	r, rows := rand.New(rand.NewPCG(1, 2)), array.NewRecordBuilder(memory.DefaultAllocator, schema)
+	for i := range rowGroupRows {
+		extra := make([]byte, 55+r.IntN(28))
+		for k := range extra {
+			extra[k] = 'a' + byte(r.IntN(26))
+		}
+		rows.Field(0).(*array.Int64Builder).Append(int64(i))
+		rows.Field(1).(*array.StringBuilder).Append(fmt.Sprintf("https://example.com/%x/item.htm?query=1", r.IntN(2)*r.IntN(10_000)*0x9e3779b9))
+		rows.Field(2).(*array.StringBuilder).Append(string(extra))
+	}
+	rec := rows.NewRecord()
+	for b.Loop() {
+		w := newSegmentWriter(discard{}, schema)
+		if err := w.write(rec); err != nil {
+			b.Fatal(err)
+		}
+		if err := w.close(); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
