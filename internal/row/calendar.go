@@ -18,25 +18,17 @@ const (
 
 // DateFromCivil returns days since 1970-01-01 of a proleptic Gregorian date; year 0 is 1 BC. The month may be out of 1…12.
 func DateFromCivil(year, month, day int) int64 {
-	month--
-	year += month / 12
-	if month %= 12; month < 0 {
-		month += 12
-		year--
+	// Years begin in March, so that the leap day ends them.
+	y, m := int64(year), int64(month)-3
+	if m < -2 || m > 11 {
+		carry, rest := floorDiv(m, 12)
+		y, m = y+carry, rest
+	} else if m < 0 {
+		y, m = y-1, m+12
 	}
-	// Years from March, so that the leap day ends them.
-	y, m := int64(year), int64(month)-2
-	if m < 0 {
-		m += 12
-		y--
-	}
-	era := y / 400
-	if y < 0 {
-		era = (y - 399) / 400
-	}
-	yoe := y - era*400
-	doy := (153*m+2)/5 + int64(day) - 1
-	return era*146097 + yoe*365 + yoe/4 - yoe/100 + doy - 719468
+	era, rest := floorDiv(y, 400)
+	yoe, doy := uint32(rest), (153*uint32(m)+2)/5 // unsigned numbers divide faster
+	return era*146097 + int64(yoe*365+yoe/4-yoe/100+doy) + int64(day) - 1 - 719468
 }
 
 // CivilFromDate is the inverse of DateFromCivil.

@@ -23,6 +23,11 @@ func Batches(p []byte) iter.Seq2[Batch, error] {
 
 // Each calls visit with the records of whole batches, apart from markers, and with the index of each among those records. It does not compare CRCs.
 func (it *Iterator) Each(batches []byte, visit func(index int32, r Record) error) error {
+	return it.EachInPlace(batches, func(index int32, r *Record) error { return visit(index, *r) })
+}
+
+// EachInPlace is Each without a copy of each record, which takes as long as reading it. The record is valid only during the call.
+func (it *Iterator) EachInPlace(batches []byte, visit func(index int32, r *Record) error) error {
 	index := int32(0)
 	for b, err := range Batches(batches) {
 		if err == nil && b.Control() {
@@ -31,7 +36,7 @@ func (it *Iterator) Each(batches []byte, visit func(index int32, r Record) error
 			err = it.Reset(b)
 		}
 		for ; err == nil && it.Next(); index++ {
-			err = visit(index, it.record)
+			err = visit(index, &it.record)
 		}
 		if err := cmp.Or(err, it.err); err != nil {
 			return err

@@ -3,6 +3,9 @@ package ingest_test
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -61,4 +64,58 @@ func BenchmarkFlights(b *testing.B) {
 			})
 		}
 	}
+}
+
+// BenchmarkStream decodes batches of 4,000 JSON events as the applier does, with the hidden columns of a stream.
+func BenchmarkStream(b *testing.B) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for _, events := range []struct {
+		name    string
+		columns []catalog.Column
+		value   func() string
+	}{
+		{"flights", columnsOf("date timestamp, delay int4, distance int4, origin text, destination text"), func() string {
+			return fmt.Sprintf(`{"date":"2001-01-01 00:%02d:00","delay":%d,"distance":%d,"origin":"LAS","destination":"PHL"}`,
+				random.IntN(60), int(random.NormFloat64()*30), random.IntN(2500))
+		}},
+		{"bids", columnsOf("auction int8, bidder int8, price int8, channel text, url text, date_time timestamp, extra text"), func() string {
+			return fmt.Sprintf(`{"auction":%d,"bidder":%d,"price":%d,"channel":"%s","url":"%s","date_time":"2025-01-01 23:59:01.%d","extra":"%s"}`,
+				random.IntN(1e5), random.IntN(1e4), random.IntN(100<<random.IntN(20)), strings.Repeat("c", 5+random.IntN(8)),
+				strings.Repeat("u", 50+random.IntN(25)), random.IntN(1000), strings.Repeat("e", 55+random.IntN(28)))
+		}},
+	} {
+		b.Run(events.name, func(b *testing.B) {
+			var records record.Builder
+			for range 4000 {
+				records.Add(0, nil, []byte(events.value()))
+			}
+			batch, err := records.Build()
+			if err != nil {
+				b.Fatal(err)
+			}
+			rel := relation(catalog.Stream, nil, slices.Concat(events.columns, catalog.PlaceColumns))
+			rel.Mapping = catalog.CurrentMapping
+			c, err := ingest.New(rel, nil, nil)
+			if err != nil {
+				b.Fatal(err)
+			}
+			rows := row.NewBuilder(nil, rel.RowSchema())
+			for b.Loop() {
+				if faults, err := c.DecodeColumns(rows, batch, ingest.Place{}); err != nil || len(faults) > 0 {
+					b.Fatal(err, faults)
+				}
+				rows.Lend().Return()
+			}
+		})
+	}
+}
+
+// columnsOf returns the columns of a list such as "a int4, b text".
+func columnsOf(list string) (columns []catalog.Column) {
+	types := map[string]row.OID{"int2": row.Int2, "int4": row.Int4, "int8": row.Int8, "text": row.Text, "timestamp": row.Timestamp}
+	for column := range strings.SplitSeq(list, ", ") {
+		name, typ, _ := strings.Cut(column, " ")
+		columns = append(columns, catalog.Column{Name: name, Type: row.T(types[typ])})
+	}
+	return columns
 }

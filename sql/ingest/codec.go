@@ -237,20 +237,20 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decod
 	if first, err := record.ParseHeader(batches); err == nil { // the count is the client's word, so the bytes bound it
 		d.Changes = make([]RecordChange, 0, max(0, min(int(first.Count), len(batches)/32)))
 	}
-	err := c.each(batches, at, func(index int32, r record.Record) error {
+	err := c.each(batches, at, func(index int32, r *record.Record) error {
 		if size > most {
 			return errs.New(errs.Limit, "the rows of this batch for %q take more than %v of memory", c.Relation.Name, most).
 				WithHint("Send smaller batches, or start the server with a larger --memory.")
 		}
-		row, does, reason := c.decode(r, at)
+		row, does, reason := c.decode(*r, at)
 		if does == skipped {
 			return nil
 		}
 		if reason == "" {
-			reason = cmp.Or(c.misplaced(row, r.Key, at), c.placement.fault(row, at.Partition), c.system.fill(row, &r, at))
+			reason = cmp.Or(c.misplaced(row, r.Key, at), c.placement.fault(row, at.Partition), c.system.fill(row, r, at))
 		}
 		if reason != "" {
-			d.Faults = append(d.Faults, NewFault(index, r, reason))
+			d.Faults = append(d.Faults, NewFault(index, *r, reason))
 			size += changeBytes + limit.Bytes(len(r.Key)+len(r.Value)+len(reason))
 			return nil
 		}
@@ -297,24 +297,24 @@ func valueBytes(values []row.Value) limit.Bytes {
 // DecodeColumns reads the batches of one partition of an append-only relation straight into b's columns.
 func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults []Fault, err error) {
 	direct := len(c.rules.Checks)+len(c.rules.Generated)+len(c.arrival)+len(c.volatile) == 0
-	err = c.each(batches, at, func(index int32, r record.Record) error {
+	err = c.each(batches, at, func(index int32, r *record.Record) error {
 		var row row.Row
 		var reason string
 		switch {
 		case !direct || r.Value == nil || len(r.Headers) > 0:
-			row, _, reason = c.decode(r, at)
+			row, _, reason = c.decode(*r, at)
 		case c.mapped != nil:
-			row, reason = c.mapped.direct(&r, at)
+			row, reason = c.mapped.direct(r, at)
 		default:
-			row, reason = c.released.direct(&r, at)
+			row, reason = c.released.direct(r, at)
 		}
 		if reason == "" && row != nil {
 			if reason = c.placement.fault(row, at.Partition); reason == "" {
-				reason = c.system.fill(row, &r, at)
+				reason = c.system.fill(row, r, at)
 			}
 		}
 		if reason != "" {
-			faults = append(faults, NewFault(index, r, reason))
+			faults = append(faults, NewFault(index, *r, reason))
 		} else if row != nil {
 			b.AppendRow(row)
 		}
@@ -331,9 +331,9 @@ func (c *Codec) begin(at Place) {
 	}
 }
 
-func (c *Codec) each(batches []byte, at Place, fn func(index int32, r record.Record) error) error {
+func (c *Codec) each(batches []byte, at Place, fn func(index int32, r *record.Record) error) error {
 	c.begin(at)
-	return c.it.Each(batches, func(index int32, r record.Record) error {
+	return c.it.EachInPlace(batches, func(index int32, r *record.Record) error {
 		err, broken := fn(index, r), c.broken()
 		if err != nil {
 			return err

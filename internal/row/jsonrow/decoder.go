@@ -40,12 +40,13 @@ type Decoder struct {
 	other  func(name string) (column int, ok bool)
 	// fill is what a record starts from: the defaults.
 	fill row.Row
-	// must are NOT NULL columns; checked when a record had fewer values than columns, or a null.
-	values row.Row
-	seen   []uint32
-	record uint32
-	given  int // columns that the last record named
-	first  int // the column that it began with
+	// required are the NOT NULL columns.
+	required []int
+	values   row.Row
+	seen     []uint32
+	record   uint32
+	given    int // columns that the last record named
+	first    int // the column that it began with
 	// lenient accepts escapes that no text can hold in strings that are skipped.
 	lenient bool
 
@@ -63,7 +64,6 @@ type field struct {
 	name    string
 	quoted  string // the name in quotes as JSON writes it
 	label   label
-	notNull bool
 	missing bool // has a default
 	next    int  // the column that followed it in the last record
 }
@@ -81,9 +81,12 @@ func NewDecoder(s *row.Schema, o Options) *Decoder {
 	}
 	d.table = make([]uint16, size)
 	for i, c := range s.Columns {
-		d.fields[i] = field{column: compile(c.Type), name: c.Name, notNull: c.NotNull, next: i + 1,
+		d.fields[i] = field{column: compile(c.Type), name: c.Name, next: i + 1,
 			quoted: string(row.AppendJSONString(nil, c.Name))}
 		d.fields[i].label = labelOf(d.fields[i].quoted)
+		if c.NotNull {
+			d.required = append(d.required, i)
+		}
 		if i < len(o.Defaults) && i < len(o.HasDefault) && o.HasDefault[i] {
 			d.SetDefault(i, o.Defaults[i])
 		}
@@ -159,14 +162,15 @@ func (d *Decoder) Decode(record []byte) (row.Row, error) {
 			WithHint("Let the connector write the new state of the row alone.")
 	}
 	if given < len(d.fields) {
-		for i := range d.fields {
-			if d.seen[i] != d.record {
-				d.values[i] = d.fill[i]
+		values, fill, current := d.values, d.fill, d.record
+		for i, seen := range d.seen {
+			if seen != current {
+				values[i] = fill[i]
 			}
 		}
 	}
-	for i := range d.fields {
-		if d.fields[i].notNull && d.values[i].IsNull() {
+	for _, i := range d.required {
+		if d.values[i].IsNull() {
 			return nil, d.notNull(i)
 		}
 	}
