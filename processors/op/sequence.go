@@ -28,7 +28,9 @@ type SequenceSpec struct {
 	Watermark *Watermark
 	// KeepLate releases rows that arrive behind the watermark at once. Otherwise they are dropped. The Machine must not keep rows then.
 	KeepLate bool
-	Machine  Machine
+	// Bound may be set if the rows of a partition have one time and are never retracted. The Machine then gets only the wanted rows.
+	Bound   *RankBound
+	Machine Machine
 }
 
 // Machine computes the output of the partitions that have a turn. Group i of rows has the released rows of turns[i], in order. The Machine
@@ -99,6 +101,9 @@ func (s *Sequence) Step(_ context.Context, _ delta.Position, in []processors.Bat
 	s.stage([]processors.Batch{ordered})
 	for slot, g := range s.touched {
 		s.rows.apply(g, s.rows.changes(slot))
+		if s.spec.Bound != nil {
+			s.dropBeyondBound(g)
+		}
 	}
 	s.settle(true)
 	return processors.Batch{}, nil

@@ -154,7 +154,7 @@ func (c *Cold) Commit() {
 
 // Clear removes all records.
 func (c *Cold) Clear() {
-	must(c.backing.DeleteRange(c.prefix, after(c.prefix)))
+	must(c.backing.DeleteRange(c.prefix, After(c.prefix)))
 	c.Commit()
 	c.used = false
 }
@@ -250,7 +250,7 @@ func (c *Cold) rangesOf(keys ...[]byte) [][2][]byte {
 	ranges := make([][2][]byte, len(keys))
 	for i, key := range keys {
 		from := slices.Clone(c.counter(key, nil))
-		ranges[i] = [2][]byte{from, after(from)}
+		ranges[i] = [2][]byte{from, After(from)}
 	}
 	slices.SortFunc(ranges, func(a, b [2][]byte) int { return bytes.Compare(a[0], b[0]) })
 	return ranges
@@ -296,15 +296,15 @@ func (c *Cold) search(from, to []byte) (found bool, _ error) {
 }
 
 func (c *Cold) bounds(from, to []byte) [][2][]byte {
-	upper := after(c.prefix)
+	upper := After(c.prefix)
 	if to != nil {
 		upper = slices.Concat(c.prefix, to)
 	}
 	return [][2][]byte{{slices.Concat(c.prefix, from), upper}}
 }
 
-// after returns the least key above all that begin with prefix, which has a byte below 0xff.
-func after(prefix []byte) []byte {
+// After returns the least key above all that begin with prefix, which has a byte below 0xff.
+func After(prefix []byte) []byte {
 	end := len(prefix)
 	for prefix[end-1] == 0xff {
 		end--

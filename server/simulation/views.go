@@ -85,6 +85,9 @@ var views = map[string]view{
 		query: "SELECT window_end, k, count(*) AS n, $n AS variant FROM (SELECT DISTINCT window_end, k, v FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark) d GROUP BY 1, ROLLUP (k)"},
 	"best": {options: final, closes: "window_end", needs: "clean",
 		query: "SELECT DISTINCT ON (k, window_start) id, window_end, $n AS variant FROM session(clean, ts, '8 seconds', k) WHERE id <> $mark ORDER BY k, window_start, v, id"},
+	"leaders": {options: final, closes: "window_end",
+		query: "SELECT id, window_end, place, $n AS variant FROM (SELECT *, rank() OVER (PARTITION BY window_end ORDER BY v DESC) AS place " +
+			"FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark) r WHERE place <= 2"},
 	"ratios": {options: final + ", on_fault = 'skip'", closes: "ts",
 		query:  "SELECT id, ts, lag(100 / (v - 7)) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE id <> $mark",
 		oracle: "SELECT id, ts, lag(100 / (v - 7)) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE v <> 7"},

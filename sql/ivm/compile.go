@@ -44,6 +44,8 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 		if b := c.derived.rankBound(n); b != nil {
 			return c.topRanks(b, need)
 		}
+		defer func(outer *rankBound) { c.ranked = outer }(c.ranked)
+		c.ranked = rankBoundOf(n)
 		return c.filter(n, need)
 	case *plan.Project:
 		return c.projection(n, need)

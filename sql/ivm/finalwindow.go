@@ -138,6 +138,9 @@ func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) 
 	part := &plan.Window{Output: plan.Output{Cols: slices.Clone(n.Input.Columns())}}
 	q := sequencing{input: n.Input, partitionBy: n.Calls[0].PartitionBy, time: w.time, order: n.Calls[0].OrderBy, checks: windowArguments(n.Calls),
 		output: n.Cols, need: need, carryWidth: 1, run: m.run, sessions: w.sessions}
+	if b := c.ranked; b != nil && b.window == n && w.whole {
+		q.bound = &op.RankBound{Ranking: b.spec.Ranking, Limit: b.spec.Limit}
+	}
 	if c.derived.isolates {
 		q.checks = rowArguments(n.Calls)
 	}

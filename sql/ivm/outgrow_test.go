@@ -33,6 +33,8 @@ var largeStates = []struct {
 }{
 	{"groups", "select k, count(*) from s group by k", false},
 	{"windows", "final: select k, window_start, count(*) from tumble(s, ts, '1 day') group by 1, 2", true},
+	{"top-of-a-window", `final: select * from (select *, rank() over (partition by window_start order by n desc, k) as place
+		from (select k, window_start, count(*) as n from tumble(s, ts, '1 day') group by 1, 2) counts) ranked where place <= 3`, true},
 	{"distinct", "final: select window_start, count(distinct k), max(k) from tumble(s, ts, '1 day') group by 1", true},
 	{"sessions", "final: select k, window_start, window_end, count(*) from session(s, ts, '1 day', k) group by 1, 2, 3", true},
 	{"one-session", "final: select v, window_start, window_end, count(*), max(k) from session(s, ts, '1 day', v) group by 1, 2, 3", true},
@@ -240,6 +242,32 @@ func TestEvictedStateFollowsTheWatermark(t *testing.T) {
 		}
 		if left := small.countEvicted(); left > 4*open {
 			t.Errorf("%s: %d keys are on disk", sql, left)
+		}
+	}
+}
+
+// The compiler does not recognize place + 0 as a bound, so that query keeps all rows of a window.
+func TestFinalTopKeepsOnlyItsRows(t *testing.T) {
+	for _, function := range []string{"row_number", "rank", "dense_rank"} {
+		for _, window := range []string{"tumble(s, ts, '2 seconds')", "session(s, ts, '1 minute', v)"} {
+			for _, order := range []string{"id % 200 desc", "nullif(id % 300, 7) nulls first, k < '8'", "(id % 170)::numeric * 1.0 ^ (id % 3)"} {
+				for _, bound := range []string{"= 1", "= 12", "< 1", "<= 5", "<= 11 and id % 2 = 0", "< 100000"} {
+					const query = "final: select id, place from (select *, %s() over (partition by window_start order by %s) as place from %s) ranked where %s %s"
+					bounded := newBoundedView(t, fmt.Sprintf(query, function, order, window, "place", bound), limit.GiB)
+					whole := newBoundedView(t, fmt.Sprintf(query, function, order, window, "place + 0", bound), limit.GiB)
+					if got, want := bounded.run(4000), whole.run(4000); !slices.Equal(got, want) {
+						t.Errorf("%s by %s of %s %s gives %q, want %q", function, order, window, bound, got, want)
+					}
+				}
+			}
+		}
+	}
+	for _, sql := range []string{"select distinct on (window_start) id from tumble(s, ts, '1 day') order by window_start, k",
+		"select id from (select *, dense_rank() over (partition by window_start order by k) as place from tumble(s, ts, '1 day')) ranked where place < 9"} {
+		v := newBoundedView(t, "final: "+sql, 4*limit.MiB)
+		v.run(40_000)
+		if v.rows == 0 || v.store != nil {
+			t.Errorf("%s has %d rows, and uses the disk: %v", sql, v.rows, v.store != nil)
 		}
 	}
 }

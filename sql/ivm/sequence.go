@@ -33,6 +33,8 @@ type sequencing struct {
 	need   map[int]bool
 	// sessions is finalWindow.sessions. time is then the start of a session, and needs no frontier.
 	sessions plan.Node
+	// bound is op.SequenceSpec.Bound. It is not in the label, because it changes no result and no format.
+	bound *op.RankBound
 	// ahead describes what a row waits for once the watermark has passed it; "" for nothing.
 	ahead string
 	// reach is what the machine adds to timed.reach.
@@ -131,6 +133,7 @@ func (c *compiler) addSequence(s *stream, q sequencing, spec op.SequenceSpec, f 
 		m.schema.Columns = append(m.schema.Columns, row.Column{Name: q.output[column].Name, Type: q.output[column].Type})
 	}
 	spec.Time, spec.Watermark, spec.Machine = keys[last], &g.Watermark, m.run
+	spec.Bound = q.bound
 	operator, err := op.NewSequence(spec)
 	if err != nil {
 		return nil, err

@@ -48,6 +48,8 @@ type compiler struct {
 	time      *timed
 	// guard is, while the arguments of an aggregate are added, its FILTER: extend computes them only where that is true.
 	guard expr.Expr
+	// ranked is, while the input of a filter is compiled, the bound that the filter puts on a rank, or nil.
+	ranked *rankBound
 	// released is Options.released.
 	released bool
 	// sessionChecks are the earlyCheck.computed of final sessions, by their input.

@@ -56,3 +56,5 @@ final: select distinct window_start, k from hop(s, ts, '5 seconds', '10 seconds'
 final: select id from s order by ts
 final: select id, window_end from (select *, row_number() over (partition by k, window_start order by v, id) place from session(s, ts, '4 seconds', k)) x where place = 1
 final: select k, window_start, count(*) from session(s, ts, '4 seconds', k) where v > 1 group by 1, 2
+final: select id, place from (select *, rank() over (partition by window_start order by v desc) place from tumble(s, ts, '10 seconds')) x where place <= 2 and 12 / v > 1
+final: select id, place from (select *, dense_rank() over (partition by b, window_start order by k) place from tumble(s, ts, '10 seconds')) x where place = 2

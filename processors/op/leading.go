@@ -1,0 +1,64 @@
+package op
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// RankBound says that only the rows of a partition up to a rank are wanted.
+type RankBound struct {
+	Ranking Ranking
+	Limit   int64
+}
+
+// arrivalBytes is the length of the number that ends the order of a row with SequenceSpec.ByArrival.
+const arrivalBytes = 8
+
+// dropBeyondBound removes the rows of a partition that are not wanted. No row is retracted, so their ranks could only rise.
+func (s *Sequence) dropBeyondBound(g uint32) {
+	from, found := s.findBound(g)
+	if !found {
+		return
+	}
+	var beyond []change
+	s.rows.rows.AscendFrom(s.rows.roots[g], from, func(n uint32, count int64) bool {
+		beyond = append(beyond, change{entry: s.rows.entry(n), weight: -count})
+		return true
+	})
+	s.rows.apply(g, beyond)
+}
+
+// findBound returns the least key that follows the wanted rows of a partition. It searches past the peers of a row, which may be many.
+func (s *Sequence) findBound(g uint32) (from []byte, found bool) {
+	bound := s.spec.Bound
+	for left := bound.Limit; left > 0; {
+		last := uint32(0)
+		isAtEnd := s.rows.rows.AscendFrom(s.rows.roots[g], from, func(n uint32, count int64) bool {
+			last = n
+			if bound.Ranking == DenseRank {
+				left--
+				return false
+			}
+			left -= count
+			return left > 0
+		})
+		if isAtEnd {
+			return nil, false
+		}
+		from = s.keyAfter(s.rows.entry(last))
+	}
+	return from, true
+}
+
+// keyAfter returns the least key that has a higher rank than an entry.
+func (s *Sequence) keyAfter(entry []byte) []byte {
+	if s.spec.Bound.Ranking == RowNumber {
+		return append(slices.Clip(entry), 0)
+	}
+	order := orderOf(entry)
+	if s.spec.ByArrival {
+		order = order[:len(order)-arrivalBytes]
+	}
+	return state.After(order)
+}
