@@ -304,19 +304,40 @@ func (r *run) readView(o Operation) error {
 
 // rest checks that an idle system stops growing.
 func (r *run) rest(Operation) error {
-	const settling, slack = 2 * time.Minute, 10
+	const settling = 2 * time.Minute
 	if err := r.check(Operation{}); err != nil {
 		return err
 	}
 	time.Sleep(settling)
-	before := r.countResources()
-	time.Sleep(settling)
+	if r.checkIdleGrowth(settling) == nil {
+		return nil
+	}
+	// After a Kafka transaction the log may be cut 15 minutes later, and an idle cluster rolls its segments meanwhile.
+	time.Sleep(20 * time.Minute)
+	return r.checkIdleGrowth(settling)
+}
+
+func (r *run) checkIdleGrowth(period time.Duration) error {
+	const slack = 10
+	before, earlier := r.countResources(), r.listFiles()
+	time.Sleep(period)
 	for what, n := range r.countResources() {
 		if n > before[what]+slack {
-			return violation("nothing leaks", "in an idle system, the %s rose from %d to %d", what, before[what], n)
+			added := slices.DeleteFunc(r.listFiles(), func(name string) bool { return slices.Contains(earlier, name) })
+			return violation("nothing leaks", "in an idle system, the %s rose from %d to %d; the new files are %v", what, before[what], n, added)
 		}
 	}
 	return nil
+}
+
+func (r *run) listFiles() (names []string) {
+	for _, s := range r.servers {
+		files, _ := vfs.Walk(s.Files(), dataDir) // A file system in memory does not fail.
+		for _, file := range files {
+			names = append(names, s.Address+file.Path)
+		}
+	}
+	return names
 }
 
 func (r *run) countResources() map[string]int {
