@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/admission"
@@ -53,7 +54,7 @@ type shared struct {
 	unsaved   atomic.Int64  // replayWork since the last one
 	written   atomic.Int64  // bytes of appends since shrinkJournal last looked
 	repairing sync.Mutex    // held while aborted transactions are rebuilt from the records
-	rewriting sync.Mutex    // held while compaction or a purge rewrites segments
+	rewriting iolock.Mutex  // held while compaction or a purge rewrites segments
 	// rollWanted makes the next checkpoint begin a journal file, and so release the current one.
 	rollWanted atomic.Bool
 	// publishing is held while the durable state moves, and while a checkpoint is cut and queued: see invariant 5.
