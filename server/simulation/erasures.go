@@ -2,13 +2,16 @@ package simulation
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/server/node"
 )
 
 // erasures is what a run knows of erased keys.
@@ -78,7 +81,7 @@ func (r *run) checkErasures(at *server) error {
 		}
 	}
 	for _, s := range r.servers {
-		if err := searchFiles(s, gone); err != nil {
+		if err := r.searchFiles(s, gone); err != nil {
 			return err
 		}
 	}
@@ -114,7 +117,21 @@ func (r *run) awaitErasure(at *server, id string) (status erasureStatus, err err
 	return status, err
 }
 
-func searchFiles(s *server, notes []string) error {
+// findAbandonedTopics returns the ids of the topics whose publications have lost their views. The manual leaves those copies to the user.
+func (r *run) findAbandonedTopics(s *server) (ids []string) {
+	_ = s.current.withNode(func(_ context.Context, n *node.Node) error { // Without a node, all files are searched.
+		for name := range r.published {
+			isLost := func(w *world) bool { return w.of("definitions")[name] == nil }
+			if topic, ok := n.Log.Topic(name); ok && slices.ContainsFunc(r.model.worlds, isLost) {
+				ids = append(ids, topic.ID.String())
+			}
+		}
+		return nil
+	})
+	return ids
+}
+
+func (r *run) searchFiles(s *server, notes []string) error {
 	if len(notes) == 0 {
 		return nil
 	}
@@ -122,7 +139,11 @@ func searchFiles(s *server, notes []string) error {
 	if err != nil {
 		return err
 	}
+	abandoned := r.findAbandonedTopics(s)
 	for _, f := range files {
+		if slices.ContainsFunc(abandoned, func(id string) bool { return strings.Contains(f.Path, id) }) {
+			continue
+		}
 		content, _ := vfs.ReadFile(s.Files(), f.Path) // The server may remove the file meanwhile.
 		for _, note := range notes {
 			if bytes.Contains(content, []byte(note)) {
