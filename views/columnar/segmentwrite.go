@@ -3,6 +3,7 @@ package columnar
 import (
 	"encoding/binary"
 	"io"
+	"runtime"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -47,7 +48,7 @@ type segmentWriter struct {
 }
 
 func newSegmentWriter(to io.Writer, schema *arrow.Schema) *segmentWriter {
-	return &segmentWriter{to: to, schema: schema, cores: workers.Cores()}
+	return &segmentWriter{to: to, schema: schema, cores: runtime.GOMAXPROCS(0)}
 }
 
 // write adds the rows of rec.

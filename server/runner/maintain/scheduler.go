@@ -2,6 +2,7 @@ package maintain
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -9,7 +10,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
-	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views/version"
@@ -98,7 +98,7 @@ func (s *scheduler) next() *step {
 	if light, heavy := s.mu.plan.Waiting(); !light && !heavy || !s.mu.started {
 		return nil
 	}
-	now, patience, places := time.Now(), heavyPatience, workers.Cores()
+	now, patience, places := time.Now(), heavyPatience, runtime.GOMAXPROCS(0)
 	if s.o.Memory.Busy() {
 		patience, places = crowdedPatience, 1
 	}
@@ -163,7 +163,7 @@ func (s *scheduler) work(t *step) {
 		if t = s.finish(t, t.take(s.ctx)); t != nil {
 			continue
 		}
-		if int(s.parked.Add(1)) <= workers.Cores() {
+		if int(s.parked.Add(1)) <= runtime.GOMAXPROCS(0) {
 			select {
 			case t = <-s.handoff:
 			case <-s.ctx.Done():
