@@ -153,10 +153,12 @@ var features = []feature{
 	}},
 	{name: "late rows", run: func(x *trial) {
 		x.write(createStream, "CREATE MATERIALIZED VIEW @_late AS SELECT * FROM late_rows(@)", passFirstMinute)
-		// On shards a row is late only after the writer has announced the watermark.
-		x.await("t", "SELECT watermark > '2026-01-01 00:01Z' FROM miracledb_views WHERE name = '@_late'")
+		// On shards a row is late only after the writer has announced the watermark, which the first late row shows.
+		nodetest.Until(x.t, "the watermark", func() bool {
+			return x.sharding == "" || x.write("INSERT INTO @ VALUES ('k2', 0, '2026-01-01 00:00:01Z')", "SELECT count(*) > 0 FROM @_late") != "f"
+		})
 		x.write("INSERT INTO @ VALUES ('k1', 7, '2026-01-01 00:00:01Z')")
-		x.await("7", "SELECT n FROM @_late")
+		x.await("7", "SELECT n FROM @_late WHERE k <> 'k2'")
 	}},
 	{name: "subscriptions to tables", run: func(x *trial) {
 		x.write(createTable)
