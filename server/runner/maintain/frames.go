@@ -327,7 +327,7 @@ func (s *scheduler) dropVersions() []held {
 	return unused
 }
 
-// dropVersions returns the holds of a task that is no longer awake.
+// dropVersions returns the holds of a task that is idle or abandoned.
 func (k *task) dropVersions() []held {
 	unused := []held{k.shown}
 	for _, p := range k.pins {

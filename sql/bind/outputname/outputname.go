@@ -107,7 +107,7 @@ func firstColumn(s *pg.SelectStmt) string {
 	return Of(t.GetVal())
 }
 
-// OfSQLValue is the keyword of CURRENT_DATE and its kin, which stands in the tree by its precision too.
+// OfSQLValue returns the keyword of a function such as CURRENT_DATE, without the suffix that the parser adds for a precision.
 func OfSQLValue(op pg.SQLValueFunctionOp) string {
 	return strings.ToLower(strings.TrimSuffix(strings.TrimPrefix(op.String(), "SVFOP_"), "_N"))
 }

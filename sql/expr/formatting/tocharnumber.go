@@ -14,7 +14,7 @@ import (
 // DigitsFunc returns a number as a template needs it: Roman, with an exponent, or shifted and rounded. It may shorten the template's fraction.
 type DigitsFunc func(t *NumberTemplate, v row.Value) (string, error)
 
-// FloatDigits shows no more of the fraction than the type's precision allows.
+// FloatDigits limits the digits of the fraction to the type's precision.
 func FloatDigits(precision int) DigitsFunc {
 	return func(t *NumberTemplate, v row.Value) (string, error) {
 		f := v.Float()
