@@ -65,8 +65,8 @@ func (m startMoved) encode(e *encoder) {
 	e.int(m.start)
 }
 
-// abortedForgotten lets the aborted transactions of a partition go whose markers stand below an offset: compaction has
-// taken their records out. Only earlier releases wrote it: compaction is local, and so is forgetting.
+// abortedForgotten removes the aborted transactions of a partition whose markers are below an offset, because compaction has
+// removed their records. Only earlier releases write this event, since each member compacts and forgets on its own.
 type abortedForgotten struct {
 	partition log.Partition
 	below     int64

@@ -20,7 +20,7 @@ type item struct {
 	events  []event
 	encoded []byte
 	join    bool // transactional batches may join their transactions unannounced
-	bulk    bool // see log.Append
+	bulk    bool // The append is a piece of a log.Bulk, which is too large for memory.
 	// restored is set for an entry of a backup. One from a Kafka cluster may have several batches of a transaction in a partition.
 	restored bool
 	size     int64

@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// keyPiece is how many bytes of entries are gathered to build an index.
+	// keyPiece is the size in bytes at which a batch of entries is committed while an index is built.
 	keyPiece = 1 << 20
 	// keyPatience is how long an append that names keys waits for the index of its topic to be built.
 	keyPatience = 5 * time.Second
 )
 
-// keyIndex is the key index of the partitions whose topics ask for one. The flusher adds to it what it writes to segments;
-// what was there before is added by run. It has no files until a topic asks.
+// keyIndex is the key index of the partitions whose topics enable it. The flusher adds the records that it writes to segments,
+// and buildKeys adds the earlier records. The index has no files until a topic enables it.
 type keyIndex struct {
 	fs  vfs.FS
 	dir string
@@ -120,7 +120,7 @@ func (k *keyIndex) recover(s *state) error {
 	return nil
 }
 
-// beginLocked has the index of a partition built.
+// beginLocked registers a partition whose index must be built, and wakes buildKeys.
 func (k *keyIndex) beginLocked(p log.Partition, lost bool) error {
 	if err := k.mu.index.Begin(p, lost); err != nil {
 		return err
@@ -130,14 +130,14 @@ func (k *keyIndex) beginLocked(p log.Partition, lost bool) error {
 	return nil
 }
 
-// get returns the files, nil when there are none, and the partition's part, nil when it has none.
+// get returns the index, or nil if it has no files, and the state of the partition, or nil if the partition is not indexed.
 func (k *keyIndex) get(p log.Partition) (*keys.Index, *keyed) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return k.mu.index, k.mu.partitions[p]
 }
 
-// follow makes the index that of the partitions in want: new ones are to be built, others are dropped.
+// follow schedules a build for each partition in want that has no index, and drops the indexes of all other partitions.
 func (k *keyIndex) follow(want map[log.Partition]bool) error {
 	x, _ := k.get(log.Partition{})
 	if x == nil {
@@ -268,8 +268,8 @@ func (b *Broker) buildKeys(ctx context.Context) {
 	}
 }
 
-// buildPartition adds the keys of all records that are durable: when it begins the flusher adds those that it writes, and the
-// sequencer knows those that are ordered.
+// buildPartition adds the keys of the records that are durable when it starts. The flusher adds later records as it writes them,
+// and until then the sequencer has their keys.
 func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *keyed) error {
 	x, _ := b.keys.get(p)
 	bounds, err := b.Bounds(p)
@@ -318,7 +318,8 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *keyed
 	return nil
 }
 
-// trimKeys removes entries of records that are gone, of partitions where there may be as many as of others.
+// trimKeys removes the entries of records that retention or compaction has removed. It skips a partition until the offsets that were
+// removed or compacted since its last trim exceed half of the offsets that are not compacted yet.
 func (b *Broker) trimKeys(ctx context.Context) {
 	b.keys.mu.RLock()
 	x, partitions := b.keys.mu.index, make(map[log.Partition]*keyed, len(b.keys.mu.partitions))
@@ -407,7 +408,8 @@ func (b *Broker) KeyOffsets(ctx context.Context, p log.Partition, key []byte, be
 	for {
 		forgotten := b.durable.forgotten(p)
 		found, err := b.keyOffsets(x, p, keys.NameOf(key), below, n)
-		// What tells that records were aborted is given up after their entries: once more when that came in between.
+		// The list of aborted transactions is trimmed after their index entries. If that happened during the search, an aborted record
+		// may have been taken for a committed one, so the search is repeated.
 		if err != nil || b.durable.forgotten(p) == forgotten {
 			return found, err
 		}
@@ -422,7 +424,7 @@ func (b *Broker) keyOffsets(x *keys.Index, p log.Partition, name keys.Name, belo
 	if below < 0 || below > bounds.Stable {
 		below = bounds.Stable
 	}
-	// What is pending comes before the index, where it goes.
+	// The pending entries are read before the index, because the flusher moves them there and they could be missed in between.
 	pending := b.sequence.pendingKeys(p, name)
 	for e, err := range newestFirst(pending, x.Newest(p, name, below)) {
 		if err != nil {

@@ -53,7 +53,7 @@ func (b *Broker) Confirm(ctx context.Context) (log.Position, error) {
 	return b.End(), nil
 }
 
-// leading returns the handle that writes; nil on a follower.
+// leading returns the Broker through which this member writes during its current term, or nil if it does not lead.
 func (b *Broker) leading() *Broker {
 	if role, _ := b.Role(); role.Leads {
 		return role.Log.(*Broker)

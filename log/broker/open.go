@@ -245,7 +245,7 @@ func (b *Broker) openFiles(snap *snapshot) (err error) {
 			kept = kept || b.flusher.stores[log.Partition{Topic: d.topic.ID, Index: i}] != nil
 		}
 		if kept {
-			rest = append(rest, d) // a pin held it
+			rest = append(rest, d) // A pin still keeps a partition of this dropped topic, so its files must stay.
 			continue
 		}
 		if err := b.flusher.removeTopic(d.topic.ID); err != nil {

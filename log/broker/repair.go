@@ -97,8 +97,9 @@ func (k *abortedRecords) settle(ps *partitionState) {
 	ps.settleAborted()
 }
 
-// setAborted stores all aborted transactions of a partition in the state: the rebuilt ones of known, below the offset up to which they were
-// rebuilt, and the state's own. ok is false when the flusher may have removed later ones from the state.
+// setAborted gives the state the complete list of a partition's aborted transactions: those in known, which were rebuilt from the
+// records below known.next, and the later transactions that the state already has. It returns false if the segments extend beyond
+// known.next, because the flusher may then have removed later transactions from the state. The caller must read on and try again.
 func (d *durable) setAborted(p log.Partition, known *partitionState) (ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -67,7 +67,8 @@ type partitionState struct {
 	forgotten int64
 }
 
-// producer is what a partition remembers of an idempotent producer. It is replaced, never changed: a frozen state may have it.
+// producer is what a partition remembers of an idempotent producer. It is replaced and never modified, because a frozen copy of
+// the state may share it and is encoded without the lock.
 type producer struct {
 	epoch   int16
 	time    int64             // of its last append

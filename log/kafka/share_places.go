@@ -165,7 +165,7 @@ func (s *shares) tick(ctx context.Context) bool {
 	return len(s.mu.busy) > 0
 }
 
-// news marks a place as changed, and wakes who waits for its records.
+// news marks a share group's state in a partition as changed, and wakes the requests that wait for records of that partition.
 func (p *place) news() {
 	p.changed = true
 	for to := range p.waiting {

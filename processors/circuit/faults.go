@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// key is the key of an input's relation. No wire carries it for the sake of faults: a failing row is traced back to the input instead.
+// key is the primary key of an input's relation. Its columns are not passed along the wires: a failing row is traced back to the input instead.
 type key struct {
 	columns  []int
 	describe op.Describer
@@ -34,7 +34,7 @@ func (g *Graph) Describe(w Wire, describe op.Describer) {
 type tail struct {
 	// first is -1 if there is no such run.
 	first Wire
-	// gate is that of SelectResults, and rows are the results that the running step has taken last.
+	// gate is the function that SelectResults has set. rows is the last batch that has entered the tail in the running step.
 	gate func(processors.Batch) processors.Batch
 	rows processors.Batch
 }
@@ -139,7 +139,9 @@ func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
 	return op.Origin{Relation: n.relation, Key: keys.Rows, Index: row, Describe: n.key.describe}, true
 }
 
-// locate is op.Faults.Locate for an operator.
+// locate implements op.Faults.Locate. For an operator in the tail that follows another operator, it returns the row that entered the
+// tail. Otherwise it returns the row of the input relation. It returns the zero value if the row does not come from an input through
+// maps and filters alone, or if an earlier operator of the circuit holds rows back.
 func (c *Circuit) locate(operator, row int) processors.InputRow {
 	n, row := c.followBack(c.nodes[operator].inputs[0], c.nodes[operator].firstRow+row)
 	if n.operator != nil && c.tail.first >= 0 && Wire(operator) >= c.tail.first {

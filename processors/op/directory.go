@@ -6,12 +6,12 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// directory has the time under which each evicted group is stored, where that time does not follow from the group's key. Groups that are due
-// are then read and removed in one range, instead of one by one in the random order of their keys. Their entries stay until a sweep, and
-// lead to no record meanwhile.
+// directory maps the key of each evicted group to the time under which the group is stored on disk. It is needed when that time cannot
+// be computed from the key. Storing groups by time lets those whose timers have expired be read and removed as one range. Removing their
+// directory entries at once would mean random writes, so the entries stay, without a group, until a sweep removes them.
 type directory struct {
 	state.Cold
-	// The sweep goes on at cursor, and may examine credit entries.
+	// The next sweep starts at cursor, and may examine at most credit entries.
 	cursor []byte
 	credit int
 }
@@ -19,7 +19,8 @@ type directory struct {
 // sweptPerGroup is how many entries are examined for each group that has left the disk. It bounds the share of the stale entries.
 const sweptPerGroup = 2
 
-// locate returns the keys on disk of some groups that the caller takes. No record has a time before earliest.
+// locate returns the keys on disk, time first, of groups that the caller is about to read back. An entry whose time is before earliest
+// is stale, and is skipped.
 func (d *directory) locate(keys [][]byte, earliest int64) (stored [][]byte) {
 	d.Find(keys, func(key, time []byte) {
 		if timeOf(time) >= earliest {

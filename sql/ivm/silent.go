@@ -6,9 +6,10 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// A stream with an idle_timeout that has never had a record has no event time to go on from. It borrows the time of the other streams
-// that the same view reads, directly or through other views. Those views have already taken the whole tick, so each stream keeps its
-// recent progress, and the borrowed time is a function of the log's times alone.
+// A stream with an idle_timeout that has never had a record has no event time from which its watermark could advance. It borrows the
+// event time of the other streams that the same view reads, directly or through other views. Those views have already processed the
+// whole tick, so each stream keeps its progress after each append of the last step: newest is its event time, and heard is the time
+// of the log at which that was reached or confirmed. The borrowed time thus depends only on the log, and not on where ticks end.
 
 // link finds the streams behind the inputs of a view, before a step. running is nil while the view is computed in the background.
 func (c *closer) link(running Running) {
@@ -43,7 +44,8 @@ func (s *eventStream) wasSilent() bool {
 	return s.rules.idle > 0 && len(s.recent) > 0 && s.recent[0].newest == op.Before && s.recent[0].heard != op.Before
 }
 
-// borrowedAt returns how far an input has come at a time of the log by borrowing, which ends with its first record.
+// borrowedAt returns the event time that an input has borrowed at the log time now, or op.Before if it borrows none. An input borrows
+// only while all its streams are silent, so now is capped at their first append.
 func (s *eventStream) borrowedAt(now int64) int64 {
 	if len(s.sources) == 0 || s.owner.shared || slices.ContainsFunc(s.sources, func(source *eventStream) bool { return !source.wasSilent() }) {
 		return op.Before
@@ -56,7 +58,7 @@ func (s *eventStream) borrowedAt(now int64) int64 {
 	return s.owner.lend(s, now)
 }
 
-// lend returns how far a silent input has come at a time of the log, if its streams take the time of the view's other streams.
+// lend returns the event time of a silent input at the log time now. Each stream behind the input takes the latest time of the view's streams.
 func (c *closer) lend(s *eventStream, now int64) int64 {
 	if s.stage {
 		return s.askView(c.running, func(view *closer) []int64 {
@@ -72,8 +74,8 @@ func (c *closer) lend(s *eventStream, now int64) int64 {
 	return reached
 }
 
-// extrapolate returns the latest event time that a stream has between two times of the log, if its time goes on by the clock after each
-// append. Appends at the later time are left out, because their order among the appends of other streams is not known.
+// extrapolate returns the latest event time of a stream between the log times from and until, assuming that event time advances as
+// fast as the log's time after each append. Appends at until are left out, because their order among those of other streams is unknown.
 func (s *eventStream) extrapolate(from, until int64) int64 {
 	reached := op.Before
 	for i, p := range s.recent {

@@ -222,8 +222,9 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	return n - l.skipped, err
 }
 
-// before runs a source and calls fn with every row, as they are before fn changes any: so INSERT ... SELECT from the same table ends. Few rows
-// without effects are read first, all others while fn works, out of a state that is held.
+// before runs the source of a statement and calls fn with each row. The source does not see what fn changes, so an INSERT ... SELECT
+// from the same table ends. If the source has no side effects, and is small or has a data-modifying WITH, all rows are read first.
+// Otherwise they are streamed from a pinned snapshot.
 func (s *frame) before(ctx context.Context, p *prepared, c *compiledWrite, args []row.Value, fn func(row.Row, txn.Sight) error) error {
 	r, err := p.route(ctx, c.source)
 	if err == nil {
@@ -356,8 +357,8 @@ func (s *frame) delete(ctx context.Context, p *prepared, st *plan.Delete, args [
 	})
 }
 
-// change is UPDATE and DELETE: fn changes a row that was found, whose newest version is now, and gives the one that RETURNING
-// sees.
+// change runs an UPDATE or a DELETE. It calls fn with each row that it has found and locked: now is the row's newest version, and
+// source is the row of the statement's source. fn returns the row that RETURNING sees.
 func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table *catalog.Relation, args []row.Value,
 	fn func(w *writer, key []byte, now, source row.Row) (row.Row, error)) (*result, error) {
 	w, err := s.writer(table, s.expression(args))
@@ -411,8 +412,8 @@ func bound(with []*plan.Binding, source plan.Node) plan.Node {
 	return &plan.With{Bindings: with, Body: source}
 }
 
-// computed gives the source and the expressions over it that UPDATE assigns. What has a subquery is computed by the
-// source, beside the row: only the executor runs plans.
+// computed returns the source of an UPDATE and its SET expressions. An expression with a subquery becomes a further column of the
+// source, because only the executor can run a subquery.
 func computed(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
 	list := make([]expr.Expr, len(set))
 	inSource := false
@@ -465,7 +466,7 @@ func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, ret
 		if !ok {
 			break
 		}
-		conds = append([]expr.Expr{f.Cond}, conds...) // the inner ones first: policies are
+		conds = append([]expr.Expr{f.Cond}, conds...) // Inner conditions come first, because those of row security must run before the user's.
 		n = f.Input
 	}
 	_, c.simple = n.(*plan.Scan)
@@ -528,10 +529,11 @@ func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWr
 	return n, err
 }
 
-// maxDone is how many rows are remembered as changed; of the others the transaction knows it.
+// maxDone bounds the keys that found remembers in order to skip repeated rows. Beyond it, found asks the transaction whether it has changed the row.
 const maxDone = 100_000
 
-// relock locks a row that a source found and gives its newest version. Its Row is nil when it is gone or no longer meant.
+// relock locks a row that the source has found, and returns its newest version. Row is nil if the row was deleted, no longer matches
+// the condition, or was changed by another part of the same statement.
 func (s *frame) relock(ctx context.Context, w *writer, c *compiledWrite, key []byte, seen row.Row, sight txn.Sight) (txn.Locked, error) {
 	now, err := w.LockSeen(ctx, key, seen[:len(w.Relation.Columns)], sight, c.lock)
 	switch {

@@ -168,7 +168,7 @@ func (w *watched) Close() error {
 	return w.rows.Close()
 }
 
-// reason replaces the error of a statement whose context ended by why it did: a cancel, a timeout.
+// reason converts a statement's error into the one for the client. If the context has ended, it returns the cause, such as a timeout.
 func (s *Session) reason(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

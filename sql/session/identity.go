@@ -148,7 +148,7 @@ func (s *Session) identify() *identity {
 	return id
 }
 
-// planner is who a plan is made for: all superusers share theirs.
+// planner returns the role for which statements are planned. It is the same role for all superusers, so that they share cached plans.
 func (id *identity) planner() *auth.Who {
 	if id.now.Super {
 		return id.roles.Root()

@@ -132,7 +132,8 @@ func (e Enums) bindDomain(t *UserType) {
 	}
 }
 
-// ReboundSince yields the definitions that a record of a type has bound again, as the snapshot before that record and this one have them.
+// ReboundSince yields the old and the new definition of each relation that differs from the snapshot before. It is called after
+// a catalog record that changes a type, which replaces the definitions that use the type without changing their versions.
 func (s *Snapshot) ReboundSince(before *Snapshot) iter.Seq2[*Relation, *Relation] {
 	return func(yield func(before, after *Relation) bool) {
 		if s.byID == before.byID {

@@ -98,7 +98,8 @@ type placed struct {
 	located  int  // its number in the locator; 0: it is not there
 }
 
-// relation is what the applier works on. Guarded by Store.apply.
+// relation is the mutable state of one relation in the column store: its segments, and the rows that are not flushed yet.
+// Store.apply guards it.
 type relation struct {
 	id     delta.RelationID
 	keyed  bool

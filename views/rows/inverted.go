@@ -172,7 +172,7 @@ type Match struct {
 // Terms returns groups of terms: a row that matches has a term of every group. So no row matches if a group is empty, and any may if there
 // is no group.
 func (m Match) Terms(rel *catalog.Relation, x *catalog.Index) (groups [][]Term) {
-	var all, one []uint64 // a row has each of all, or else one of one
+	var all, one []uint64 // A matching row has every hash in all, or at least one hash in one.
 	switch t := rel.TypeOf(x.Columns[m.Column]); {
 	case m.Value.IsNull():
 		return [][]Term{nil}

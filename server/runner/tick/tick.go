@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// Tick is what the appends in (from, to] did.
+// Tick has the changes that the appends after From, up to and including To, have made.
 type Tick struct {
 	From, To log.Position
 	// Deltas has one entry per changed stream. The Edits that views read are added later.
@@ -26,21 +26,21 @@ type Tick struct {
 	Streams map[delta.RelationID][]arrow.Record
 	// Appends divides the rows of a stream's delta among the appends that brought them.
 	Appends map[delta.RelationID][]columnar.Append
-	// Large are the keyed tables whose changes are in the heap alone: too many for memory. The tick is one append.
+	// Large lists the keyed tables whose changes do not fit in memory and are stored only in the heap. Such a tick has one append.
 	Large []*catalog.Relation
-	// Bulk is that append, when SQL has committed it in pieces: its rows of streams are in the log alone.
+	// Bulk is that append if SQL has committed it in pieces. The rows that it adds to streams must be read from the log.
 	Bulk log.Entry
 	// Rest is nil unless the tick may change tables that are behind.
 	Rest *Rest
-	// Catalog is the catalog at to; changed lists what its records did, which only the last append of a tick has.
+	// Catalog is the catalog at To. Changed lists the definitions that the tick changes. Only its last append can change any.
 	Catalog *catalog.Snapshot
 	Changed []Definition
-	// Erasures are among those records. OnlyErases says that all others define materialized views.
+	// Erasures are the erasures among the tick's catalog records. OnlyErases says that all its other catalog records define materialized views.
 	Erasures   []*catalog.Erasure
 	OnlyErases bool
 	// Declared says that a relation got rows from the history of its topic. No pin keeps those records for a replay.
 	Declared bool
-	// Tables is the heap of tables at to; nil when the heap was ahead of the tick (replay).
+	// Tables is a snapshot of the tables at To. It is nil during a replay in which the heap is already past the tick.
 	Tables  *heap.Snapshot
 	Records int64
 	// Merged says that several appends have brought the rows.
@@ -88,7 +88,7 @@ type Changes struct {
 	// retracts is set once a row has another weight than +1: until then weights are all +1 and not kept.
 	retracts bool
 	decoder  EditDecoder
-	// Appends and growing are a stream's: see streamappends.go.
+	// Appends divides a stream's rows among their appends. Growing says that the current append may add rows: see apply/appends.go.
 	Appends []columnar.Append
 	Growing bool
 	// pieces precede Rows, and have inPieces rows.

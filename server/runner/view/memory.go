@@ -35,7 +35,7 @@ type memoryUse struct {
 	needsSmallTicks bool
 }
 
-// noteMemory updates k.memory.
+// noteMemory publishes the view's memory use in k.Memory, for other goroutines.
 func (k *Task) noteMemory() {
 	m, v := &k.Memory, cmp.Or(k.v, &view{phase: stopped})
 	m.State.Store(int64(v.account.State()))
@@ -52,7 +52,9 @@ func (k *Task) noteMemory() {
 	}
 }
 
-// relieve tries to free memory for a step of the view that has run out of it. It reports whether the step should ask the pool again.
+// relieve tries to free memory for a step that has run out of it, and reports whether the step should ask the pool again. It first moves
+// idle state to disk, and then waits for another step to end. If neither helps, a view that is not serving gives up. A serving view
+// overdraws the pool if it may, or else tries again for as long as some other step is not waiting for memory.
 func (v *view) relieve(ctx context.Context) (again bool) {
 	defer v.watched.Pause()()
 	s := v.o.Neighbours
@@ -73,7 +75,8 @@ func (v *view) relieve(ctx context.Context) (again bool) {
 	return v.overdraw() || !isLast && ctx.Err() == nil
 }
 
-// overdraw spares a step that would fit if it ran alone, unless the pool is far exceeded.
+// overdraw lets a step exceed the pool if the step would fit when it ran alone, and reports whether it has done so. It refuses if the
+// step is already exempt, or if the pool is exceeded by more than a quarter.
 func (v *view) overdraw() bool {
 	a := &v.account
 	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0)
@@ -84,7 +87,7 @@ func (v *view) overdraw() bool {
 	return true
 }
 
-// fitState is Place.FitState after the task's state has changed.
+// fitState publishes the task's memory use, and then evicts state until that of all views fits.
 func (k *Task) fitState(isHeavy bool) {
 	k.noteMemory()
 	k.place.FitState(isHeavy)

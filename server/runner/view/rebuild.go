@@ -22,8 +22,9 @@ type savedProgress struct {
 	times []byte
 }
 
-// isRebuildable reports whether a checkpoint stores the view's progress. A member of a cluster copies a lost state from another member, but
-// a shard may have no replica. The state that a shard has inherited in a split does not follow from its own events.
+// isRebuildable reports whether a checkpoint stores the view's progress, so that rebuild can use it. A member of a cluster does not need
+// that, because it copies a lost state from another member. A shard does, because it may have no replica. A shard that was split is
+// excluded, because the state that it has inherited cannot be computed from its own events.
 func (k *Task) isRebuildable() bool {
 	v := k.v
 	isUnsplitShard := k.o.Shard != log.Shard{} && k.o.Split.At.IsZero()
@@ -31,7 +32,8 @@ func (k *Task) isRebuildable() bool {
 		(len(v.rel.EventTimes) > 0 || v.hasPast(k.catalog))
 }
 
-// rebuild precedes each step. k.catalog is still that of the step's start.
+// rebuild computes the circuit's state as of the checkpoint if the view's file was lost and t is the first step after that checkpoint.
+// Otherwise it does nothing. It is called before each step, while k.catalog is still the catalog at the step's start.
 func (k *Task) rebuild(ctx context.Context, t *Step) error {
 	v, saved := k.v, k.saved
 	k.saved = savedProgress{}

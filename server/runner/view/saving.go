@@ -54,8 +54,8 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	return nil
 }
 
-// load restores the circuit's state from its checkpoint. A state that does not fit goes to disk, because the inputs of a view may lack
-// rows that it has counted.
+// load restores the circuit's state from its checkpoint. A state that does not fit in memory is moved to disk. It cannot be discarded
+// and computed again, because the view's inputs may no longer have all rows that it has counted.
 func (v *view) load(s checkpoint.State, fits bool) error {
 	d := v.newDisk(s.Store)
 	d.EvictsRestored = !fits || v.o.EvictAlways

@@ -166,7 +166,7 @@ func (p *Program) batch(rec arrow.Record) *batch {
 // meterBytes is how much is computed row by row between two calls of the meter.
 const meterBytes = 64 << 10
 
-// count notes a value that was computed row by row.
+// count adds the size of a value that was computed row by row, and charges the sum to the meter once it reaches meterBytes.
 func (b *batch) count(x row.Value) error {
 	if b.made += sizeOf(x); b.made < meterBytes {
 		return nil
