@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/log"
 )
 
@@ -73,12 +74,12 @@ type Archiver struct {
 	o      ArchiveOptions
 	status archiveStatus
 	// writing keeps the archiver's own snapshots and prunes from competing for the repository's lock. Its holder never waits for mu.
-	writing sync.Mutex
+	writing iolock.Mutex
 	// readBackAt is when the next read-back is due, and unrepaired are the damaged blocks that it reads again. Only keepUp uses them.
 	readBackAt time.Time
 	unrepaired map[string]bool
 	mu         struct {
-		sync.Mutex
+		iolock.Mutex
 		backup   CreateOptions // with the unlocked store
 		chain    *chain        // nil: it must be read
 		backups  []*Manifest   // when it was

@@ -308,6 +308,9 @@ func (r *run) rest(Operation) error {
 	if err := r.check(Operation{}); err != nil {
 		return err
 	}
+	if err := r.forgetBackups(); err != nil {
+		return err
+	}
 	time.Sleep(settling)
 	if r.checkIdleGrowth(settling) == nil {
 		return nil

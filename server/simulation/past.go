@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/simulation/machine"
 )
@@ -123,6 +125,18 @@ func (r *run) backUp(Operation) error {
 	})
 	r.hasBackup = r.hasBackup || err == nil
 	return r.judge("a backup", err)
+}
+
+// forgetBackups ends the hold with which the log keeps its files for the next backup.
+func (r *run) forgetBackups() error {
+	s := r.leader()
+	err := s.current.withNode(func(ctx context.Context, n *node.Node) error {
+		return n.Log.(log.Holder).Release(ctx, backup.NewDirectory(s.current.FS(), backupDir).URL())
+	})
+	if errs.Is(err, errs.NotFound) {
+		return nil
+	}
+	return r.judge("forgetting the backups", err)
 }
 
 // prune removes the older backups, and verifies the others.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime/pprof"
 	"slices"
 	"strings"
@@ -39,9 +40,9 @@ type verdict struct {
 	IsLast bool
 }
 
-// sleepsInOrder is in the stack of a commit that holds the sequencer's mutex while the log makes it wait. In real time that wait ends.
-// Here the virtual time stops as soon as another goroutine wants the mutex.
-const sleepsInOrder = "txn.(*Tx).order("
+// sleepsInOrder matches the stack of a commit or a produced batch that holds the sequencer's mutex while the log makes it wait. In real time
+// that wait ends. Here the virtual time stops as soon as another goroutine wants the mutex.
+var sleepsInOrder = regexp.MustCompile(`txn\.\(\*(Tx|admission)\)\.order\(`)
 
 type worker struct {
 	cmd       *exec.Cmd
@@ -202,7 +203,7 @@ func endIfStalled() {
 	if !strings.Contains(text, "Mutex.") || strings.Contains(text, "[runnable") || strings.Count(text, "[running") > 1 {
 		return
 	}
-	if strings.Contains(text, sleepsInOrder) {
+	if sleepsInOrder.MatchString(text) {
 		_ = json.NewEncoder(os.Stdout).Encode(verdict{Abandoned: true})
 		os.Exit(0)
 	}
