@@ -27,7 +27,8 @@ func (r *reader) findErasure(v *version.Version, after log.Position) (log.Positi
 	if r.rel.Kind != catalog.MaterializedView || r.rel.AppendOnly {
 		return after, nil
 	}
-	for _, e := range slices.Backward(r.o.Catalog.ErasuresAfter(after)) {
+	_, later := r.o.Catalog.SplitErasures(after)
+	for _, e := range slices.Backward(later) {
 		if v.At.Less(e.At) || !slices.Contains(e.Views, r.rel.ID) {
 			continue
 		}

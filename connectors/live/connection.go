@@ -195,7 +195,8 @@ func (c *Connection) groups(yield func(*group) bool) {
 // hasErasedRows reports whether a change up to a Position was computed from a view that a later erasure has computed again.
 // A version is chosen before a view that is behind reaches it, so the erasure may have committed long ago.
 func (c *Connection) hasErasedRows(at log.Position) bool {
-	for _, e := range c.hub.o.Catalog.ErasuresAfter(at) {
+	_, later := c.hub.o.Catalog.SplitErasures(at)
+	for _, e := range later {
 		if slices.ContainsFunc(c.subscriptions, func(s *Subscription) bool { return s.hasChangesOf(e.Views, at) }) {
 			return true
 		}

@@ -257,7 +257,7 @@ func (w *writer) commit(ctx context.Context, p part, whole bool) error {
 	if len(made) == 0 {
 		return nil
 	}
-	if len(views) > 0 {
+	if len(views) > 0 && w.o.Views.DurablePosition().Less(w.events.Position()) {
 		w.flushed = time.Now()
 		if err := w.o.Views.FlushReached(w.events.Position(), views...); err != nil {
 			return err

@@ -70,10 +70,11 @@ func (c *Catalog) Erasures() []*Erasure {
 	return slices.Clip(c.mu.erasures)
 }
 
-// ErasuresAfter returns those of Erasures that follow a Position.
-func (c *Catalog) ErasuresAfter(at log.Position) []*Erasure {
+// SplitErasures divides Erasures into those up to a Position and those after it.
+func (c *Catalog) SplitErasures(at log.Position) (upTo, after []*Erasure) {
 	all := c.Erasures()
-	return all[sort.Search(len(all), func(i int) bool { return at.Less(all[i].At) }):]
+	n := sort.Search(len(all), func(i int) bool { return at.Less(all[i].At) })
+	return all[:n], all[n:]
 }
 
 // ErasedKeys has the Position of the last erasure of each key.

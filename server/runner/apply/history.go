@@ -3,7 +3,6 @@ package apply
 import (
 	"context"
 	"errors"
-	"sort"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
@@ -50,7 +49,8 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 		}
 		parts = append(parts, p)
 	}
-	snap, erased := a.o.Catalog.Current(), ingest.ErasedFrom(rel.Topic, a.erasuresUpTo(pos), a.o.Catalog, a.o.Codec)
+	erasures, _ := a.o.Catalog.SplitErasures(pos)
+	snap, erased := a.o.Catalog.Current(), ingest.ErasedFrom(rel.Topic, erasures, a.o.Catalog, a.o.Codec)
 	for {
 		// The log's order decides between partitions.
 		var first *pastRecords
@@ -85,11 +85,6 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 			return err
 		}
 	}
-}
-
-func (a *Applier) erasuresUpTo(pos log.Position) []*catalog.Erasure {
-	all := a.o.Catalog.Erasures()
-	return all[:sort.Search(len(all), func(i int) bool { return pos.Less(all[i].At) })]
 }
 
 // pastRecords reads the batches of one partition that were appended before a Position, one by one.
