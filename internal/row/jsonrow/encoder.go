@@ -1,6 +1,7 @@
 package jsonrow
 
 import (
+	"encoding/hex"
 	"strconv"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -126,6 +127,10 @@ func appendValue(dst []byte, t row.Type, v row.Value, strings bool) []byte {
 func appendString(dst []byte, t row.Type, v row.Value) []byte {
 	if v.Kind() == row.KindText && t.OID != row.Char {
 		return row.AppendJSONString(dst, v.Str())
+	}
+	if t.OID == row.Bytea { // Only its prefix needs an escape, so the digits are written once.
+		dst = append(dst, `"\\x`...)
+		return append(hex.AppendEncode(dst, []byte(v.Str())), '"')
 	}
 	from := len(dst)
 	dst = quoteText(dst, t, v)
