@@ -198,7 +198,7 @@ func (p *plan) appendAt(ctx context.Context, s Store, sequence uint64) (e log.En
 
 func instant(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// findOffsets finds the last append before one of the partitions would pass its offset. The search begins again after a block that is
+// findOffsets finds the last append to some partitions before one of them begins beyond its offset. The search begins again after a block that is
 // known to be damaged, and succeeds if what follows shows that the target lies there.
 func (p *plan) findOffsets(ctx context.Context, s Store, limits map[log.Partition]int64, known damageSet, progress func(done, total int64)) error {
 	blocks, partial := p.blocks, p.manifest.trimmed()

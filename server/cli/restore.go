@@ -22,7 +22,7 @@ func newRestore() *cobra.Command {
 		Use:   "restore",
 		Short: "Build a data directory from a backup, as of any offset, time or restore point",
 		Long: `restore builds a new data directory for serve. --to-latest restores the newest position in the repository, --to-timestamp
-the last append at or before a time, and --to-offset the last append before any of the partitions would pass its offset.
+the last append at or before a time, and --to-offset the append that has an offset, whole.
 Committed offsets of consumer groups beyond the restored end are set to that end. The server starts from the newest
 snapshot at or before the target, and replays the rest. A target for which the repository lacks records is refused.`,
 		Example: `  miracledb restore --repo file:///var/backups/miracledb --data ./restored --to-latest
