@@ -32,7 +32,7 @@ type Topic struct {
 	Defaults map[string]string `json:"-"`
 	// Internal is IsInternalTopic of the name: Kafka clients may read them and never write them.
 	Internal bool
-	// Sharded is set for the topic of a sharded stream. A SharedLog's entries have only the partitions of the node's Shard.
+	// Sharded says that a SharedLog's entries have only the partitions of the node's Shard.
 	Sharded bool
 }
 
@@ -64,8 +64,8 @@ const (
 // here. Other names that begin with "__" are ordinary, such as those of Debezium's heartbeats.
 func IsInternalTopic(name string) bool {
 	switch name {
-	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, TimeTopic, "__publications", "__partials", "__audit", "__query_history",
-		"__commits", "__topics", "__registry", "__transaction_state", "__cluster_metadata":
+	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, TimeTopic, "__publications", "__partials", "__partials_by_key",
+		"__audit", "__query_history", "__commits", "__topics", "__registry", "__transaction_state", "__cluster_metadata":
 		return true
 	}
 	return strings.HasPrefix(name, "__subscription-") || strings.HasPrefix(name, "__loading-")

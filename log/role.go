@@ -36,8 +36,8 @@ type Member struct {
 const (
 	// LevelChecked releases check the timestamps of produced batches, evict transactional ids, obey broker settings, and store groups.
 	LevelChecked = 2
-	// LevelOwnSettings releases report a broker's own settings apart from the defaults, obey the stream option on_reused_id, and read
-	// definitions with version 6 of the rules.
+	// LevelOwnSettings releases report a broker's own settings apart from the defaults, obey the stream option on_reused_id, repartition
+	// merged views, and read definitions with version 6 of the rules.
 	LevelOwnSettings = 3
 	// Level is this release's.
 	Level = LevelOwnSettings

@@ -28,9 +28,6 @@ func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, sna
 	if !slices.EqualFunc(shape.Schema.Columns, columns[2:len(columns)-1-len(hidden)], func(c row.Column, t row.Type) bool { return c.Type.Same(t) }) {
 		return nil, redefined(rel)
 	}
-	if err := b.Feed.Wake(ctx, rel); err != nil {
-		return nil, err
-	}
 	source := Source{Relation: rel.ID, Now: token == "", Exact: true, From: feed.Place{Snapshot: snapshot}}
 	if token != "" {
 		if source.From, err = b.Feed.Resume(ctx, rel, token); err != nil {

@@ -60,12 +60,13 @@ func (r *reader) snapshot(v *version.Version) *heap.Snapshot {
 	return v.Tables
 }
 
-// running fails when the relation is a view that has stopped or has faults. It also keeps the exchange of a merged view from pausing.
+// running fails when the relation is a view that has stopped or has faults.
 func (r *reader) running(v *version.Version) error {
-	if r.o.Shards != nil && !r.o.Frozen {
-		r.o.Shards.NoteUse(v.Catalog, r.rel)
-	} else if view := dist.FindPaused(v, r.rel); view != nil && !r.ownShard {
-		return dist.ErrPaused(view)
+	// The writer resumes a paused view for a member of its cluster, and for no other node.
+	if isMember := r.o.Shards != nil && !r.o.Frozen; !isMember && !r.ownShard {
+		if err := dist.RefusePaused(v, r.rel); err != nil {
+			return err
+		}
 	}
 	if err := v.View(r.rel.ID).Broken; err != nil {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query: %v", r.rel.Name, err)

@@ -107,11 +107,13 @@ func (r *reader) merge(ctx context.Context, q *shardRequest, fn visitor) error {
 		defer stop()
 		err = advance(a)
 	}
+	var taken []*shardAnswer
 	for err == nil && len(open) > 0 {
-		first := open[0]
-		open = slices.Delete(open, 0, 1)
-		if err = r.visit(first, team.Size(), fn); err == nil {
-			err = advance(first)
+		taken = append(taken[:0], open[:r.countSameRow(open)]...)
+		open = slices.Delete(open, 0, len(taken))
+		err = r.visit(taken, team.Size(), fn)
+		for i := 0; i < len(taken) && err == nil; i++ {
+			err = advance(taken[i])
 		}
 	}
 	return err
@@ -126,13 +128,36 @@ func (o *Options) convene(ctx context.Context, at log.Position, relation delta.R
 	return o.Shards.Convene(ctx, o.Versions, at, relation)
 }
 
-func (r *reader) visit(a *shardAnswer, shards int, fn visitor) (err error) {
+// countSameRow returns how many of the first answers begin with a change of one row. A row whose key stays while its shard key changes is
+// deleted in one shard and inserted in another, and a reader that got the delete last would lose it.
+func (r *reader) countSameRow(open []*shardAnswer) int {
+	if len(open) < 2 || r.rel.Kind != catalog.MaterializedView || !r.rel.Keyed() || r.rel.AppendOnly {
+		return 1
+	}
+	if a, b := &open[0].head, &open[1].head; a.At != b.At || !bytes.Equal(a.Key, b.Key) {
+		return 1
+	}
+	return 2
+}
+
+// visit passes on the first changes of some answers as one change.
+func (r *reader) visit(answers []*shardAnswer, shards int, fn visitor) (err error) {
+	a := answers[0]
 	o := origin{a.head.At, a.head.Key, a.head.N}
 	if r.rel.Spread != nil && numberedByShard(r.rel) {
 		o.n = o.n*int64(shards) + int64(a.shard)
 	}
+	var before, after []byte
+	for _, one := range answers {
+		if len(one.head.Before) > 0 {
+			before = one.head.Before
+		}
+		if len(one.head.After) > 0 {
+			after = one.head.After
+		}
+	}
 	var both [2]row.Row
-	for i, encoded := range [2][]byte{a.head.Before, a.head.After} {
+	for i, encoded := range [2][]byte{before, after} {
 		if len(encoded) > 0 {
 			if both[i], err = r.decode(encoded); err != nil {
 				return err
@@ -145,14 +170,6 @@ func (r *reader) visit(a *shardAnswer, shards int, fn visitor) (err error) {
 func (o *Options) ask(ctx context.Context, team *dist.Team, shard int, q *shardRequest, fn func(ShardChange) error) error {
 	body, _ := json.Marshal(q) // numbers
 	return team.Ask(ctx, shard, o.shardStream(), body, func(message []byte) error { return eachChange(message, fn) })
-}
-
-// Wake waits until the stored rows of some relations are current, if they come from a merged view that nobody was using.
-func (f *Feed) Wake(ctx context.Context, relations ...*catalog.Relation) error {
-	if f.o.Frozen {
-		return nil // reading such rows fails
-	}
-	return f.o.Shards.Wake(ctx, f.o.Log, f.o.Versions, relations...)
 }
 
 // ShardChanges calls fn with one shard's net changes of a view, from a shared cut up to the Team's version; from the zero Position, with

@@ -93,9 +93,6 @@ func (h *Hub) open(ctx context.Context, r Request, apart bool) (*Subscription, e
 		Params: func(f row.Format, types []row.Type) ([]row.Value, error) {
 			return tabular.Arguments(f, types, r.Params)
 		}})
-	if err == nil {
-		err = h.o.Feed.Wake(ctx, p.Relations...)
-	}
 	if err == nil && resumes {
 		if from, err = h.o.Feed.PositionOf(ctx, r.From); errs.Is(err, errs.Invalid) && strings.Contains(r.From, feed.MarkSeparator) {
 			err = errOtherRows // such as the token of a database that was replaced by an older copy

@@ -18,7 +18,7 @@ func (l *Log) UpdateAwaited(ctx context.Context, topics []log.TopicID, awaited m
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	asked, byName := kadm.TopicsSet{}, map[string]log.TopicID{}
-	for _, t := range l.sharded(topics...) {
+	for _, t := range l.ranged(topics...) {
 		b, err := l.binding(log.Partition{Topic: t.ID})
 		if err != nil { // The topic has been dropped.
 			continue
@@ -54,7 +54,7 @@ func (l *Log) UpdateAwaited(ctx context.Context, topics []log.TopicID, awaited m
 func (l *Log) awaitCommitted(ctx context.Context, topics []log.TopicID, awaited map[log.Partition]int64) (fault error) {
 	const patience = 3 * time.Second
 	goals := map[log.Partition]int64{}
-	for _, t := range l.sharded(topics...) {
+	for _, t := range l.ranged(topics...) {
 		stable, err := l.listOffsets(ctx, t, l.cluster.admin.ListCommittedOffsets)
 		fault = errors.Join(fault, err)
 		maps.Copy(goals, stable)

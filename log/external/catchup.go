@@ -15,7 +15,7 @@ func (l *Log) CatchUp(ctx context.Context, topics ...log.TopicID) error {
 	if err := l.catchUpWith(ctx, l.scanner.of(topics...), len(topics) > 0); err != nil {
 		return err
 	}
-	return l.catchUpRanges(ctx, l.sharded(topics...), len(topics) > 0, true)
+	return l.catchUpRanges(ctx, l.ranged(topics...), len(topics) > 0, true)
 }
 
 // catchUpWith is CatchUp for partitions. With strict, an unreadable partition is an error.

@@ -32,7 +32,7 @@ func (f *Follower) Confirm(ctx context.Context) (log.Position, error) {
 		return ps.Mark < ps.Adopted
 	}), false)
 	if err == nil {
-		err = f.catchUpRanges(ctx, f.sharded(), false, false)
+		err = f.catchUpRanges(ctx, f.ranged(), false, false)
 	}
 	return f.End(), err
 }

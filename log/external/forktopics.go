@@ -36,6 +36,9 @@ func (f *forker) continueTopic(ctx context.Context, t log.Topic) error {
 	if err := f.cluster.retry(ctx, func() (err error) { starts, ends, err = f.cluster.offsets(ctx, b.Name); return err }); err != nil {
 		return err
 	}
+	// The first shard has given the topic its settings, and Kafka deletes no records of a compacted topic on request.
+	_, isCompacted := t.Cleanup()
+	discards := created && !(t.Sharded && isCompacted)
 	note, skipped := commit{bindings: []binding{b}}, int64(0)
 	for index, end := range ends {
 		p := log.Partition{Topic: t.ID, Index: index}
@@ -50,7 +53,7 @@ func (f *forker) continueTopic(ctx context.Context, t log.Topic) error {
 			skipped += end - starts[index]
 		}
 		for skipped += max(end-restored-1, 0); end < restored && err == nil; { // a marker follows our own last record
-			end, err = f.fill(ctx, place{b.Name, index}, min(restored-end, mostFillers), created)
+			end, err = f.fill(ctx, place{b.Name, index}, min(restored-end, mostFillers), discards)
 		}
 		if err != nil {
 			return err

@@ -62,26 +62,33 @@ func (r *ranger) init() {
 	r.mu.stable, r.mu.sizes, r.mu.faults, r.mu.held = map[log.Partition]int64{}, map[log.TopicID]int64{}, map[log.TopicID]rangeFault{}, map[log.Partition]int64{}
 }
 
-// sharded returns the sharded ones of some topics; without topics, all.
-func (l *Log) sharded(ids ...log.TopicID) (out []log.Topic) {
+// hasRanges reports whether appends name ranges of a topic. Only this log writes an internal topic, so each of its records has an append.
+func hasRanges(t log.Topic) bool { return t.Sharded && !t.Internal }
+
+// ranged returns those of some topics that have ranges; without topics, all.
+func (l *Log) ranged(ids ...log.TopicID) (out []log.Topic) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for id, t := range l.mu.topics.ByID {
-		if t.Sharded && (len(ids) == 0 || slices.Contains(ids, id)) {
+		if hasRanges(*t) && (len(ids) == 0 || slices.Contains(ids, id)) {
 			out = append(out, *t)
 		}
 	}
 	return out
 }
 
-func (l *Log) isSharded(id log.TopicID) bool {
+func (l *Log) isRanged(id log.TopicID) bool {
 	t, _ := l.TopicByID(id)
-	return t.Sharded
+	return hasRanges(t)
 }
 
 // Holds reports whether this node's entries have the records of a partition.
 func (l *Log) Holds(p log.Partition) bool {
-	return l.opts.Shard.Holds(p.Index) || !l.isSharded(p.Topic)
+	if l.opts.Shard.Holds(p.Index) {
+		return true
+	}
+	t, _ := l.TopicByID(p.Topic)
+	return !t.Sharded
 }
 
 // offsetLister asks for one kind of offset of all partitions of some topics.
@@ -117,7 +124,7 @@ func (l *Log) watchRanges(ctx context.Context) {
 		if time.Now().Before(next) && l.ranger.awaited.Load() == 0 {
 			continue
 		}
-		topics, offsets := l.sharded(), int64(0)
+		topics, offsets := l.ranged(), int64(0)
 		list := l.listTogether(ctx, topics)
 		for _, t := range topics {
 			found, err := l.findRanges(ctx, t, list)
@@ -293,7 +300,7 @@ func (l *Log) catchUpRanges(ctx context.Context, topics []log.Topic, strict, bac
 		for {
 			some, err := l.rangeGoals(ctx, t)
 			maps.Copy(goals, some)
-			if err == nil || !l.isSharded(t.ID) {
+			if err == nil || !l.isRanged(t.ID) {
 				break
 			}
 			if errs.Is(err, errs.NotFound) || errs.Is(err, errs.Denied) {

@@ -87,7 +87,7 @@ func (l *Log) Read(ctx context.Context, p log.Partition, offset int64, lim log.R
 	if lim.MaxBytes <= 0 {
 		lim.MaxBytes = defaultReadBytes
 	}
-	if !lim.GivenUp && l.isSharded(p.Topic) {
+	if !lim.GivenUp && l.isRanged(p.Topic) {
 		return l.readSharded(ctx, p, offset, ps.End, lim.MaxBytes)
 	}
 	var out []byte
@@ -313,7 +313,7 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 		cut = h.log.start(r.partition) > r.first
 	}
 	lacks := countRecords(pb.Batch) < want || cut && (r.kind == refForeign || r.kind == refCommit)
-	if lacks && err == nil && h.log.isSharded(r.partition.Topic) {
+	if lacks && err == nil && h.log.isRanged(r.partition.Topic) {
 		err = h.log.lackOfSharded(ctx, e, r, !cut)
 	} else if lacks {
 		e.Thinned, e.Lacking = true, append(e.Lacking, r.partition.Topic)

@@ -114,7 +114,7 @@ func (l *Log) adopt(ctx context.Context, t log.Topic, name string) error {
 	case s.cut != "" && keptWhole(&t):
 		return errs.New(errs.Invalid, "%w: the cluster removes records of topic %q by time or size (%s): a table's records are its rows", log.ErrInvalidTopic, t.Name, s.cut).
 			WithHint("Let it keep them: kafka-configs.sh --alter --entity-type topics --entity-name %s --add-config retention.ms=-1,retention.bytes=-1", name)
-	case s.compact && t.Sharded:
+	case s.compact && t.Sharded && !isInternal(name):
 		return errs.New(errs.Unsupported, "a sharded stream over compacted topic %q is not supported", t.Name).WithDetail("Its replicas would read different records.")
 	case s.compact && keptWhole(&t):
 		l.opts.Warn(fmt.Sprintf("the cluster compacts topic %s: a new data directory needs a backup if the table rejects records or has constraints", name))

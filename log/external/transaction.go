@@ -244,7 +244,7 @@ func (t *transaction) orderBefore(ctx context.Context, s *sending) error {
 // checkUnscanned refuses an append that writes after foreign records of a topic that it declares itself: they could get no earlier Position.
 func (t *transaction) checkUnscanned(ctx context.Context, s, before *sending) error {
 	it := s.spans[0].item
-	if isInternal(s.at.topic) || t.log.isSharded(s.partition.Topic) {
+	if isInternal(s.at.topic) || t.log.isRanged(s.partition.Topic) {
 		return nil
 	}
 	b, _ := t.log.Bounds(s.partition)

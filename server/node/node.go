@@ -30,6 +30,7 @@ import (
 	"github.com/miracledb/miracledb/server/node/tasks"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
+	"github.com/miracledb/miracledb/server/runner/exchange"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
@@ -295,6 +296,7 @@ func (n *Node) openSQL() (err error) {
 	if n.shards, err = n.mode.Attach(); err != nil {
 		return err
 	}
+	n.shards.ServeStream(exchange.StoredRows(n.shards.Shard()))
 	n.announceLosses()
 	if err := n.openChanges(); err != nil {
 		return err

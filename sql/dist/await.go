@@ -59,7 +59,7 @@ func Overdue(l log.Log, now time.Time) log.Position {
 	return at
 }
 
-// AwaitExchange waits until Behind finds no view, and returns the Position of that version. Errors: 57P03, ErrPaused, and the cause of ctx.
+// AwaitExchange waits until Behind finds no view, and returns the Position of that version. Errors: 57P03, and the cause of ctx.
 func (c *Cluster) AwaitExchange(ctx context.Context, l log.Log, versions *views.Latest[*version.Version], relations []*catalog.Relation, needed log.Position) (log.Position, error) {
 	began := time.Now()
 	for probed := began; ; {
@@ -68,16 +68,9 @@ func (c *Cluster) AwaitExchange(ctx context.Context, l log.Log, versions *views.
 			return needed, err
 		}
 		at := held.Value.At
-		paused := FindPaused(held.Value, relations...)
-		if paused != nil {
-			c.NoteUse(held.Value.Catalog, relations...)
-		}
 		view, err := Behind(l, held.Value, relations, needed)
 		if err = errors.Join(err, held.Release()); err != nil || view == nil {
 			return at, err
-		}
-		if paused != nil && c == nil && time.Since(began) > maxWait { // a lone writer would have resumed the exchange by now
-			return at, ErrPaused(paused)
 		}
 		if time.Since(began) > maxExchangeWait {
 			return at, errs.SQL(codes.CannotConnectNow, "materialized view %q has not received the results of the shards within %v", view.Name, maxExchangeWait).

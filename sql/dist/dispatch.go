@@ -50,8 +50,6 @@ type Options struct {
 	Members  func() []log.ShardMember
 	Versions *views.Latest[*version.Version]
 	Catalog  *catalog.Catalog
-	// UsedElsewhere returns Cluster.UsedHere of the other members, as they have last reported it.
-	UsedElsewhere func() []delta.RelationID
 	// Lag returns the age of the oldest change that a view lacks on this node.
 	Lag func(view delta.RelationID) time.Duration
 	// Work runs a task over this node's rows.
@@ -62,7 +60,6 @@ type Options struct {
 type Cluster struct {
 	o       Options
 	holding sync.WaitGroup
-	uses    uses
 	mu      struct {
 		sync.Mutex
 		cuts map[log.Position]*Cut
@@ -84,7 +81,7 @@ type member struct {
 
 // Open starts to answer other nodes.
 func Open(o Options) *Cluster {
-	c := &Cluster{o: o, uses: uses{last: map[delta.RelationID]time.Time{}}}
+	c := &Cluster{o: o}
 	c.mu.cuts, c.mu.slow, c.mu.lent = map[log.Position]*Cut{}, map[member]bool{}, map[Version]int{}
 	c.mu.listed = map[member]time.Time{}
 	c.serve()

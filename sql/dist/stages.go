@@ -175,7 +175,7 @@ func ScanOf(rel *catalog.Relation) *plan.Scan {
 	return scan
 }
 
-// Exchanged returns the rows that the table of partial results has of a part.
+// Exchanged returns the rows that a table of partial results has of a part.
 func Exchanged(partials *catalog.Relation, part delta.RelationID, columns []plan.Column) plan.Node {
 	scan := ScanOf(partials)
 	of, id := plan.ColumnAt(scan, 0), expr.Bigint(int64(part))

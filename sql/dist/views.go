@@ -44,7 +44,7 @@ func DefineView(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot)
 
 // StoredQuery returns the query that each shard stores of a materialized view.
 func StoredQuery(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot) (plan.Node, error) {
-	if view.Spread == nil {
+	if view.Spread == nil || view.Stage != nil {
 		return query, nil
 	}
 	d, err := definedDivision(view, query, snap)

@@ -192,11 +192,11 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	}
 	var recordKey, value []byte
 	var headers []record.Header
+	src := r
+	if src == nil {
+		src = old
+	}
 	if rel.Keyed() {
-		src := r
-		if src == nil {
-			src = old
-		}
 		if recordKey, err = appendKey(e.key[:0], s.schema, s.keyFormat, src); err != nil {
 			return 0, err
 		}
@@ -207,6 +207,9 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	if s.shardKey >= 0 && r != nil {
 		e.key = AppendShardKey(e.key[:0], s.schema.Columns[s.shardKey].Type, r[s.shardKey])
 		recordKey, p.Index = e.key, PartitionBy(rel.Partitioner, e.key, s.shardPartitions)
+	} else if rel.Partitioner == catalog.ByPartition && rel.Kind == catalog.Table {
+		column, _ := rel.ShardKey()
+		p.Index = int32(src[column].Int())
 	} else if rel.Partitioner == catalog.ByPartition {
 		e.dealt++
 		p.Index = int32((e.now + e.dealt) % int64(max(e.width, 1)))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/bind"
@@ -53,7 +54,6 @@ func (s *Frame) mergedAtRead(ctx context.Context, r *Route) (*Route, error) {
 		return r, nil
 	}
 	snap := s.o.Catalog.Current()
-	s.o.Shards.NoteUse(snap, r.relations...)
 	if plan.Modifies(r.node) || len(s.given) > 0 || s.session.Modes().AsOf != "" {
 		return r, nil
 	}
@@ -106,10 +106,12 @@ func compares(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
 func (s *Frame) equalQuery(snap *catalog.Snapshot, view *catalog.Relation) (query plan.Node) {
 	var err error
 	switch {
-	case view.Spread != nil, view.PartOf != 0, view.SharedTime, view.SkipsFaults(), s.redefined(view), snap.ExchangedSources(view) == nil:
+	case view.PartOf != 0, view.SharedTime, view.SkipsFaults(), s.redefined(view), snap.ExchangedSources(view) == nil:
 		return nil
 	case view.Staged():
 		query, err = s.o.MergedQuery(view, snap)
+	case view.Spread != nil && readsShardedEvents(snap, view):
+		return nil
 	case view.Final, view.Temporal, view.KeepsRows, view.Expires(), snap.Outlived(view) != nil:
 		return nil
 	default:
@@ -124,6 +126,17 @@ func (s *Frame) equalQuery(snap *catalog.Snapshot, view *catalog.Relation) (quer
 	return query
 }
 
+// readsShardedEvents reports whether a view reads a sharded relation that no exchange has merged. Its query would scan all those rows.
+func readsShardedEvents(snap *catalog.Snapshot, view *catalog.Relation) bool {
+	return slices.ContainsFunc(view.DependsOn, func(id delta.RelationID) bool {
+		in, ok := snap.ByID(id)
+		if !ok || in.ID == view.ID || in.Staged() || !snap.Sharded(in) {
+			return false
+		}
+		return in.Kind != catalog.View && in.Kind != catalog.MaterializedView || readsShardedEvents(snap, in)
+	})
+}
+
 // exchangedVersion is anyVersion that first waits for the exchange.
 func (s *Frame) exchangedVersion(ctx context.Context, r *Route) (Version, error) {
 	if !s.readsExchanged(r) {
@@ -135,9 +148,8 @@ func (s *Frame) exchangedVersion(ctx context.Context, r *Route) (Version, error)
 	}
 	h, err := s.anyVersion(ctx, r)
 	if err == nil && !s.o.Frozen && (s.outer != nil || s.pinned != nil) { // no wait can change such a version
-		if view := dist.FindPaused(h.Value, r.relations...); view != nil {
-			return nil, errors.Join(errs.SQL(codes.SerializationFailure, "materialized view %q was not in use, and is not merged in this snapshot", view.Name).
-				WithHint("Retry the transaction."), h.Release())
+		if paused := dist.RefusePaused(h.Value, r.relations...); paused != nil {
+			return nil, errors.Join(errs.SQL(codes.SerializationFailure, "%v", paused).WithHint("Retry the transaction."), h.Release())
 		}
 	}
 	if len(r.relations) == 1 { // else the session has seen later input, and the stored rows must not take it back in time

@@ -207,7 +207,7 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		rel.Generation++
 	}
 	fits := extendsColumns(old, rel) && holdsKey(old, rel.Key) && old.AppendOnly == rel.AppendOnly && (old.Spread == nil) == (rel.Spread == nil) &&
-		(old.Final == rel.Final || rel.Semantics < catalog.StreamSemantics)
+		staysInItsShards(old, rel) && (old.Final == rel.Final || rel.Semantics < catalog.StreamSemantics)
 	if grows := len(rel.Columns) > len(old.Columns); old.AppendOnly {
 		sameID = fits && reliedOn
 	} else {

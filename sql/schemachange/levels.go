@@ -97,6 +97,9 @@ func correctionsOf(snap *catalog.Snapshot, rel *catalog.Relation) (need bind.Nee
 
 func needOfRelation(rel *catalog.Relation) bind.Need {
 	need := ddl.NeedOfRelationOptions(rel.Options)
+	if rel.Kind == catalog.MaterializedView && rel.DeclaredShardKey() >= 0 {
+		need.Raise(bind.Need{Level: log.LevelOwnSettings, What: "a materialized view with a shard_key"})
+	}
 	if len(rel.Triggers) > 0 {
 		need.Raise(bind.Need{Level: log.LevelChecked, What: "a trigger"})
 	}

@@ -68,7 +68,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 func (d *definer) succeedView(old, rel *catalog.Relation) error {
 	snap := d.s.snapshot()
 	// A publication can send all rows again in the place of the old ones, if it sends updates under the same key.
-	resent := d.replaced == old.ID && !old.AppendOnly && !old.Final && old.HasVisibleKey() && slices.Equal(old.Key, rel.Key) &&
+	resent := d.replaced == old.ID && !old.AppendOnly && !old.Final && old.HasVisibleKey() && slices.Equal(old.Key, rel.Key) && staysInItsShards(old, rel) &&
 		!slices.ContainsFunc(findMembers(snap, old), func(m *catalog.Member) bool { return !snap.PublicationByID(m.Publication).Publishes("update") })
 	if err := unpublished(snap, old); err != nil && !resent {
 		return err

@@ -44,7 +44,7 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 	if len(next.Columns) < len(view.Columns) || slices.ContainsFunc(view.Columns, func(c catalog.Column) bool { return c.Partial != nil }) {
 		q = optimize.StorePartials(next, q)
 	}
-	if view.Spread != nil {
+	if view.Spread != nil && !view.Staged() {
 		if q, err = dist.DefineView(next, q, d.s.snapshot()); err != nil {
 			return err
 		}

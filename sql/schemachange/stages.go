@@ -26,8 +26,12 @@ func hasPartials(view *catalog.Relation) bool { return view.Merged() || view.Sta
 func (d *definer) distribute(ctx context.Context, view *catalog.Relation, query plan.Node) (err error) {
 	snap := d.s.snapshot()
 	old, replaces := snap.Lookup(view.Schema, view.Name)
-	spread := replaces && old.Spread != nil // the views that read it rely on that
-	if !d.s.db.shared() && !spread || !slices.ContainsFunc(snap.WithSources(view)[1:], snap.Sharded) {
+	spread := replaces && old.Spread != nil && !old.Staged() // the views that read it rely on that
+	readsSharded := slices.ContainsFunc(snap.WithSources(view)[1:], snap.Sharded)
+	if err := checkShardKey(view, readsSharded); err != nil {
+		return err
+	}
+	if !d.s.db.shared() && !spread || !readsSharded {
 		return deriveProperties(ctx, view, query)
 	}
 	if !d.s.db.shared() || !d.s.db.upgraded() {
@@ -60,6 +64,9 @@ func (d *definer) distribute(ctx context.Context, view *catalog.Relation, query 
 			view.SharedTime = true
 		}
 		d.warnOfIndivisible(view)
+	}
+	if err := checkPlacedByShardKey(view); err != nil {
+		return err
 	}
 	return deriveProperties(ctx, view, query)
 }
@@ -103,7 +110,7 @@ func (d *definer) defineParts(ctx context.Context, view *catalog.Relation, query
 			WithHint("Create a view of the windows first, and compute the rest in a view over it.")
 	}
 	view.Stage.Gathers = stages.Gathers
-	if stages.Gathers {
+	if stages.Gathers && view.DeclaredShardKey() < 0 {
 		d.s.warn(codes.Warning, "materialized view %q needs the rows of all shards in one place: every node keeps them, and more shards do not make it faster", view.Name)
 	}
 	for _, part := range stages.Parts {
@@ -113,7 +120,7 @@ func (d *definer) defineParts(ctx context.Context, view *catalog.Relation, query
 		}
 		view.Stage.Parts = append(view.Stage.Parts, catalog.ViewPart{Columns: partColumns(part), Key: p.Key, Spread: part.Spread})
 	}
-	return nil
+	return repartition(view, stages)
 }
 
 func partColumns(part *dist.Part) (columns []catalog.Column) {
@@ -163,14 +170,19 @@ func definedStages(view *catalog.Relation, snap *catalog.Snapshot) (*dist.Stages
 		return nil, err
 	}
 	stages, err := divide(view, optimize.WithPartials(query), snap)
-	if err == nil && !slices.EqualFunc(stages.Parts, view.Stage.Parts, func(now *dist.Part, was catalog.ViewPart) bool {
-		return reflect.DeepEqual(now.Spread, was.Spread) && slices.EqualFunc(partColumns(now), was.Columns, func(a, b catalog.Column) bool {
-			return a.Type.OID == b.Type.OID && a.Type.Mod == b.Type.Mod || isText(a.Type) && isText(b.Type)
-		})
-	}) {
-		err = dist.ErrRedivided(view)
+	if err != nil {
+		return nil, err
 	}
-	return stages, err
+	if !slices.EqualFunc(stages.Parts, view.Stage.Parts, isSamePart) || !keepsShardKey(view, stages) {
+		return nil, dist.ErrRedivided(view)
+	}
+	return stages, nil
+}
+
+func isSamePart(now *dist.Part, was catalog.ViewPart) bool {
+	return reflect.DeepEqual(now.Spread, was.Spread) && slices.EqualFunc(partColumns(now), was.Columns, func(a, b catalog.Column) bool {
+		return a.Type.OID == b.Type.OID && a.Type.Mod == b.Type.Mod || isText(a.Type) && isText(b.Type)
+	})
 }
 
 // MergedQuery returns the query that gives the rows of a view with two stages from the scans of its parts.
@@ -211,13 +223,13 @@ func CompileStored(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Quer
 		}
 		return p, err
 	}
-	partials, _ := snap.Partials()
 	if rel.Stage.Streams {
+		partials, _ := snap.Partials()
 		return compileOverStreams(context.Background(), rel, stages, snap.PartsOf(rel), partials.ID)
 	}
 	o.Final = false // the parts emit a window in the same tick in all shards
 	return compileCircuit(context.Background(), stages.Upper(func(i int, columns []plan.Column) plan.Node {
-		return dist.Exchanged(partials, rel.Stage.Parts[i].ID, columns)
+		return dist.Exchanged(snap.TableOf(rel.Stage.Parts[i]), rel.Stage.Parts[i].ID, columns)
 	}), o)
 }
 
@@ -242,7 +254,7 @@ func (d *definer) retypeParts(ctx context.Context, view *catalog.Relation, snap 
 // any event.
 const partialsBytes = "67108864"
 
-// completeStages gives the parts of a new definition their ids, and creates the table of partial results for its first user.
+// completeStages gives the parts of a new definition their ids, and creates each table of partial results for its first user.
 func (d *definer) completeStages(r *catalog.Record) error {
 	view := r.Relation
 	if view == nil || view.Kind != catalog.MaterializedView {
@@ -262,7 +274,18 @@ func (d *definer) completeStages(r *catalog.Record) error {
 			view.Stage.Parts[i].ID = d.id()
 		}
 	}
-	if _, exists := d.s.snapshot().Partials(); exists || !view.Staged() && !view.SharedTime {
+	if !view.Staged() && !view.SharedTime {
+		return nil
+	}
+	if err := d.createPartials((*catalog.Snapshot).Partials, catalog.NewPartials); err != nil || !view.Repartitioned() {
+		return err
+	}
+	return d.createPartials((*catalog.Snapshot).ShardedPartials, catalog.NewShardedPartials)
+}
+
+// createPartials creates a table of partial results, unless find finds it.
+func (d *definer) createPartials(find func(*catalog.Snapshot) (*catalog.Relation, bool), define func() *catalog.Relation) error {
+	if _, exists := find(d.s.snapshot()); exists {
 		return nil
 	}
 	// Another transaction may be creating the table.
@@ -272,14 +295,16 @@ func (d *definer) completeStages(r *catalog.Record) error {
 	if err := d.s.Refresh(); err != nil {
 		return err
 	}
-	if _, exists := d.s.snapshot().Partials(); exists {
+	if _, exists := find(d.s.snapshot()); exists {
 		return nil
 	}
-	partials := catalog.NewPartials()
-	partials.ID, partials.Topic, partials.ACL = d.id(), newTopicID(), catalog.ACL{}
-	topic := d.s.topicOf(partials)
+	table := define()
+	table.ID, table.Topic, table.ACL = d.id(), newTopicID(), catalog.ACL{}
+	topic := d.s.topicOf(table)
 	topic.Config = map[string]string{cleanupPolicy: "compact", "segment.bytes": partialsBytes, "max.message.bytes": partialsBytes}
-	return d.add(&catalog.Record{ID: partials.ID, Relation: partials, Topic: topic})
+	topic.Partitions = table.ShardPartitions()
+	_, topic.Sharded = table.ShardKey()
+	return d.add(&catalog.Record{ID: table.ID, Relation: table, Topic: topic})
 }
 
 // checkStagedReaders follows the record of a materialized view that expires. It refuses a retention under which the view, or a tier over it,

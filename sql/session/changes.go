@@ -70,11 +70,17 @@ func (s reading) Changes(ctx context.Context, args row.Row, columns []row.Type) 
 	if since != "" && !given {
 		return nil, denied("a user of an identity provider cannot read the past").WithHint("Pass a _token that changes() has returned to this user, or begin with snapshot => true.")
 	}
+	follow := args[plan.ChangesFollow].Bool()
+	if !follow {
+		if err := s.awaitExchanged(ctx, rel); err != nil {
+			return nil, err
+		}
+	}
 	changes, err := s.db.o.Changes(ctx, rel, since, args[plan.ChangesSnapshot].Bool(), columns)
 	if err != nil {
 		return nil, err
 	}
-	return &changeRows{s: s.Session, ctx: ctx, changes: changes, signer: signer, rel: rel, role: s.who().Role.OID, follow: args[plan.ChangesFollow].Bool()}, nil
+	return &changeRows{s: s.Session, ctx: ctx, changes: changes, signer: signer, rel: rel, role: s.who().Role.OID, follow: follow}, nil
 }
 
 // changeRows is the row executor's iterator over Changes.

@@ -63,8 +63,7 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 		if !ok || rel.Version != r.Version {
 			continue
 		}
-		// The view may keep what it computes from its first input, as lookup() does.
-		if err := s.db.o.Shards.Wake(ctx, s.db.o.Log, s.db.o.Versions, committedSources(snap, committed, rel)...); err != nil {
+		if err := s.awaitResumed(ctx, committedSources(snap, committed, rel)); err != nil {
 			return started, err
 		}
 		if slices.ContainsFunc(rel.DependsOn, redefined) {

@@ -105,6 +105,28 @@ func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at
 	}
 }
 
+// awaitExchanged waits until the stored rows of some relations have all input that this node knows of. Merged views get theirs by a later commit.
+func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Relation) error {
+	o := &s.db.o
+	if o.Frozen || o.Catalog.Current().ExchangedSources(relations...) == nil {
+		return nil
+	}
+	_, err := o.Shards.AwaitExchange(ctx, o.Log, o.Versions, relations, o.Log.End())
+	return err
+}
+
+// awaitResumed waits while an earlier release has paused the exchange of one of a new view's sources. The view may keep what it computes from
+// its first input, as lookup() does.
+func (s *Session) awaitResumed(ctx context.Context, sources []*catalog.Relation) error {
+	o := &s.db.o
+	for _, view := range o.Catalog.Current().ExchangedSources(sources...) {
+		if p, _ := version.ProgressOf(o.Catalog.Current(), o.Tables, view); p.Paused { // Reading the view reports damage.
+			return s.awaitExchanged(ctx, sources...)
+		}
+	}
+	return nil
+}
+
 // committedSources returns the committed definitions of the relations that a view of a transaction's catalog is computed from.
 func committedSources(snap, committed *catalog.Snapshot, view *catalog.Relation) (sources []*catalog.Relation) {
 	for _, source := range snap.WithSources(view)[1:] {

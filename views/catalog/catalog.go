@@ -187,10 +187,11 @@ type Snapshot struct {
 	builtins   map[delta.RelationID]*BuiltinACL
 	versions   hashed[delta.RelationID, uint64]
 	next       delta.RelationID
-	partials   delta.RelationID // see Partials
-	position   log.Position
-	prunes     int
-	compile    func(*Relation) (Program, error)
+	// See Partials and ShardedPartials.
+	partials, shardedPartials delta.RelationID
+	position                  log.Position
+	prunes                    int
+	compile                   func(*Relation) (Program, error)
 	// database is where names are looked for. A scoped snapshot lists nothing else.
 	database delta.RelationID
 	scoped   bool
@@ -308,6 +309,8 @@ func (s *Snapshot) put(r *Relation) {
 	if !r.Internal() {
 		s.byName.set(r.key(), r)
 		s.editParts(r, func(set *relationSet) { set.add(r) })
+	} else if r.TopicName == ShardedPartialsTopic {
+		s.shardedPartials = r.ID
 	} else if r.Kind == Table {
 		s.partials = r.ID
 	}

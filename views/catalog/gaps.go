@@ -20,11 +20,14 @@ func (c *Catalog) Gap(r *Relation) (until log.Position) {
 		return until
 	}
 	for _, in := range c.Current().WithSources(r) {
-		if partials, ok := c.Current().Partials(); ok && in.Staged() {
-			in = partials
+		stored := []*Relation{in}
+		if in.Staged() {
+			stored = c.Current().PartialsOf(in)
 		}
-		if at := c.mu.gaps[in.Topic]; until.Less(at) {
-			until = at
+		for _, rel := range stored {
+			if at := c.mu.gaps[rel.Topic]; until.Less(at) {
+				until = at
+			}
 		}
 	}
 	return until

@@ -10,17 +10,24 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// ShardKeyOption names the column by which a stream's rows are placed in partitions, and so in shards.
+// ShardKeyOption names the column by which the rows of a stream or a merged view are placed in partitions, and so in shards.
 const ShardKeyOption = "shard_key"
 
-// ShardKey returns the column of a sharded stream's key; ok is false for any other relation.
+// ShardKey returns the column that places the records of a relation with a sharded topic; ok is false for any other relation.
 func (r *Relation) ShardKey() (column int, ok bool) {
-	name := r.Options[ShardKeyOption]
-	if name == "" {
+	if r.Kind == MaterializedView {
 		return -1, false
 	}
-	column = r.ColumnIndex(name)
+	column = r.DeclaredShardKey()
 	return column, column >= 0
+}
+
+// DeclaredShardKey returns the column that the option ShardKeyOption names, also of a materialized view; -1: there is none.
+func (r *Relation) DeclaredShardKey() int {
+	if name := r.Options[ShardKeyOption]; name != "" {
+		return r.ColumnIndex(name)
+	}
+	return -1
 }
 
 // ShardPartitions is the number of partitions with which a sharded stream was declared.
@@ -29,7 +36,8 @@ func (r *Relation) ShardPartitions() int32 {
 	return max(int32(n), 1)
 }
 
-// ByPartition is the partitioner of a stream whose shard key is the hidden column SystemPartition. Every record is in the right partition.
+// ByPartition is the partitioner of a relation whose shard key is the number of its row's partition, as the hidden column SystemPartition
+// of a stream is. Every record is in the right partition.
 const ByPartition = "partition"
 
 // Placement maps the values of a shard key to partitions. Relations with equal Placements have equal keys in the same shard.
@@ -57,8 +65,8 @@ func (r *Relation) PlacedByKey() bool {
 	return sharded && (r.Partitions <= r.ShardPartitions() || r.Partitioner == ByPartition)
 }
 
-// Sharded reports whether a node may have only a part of a relation's rows: it is a sharded stream, has the rejected records of one, or
-// is a view over either that has no second stage.
+// Sharded reports whether a node may have only a part of a relation's rows: it has a sharded topic, has the rejected records of one, or
+// is a view with a Spread.
 func (s *Snapshot) Sharded(r *Relation) bool {
 	if _, ok := r.ShardKey(); ok || r.Kind == MaterializedView {
 		return ok || r.Spread != nil

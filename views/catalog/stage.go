@@ -2,13 +2,14 @@ package catalog
 
 import (
 	"slices"
+	"strconv"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 )
 
 // Stage describes a materialized view that is computed in two stages. The shards maintain its parts, the writer copies their rows into the
-// table of partial results, and every node computes the whole view from that table. See sql/dist/DESIGN.md.
+// tables of partial results, and every node computes the view from its rows of those tables. See sql/dist/DESIGN.md.
 type Stage struct {
 	Parts []ViewPart `json:"parts"`
 	// Unplaced are the relations whose shard key the division does not rely on, because their topics had got more partitions.
@@ -32,6 +33,8 @@ type ViewPart struct {
 	EventTimes []int `json:"event_times,omitempty"`
 	// Spread is nil for a part that reads no sharded relation.
 	Spread *Spread `json:"spread,omitempty"`
+	// ShardKey is the column whose value chooses the shard that gets a row. If it is nil, every node gets all rows.
+	ShardKey *int `json:"shard_key,omitempty"`
 }
 
 // PartsOf returns the definitions of a view's parts; none for a relation without a Stage, which may be nil.
@@ -56,13 +59,16 @@ func (s *Snapshot) PartsOf(view *Relation) (parts []*Relation) {
 	return parts
 }
 
-// InShards returns the relations that the shards maintain for a view: the view itself, its parts, or none.
-func (s *Snapshot) InShards(view *Relation) []*Relation {
+// InShards returns the relations of a view of which a shard has its own rows or state: the view itself if it has a Spread, and its parts.
+func (s *Snapshot) InShards(view *Relation) (all []*Relation) {
 	if view.Spread != nil {
-		return []*Relation{view}
+		all = append(all, view)
 	}
-	return s.PartsOf(view)
+	return append(all, s.PartsOf(view)...)
 }
+
+// Repartitioned reports whether each shard computes the second stage of a view for its own values of the view's shard key.
+func (r *Relation) Repartitioned() bool { return r.Staged() && r.Spread != nil }
 
 // Staged reports whether a relation, which may be nil, is the second stage of a view.
 func (r *Relation) Staged() bool { return r != nil && r.Stage != nil && r.PartOf == 0 }
@@ -73,9 +79,9 @@ func (r *Relation) Exchanged() bool {
 	return r.PartOf == 0 && (r.Stage != nil || r.SharedTime && (r.Final || r.Temporal))
 }
 
-// Internal reports whether a relation is a part of a view or the table of partial results. SQL can neither name nor list them.
+// Internal reports whether a relation is a part of a view or a table of partial results. SQL can neither name nor list them.
 func (r *Relation) Internal() bool {
-	return r.PartOf != 0 || r.TopicName == PartialsTopic && r.Schema == "pg_catalog"
+	return r.PartOf != 0 || (r.TopicName == PartialsTopic || r.TopicName == ShardedPartialsTopic) && r.Schema == "pg_catalog"
 }
 
 // partIDs returns the ids of the parts of some definitions, each once.
@@ -103,8 +109,14 @@ func (s *Snapshot) replaceParts(before, after *Relation) {
 	}
 }
 
-// PartialsTopic is the topic of the table of partial results: see docs/internals/format/external.md.
-const PartialsTopic = "__partials"
+// The topics of the tables of partial results: see docs/internals/format/external.md.
+const (
+	PartialsTopic        = "__partials"
+	ShardedPartialsTopic = "__partials_by_key"
+)
+
+// ViewPartitions is the number of partitions of ShardedPartialsTopic, which the usual numbers of shards divide.
+const ViewPartitions = 48
 
 // WatermarksKey is the column key of the row that has the watermarks of an append-only part. It sorts after the part's rows.
 const WatermarksKey = "\xff"
@@ -118,8 +130,43 @@ func NewPartials() *Relation {
 	}}
 }
 
-// Partials returns the table of partial results, which the first Exchanged view creates.
+// NewShardedPartials is NewPartials for the rows of parts with a ShardKey. Each shard stores only its partitions of this table.
+func NewShardedPartials() *Relation {
+	r := NewPartials()
+	r.Name, r.TopicName = "miracledb_partials_by_key", ShardedPartialsTopic
+	r.Key = append(r.Key, len(r.Columns))
+	r.Columns = append(r.Columns, Column{Name: "partition", Type: row.T(row.Int4), NotNull: true})
+	r.Options = map[string]string{ShardKeyOption: "partition", "partitions": strconv.Itoa(ViewPartitions)}
+	r.Partitioner = ByPartition
+	return r
+}
+
+// Partials returns the table of partial results that every node stores. The first Exchanged view creates it.
 func (s *Snapshot) Partials() (*Relation, bool) { return s.ByID(s.partials) }
+
+// ShardedPartials returns the sharded table of partial results. The first Repartitioned view creates it.
+func (s *Snapshot) ShardedPartials() (*Relation, bool) { return s.ByID(s.shardedPartials) }
+
+// TableOf returns the table that has the exchanged rows of a part; nil before it is created.
+func (s *Snapshot) TableOf(part ViewPart) (table *Relation) {
+	if part.ShardKey != nil {
+		table, _ = s.ShardedPartials()
+	} else {
+		table, _ = s.Partials()
+	}
+	return table
+}
+
+// PartialsOf returns the tables of partial results that the second stage of a view depends on; none for any other relation.
+func (s *Snapshot) PartialsOf(view *Relation) (tables []*Relation) {
+	if all, ok := s.Partials(); ok && view.Staged() {
+		tables = append(tables, all)
+	}
+	if sharded, ok := s.ShardedPartials(); ok && view.Repartitioned() {
+		tables = append(tables, sharded)
+	}
+	return tables
+}
 
 // WithInternal lists the relations of all databases by id, Internal relations included.
 func (s *Snapshot) WithInternal() []*Relation {

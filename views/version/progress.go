@@ -22,11 +22,11 @@ import (
 type Progress struct {
 	// Through is the Position up to which the view's inputs have taken effect, or have caused its Trouble.
 	Through log.Position `json:"through"`
-	// Copied is the cut up to which the table has got the rows of append-only parts. It moves only with a row.
+	// Copied is the cut up to which the tables have got the rows of append-only parts, or of a Repartitioned view. It moves only with a row.
 	Copied log.Position `json:"copied,omitzero"`
-	// Paused is set while the writer copies no rows, because nobody uses the view. Its stored rows may then be of any age.
+	// Paused is set by the writer of an earlier release while it copies no rows. The stored rows may then be of any age.
 	Paused bool `json:"paused,omitempty"`
-	// Filled is set once the table has had all rows of the view's parts.
+	// Filled is set once the tables have had all rows of the view's parts.
 	Filled  bool    `json:"filled,omitempty"`
 	Trouble Trouble `json:"trouble,omitzero"`
 }

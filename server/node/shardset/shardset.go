@@ -72,7 +72,7 @@ func (s *Set) UseLog(parts mode.Parts) {
 func (s *Set) Open() *dist.Cluster {
 	s.o.Versions.Keep = dist.KeepCuts
 	s.shards = dist.Open(dist.Options{Database: fmt.Sprint(s.o.Dir.Meta.Origin), Shard: s.o.Shard, Peers: s.Peers,
-		Members: s.Members, Versions: s.o.Versions, Catalog: s.o.Catalog, UsedElsewhere: s.reports.usedViews,
+		Members: s.Members, Versions: s.o.Versions, Catalog: s.o.Catalog,
 		Lag: func(view delta.RelationID) time.Duration { return s.o.Runner.Lag(view) },
 		Work: func(ctx context.Context, v dist.Version, task *dist.Task) (dist.Rows, error) {
 			return s.o.Term().Database.Work(ctx, v, task)
@@ -103,7 +103,7 @@ type ShardReport struct {
 	Split   log.Split     `json:"split,omitzero"`
 	Serving bool          `json:"serving"`
 	Streams losses.Report `json:"streams"`
-	// Used is dist.Cluster.UsedHere.
+	// Used has all merged views during an upgrade, because the writer of an earlier release pauses those that no member lists.
 	Used []delta.RelationID `json:"used,omitempty"`
 	// Member, ClusterID and End are for restored shards, which have no consumer group.
 	Member    log.Member   `json:"member"`
@@ -130,7 +130,7 @@ type reports struct {
 
 func (s *Set) ownReport(ctx context.Context) ShardReport {
 	r := ShardReport{Shard: s.o.Shard, Split: s.o.Dir.Meta.Split, Member: s.Self(), ClusterID: s.o.Dir.Meta.ClusterID, End: s.log.End(),
-		Report: raft.Report{Age: s.replica.Age(), Notes: s.Notes()}, Streams: s.o.Streams(), Used: s.shards.UsedHere()}
+		Report: raft.Report{Age: s.replica.Age(), Notes: s.Notes()}, Streams: s.o.Streams(), Used: s.listUsed()}
 	if log.Recovering(s.o.Recovered) != nil {
 		return r
 	}
@@ -203,12 +203,15 @@ func (r *reports) of(id uint64) heard {
 	return r.mu.heard[id]
 }
 
-// usedViews returns the views that any member has reported as used.
-func (r *reports) usedViews() (used []delta.RelationID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, h := range r.mu.heard {
-		used = append(used, h.Used...)
+// listUsed returns ShardReport.Used.
+func (s *Set) listUsed() (used []delta.RelationID) {
+	if log.LevelOf(s.log) >= log.LevelOwnSettings {
+		return nil
+	}
+	for _, rel := range s.o.Catalog.Current().Relations() {
+		if rel.Staged() {
+			used = append(used, rel.ID)
+		}
 	}
 	return used
 }

@@ -19,7 +19,7 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	for _, b := range e.Batches {
 		t.Records += int64(b.Records)
 	}
-	if err := a.splitRejected(e.Position); err != nil {
+	if err := a.splitHeap(e.Position); err != nil {
 		return err
 	}
 	if err := a.define(t, e); err != nil {

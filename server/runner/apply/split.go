@@ -11,28 +11,40 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// splitRejected removes the rejected records of other shards from the heap that a new shard has taken over from its parent. It does so with the
-// first append after log.Split.Until. The heap may have got such records with any earlier append.
-func (a *Applier) splitRejected(at log.Position) (err error) {
+// splitHeap removes the rows of other shards from the heap that a new shard has taken over from its parent. It does so with the
+// first append after log.Split.Until. The heap may have got such rows with any earlier append.
+func (a *Applier) splitHeap(at log.Position) error {
 	split, snap := a.o.Split, a.o.Catalog.Current()
 	if split.At.IsZero() || at.Sequence > split.Until.Sequence+1 {
 		return nil
 	}
-	for _, rel := range snap.Relations() {
+	for _, rel := range snap.WithInternal() {
 		switch {
-		case rel.Kind != catalog.Rejected || !snap.Sharded(rel) || err != nil:
+		case rel.Kind != catalog.Rejected && rel.Kind != catalog.Table || !snap.Sharded(rel):
 		case a.batch == nil:
 			a.touched[rel.ID] = rel
 		case split.Until.Less(at):
-			it := a.o.Tables.Scan(rel.ID, nil, nil, false)
-			for err == nil && it.Next() {
-				var r row.Row
-				if r, err = rows.Decode(rel, it.Value()); err == nil && !a.o.Shard.Holds(int32(r[catalog.RejectedKey[0]].Int())) {
-					err = a.row(&ingest.RecordChange{Relation: rel, Key: bytes.Clone(it.Key())})
-				}
+			if err := a.removeOtherShards(rel); err != nil {
+				return err
 			}
-			err = errors.Join(err, it.Err(), it.Close())
 		}
 	}
-	return err
+	return nil
+}
+
+// removeOtherShards deletes the rejected records or partial results that are in the partitions of other shards.
+func (a *Applier) removeOtherShards(rel *catalog.Relation) (err error) {
+	partition, isTable := rel.ShardKey()
+	if !isTable {
+		partition = catalog.RejectedKey[0]
+	}
+	it := a.o.Tables.Scan(rel.ID, nil, nil, false)
+	for err == nil && it.Next() {
+		var r row.Row
+		r, err = rows.Decode(rel, it.Value())
+		if err == nil && !a.o.Shard.Holds(int32(r[partition].Int())) {
+			err = a.row(&ingest.RecordChange{Relation: rel, Key: bytes.Clone(it.Key())})
+		}
+	}
+	return errors.Join(err, it.Err(), it.Close())
 }

@@ -59,7 +59,7 @@ func (t *temporalTopics) mergesWatermarks(view *catalog.Relation) bool {
 // add adds the topics behind an input of a temporal join. events says that the input's rows are events.
 func (t *temporalTopics) add(rel *catalog.Relation, events bool) {
 	for _, in := range t.of.WithSources(rel) {
-		if partials, ok := t.of.Partials(); ok && in.Staged() {
+		for _, partials := range t.of.PartialsOf(in) {
 			t.addTable(partials)
 		}
 		if t.mergesWatermarks(in) {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 
+	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -18,21 +19,22 @@ func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before 
 		return errs.New(errs.Unavailable, "the views of this node are behind the last exchange")
 	}
 	prefix, count := binary.BigEndian.AppendUint64(timeKey(v.Time.UnixMicro()), v.At.Sequence), uint64(0)
-	err := c.readPart(ctx, part, before.Copied, func(_, added []byte) error {
+	err := c.readPart(ctx, part, before.Copied, func(_ []byte, change feed.ShardChange) error {
 		count, now.Copied = count+1, v.At
-		return c.put(id, binary.BigEndian.AppendUint64(prefix, count), added)
+		return c.put(partial{table: c.partials, part: id, key: binary.BigEndian.AppendUint64(prefix, count), row: change.After})
 	})
 	if errs.Is(err, errs.NotFound) { // no later round could read them either, so the view must not hold up the others
 		return errs.New(errs.Corrupt, "a shard does not know its rows since position %v: %v", before.Copied, err)
 	}
 	if err == nil && part.Expires() {
-		err = c.scan(c.keyOf(id, nil), c.keyOf(id, timeKey(part.Horizon(v.Time))), c.remove)
+		from, to := firstKey(c.partials, id, nil), firstKey(c.partials, id, timeKey(part.Horizon(v.Time)))
+		err = scanHeap(c.Tables, c.partials, from, to, func(expired partial, _ []byte) error { return c.remove(expired) })
 	}
 	if err != nil {
 		return err
 	}
 	watermarks, _ := json.Marshal(c.survey.status[part.ID].Watermarks) // numbers
-	return c.put(id, []byte(catalog.WatermarksKey), watermarks)
+	return c.putIfChanged(partial{table: c.partials, part: id, key: []byte(catalog.WatermarksKey), row: watermarks})
 }
 
 // timeKey begins the keys of the rows that were copied at a time, in Unix microseconds.

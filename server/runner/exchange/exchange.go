@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -32,8 +31,6 @@ const (
 	minPause, rowPause, maxPause = 20 * time.Millisecond, 200 * time.Microsecond, 3 * time.Second
 	// A large row counts once more for each rowBytes.
 	rowBytes = 1 << 10
-	// busyRows is how many rows one round may copy for a view that nobody uses. With more rows, the exchange of that view pauses.
-	busyRows = 500
 	// retryEvery is how long the rounds leave out a view whose rows the log has refused.
 	retryEvery = 3 * time.Second
 	// slowAfter is the lag at which a round goes on without a view, and how often the exchange then looks whether the view has caught up.
@@ -65,8 +62,6 @@ type exchange struct {
 	shards int
 	// refused has those views, by version.ProgressPart, whose rows the log has lately refused.
 	refused map[int64]refusal
-	// paused has the views that the last round has left out, by id.
-	paused map[delta.RelationID]bool
 	// swept is the last catalog for which the table had no rows of dropped views.
 	swept *catalog.Snapshot
 	// at is the cut of the last round, and written counts that round's rows. waits says that time alone may move a watermark.
@@ -115,13 +110,13 @@ func Run(ctx context.Context, o Options) error {
 	return nil
 }
 
-// awaitNews returns when there is a later cut, when a paused view is used again, or when it is time to look at the slow views.
+// awaitNews returns when there is a later cut, or when it is time to look at the slow views.
 func (e *exchange) awaitNews(ctx context.Context) {
 	patience := clockEvery
 	if len(e.behind) > 0 {
 		patience = slowAfter
 	}
-	for ctx.Err() == nil && !e.pausedViewIsUsed() {
+	for ctx.Err() == nil {
 		patient, cancel := context.WithTimeout(ctx, patience)
 		held, err := e.Versions.AcquireFor(patient, views.Need{At: log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}, Shared: true})
 		timedOut := patient.Err() != nil
@@ -141,14 +136,6 @@ func (e *exchange) awaitNews(ctx context.Context) {
 			return
 		}
 	}
-}
-
-func (e *exchange) pausedViewIsUsed() bool {
-	if len(e.paused) == 0 {
-		return false
-	}
-	unused := e.Shards.Unused(e.Catalog.Current())
-	return slices.ContainsFunc(slices.Collect(maps.Keys(e.paused)), func(id delta.RelationID) bool { return !unused[id] })
 }
 
 func (e *exchange) appendCut(ctx context.Context, announcements []ivm.Announcement) (log.Position, error) {
@@ -172,7 +159,7 @@ func AppendCut(ctx context.Context, l log.Log, now time.Time, orders tick.Orders
 
 // round exchanges the slow views that have reached their cuts, and then all others at the newest cut.
 func (e *exchange) round(ctx context.Context) error {
-	e.written, e.paused, e.waits = 0, map[delta.RelationID]bool{}, false
+	e.written, e.waits = 0, false
 	if err := e.updateAwaited(ctx); err != nil {
 		return err
 	}

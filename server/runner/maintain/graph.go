@@ -106,9 +106,7 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 			direct = append(direct, in)
 		}
 	}
-	if partials, ok := snap.Partials(); ok && rel.Staged() {
-		direct = append(direct, partials)
-	}
+	direct = append(direct, snap.PartialsOf(rel)...)
 	var events []*catalog.Relation
 	for _, in := range direct {
 		if in.Kind == catalog.View {

@@ -104,6 +104,9 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 	if err := putInForce(rel, rel.Options); err != nil {
 		return nil, err
 	}
+	if err := shardKey(rel); err != nil {
+		return nil, err
+	}
 	if err := a.sessionless(rel, q); err != nil {
 		return nil, err
 	}

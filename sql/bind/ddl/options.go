@@ -55,7 +55,7 @@ var relationOptions = withMapping(map[string]option{
 	"format":                    {kind: optionText, values: []string{"json", "avro", "protobuf", "text", "csv"}, kinds: tables},
 	mapping.Delimiter:           {kind: optionText, kinds: streamOnly},
 	"partitions":                {kind: optionCount, max: maxPartitions, kinds: tables},
-	catalog.ShardKeyOption:      {kind: optionColumn, kinds: streamOnly},
+	catalog.ShardKeyOption:      {kind: optionColumn, kinds: []catalog.Kind{catalog.Stream, catalog.MaterializedView}},
 	catalog.KeyOption:           {kind: optionColumn, kinds: streamOnly},
 	catalog.EventIDOption:       {kind: optionColumn, kinds: streamOnly},
 	catalog.TagsOption:          {kind: optionColumn, kinds: streamOnly},

@@ -12,15 +12,15 @@ import (
 // shardKey checks the column that the option shard_key names.
 func shardKey(r *catalog.Relation) error {
 	name := r.Options[catalog.ShardKeyOption]
-	i, ok := r.ShardKey()
+	i, isStream := r.DeclaredShardKey(), r.Kind == catalog.Stream
 	switch {
-	case name == "", !ok && name == catalog.SystemPartition: // the stream gets that hidden column
+	case name == "", i < 0 && isStream && name == catalog.SystemPartition: // the stream gets that hidden column
 		return nil
-	case !ok:
+	case i < 0:
 		return errs.SQL(codes.UndefinedColumn, "column %q named in shard_key does not exist", name)
 	case !ingest.CanShard(r.Columns[i].Type):
 		return errs.SQL(codes.DatatypeMismatch, "shard_key column %q must be of an integer type, text, character varying or uuid, not type %s", name, expr.BaseName(r.Columns[i].Type))
-	case !r.Columns[i].NotNull && r.Partitioner != catalog.ByPartition:
+	case isStream && !r.Columns[i].NotNull && r.Partitioner != catalog.ByPartition:
 		return errs.SQL(codes.InvalidTableDefinition, "column %q is the shard key, and cannot be null", name)
 	}
 	return nil

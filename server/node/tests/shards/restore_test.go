@@ -71,13 +71,13 @@ func TestWritesAfterRestore(t *testing.T) {
 	t.Parallel()
 	w, repo := startTwins(t, "1/2", "2/2"), t.TempDir()
 	w.exec(t, "CREATE MATERIALIZED VIEW countries AS SELECT country, count(*) FROM clicks JOIN lookup(users) ON user_id = users.id GROUP BY 1",
-		createReadings, createChains, "UPDATE users SET country = 'it' WHERE id < 30; CREATE ROLE analyst",
+		byURL("by_url")+repartitioned["sums"], createReadings, createChains, "UPDATE users SET country = 'it' WHERE id < 30; CREATE ROLE analyst",
 		"CREATE TABLE orders (id serial PRIMARY KEY); INSERT INTO orders DEFAULT VALUES", readingsAt(0, 8), readingsAt(1, 8))
 	nodetest.Exec(t, w.conn, "CREATE PUBLICATION out FOR TABLE hops WITH (topic = 'out')")
 	minute, rejected := 1, 0
 	writeAndCompare := func() {
 		t.Helper()
-		feeds := follow(t, w.Nodes[0], append([]string{"countries", "users"}, chains...)...)
+		feeds := follow(t, w.Nodes[0], append([]string{"countries", "by_url", "users"}, chains...)...)
 		minute, rejected = minute+1, rejected+1
 		w.exec(t, moreClicks(minute*1000, minute*1000+99), readingsAt(minute, 8), "INSERT INTO orders DEFAULT VALUES")
 		w.Kafka.Produce("clicks", "7", "no JSON")

@@ -44,8 +44,8 @@ func TestSecondStage(t *testing.T) {
 	}{{"small results go back to the shards", smallResults}, {"records stay where producers put them", placements}, {"merged views are ordinary", ordinaryViews},
 		{"another key", anotherKey}, {"one state of a view", oneState}, {"one watermark", oneWatermark}, {"rows of any shard expire", expiryInShards},
 		{"append-only views are published and expire", viewsExpire}, {"the order of a filter", orderOfFilters}, {"kept rows", keptRowsStayInTheirShards},
-		{"large groups", largeGroups}, {"warnings", viewWarnings}, {"unused views pause", unusedViewsPause},
-		{"whole rows", wholeRows}, {"status without a shard", statusWithoutAShard}} {
+		{"large groups", largeGroups}, {"warnings", viewWarnings},
+		{"whole rows", wholeRows}, {"a row moves to another shard", movingRows}, {"status without a shard", statusWithoutAShard}} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, w) })
 	}
 }
@@ -126,6 +126,17 @@ func wholeRows(t *testing.T, w *twins) {
 	w.exec(t, "DROP TABLE regions, visits CASCADE")
 }
 
+// The key of this view is that of the table, and its shard key is another column.
+func movingRows(t *testing.T, w *twins) {
+	w.exec(t, `CREATE TABLE seats (seat int PRIMARY KEY, user_id int); INSERT INTO seats SELECT i, i FROM generate_series(1, 20) i;
+		CREATE MATERIALIZED VIEW seated AS SELECT seat, user_id, n FROM seats JOIN (SELECT user_id, count(*) AS n FROM clicks GROUP BY 1) c USING (user_id)`)
+	feeds := follow(t, w.Nodes[0], "seated")
+	w.sameFeeds(t, feeds)
+	w.exec(t, "UPDATE seats SET user_id = user_id + 1")
+	w.sameFeeds(t, feeds)
+	w.exec(t, "DROP TABLE seats CASCADE")
+}
+
 func anotherKey(t *testing.T, w *twins) {
 	const view = "CREATE MATERIALIZED VIEW medians AS SELECT url, percentile_disc(0.5) WITHIN GROUP (ORDER BY id) FROM %s WHERE url IS NOT NULL GROUP BY 1"
 	_, err := w.conn.Exec(t.Context(), fmt.Sprintf(view, "clicks"))
@@ -198,10 +209,14 @@ func TestGrowthMovesState(t *testing.T) {
 		"CREATE MATERIALIZED VIEW days AS SELECT time_bucket('1 day', at) AS at, sum(n), downsample(mean, '1 day', 'mean') FROM hours GROUP BY 1",
 		"CREATE MATERIALIZED VIEW user_hours WITH (retention = '1 day') AS SELECT user_id, time_bucket('1 hour', at) AS at, count(*) AS n FROM clicks GROUP BY 1, 2",
 		"CREATE MATERIALIZED VIEW user_days AS SELECT time_bucket('1 day', at) AS at, sum(n) FROM user_hours GROUP BY 1", "ALTER MATERIALIZED VIEW hours RENAME TO hourly")
+	w.exec(t, byURL("by_url")+repartitioned["sums"], byURL("by_country")+repartitioned["by_table"], "CREATE MATERIALIZED VIEW of_urls AS SELECT sum(n) FROM by_url",
+		"CREATE MATERIALIZED VIEW url_hours WITH (retention = '1 day', shard_key = 'url') AS SELECT url, time_bucket('1 hour', at) AS at, count(*) AS n FROM clicks GROUP BY 1, 2",
+		byURL("url_days")+"SELECT url, time_bucket('1 day', at) AS at, sum(n) FROM url_hours GROUP BY 1, 2")
 	nodetest.Refused(t, w.conn, "CREATE MATERIALIZED VIEW peaks AS SELECT time_bucket('1 day', at), max(n) FROM hourly GROUP BY 1", "0A000")
 	nodetest.Exec(t, w.conn, "CREATE PUBLICATION out FOR TABLE readings, by_device, instants, odd_minutes WITH (topic = 'grown.{table}')")
 	produceUsers(t, w.Kafka.Client(), "readings", 0, 20) // they lack the key, and are rejected
-	feeds := follow(t, w.Nodes[0], append([]string{"per_user", "countries", "best", "hourly", "days", "user_days", "readings"}, chains...)...)
+	feeds := follow(t, w.Nodes[0], append([]string{"per_user", "countries", "best", "hourly", "days", "user_days", "readings",
+		"by_url", "by_country", "of_urls", "url_hours", "url_days"}, chains...)...)
 	round, now := 0, fixture.Timestamptz(time.Now())
 	change := func() {
 		round++

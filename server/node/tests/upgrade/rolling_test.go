@@ -49,6 +49,7 @@ func buildRelease(t *testing.T, commit string) string {
 type member struct {
 	data, cluster, pg, kafka, http string
 	join                           string
+	flags                          []string
 	process                        *exec.Cmd
 }
 
@@ -63,7 +64,11 @@ func newMember(t *testing.T) *member {
 }
 
 func (m *member) start(t *testing.T, program string) {
-	args := []string{"serve", "--data", m.data, "--memory", "1GiB", "--cluster", m.cluster, "--pg", m.pg, "--kafka", m.kafka, "--http", m.http}
+	args := []string{"serve", "--data", m.data, "--memory", "1GiB", "--cluster", m.cluster, "--pg", m.pg, "--http", m.http}
+	args = append(args, m.flags...)
+	if m.kafka != "" {
+		args = append(args, "--kafka", m.kafka)
+	}
 	if m.join != "" {
 		args = append(args, "--join", m.join)
 	}

@@ -1,0 +1,167 @@
+package exchange
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/varint"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// copyPart writes the changes of a part since its last copy. Without one, it compares all rows. committed is the view's Progress.
+func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined catalog.ViewPart, committed version.Progress) error {
+	c.parts = append(c.parts, part.ID)
+	to := destination{table: c.survey.Version.Catalog.TableOf(defined), part: defined}
+	from, known := c.copied[part.ID]
+	if !known {
+		return c.comparePart(ctx, part, &to, committed)
+	}
+	err := c.readPart(ctx, part, from, func(key []byte, change feed.ShardChange) error { return c.putChange(&to, key, change) })
+	if errs.Is(err, errs.NotFound) {
+		delete(c.copied, part.ID)
+	}
+	return err
+}
+
+// readPart calls fn with each shard's changes of a part after a cut, and with their column key. fn borrows both.
+func (c *copier) readPart(ctx context.Context, part *catalog.Relation, from log.Position, fn func(key []byte, change feed.ShardChange) error) (err error) {
+	var key []byte
+	for shard := 0; shard < c.survey.Size() && (shard == 0 || part.Spread != nil) && err == nil; shard++ {
+		err = c.Feed.ShardChanges(ctx, c.survey.Team, shard, part, from, func(change feed.ShardChange) error {
+			key = appendKey(key[:0], shard, change)
+			return fn(key, change)
+		})
+	}
+	return err
+}
+
+// destination says where the rows of a part are stored.
+type destination struct {
+	table   *catalog.Relation
+	part    catalog.ViewPart
+	scratch row.Row
+}
+
+// place returns the table's row for an encoded row of the part.
+func (d *destination) place(key, encoded []byte) (p partial, err error) {
+	p = partial{table: d.table, part: int64(d.part.ID), key: key, row: encoded}
+	if d.part.ShardKey == nil {
+		return p, nil
+	}
+	column := *d.part.ShardKey
+	if d.scratch, _, err = row.DecodeRow(encoded, d.scratch[:0], []int{column}); err != nil {
+		return p, err
+	}
+	p.partition = ingest.PartitionOfKey(dist.ViewPlacement, d.part.Columns[column].Type, d.scratch[column])
+	return p, nil
+}
+
+// putChange writes the change of one row. If the row has got another shard key, that is a delete in one partition and an insert in another.
+func (c *copier) putChange(to *destination, key []byte, change feed.ShardChange) (err error) {
+	var before, after partial
+	if len(change.After) > 0 {
+		if after, err = to.place(key, change.After); err != nil {
+			return err
+		}
+		if err := c.put(after); err != nil {
+			return err
+		}
+	}
+	if len(change.Before) == 0 {
+		return nil
+	}
+	if before, err = to.place(key, change.Before); err != nil {
+		return err
+	}
+	if len(change.After) > 0 && before.partition == after.partition {
+		return nil
+	}
+	return c.remove(before)
+}
+
+// comparePart writes the difference between the rows of a part and those that its table has.
+func (c *copier) comparePart(ctx context.Context, part *catalog.Relation, to *destination, committed version.Progress) error {
+	if to.part.ShardKey != nil {
+		if err := c.checkCutHas(part, committed); err != nil {
+			return err
+		}
+	}
+	difference := c.Tally()
+	defer difference.Close()
+	var entry []byte
+	count := func(p partial, weight int64) error {
+		entry = appendEntry(entry[:0], p)
+		return difference.Add(entry, weight)
+	}
+	err := c.readPart(ctx, part, log.Position{}, func(key []byte, change feed.ShardChange) error {
+		p, err := to.place(key, change.After)
+		if err != nil {
+			return err
+		}
+		return count(p, 1)
+	})
+	if err != nil {
+		return err
+	}
+	id := int64(part.ID)
+	if err := c.scanParts(ctx, to.table, []partRange{{id, id + 1}}, func(p partial) error { return count(p, -1) }); err != nil {
+		return err
+	}
+	return c.putDifference(partial{table: to.table, part: id}, difference.Each)
+}
+
+// checkCutHas fails unless the shards' tables, which are read at the survey's cut, have the last commit of a part's rows.
+func (c *copier) checkCutHas(part *catalog.Relation, committed version.Progress) error {
+	v := c.survey.Version
+	then, err := version.ProgressOf(v.Catalog, v.Tables, part)
+	if err == nil && then.Copied != committed.Copied {
+		return errs.New(errs.Unavailable, "the newest cut is before the last exchange")
+	}
+	return err
+}
+
+// appendEntry encodes a row of one part so that the rows with one primary key are adjacent in sorted order.
+func appendEntry(entry []byte, p partial) []byte {
+	entry = binary.AppendUvarint(entry, uint64(len(p.key)))
+	entry = append(entry, p.key...)
+	entry = binary.AppendUvarint(entry, uint64(p.partition))
+	entry = binary.AppendUvarint(entry, uint64(len(p.row)))
+	return append(entry, p.row...)
+}
+
+// putDifference writes the new rows among the sorted entries of a part, and deletes the old rows that none of them replaces.
+func (c *copier) putDifference(of partial, each func(func(entry []byte, sum int64) error) error) error {
+	// pending is the last key's row, which is written once the entries of that key have ended.
+	var pending *partial
+	err := each(func(entry []byte, sum int64) error {
+		d := varint.NewDecoder(entry)
+		next := of
+		next.key = bytes.Clone(d.Bytes())
+		next.partition = int32(d.Uint())
+		if sum > 0 {
+			next.row = bytes.Clone(d.Bytes())
+		}
+		last := pending
+		pending = &next
+		switch {
+		case last == nil:
+		case last.partition != next.partition || !bytes.Equal(last.key, next.key):
+			return c.put(*last)
+		case sum < 0:
+			pending = last
+		}
+		return nil
+	})
+	if err != nil || pending == nil {
+		return err
+	}
+	return c.put(*pending)
+}

@@ -1,0 +1,94 @@
+package exchange
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+
+	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// partial is a row of a table of partial results: see docs/internals/format/external.md.
+type partial struct {
+	table *catalog.Relation
+	part  int64
+	key   []byte
+	// row is empty for a delete.
+	row []byte
+	// partition belongs to the primary key of the sharded table. It is 0 in the other one.
+	partition int32
+}
+
+// keyBytes is how much of a row's key in its shard the column key repeats.
+const keyBytes = 32
+
+// appendKey appends the column key: the row's key, with a hash for the end of a long key; the shard; and the row's number among equal rows.
+// It keeps the order of the groups, so new time buckets go to the end of the table.
+func appendKey(key []byte, shard int, change feed.ShardChange) []byte {
+	key = append(key, change.Key[:min(len(change.Key), keyBytes)]...)
+	if len(change.Key) > keyBytes {
+		sum := sha256.Sum256(change.Key)
+		key = append(key, sum[:16]...)
+	}
+	return binary.BigEndian.AppendUint64(key, uint64(shard)<<48|uint64(change.N))
+}
+
+// decodePartial returns a stored row of a table.
+func decodePartial(table *catalog.Relation, stored []byte) (partial, error) {
+	r, err := rows.Decode(table, stored)
+	if err != nil {
+		return partial{}, err
+	}
+	p := partial{table: table, part: r[0].Int(), key: []byte(r[1].Str()), row: []byte(r[2].Str())}
+	if column, sharded := table.ShardKey(); sharded {
+		p.partition = int32(r[column].Int())
+	}
+	return p, nil
+}
+
+// appendValues appends the columns of the table.
+func (p partial) appendValues(r row.Row) row.Row {
+	r = append(r, row.NewInt(p.part), row.NewBytes(p.key), row.NewBytes(p.row))
+	if len(r) < len(p.table.Columns) {
+		r = append(r, row.NewInt(int64(p.partition)))
+	}
+	return r
+}
+
+// put writes or deletes a row without reading it, because another shard may have it. A transaction puts each key once.
+func (c *copier) put(p partial) error {
+	c.values = p.appendValues(c.values[:0])
+	c.key = rows.Key(c.key[:0], p.table, c.values)
+	change := txn.Change{Relation: p.table, Key: c.key}
+	if len(p.row) > 0 {
+		change.New = c.values
+	} else {
+		change.Old = c.values
+	}
+	c.written += 1 + len(p.row)/rowBytes
+	return c.tx.Write(change)
+}
+
+// putIfChanged is put for a row of the table that every node has. It keeps an idle exchange from writing.
+func (c *copier) putIfChanged(p partial) error {
+	stored, found, err := c.Tables.Get(p.table.ID, rows.Key(nil, p.table, p.appendValues(nil)))
+	if err != nil {
+		return err
+	}
+	if found {
+		old, err := decodePartial(p.table, stored)
+		if err != nil || bytes.Equal(old.row, p.row) {
+			return err
+		}
+	}
+	return c.put(p)
+}
+
+func (c *copier) remove(p partial) error {
+	p.row = nil
+	return c.put(p)
+}

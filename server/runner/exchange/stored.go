@@ -1,0 +1,175 @@
+package exchange
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/varint"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
+)
+
+// messageBytes is the size at which a shard sends the stored rows that it has gathered.
+const messageBytes = 256 << 10
+
+// partRange has the values of the column part from one to before another.
+type partRange struct{ From, To int64 }
+
+// firstKey returns the lowest heap key of a part's rows whose column key is at least key.
+func firstKey(table *catalog.Relation, part int64, key []byte) []byte {
+	return rows.KeyOf(nil, table, []row.Value{row.NewInt(part), row.NewBytes(key)})
+}
+
+// scanHeap calls fn with the rows of a table from one result of firstKey to before another. fn borrows the stored form.
+func scanHeap(tables heap.Reader, table *catalog.Relation, from, to []byte, fn func(p partial, stored []byte) error) (err error) {
+	it := tables.Scan(table.ID, from, to, false)
+	for err == nil && it.Next() {
+		var p partial
+		if p, err = decodePartial(table, it.Value()); err == nil {
+			err = fn(p, it.Value())
+		}
+	}
+	return errors.Join(err, it.Err(), it.Close())
+}
+
+// scanParts calls fn with the rows that a table has of some parts. The shards supply those of the sharded table, as of the survey's cut.
+func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partial) error) error {
+	if _, sharded := table.ShardKey(); sharded {
+		return c.askShards(ctx, table, parts, fn)
+	}
+	for _, r := range parts {
+		err := scanHeap(c.Tables, table, firstKey(table, r.From, nil), firstKey(table, r.To, nil), func(p partial, _ []byte) error { return fn(p) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *copier) askShards(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partial) error) error {
+	request, _ := json.Marshal(parts) // numbers
+	for shard := range c.survey.Size() {
+		err := c.survey.Ask(ctx, shard, StoredRows(c.Shards.Shard()), request, func(message []byte) error {
+			for d := varint.NewDecoder(message); !d.Done(); {
+				stored := d.Bytes()
+				if err := d.Err(); err != nil {
+					return err
+				}
+				p, err := decodePartial(table, stored)
+				if err != nil {
+					return err
+				}
+				if err := fn(p); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// StoredRows is the stream with which a node of a shard tells the writer its rows of the sharded table of partial results.
+func StoredRows(shard log.Shard) dist.Stream {
+	return dist.Stream{Method: "exchange.Stored", Answer: func(ctx context.Context, held dist.Version, request []byte, send func([]byte) error) error {
+		var parts []partRange
+		if err := json.Unmarshal(request, &parts); err != nil {
+			return err
+		}
+		return sendStored(ctx, held.Value, shard, parts, send)
+	}}
+}
+
+func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts []partRange, send func([]byte) error) error {
+	table, ok := v.Catalog.ShardedPartials()
+	if !ok {
+		return errs.New(errs.NotFound, "no view has a shard key at position %v", v.At)
+	}
+	if err := v.Tables.Await(ctx, table.ID); err != nil {
+		return err
+	}
+	var message []byte
+	add := func(p partial, stored []byte) error {
+		if !shard.Holds(p.partition) { // A new shard has the rows of its siblings for a moment.
+			return nil
+		}
+		message = binary.AppendUvarint(message, uint64(len(stored)))
+		message = append(message, stored...)
+		if len(message) < messageBytes {
+			return nil
+		}
+		full := message
+		message = message[:0]
+		return send(full)
+	}
+	for _, r := range parts {
+		if err := scanHeap(v.Tables, table, firstKey(table, r.From, nil), firstKey(table, r.To, nil), add); err != nil {
+			return err
+		}
+	}
+	if len(message) == 0 {
+		return nil
+	}
+	return send(message)
+}
+
+// removeDropped deletes the rows of parts and views that no longer exist, once for each catalog.
+func (c *copier) removeDropped(ctx context.Context) error {
+	v := c.survey.Version
+	snap := v.Catalog
+	if c.swept == snap || v.At != c.at { // An earlier cut lacks the newest views.
+		return nil
+	}
+	maps.DeleteFunc(c.copied, func(id delta.RelationID, _ log.Position) bool {
+		_, exists := snap.ByID(id)
+		return !exists
+	})
+	dropped := findDropped(snap)
+	if err := c.scanParts(ctx, c.partials, dropped, c.remove); err != nil {
+		return err
+	}
+	if sharded, ok := snap.ShardedPartials(); ok {
+		if v.At.Less(log.LastWrite(c.Log, sharded.Topic)) { // The shards cannot show those rows yet.
+			return nil
+		}
+		if err := c.scanParts(ctx, sharded, dropped, c.remove); err != nil {
+			return err
+		}
+	}
+	if !c.tx.Dirty() {
+		c.swept = snap
+	}
+	return nil
+}
+
+// findDropped returns the values of the column part that belong to nothing in a catalog.
+func findDropped(snap *catalog.Snapshot) (dropped []partRange) {
+	living := []int64{math.MinInt64, math.MaxInt64}
+	for _, rel := range snap.WithInternal() {
+		if rel.PartOf != 0 {
+			living = append(living, int64(rel.ID))
+		} else if rel.Exchanged() {
+			living = append(living, version.ProgressPart(rel))
+		}
+	}
+	slices.Sort(living)
+	for i := 1; i < len(living); i++ {
+		dropped = append(dropped, partRange{living[i-1] + 1, living[i]})
+	}
+	return dropped
+}
