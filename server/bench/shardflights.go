@@ -37,23 +37,24 @@ func (b *shardsBench) generateFlights(ctx context.Context) error {
 	return err
 }
 
-// runFlights measures each node's CPU time from the first flight until a subscriber of one view has counted all flights. The shards then have
-// their parts of all views. The second figure goes on until subscribers of the other views have counted them too, so every node has merged every view.
-// The records have no key, so every view has a second stage.
-func (b *shardsBench) runFlights(ctx context.Context, set *shardSet, conn *pgx.Conn, shards []string) error {
-	topic := fmt.Sprint("flights", len(shards))
-	if err := b.defineFlights(ctx, conn, topic); err != nil {
+// flightKeys has the column by which the shards can divide each of flightViews.
+var flightKeys = map[string]string{"delay_by_origin": "origin", "routes": "origin", "flights_per_hour": "state"}
+
+// runFlights measures each node's CPU time from the first flight until a subscriber of each view has counted all flights. The records have no
+// key, so every view has a second stage. With byKey the views declare shard keys.
+func (b *shardsBench) runFlights(ctx context.Context, set *shardSet, conn *pgx.Conn, shards []string, byKey bool) error {
+	what := "CPU for flights"
+	if byKey {
+		what += ", with a shard_key on each view"
+	}
+	topic := fmt.Sprint("flights-", len(shards), "-", byKey)
+	if err := b.defineFlights(ctx, conn, topic, byKey); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	before, counted := set.usage(), make(chan error, 1)
 	count := func(v view) error { return countFlights(ctx, set.nodes[len(shards)-1].http, v.name, b.options.Records) }
-	report := func(what string) {
-		for i, after := range set.usage() {
-			b.add("node "+shards[i], what, Figures{CPU: seconds(after.cpu - before[i].cpu)})
-		}
-	}
 	go func() { counted <- count(flightViews[0]) }()
 	client, err := bulkProducer(b.broker, kgo.DefaultProduceTopic(topic))
 	if err != nil {
@@ -70,11 +71,12 @@ func (b *shardsBench) runFlights(ctx context.Context, set *shardSet, conn *pgx.C
 	}
 	defer time.AfterFunc(5*equalTimeout, cancel).Stop()
 	b.result.checkCase("a subscriber counts every flight", shards[0], <-counted)
-	report("CPU for flights")
 	for _, v := range flightViews[1:] {
 		b.result.checkCase("a subscriber counts every flight", shards[0], count(v))
 	}
-	report("CPU with all views merged")
+	for i, after := range set.usage() {
+		b.add("node "+shards[i], what, Figures{CPU: seconds(after.cpu - before[i].cpu)})
+	}
 	for i, v := range flightViews {
 		rows, err := answerRows(ctx, conn, "SELECT "+v.columns+" FROM "+v.name)
 		if err != nil {
@@ -88,17 +90,24 @@ func (b *shardsBench) runFlights(ctx context.Context, set *shardSet, conn *pgx.C
 	return nil
 }
 
-func (b *shardsBench) defineFlights(ctx context.Context, conn *pgx.Conn, topic string) error {
+func (b *shardsBench) defineFlights(ctx context.Context, conn *pgx.Conn, topic string, byKey bool) error {
 	_, err := answerRows(ctx, conn, `SET miracledb.read = latest;
 		CREATE TABLE flights (date timestamp, delay int, distance int, origin text, destination text)
 			WITH (append_only, topic = '`+topic+`', partitions = 48, shard_key = '_partition');
 		CREATE TABLE airports (iata text PRIMARY KEY, name text, city text, state text, country text, latitude float8, longitude float8)
 			WITH (topic = '`+topic+`.airports')`)
+	if err == nil { // The writer may not have heard from every shard yet.
+		err = awaitAnswer(ctx, conn, "SELECT count(*) FROM flights", 0)
+	}
 	if err == nil {
 		_, err = conn.PgConn().CopyFrom(ctx, bytes.NewReader(b.flights.airports), "COPY airports FROM STDIN (FORMAT csv, HEADER)")
 	}
 	for i := 0; i < len(flightViews) && err == nil; i++ {
-		_, err = answerRows(ctx, conn, "CREATE MATERIALIZED VIEW "+flightViews[i].name+" AS "+flightViews[i].query)
+		v, options := flightViews[i], ""
+		if byKey {
+			options = " WITH (shard_key = '" + flightKeys[v.name] + "')"
+		}
+		_, err = answerRows(ctx, conn, "CREATE MATERIALIZED VIEW "+v.name+options+" AS "+v.query)
 	}
 	return err
 }

@@ -168,6 +168,18 @@ func (b *shardsBench) run(ctx context.Context, count int) error {
 		shards = append(shards, fmt.Sprintf("%d/%d", i+1, count))
 	}
 	b.options.Progress(fmt.Sprintf("%d shards", count), 0, 0)
+	err := b.withSet(ctx, shards, func(set *shardSet, conn *pgx.Conn) error { return b.runClicks(ctx, set, conn, shards) })
+	for _, byKey := range []bool{false, true} {
+		if err != nil {
+			break
+		}
+		err = b.withSet(ctx, shards, func(set *shardSet, conn *pgx.Conn) error { return b.runFlights(ctx, set, conn, shards, byKey) })
+	}
+	return err
+}
+
+// withSet calls fn with a new database and a connection to its writer.
+func (b *shardsBench) withSet(ctx context.Context, shards []string, fn func(*shardSet, *pgx.Conn) error) error {
 	set, err := startShards(ctx, b.dir, b.broker, shards...)
 	if err != nil {
 		return err
@@ -178,6 +190,11 @@ func (b *shardsBench) run(ctx context.Context, count int) error {
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }()
+	return fn(set, conn)
+}
+
+func (b *shardsBench) runClicks(ctx context.Context, set *shardSet, conn *pgx.Conn, shards []string) error {
+	count := len(shards)
 	stream := fmt.Sprint("clicks", count)
 	if _, err := answerRows(ctx, conn, "CREATE TABLE "+stream+" (user_id int, url text, session text, cents int) WITH (append_only, partitions = 48, shard_key = 'user_id')"); err != nil {
 		return err
@@ -199,10 +216,7 @@ func (b *shardsBench) run(ctx context.Context, count int) error {
 		b.add("node "+shards[i], "fetched", Figures{MiB: round(float64(fetched[i].read-before[i].read) / (1 << 20))})
 		b.add("node "+shards[i], "disk", Figures{MiB: round(float64(after.disk-before[i].disk) / (1 << 20))})
 	}
-	if err := b.latencies(ctx, conn, count); err != nil {
-		return err
-	}
-	return b.runFlights(ctx, set, conn, shards)
+	return b.latencies(ctx, conn, count)
 }
 
 func (b *shardsBench) define(ctx context.Context, conn *pgx.Conn, stream string) error {

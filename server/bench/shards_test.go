@@ -99,11 +99,11 @@ func killBeside(t *testing.T, s *server, conn *pgx.Conn) (revive func()) {
 
 func TestShards(t *testing.T) {
 	if !testenv.Conformance() {
-		t.Skip("seven nodes and a Kafka broker take a minute: make conformance")
+		t.Skip("nine sets of nodes and a Kafka broker take a minute: make conformance")
 	}
 	r, err := Shards(t.Context(), ShardsOptions{Records: 20_000, Jars: testenv.KafkaJars(t)})
 	must(t, err)
-	if err := r.Err(); err != nil || len(r.Checks) != 2+len(flightViews) || len(r.Cases) != 7*4+3*2 {
+	if err := r.Err(); err != nil || len(r.Checks) != 2+len(flightViews) || len(r.Cases) != 7*5+3*2 {
 		t.Errorf("%v %+v", err, r)
 	}
 }
