@@ -169,13 +169,16 @@ func (b *shardsBench) run(ctx context.Context, count int) error {
 	}
 	b.options.Progress(fmt.Sprintf("%d shards", count), 0, 0)
 	err := b.withSet(ctx, shards, func(set *shardSet, conn *pgx.Conn) error { return b.runClicks(ctx, set, conn, shards) })
-	for _, byKey := range []bool{false, true} {
-		if err != nil {
-			break
-		}
-		err = b.withSet(ctx, shards, func(set *shardSet, conn *pgx.Conn) error { return b.runFlights(ctx, set, conn, shards, byKey) })
+	if err != nil {
+		return err
 	}
-	return err
+	for _, byKey := range []bool{false, true} {
+		err := b.withSet(ctx, shards, func(set *shardSet, conn *pgx.Conn) error { return b.runFlights(ctx, set, conn, shards, byKey) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // withSet calls fn with a new database and a connection to its writer.

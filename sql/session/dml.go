@@ -532,7 +532,7 @@ func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWr
 // maxDone bounds the keys that found remembers in order to skip repeated rows. Beyond it, found asks the transaction whether it has changed the row.
 const maxDone = 100_000
 
-// relock locks a row that the source has found, and returns its newest version. Row is nil if the row was deleted, no longer matches
+// relock locks a row that the source has found, and returns its newest version. Row is nil if the row was deleted, does not match
 // the condition, or was changed by another part of the same statement.
 func (s *frame) relock(ctx context.Context, w *writer, c *compiledWrite, key []byte, seen row.Row, sight txn.Sight) (txn.Locked, error) {
 	now, err := w.LockSeen(ctx, key, seen[:len(w.Relation.Columns)], sight, c.lock)

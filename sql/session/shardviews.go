@@ -118,13 +118,10 @@ func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Rela
 // awaitResumed waits while an earlier release has paused the exchange of one of a new view's sources. The view may keep what it computes from
 // its first input, as lookup() does.
 func (s *Session) awaitResumed(ctx context.Context, sources []*catalog.Relation) error {
-	o := &s.db.o
-	for _, view := range o.Catalog.Current().ExchangedSources(sources...) {
-		if p, _ := version.ProgressOf(o.Catalog.Current(), o.Tables, view); p.Paused { // Reading the view reports damage.
-			return s.awaitExchanged(ctx, sources...)
-		}
+	if dist.FindPaused(s.db.o.Catalog.Current(), s.db.o.Tables, sources...) == nil {
+		return nil
 	}
-	return nil
+	return s.awaitExchanged(ctx, sources...)
 }
 
 // committedSources returns the committed definitions of the relations that a view of a transaction's catalog is computed from.

@@ -44,18 +44,22 @@ func scanHeap(tables heap.Reader, table *catalog.Relation, from, to []byte, fn f
 	return errors.Join(err, it.Err(), it.Close())
 }
 
+// scanRanges is scanHeap for all rows of some parts.
+func scanRanges(tables heap.Reader, table *catalog.Relation, parts []partRange, fn func(p partial, stored []byte) error) error {
+	for _, r := range parts {
+		if err := scanHeap(tables, table, firstKey(table, r.From, nil), firstKey(table, r.To, nil), fn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // scanParts calls fn with the rows that a table has of some parts. The shards supply those of the sharded table, as of the survey's cut.
 func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partial) error) error {
 	if _, sharded := table.ShardKey(); sharded {
 		return c.askShards(ctx, table, parts, fn)
 	}
-	for _, r := range parts {
-		err := scanHeap(c.Tables, table, firstKey(table, r.From, nil), firstKey(table, r.To, nil), func(p partial, _ []byte) error { return fn(p) })
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return scanRanges(c.Tables, table, parts, func(p partial, _ []byte) error { return fn(p) })
 }
 
 func (c *copier) askShards(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partial) error) error {
@@ -117,10 +121,8 @@ func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts 
 		message = message[:0]
 		return send(full)
 	}
-	for _, r := range parts {
-		if err := scanHeap(v.Tables, table, firstKey(table, r.From, nil), firstKey(table, r.To, nil), add); err != nil {
-			return err
-		}
+	if err := scanRanges(v.Tables, table, parts, add); err != nil {
+		return err
 	}
 	if len(message) == 0 {
 		return nil
@@ -128,7 +130,7 @@ func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts 
 	return send(message)
 }
 
-// removeDropped deletes the rows of parts and views that no longer exist, once for each catalog.
+// removeDropped deletes the rows of dropped parts and views, once for each catalog.
 func (c *copier) removeDropped(ctx context.Context) error {
 	v := c.survey.Version
 	snap := v.Catalog

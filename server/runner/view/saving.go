@@ -55,7 +55,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 }
 
 // load restores the circuit's state from its checkpoint. A state that does not fit in memory is moved to disk. It cannot be discarded
-// and computed again, because the view's inputs may no longer have all rows that it has counted.
+// and computed again, because the view's inputs may lack rows that it has counted.
 func (v *view) load(s checkpoint.State, fits bool) error {
 	d := v.newDisk(s.Store)
 	d.EvictsRestored = !fits || v.o.EvictAlways
