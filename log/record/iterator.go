@@ -1,7 +1,5 @@
 package record
 
-import "encoding/binary"
-
 // Record is one record of a batch.
 type Record struct {
 	Offset    int64
@@ -25,7 +23,7 @@ type Header struct {
 type Iterator struct {
 	batch   Batch
 	body    []byte // all records, decompressed
-	rest    []byte // records not yet read
+	at      int    // where the next record begins in body
 	left    int32
 	record  Record
 	err     error
@@ -41,7 +39,7 @@ type Iterator struct {
 // Reset begins batch b, unfolding it when it is compressed: at most limit.Decompressed bytes. Records given before are
 // no longer valid. Control batches are walked like others: the caller looks at Control.
 func (it *Iterator) Reset(b Batch) error {
-	it.batch, it.rest, it.left, it.err, it.skipHeaders = b, nil, 0, nil, false
+	it.batch, it.body, it.at, it.left, it.err, it.skipHeaders = b, nil, 0, 0, nil, false
 	if len(b.Bytes) < HeaderSize {
 		it.err = corrupt("a header without its records")
 		return it.err
@@ -54,7 +52,7 @@ func (it *Iterator) Reset(b Batch) error {
 		}
 		body = it.buffer
 	}
-	it.body, it.rest, it.left, it.fetched = body, body, b.Count, 0
+	it.body, it.left, it.fetched = body, b.Count, 0
 	return nil
 }
 
@@ -71,23 +69,22 @@ func (it *Iterator) Next() bool {
 		return false
 	}
 	if it.left == 0 {
-		if len(it.rest) != 0 {
-			it.err = corrupt("%d bytes after the last record", len(it.rest))
+		if it.at != len(it.body) {
+			it.err = corrupt("%d bytes after the last record", len(it.body)-it.at)
 		}
 		return false
 	}
-	if at := len(it.body) - len(it.rest); at >= it.fetched {
-		it.prefetch(at)
+	if it.at >= it.fetched {
+		it.prefetch(it.at)
 	}
-	size, n := binary.Varint(it.rest)
-	if n <= 0 || size < 0 || size > int64(len(it.rest)-n) {
+	size, at := varintAt(it.body, it.at)
+	if size < 0 || size > int64(len(it.body)-at) {
 		it.err = corrupt("record with %d more to come is truncated", it.left)
 		return false
 	}
-	body := it.rest[n : n+int(size)]
-	it.rest = it.rest[n+int(size):]
+	it.at = at + int(size)
 	it.left--
-	if !it.decode(body) {
+	if !it.decode(it.body[at:it.at]) {
 		it.err = corrupt("record with %d more to come is malformed", it.left)
 		return false
 	}
@@ -115,47 +112,28 @@ func (it *Iterator) Record() Record { return it.record }
 // Err is what stopped Next before the batch's end: ErrCorruptBatch, or nil.
 func (it *Iterator) Err() error { return it.err }
 
+// decode reads the record that is all of p. A fault moves the index beyond the end of p, so one test at the end finds it.
 func (it *Iterator) decode(p []byte) bool {
-	if len(p) < 1 {
+	timestamp, at := varintAt(p, 1) // The attributes of a record are unused.
+	delta, at := varintAt(p, at)
+	if delta < 0 || delta > int64(it.batch.LastOffsetDelta) {
 		return false
 	}
-	p = p[1:] // attributes of a record: unused
-	timestamp, n := binary.Varint(p)
-	if n <= 0 {
-		return false
-	}
-	p = p[n:]
-	delta, n := binary.Varint(p)
-	if n <= 0 || delta < 0 || delta > int64(it.batch.LastOffsetDelta) {
-		return false
-	}
-	p = p[n:]
 	r := &it.record
 	r.Offset = it.batch.BaseOffset + delta
 	r.Timestamp = it.batch.BaseTimestamp + timestamp
 	if it.batch.LogAppendTime() {
 		r.Timestamp = it.batch.MaxTimestamp
 	}
-	var ok bool
-	if r.Key, p, ok = field(p); !ok {
-		return false
-	}
-	if r.Value, p, ok = field(p); !ok {
-		return false
-	}
-	count, n := binary.Varint(p)
-	// A header takes at least two bytes, so the count is bounded by the bytes that are there.
-	if n <= 0 || count < 0 || count > int64(len(p)-n)/2 {
-		return false
-	}
-	p = p[n:]
+	r.Key, at = fieldAt(p, at)
+	r.Value, at = fieldAt(p, at)
+	count, at := varintAt(p, at)
 	it.headers = it.headers[:0]
-	for ; count > 0; count-- {
+	for ; count > 0 && at < len(p); count-- {
 		var h Header
-		if h.Key, p, ok = field(p); !ok || h.Key == nil {
-			return false
-		}
-		if h.Value, p, ok = field(p); !ok {
+		h.Key, at = fieldAt(p, at)
+		h.Value, at = fieldAt(p, at)
+		if h.Key == nil {
 			return false
 		}
 		if !it.skipHeaders {
@@ -163,18 +141,15 @@ func (it *Iterator) decode(p []byte) bool {
 		}
 	}
 	r.Headers = it.headers
-	return len(p) == 0
+	return count == 0 && at == len(p)
 }
 
-// field reads a length and that many bytes; length -1 is null.
-func field(p []byte) (value, rest []byte, ok bool) {
-	size, n := binary.Varint(p)
-	if n <= 0 || size < -1 || size > int64(len(p)-n) {
-		return nil, nil, false
+// fieldAt reads a length and that many bytes at an index, as varintAt reads a number. The length -1 stands for null.
+func fieldAt(p []byte, at int) ([]byte, int) {
+	size, at := varintAt(p, at)
+	end := skip(p, at, size)
+	if size < 0 || end > len(p) {
+		return nil, end
 	}
-	p = p[n:]
-	if size == -1 {
-		return nil, p, true
-	}
-	return p[:size:size], p[size:], true
+	return p[at:end:end], end
 }
