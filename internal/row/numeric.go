@@ -2,6 +2,7 @@ package row
 
 import (
 	"math"
+	"math/bits"
 	"math/big"
 	"strconv"
 	"strings"
@@ -135,6 +136,30 @@ func appendPoint(dst, digits []byte, scale int) []byte {
 		dst = append(dst, '0')
 	}
 	return append(dst, digits...)
+}
+
+// NewWideNumeric returns ±(high * 2^64 + low) * 10^-scale. It reports false if that has more than 38 digits.
+func NewWideNumeric(neg bool, high, low uint64, scale int32) (Value, bool) {
+	const wordDigits, word = 19, 1e19
+	if high == 0 && low <= math.MaxInt64 {
+		if neg {
+			low = -low
+		}
+		return NewNumeric(int64(low), scale), true
+	}
+	if high >= word {
+		return Null, false
+	}
+	upper, lower := bits.Div64(high, low, word)
+	if upper >= word {
+		return Null, false
+	}
+	var digits [2 * wordDigits]byte
+	for i := wordDigits - 1; i >= 0; i-- {
+		digits[i], digits[wordDigits+i] = '0'+byte(upper%10), '0'+byte(lower%10)
+		upper, lower = upper/10, lower/10
+	}
+	return numericFromDigits(neg, digits[:], scale), true
 }
 
 // numericFromDigits makes ±digits * 10^-scale; digits is a decimal number, may have leading zeros and is not kept.

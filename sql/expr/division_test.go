@@ -20,7 +20,7 @@ func TestSmallDivision(t *testing.T) {
 		}
 		return (rng.Int64() - rng.Int64()) >> rng.IntN(60)
 	}
-	small := 0
+	small, wide := 0, 0
 	for range 200000 {
 		a, b := row.NewNumeric(any(), int32(rng.IntN(12))), row.NewNumeric(any(), int32(rng.IntN(12)))
 		if c, s, _ := a.Numeric(); c != 0 {
@@ -54,8 +54,11 @@ func TestSmallDivision(t *testing.T) {
 		if got, _ := bigOf(v); got.Cmp(want) != 0 || v.Scale() != scale {
 			t.Fatalf("%s / %s = %s, want %s at scale %d", a.Text(row.T(row.Numeric)), b.Text(row.T(row.Numeric)), got, want, scale)
 		}
+		if !want.IsInt64() {
+			wide++
+		}
 	}
-	if small < 50000 {
-		t.Fatalf("only %d small divisions", small)
+	if small < 50000 || wide < 10000 {
+		t.Fatalf("only %d small divisions, %d of them with a quotient beyond 64 bits", small, wide)
 	}
 }

@@ -285,28 +285,31 @@ func bigDivide(x, y *big.Int, shift int32) *big.Int {
 
 // divideSmall is divideTo in 128 bits, where they are enough: an average takes 20 ns and not 1 µs.
 func divideSmall(a, b row.Value, scale int32) (row.Value, bool) {
+	const wordDigits = 19
 	x, xs, ok := a.Numeric()
 	y, ys, fine := b.Numeric()
 	shift := scale + ys - xs
-	if !ok || !fine || shift < 0 || int(shift) >= len(powersOf10) || scale < 0 || y == 0 {
+	if !ok || !fine || shift < 0 || shift > 2*wordDigits || scale < 0 || y == 0 {
 		return row.Null, false
 	}
-	hi, lo := bits.Mul64(magnitude(x), powersOf10[shift])
+	hi, lo := bits.Mul64(magnitude(x), powersOf10[min(shift, wordDigits)])
+	if shift > wordDigits {
+		if hi > 0 && bits.Len64(hi)+bits.Len64(powersOf10[shift-wordDigits]) > 63 {
+			return row.Null, false
+		}
+		var carry uint64
+		carry, lo = bits.Mul64(lo, powersOf10[shift-wordDigits])
+		hi = hi*powersOf10[shift-wordDigits] + carry
+	}
 	d := magnitude(y)
-	if hi >= d {
-		return row.Null, false
+	high := hi / d
+	low, rest := bits.Div64(hi%d, lo, d)
+	if rest >= d-rest {
+		var carry uint64
+		low, carry = bits.Add64(low, 1, 0)
+		high += carry
 	}
-	q, r := bits.Div64(hi, lo, d)
-	if r >= d-r {
-		q++
-	}
-	if q > math.MaxInt64 {
-		return row.Null, false
-	}
-	if (x < 0) != (y < 0) {
-		return row.NewNumeric(-int64(q), scale), true
-	}
-	return row.NewNumeric(int64(q), scale), true
+	return row.NewWideNumeric((x < 0) != (y < 0), high, low, scale)
 }
 
 // numericQuotient is div(): the quotient truncated to an integer.
