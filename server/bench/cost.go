@@ -37,9 +37,10 @@ func (o ServerOptions) newServer(program, pprof string) *server {
 func (o ServerOptions) compare(ctx context.Context, name, pprof string, runs int, work func(*server, *pgx.Conn) (Figures, error)) (Case, error) {
 	programs := slices.Compact([]string{"", o.Against})
 	measured := make([][]Figures, len(programs))
-	for range runs {
-		for i, program := range programs {
-			err := o.newServer(program, pprof).runFresh(ctx, func(s *server, conn *pgx.Conn) error {
+	for run := range runs {
+		for turn := range programs {
+			i := (run + turn) % len(programs) // The second server finds the memory that the first has just freed, so they take turns at being first.
+			err := o.newServer(programs[i], pprof).runFresh(ctx, func(s *server, conn *pgx.Conn) error {
 				f, err := work(s, conn)
 				measured[i] = append(measured[i], f)
 				return err
