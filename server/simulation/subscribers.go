@@ -187,6 +187,7 @@ func (s *subscriber) apply(e event) error {
 	case e.Type == "must_resnapshot":
 		clear(s.mu.rows)
 		s.token = ""
+		s.quota *= 2 // The snapshot of a live query cannot be resumed, so one quota must come to cover it soon.
 	case e.Type == "error" && strings.HasPrefix(e.Code, "XX"):
 		return violation("no internal error", "%s: %s", s.query, e.Message)
 	case e.Before == nil && e.After == nil:
