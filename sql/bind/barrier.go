@@ -21,10 +21,15 @@ type barriers struct {
 	fenced bool
 }
 
+func isBarrier(view *catalog.Relation) bool {
+	value, given := view.Options["security_barrier"]
+	on, _ := parse.BoolText(value, value != "")
+	return given && on
+}
+
 // fenced returns the query of a view, behind a fence if it needs one. readBefore is barriers.read from before the query was bound.
 func (a *analyzer) fenced(query plan.Node, view *catalog.Relation, readBefore int) plan.Node {
-	value, given := view.Options["security_barrier"]
-	if on, _ := parse.BoolText(value, value != ""); !given || !on || a.defining || a.o.Stored {
+	if !isBarrier(view) || a.defining || a.o.Stored {
 		return query
 	}
 	b := &a.o.Calls.barriers
@@ -67,4 +72,24 @@ func (c *Calls) needsFences(s plan.Statement) (needs bool) {
 		}
 	})
 	return needs
+}
+
+// needsHiddenColumns notes that the creator of a materialized view must be allowed to read every column below a barrier, because a circuit
+// has no fences. view is the materialized view, or a plain view below it.
+func (a *analyzer) needsHiddenColumns(view *catalog.Relation, isHidden bool) error {
+	if isHidden {
+		if err := a.needsInputs(view, a.o.As); err != nil {
+			return err
+		}
+	}
+	for _, id := range view.DependsOn {
+		below, ok := a.o.Catalog.ByID(id)
+		if !ok || below.Kind != catalog.View {
+			continue
+		}
+		if err := a.needsHiddenColumns(below, isHidden || isBarrier(below)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

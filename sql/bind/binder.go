@@ -221,7 +221,13 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 			view.DependsOn = appendID(view.DependsOn, s.Relation.ID)
 		}
 	})
-	return q, nil
+	if view.Kind != catalog.MaterializedView {
+		return q, nil
+	}
+	if err := a.needsInputs(view, a.o.As); err != nil {
+		return nil, err
+	}
+	return q, a.needsHiddenColumns(view, false)
 }
 
 // NotUpdatable returns why rows cannot be written through a new view, or "" if they can.

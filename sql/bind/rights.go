@@ -132,7 +132,11 @@ func (a *analyzer) follows(v *catalog.Relation) error {
 	if a.o.As == nil || v.Kind != catalog.MaterializedView || v.Owner == 0 {
 		return nil
 	}
-	owner := a.o.As.Roles.Who(v.OwnerID(), a.o.Catalog.OwnDatabase())
+	return a.needsInputs(v, a.o.As.Roles.Who(v.OwnerID(), a.o.Catalog.OwnDatabase()))
+}
+
+// needsInputs notes that an owner must be allowed to read the inputs of a view. They include the tables below its plain views.
+func (a *analyzer) needsInputs(v *catalog.Relation, owner *auth.Who) error {
 	if owner == nil || owner.Super {
 		return nil
 	}

@@ -177,6 +177,9 @@ func (t *viewTarget) source(a *analyzer, rv *pg.RangeVar, l *queryLevel) (*sourc
 		if c.cond != nil {
 			n = &plan.Filter{Input: n, Cond: c.cond}
 		}
+		if _, filters := n.(*plan.Filter); filters && isBarrier(c.view) {
+			n = &plan.Secured{Input: n}
+		}
 	}
 	return a.item(n, it.of(a.wants), rv.Alias, l)
 }
