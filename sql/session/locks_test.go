@@ -3,6 +3,7 @@ package session_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -82,4 +83,29 @@ func TestJobQueue(t *testing.T) {
 	if len(taken) != 200 {
 		t.Errorf("%d jobs were taken", len(taken))
 	}
+}
+
+// The deletion of row 2 is forgotten before the UPDATE reaches its key, which has another row by then.
+func TestStatementStartsAgainAfterForgottenDeletion(t *testing.T) {
+	s := nodetest.Start(t)
+	c, holder, waiter := s.Connect(t), s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t VALUES (1, 'a'), (2, 'old')",
+		"CREATE TABLE other (id int PRIMARY KEY)", "INSERT INTO other SELECT generate_series(1, 70000)")
+	nodetest.Exec(t, holder, "BEGIN", "SELECT FROM t WHERE id = 1 FOR UPDATE")
+	ended := make(chan error)
+	go func() {
+		_, err := waiter.Exec(t.Context(), "UPDATE t SET v = v || '!'")
+		ended <- err
+	}()
+	nodetest.Eventually(t, c, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
+	nodetest.Exec(t, c, "DELETE FROM t WHERE id = 2", "INSERT INTO t VALUES (2, 'new'), (3, 'new')")
+	for last := 5000; last <= 70000; last += 5000 {
+		nodetest.Exec(t, c, fmt.Sprint("DELETE FROM other WHERE id <= ", last))
+	}
+	nodetest.Exec(t, holder, "COMMIT")
+	if err := <-ended; err != nil {
+		t.Fatal(err)
+	}
+	// One commit has inserted both rows, so the UPDATE must have seen both or neither.
+	nodetest.Expect(t, c, "SELECT count(DISTINCT v) FROM t WHERE id > 1", "1")
 }

@@ -27,7 +27,7 @@ type departure struct {
 type departures struct {
 	newest map[Resource]*departure
 	queue  []*departure // in the order of the log
-	// unlisted has the last commit of each table that has changed keys without a departure here: a large commit, or a forgotten one.
+	// unlisted has the last commit of each table that lacks its departures here: a large commit that has changed keys, or a forgotten one.
 	unlisted map[delta.RelationID]log.Position
 }
 
@@ -82,7 +82,7 @@ func (ds *departures) add(list []*departure, t *log.Ticket) {
 		d.ticket, d.earlier = t, ds.newest[d.from]
 		ds.newest[d.from], ds.queue = d, append(ds.queue, d)
 		if len(ds.queue) > maxDepartures {
-			if first := ds.dropFirst(); first.to != nil && ds.unlisted[first.from.ID].Less(first.ticket.Position) {
+			if first := ds.dropFirst(); ds.unlisted[first.from.ID].Less(first.ticket.Position) {
 				ds.unlisted[first.from.ID] = first.ticket.Position
 			}
 		}
