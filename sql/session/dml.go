@@ -104,37 +104,6 @@ func drain(ctx context.Context, rs batches, fn func(row.Row) error) error {
 	}
 }
 
-// returned collects what RETURNING gives.
-type returned struct {
-	fs   []expr.Evaluator
-	w    *writer
-	rows []row.Row
-}
-
-func (r *returned) add(in row.Row) error {
-	if r.fs == nil {
-		return nil
-	}
-	out := make(row.Row, len(r.fs))
-	for i, f := range r.fs {
-		v, err := f(r.w.ectx, in)
-		if err != nil {
-			return err
-		}
-		out[i] = v
-	}
-	r.rows = append(r.rows, out)
-	return nil
-}
-
-func (r *returned) result(p *prepared, tag string) *result {
-	res := &result{tag: tag, columns: p.columns}
-	if r.fs != nil {
-		res.rows = &list{r.rows}
-	}
-	return res
-}
-
 func (s *Session) compileInsert(st *plan.Insert) (*compiledWrite, error) {
 	c := &compiledWrite{source: bound(st.With, st.Source)}
 	c.values = compileValues(c.source)
@@ -160,7 +129,8 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 	if err != nil {
 		return nil, err
 	}
-	ret := &returned{fs: c.returning, w: w}
+	ret := &returned{s: s, fs: c.returning, w: w}
+	defer ret.discard()
 	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.insertRows(ctx, p, st, c, ret) })
 	if err != nil {
 		return nil, err
@@ -365,7 +335,8 @@ func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table
 	if err != nil {
 		return nil, err
 	}
-	ret := &returned{fs: c.returning, w: w}
+	ret := &returned{s: s, fs: c.returning, w: w}
+	defer ret.discard()
 	width := len(table.Columns)
 	each := func(key []byte, now, source row.Row) error {
 		skipped := w.Skipped
@@ -387,7 +358,7 @@ func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table
 		}
 	} else if err == nil {
 		err = s.attempts(ctx, func() (err error) {
-			ret.rows = nil
+			ret.discard()
 			if err := s.announce(w, p.plan); err != nil {
 				return err
 			}

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -67,8 +68,13 @@ func (s *frame) Modify(ctx context.Context, inner route.Frame, st plan.Statement
 	if err != nil {
 		return nil, err
 	}
+	memory := limit.Account{Pool: s.db.o.Memory}
+	defer memory.Close()
 	err = drain(ctx, r, func(r row.Row) error {
 		all = append(all, r)
+		if memory.SetWork(memory.Work() + limit.Bytes(r.Bytes())) {
+			return memory.Pool.Exhausted("RETURNING in WITH", memory.Work())
+		}
 		return nil
 	})
 	return all, err

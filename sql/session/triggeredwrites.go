@@ -128,7 +128,8 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	if err := s.firing.Announce(view, event, assigned); err != nil {
 		return nil, err
 	}
-	ret, width, tag := &returned{fs: c.returning, w: w}, len(view.Columns), m.Tag()
+	ret, width, tag := &returned{s: s, fs: c.returning, w: w}, len(view.Columns), m.Tag()
+	defer ret.discard()
 	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (n int64, err error) {
 		err = s.before(ctx, p, c, args, func(in row.Row, _ txn.Sight) (err error) {
 			var old, next row.Row
@@ -163,10 +164,13 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	if err == nil && !s.modifies {
 		err = s.firing.finish()
 	}
+	if err != nil {
+		return nil, err
+	}
 	if event == catalog.OnInsert {
 		tag += " 0"
 	}
-	return ret.result(p, tag+" "+strconv.FormatInt(n, 10)), err
+	return ret.result(p, tag+" "+strconv.FormatInt(n, 10)), nil
 }
 
 // isObserved reports whether a trigger, or the function of a default, must see each row before the next is computed.

@@ -1,0 +1,82 @@
+package session
+
+import (
+	"context"
+	"io"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
+)
+
+// spooledBatch is the size at which a batch of spooledRows ends.
+const spooledBatch = limit.MiB
+
+// returned collects the rows of RETURNING, which the client gets only after the statement's last write. The statement must defer discard.
+type returned struct {
+	s    *frame
+	fs   []expr.Evaluator
+	w    *writer
+	rows spooledRows
+}
+
+func (r *returned) add(in row.Row) error {
+	if r.fs == nil {
+		return nil
+	}
+	out := make(row.Row, len(r.fs))
+	for i, f := range r.fs {
+		v, err := f(r.w.ectx, in)
+		if err != nil {
+			return err
+		}
+		out[i] = v
+	}
+	if r.rows.spool == nil {
+		r.rows.spool = exec.NewSpool(cursorMemory, r.s.db.o.Memory, r.s.reader.Spill())
+	}
+	r.rows.count++
+	return r.rows.spool.Add(out)
+}
+
+// discard deletes the rows that no result has taken over.
+func (r *returned) discard() { _ = r.rows.Close() }
+
+// result returns the statement's result, which takes the rows over.
+func (r *returned) result(p *prepared, tag string) *result {
+	res := &result{tag: tag, columns: p.columns}
+	if r.fs != nil {
+		res.rows, r.rows = new(r.rows), spooledRows{}
+	}
+	return res
+}
+
+// spooledRows are the batches of a spool with count rows. The zero value has none.
+type spooledRows struct {
+	spool       *exec.Spool
+	count, next int64
+}
+
+func (s *spooledRows) Next(context.Context) (batch []row.Row, _ error) {
+	if s.next == s.count {
+		return nil, io.EOF
+	}
+	for size := int64(0); s.next < s.count && size < int64(spooledBatch); s.next++ {
+		r, err := s.spool.At(s.next)
+		if err != nil {
+			return nil, err
+		}
+		batch = append(batch, r)
+		size += r.Bytes()
+	}
+	return batch, nil
+}
+
+func (s *spooledRows) Close() error {
+	if s.spool != nil {
+		s.spool.Close()
+	}
+	*s = spooledRows{}
+	return nil
+}
