@@ -164,6 +164,8 @@ type Spill struct {
 	Checkpoint  int64         // records after which the views are saved: see runner.Options
 	Circuit     circuit.Sizes // of the pieces and partitions of circuits: see runner.Options
 	Changes     limit.Bytes   // of the changes that wait for views: see runner.Options
+	// CheckpointInterval is the longest time between two checkpoints: see runner.Options.
+	CheckpointInterval time.Duration
 }
 
 // Cluster is what a Kafka cluster knows a node by.

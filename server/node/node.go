@@ -318,7 +318,8 @@ func (n *Node) openSQL() (err error) {
 		Cuts: n.Publisher.Cuts(), Holders: &n.holders, Memory: n.budget.Views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
 		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.Meta.Shard, Split: n.dir.Meta.Split,
 		OlderMembers:      func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
-		CheckpointRecords: n.config.Spill.Checkpoint, Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
+		CheckpointRecords: n.config.Spill.Checkpoint, CheckpointInterval: n.config.Spill.CheckpointInterval,
+		Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {
 		return err
 	}

@@ -26,8 +26,12 @@ import (
 // A view whose state has not changed gets a link to its last file. The stores may be past the cut when they are flushed. A replay allows for
 // that, because each store also flushes when it is full.
 
-// checkpointPause is how many times the duration of a checkpoint must pass before a number of records causes the next checkpoint.
+// checkpointPause is how many times the work of a checkpoint must pass before a long replay causes the next checkpoint. The wait for a
+// view that is behind is no work.
 const checkpointPause = 10
+
+// longSteps is the duration of the views' steps from which their replay is long, however few records they have taken.
+const longSteps = 2 * time.Second
 
 // farBehind is a number of records: see gainsFromImages.
 const farBehind = 200_000
@@ -38,7 +42,7 @@ type checkpoints struct {
 	at     log.Position
 	newest *checkpoint.Checkpoint
 	past   past
-	// saving is the checkpoint that is being written, or nil. Before rested, no number of records causes the next.
+	// saving is the checkpoint that is being written, or nil. Before rested, no length of the replay causes the next.
 	saving *saving
 	rested time.Time
 	// isWanted makes a checkpoint begin, and requests wait for that one. isOwed says that no version may be published before one.
@@ -72,7 +76,6 @@ const (
 // saving is a checkpoint that is being written.
 type saving struct {
 	o        *options
-	began    time.Time
 	requests []checkpointRequest
 	// writer is nil if the newest checkpoint has the same Position. That is not overwritten, because a crash could then leave none.
 	writer *checkpoint.Writer
@@ -94,6 +97,8 @@ type saving struct {
 	mu struct {
 		sync.Mutex
 		err error
+		// worked is the time that they have taken.
+		worked time.Duration
 		// cleanups are called once the checkpoint is durable.
 		cleanups []func() error
 	}
@@ -118,13 +123,20 @@ func (o *options) noteDefined(needsCheckpoint bool) {
 	}
 }
 
-// isCheckpointDue reports whether a checkpoint should begin: somebody wants one, or a restart would replay enough records to justify its cost.
+// isCheckpointDue reports whether a checkpoint should begin: somebody wants one, or the replay of a restart would be long enough to justify its cost.
 func (c *source) isCheckpointDue() bool {
 	k := &c.checkpoints
 	if k.saving != nil || c.pos.Less(c.o.ReplayEnd) {
 		return false
 	}
-	return k.isWanted || len(k.requests) > 0 || c.o.UnsavedRecords.Load() >= c.o.CheckpointRecords && time.Now().After(k.rested)
+	isLong := c.o.UnsavedRecords.Load() >= c.o.CheckpointRecords || time.Duration(c.o.unsavedSteps.Load()) >= longSteps
+	return k.isWanted || len(k.requests) > 0 || isLong && time.Now().After(k.rested)
+}
+
+// resetUnsaved follows the choice of a checkpoint's Position.
+func (o *options) resetUnsaved() {
+	o.UnsavedRecords.Store(0)
+	o.unsavedSteps.Store(0)
 }
 
 // checkpoint saves the state of every circuit at the source's Position, and so waits for all views. When it returns, every store is durable
@@ -189,14 +201,14 @@ func (c *source) beginCheckpoint() error {
 		k.answer(err)
 		return err
 	}
-	s := &saving{o: c.o, began: time.Now(), requests: k.requests}
+	s := &saving{o: c.o, requests: k.requests}
 	k.saving, k.requests = s, nil
 	if k.at != c.pos {
 		s.writer, s.mu.err = checkpoint.NewWriter(c.o.FS, c.o.ScratchDir(), k.newest, c.o.QueueBytes())
 	}
 	switch {
 	case s.mu.err != nil:
-		c.o.UnsavedRecords.Store(0)
+		c.o.resetUnsaved()
 		s.cutTick = ^schedule.Tick(0)
 		return c.endCheckpoint()
 	case s.writer != nil && c.o.scheduler.gainsFromImages():
@@ -241,13 +253,16 @@ func (s *saving) start(p phase, work func(context.Context) error) {
 	go func() {
 		defer close(done)
 		defer cancel()
-		s.fail(work(ctx))
+		began := time.Now()
+		s.noteWork(began, work(ctx))
 	}()
 }
 
-func (s *saving) fail(err error) {
+// noteWork records a piece of the checkpoint's work that has ended now.
+func (s *saving) noteWork(began time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.mu.worked += time.Since(began)
 	if s.mu.err == nil {
 		s.mu.err = err
 	}
@@ -276,7 +291,7 @@ func (c *source) cutCheckpoint(s *saving) {
 	if s.writer != nil {
 		s.writer.SetStreams(c.moment.Now, c.time.streams.Streams())
 	}
-	c.o.UnsavedRecords.Store(0)
+	c.o.resetUnsaved()
 	s.done, s.cutTick = c.visit(s.cut)
 }
 
@@ -287,8 +302,9 @@ func (s *saving) cut(k *task) {
 			r.inspect(k)
 		}
 	}
+	began := time.Now()
 	cleanup, err := k.Save(s.writer, s.at, s.catalog)
-	s.fail(err)
+	s.noteWork(began, err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.cleanups = append(s.mu.cleanups, cleanup)
@@ -325,7 +341,7 @@ func (c *source) endCheckpoint() error {
 		s.cancel()
 		<-s.done
 	}
-	k.saving, k.rested = nil, time.Now().Add(checkpointPause*time.Since(s.began))
+	k.saving, k.rested = nil, time.Now().Add(checkpointPause*s.mu.worked)
 	c.o.scheduler.noteSavedThrough(s.cutTick) // even after a failure, or a full disk would keep rows from expiring
 	if s.writer != nil {
 		s.writer.Close()
@@ -383,6 +399,6 @@ func (r *Views) requestCheckpoint(ctx context.Context, inspect func(*task)) erro
 // flushTables replaces the checkpoint under Options.WithoutViews: it flushes only the heap of tables and the column
 // store.
 func (c *source) flushTables() error {
-	c.o.UnsavedRecords.Store(0)
+	c.o.resetUnsaved()
 	return errors.Join(c.o.Tables.Flush(), c.o.Columnar.Flush())
 }

@@ -108,9 +108,11 @@ func (t *step) take(ctx context.Context) error {
 		t.Timed = k.IsTimed()
 		return nil
 	}
+	began := time.Now()
 	if err := k.Take(ctx, &t.Step); err != nil {
 		return err
 	}
+	k.s.o.unsavedSteps.Add(int64(time.Since(began)))
 	k.s.o.noteDefined(t.Definition != nil && !t.IsSaved)
 	return nil
 }

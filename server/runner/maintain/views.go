@@ -28,6 +28,8 @@ type options struct {
 	term      atomic.Pointer[term] // nil unless this node leads a replicated database
 	// wantsCheckpoint is signaled when a definition needs a checkpoint.
 	wantsCheckpoint chan struct{}
+	// unsavedSteps is the duration of the steps that a restart would repeat.
+	unsavedSteps atomic.Int64
 }
 
 // Views maintains the column store and the materialized views. Its methods may be called from any goroutine.
