@@ -136,6 +136,9 @@ func (r *outgrowRun) measure(ctx context.Context) (err error) {
 	}
 	var before, after map[uint64]int64
 	stop := func() (err error) {
+		if err := s.waitIdle(ctx, idleWindow); err != nil { // Otherwise the merges that earlier events have caused would count for later ones.
+			return err
+		}
 		if err := s.stop(); err != nil {
 			return err
 		}
