@@ -99,8 +99,13 @@ type Session interface {
 	// Sync ends the implicit transaction, if there is one: commits it, or rolls it back when a statement failed.
 	Sync(ctx context.Context) error
 
+	// Fail says that the client has been sent an error, whose cause may lie in the protocol. The transaction fails as after a failed statement.
+	Fail()
+
 	// Status is the state to report.
 	Status() TxStatus
+	// Savepoints counts the savepoints of the open transaction.
+	Savepoints() int
 
 	// Named returns the prepared statement of a name, whether the protocol or PREPARE made it; nil is the empty statement. Keep gives one
 	// a name (42P05: it is taken) and Forget takes it back. DEALLOCATE and DISCARD ALL forget too.

@@ -69,16 +69,6 @@ type statement struct {
 	prepared sql.Prepared // nil: the empty statement
 }
 
-type portal struct {
-	st      *statement
-	args    []row.Value
-	formats []int16
-	result  sql.Result // nil until Execute
-	batch   []row.Row  // rows in hand
-	done    bool
-	resumed bool // it was suspended before
-}
-
 func newConn(s *Server, c net.Conn) *conn {
 	return &conn{server: s, net: c, in: bufio.NewReaderSize(c, readBuffer), ending: ending{socket: c},
 		portals: map[string]*portal{}}
@@ -178,6 +168,7 @@ func (c *conn) message(ctx context.Context, tag byte, body []byte) error {
 		if isBroken(err) {
 			return err
 		}
+		c.session.Fail()
 		c.failed(err)
 		c.skipping = true
 	}
@@ -215,30 +206,27 @@ func (c *conn) sync(ctx context.Context) {
 	c.ready()
 }
 
-func (c *conn) closePortals() {
-	for name, p := range c.portals {
-		c.dropPortal(name, p)
-	}
-}
-
-func (c *conn) dropPortal(name string, p *portal) {
-	if p.result != nil {
-		_ = p.result.Close()
-	}
-	delete(c.portals, name)
-}
-
 // query is the simple protocol: every statement of the text, up to the first error.
 func (c *conn) query(ctx context.Context, body []byte) error {
 	text, ok := cString(body)
 	if !ok {
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "malformed query message"))
 	}
-	c.closePortals()
+	if c.session.Status() == sql.Idle {
+		c.closePortals()
+	} else if unnamed := c.portals[""]; unnamed != nil {
+		c.dropPortal("", unnamed)
+	}
 	defer c.settle()
 	err := c.statementsOf(ctx, text)
 	if isBroken(err) {
 		return err
+	}
+	if err != nil {
+		c.session.Fail()
+	}
+	if c.session.Status() == sql.Idle {
+		c.closePortals()
 	}
 	if serr := c.session.Sync(ctx); err == nil {
 		err = serr
@@ -284,6 +272,7 @@ func (c *conn) statementsOf(ctx context.Context, text string) error {
 		if err != nil {
 			return err
 		}
+		c.dropEndedPortals(r.Tag(), nil)
 		if i > 0 { // a SET before it may have changed the text of values
 			c.format = c.session.Format()
 		}
@@ -398,7 +387,7 @@ func (c *conn) bind(context.Context) error {
 	if old := c.portals[m.DestinationPortal]; old != nil {
 		c.dropPortal(m.DestinationPortal, old)
 	}
-	p := &portal{st: st, formats: m.ResultFormatCodes} // Decode makes a new list for each message.
+	p := &portal{st: st, formats: m.ResultFormatCodes, savepoints: c.session.Savepoints()} // Decode makes a new list for each message.
 	if st.prepared != nil {
 		if err := c.arguments(p, m); err != nil {
 			return err
@@ -500,6 +489,9 @@ func (c *conn) execute(ctx context.Context) error {
 		c.empty('I')
 		return nil
 	}
+	if p.result != nil && c.session.Status() == sql.FailedTx {
+		return errs.SQL(codes.InFailedSQLTransaction, "current transaction is aborted, commands ignored until end of transaction block")
+	}
 	if p.result == nil {
 		if err := c.spend(ctx, !c.syncFollows(), p.st.prepared.Statement()); err != nil {
 			return err
@@ -508,7 +500,8 @@ func (c *conn) execute(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		p.result = r
+		p.result, p.savepoints = r, c.session.Savepoints()
+		c.dropEndedPortals(r.Tag(), p)
 		if cp := r.Copy(); cp != nil {
 			if err := c.answer(ctx, r); err != nil {
 				return err

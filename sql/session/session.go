@@ -436,6 +436,21 @@ func (s *Session) fail() {
 	}
 }
 
+// Fail implements sql.Session.
+func (s *Session) Fail() {
+	if !s.failed {
+		s.fail()
+	}
+}
+
+// Savepoints implements sql.Session.
+func (s *Session) Savepoints() int {
+	if s.tx == nil {
+		return 0
+	}
+	return s.tx.Savepoints()
+}
+
 func lower(name string) string { return strings.ToLower(name) }
 
 // expression returns the context in which expressions are evaluated.

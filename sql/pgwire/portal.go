@@ -1,0 +1,46 @@
+package pgwire
+
+import (
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql"
+)
+
+// portal is a statement with its arguments. It lasts until its transaction ends, or is rolled back to before its first Execute.
+type portal struct {
+	st      *statement
+	args    []row.Value
+	formats []int16
+	result  sql.Result // nil until Execute
+	batch   []row.Row  // rows in hand
+	done    bool
+	resumed bool // it was suspended before
+	// savepoints counts the open savepoints that were set before the portal.
+	savepoints int
+}
+
+func (c *conn) closePortals() {
+	for name, p := range c.portals {
+		c.dropPortal(name, p)
+	}
+}
+
+func (c *conn) dropPortal(name string, p *portal) {
+	if p.result != nil {
+		_ = p.result.Close()
+	}
+	delete(c.portals, name)
+}
+
+// dropEndedPortals follows a statement with a command tag. own is the statement's portal, or nil.
+func (c *conn) dropEndedPortals(tag string, own *portal) {
+	if tag != "COMMIT" && tag != "ROLLBACK" && tag != "RELEASE" {
+		return
+	}
+	left := c.session.Savepoints()
+	for name, p := range c.portals {
+		if p != own && tag != "RELEASE" && p.savepoints >= left {
+			c.dropPortal(name, p)
+		}
+		p.savepoints = min(p.savepoints, left)
+	}
+}
