@@ -151,13 +151,18 @@ func (a *analyzer) constant(c *pg.A_Const) (expr.Expr, error) {
 
 // number is a numeric constant that the grammar did not take as an int4.
 func (a *analyzer) number(text string) (expr.Expr, error) {
-	if n, err := strconv.ParseInt(text, 0, 64); err == nil {
+	text = strings.ReplaceAll(text, "_", "")
+	base := 10
+	if strings.ContainsAny(text, "xXoObB") { // Go would also take a leading zero for a prefix.
+		base = 0
+	}
+	if n, err := strconv.ParseInt(text, base, 64); err == nil {
 		if n >= math.MinInt32 && n <= math.MaxInt32 {
 			return &expr.Const{Value: row.NewInt(n), Typ: row.T(row.Int4)}, nil
 		}
 		return &expr.Const{Value: row.NewInt(n), Typ: row.T(row.Int8)}, nil
 	}
-	v, err := row.Format{Growth: a.growth}.ParseText(row.T(row.Numeric), strings.ReplaceAll(text, "_", ""))
+	v, err := row.Format{Growth: a.growth}.ParseText(row.T(row.Numeric), text)
 	return &expr.Const{Value: v, Typ: row.T(row.Numeric)}, err
 }
 
