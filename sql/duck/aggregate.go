@@ -85,6 +85,7 @@ type call struct {
 	distinct string
 	order    string
 	suffix   string
+	isWindow bool
 }
 
 // over writes DuckDB's aggregate f over sql.
@@ -219,8 +220,12 @@ func (t *translator) sumNumeric(v value, c call) value {
 			fail("sum(DISTINCT) of numerics of different scales")
 		}
 	}
+	mayOverflow := v.num.precision+rowDigits > maxDigits
+	if mayOverflow && c.isWindow { // DuckDB never ends a window whose sum overflows, so no value may be large enough for that.
+		v.sql = fmt.Sprintf("(CASE WHEN abs(CAST(%[1]s AS DOUBLE)) > 9e%[2]d THEN %[3]s ELSE %[1]s END)", v.sql, maxDigits-rowDigits-1-v.num.scale, t.beyond("a sum"))
+	}
 	sum := "CAST(" + c.over("sum", v.sql) + " AS " + decimalType(maxDigits, v.num.scale) + ")"
-	if v.num.precision+rowDigits > maxDigits {
+	if mayOverflow && !c.isWindow {
 		// DuckDB adds its partial sums without a check. A sum of floats tells whether they can have wrapped round.
 		c.distinct = ""
 		size := c.over("sum", "abs(CAST("+v.sql+" AS DOUBLE))")
@@ -275,7 +280,7 @@ func (t *translator) windowCall(w plan.WindowCall, s *scope) value {
 	}
 	over = append(over, t.frame(w.Frame))
 	args, filter := t.filtered(w.Args, w.Filter, s)
-	c := call{suffix: filter + " OVER (" + strings.Join(over, " ") + ")"}
+	c := call{suffix: filter + " OVER (" + strings.Join(over, " ") + ")", isWindow: true}
 	if w.Star {
 		return value{sql: "count(*)" + c.suffix}
 	}
