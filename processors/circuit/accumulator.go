@@ -1,6 +1,8 @@
 package circuit
 
 import (
+	"encoding/binary"
+
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 
@@ -13,7 +15,7 @@ import (
 type Tally interface {
 	// Add borrows the entry.
 	Add(entry []byte, weight int64) error
-	// Each lends the entries whose sum is not zero.
+	// Each lends the entries whose sum is not zero, in their order.
 	Each(func(entry []byte, sum int64) error) error
 	Close()
 }
@@ -34,6 +36,8 @@ type accumulator struct {
 	weights []int64
 	spilled Tally
 	encoded state.Rows
+	// place is nil unless the rows must come out in order. An entry then has the place of its row, the row, and the place's length in 4 bytes.
+	place func(rec arrow.Record, from, to int, into *state.Rows)
 }
 
 func newAccumulator(schema *arrow.Schema) (*accumulator, error) {
@@ -45,6 +49,9 @@ func (a *accumulator) add(b processors.Batch) {
 	for from := 0; from < b.Len(); from += accumulatedRows {
 		ids := make([]uint32, min(accumulatedRows, b.Len()-from))
 		a.codec.Encode(b.Rows.Columns(), from, from+len(ids), &a.encoded)
+		if a.place != nil {
+			a.addPlaces(b.Rows, from)
+		}
 		a.rows.Upsert(&a.encoded, ids)
 		a.weights = append(a.weights, make([]int64, max(0, a.rows.IDs()-len(a.weights)))...)
 		for i, id := range ids {
@@ -58,16 +65,40 @@ func (a *accumulator) add(b processors.Batch) {
 	}
 }
 
+// addPlaces makes entries of the encoded rows, which begin at a row of rec.
+func (a *accumulator) addPlaces(rec arrow.Record, from int) {
+	var places, entries state.Rows
+	var entry []byte
+	a.place(rec, from, from+a.encoded.Len(), &places)
+	entries.Reset(0)
+	for i := range places.Len() {
+		entry = append(append(entry[:0], places.Row(i)...), a.encoded.Row(i)...)
+		entry = binary.BigEndian.AppendUint32(entry, uint32(len(places.Row(i))))
+		entries.Append(entry)
+	}
+	entries.Hash()
+	a.encoded = entries
+}
+
+func (a *accumulator) rowOf(entry []byte) []byte {
+	if a.place == nil {
+		return entry
+	}
+	end := len(entry) - 4
+	return entry[binary.BigEndian.Uint32(entry[end:]):end]
+}
+
 func (a *accumulator) memory() limit.Bytes {
 	return limit.Bytes(a.rows.Memory()) + limit.Bytes(8*cap(a.weights))
 }
 
-func (a *accumulator) eachInMemory(fn func(row []byte, weight int64) error) error {
-	for id, weight := range a.weights {
-		if weight == 0 {
-			continue
-		}
-		if err := fn(a.rows.Key(uint32(id)), weight); err != nil {
+func (a *accumulator) eachInMemory(fn func(entry []byte, weight int64) error) error {
+	ids := a.rows.Used()
+	if a.place != nil {
+		a.rows.SortIDs(ids)
+	}
+	for _, id := range ids {
+		if err := fn(a.rows.Key(id), a.weights[id]); err != nil {
 			return err
 		}
 	}
@@ -85,7 +116,7 @@ func (a *accumulator) spill(open func() Tally) error {
 }
 
 // each lends the rows whose weights have a sign to yield, or for the sign 0 all rows. A chunk has about size bytes, unless size is 0.
-// The rows of an accumulator that has never spilled or lost a row are in the order of their arrival.
+// Without places, the rows of an accumulator that has never spilled or lost a row are in the order of their arrival.
 func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.Batch) error) error {
 	var values []byte
 	var ends []int
@@ -101,11 +132,11 @@ func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.B
 		values, ends, weights = nil, ends[:0], nil
 		return yield(b)
 	}
-	take := func(row []byte, weight int64) error {
+	take := func(entry []byte, weight int64) error {
 		if weight*sign < 0 {
 			return nil
 		}
-		values = append(values, row...)
+		values = append(values, a.rowOf(entry)...)
 		ends, weights = append(ends, len(values)), append(weights, weight)
 		if size == 0 && len(ends) < accumulatedRows || len(values)+chunkRowBytes*len(ends) < int(size) {
 			return nil

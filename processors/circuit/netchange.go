@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/apache/arrow/go/v17/arrow"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
@@ -13,6 +15,9 @@ import (
 // unless an operator multiplies rows: the new rows of one side of a join may have far more partners among the old rows of the other than the
 // join ever has. Such an operator therefore accumulates its inputs until they are complete, and then takes their net change in chunks. Each
 // pair that it forms existed before the step, or exists after it.
+//
+// A window function accumulates its input too, and takes it in the order of its partitions. A chunk in any other order would touch rows all
+// over them, and change the results around each.
 
 // Change says what the rows on a wire may do in a step. Each kind includes the kinds before it.
 type Change uint8
@@ -87,6 +92,9 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 		case *op.Expand: // An accumulated row has lost the key by which its fault would be named.
 			waits[i] = changes[i] == Transient && c.nodes[c.findOrigin(n.inputs[0])].operator != nil
 		}
+		if _, isSorted := op.SortedBy(n.operator); isSorted && !c.sizes.KeepsOrder { // Otherwise a watermark might pass the rows that wait.
+			waits[i] = sides > 0
+		}
 		waits[i] = waits[i] && !n.needsWhole
 		if reverses {
 			changes[i] = Transient
@@ -141,7 +149,7 @@ func (c *Circuit) accumulate(i int, in []processors.Batch) (err error) {
 		}
 		a := all.inputs[i][k]
 		if a == nil {
-			if a, err = newAccumulator(b.Rows.Schema()); err != nil {
+			if a, err = c.nodes[i].newAccumulator(b.Rows.Schema()); err != nil {
 				return err
 			}
 			all.inputs[i][k] = a
@@ -158,6 +166,14 @@ func (c *Circuit) accumulate(i int, in []processors.Batch) (err error) {
 		}
 	}
 	return nil
+}
+
+func (n *node) newAccumulator(schema *arrow.Schema) (*accumulator, error) {
+	a, err := newAccumulator(schema)
+	if in, isSorted := op.SortedBy(n.operator); isSorted && err == nil {
+		a.place, err = in.Places()
+	}
+	return a, err
 }
 
 // drain gives a node the net change that has accumulated, and pushes its output. While the last input that changes takes its turn, the others
@@ -177,9 +193,12 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 			continue
 		}
 		freed += int(a.memory())
-		if turns == nil && s.nodes[i].reverses(k) { // so an update leaves no row of an outer join without a partner in between
+		switch {
+		case a.place != nil:
+			turns = []turn{{k, 0}}
+		case turns == nil && s.nodes[i].reverses(k): // so an update leaves no row of an outer join without a partner in between
 			turns = []turn{{k, 1}, {k, -1}}
-		} else {
+		default:
 			turns = slices.Concat([]turn{{k, -1}}, turns, []turn{{k, 1}})
 		}
 	}

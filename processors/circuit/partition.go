@@ -14,7 +14,8 @@ type Sizes struct {
 	Piece limit.Bytes
 	// Partition is the size of state from which an operator is partitioned by key. That changes the order of the rows within a step.
 	Partition limit.Bytes
-	// KeepsOrder partitions only operators that wait for a watermark, whose order of rows depends on the division into steps anyway.
+	// KeepsOrder lets no window function sort its input. It partitions only operators that wait for a watermark, whose order of rows
+	// depends on the division into steps anyway.
 	KeepsOrder bool
 }
 

@@ -168,16 +168,17 @@ func (r *Regroup) stepSingle(ctx context.Context) error {
 	return run(WholeGroup)
 }
 
-// stepGroup changes one group. With a margin a large change goes in pieces, which bounds the function's memory. A range may
-// hold the whole group, which each piece would compute again.
+// stepGroup changes one group. With a margin a large change goes in pieces, which bounds the function's memory. A range may hold the whole
+// group, so a piece has at least as many changes as the piece before it has read unchanged rows.
 func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, margin int64) error {
-	size := int(max(margin, chunkRows))
-	if r.spec.Near != nil {
-		size = max(size, len(changes))
-	}
-	for piece := range slices.Chunk(changes, size) {
+	for size := int(max(margin, chunkRows)); len(changes) > 0; {
+		piece, earlier := changes[:min(size, len(changes))], len(r.before[0].rows)
+		changes = changes[len(piece):]
 		for rest := piece; len(rest) > 0; r.endCut(g) {
 			rest = r.cut(0, g, rest, margin)
+		}
+		if r.spec.Near != nil {
+			size = max(size, len(r.before[0].rows)-earlier-len(piece))
 		}
 		r.inputs[0].apply(g, piece)
 		r.applied += len(piece)

@@ -253,3 +253,30 @@ func (s *scratch) reset() bool {
 func decodeRows(codec *state.Codec, rows [][]byte) arrow.Record {
 	return newRecord(codec.Schema(), codec.DecodeRows(rows), len(rows))
 }
+
+// SortedBy returns the input of an operator whose results depend on the neighbours of a row, if it has only one. Such an operator should get
+// the chunks of a large change in the order of Places, or else every chunk changes the same results again.
+func SortedBy(o processors.Operator) (_ SortedInput, ok bool) {
+	switch o := o.(type) {
+	case *Running:
+		return o.spec.Input, true
+	case *Regroup:
+		return o.spec.Inputs[0], len(o.spec.Inputs) == 1
+	}
+	return SortedInput{}, false
+}
+
+// Places returns a function that encodes the group and the order of rows [from, to). The bytes of one group are adjacent and in its order.
+func (in SortedInput) Places() (func(rec arrow.Record, from, to int, into *state.Rows), error) {
+	codec, err := state.NewKeyCodec(pick(in.Schema, in.Keys), 0)
+	var keys state.Rows
+	var place []byte
+	return func(rec arrow.Record, from, to int, into *state.Rows) {
+		codec.Encode(columns(rec, in.Keys), from, to, &keys)
+		into.Reset(0)
+		for i := range to - from {
+			place = append(appendBytes(place[:0], keys.Row(i)), stringAt(rec.Column(in.Order), from+i)...)
+			into.Append(place)
+		}
+	}, err
+}

@@ -3,6 +3,7 @@ package ivm
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -55,11 +56,24 @@ func mayFail(e expr.Expr) bool {
 	case *expr.Column, *expr.Const, *expr.Coalesce:
 		return false
 	case *expr.Cast:
-		return e.Context != expr.Implicit
+		return e.Context != expr.Implicit && !isWidening(e)
 	case *expr.Call:
-		return e.Func.Routine != nil || !slices.Contains([]string{"+", "-", "*"}, e.Func.Name)
+		isSafe := slices.Contains([]string{"+", "-", "*", "abs", "round", "trunc", "floor", "ceil", "ceiling"}, e.Func.Name)
+		return e.Func.Routine != nil || !isSafe && (e.Func.Name != "/" || !isNonzero(e.Args[1]))
 	}
 	return true
+}
+
+// isWidening reports whether a cast makes a float8 or an unbounded numeric of a number.
+func isWidening(c *expr.Cast) bool {
+	from, to := row.KindOf(c.Arg.Type().OID), c.Type()
+	isNumber := from == row.KindInt || from == row.KindFloat || from == row.KindNumeric
+	return isNumber && (to.OID == row.Float8 || to.OID == row.Numeric && to.Mod == 0)
+}
+
+func isNonzero(e expr.Expr) bool {
+	c, isConst := e.(*expr.Const)
+	return isConst && strings.ContainsAny(c.Value.Text(c.Typ), "123456789")
 }
 
 // comparison compiles such a join as a filter whose limit moves.

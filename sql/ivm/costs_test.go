@@ -3,11 +3,13 @@ package ivm
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors"
 )
 
 // costQueries has a query for each row of docs/reference/view-costs.md, except those of final views. A new last row changes few results.
@@ -71,5 +73,36 @@ func TestLongChainFitsLittleMemory(t *testing.T) {
 	v.step(start, rows[:1], 1, tableR)
 	if v.rows != int64(len(rows)) {
 		t.Errorf("the view has %d rows, want %d", v.rows, len(rows))
+	}
+}
+
+// The rows arrive in an order that has nothing to do with the window's. Each piece would otherwise change the results of the earlier pieces.
+func TestLargeChangeComputesWindowsAboutOnce(t *testing.T) {
+	const count = 20_000
+	start, rows := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), make([]row.Row, count)
+	for i := range rows {
+		id := int64(i*7919%count + 1)
+		rows[i] = eventAt(id, start.Add(time.Duration(id)*time.Millisecond))
+	}
+	for _, window := range []string{"sum(id) over (order by id rows 20 preceding)", "sum(id) over (order by id range 20 preceding)",
+		"rank() over (partition by id % 100 order by id)", "sum(id) over (order by id)", "ntile(9) over (partition by id % 100 order by id)"} {
+		t.Run(window, func(t *testing.T) {
+			v, emitted := newBoundedView(t, "select id, "+window+" from r", 16*limit.MiB), 0
+			v.see = func(processors.Batch, int) { emitted++ }
+			v.step(start, rows, 1, tableR)
+			if v.rows != count || emitted > count*5/4 {
+				t.Errorf("%d changes for %d rows", emitted, v.rows)
+			}
+		})
+	}
+}
+
+func TestComputedLimitsAreCompared(t *testing.T) {
+	for bound, isCompared := range map[string]bool{"(select avg(v) / 2 from r)": true, "(select avg(v) from r) / 0.5": true, "(select round(avg(v), 2) from r)": true,
+		"(select avg(v)::float8 from r)": true, "(select 1 / avg(v) from r)": false, "(select avg(v)::int2 from r)": false} {
+		v := newBoundedView(t, "select id from r where v > "+bound, 16*limit.MiB)
+		if plan := fmt.Sprint(v.p.Nodes()); strings.Contains(plan, "compare with a subquery") != isCompared {
+			t.Errorf("%s has the operators %s", bound, plan)
+		}
 	}
 }

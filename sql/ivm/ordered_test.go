@@ -42,6 +42,7 @@ var orderedQueries = map[string][]string{
 	},
 	"compare with a subquery": {
 		"select id from l where v > (select avg(v) from l)",
+		"select id from l where v <= (select round(avg(v) / 2, 1)::float8 from r)",
 		"select id, k from l where (select max(f) - 1 from r where b) >= f",
 		"select v from s, (select count(*) / 9 as most from l having count(*) % 3 > 0) x where v <= most",
 		"select k from l group by k having sum(d) >= (select sum(d) * 0.2 from l)",
