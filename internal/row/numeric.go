@@ -2,8 +2,8 @@ package row
 
 import (
 	"math"
-	"math/bits"
 	"math/big"
+	"math/bits"
 	"strconv"
 	"strings"
 
