@@ -86,7 +86,7 @@ const (
 
 // ErrEndless is the error of a loop that has exceeded one of those bounds.
 var ErrEndless = errs.New(errs.Limit, "%w", errs.SQL(codes.StatementTooComplex, "a recursion has not ended within its limits").
-	WithHint("If the rows form a cycle, use UNION or a CYCLE clause, or bound the depth."))
+	WithHint("If the rows form a cycle, use UNION, or bound the depth."))
 
 // iterate gives the head of a loop the derived rows, until no more come.
 func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch) error) error {

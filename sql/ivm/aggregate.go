@@ -128,6 +128,9 @@ func (g *grouping) wire(a *op.Aggregate, set []int, label string) (s *stream, er
 		label += onClose
 	case g.c.derived.keepsOrder && slices.ContainsFunc(g.calls, readsWholeGroup):
 		operator = op.NewFolding(a)
+		if len(set) == 0 {
+			g.c.readsAll = "an aggregate without groups that is computed from all its values"
+		}
 	case t.closer != nil && !g.c.derived.streams && hasReleasedWindow(g.node): // its streams are in the checkpoint, although it closes nothing
 		_, line := windowKey(g.node, isWatermarked)
 		t.closer.follow(line)

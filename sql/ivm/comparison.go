@@ -50,6 +50,15 @@ func hasOneRow(n plan.Node) bool {
 	return false
 }
 
+// hasFixedSize reports whether the number of a plan's rows has a bound that does not depend on the data.
+func hasFixedSize(n plan.Node) bool {
+	switch n.(type) {
+	case *plan.Values, *plan.Project, *plan.Filter, *plan.Join:
+		return !slices.ContainsFunc(n.Inputs(), func(in plan.Node) bool { return !hasFixedSize(in) })
+	}
+	return hasOneRow(n)
+}
+
 // mayFail reports whether an operation can fail on ordinary values. A query computes its limit only if it has a row to compare.
 func mayFail(e expr.Expr) bool {
 	switch e := e.(type) {

@@ -95,6 +95,8 @@ type Program struct {
 	Class  Class
 	// Reason says what has no incremental form; empty when Incremental.
 	Reason string
+	// ReadsAll names a part that may read all rows for one change, whatever the Class; "": there is none.
+	ReadsAll string
 	// Key are output columns whose values name a row: at most one row of the view has given values, nulls being equal.
 	// nil: none is known, and equal rows count.
 	Key []int
@@ -242,6 +244,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if t := c.time.tier; t != nil {
 		p.unboundedRetained = warningsOf(node, o, t.node)
 	}
+	p.ReadsAll = c.readsAll
 	if len(c.regrouped) > 0 {
 		p.Class, p.Reason = ByGroup, strings.Join(c.regrouped, "; ")
 	}

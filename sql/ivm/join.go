@@ -99,6 +99,9 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
 	if t := c.derived.comparisonOf(n, need); t != nil {
 		return c.comparison(n, t, need)
 	}
+	if len(n.LeftKeys) == 0 && hasOneRow(n.Right) && !hasFixedSize(n.Left) {
+		c.readsAll = "a subquery whose value meets every row"
+	}
 	return c.hashJoin(n, need)
 }
 

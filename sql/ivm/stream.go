@@ -45,7 +45,9 @@ type compiler struct {
 	bindings   map[*plan.Binding]*stream
 	// regrouped names what is recomputed by whole groups.
 	regrouped []string
-	time      *timed
+	// readsAll is Program.ReadsAll.
+	readsAll string
+	time     *timed
 	// guard is, while the arguments of an aggregate are added, its FILTER: extend computes them only where that is true.
 	guard expr.Expr
 	// ranked is, while the input of a filter is compiled, the bound that the filter puts on a rank, or nil.

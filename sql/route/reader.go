@@ -185,6 +185,9 @@ func Following(v *version.Version, relations []*catalog.Relation) error {
 			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.Io {
 				return stopped.WithHint("Check the disk, and restart the server. If the view is still stopped, run CREATE OR REPLACE MATERIALIZED VIEW.")
 			}
+			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.StatementTooComplex {
+				return stopped.WithHint("If the rows form a cycle, delete it. CREATE OR REPLACE MATERIALIZED VIEW then computes the view without waiting for its next attempt.")
+			}
 			return stopped.WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")
 		}
 		if err := v.Failure(rel); err != nil {

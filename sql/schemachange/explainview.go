@@ -44,6 +44,8 @@ func (s *Changer) WarnOfUnboundedState(ctx context.Context, c *plan.CreateRelati
 	}
 	if p.Class == ivm.Recompute || strings.Contains(p.Reason, ivm.OneGroup) {
 		s.warn(codes.Warning, "each change under materialized view %q costs all its rows, because of %s", c.Relation.Name, p.Reason)
+	} else if p.ReadsAll != "" {
+		s.warn(codes.Warning, "a change under materialized view %q may cost all its rows, because of %s", c.Relation.Name, p.ReadsAll)
 	}
 	for _, warning := range p.Unbounded {
 		if warning == p.NotFinal {
