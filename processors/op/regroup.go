@@ -59,6 +59,8 @@ type Regroup struct {
 	// near says that the cuts are parts of groups. applied counts the changes that were taken so.
 	near    bool
 	applied int
+	// runRows is about how many rows the function gets at once.
+	runRows int
 }
 
 // cuts are Groups before they are decoded.
@@ -68,6 +70,10 @@ type cuts struct {
 	// bytes is the size of the rows once they are decoded. Beyond most, add only counts, and flush fails.
 	bytes, most int
 }
+
+// poolPerRunRow is the size of the pool that allows for one row of a run. The function takes about a kilobyte for a row, cannot make room by
+// an eviction, and runs for several views at once.
+const poolPerRunRow = 64 << 10
 
 // cutRowBytes is about what a row of a cut takes beside its values.
 const cutRowBytes = 48
@@ -123,6 +129,7 @@ func (r *Regroup) startCuts(ctx context.Context) {
 	if pool := processors.MeterOf(ctx).Pool(); pool != nil {
 		most = int(pool.Size)
 	}
+	r.runRows = min(max(most/poolPerRunRow, 1), chunkRows)
 	for i := range r.inputs {
 		r.before[i].most, r.after[i].most = most, most
 	}
@@ -171,7 +178,7 @@ func (r *Regroup) stepSingle(ctx context.Context) error {
 // stepGroup changes one group. With a margin a large change goes in pieces, which bounds the function's memory. A range may hold the whole
 // group, so a piece has at least as many changes as the piece before it has read unchanged rows.
 func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, margin int64) error {
-	for size := int(max(margin, chunkRows)); len(changes) > 0; {
+	for size := int(max(margin, int64(r.runRows))); len(changes) > 0; {
 		piece, earlier := changes[:min(size, len(changes))], len(r.before[0].rows)
 		changes = changes[len(piece):]
 		for rest := piece; len(rest) > 0; r.endCut(g) {
@@ -182,7 +189,7 @@ func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, mar
 		}
 		r.inputs[0].apply(g, piece)
 		r.applied += len(piece)
-		if err := r.flush(ctx, chunkRows); err != nil {
+		if err := r.flush(ctx, r.runRows); err != nil {
 			return err
 		}
 	}
@@ -212,7 +219,7 @@ func (r *Regroup) stepDependent(ctx context.Context, slot int, g uint32) error {
 	}
 	r.inputs[0].apply(g, first)
 	r.endCut(g)
-	return r.flush(ctx, chunkRows)
+	return r.flush(ctx, r.runRows)
 }
 
 // cut adds rows of input i to before and after: from the extent ahead of the first change, until the rows of a whole extent are

@@ -106,3 +106,18 @@ func TestComputedLimitsAreCompared(t *testing.T) {
 		}
 	}
 }
+
+// Other holders have most of the pool, which the rows of one run must leave to them.
+func TestWindowTakesLittleOfThePool(t *testing.T) {
+	start, rows := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), make([]row.Row, 20_000)
+	for i := range rows {
+		rows[i] = eventAt(int64(i+1), start)
+	}
+	v := newBoundedView(t, "select id, sum(id) over (order by id rows 3 preceding) from r", 16*limit.MiB)
+	other := limit.Account{Pool: v.account.Pool}
+	other.SetState(9 * limit.MiB)
+	v.step(start, rows, 1, tableR)
+	if v.rows != int64(len(rows)) {
+		t.Errorf("the view has %d rows, want %d", v.rows, len(rows))
+	}
+}
