@@ -20,8 +20,8 @@ const (
 	clustered
 )
 
-// leastExamined is the number of values below which the encoding saves too little to matter.
-const leastExamined = 256
+// leastClustered is the number of values below which differences save too little to matter.
+const leastClustered = 256
 
 // dictionaryEntryBits is about the size of an integer in a compressed dictionary.
 const dictionaryEntryBits = 20
@@ -29,7 +29,7 @@ const dictionaryEntryBits = 20
 // distributionOf examines a column of some records.
 func distributionOf(records []arrow.Record, column int) distribution {
 	var seen sketch
-	rows, values, packed, width := 0, 0, 0, 0
+	values, packed, width := 0, 0, 0
 	for _, rec := range records {
 		a := array.NewSlice(rec.Column(column), 0, min(rec.NumRows(), trialRows))
 		if a.NullN() < a.Len() {
@@ -41,16 +41,16 @@ func distributionOf(records []arrow.Record, column int) distribution {
 				packed, width = packed+packedBytes(a, parquet.DeltaBinaryPacked.EncodeInt64), 64
 			}
 		}
-		rows += a.Len()
 		values += a.Len() - a.NullN()
 		a.Release()
 	}
 	distinct, n := float64(seen.count()), float64(values)
 	dictionaryBits := 1 + math.Log2(distinct) + dictionaryEntryBits*distinct/n
 	switch {
-	case values >= leastExamined && float64(8*packed)/n < min(dictionaryBits, float64(width)*3/4):
+	case values >= leastClustered && float64(8*packed)/n < min(dictionaryBits, float64(width)*3/4):
 		return clustered
-	case values >= max(min(rows, trialRows)/2, leastExamined) && distinct >= n*4/5: // Fewer than trialRows are a whole row group.
+	// Wide values end the trial early, and keep their dictionary: without it, a view over them cannot be filled in the least memory.
+	case values >= trialRows/2 && distinct >= n*4/5:
 		return diverse
 	}
 	return repeating

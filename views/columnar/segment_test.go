@@ -223,20 +223,6 @@ func TestSegmentWithoutDictionary(t *testing.T) {
 	}
 }
 
-func TestFewWideDistinctValuesGetNoDictionary(t *testing.T) {
-	texts := array.NewStringBuilder(memory.DefaultAllocator)
-	for i := range 2000 {
-		texts.Append(strings.Repeat(fmt.Sprint(i, " "), 100))
-	}
-	rec := array.NewRecord(arrow.NewSchema([]arrow.Field{{Name: "s", Type: texts.Type()}}, nil), []arrow.Array{texts.NewArray()}, 2000)
-	if got := distributionOf([]arrow.Record{rec}, 0); got != diverse {
-		t.Errorf("distinct values have the distribution %d", got)
-	}
-	if got := distributionOf([]arrow.Record{rec, rec}, 0); got != repeating {
-		t.Errorf("repeated values have the distribution %d", got)
-	}
-}
-
 // Readers skip row groups by their bounds. These uuids differ first in the byte that parquet-go overlooks in a page without a dictionary.
 func TestUUIDBounds(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{everyType.Field(everyType.FieldIndices("uuid")[0])}, nil)
