@@ -85,6 +85,13 @@ func (h *Held[V]) exempts(n Need) bool {
 // IsExpected reports whether a reader waits for the next version, and for no view.
 func (l *Latest[V]) IsExpected() bool { return l.expecting.Load() > 0 }
 
+// NextMiss returns a channel that is closed when a reader next finds that a version lacks one of its views.
+func (l *Latest[V]) NextMiss() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return channelOf(&l.mu.missed)
+}
+
 var errClosed = errs.New(errs.Unavailable, "the server is stopping")
 
 func await(ctx context.Context, event <-chan struct{}, at delta.Position) error {
@@ -114,9 +121,11 @@ func (h *Held[V]) findArrival(n Need, waits bool) chan struct{} {
 	}
 	i := slices.IndexFunc(n.Views, func(id delta.RelationID) bool { _, missing := h.missing[id]; return missing })
 	m := &h.latest.mu
-	switch {
-	case i < 0 && !n.All:
+	if i < 0 && !n.All {
 		return nil
+	}
+	notify(&m.missed)
+	switch {
 	case !waits:
 		return somethingMissing
 	case n.All:

@@ -30,10 +30,10 @@ type Latest[V Snapshot] struct {
 		shared  *Held[V]  // the newest version that is not local
 		recent  []kept[V] // earlier shared versions, oldest first
 		// next is closed at the next publication, completed when a version has got its last view, and a channel of arrived when that view
-		// arrives in a version. Each exists only while somebody waits for it.
-		next, completed chan struct{}
-		arrived         map[delta.RelationID]chan struct{}
-		closed          bool
+		// arrives in a version. missed is the result of NextMiss. Each exists only while somebody waits for it.
+		next, completed, missed chan struct{}
+		arrived                 map[delta.RelationID]chan struct{}
+		closed                  bool
 	}
 }
 

@@ -94,15 +94,17 @@ type Schedule[T any] struct {
 	readers        map[delta.RelationID][]*edge[T]
 	// ready are the tasks whose next step has yet to be examined, and heavy those whose step was found heavy.
 	ready, heavy []*Task[T]
-	// owed has the ticks whose changes a table has yet to supply, in their order. unsupplied are the tasks that wait for those.
-	owed       map[delta.RelationID][]Tick
-	unsupplied []*Task[T]
+	// owed has the ticks whose changes a table has yet to supply, in their order. No heavy step begins with withheld or a later tick.
+	// parked are the tasks that wait for either.
+	owed     map[delta.RelationID][]Tick
+	withheld Tick
+	parked   []*Task[T]
 }
 
 // New returns a Schedule without tasks.
 func New[T any](o Options[T]) *Schedule[T] {
 	return &Schedule[T]{o: o, awake: map[*Task[T]]struct{}{}, timed: map[*Task[T]]struct{}{}, readers: map[delta.RelationID][]*edge[T]{},
-		owed: map[delta.RelationID][]Tick{}}
+		owed: map[delta.RelationID][]Tick{}, withheld: never}
 }
 
 // NewTask returns an idle task without inputs.
@@ -283,8 +285,8 @@ func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t), Heavy: queue == &s.heavy}
 		if other := s.findObstacle(step); other != nil {
 			other.blocked = append(other.blocked, t)
-		} else if s.isOwed(step) {
-			s.unsupplied = append(s.unsupplied, t)
+		} else if s.isOwed(step) || s.isWithheld(step) {
+			s.parked = append(s.parked, t)
 		} else if !step.Heavy && s.o.IsHeavy(step) {
 			s.heavy = append(s.heavy, t)
 		} else {

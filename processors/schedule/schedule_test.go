@@ -111,6 +111,10 @@ func (w *world) run(verb string, words []string) (out []string) {
 		w.Owe([]delta.RelationID{idOf(words[0])})
 	case "supply":
 		w.Supply([]delta.RelationID{idOf(words[0])})
+	case "withhold":
+		w.Withhold(w.Newest())
+	case "resume":
+		w.Release()
 	case "boundary":
 		w.EndGroup()
 	case "prefer":
@@ -235,6 +239,8 @@ func TestRandomSchedules(t *testing.T) {
 					w.run("prefer", nil)
 				}
 				w.merging[names[r.IntN(len(names))]] = r.IntN(3) == 0
+				w.heavy[names[r.IntN(len(names))]] = r.IntN(2) == 0
+				w.run([]string{"withhold", "resume"}[r.IntN(2)], nil)
 				for _, name := range w.tick(names[r.IntN(2):][:1]) {
 					shown[name] = w.Newest() - 1
 					w.holds[shown[name]]++
@@ -250,7 +256,8 @@ func TestRandomSchedules(t *testing.T) {
 			}
 			begin()
 		}
-		for ; len(w.running) > 0; begin() {
+		w.Release()
+		for begin(); len(w.running) > 0; begin() {
 			finish(slices.Min(slices.Collect(maps.Keys(w.running))))
 		}
 		if w.Complete() != w.Newest() || len(slices.Collect(w.Awake())) > 0 {

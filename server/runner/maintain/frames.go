@@ -116,6 +116,7 @@ func (s *scheduler) endsGroup() bool {
 func (s *scheduler) endGroup() {
 	f := s.mu.newest
 	f.passing = nil
+	s.endLinger()
 	if s.endsGroup() {
 		return
 	}

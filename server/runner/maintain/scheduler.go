@@ -44,6 +44,7 @@ type scheduler struct {
 		plan *schedule.Schedule[*task]
 		frames
 		alarms alarms
+		load   load
 		// byID has the task of each view in the newest catalog.
 		byID map[delta.RelationID]*task
 		// lists counts the lists of tasks so far.
@@ -90,7 +91,7 @@ func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
 	for in := range s.mu.plan.InputsOf(next) {
 		rows += s.o.Changes.CountRows(in.Relation, next.From, next.To)
 	}
-	return rows >= parallelRows
+	return int64(rows) >= min(parallelRows, s.o.LargeTick)
 }
 
 // next begins a step, or returns nil if none may begin now. The caller holds the mutex.
@@ -232,6 +233,7 @@ func (s *scheduler) await(ctx context.Context, holds func() bool) error {
 			return nil
 		}
 		ended := s.nextEnd()
+		s.hurry()
 		s.mu.Unlock()
 		select {
 		case <-ended:
@@ -320,6 +322,7 @@ func (s *scheduler) stop() (level bool) {
 	s.mu.Lock()
 	s.mu.started = false
 	s.cancel(context.Canceled)
+	s.endLinger()
 	if s.mu.timer != nil {
 		s.mu.timer.Stop()
 	}

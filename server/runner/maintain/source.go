@@ -328,6 +328,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	wanted = s.mu.alarms.appendDue(wanted, &t.Moment)
 	s.advance(f, changed, wanted)
 	s.mu.plan.Owe(c.pending.owed)
+	s.linger(t.Records)
 	if v != nil {
 		previous, err := s.addVersion(v, f.Past)
 		if err != nil {

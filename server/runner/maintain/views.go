@@ -218,6 +218,7 @@ func (r *Views) Taken(id delta.RelationID) log.Position {
 	s := r.o.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.hurry() // A producer may be waiting for the answer to change.
 	at, seen := s.mu.newest.At, map[*task]bool{}
 	var visit func(delta.RelationID)
 	visit = func(id delta.RelationID) {

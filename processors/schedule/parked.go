@@ -17,8 +17,25 @@ func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 			delete(s.owed, id)
 		}
 	}
-	s.ready = append(s.ready, s.unsupplied...)
-	s.unsupplied = nil
+	s.unpark()
+}
+
+// Withhold keeps the heavy steps from beginning with a tick or a later one, until Release.
+func (s *Schedule[T]) Withhold(first Tick) { s.withheld = first }
+
+// Release ends Withhold.
+func (s *Schedule[T]) Release() {
+	s.withheld = never
+	s.unpark()
+}
+
+func (s *Schedule[T]) unpark() {
+	s.ready = append(s.ready, s.parked...)
+	s.parked = nil
+}
+
+func (s *Schedule[T]) isWithheld(step Step[T]) bool {
+	return step.From+1 >= s.withheld && (step.Heavy || s.o.IsHeavy(step))
 }
 
 func (s *Schedule[T]) isOwed(step Step[T]) bool {

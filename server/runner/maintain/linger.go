@@ -1,0 +1,70 @@
+package maintain
+
+import "time"
+
+// A step rewrites each row of a view that its events touch, however many events that were. A quick view would take a load of events in many
+// small steps, and write states that nobody reads. The heavy steps therefore linger during a load, as a Kafka producer does, and then take
+// the ticks so far together. The wait ends as soon as anybody misses a view, so it delays no subscriber and no statement.
+
+// maxLinger bounds the wait. A longer time without ticks ends a load.
+const maxLinger = 200 * time.Millisecond
+
+// load describes the ticks that have followed each other without a break.
+type load struct {
+	records  int64
+	lastTick time.Time
+	// ended is closed when the steps no longer linger. It is nil while they do not.
+	ended chan struct{}
+}
+
+// linger follows the addition of a tick. The caller holds the mutex.
+func (s *scheduler) linger(records int64) {
+	l, now := &s.mu.load, time.Now()
+	if now.Sub(l.lastTick) > maxLinger {
+		l.records = 0
+	}
+	l.records += records
+	l.lastTick = now
+	// Commits get steps of their own, and a statement waits for each backfill.
+	if s.mu.newest.commits || len(s.mu.backfills) > 0 {
+		s.endLinger()
+		return
+	}
+	if l.ended != nil || l.records < s.o.LargeTick || s.mu.plan.IsIdle() {
+		return
+	}
+	s.mu.plan.Withhold(s.mu.plan.Newest())
+	ended, missed := make(chan struct{}), s.o.Versions.NextMiss()
+	l.ended = ended
+	go s.timeLinger(ended, missed)
+}
+
+// timeLinger lets the steps begin when their wait is over, unless ended is closed before.
+func (s *scheduler) timeLinger(ended, missed <-chan struct{}) {
+	select {
+	case <-time.After(maxLinger):
+	case <-missed:
+	case <-ended:
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hurry()
+}
+
+// hurry begins the steps that linger. The caller holds the mutex.
+func (s *scheduler) hurry() {
+	if s.mu.load.ended != nil {
+		s.endLinger()
+		s.dispatch()
+	}
+}
+
+// endLinger lets the next dispatch begin the steps that linger. The caller holds the mutex.
+func (s *scheduler) endLinger() {
+	if l := &s.mu.load; l.ended != nil {
+		close(l.ended)
+		l.ended = nil
+		s.mu.plan.Release()
+	}
+}
