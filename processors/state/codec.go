@@ -92,56 +92,16 @@ func (c *Codec) Schema() *arrow.Schema { return c.schema }
 func (c *Codec) Encode(cols []arrow.Array, from, to int, dst *Rows) {
 	n := to - from
 	dst.Reset(n)
-	c.lengths(cols, from, n, dst.Offsets)
-	for i := range n {
-		dst.Offsets[i+1] += dst.Offsets[i]
-	}
-	size := int(dst.Offsets[n])
-	dst.Data = grow(dst.Data, size)
-	clear(dst.Data)
+	c.encodeVarying(cols, from, n, dst)
 	for i := range c.fields {
 		c.encodeNulls(i, cols[i], from, dst)
 		if f := &c.fields[i]; f.width > 0 {
 			f.encode(cols[i], from, n, dst, c.keys)
 		}
 	}
-	c.encodeVarying(cols, from, n, dst)
 	if c.prefix == 0 {
 		dst.Hash()
 	}
-}
-
-// lengths puts row i's length into offsets[i+1].
-func (c *Codec) lengths(cols []arrow.Array, from, n int, offsets []uint32) {
-	for i := range n {
-		offsets[i+1] = uint32(c.fixedSize)
-	}
-	for _, v := range c.varying {
-		ends := valueOffsets(cols[v])[from:]
-		ends = ends[: n+1 : n+1]
-		if cols[v].NullN() == 0 {
-			for i := range n {
-				l := int(ends[i+1] - ends[i])
-				offsets[i+1] += uint32(uvarintLen(l) + l)
-			}
-			continue
-		}
-		for i := range n {
-			l := int(ends[i+1] - ends[i])
-			if cols[v].IsNull(from + i) { // its bytes are undefined
-				l = 0
-			}
-			offsets[i+1] += uint32(uvarintLen(l) + l)
-		}
-	}
-}
-
-func uvarintLen(n int) int {
-	l := 1
-	for ; n >= 0x80; n >>= 7 {
-		l++
-	}
-	return l
 }
 
 // valueOffsets are the offsets of a String or Binary column, from its first row.
@@ -236,47 +196,57 @@ func (f *field) normalFloats(data []byte, offsets []uint32) {
 	}
 }
 
-// encodeVarying writes the columns without a fixed width behind the fixed ones.
-func (c *Codec) encodeVarying(cols []arrow.Array, from, n int, dst *Rows) {
-	if len(c.varying) == 0 {
-		return
-	}
-	const together = 256
-	var cursors [together]uint32
-	for first, data := 0, dst.Data; first < n; first += together {
-		own := cursors[:copy(cursors[:], dst.Offsets[first:n])]
-		for _, v := range c.varying {
-			ends, bytes, nulls := valueOffsets(cols[v])[from+first:], bufferBytes(cols[v], 2), cols[v].NullN() > 0
-			if !nulls {
-				encodeTexts(data[c.fixedSize:], own, ends, bytes)
-				continue
-			}
-			for i, at := range own {
-				var b []byte
-				if !cols[v].IsNull(from + first + i) {
-					b = bytes[ends[i]:ends[i+1]]
-				}
-				to := data[int(at)+c.fixedSize:]
-				length := binary.PutUvarint(to, uint64(len(b)))
-				own[i] += uint32(length + copy(to[length:], b))
-			}
-		}
-	}
+// shortValue is the size of the moves with which encodeVarying copies and clears. They cost less than a call, and what they write too much
+// is overwritten by what follows.
+const shortValue = 16
+
+// varyingColumn is the part of a String or Binary column that is being encoded.
+type varyingColumn struct {
+	ends  []int32
+	bytes []byte
+	// nullable is the column if it has nulls, whose bytes are undefined.
+	nullable arrow.Array
 }
 
-// encodeTexts writes each value with its length at its cursor in data, and advances the cursor.
-func encodeTexts(data []byte, cursors []uint32, ends []int32, bytes []byte) {
-	ends = ends[:len(cursors)+1]
-	for i, at := range cursors {
-		b, to := bytes[ends[i]:ends[i+1]], data[at:]
-		if n := len(b); n >= 2 && n <= 4 { // a code: two overlapping moves cost less than a call
-			to[0], *(*[2]byte)(to[1:]), *(*[2]byte)(to[n-1:]) = byte(n), [2]byte(b), [2]byte(b[n-2:])
-			cursors[i] += uint32(1 + n)
-			continue
+// encodeVarying lays out the rows: it clears the fixed part of each, and writes the other columns behind that.
+func (c *Codec) encodeVarying(cols []arrow.Array, from, n int, dst *Rows) {
+	columns, most := make([]varyingColumn, 0, 4), n*c.fixedSize+shortValue
+	for _, v := range c.varying {
+		ends := valueOffsets(cols[v])[from:][:n+1]
+		column := varyingColumn{ends: ends, bytes: bufferBytes(cols[v], 2)[:ends[n]]}
+		if cols[v].NullN() > 0 {
+			column.nullable = cols[v]
 		}
-		length := binary.PutUvarint(to, uint64(len(b)))
-		cursors[i] += uint32(length + copy(to[length:], b))
+		columns = append(columns, column)
+		size := int(ends[n] - ends[0])
+		most += n + size + size/0x80 // A length needs a further byte for no less than 128 bytes of its value.
 	}
+	data, offsets, at := grow(dst.Data, most), dst.Offsets[1:n+1], 0
+	for i := range offsets {
+		if c.fixedSize <= shortValue {
+			*(*[shortValue]byte)(data[at:]) = [shortValue]byte{}
+		} else {
+			clear(data[at:][:c.fixedSize])
+		}
+		at += c.fixedSize
+		for k := range columns {
+			column := &columns[k]
+			rest, length := column.bytes[column.ends[i]:], int(column.ends[i+1]-column.ends[i])
+			if column.nullable != nil && column.nullable.IsNull(from+i) {
+				length = 0
+			}
+			if length <= shortValue && len(rest) >= shortValue {
+				data[at] = byte(length)
+				*(*[shortValue]byte)(data[at+1:]) = [shortValue]byte(rest)
+				at += 1 + length
+				continue
+			}
+			at += binary.PutUvarint(data[at:], uint64(length))
+			at += copy(data[at:], rest[:length])
+		}
+		offsets[i] = uint32(at)
+	}
+	dst.Data = data[:at]
 }
 
 // Nulls is the row whose columns are all null.

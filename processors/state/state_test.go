@@ -254,6 +254,32 @@ func TestCodecKeepsRows(t *testing.T) {
 	}
 }
 
+// Values are copied in wide moves into a buffer that is used again, so neither a neighbour nor an earlier batch may show in a row.
+func TestCodecGivesARowTheSameBytesAnywhere(t *testing.T) {
+	rng := rand.New(rand.NewPCG(7, 9))
+	var together Rows
+	for range 500 {
+		rec := randomRecord(rng, 30)
+		var fields []arrow.Field
+		var cols []arrow.Array
+		for _, i := range rng.Perm(testSchema.NumFields())[:1+rng.IntN(5)] {
+			fields, cols = append(fields, testSchema.Field(i)), append(cols, rec.Column(i))
+		}
+		c, err := NewCodec(arrow.NewSchema(fields, nil), rng.IntN(5))
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Encode(cols, 0, 30, &together)
+		for i := range 30 {
+			var alone Rows
+			c.Encode(cols, i, i+1, &alone)
+			if !bytes.Equal(together.Row(i), alone.Row(0)) {
+				t.Fatalf("row %d of %v is %x, and alone %x", i, cols, together.Row(i), alone.Row(0))
+			}
+		}
+	}
+}
+
 func TestKeyCodecFollowsSQL(t *testing.T) {
 	s := arrow.NewSchema([]arrow.Field{{Name: "f", Type: arrow.PrimitiveTypes.Float64}}, nil)
 	c, _ := NewKeyCodec(s, 0)

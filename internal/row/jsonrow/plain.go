@@ -43,18 +43,21 @@ func (l *label) begins(b []byte) bool {
 	return len(b) >= 16 && binary.LittleEndian.Uint64(b)&l.masks[0] == l.words[0] && binary.LittleEndian.Uint64(b[8:])&l.masks[1] == l.words[1]
 }
 
-// nearQuote returns the index of the first quote among the first 8 bytes of ASCII text. It returns 8 if there is none, or if b is shorter.
-func nearQuote(b []byte) int {
-	if len(b) < 8 {
-		return 8
-	}
-	return bits.TrailingZeros64((binary.LittleEndian.Uint64(b)^ones*'"'-ones)&highs) / 8
+// wordAt returns the 8 bytes from an index of a record that has at least as many. Zeros stand for those behind its end.
+func wordAt(b []byte, i int) uint64 {
+	first := min(i, len(b)-8)
+	return binary.LittleEndian.Uint64(b[first:]) >> uint(8*(i-first))
 }
 
-// leadingDigits returns the value and the number of the digits with which the first 8 bytes of ASCII text begin. It has no branch, because
+// nearQuote returns the index of the first quote in a word of ASCII text, or 8 if there is none.
+func nearQuote(w uint64) int {
+	return bits.TrailingZeros64((w^ones*'"'-ones)&highs) / 8
+}
+
+// leadingDigits returns the value and the number of the digits with which a word of ASCII text begins. It has no branch, because
 // the lengths of numbers cannot be predicted.
-func leadingDigits(b []byte) (value int64, n int) {
-	w := binary.LittleEndian.Uint64(b) ^ ones*'0'
+func leadingDigits(w uint64) (value int64, n int) {
+	w ^= ones * '0'
 	n = bits.TrailingZeros64((w+ones*(0x80-10))&highs) / 8
 	w <<= uint(64 - 8*n)
 	w = (w*10 + w>>8) & 0x00ff00ff00ff00ff
@@ -89,12 +92,16 @@ func (d *Decoder) expectedFields(expect *int, given int) (_ *int, _ int, ended b
 			if f.kind != row.KindInt {
 				break
 			}
-			n := 0
-			if i+8 < len(b) {
-				number, n = leadingDigits(b[i:])
+			minus := 0 // Signs cannot be predicted either, and the compiler makes no branch of this.
+			if b[i] == '-' {
+				minus = 1
 			}
-			if ok = n > 0 && b[i+n] == ',' && (b[i] != '0' || n == 1) && f.min <= number && number <= f.max; ok {
-				i += n
+			size, n := leadingDigits(wordAt(b, i+minus))
+			number = size * int64(1-2*minus)
+			end := i + minus + n
+			ok = n > 0 && end < len(b) && b[end]-'0' > 9 && (b[i+minus] != '0' || n == 1) && f.min <= number && number <= f.max
+			if ok {
+				i = end
 			} else {
 				d.i = i
 				number, ok = d.smallInt(&f.column)
@@ -102,7 +109,7 @@ func (d *Decoder) expectedFields(expect *int, given int) (_ *int, _ int, ended b
 			}
 			v.SetNumber(row.KindInt, number)
 		case f.plainText || f.isoTime:
-			n := nearQuote(b[i+1:])
+			n := nearQuote(wordAt(b, i+1))
 			if n == 8 {
 				n = bytes.IndexByte(b[i+1:], '"')
 			}
