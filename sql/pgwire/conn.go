@@ -492,6 +492,9 @@ func (c *conn) execute(ctx context.Context) error {
 	if p.result != nil && c.session.Status() == sql.FailedTx {
 		return errs.SQL(codes.InFailedSQLTransaction, "current transaction is aborted, commands ignored until end of transaction block")
 	}
+	if p.done && p.result.Columns() == nil {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "portal %q cannot be run", m.Portal)
+	}
 	if p.result == nil {
 		if err := c.spend(ctx, !c.syncFollows(), p.st.prepared.Statement()); err != nil {
 			return err

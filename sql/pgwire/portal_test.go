@@ -1,6 +1,8 @@
 package pgwire_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -66,4 +68,47 @@ func TestErrorOfTheProtocolFailsTheTransaction(t *testing.T) {
 	}
 	c.query("INSERT INTO t VALUES (1); SELECT $1::int")
 	nodetest.Expect(t, other, "SELECT count(*) FROM t", "0")
+}
+
+// pipeline sends statements with one Sync, and returns the rows and errors.
+func (c *client) pipeline(statements ...string) string {
+	for _, text := range statements {
+		c.send(&pgproto3.Parse{Query: text}, &pgproto3.Bind{}, &pgproto3.Execute{})
+	}
+	c.send(&pgproto3.Sync{})
+	isOther := func(line string) bool { return !strings.HasPrefix(line, "Row") && !strings.HasPrefix(line, "Error") }
+	return strings.Join(slices.DeleteFunc(c.until(), isOther), ", ")
+}
+
+func TestLocalSettingsLastUntilSync(t *testing.T) {
+	c := start(t, nodetest.Start(t))
+	c.query("CREATE TABLE t (id int); CREATE ROLE reader")
+	const insert, tenant = "INSERT INTO t VALUES (1)", "SELECT current_setting('app.tenant', true)"
+	for _, each := range []struct {
+		statements []string
+		want       string
+	}{
+		{[]string{"SET TRANSACTION READ ONLY", insert}, "Error 25006 0"},
+		{[]string{"SET transaction_read_only = on", insert}, "Error 25006 0"},
+		{[]string{"SET LOCAL ROLE reader", insert}, "Error 42501 0"},
+		{[]string{"SELECT set_config('role', 'reader', true)", insert}, "Row reader, Error 42501 0"},
+		{[]string{"SET TRANSACTION ISOLATION LEVEL SERIALIZABLE", "SHOW transaction_isolation"}, "Row serializable"},
+		{[]string{"SHOW transaction_isolation"}, "Row read committed"},
+		{[]string{"SELECT set_config('app.tenant', 'a', true), current_setting('app.tenant')", tenant}, "Row a|a, Row a"},
+		{[]string{tenant}, "Row "},
+		{[]string{"SET TRANSACTION READ ONLY"}, ""},
+		{[]string{insert, "SELECT count(*) FROM t"}, "Row 1"},
+	} {
+		if got := c.pipeline(each.statements...); got != each.want {
+			t.Errorf("%q: %s, want %s", each.statements, got, each.want)
+		}
+	}
+}
+
+// A second tag would claim a write that has not happened.
+func TestFinishedWriteCannotBeRunAgain(t *testing.T) {
+	c := start(t, nodetest.Start(t))
+	c.query("CREATE TABLE t (id int)")
+	c.send(&pgproto3.Parse{Query: "INSERT INTO t VALUES (1)"}, &pgproto3.Bind{}, &pgproto3.Execute{}, &pgproto3.Execute{}, &pgproto3.Sync{})
+	c.want("ParseComplete", "BindComplete", "Complete INSERT 0 1", "Error 55000 0", "Ready I")
 }

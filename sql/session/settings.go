@@ -33,8 +33,13 @@ func (s *Session) set(st *plan.Set) error {
 
 // setOne changes one setting, for SET and for set_config.
 func (s *Session) setOne(st *plan.Set) (err error) {
-	if mode, err := s.setMode(st); mode {
-		return err
+	// Without BEGIN, such a change lasts for the implicit transaction, which may have further statements.
+	_, isMode := s.mode(st.Name)
+	if isMode || st.Local {
+		s.begin()
+	}
+	if isMode {
+		return s.setMode(st)
 	}
 	key := settings.Key(st.Name)
 	switch {

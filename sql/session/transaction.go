@@ -223,31 +223,25 @@ func onOff(on bool) string {
 	return "off"
 }
 
-// setMode changes a mode of the transaction; set is false for any other setting.
-func (s *Session) setMode(st *plan.Set) (set bool, err error) {
-	name := lower(st.Name)
-	if _, is := s.mode(name); !is {
-		return false, nil
-	}
-	value := st.Value
+// setMode changes a mode of the open transaction.
+func (s *Session) setMode(st *plan.Set) (err error) {
+	name, value := lower(st.Name), st.Value
 	if st.Default {
 		value = s.settings.Value("default_" + name)
 	}
 	if value, err = settings.Lookup(name).Parse(value); err != nil {
-		return true, err
+		return err
 	}
 	switch {
-	case name == "transaction_read_only" && value == "off" && s.db.o.Standby && !st.Default:
-		return true, s.setReadOnly(false)
-	case s.tx == nil: // the transaction is this statement
-		return true, nil
 	case name == "transaction_isolation":
-		return true, s.setIsolation(value)
+		return s.setIsolation(value)
 	case name == "transaction_deferrable":
 		s.deferrable = value == "on"
-		return true, nil
+		return nil
+	case st.Default && s.db.o.Standby: // RESET is no request to write.
+		return nil
 	}
-	return true, s.setReadOnly(value == "on")
+	return s.setReadOnly(value == "on")
 }
 
 func (s *Session) setIsolation(level string) error {
