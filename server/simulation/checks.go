@@ -67,6 +67,19 @@ func (r *run) check(o Operation) (err error) {
 	return nil
 }
 
+// closeWindows lets the final views emit what they still hold, because a fault in an open window shows only then. It follows the last check,
+// from which a further write could hide a view that has not caught up.
+func (r *run) closeWindows() error {
+	isFinal := func(d row) bool { return views[d["name"]].closes != "" }
+	if !slices.ContainsFunc(r.model.worlds[0].rows("definitions"), isFinal) {
+		return nil
+	}
+	if err := r.play(Operation{"sql", []string{"click(0,1,120)"}}); err != nil {
+		return err
+	}
+	return r.play(Operation{Verb: "check"})
+}
+
 // settle ends the faults and the work in the background, and waits until the leader has applied all writes.
 func (r *run) settle() error {
 	if err := r.joinBackground(); err != nil {

@@ -86,6 +86,9 @@ var operations = map[string]func(*run, Operation) error{
 	"measure": (*run).measure,
 }
 
+// lastCheck follows each History. Its words are the checks that take too long for every "check".
+var lastCheck = Operation{"check", []string{"past", "topics", "erasures"}}
+
 // run is the state of one History. It belongs to the goroutine of Run.
 type run struct {
 	setup   Operation
@@ -137,7 +140,10 @@ func Run(h History, out io.Writer) error {
 			return err
 		}
 	}
-	if err := r.play(Operation{Verb: "check", Words: []string{"past", "topics", "erasures"}}); err != nil {
+	if err := r.play(lastCheck); err != nil {
+		return err
+	}
+	if err := r.closeWindows(); err != nil {
 		return err
 	}
 	if err := r.checkGrowth(); err != nil {

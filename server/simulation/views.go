@@ -79,7 +79,7 @@ var views = map[string]view{
 	"rises": {options: final, closes: "ts + interval '30 seconds'",
 		query: "SELECT * FROM clicks MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts MEASURES high.ts AS ts, high.id AS id PATTERN (low high) WITHIN INTERVAL '30' SECOND " +
 			"DEFINE low AS v < 5, high AS v >= 5 AND id <> $mark)"},
-	"hours": {options: final, closes: "day + hour + interval '10 minutes'",
+	"hours": {options: final, closes: "day + hour + interval '1 minute'",
 		query: "SELECT window_start::date AS day, window_start::time AS hour, count(*) AS n, $n AS variant FROM tumble(clicks, ts, '1 minute') WHERE id <> $mark GROUP BY window_start"},
 	"rolled": {options: final, closes: "window_end",
 		query: "SELECT window_end, k, count(*) AS n, $n AS variant FROM (SELECT DISTINCT window_end, k, v FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark) d GROUP BY 1, ROLLUP (k)"},
