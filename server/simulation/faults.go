@@ -67,6 +67,11 @@ func (r *run) heal() error {
 	if err := r.joinBackground(); err != nil {
 		return err
 	}
+	if s := r.servers[0]; s.current.hasStoppedView {
+		if err := r.stopCleanly(s); err != nil {
+			return err
+		}
+	}
 	var failure error
 	err := eventually(func() error {
 		for _, s := range r.servers {

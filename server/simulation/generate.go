@@ -123,12 +123,27 @@ func (g *generator) insertUpkeep() {
 	if g.history[0].has("cluster") && len(finals) > 0 {
 		g.add("break %s %s after=%d", g.oneOf(finals...), g.member(), g.IntN(2)*g.IntN(200))
 	}
+	if !g.history[0].has("cluster") && len(finals) > 0 && g.chance(50) {
+		g.stopView(g.oneOf(finals...))
+	}
 	if g.history[0].has("short-history") && g.chance(50) {
 		g.history[0].Words = append(g.history[0].Words, g.some([]string{"short-log"}, 75)...)
 		g.add("churn")
 		g.add("sleep for=%s", g.oneOf("80s", "150s", "200s"))
 	}
 	g.history = append(g.history, rest...)
+}
+
+// stopView stops a view of a single node, which then misses some writes. A replacement or a crash may follow before any checkpoint.
+func (g *generator) stopView(name string) {
+	g.add("break %s", name)
+	g.write()
+	if g.chance(50) {
+		g.add("replace %s variant=%d", name, g.IntN(4))
+	}
+	if g.chance(50) {
+		g.restart()
+	}
 }
 
 // GenerateYear returns a History that does the same work in each of some parts of a year, so that nothing may grow. The servers are down

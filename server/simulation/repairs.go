@@ -9,14 +9,15 @@ import (
 	"github.com/miracledb/miracledb/server/simulation/machine"
 )
 
-// breakView stops a final view on one member alone, and waits until that member has taken it from the others. With "after" the member
-// also loses its power after so many changes of files.
+// breakView makes the next step of a final view panic on one server. A single node's view stays stopped until it is replaced, or the node
+// starts again, which is at the next check at the latest. In a cluster, breakView waits until the member has taken the view from the
+// others. With "after" the member also loses its power after so many changes of files.
 func (r *run) breakView(o Operation) error {
 	if err := r.check(Operation{}); err != nil {
 		return err
 	}
 	name := o.subject()
-	if len(r.servers) == 1 || views[name].closes == "" || r.model.worlds[0].of("definitions")[name] == nil {
+	if views[name].closes == "" || r.model.worlds[0].of("definitions")[name] == nil {
 		return nil
 	}
 	s := r.victim(o)
@@ -32,6 +33,10 @@ func (r *run) breakView(o Operation) error {
 	}
 	if !await(func() bool { return s.failingView.Load() == 0 }) {
 		return violation("a view equals its query", "%s takes no step on %s", name, s.Address)
+	}
+	if len(r.servers) == 1 {
+		s.current.hasStoppedView = true
+		return nil
 	}
 	if after := o.number("after"); after > 0 {
 		s.PlanCrash(after, machine.Crash{PowerCut: true})

@@ -39,6 +39,8 @@ type process struct {
 	// ready is closed when the node first serves clients, and returned when its goroutines have ended. failure may then be read.
 	ready, returned chan struct{}
 	failure         error
+	// hasStoppedView is set if only a restart is certain to make all views run again.
+	hasStoppedView bool
 }
 
 func newServer(m *machine.Machine, c node.Config) *server {
