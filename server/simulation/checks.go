@@ -220,7 +220,7 @@ func (in *inspection) compareView(name string, variant int) error {
 		if difference != "" {
 			return violation("a view equals its query", "%s: %s", name, difference)
 		}
-		return nil
+		return in.checkOrder(name, results[1], results[0])
 	}
 	if wrong := ofAnyVariant(results[1]).minus(ofAnyVariant(results[0])); len(wrong) > 0 {
 		return violation("final rows are right", "%s has %s, which its query does not give", name, abbreviate(wrong))
@@ -229,6 +229,20 @@ func (in *inspection) compareView(name string, variant int) error {
 		return violation("final rows never change", "%s has lost %s", name, abbreviate(lost))
 	}
 	in.finalRows[name] = got
+	return nil
+}
+
+// checkOrder compares two sequences of a view's rows. The manual promises only the order of each partition, so it needs a run with one.
+func (r *run) checkOrder(name string, got, want []row) error {
+	if !views[name].ordered || r.source.partitions > 1 {
+		return nil
+	}
+	got, want = r.erasures.without(got), r.erasures.without(want)
+	for i := range min(len(got), len(want)) {
+		if got[i].String() != want[i].String() {
+			return violation("events keep their order", "row %d of %s is %v instead of %v", i+1, name, got[i], want[i])
+		}
+	}
 	return nil
 }
 

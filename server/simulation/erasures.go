@@ -24,9 +24,13 @@ type erasures struct {
 	unreached map[string]bool
 }
 
+// without returns the rows that cannot have been erased.
+func (e *erasures) without(rows []row) []row {
+	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return e.events[r["note"]] })
+}
+
 func (e *erasures) describeDifference(got, want []row) string {
-	isErased := func(r row) bool { return e.events[r["note"]] }
-	return describeDifference(bagOf(slices.DeleteFunc(got, isErased)), bagOf(slices.DeleteFunc(want, isErased)))
+	return describeDifference(bagOf(e.without(got)), bagOf(e.without(want)))
 }
 
 // erase erases a key of accounts or ledger.

@@ -25,6 +25,9 @@ func (r *run) checkPublication(at *server, name, relation string) error {
 			status, _ := r.client.rows(at, "SELECT * FROM miracledb_publications") // It only explains the violation.
 			return violation("changes add up", "the publication %s of %s: %s; %v", name, relation, difference, status)
 		}
+		if err := r.checkOrder(relation, got, want); err != nil {
+			return fmt.Errorf("in the publication %s: %w", name, err)
+		}
 		return nil
 	})
 }

@@ -21,6 +21,8 @@ type view struct {
 	oracle string
 	// closes is set for a final view. It is the event time at which a row of the oracle must be in the view.
 	closes string
+	// ordered is set if the view keeps the order of its stream.
+	ordered bool
 	// open is set if the view meets a fault that is not fixed yet: see testdata/open.
 	open bool
 }
@@ -61,8 +63,8 @@ var views = map[string]view{
 	"spent":    {query: "SELECT a.team, count(DISTINCT c.v) AS kinds, sum(c.v) + $n AS total FROM clicks c JOIN accounts a ON a.id = c.k WHERE c.id <> $mark GROUP BY a.team"},
 	"open":     {query: "SELECT window_start, count(*) + $n AS n FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark GROUP BY window_start"},
 	"balances": {index: "total", query: "SELECT k, sum(amount) + $n AS total, last(note, _revision) AS latest, chain(amount ORDER BY _revision) FROM ledger WHERE amount <> $mark GROUP BY k"},
-	"deposits": {index: "k", query: "SELECT k, id, amount, note FROM ledger WHERE amount > 2 AND amount <> $mark"},
-	"clean":    {index: "k", query: "SELECT id, k, v, ts FROM clicks WHERE v <> 3 AND id <> $mark"},
+	"deposits": {ordered: true, index: "k", query: "SELECT k, id, amount, note FROM ledger WHERE amount > 2 AND amount <> $mark"},
+	"clean":    {ordered: true, index: "k", query: "SELECT id, k, v, ts FROM clicks WHERE v <> 3 AND id <> $mark"},
 	"by_key":   {needs: "clean", query: "SELECT k, count(*) + $n AS n FROM clean WHERE id <> $mark GROUP BY k"},
 	"closed": {options: final, closes: "window_end", index: "k",
 		query: "SELECT window_start, window_end, k, count(*) AS n, sum(v) AS total, $n AS variant FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark GROUP BY 1, 2, 3"},
