@@ -7,7 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -41,6 +43,9 @@ func TestSeeds(t *testing.T) {
 	for ; *duration == 0 && ran < count && !t.Failed() || time.Since(began) < *duration; ran++ {
 		seed := *firstSeed + uint64(ran)
 		h := Generate(seed, *withOpen)
+		if *seeds == 1 {
+			t.Logf("seed %d:\n%s", seed, h)
+		}
 		v := w.run(t, h)
 		if v.Guarantee == "" {
 			continue
@@ -106,6 +111,8 @@ func TestRecordedHistories(t *testing.T) {
 			if v := w.repeat(t, h, count); v.Guarantee != "" {
 				h, v = w.shrink(t, h, v)
 				report(t, name, h, v)
+			} else if *replayed != "" {
+				t.Logf("%d runs were abandoned; the last trace:\n%s", w.abandoned, w.stop())
 			}
 		})
 	}
@@ -160,7 +167,58 @@ func readHistory(t *testing.T, file string) History {
 	if err != nil {
 		t.Fatalf("%s: %v", file, err)
 	}
+	if unknown := findUnknownWords(h); len(unknown) > 0 {
+		t.Fatalf("%s: no seed has words like %q", file, unknown)
+	}
 	return h
+}
+
+// findUnknownWords finds misspellings. Operations ignore the words that they do not know, so a history with one would pass in vain.
+func findUnknownWords(h History) (unknown []string) {
+	for _, o := range h {
+		for _, word := range o.Words {
+			if !knownForms()[formOf(word)] {
+				unknown = append(unknown, word)
+			}
+		}
+	}
+	return unknown
+}
+
+var knownForms = sync.OnceValue(func() map[string]bool {
+	all := append(GenerateYear("", 3), lastCheck)
+	for seed := range uint64(1000) {
+		all = append(all, Generate(seed, true)...)
+	}
+	forms := map[string]bool{}
+	for _, o := range all {
+		for _, word := range o.Words {
+			forms[formOf(word)] = true
+		}
+	}
+	return forms
+})
+
+// formOf returns a word without its numbers. The changes of a write have one form, because a write refuses those that it does not know.
+func formOf(word string) string {
+	name, value, _ := strings.Cut(word, "=")
+	if strings.Contains(word, "(") {
+		return "()"
+	}
+	if _, err := strconv.Atoi(value); err == nil {
+		return name + "=1"
+	}
+	if _, err := time.ParseDuration(value); err == nil {
+		return name + "=1s"
+	}
+	return word
+}
+
+func TestMisspelledWordsAreFound(t *testing.T) {
+	h, err := Parse("setup clustr partitions=7\ncreate closd\ncreate closed\nsleep for=5\nsleep for=1m5s\nsql put(1,1,1)\ncheck topics")
+	if got, want := findUnknownWords(h), []string{"clustr", "closd", "for=5"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q (%v), want %q", got, err, want)
+	}
 }
 
 func TestSeedGivesOneHistoryThatItsTextKeeps(t *testing.T) {

@@ -99,7 +99,7 @@ func (w *worker) run(t *testing.T, h History) (v verdict) {
 	if err != nil {
 		v = verdict{Guarantee: "no panic", Message: "the process has died"}
 	}
-	v.Trace = string(bytes.TrimLeft(output, "\x00"))
+	v.Trace = string(output)
 	return v
 }
 
@@ -122,7 +122,7 @@ func (w *worker) stop() []byte {
 	info, _ := w.output.Stat()
 	output := make([]byte, info.Size())
 	_, _ = w.output.ReadAt(output, 0)
-	return output
+	return bytes.TrimLeft(output, "\x00") // Truncate does not move the child's offset.
 }
 
 // serveIfWorker answers the histories on the standard input, if this process is a worker.
