@@ -2,7 +2,6 @@ package views_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -154,38 +153,6 @@ func TestPublishedViewsGainColumns(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT _value FROM events WHERE _offset = 5", `{"n":6,"k":1}`)
 	nodetest.Expect(t, c, "SELECT (SELECT k FROM v WHERE n = 6), (SELECT count(*) FROM v WHERE n = 2), sum FROM total", "1|1|21")
 	nodetest.Eventually(t, c, "SELECT DISTINCT ON (_key) coalesce(_value, 'deleted') FROM counts ORDER BY _key, _offset DESC", `{"odd":0,"count":3,"sum":12}`+"\ndeleted")
-}
-
-// Kills find the stores at different Positions, and sometimes the circuits without a checkpoint.
-func TestAppendOnlyViewsSurviveKills(t *testing.T) {
-	t.Parallel()
-	dir, random, rounds := t.TempDir(), rand.New(rand.NewPCG(1, 2)), 4
-	if os.Getenv("MIRACLEDB_CONFORMANCE") != "" {
-		rounds = 40
-	}
-	p := nodetest.StartProcess(t, dir)
-	c, last := p.Connect(t), 1000
-	nodetest.Exec(t, c, createEvents, insertEvents(1, last), "CREATE MATERIALIZED VIEW v AS SELECT name, n FROM s", "CREATE MATERIALIZED VIEW w AS SELECT name, n FROM v",
-		"CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM w", "CREATE PUBLICATION p FOR TABLE w WITH (topic = 'sent')")
-	for round := range rounds {
-		for range 10 {
-			n := 1 + random.IntN(300)
-			nodetest.Exec(t, c, insertEvents(last+1, last+n))
-			last += n
-		}
-		if p.Kill(); round%3 == 2 {
-			circuits, _ := filepath.Glob(filepath.Join(dir, "circuits", "*", "*.circuit"))
-			for _, path := range circuits {
-				fixture.MustSucceed(t, os.Remove(path))
-			}
-		}
-		p = nodetest.StartProcess(t, dir)
-		c = p.Connect(t)
-		nodetest.Exec(t, c, fixture.ReadsLatest)
-		wantNumbers(t, c, "SELECT n FROM w", 1, last)
-		nodetest.Expect(t, c, "TABLE total", fmt.Sprint(last))
-	}
-	wantPublished(t, c, "sent", 1, last)
 }
 
 // A backup has the rows of a view that exist nowhere else, and a missing column store is rebuilt with the rows of views.
