@@ -180,7 +180,7 @@ func narrow(worlds []*world, relation string, got []row) (left []*world, _ error
 func (in *inspection) checkDefinition(d row, worlds []*world) error {
 	name := d["name"]
 	if _, isView := views[name]; !isView {
-		if in.isPaused {
+		if in.isPaused || time.Since(in.published[name]) > topicRetention { // The first changes may have left the topic.
 			return nil
 		}
 		if d["of"] == "readings" {

@@ -133,7 +133,7 @@ func (r *run) checkTopics(at *server, worlds []*world) error {
 
 // mayHaveLostRecords reports whether a retention may have removed the beginning of a topic.
 func (r *run) mayHaveLostRecords() bool {
-	return r.setup.has("short-log") || time.Since(r.trace.began) > 7*24*time.Hour
+	return r.setup.has("short-log") || time.Since(r.trace.began) > topicRetention
 }
 
 // compact lets the cleaner compact the topic of a table from now on, and checks what its first round leaves.

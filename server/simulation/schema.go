@@ -17,6 +17,8 @@ const (
 	watermark = 5 * time.Second
 	// retention is that of the stream readings.
 	retention = 10 * time.Minute
+	// topicRetention is the default of a topic.
+	topicRetention = 7 * 24 * time.Hour
 	// archiveDir and backupDir are repositories.
 	archiveDir, backupDir = "/shared/archive", "/shared/backups"
 	archiveEvery          = time.Second
