@@ -67,6 +67,19 @@ func (r *run) check(o Operation) (err error) {
 	return nil
 }
 
+// closeWindows lets the final views emit what they still hold, because a fault in an open window shows only then. It follows the last check,
+// from which a further write could hide a view that has not caught up.
+func (r *run) closeWindows() error {
+	isFinal := func(d row) bool { return views[d["name"]].closes != "" }
+	if !slices.ContainsFunc(r.model.worlds[0].rows("definitions"), isFinal) {
+		return nil
+	}
+	if err := r.play(Operation{"sql", []string{"click(0,1,120)"}}); err != nil {
+		return err
+	}
+	return r.play(Operation{Verb: "check"})
+}
+
 // settle ends the faults and the work in the background, and waits until the leader has applied all writes.
 func (r *run) settle() error {
 	if err := r.joinBackground(); err != nil {
@@ -167,7 +180,7 @@ func narrow(worlds []*world, relation string, got []row) (left []*world, _ error
 func (in *inspection) checkDefinition(d row, worlds []*world) error {
 	name := d["name"]
 	if _, isView := views[name]; !isView {
-		if in.isPaused {
+		if in.isPaused || time.Since(in.published[name]) > topicRetention { // The first changes may have left the topic.
 			return nil
 		}
 		if d["of"] == "readings" {
@@ -207,7 +220,7 @@ func (in *inspection) compareView(name string, variant int) error {
 		if difference != "" {
 			return violation("a view equals its query", "%s: %s", name, difference)
 		}
-		return nil
+		return in.checkOrder(name, results[1], results[0])
 	}
 	if wrong := ofAnyVariant(results[1]).minus(ofAnyVariant(results[0])); len(wrong) > 0 {
 		return violation("final rows are right", "%s has %s, which its query does not give", name, abbreviate(wrong))
@@ -216,6 +229,20 @@ func (in *inspection) compareView(name string, variant int) error {
 		return violation("final rows never change", "%s has lost %s", name, abbreviate(lost))
 	}
 	in.finalRows[name] = got
+	return nil
+}
+
+// checkOrder compares two sequences of a view's rows. The manual promises only the order of each partition, so it needs a run with one.
+func (r *run) checkOrder(name string, got, want []row) error {
+	if !views[name].ordered || r.source.partitions > 1 {
+		return nil
+	}
+	got, want = r.erasures.without(got), r.erasures.without(want)
+	for i := range min(len(got), len(want)) {
+		if got[i].String() != want[i].String() {
+			return violation("events keep their order", "row %d of %s is %v instead of %v", i+1, name, got[i], want[i])
+		}
+	}
 	return nil
 }
 
