@@ -210,7 +210,7 @@ const defaultLargest = 1048588
 
 // batchLimit is the size of the largest batch that a topic takes.
 func (l *Log) batchLimit(name string) int {
-	return min(cmp.Or(l.settingsOf(name).largest, defaultLargest), int(limit.KafkaRequest))
+	return min(cmp.Or(l.settingsOf(name).largest, defaultLargest), int(limit.KafkaRequest-limit.MiB)) // A request has more than its batch.
 }
 
 // LargestBatch implements log.SharedLog.

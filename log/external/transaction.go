@@ -10,12 +10,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 )
 
 // maxTries is how often an append is written after more foreign records than a round can order, before it fails.
 const maxTries = 10
+
+// requestBytes bounds the batches that are sent together. A broker answers a request that is too large only by closing the connection, so
+// that request would be repeated for ever.
+const requestBytes = int(limit.KafkaRequest / 4)
 
 var (
 	// errWithdrawn means that the cluster has accepted a group's records, and that they must not be committed. The items that have no answer are
@@ -83,8 +88,13 @@ func (t *transaction) send(ctx context.Context, batches []log.PartitionBatch, mo
 	t.sendings = append(t.sendings, left...)
 	for len(left) > 0 {
 		now, round, later := map[place][]byte{}, map[place]*sending{}, []*sending(nil)
+		size := 0
 		for _, s := range left {
-			if round[s.at] != nil {
+			if round[s.at] == nil {
+				size += len(s.batch)
+			}
+			// The size only rises, so no batch overtakes an earlier one of its partition.
+			if round[s.at] != nil || len(round) > 0 && size > requestBytes {
 				later = append(later, s)
 				continue
 			}

@@ -2,6 +2,7 @@ package external
 
 import (
 	"context"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
 	"github.com/miracledb/miracledb/log/record"
@@ -62,5 +64,32 @@ func TestTailBytes(t *testing.T) {
 	}
 	if n := len(l.mu.tail); n != 10 {
 		t.Errorf("%d entries of 100 bytes are kept, want 10", n)
+	}
+}
+
+// A broker closes the connection of a request above its socket.request.max.bytes, however often it is sent.
+func TestAppendLargerThanARequest(t *testing.T) {
+	in := &instance{t: t, brokers: broker(t)}
+	l := in.start(t)
+	const partitions = 12
+	topic := logtest.CreateTopic(t, l, "wide", partitions, map[string]string{"cleanup.policy": "delete", "max.message.bytes": "16000000"})
+	value := make([]byte, limit.KafkaRequest/10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+	var a log.Append
+	for i := range int32(partitions) {
+		var b record.Builder
+		b.Add(1, nil, value)
+		batch, err := b.Build()
+		must(t, err)
+		a.Batches = append(a.Batches, log.PartitionBatch{Partition: log.Partition{Topic: topic.ID, Index: i}, Batch: batch})
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err := log.Commit(ctx, l, a)
+	must(t, err)
+	for _, b := range a.Batches {
+		if got, err := l.Bounds(b.Partition); err != nil || got.End == 0 {
+			t.Errorf("partition %d: %+v, %v", b.Partition.Index, got, err)
+		}
 	}
 }
