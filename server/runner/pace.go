@@ -6,6 +6,7 @@ import (
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/apply"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // defaultPace is how long small commits gather while nobody waits for them. A tick costs about as much as a small transaction, whatever
@@ -23,12 +24,12 @@ func (r *Runner) Hurry() {
 	}
 }
 
-// pause lets the next commits gather after entries that are all commits of SQL, and on a follower after any. Readers
+// pause lets the next appends gather after entries that were in no hurry, and on a follower after any. Readers
 // of the heap and of versions end it with Hurry.
 func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 	size, follows := 0, r.Follows()
 	for i := range applied {
-		if !follows && (applied[i].Txn == 0 || applied[i].Attachment == nil) {
+		if !follows && !r.mayGather(&applied[i]) {
 			return
 		}
 		for _, b := range applied[i].Batches {
@@ -43,4 +44,19 @@ func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 	case <-time.After(r.o.Pace):
 	case <-ctx.Done():
 	}
+}
+
+// mayGather reports whether an append is a commit of SQL, or has only records of users' topics without a schema, which no store takes.
+func (r *Runner) mayGather(e *log.Entry) bool {
+	if e.Txn != 0 && e.Attachment != nil {
+		return true
+	}
+	for _, b := range e.Batches {
+		topic, _ := r.o.Log.TopicByID(b.Partition.Topic)
+		rel, known := r.o.Catalog.Current().ByTopic(b.Partition.Topic)
+		if topic.Internal || !known || rel.Kind != catalog.Raw {
+			return false
+		}
+	}
+	return len(e.Batches) > 0
 }

@@ -69,7 +69,7 @@ type Options struct {
 
 	// LargeTick is how many records take effect with an append whose changes are not held in memory; 0: 100,000.
 	LargeTick int64
-	// Pace is how long small commits gather for one tick while nobody waits for them; 0: 20 ms.
+	// Pace is how long small commits, and the records of topics without a schema, gather for one tick while nobody waits for them; 0: 20 ms.
 	Pace time.Duration
 
 	// CheckpointInterval and CheckpointRecords say when a checkpoint is due, whichever comes first; 0: 30 s, a million.
