@@ -96,6 +96,9 @@ type Session interface {
 	// say otherwise by BEGIN, COMMIT or ROLLBACK.
 	Group()
 
+	// Pipeline says that further statements may follow the next one before Sync. They share an implicit transaction, which is no block.
+	Pipeline()
+
 	// Sync ends the implicit transaction, if there is one: commits it, or rolls it back when a statement failed.
 	Sync(ctx context.Context) error
 

@@ -496,8 +496,12 @@ func (c *conn) execute(ctx context.Context) error {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "portal %q cannot be run", m.Portal)
 	}
 	if p.result == nil {
-		if err := c.spend(ctx, !c.syncFollows(), p.st.prepared.Statement()); err != nil {
+		more := !c.syncFollows()
+		if err := c.spend(ctx, more, p.st.prepared.Statement()); err != nil {
 			return err
+		}
+		if more {
+			c.session.Pipeline()
 		}
 		r, err := c.session.Execute(ctx, p.st.prepared, p.args)
 		if err != nil {

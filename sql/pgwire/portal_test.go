@@ -80,7 +80,7 @@ func (c *client) pipeline(statements ...string) string {
 	return strings.Join(slices.DeleteFunc(c.until(), isOther), ", ")
 }
 
-func TestLocalSettingsLastUntilSync(t *testing.T) {
+func TestSettingsBelongToTheImplicitTransaction(t *testing.T) {
 	c := start(t, nodetest.Start(t))
 	c.query("CREATE TABLE t (id int); CREATE ROLE reader")
 	const insert, tenant = "INSERT INTO t VALUES (1)", "SELECT current_setting('app.tenant', true)"
@@ -98,6 +98,13 @@ func TestLocalSettingsLastUntilSync(t *testing.T) {
 		{[]string{tenant}, "Row "},
 		{[]string{"SET TRANSACTION READ ONLY"}, ""},
 		{[]string{insert, "SELECT count(*) FROM t"}, "Row 1"},
+		{[]string{"SELECT 1", "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE"}, "Row 1, Error 25001 0"},
+		{[]string{insert, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE"}, "Error 25001 0"},
+		{[]string{"SELECT 1", "COMMIT", "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE"}, "Row 1"},
+		{[]string{"SET ROLE reader", "SELECT 1 / 0"}, "Error 22012 0"},
+		{[]string{"SELECT current_user"}, "Row miracledb"},
+		{[]string{"SET ROLE reader", "SELECT 1"}, "Row 1"},
+		{[]string{"SELECT current_user"}, "Row reader"},
 	} {
 		if got := c.pipeline(each.statements...); got != each.want {
 			t.Errorf("%q: %s, want %s", each.statements, got, each.want)

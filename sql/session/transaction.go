@@ -43,6 +43,9 @@ type transaction struct {
 // Group says that the statements up to the next Sync came as one text: see sql.Session.
 func (s *Session) Group() { s.grouped = true }
 
+// Pipeline implements sql.Session.
+func (s *Session) Pipeline() { s.begin() }
+
 // inBlock reports whether the next statement shares its transaction with others.
 func (s *Session) inBlock() bool { return s.block || s.grouped || s.inRoutine() }
 
