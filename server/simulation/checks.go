@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"strconv"
 	"time"
@@ -350,9 +351,9 @@ func (r *run) rest(Operation) error {
 
 func (r *run) checkIdleGrowth(period time.Duration) error {
 	slack := 5 * int(period/time.Minute)
-	before, earlier := r.countResources(), r.listFiles()
+	before, earlier := r.countResourcesAndMemory(), r.listFiles()
 	time.Sleep(period)
-	for what, n := range r.countResources() {
+	for what, n := range r.countResourcesAndMemory() {
 		if n > before[what]+slack {
 			added := slices.DeleteFunc(r.listFiles(), func(name string) bool { return slices.Contains(earlier, name) })
 			return violation("nothing leaks", "in an idle system, the %s rose from %d to %d; the new files are %v", what, before[what], n, added)
@@ -369,6 +370,20 @@ func (r *run) listFiles() (names []string) {
 		}
 	}
 	return names
+}
+
+// countResourcesAndMemory gives counts that can be compared only until a server ends, because a crashed process keeps its memory here.
+func (r *run) countResourcesAndMemory() map[string]int {
+	runtime.GC()
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	live := int64(memory.HeapAlloc)
+	for _, s := range r.servers {
+		live -= sizeOf(s.Files(), dataDir) // The disks are in the same heap.
+	}
+	counts := r.countResources()
+	counts["MiB of live memory"] = int(live >> 20)
+	return counts
 }
 
 func (r *run) countResources() map[string]int {

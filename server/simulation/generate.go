@@ -389,7 +389,7 @@ func (g *generator) crashRepeatedly() {
 
 // replayBriefly crashes soon after checkpoints. In a long replay, the other writes would hide what is forgotten of one.
 func (g *generator) replayBriefly() {
-	for range 3 + g.IntN(4) {
+	for round := range 3 + g.IntN(4) {
 		g.write()
 		g.add("flush checkpoint")
 		g.write()
@@ -399,6 +399,9 @@ func (g *generator) replayBriefly() {
 			g.write()
 		}
 		g.add("flush %s", g.oneOf("tables", "tables", "tables views", "tables columnar", "views columnar"))
+		if round == 1 { // A view without a checkpoint must find its place among stores that are ahead, too.
+			g.add("forget kill")
+		}
 		g.add("crash %s", g.oneOf("kill", "power"))
 		g.add("read %s", g.view())
 	}
