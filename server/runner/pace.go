@@ -24,7 +24,7 @@ func (r *Runner) Hurry() {
 	}
 }
 
-// pause lets the next appends gather after entries that were in no hurry, and on a follower after any. Readers
+// pause lets the next appends gather after entries for which mayGather holds, and on a follower after any. Readers
 // of the heap and of versions end it with Hurry.
 func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 	size, follows := 0, r.Follows()
