@@ -80,7 +80,14 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	if k.v == nil {
 		return nil
 	}
-	return k.conclude(t)
+	if err := k.conclude(t); err != nil {
+		return err
+	}
+	// A reader of the status may be unable to claim the task for long, and would then not find the view at all.
+	if t.Definition != nil {
+		k.Describe()
+	}
+	return nil
 }
 
 // advance brings the circuit and the stored rows to the end of a step.
