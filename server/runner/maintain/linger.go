@@ -13,7 +13,7 @@ const maxLinger = 200 * time.Millisecond
 type load struct {
 	records  int64
 	lastTick time.Time
-	// ended is closed when the steps no longer linger. It is nil while they do not.
+	// ended exists while the steps linger, and is closed at the end of that wait.
 	ended chan struct{}
 }
 
