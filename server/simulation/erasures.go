@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,6 +67,11 @@ type erasureStatus struct {
 	Unreached []struct{ Kind string }
 }
 
+// mayKeepValues reports whether a data directory may still have the erased values.
+func (s erasureStatus) mayKeepValues() bool {
+	return !s.Complete || slices.ContainsFunc(s.Unreached, func(c struct{ Kind string }) bool { return c.Kind != "backup" })
+}
+
 // checkErasures waits until all erasures are complete, and searches all files for the values that they have reached.
 func (r *run) checkErasures(at *server) error {
 	// An erasure waits for publications, and that of a failing view waits until its rows are corrected.
@@ -80,16 +86,33 @@ func (r *run) checkErasures(at *server) error {
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(status.Unreached, func(c struct{ Kind string }) bool { return c.Kind != "backup" }) {
+		if !status.mayKeepValues() {
 			gone = append(gone, notes...)
 		}
 	}
 	for _, s := range r.servers {
-		if err := r.searchFiles(s, gone); err != nil {
+		if err := r.searchFiles(s, gone, r.model.worlds); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// checkRestoredErasures searches the files of a restored copy, unless it reports that they may have erased values. The copy has repeated
+// the erasures after its target under other ids.
+func (r *run) checkRestoredErasures(copied *server, worlds []*world) error {
+	rows, err := r.client.rows(copied, "SELECT erasures('accounts') || erasures('ledger') AS list")
+	if err != nil {
+		return r.judge("the erasures of a copy", err)
+	}
+	var list []erasureStatus
+	if err := json.Unmarshal([]byte(rows[0]["list"]), &list); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(list, erasureStatus.mayKeepValues) {
+		return nil
+	}
+	return r.searchFiles(copied, slices.Concat(slices.Collect(maps.Values(r.erasures.notes))...), worlds)
 }
 
 func (r *run) awaitErasure(at *server, id string) (status erasureStatus, err error) {
@@ -122,11 +145,11 @@ func (r *run) awaitErasure(at *server, id string) (status erasureStatus, err err
 }
 
 // findAbandonedTopics returns the ids of the topics whose publications have lost their views. The manual leaves those copies to the user.
-func (r *run) findAbandonedTopics(s *server) (ids []string) {
+func (r *run) findAbandonedTopics(s *server, worlds []*world) (ids []string) {
 	_ = s.current.withNode(func(_ context.Context, n *node.Node) error { // Without a node, all files are searched.
 		for name := range r.published {
 			isLost := func(w *world) bool { return w.of("definitions")[name] == nil }
-			if topic, ok := n.Log.Topic(name); ok && slices.ContainsFunc(r.model.worlds, isLost) {
+			if topic, ok := n.Log.Topic(name); ok && slices.ContainsFunc(worlds, isLost) {
 				ids = append(ids, topic.ID.String())
 			}
 		}
@@ -135,7 +158,7 @@ func (r *run) findAbandonedTopics(s *server) (ids []string) {
 	return ids
 }
 
-func (r *run) searchFiles(s *server, notes []string) error {
+func (r *run) searchFiles(s *server, notes []string, worlds []*world) error {
 	if len(notes) == 0 {
 		return nil
 	}
@@ -143,7 +166,7 @@ func (r *run) searchFiles(s *server, notes []string) error {
 	if err != nil {
 		return err
 	}
-	abandoned := r.findAbandonedTopics(s)
+	abandoned := r.findAbandonedTopics(s, worlds)
 	for _, f := range files {
 		if slices.ContainsFunc(abandoned, func(id string) bool { return strings.Contains(f.Path, id) }) {
 			continue

@@ -198,6 +198,7 @@ var episodes = []step{
 	{30, (*generator).races},
 	{25, (*generator).crashRepeatedly},
 	{25, (*generator).replayBriefly},
+	{15, (*generator).forgetBehind},
 	{15, (*generator).changeRights},
 	{25, (*generator).crashBeforeCheckpoint},
 	{12, (*generator).suspend},
@@ -405,6 +406,19 @@ func (g *generator) replayBriefly() {
 		g.add("crash %s", g.oneOf("kill", "power"))
 		g.add("read %s", g.view())
 	}
+}
+
+// forgetBehind loses the checkpoints while the stored rows of an append-only view are behind the tables. The start must then find out which
+// rows that view lacks.
+func (g *generator) forgetBehind() {
+	name := g.oneOf("deposits", "clean")
+	g.add("create %s", name)
+	for _, stores := range []string{"checkpoint", "tables"} {
+		g.add("sql event(%d,%d) click(%[1]d,%[2]d,1)", g.IntN(keys), 1+g.IntN(9))
+		g.write()
+		g.add("flush %s", stores)
+	}
+	g.add("forget kill")
 }
 
 // crashBeforeCheckpoint crashes when a replacement is in the log, and the checkpoint that follows it is not complete.

@@ -195,12 +195,19 @@ func (r *run) restore(o Operation) error {
 	if err := r.startAndWait(s); err != nil {
 		return violation("a restore starts", "%v", err)
 	}
-	copied := &inspection{run: r, at: s, finalRows: map[string]bag{}, isCopy: true, isPaused: o.has("paused")}
-	if _, err := copied.checkAll(worlds); err != nil {
-		return fmt.Errorf("in the copy of %v: %w", target, err)
-	}
-	if err := r.checkTopics(s, worlds); err != nil {
+	if err := r.checkCopy(s, worlds, o.has("paused")); err != nil {
 		return fmt.Errorf("in the copy of %v: %w", target, err)
 	}
 	return r.stopCleanly(s)
+}
+
+func (r *run) checkCopy(s *server, worlds []*world, isPaused bool) error {
+	copied := &inspection{run: r, at: s, finalRows: map[string]bag{}, isCopy: true, isPaused: isPaused}
+	if _, err := copied.checkAll(worlds); err != nil {
+		return err
+	}
+	if err := r.checkTopics(s, worlds); err != nil {
+		return err
+	}
+	return r.checkRestoredErasures(s, worlds)
 }
