@@ -19,11 +19,18 @@ func (s *scheduler) refreshStatus(tasks ...*task) {
 	ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
 	defer cancel()
 	for _, k := range tasks {
-		if k.TakeStale() && s.claim(ctx, k) == nil {
+		if k.IsStale() && !s.isInLongStep(k) && s.claim(ctx, k) == nil {
 			k.Describe()
 			s.unclaim(k)
 		}
 	}
+}
+
+// isInLongStep reports whether a task's step has outlasted statusPatience already, so that no further reader should wait for it.
+func (s *scheduler) isInLongStep(k *task) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > statusPatience
 }
 
 // findLag returns the age of the oldest change that a view lacks, and the view that it waits for, or nil.

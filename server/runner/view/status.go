@@ -81,7 +81,7 @@ func (k *Task) sampleFlow() {
 // Describe publishes the status of the view.
 func (k *Task) Describe() {
 	v := k.v
-	k.status.stale.Store(false)
+	defer k.status.stale.Store(false)
 	if v == nil {
 		k.status.described.Store(nil)
 		return
@@ -140,9 +140,8 @@ func (d *described) measure(now time.Time) []ivm.Activity {
 	return nodes
 }
 
-// TakeStale reports whether the view has changed since Describe. It does so once, so that no second reader waits for the same step. Any
-// goroutine may call it, and likewise Status and Explain.
-func (k *Task) TakeStale() bool { return k.status.stale.Swap(false) }
+// IsStale reports whether the view has changed since Describe. Any goroutine may call it, and likewise Status and Explain.
+func (k *Task) IsStale() bool { return k.status.stale.Load() }
 
 // Status returns the view as of the last Describe. ok is false if the task had none.
 func (k *Task) Status() (_ version.Status, ok bool) {
