@@ -1,6 +1,7 @@
 package runner_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -14,21 +15,23 @@ import (
 func TestCanceledBackfillKeepsNoVersion(t *testing.T) {
 	s := nodetest.StartWith(t, node.Config{})
 	c, writer := s.Connect(t), s.Connect(t)
-	nodetest.Exec(t, c, "CREATE TABLE e (n int) WITH (append_only)", "INSERT INTO e VALUES (1000000)", "SET statement_timeout = '4s'")
-	created := make(chan error, 1)
-	go func() {
-		_, err := c.Exec(t.Context(), "CREATE MATERIALIZED VIEW slow AS SELECT max(md5(g::text)) FROM e, generate_series(1, n) g")
-		created <- err
-	}()
+	nodetest.Exec(t, c, "CREATE TABLE e (id int) WITH (append_only)", "INSERT INTO e VALUES (1)")
+	inFirstStep, endFirstStep := gate(t, 1)
+	inSecondStep, endSecondStep := gate(t, 2)
+	pid := c.PgConn().PID()
+	created := background(c, "CREATE MATERIALIZED VIEW slow AS SELECT max(id) FROM e WHERE "+inFirstStep+" AND "+inSecondStep)
 	nodetest.Eventually(t, writer, "SELECT state FROM miracledb_views", "backfilling")
-	// The statement is canceled while the backfill takes these rows, and further ones wait.
 	var seen []*views.Held[*version.Version]
-	for len(created) == 0 {
-		nodetest.Exec(t, writer, "INSERT INTO e VALUES (40000000)", "SELECT FROM e LIMIT 1")
+	// The statement is canceled while the backfill takes the first of these rows, and further ones wait.
+	for id := 2; id < 20; id++ {
+		nodetest.Exec(t, writer, fmt.Sprintf("INSERT INTO e VALUES (%d)", id), "SELECT FROM e LIMIT 1")
 		held, _ := s.Versions.Newest()
 		seen = append(seen, held)
 		_ = held.Release()
+		endFirstStep()
 	}
+	answers(t, writer, fmt.Sprintf("SELECT pg_cancel_backend(%d)", pid), "t")
+	endSecondStep()
 	if err := <-created; err == nil {
 		t.Fatal("the backfill was not canceled")
 	}
