@@ -105,8 +105,9 @@ func (p *Purger) Run(ctx context.Context) error {
 		}
 		backoff.Reset()
 		done = all[len(all)-1].At
-		_ = p.recordDone(done)              // Without the record, the next start purges again.
-		clock.Sleep(ctx, time.Since(began)) // a round rewrites much, so the next erasures gather
+		_ = p.recordDone(done) // Without the record, the next start purges again.
+		// A round rewrites much, so the next erasures gather. The pause is bounded, because the round may have waited out a long outage.
+		clock.Sleep(ctx, min(time.Since(began), purgeAtLeastEvery))
 	}
 	return nil
 }
