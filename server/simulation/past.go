@@ -182,7 +182,7 @@ func (r *run) restore(o Operation) error {
 		}
 	}
 	s := newServer(r.network.NewMachine(), configOf(r.setup))
-	if o.has("member") {
+	if o.has("member") && !r.hadStoppedView { // A member never computes a stopped final view again.
 		s.config.ClusterAddress = s.Address + clusterPort
 	}
 	tool := s.Start()

@@ -35,7 +35,7 @@ func (r *run) breakView(o Operation) error {
 		return violation("a view equals its query", "%s takes no step on %s", name, s.Address)
 	}
 	if len(r.servers) == 1 {
-		s.current.hasStoppedView = true
+		s.current.hasStoppedView, r.hadStoppedView = true, true
 		return nil
 	}
 	if after := o.number("after"); after > 0 {

@@ -104,6 +104,8 @@ type run struct {
 	disturbed bool
 	// wasFull is set once a disk has been full.
 	wasFull bool
+	// hadStoppedView is set once a view of a single node has stopped. A backup may then have it in that state.
+	hadStoppedView bool
 	// exited receives the address of a node that has ended its own process.
 	exited chan string
 
