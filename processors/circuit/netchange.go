@@ -202,6 +202,11 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 			turns = slices.Concat([]turn{{k, -1}}, turns, []turn{{k, 1}})
 		}
 	}
+	running, isRunning := s.nodes[i].operator.(*op.Running)
+	if isRunning {
+		running.BeginChunks()
+		defer running.EndChunks()
+	}
 	for _, t := range turns {
 		err := inputs[t.input].each(t.sign, s.sizes.Piece, func(chunk processors.Batch) error { return s.stepSide(ctx, i, t.input, chunk) })
 		if err != nil {
@@ -209,5 +214,12 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 		}
 	}
 	s.accumulated.bytes -= freed
-	return nil
+	if !isRunning {
+		return nil
+	}
+	rest, _, err := s.stepOnce(ctx, i, make([]processors.Batch, 1))
+	if err != nil {
+		return err
+	}
+	return s.passOn(ctx, i, rest)
 }

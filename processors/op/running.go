@@ -56,6 +56,16 @@ type Running struct {
 
 	old, now runs
 	sweeps   []*sweep
+
+	// inChunks is set between BeginChunks and EndChunks. paused is the sweep that the last chunk has left unfinished, or nil.
+	inChunks bool
+	paused   *pause
+}
+
+// pause is a mark of a group at which the carry has changed, while the results from there on have not changed yet.
+type pause struct {
+	key, position []byte
+	before, after []byte
 }
 
 const (
@@ -90,6 +100,9 @@ type sweep struct {
 	blocks   int
 	// before and after are the old and the new carry at from.
 	before, after []byte
+	// ahead is the pause of an earlier sweep, until this one reaches it. mayPause says that the next chunk may have more of the group.
+	ahead    *pause
+	mayPause bool
 	// The round has the block oldBlock of the old rows, and new blocks from firstBlock on, which begin at the positions starts.
 	oldBlock, firstBlock int
 	starts               [][]byte
@@ -102,16 +115,41 @@ type runs struct {
 	bytes int
 }
 
+// BeginChunks says that the next steps are the chunks of one change, in the order of Places. Each then leaves the rows after its last change
+// to the next, which would otherwise compute them again. An empty step completes the change.
+func (r *Running) BeginChunks() { r.inChunks = true }
+
+// EndChunks follows that empty step, or a failure.
+func (r *Running) EndChunks() { r.inChunks, r.paused = false, nil }
+
+// listSweeps returns a sweep for each group that has staged changes or has paused.
+func (r *Running) listSweeps() (list []*sweep) {
+	for slot, g := range r.touched {
+		if changes := r.rows.changes(slot); len(changes) > 0 {
+			list = append(list, &sweep{g: g, changes: changes})
+		}
+	}
+	if len(list) > 0 {
+		list[len(list)-1].mayPause = r.inChunks
+	}
+	p := r.paused
+	if p == nil {
+		return list
+	}
+	r.paused = nil
+	g := r.fetchGroup(p.key)
+	if i := slices.IndexFunc(list, func(s *sweep) bool { return s.g == g }); i >= 0 {
+		list[i].ahead = p
+		return list
+	}
+	return append(list, &sweep{g: g, ahead: p})
+}
+
 // Step implements processors.Operator.
 func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	r.stage(in)
 	defer r.settle(true)
-	var waiting []*sweep
-	for slot, g := range r.touched {
-		if changes := r.rows.changes(slot); len(changes) > 0 {
-			waiting = append(waiting, &sweep{g: g, changes: changes})
-		}
-	}
+	waiting := r.listSweeps()
 	var out []processors.Batch
 	defer func() { releaseAll(out) }()
 	overflow, meter, held := processors.OverflowOf(ctx), processors.MeterOf(ctx), 0
@@ -167,8 +205,13 @@ func (r *Running) positionOf(entry []byte) []byte {
 
 func carryOf(mark []byte) []byte { return rowOf(mark)[1:] }
 
-// findStart makes a sweep begin at the last mark before its next change.
+// findStart makes a sweep begin at the last mark before its next change, or at a pause that comes first.
 func (r *Running) findStart(s *sweep) {
+	if p := s.ahead; p != nil && (len(s.changes) == 0 || bytes.Compare(s.changes[0].entry, p.position) >= 0) {
+		s.from, s.before, s.after = p.position, p.before, p.after
+		s.blocks, s.ahead = 1, nil
+		return
+	}
 	s.from, s.before, s.blocks = nil, nil, 1
 	behind := append(slices.Clip(r.positionOf(s.changes[0].entry)), 1)
 	r.marks.rows.DescendBelow(r.marks.roots[s.g], behind, func(n uint32, _ int64) bool {
@@ -189,7 +232,7 @@ func (r *Running) removeMarks(s *sweep) {
 	s.to = nil
 	r.marks.rows.AscendFrom(r.marks.roots[s.g], s.from, func(n uint32, _ int64) bool {
 		mark := r.marks.entry(n)
-		if len(passed) == count {
+		if len(passed) == count || s.isPausedAt(orderOf(mark)) {
 			s.to = orderOf(mark)
 			return false
 		}
@@ -197,6 +240,10 @@ func (r *Running) removeMarks(s *sweep) {
 		return true
 	})
 	r.marks.apply(s.g, passed)
+}
+
+func (s *sweep) isPausedAt(position []byte) bool {
+	return s.ahead != nil && bytes.Equal(position, s.ahead.position)
 }
 
 func (s *sweep) covers(entry []byte) bool { return s.to == nil || bytes.Compare(entry, s.to) < 0 }
@@ -296,13 +343,21 @@ func (r *Running) end(s *sweep) bool {
 		s.after = blocks[i].Carry
 	}
 	s.from, s.before = s.to, r.old.Blocks[s.oldBlock].Carry
-	if s.to != nil && !bytes.Equal(s.before, s.after) {
-		rowBytes := 1 + r.now.bytes/max(len(r.now.rows), 1)
-		s.blocks = min(2*s.blocks, chunkRows/blockRows, 1+roundBytes/(blockRows*rowBytes))
-		return true
+	if s.isPausedAt(s.to) { // The later results are still those from before the earlier sweep.
+		s.before, s.ahead = s.ahead.before, nil
 	}
-	s.blocks = 0
-	return len(s.changes) > 0
+	isDone := len(s.changes) == 0 && s.ahead == nil
+	if s.to == nil || bytes.Equal(s.before, s.after) {
+		s.blocks = 0
+		return !isDone
+	}
+	if isDone && s.mayPause {
+		r.paused = &pause{key: bytes.Clone(r.groups.Key(s.g)), position: bytes.Clone(s.to), before: bytes.Clone(s.before), after: bytes.Clone(s.after)}
+		return false
+	}
+	rowBytes := 1 + r.now.bytes/max(len(r.now.rows), 1)
+	s.blocks = min(2*s.blocks, chunkRows/blockRows, 1+roundBytes/(blockRows*rowBytes))
+	return true
 }
 
 // evictBetweenRounds frees what the rounds so far have read from disk, because one change can affect more rows than memory holds.
