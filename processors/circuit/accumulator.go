@@ -5,6 +5,7 @@ import (
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
@@ -103,6 +104,14 @@ func (a *accumulator) eachInMemory(fn func(entry []byte, weight int64) error) er
 		}
 	}
 	return nil
+}
+
+// digest returns a hash of the rows in memory and of their weights, which does not depend on their order. It is 0 without rows.
+func (a *accumulator) digest() (sum uint64) {
+	for _, id := range a.rows.Used() {
+		sum += xxh3.HashSeed(a.rows.Key(id), uint64(a.weights[id]))
+	}
+	return sum
 }
 
 // spill moves the rows in memory to a Tally, which open returns.

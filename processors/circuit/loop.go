@@ -2,6 +2,7 @@ package circuit
 
 import (
 	"context"
+	"math/bits"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -91,10 +92,23 @@ var ErrEndless = errs.New(errs.Limit, "%w", errs.SQL(codes.StatementTooComplex, 
 // iterate gives the head of a loop the derived rows, until no more come.
 func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch) error) error {
 	var deepRows, deepBytes int
+	var earlier uint64
+	_, keepsAll := c.nodes[c.headOf(end)].operator.(op.Union)
 	for iteration := 1; ; iteration++ {
 		frontier := c.takeWaiting(end, derivedRows)
 		if frontier == nil {
 			return nil
+		}
+		// Under UNION ALL the next rows depend on these alone, so rows that come back will do so for ever. Comparing them with those of
+		// each power of two finds a cycle of any length (Brent, 1980).
+		if keepsAll && iteration > freeIterations && frontier.spilled == nil {
+			digest := frontier.digest()
+			if digest != 0 && digest == earlier {
+				return ErrEndless
+			}
+			if bits.OnesCount(uint(iteration)) == 1 {
+				earlier = digest
+			}
 		}
 		err := frontier.each(0, c.sizes.Piece, func(b processors.Batch) error {
 			if iteration > freeIterations {

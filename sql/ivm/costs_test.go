@@ -1,15 +1,20 @@
 package ivm
 
 import (
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
 )
 
 // costQueries has a query for each row of docs/reference/view-costs.md, except those of final views. A new last row changes few results.
@@ -119,5 +124,83 @@ func TestWindowTakesLittleOfThePool(t *testing.T) {
 	v.step(start, rows, 1, tableR)
 	if v.rows != int64(len(rows)) {
 		t.Errorf("the view has %d rows, want %d", v.rows, len(rows))
+	}
+}
+
+// Each chunk of the change would otherwise change the totals of all later rows.
+func TestLargeUpdateComputesRunningTotalAboutOnce(t *testing.T) {
+	const count = 40_000
+	start := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+	var even, odd []row.Row
+	for id := int64(1); id < count; id += 2 {
+		odd = append(odd, eventAt(id, start))
+		even = append(even, eventAt(id+1, start))
+	}
+	for _, window := range []string{"sum(id) over (order by id)", "row_number() over (partition by id / 2 % 2 order by id)", "count(*) over (order by id / 50)"} {
+		t.Run(window, func(t *testing.T) {
+			query := "select id, " + window + " from r"
+			v, atOnce := newBoundedView(t, query, 16*limit.MiB), newBoundedView(t, query, 4*limit.GiB)
+			v.p.SetSizes(circuit.Sizes{Piece: 4 * limit.KiB})
+			v.step(start, even, 1, tableR)
+			before := v.p.Nodes()
+			v.step(start, odd, 1, tableR)
+			atOnce.step(start, slices.Concat(even, odd), 1, tableR)
+			if v.rows != count || v.sum != atOnce.sum {
+				t.Errorf("the view has %d rows, or other ones than if it is computed at once", v.rows)
+			}
+			for i, n := range v.p.Nodes() {
+				if changes := n.Rows - before[i].Rows; changes > 2*count {
+					t.Errorf("%s has put out %d changes", n.Label, changes)
+				}
+			}
+		})
+	}
+}
+
+func TestCycleIsFoundByItsRepetition(t *testing.T) {
+	v := newBoundedView(t, "with recursive x as (select id from r where id = 1 union all select r.id from x join r on r.id = x.id % 50 + 1) table x", 64*limit.MiB)
+	rows := make([]row.Row, 50)
+	for i := range rows {
+		rows[i] = eventAt(int64(i+1), time.Time{})
+	}
+	inputs := map[delta.RelationID]delta.Delta{tableR.ID: {Relation: tableR.ID, Rows: record(tableR, rows)}}
+	_, err := v.p.Circuit.Step(t.Context(), inputs, delta.Position{Epoch: 1, Sequence: 1})
+	if !errors.Is(err, circuit.ErrEndless) {
+		t.Fatalf("the step ends with %v", err)
+	}
+	for _, n := range v.p.Nodes() {
+		if n.Rows > 1000 {
+			t.Errorf("%s has put out %d rows", n.Label, n.Rows)
+		}
+	}
+}
+
+// A chunk ends anywhere: among peers, within a block, or in a group that the next chunk leaves alone.
+func TestRunningInChunksEqualsOneStep(t *testing.T) {
+	const query = "select id, sum(id % 3 - 1) over (partition by id / 700 order by id), rank() over (order by id % 40), row_number() over (order by v), " +
+		"max(id * 7 % 500) over (order by id desc) from r"
+	for seed := range uint64(testenv.Repeats(2, 4, 60)) {
+		random, has := rand.New(rand.NewPCG(seed, 1)), map[int64]bool{}
+		v, atOnce := newBoundedView(t, query, 64*limit.MiB), newBoundedView(t, query, 4*limit.GiB)
+		v.p.SetSizes(circuit.Sizes{Piece: 32 << (seed % 6)})
+		for step := range 12 {
+			first, percent, inserts := random.Int64N(1000), 1+random.IntN(90), step%3 != 2
+			var rows []row.Row
+			for id := first; id < first+1000; id++ {
+				if has[id] != inserts && random.IntN(100) < percent {
+					has[id] = inserts
+					rows = append(rows, eventAt(id, time.Time{}))
+				}
+			}
+			weight := map[bool]int64{true: 1, false: -1}[inserts]
+			v.step(time.Time{}, rows, weight, tableR)
+			atOnce.step(time.Time{}, rows, weight, tableR)
+			if v.rows != atOnce.rows || v.sum != atOnce.sum {
+				t.Fatalf("seed %d, step %d: the rows differ", seed, step)
+			}
+			if seed%2 == 1 {
+				v.must(v.p.Evict())
+			}
+		}
 	}
 }

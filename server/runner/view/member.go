@@ -67,8 +67,8 @@ func (v *view) readsExpiringTier(snap *catalog.Snapshot) bool {
 }
 
 // A view that has stopped for a cause that may pass is tried again after a pause that
-// doubles from firstRetry to lastRetry. The pause is also at least retryShare times as long as the step of the failed
-// attempt, because an attempt takes memory from the other views.
+// doubles from firstRetry to lastRetry. After a lack of memory or time, the pause is also at least retryShare times as long as the step
+// of the failed attempt, because an attempt takes those from the other views.
 const (
 	firstRetry, lastRetry = 2 * time.Second, 10 * time.Minute
 	retryShare            = 10
@@ -92,7 +92,11 @@ func (k *Task) retryLater(cause error) {
 	if now.Sub(k.retry.at) > lastRetry {
 		k.retry.backoff = clock.Backoff{First: firstRetry, Longest: lastRetry}
 	}
-	v.retries, k.retry.at = true, now.Add(max(k.retry.backoff.Next(), retryShare*v.flow.last))
+	pause := k.retry.backoff.Next()
+	if isLocal {
+		pause = max(pause, retryShare*v.flow.last)
+	}
+	v.retries, k.retry.at = true, now.Add(pause)
 }
 
 func (k *Task) isRetryDue(now time.Time) bool { return k.v.retries && !now.Before(k.retry.at) }
