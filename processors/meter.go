@@ -120,6 +120,22 @@ func (m Meter) Reset(taken int) {
 	}
 }
 
+// Portion is the working memory of one holder within a step, who knows it as a total.
+type Portion struct {
+	Meter Meter
+	held  int
+}
+
+// SetWork records that total, and reports whether the step cannot have so much.
+func (p *Portion) SetWork(total limit.Bytes) (short bool) {
+	grown := int(total) - p.held
+	p.held = int(total)
+	if grown < 0 {
+		p.Meter.Reset(p.Meter.Taken() + grown)
+	}
+	return grown > 0 && p.Meter.Take(grown) != nil
+}
+
 // Keep records the size of the circuit's state. It fails when the state of all circuits does not fit.
 func (m Meter) Keep(state limit.Bytes) error {
 	if m.account == nil || m.account.SetState(state) {

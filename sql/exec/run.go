@@ -46,10 +46,18 @@ type Options struct {
 	// Memory is the statement's own budget; 0: MemoryBudget.
 	Memory limit.Bytes
 	// Pool is the memory that the statement shares with others. It spills early when the pool is short.
-	Pool  *limit.Pool
-	Spill Spill
+	Pool *limit.Pool
+	// Account, if set, counts the run's memory in Pool. Otherwise the run opens an account of its own.
+	Account Account
+	Spill   Spill
 	// Finite bounds recursions and series, for a run that nobody would cancel.
 	Finite bool
+}
+
+// Account counts the memory of a run that is part of other work. The caller sets it to zero afterwards.
+type Account interface {
+	// SetWork is that of limit.Account.
+	SetWork(limit.Bytes) (short bool)
 }
 
 // Run prepares and runs a plan. The expr.Ctx is completed (Run, Outer) and belongs to the query until Close.
@@ -158,6 +166,7 @@ type shared struct {
 	// used is the memory that cannot spill, spillable the rest.
 	used, spillable int64
 	account         limit.Account // of used and spillable
+	callers         Account       // replaces account, unless it is nil
 	spill           Spill
 	space           *spill.Space // nil until the statement spills
 	temporaries     map[temporary]struct{}
@@ -187,7 +196,7 @@ type execution struct {
 
 func newExecution(ctx context.Context, p *Prepared, src Source, ectx *expr.Ctx, o Options) *execution {
 	s := &shared{ctx: ctx, src: src, plans: p.subplans, modify: o.Modify, given: o.Given, budget: int64(o.Memory), spill: o.Spill,
-		account: limit.Account{Pool: o.Pool}, finite: o.Finite, singly: p.singly}
+		account: limit.Account{Pool: o.Pool}, callers: o.Account, finite: o.Finite, singly: p.singly}
 	if s.budget == 0 {
 		s.budget = int64(MemoryBudget)
 	}
@@ -240,7 +249,13 @@ func (s *shared) tick() error {
 }
 
 // short tells the pool what the statement holds, and reports whether it should give some of that back.
-func (s *shared) short() bool { return s.account.SetWork(limit.Bytes(s.used + s.spillable)) }
+func (s *shared) short() bool {
+	held := limit.Bytes(s.used + s.spillable)
+	if s.callers != nil {
+		return s.callers.SetWork(held)
+	}
+	return s.account.SetWork(held)
+}
 
 func (s *shared) outOfMemory() error {
 	return errs.SQL(codes.OutOfMemory, "out of memory").

@@ -140,7 +140,11 @@ func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Build
 
 // each runs the plan over one group, and yields its rows in batches.
 func (p *subplan) each(ctx context.Context, group *groupSource, yield func([]row.Row) error) error {
-	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.zone, time.UTC)), RunOptions(ctx))
+	// The step's Meter makes room when the pool is short. With an account of its own, the executor would give up at once.
+	options, memory := RunOptions(ctx), &processors.Portion{Meter: processors.MeterOf(ctx)}
+	options.Account = memory
+	defer memory.SetWork(0)
+	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.zone, time.UTC)), options)
 	if err != nil {
 		return err
 	}
