@@ -1,6 +1,7 @@
 package circuit
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -26,6 +27,8 @@ const (
 	accumulatedRows = 4096
 	// chunkRowBytes is about what a row of a chunk takes beside its values.
 	chunkRowBytes = 16
+	// regroupFactor is how many times larger than usual a piece may be, if the operator would compute a group again for each piece.
+	regroupFactor = 8
 )
 
 // accumulator adds up batches, so that only their net change is left.
@@ -39,6 +42,12 @@ type accumulator struct {
 	encoded state.Rows
 	// place is nil unless the rows must come out in order. An entry then has the place of its row, the row, and the place's length in 4 bytes.
 	place func(rec arrow.Record, from, to int, into *state.Rows)
+	// A unit is a row, or with together the rows of one place, which no chunk divides unless they are very many. most bounds the units of
+	// the next chunk, unless it is 0. last is the number of units in the latest chunk.
+	together   bool
+	most, last int
+	// dividesPlace says that the latest chunk has ended among the rows of one place.
+	dividesPlace bool
 }
 
 func newAccumulator(schema *arrow.Schema) (*accumulator, error) {
@@ -81,12 +90,13 @@ func (a *accumulator) addPlaces(rec arrow.Record, from int) {
 	a.encoded = entries
 }
 
-func (a *accumulator) rowOf(entry []byte) []byte {
+func (a *accumulator) split(entry []byte) (place, row []byte) {
 	if a.place == nil {
-		return entry
+		return nil, entry
 	}
 	end := len(entry) - 4
-	return entry[binary.BigEndian.Uint32(entry[end:]):end]
+	length := binary.BigEndian.Uint32(entry[end:])
+	return entry[:length], entry[length:end]
 }
 
 func (a *accumulator) memory() limit.Bytes {
@@ -127,30 +137,33 @@ func (a *accumulator) spill(open func() Tally) error {
 // each lends the rows whose weights have a sign to yield, or for the sign 0 all rows. A chunk has about size bytes, unless size is 0.
 // Without places, the rows of an accumulator that has never spilled or lost a row are in the order of their arrival.
 func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.Batch) error) error {
-	var values []byte
-	var ends []int
-	var weights []int64
-	flush := func() error {
-		rows := make([][]byte, len(ends))
-		start := 0
-		for i, end := range ends {
-			rows[i], start = values[start:end], end
-		}
-		b := processors.Batch{Rows: array.NewRecord(a.schema, a.codec.DecodeRows(rows), int64(len(rows))), Weights: weights}
+	var c chunk
+	flush := func(dividesPlace bool) error {
+		b := c.decode(a)
 		defer b.Release()
-		values, ends, weights = nil, ends[:0], nil
+		a.last, a.dividesPlace = c.units, dividesPlace
+		c = chunk{ends: c.ends[:0]}
 		return yield(b)
 	}
 	take := func(entry []byte, weight int64) error {
 		if weight*sign < 0 {
 			return nil
 		}
-		values = append(values, a.rowOf(entry)...)
-		ends, weights = append(ends, len(values)), append(weights, weight)
-		if size == 0 && len(ends) < accumulatedRows || len(values)+chunkRowBytes*len(ends) < int(size) {
-			return nil
+		place, row := a.split(entry)
+		hasPlace := len(c.ends) > 0 && bytes.Equal(place, c.lastPlace)
+		joinsUnit := a.together && hasPlace
+		if len(c.ends) > 0 && c.isFull(joinsUnit, a.most, size) {
+			if err := flush(hasPlace); err != nil {
+				return err
+			}
 		}
-		return flush()
+		if !joinsUnit || c.units == 0 {
+			c.lastPlace = append(c.lastPlace[:0], place...)
+			c.units++
+		}
+		c.values = append(c.values, row...)
+		c.ends, c.weights = append(c.ends, len(c.values)), append(c.weights, weight)
+		return nil
 	}
 	var err error
 	if a.spilled == nil {
@@ -158,10 +171,41 @@ func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.B
 	} else if err = a.spill(nil); err == nil {
 		err = a.spilled.Each(take)
 	}
-	if err != nil || len(ends) == 0 {
+	if err != nil || len(c.ends) == 0 {
 		return err
 	}
-	return flush()
+	return flush(false)
+}
+
+// chunk is rows of an accumulator before they are decoded.
+type chunk struct {
+	values  []byte
+	ends    []int
+	weights []int64
+	units   int
+	// lastPlace is the place of the last unit.
+	lastPlace []byte
+}
+
+// isFull reports whether the next row should begin another chunk.
+func (c *chunk) isFull(joinsUnit bool, mostUnits int, size limit.Bytes) bool {
+	footprint := limit.Bytes(len(c.values) + chunkRowBytes*len(c.ends))
+	switch {
+	case joinsUnit:
+		return size > 0 && footprint >= regroupFactor*size
+	case size == 0:
+		return len(c.ends) >= accumulatedRows
+	}
+	return footprint >= size || c.units == mostUnits
+}
+
+func (c *chunk) decode(a *accumulator) processors.Batch {
+	rows := make([][]byte, len(c.ends))
+	start := 0
+	for i, end := range c.ends {
+		rows[i], start = c.values[start:end], end
+	}
+	return processors.Batch{Rows: array.NewRecord(a.schema, a.codec.DecodeRows(rows), int64(len(rows))), Weights: c.weights}
 }
 
 // close frees the accumulator, which may be nil.

@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
+// heldPiece bounds the pieces in which a fill passes on the rows that it has held.
+const heldPiece = 256 * limit.KiB
+
 // Source yields all rows of a relation in pieces that have the given columns (nil: all). yield borrows them.
 type Source func(relation delta.RelationID, columns []int, yield func(processors.Batch) error) error
 
@@ -76,7 +79,7 @@ type filler struct {
 	yield        func(processors.Batch) error
 	meter        processors.Meter
 	wanted, done []bool
-	// divided marks the operators that take even their last input in slices, so that none of their output is final.
+	// divided marks the operators that take even their last input in slices, so that their output is not final.
 	divided []bool
 	// held is the output of operators that is not final yet.
 	held    map[Wire]*accumulator
@@ -108,8 +111,7 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 				return err
 			}
 		}
-		// Constants and aggregates without groups have an output without any input.
-		if err := f.feed(ctx, w, make([]processors.Batch, len(n.inputs))); err != nil {
+		if err := f.feedRest(ctx, w); err != nil {
 			return err
 		}
 	}
@@ -132,9 +134,31 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 	if held := f.held[w]; held != nil {
 		delete(f.held, w)
 		defer held.close()
-		return held.each(0, 0, push)
+		return held.each(0, min(f.sizes.Piece, heldPiece), push)
 	}
 	return nil
+}
+
+// feedRest gives an operator whose inputs are complete the rows that have waited for that.
+func (f *filler) feedRest(ctx context.Context, w Wire) error {
+	n := &f.nodes[w]
+	sorting, sorts := f.sortingOf(n)
+	if !sorts { // Constants and aggregates without groups have an output without any input.
+		return f.feed(ctx, w, make([]processors.Batch, len(n.inputs)))
+	}
+	sorted := f.takeWaiting(w, 0)
+	if sorted == nil {
+		return nil
+	}
+	defer sorted.close()
+	return sorted.each(0, f.sizes.Piece, func(chunk processors.Batch) error {
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
+		f.divided[w] = !sorting.Causal || sorted.dividesPlace
+		_, err := f.step(ctx, w, []processors.Batch{chunk})
+		return err
+	})
 }
 
 // push gives one piece of a node's output to its readers.
@@ -168,6 +192,12 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	operator := f.nodes[w].operator
 	if _, ends := operator.(loopEnd); ends {
 		return f.feedEnd(ctx, w, in)
+	}
+	if _, sorts := f.sortingOf(&f.nodes[w]); sorts {
+		if err := f.accumulate(int(w), in); err != nil {
+			return err
+		}
+		return f.keep(w)
 	}
 	s, stateful := operator.(processors.Stateful)
 	_, loads := operator.(processors.Loader)
@@ -273,7 +303,8 @@ func (f *filler) keep(w Wire) error {
 }
 
 // between is the memory of the rows that wait between operators.
-func (f *filler) between() (size limit.Bytes) {
+func (f *filler) between() limit.Bytes {
+	size := limit.Bytes(f.accumulated.bytes)
 	for _, s := range f.held {
 		size += s.memory()
 	}

@@ -92,7 +92,7 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 		case *op.Expand: // An accumulated row has lost the key by which its fault would be named.
 			waits[i] = changes[i] == Transient && c.nodes[c.findOrigin(n.inputs[0])].operator != nil
 		}
-		if _, isSorted := op.SortedBy(n.operator); isSorted && !c.sizes.KeepsOrder { // Otherwise a watermark might pass the rows that wait.
+		if _, sorts := c.sortingOf(n); sorts {
 			waits[i] = sides > 0
 		}
 		waits[i] = waits[i] && !n.needsWhole
@@ -149,7 +149,7 @@ func (c *Circuit) accumulate(i int, in []processors.Batch) (err error) {
 		}
 		a := all.inputs[i][k]
 		if a == nil {
-			if a, err = c.nodes[i].newAccumulator(b.Rows.Schema()); err != nil {
+			if a, err = c.newInput(&c.nodes[i], b.Rows.Schema()); err != nil {
 				return err
 			}
 			all.inputs[i][k] = a
@@ -168,44 +168,62 @@ func (c *Circuit) accumulate(i int, in []processors.Batch) (err error) {
 	return nil
 }
 
-func (n *node) newAccumulator(schema *arrow.Schema) (*accumulator, error) {
+func (c *Circuit) newInput(n *node, schema *arrow.Schema) (*accumulator, error) {
 	a, err := newAccumulator(schema)
-	if in, isSorted := op.SortedBy(n.operator); isSorted && err == nil {
-		a.place, err = in.Places()
+	sorting, sorts := c.sortingOf(n)
+	if !sorts || err != nil {
+		return a, err
 	}
+	a.together = sorting.Together
+	a.place, err = sorting.Places()
 	return a, err
 }
 
-// drain gives a node the net change that has accumulated, and pushes its output. While the last input that changes takes its turn, the others
-// have only the rows that stay.
+// sortsSmallChange reports whether a node takes even a change that fits into one piece in sorted chunks. It does if it would otherwise take
+// that change in slices, or if the results of its groups may be as large as its state.
+func (s *stepper) sortsSmallChange(n *node, rows int) bool {
+	sorting, sorts := s.sortingOf(n)
+	if !sorts || !s.takesPieces(n) {
+		return false
+	}
+	const oneUpdate = 2
+	return n.attached && rows > op.FirstSlice || sorting.ByGroup && rows > oneUpdate && (n.attached || n.memory > s.sizes.Piece)
+}
+
+// drain gives a node the net change that has accumulated, and pushes its output.
 func (s *stepper) drain(ctx context.Context, i int) error {
 	inputs := s.accumulated.inputs[i]
 	delete(s.accumulated.inputs, i)
 	defer closeAll(inputs)
+	freed := 0
+	for _, a := range inputs {
+		if a != nil {
+			freed += int(a.memory())
+		}
+	}
+	defer func() { s.accumulated.bytes -= freed }()
+	if sorting, sorts := s.sortingOf(&s.nodes[i]); sorts && inputs != nil {
+		return s.drainSorted(ctx, i, inputs[0], sorting)
+	}
+	return s.drainInTurns(ctx, i, inputs)
+}
+
+// drainInTurns drains the retractions and the insertions of each input in a turn of their own. While the last input that changes takes its
+// turns, the others have only the rows that stay.
+func (s *stepper) drainInTurns(ctx context.Context, i int, inputs []*accumulator) error {
 	type turn struct {
 		input int
 		sign  int64
 	}
 	var turns []turn
-	freed := 0
 	for k, a := range slices.Backward(inputs) {
-		if a == nil {
-			continue
-		}
-		freed += int(a.memory())
 		switch {
-		case a.place != nil:
-			turns = []turn{{k, 0}}
+		case a == nil:
 		case turns == nil && s.nodes[i].reverses(k): // so an update leaves no row of an outer join without a partner in between
 			turns = []turn{{k, 1}, {k, -1}}
 		default:
 			turns = slices.Concat([]turn{{k, -1}}, turns, []turn{{k, 1}})
 		}
-	}
-	running, isRunning := s.nodes[i].operator.(*op.Running)
-	if isRunning {
-		running.BeginChunks()
-		defer running.EndChunks()
 	}
 	for _, t := range turns {
 		err := inputs[t.input].each(t.sign, s.sizes.Piece, func(chunk processors.Batch) error { return s.stepSide(ctx, i, t.input, chunk) })
@@ -213,13 +231,45 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 			return err
 		}
 	}
-	s.accumulated.bytes -= freed
-	if !isRunning {
-		return nil
+	return nil
+}
+
+// drainSorted gives a node so much of its only input at a time that its reads from disk fill about one piece. The results of whole groups
+// are bounded likewise. Those of other rows overlap, so smaller chunks would only repeat them.
+func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, sorting op.Sorting) error {
+	n := &s.nodes[i]
+	running, isRunning := n.operator.(*op.Running)
+	if isRunning {
+		running.BeginChunks()
+		defer running.EndChunks()
 	}
-	rest, _, err := s.stepOnce(ctx, i, make([]processors.Batch, 1))
-	if err != nil {
+	if sorting.ByGroup {
+		a.most = 1
+	} else if n.attached {
+		a.most = op.FirstSlice
+	}
+	err := a.each(0, s.sizes.Piece, func(chunk processors.Batch) error {
+		before := n.read
+		output, err := s.stepChunk(ctx, i, chunk)
+		if sorting.ByGroup {
+			a.most = op.NextSlice(a.last, max(n.read-before, output), int(s.sizes.Piece))
+		} else {
+			a.most = n.nextSlice(a.last, n.read-before, output, int(s.sizes.Piece))
+		}
 		return err
+	})
+	if err == nil && isRunning {
+		_, err = s.stepChunk(ctx, i, processors.Batch{})
 	}
-	return s.passOn(ctx, i, rest)
+	return err
+}
+
+// stepChunk steps a node that has one input, and pushes its output. It returns the footprint of that.
+func (s *stepper) stepChunk(ctx context.Context, i int, chunk processors.Batch) (int, error) {
+	out, pushed, err := s.stepOnce(ctx, i, []processors.Batch{chunk})
+	if err != nil {
+		return 0, err
+	}
+	footprint := pushed + out.Footprint()
+	return footprint, s.passOn(ctx, i, out)
 }

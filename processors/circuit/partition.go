@@ -21,15 +21,24 @@ type Sizes struct {
 
 // SetSizes applies to the following steps.
 func (c *Circuit) SetSizes(s Sizes) {
-	// These operators may compute a whole group again for each piece, so their circuit divides only what could hardly fit into memory.
-	const regroupFactor = 8
 	c.sizes, c.outputPiece = s, s.Piece
 	for i := range c.nodes {
-		switch c.nodes[i].operator.(type) {
+		switch n := &c.nodes[i]; n.operator.(type) {
 		case *op.Regroup, *op.Running:
-			c.sizes.Piece = regroupFactor * s.Piece
+			if _, sorts := c.sortingOf(n); !sorts {
+				c.sizes.Piece = regroupFactor * s.Piece
+			}
 		}
 	}
+}
+
+// sortingOf returns the order in which a node takes a large change, if it has one. A circuit that keeps the order of its rows sorts
+// nothing, because a watermark might pass the rows that wait.
+func (c *Circuit) sortingOf(n *node) (_ op.Sorting, ok bool) {
+	if c.sizes.KeepsOrder {
+		return op.Sorting{}, false
+	}
+	return op.SortingOf(n.operator)
 }
 
 // partitionLarge partitions the operators whose state has become large, if there is memory for a second copy meanwhile.

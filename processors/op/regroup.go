@@ -71,8 +71,8 @@ type cuts struct {
 	bytes, most int
 }
 
-// poolPerRunRow is the size of the pool that allows for one row of a run. The function takes about a kilobyte for a row, cannot make room by
-// an eviction, and runs for several views at once.
+// poolPerRunRow is the size of the pool that allows for one row of a run. The function takes about a kilobyte for a row, and runs for
+// several views at once.
 const poolPerRunRow = 64 << 10
 
 // cutRowBytes is about what a row of a cut takes beside its values.

@@ -115,7 +115,7 @@ type runs struct {
 	bytes int
 }
 
-// BeginChunks says that the next steps are the chunks of one change, in the order of Places. Each then leaves the rows after its last change
+// BeginChunks says that the next steps are the chunks of one change, in the order of its Sorting. Each then leaves the rows after its last change
 // to the next, which would otherwise compute them again. An empty step completes the change.
 func (r *Running) BeginChunks() { r.inChunks = true }
 
@@ -232,7 +232,7 @@ func (r *Running) removeMarks(s *sweep) {
 	s.to = nil
 	r.marks.rows.AscendFrom(r.marks.roots[s.g], s.from, func(n uint32, _ int64) bool {
 		mark := r.marks.entry(n)
-		if len(passed) == count || s.isPausedAt(orderOf(mark)) {
+		if len(passed) == count || s.mustEndAt(orderOf(mark)) {
 			s.to = orderOf(mark)
 			return false
 		}
@@ -244,6 +244,11 @@ func (r *Running) removeMarks(s *sweep) {
 
 func (s *sweep) isPausedAt(position []byte) bool {
 	return s.ahead != nil && bytes.Equal(position, s.ahead.position)
+}
+
+// mustEndAt reports whether a round ends at a mark, because an earlier sweep has paused there or this one may.
+func (s *sweep) mustEndAt(position []byte) bool {
+	return s.isPausedAt(position) || s.mayPause && len(s.changes) > 0 && bytes.Compare(s.changes[len(s.changes)-1].entry, position) < 0
 }
 
 func (s *sweep) covers(entry []byte) bool { return s.to == nil || bytes.Compare(entry, s.to) < 0 }
@@ -266,6 +271,10 @@ func (r *Running) begin(s *sweep, meter processors.Meter) error {
 		most = min(most, lastRoundChanges)
 	}
 	for covered < most && s.covers(s.changes[covered].entry) {
+		covered++
+	}
+	// A later round would compute all peers again.
+	for r.spec.ByPeers && covered > 0 && covered < len(s.changes) && bytes.Equal(orderOf(s.changes[covered].entry), orderOf(s.changes[covered-1].entry)) {
 		covered++
 	}
 	r.rows.apply(s.g, s.changes[:covered])

@@ -254,20 +254,34 @@ func decodeRows(codec *state.Codec, rows [][]byte) arrow.Record {
 	return newRecord(codec.Schema(), codec.DecodeRows(rows), len(rows))
 }
 
-// SortedBy returns the input of an operator whose results depend on the neighbours of a row, if it has only one. Such an operator should get
-// the chunks of a large change in the order of Places, or else every chunk changes the same results again.
-func SortedBy(o processors.Operator) (_ SortedInput, ok bool) {
-	switch o := o.(type) {
-	case *Running:
-		return o.spec.Input, true
-	case *Regroup:
-		return o.spec.Inputs[0], len(o.spec.Inputs) == 1
-	}
-	return SortedInput{}, false
+// Sorting says in which order an operator should get the chunks of a large change. In any other order, every chunk would change the same
+// results again.
+type Sorting struct {
+	input SortedInput
+	// ByGroup says that the operator computes each touched group whole, so that the order within a group does not matter.
+	ByGroup bool
+	// Together says that it computes all rows of a place for a change of one, so that those changes belong into one chunk.
+	Together bool
+	// Causal says that the result of a row depends on no row at a later place.
+	Causal bool
 }
 
-// Places returns a function that encodes the group and the order of rows [from, to). The bytes of one group are adjacent and in its order.
-func (in SortedInput) Places() (func(rec arrow.Record, from, to int, into *state.Rows), error) {
+// SortingOf returns the Sorting of an operator with one input whose results depend on the neighbours of a row.
+func SortingOf(o processors.Operator) (_ Sorting, ok bool) {
+	switch o := o.(type) {
+	case *Running:
+		return Sorting{input: o.spec.Input, Together: o.spec.ByPeers, Causal: true}, true
+	case *Regroup:
+		byGroup := o.spec.Margin == WholeGroup
+		return Sorting{input: o.spec.Inputs[0], ByGroup: byGroup, Together: byGroup || o.spec.Near != nil, Causal: byGroup}, len(o.spec.Inputs) == 1
+	}
+	return Sorting{}, false
+}
+
+// Places returns a function that encodes the places of rows [from, to), whose bytes are in the order of the Sorting. With ByGroup, the rows
+// of a group have one place.
+func (s Sorting) Places() (func(rec arrow.Record, from, to int, into *state.Rows), error) {
+	in := s.input
 	codec, err := state.NewKeyCodec(pick(in.Schema, in.Keys), 0)
 	var keys state.Rows
 	var place []byte
@@ -275,7 +289,10 @@ func (in SortedInput) Places() (func(rec arrow.Record, from, to int, into *state
 		codec.Encode(columns(rec, in.Keys), from, to, &keys)
 		into.Reset(0)
 		for i := range to - from {
-			place = append(appendBytes(place[:0], keys.Row(i)), stringAt(rec.Column(in.Order), from+i)...)
+			place = appendBytes(place[:0], keys.Row(i))
+			if !s.ByGroup {
+				place = append(place, stringAt(rec.Column(in.Order), from+i)...)
+			}
 			into.Append(place)
 		}
 	}, err

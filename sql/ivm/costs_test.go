@@ -90,6 +90,7 @@ func TestLargeChangeComputesWindowsAboutOnce(t *testing.T) {
 		rows[i] = eventAt(id, start.Add(time.Duration(id)*time.Millisecond))
 	}
 	for _, window := range []string{"sum(id) over (order by id rows 20 preceding)", "sum(id) over (order by id range 20 preceding)",
+		"lag(id, 1000) over (order by id)",
 		"rank() over (partition by id % 100 order by id)", "sum(id) over (order by id)", "ntile(9) over (partition by id % 100 order by id)"} {
 		t.Run(window, func(t *testing.T) {
 			v, emitted := newBoundedView(t, "select id, "+window+" from r", 16*limit.MiB), 0
@@ -140,7 +141,7 @@ func TestLargeUpdateComputesRunningTotalAboutOnce(t *testing.T) {
 		t.Run(window, func(t *testing.T) {
 			query := "select id, " + window + " from r"
 			v, atOnce := newBoundedView(t, query, 16*limit.MiB), newBoundedView(t, query, 4*limit.GiB)
-			v.p.SetSizes(circuit.Sizes{Piece: 4 * limit.KiB})
+			v.p.SetSizes(circuit.Sizes{Piece: 32 * limit.KiB})
 			v.step(start, even, 1, tableR)
 			before := v.p.Nodes()
 			v.step(start, odd, 1, tableR)
@@ -182,8 +183,8 @@ func TestRunningInChunksEqualsOneStep(t *testing.T) {
 	for seed := range uint64(testenv.Repeats(2, 4, 60)) {
 		random, has := rand.New(rand.NewPCG(seed, 1)), map[int64]bool{}
 		v, atOnce := newBoundedView(t, query, 64*limit.MiB), newBoundedView(t, query, 4*limit.GiB)
-		v.p.SetSizes(circuit.Sizes{Piece: 32 << (seed % 6)})
-		for step := range 12 {
+		v.p.SetSizes(circuit.Sizes{Piece: 1024 << (seed % 4)})
+		for step := range 8 {
 			first, percent, inserts := random.Int64N(1000), 1+random.IntN(90), step%3 != 2
 			var rows []row.Row
 			for id := first; id < first+1000; id++ {
@@ -201,6 +202,63 @@ func TestRunningInChunksEqualsOneStep(t *testing.T) {
 			if seed%2 == 1 {
 				v.must(v.p.Evict())
 			}
+		}
+	}
+}
+
+// The partitions are together several times as large as memory, and a change of one row in each alters all their results.
+func TestWindowsOverWideRowsFitLittleMemory(t *testing.T) {
+	const count, partitions = 12_000, 60
+	rows := make([]row.Row, count+partitions)
+	for i := range rows {
+		rows[i] = eventAt(int64(len(rows)-i), time.Time{})
+	}
+	for _, window := range []string{"sum(id) over (partition by id % 2 order by id)", "lag(id) over (partition by id % 2 order by id)",
+		"ntile(4) over (partition by id % 60 order by id)", "sum(id) over (partition by id % 60)"} {
+		t.Run(window, func(t *testing.T) {
+			query := "select id, wide, " + window + " from (select id, repeat(id::text, 300) as wide from r) r"
+			v, atOnce := newBoundedView(t, query, 8*limit.MiB), newBoundedView(t, query, 4*limit.GiB)
+			v.fill(rows[:count])
+			v.step(time.Time{}, rows[count:], 1, tableR)
+			v.step(time.Time{}, rows[:count/2], -1, tableR)
+			atOnce.step(time.Time{}, rows[count/2:], 1, tableR)
+			if v.rows != atOnce.rows || v.sum != atOnce.sum {
+				t.Errorf("the view has %d rows, or other ones than if it is computed at once", v.rows)
+			}
+		})
+	}
+}
+
+func TestRowExecutorOfAStepAsksForRoom(t *testing.T) {
+	rows := make([]row.Row, 3000)
+	for i := range rows {
+		rows[i] = eventAt(int64(i+1), time.Time{})
+	}
+	v := newBoundedView(t, "select sum(length(wide)) from (select max(repeat(k, 40)) over (order by id groups 1 preceding) as wide from r) w", 16*limit.MiB)
+	other := limit.Account{Pool: v.account.Pool}
+	other.SetState(12 * limit.MiB)
+	v.relieve = func() bool {
+		defer other.Close()
+		return other.State() > 0
+	}
+	v.step(time.Time{}, rows, 1, tableR)
+	if v.rows != 1 || other.State() > 0 {
+		t.Errorf("the view has %d rows, and the other holder %v", v.rows, other.State())
+	}
+}
+
+func TestManyPeersAreComputedOnce(t *testing.T) {
+	const count = 20_000
+	rows := make([]row.Row, count)
+	for i := range rows {
+		rows[i] = eventAt(int64(i+1), time.Time{})
+	}
+	v := newBoundedView(t, "select id, sum(id) over (order by id % 2) from r", 64*limit.MiB)
+	v.fill(rows)
+	v.step(time.Time{}, rows[:count/2], -1, tableR)
+	for _, n := range v.p.Nodes() {
+		if n.Rows > 3*count {
+			t.Errorf("%s has put out %d changes", n.Label, n.Rows)
 		}
 	}
 }

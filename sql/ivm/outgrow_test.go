@@ -1,6 +1,7 @@
 package ivm
 
 import (
+	"context"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/processors/state"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -66,6 +68,7 @@ type boundedView struct {
 	// see, if set, is shown each row.
 	see     func(b processors.Batch, i int)
 	workers processors.Workers
+	relieve func() bool
 }
 
 func newBoundedView(tb testing.TB, sql string, memory limit.Bytes) *boundedView {
@@ -131,10 +134,7 @@ func (v *boundedView) step(now time.Time, rows []row.Row, weight int64, relation
 		}
 		inputs[rel.ID] = d
 	}
-	size := v.account.Pool.Size
-	ctx := processors.WithAccount(v.tb.Context(), &v.account)
-	ctx = processors.WithFaults(ctx, func(f processors.Fault) error { return f.Err })
-	ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(size / 32), Take: v.add})
+	ctx := processors.WithOverflow(v.context(), processors.Overflow{Bytes: int(v.account.Pool.Size / 32), Take: v.add})
 	if v.workers != nil {
 		ctx = processors.WithWorkers(ctx, v.workers, 0)
 	}
@@ -143,7 +143,30 @@ func (v *boundedView) step(now time.Time, rows []row.Row, weight int64, relation
 	out, err := v.p.Circuit.Step(ctx, inputs, delta.Position{Epoch: 1, Sequence: v.steps})
 	v.must(err)
 	v.must(v.add(batchOf(out)))
-	if v.p.Memory() > size/3 {
+	v.fitState()
+}
+
+// fill computes a new view from the rows of r.
+func (v *boundedView) fill(rows []row.Row) {
+	read := func(_ delta.RelationID, columns []int, yield func(processors.Batch) error) error {
+		for chunk := range slices.Chunk(rows, 100) {
+			if err := yield(op.Columns(processors.Batch{Rows: record(tableR, chunk)}, columns)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	v.must(v.p.Fill(v.context(), delta.Position{Epoch: 1}, read, v.add))
+	v.fitState()
+}
+
+func (v *boundedView) context() context.Context {
+	ctx := processors.WithRelief(processors.WithAccount(v.tb.Context(), &v.account), v.relieve)
+	return processors.WithFaults(ctx, func(f processors.Fault) error { return f.Err })
+}
+
+func (v *boundedView) fitState() {
+	if v.p.Memory() > v.account.Pool.Size/3 {
 		v.must(v.p.Evict())
 	}
 	v.account.SetWork(0)
