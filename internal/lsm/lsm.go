@@ -67,11 +67,14 @@ type DB struct {
 		// flushed is closed when the flush that was started last has ended.
 		flushed <-chan struct{}
 	}
+	// checkpoints has a goroutine for each call of Checkpoint. linking lets one run at a time, since a later call may name the same folder.
+	checkpoints sync.WaitGroup
+	linking     chan struct{}
 }
 
 // Open opens the database in dir, or creates it. It returns Pebble's errors.
 func Open(dir string, o Options) (*DB, error) {
-	db := &DB{options: o, dir: dir, closing: make(chan struct{})}
+	db := &DB{options: o, dir: dir, closing: make(chan struct{}), linking: make(chan struct{}, 1)}
 	p := o.Pebble.Clone()
 	db.fs = vfs.Patient(cmp.Or(p.FS, vfs.Default), db.closing)
 	p.FS = pebbleFS{FS: db.fs, db: db, dir: db.fs.PathDir(db.fs.PathJoin(dir, "MANIFEST"))}
@@ -216,6 +219,31 @@ func (db *DB) awaitFlush() error {
 	return db.await(flushed)
 }
 
+// Checkpoint links the flushed files into a new folder. It gives up as Flush does, because Pebble waits for any flush or compaction that
+// is itself waiting for space in the manifest.
+func (db *DB) Checkpoint(dir string) error {
+	var result error
+	var isSettled atomic.Bool
+	done := make(chan struct{})
+	db.checkpoints.Go(func() {
+		defer close(done)
+		db.linking <- struct{}{}
+		defer func() { <-db.linking }()
+		if isSettled.Load() {
+			return
+		}
+		result = errs.Guard(func() error { return db.DB.Checkpoint(dir) })
+		if isSettled.Swap(true) {
+			_ = db.fs.RemoveAll(dir) // The caller has given up, and a start removes what stays.
+		}
+	})
+	if err := db.await(done); err != nil && !isSettled.Swap(true) {
+		return err
+	}
+	<-done
+	return cmp.Or(result, db.fatalError())
+}
+
 // await waits for work in the background, until the disk has refused flushAttempts times.
 func (db *DB) await(done <-chan struct{}) error {
 	db.mu.Lock()
@@ -268,6 +296,7 @@ func (db *DB) StopWaiting() { db.stop.Do(func() { close(db.closing) }) }
 // Close closes the database. What was not flushed is lost.
 func (db *DB) Close() error {
 	db.StopWaiting()
+	db.checkpoints.Wait()
 	return db.DB.Close()
 }
 

@@ -290,3 +290,28 @@ func TestPowerCutDuringAStart(t *testing.T) {
 		must(t, errors.Join(value.Close(), db.Close()))
 	}
 }
+
+// A flush that waits for space in the manifest holds the lock that a checkpoint needs.
+func TestCheckpointGivesUpOnAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk(syscall.ENOSPC, writesTo("db/MANIFEST"))
+		db, err := Open("db", Options{Pebble: &pebble.Options{FS: d}})
+		must(t, err)
+		defer func() { must(t, db.Close()) }()
+		must(t, db.Set(key(1), nil, pebble.NoSync))
+		d.broken.Store(true)
+		defer time.AfterFunc(time.Minute, func() { d.broken.Store(false) }).Stop()
+		must(t, db.StartFlush())
+		synctest.Wait()
+		for _, dir := range []string{"first", "second"} {
+			if err := db.Checkpoint(dir); !vfs.Scarce(err) {
+				t.Errorf("the checkpoint ends with %v", err)
+			}
+		}
+		d.broken.Store(false)
+		must(t, db.Checkpoint("third"))
+		if _, err := d.Stat("first"); err == nil {
+			t.Error("the abandoned checkpoint has stayed")
+		}
+	})
+}
