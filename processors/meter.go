@@ -123,7 +123,9 @@ func (m Meter) Reset(taken int) {
 // Portion is the working memory of one holder within a step, who knows it as a total.
 type Portion struct {
 	Meter Meter
-	held  int
+	// Err is the reason of the last refusal.
+	Err  error
+	held int
 }
 
 // SetWork records that total, and reports whether the step cannot have so much.
@@ -133,7 +135,10 @@ func (p *Portion) SetWork(total limit.Bytes) (short bool) {
 	if grown < 0 {
 		p.Meter.Reset(p.Meter.Taken() + grown)
 	}
-	return grown > 0 && p.Meter.Take(grown) != nil
+	if grown > 0 {
+		p.Err = p.Meter.Take(grown)
+	}
+	return grown > 0 && p.Err != nil
 }
 
 // Keep records the size of the circuit's state. It fails when the state of all circuits does not fit.

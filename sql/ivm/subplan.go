@@ -139,11 +139,16 @@ func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Build
 }
 
 // each runs the plan over one group, and yields its rows in batches.
-func (p *subplan) each(ctx context.Context, group *groupSource, yield func([]row.Row) error) error {
+func (p *subplan) each(ctx context.Context, group *groupSource, yield func([]row.Row) error) (err error) {
 	// The step's Meter makes room when the pool is short. With an account of its own, the executor would give up at once.
 	options, memory := RunOptions(ctx), &processors.Portion{Meter: processors.MeterOf(ctx)}
 	options.Account = memory
-	defer memory.SetWork(0)
+	defer func() {
+		memory.SetWork(0)
+		if exec.OutOfMemory(err) { // The Meter's error has the figures.
+			err = cmp.Or(memory.Err, err)
+		}
+	}()
 	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.zone, time.UTC)), options)
 	if err != nil {
 		return err
