@@ -72,15 +72,16 @@ func (v *view) relieve(ctx context.Context) (again bool) {
 		v.unrelieved = !isLast
 		return false
 	}
-	return v.overdraw() || !isLast && ctx.Err() == nil
+	return v.overdraw(isLast) || !isLast && ctx.Err() == nil
 }
 
 // overdraw lets a step exceed the pool if the step would fit when it ran alone, and reports whether it has done so. It refuses if the
-// step is already exempt, or if the pool is exceeded by more than a quarter.
-func (v *view) overdraw() bool {
+// step is already exempt. Once the pool is exceeded by a quarter, only the last step that could still run may do so, since the others
+// would otherwise get their memory only by its failure.
+func (v *view) overdraw(isLast bool) bool {
 	a := &v.account
 	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0)
-	if a.Spared || a.Work() >= room || a.Pool.Used() > a.Pool.Size+a.Pool.Size/4 {
+	if a.Spared || a.Work() >= room || !isLast && a.Pool.Used() > a.Pool.Size+a.Pool.Size/4 {
 		return false
 	}
 	a.Spared = true // until runGuarded returns
