@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/processors/state"
 )
 
@@ -42,9 +43,10 @@ type accumulator struct {
 	encoded state.Rows
 	// place is nil unless the rows must come out in order. An entry then has the place of its row, the row, and the place's length in 4 bytes.
 	place func(rec arrow.Record, from, to int, into *state.Rows)
-	// A unit is a row, or with together the rows of one place, which no chunk divides unless they are very many. most bounds the units of
-	// the next chunk, unless it is 0. last is the number of units in the latest chunk.
-	together   bool
+	// sorting is the zero value unless place is set.
+	sorting op.Sorting
+	// A unit is a row, or all rows of a place if those belong together. No chunk divides a unit, unless that is very large. most bounds
+	// the units of the next chunk, unless it is 0. last is the number of units in the latest chunk.
 	most, last int
 	// dividesPlace says that the latest chunk has ended among the rows of one place.
 	dividesPlace bool
@@ -151,7 +153,7 @@ func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.B
 		}
 		place, row := a.split(entry)
 		hasPlace := len(c.ends) > 0 && bytes.Equal(place, c.lastPlace)
-		joinsUnit := a.together && hasPlace
+		joinsUnit := a.sorting.Together && hasPlace
 		if len(c.ends) > 0 && c.isFull(joinsUnit, a.most, size) {
 			if err := flush(hasPlace); err != nil {
 				return err

@@ -142,21 +142,30 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 // feedRest gives an operator whose inputs are complete the rows that have waited for that.
 func (f *filler) feedRest(ctx context.Context, w Wire) error {
 	n := &f.nodes[w]
-	sorting, sorts := f.sortingOf(n)
-	if !sorts { // Constants and aggregates without groups have an output without any input.
+	if !f.sorts(n) { // Constants and aggregates without groups have an output without any input.
 		return f.feed(ctx, w, make([]processors.Batch, len(n.inputs)))
 	}
-	sorted := f.takeWaiting(w, 0)
+	for k := range slices.Backward(n.inputs) {
+		if err := f.feedSorted(ctx, w, k); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
+	sorted, in := f.takeWaiting(w, input), make([]processors.Batch, len(f.nodes[w].inputs))
 	if sorted == nil {
 		return nil
 	}
 	defer sorted.close()
 	return sorted.each(0, f.sizes.Piece, func(chunk processors.Batch) error {
-		if err := context.Cause(ctx); err != nil {
-			return err
+		in[input] = chunk
+		if len(in) > 1 { // An outer row has a result of its own, for which the rows of its subquery may be read from disk.
+			return f.stepPaced(ctx, w, in)
 		}
-		f.divided[w] = !sorting.Causal || sorted.dividesPlace
-		_, err := f.step(ctx, w, []processors.Batch{chunk})
+		f.divided[w] = !sorted.sorting.Causal || sorted.dividesPlace
+		_, err := f.stepRows(ctx, w, in, 0, chunk.Len())
 		return err
 	})
 }
@@ -193,7 +202,7 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	if _, ends := operator.(loopEnd); ends {
 		return f.feedEnd(ctx, w, in)
 	}
-	if _, sorts := f.sortingOf(&f.nodes[w]); sorts {
+	if f.sorts(&f.nodes[w]) {
 		if err := f.accumulate(int(w), in); err != nil {
 			return err
 		}

@@ -16,8 +16,8 @@ import (
 // join ever has. Such an operator therefore accumulates its inputs until they are complete, and then takes their net change in chunks. Each
 // pair that it forms existed before the step, or exists after it.
 //
-// A window function accumulates its input too, and takes it in the order of its partitions. A chunk in any other order would touch rows all
-// over them, and change the results around each.
+// A window function or a correlated subquery accumulates its input too, and takes it in the order of its groups. A chunk in any other order
+// would touch rows all over them, and change the results around each.
 
 // Change says what the rows on a wire may do in a step. Each kind includes the kinds before it.
 type Change uint8
@@ -92,7 +92,7 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 		case *op.Expand: // An accumulated row has lost the key by which its fault would be named.
 			waits[i] = changes[i] == Transient && c.nodes[c.findOrigin(n.inputs[0])].operator != nil
 		}
-		if _, sorts := c.sortingOf(n); sorts {
+		if c.sorts(n) {
 			waits[i] = sides > 0
 		}
 		waits[i] = waits[i] && !n.needsWhole
@@ -149,7 +149,7 @@ func (c *Circuit) accumulate(i int, in []processors.Batch) (err error) {
 		}
 		a := all.inputs[i][k]
 		if a == nil {
-			if a, err = c.newInput(&c.nodes[i], b.Rows.Schema()); err != nil {
+			if a, err = c.newInput(&c.nodes[i], k, b.Rows.Schema()); err != nil {
 				return err
 			}
 			all.inputs[i][k] = a
@@ -168,57 +168,55 @@ func (c *Circuit) accumulate(i int, in []processors.Batch) (err error) {
 	return nil
 }
 
-func (c *Circuit) newInput(n *node, schema *arrow.Schema) (*accumulator, error) {
+func (c *Circuit) newInput(n *node, input int, schema *arrow.Schema) (*accumulator, error) {
 	a, err := newAccumulator(schema)
-	sorting, sorts := c.sortingOf(n)
-	if !sorts || err != nil {
+	if err != nil || !c.sorts(n) {
 		return a, err
 	}
-	a.together = sorting.Together
-	a.place, err = sorting.Places()
+	a.sorting, _ = op.SortingOf(n.operator, input)
+	a.place, err = a.sorting.Places()
 	return a, err
 }
 
 // sortsSmallChange reports whether a node takes even a change that fits into one piece in sorted chunks. It does if it would otherwise take
 // that change in slices, or if the results of its groups may be as large as its state.
-func (s *stepper) sortsSmallChange(n *node, rows int) bool {
-	sorting, sorts := s.sortingOf(n)
-	if !sorts || !s.takesPieces(n) {
+func (s *stepper) sortsSmallChange(n *node, in []processors.Batch) bool {
+	if !s.sorts(n) || !s.takesPieces(n) {
 		return false
 	}
 	const oneUpdate = 2
-	return n.attached && rows > op.FirstSlice || sorting.ByGroup && rows > oneUpdate && (n.attached || n.memory > s.sizes.Piece)
+	isLarge := n.attached || n.memory > s.sizes.Piece
+	for k, b := range in {
+		sorting, _ := op.SortingOf(n.operator, k)
+		if n.attached && b.Len() > op.FirstSlice || sorting.ByGroup && sorting.Together && b.Len() > oneUpdate && isLarge {
+			return true
+		}
+	}
+	return false
 }
 
-// drain gives a node the net change that has accumulated, and pushes its output.
+// turn is the rows of one input that have a sign, or all its rows for the sign 0.
+type turn struct {
+	input int
+	sign  int64
+}
+
+// drain gives a node the net change that has accumulated, and pushes its output. While the last input that changes takes its turn, the others
+// have only the rows that stay.
 func (s *stepper) drain(ctx context.Context, i int) error {
 	inputs := s.accumulated.inputs[i]
 	delete(s.accumulated.inputs, i)
 	defer closeAll(inputs)
-	freed := 0
-	for _, a := range inputs {
-		if a != nil {
-			freed += int(a.memory())
-		}
-	}
-	defer func() { s.accumulated.bytes -= freed }()
-	if sorting, sorts := s.sortingOf(&s.nodes[i]); sorts && inputs != nil {
-		return s.drainSorted(ctx, i, inputs[0], sorting)
-	}
-	return s.drainInTurns(ctx, i, inputs)
-}
-
-// drainInTurns drains the retractions and the insertions of each input in a turn of their own. While the last input that changes takes its
-// turns, the others have only the rows that stay.
-func (s *stepper) drainInTurns(ctx context.Context, i int, inputs []*accumulator) error {
-	type turn struct {
-		input int
-		sign  int64
-	}
 	var turns []turn
+	freed := 0
 	for k, a := range slices.Backward(inputs) {
+		if a == nil {
+			continue
+		}
+		freed += int(a.memory())
 		switch {
-		case a == nil:
+		case turns == nil && a.place != nil:
+			turns = []turn{{k, 0}}
 		case turns == nil && s.nodes[i].reverses(k): // so an update leaves no row of an outer join without a partner in between
 			turns = []turn{{k, 1}, {k, -1}}
 		default:
@@ -226,50 +224,52 @@ func (s *stepper) drainInTurns(ctx context.Context, i int, inputs []*accumulator
 		}
 	}
 	for _, t := range turns {
-		err := inputs[t.input].each(t.sign, s.sizes.Piece, func(chunk processors.Batch) error { return s.stepSide(ctx, i, t.input, chunk) })
+		var err error
+		if a := inputs[t.input]; a.place != nil {
+			err = s.drainSorted(ctx, i, a, t)
+		} else {
+			err = a.each(t.sign, s.sizes.Piece, func(chunk processors.Batch) error { return s.stepSide(ctx, i, t.input, chunk) })
+		}
 		if err != nil {
 			return err
 		}
 	}
+	s.accumulated.bytes -= freed
 	return nil
 }
 
-// drainSorted gives a node so much of its only input at a time that its reads from disk fill about one piece. The results of whole groups
+// drainSorted gives a node so much of a turn at a time that its reads from disk fill about one piece. The results of whole groups
 // are bounded likewise. Those of other rows overlap, so smaller chunks would only repeat them.
-func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, sorting op.Sorting) error {
+func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t turn) error {
 	n := &s.nodes[i]
 	running, isRunning := n.operator.(*op.Running)
 	if isRunning {
 		running.BeginChunks()
 		defer running.EndChunks()
 	}
-	if sorting.ByGroup {
+	if a.sorting.ByGroup {
 		a.most = 1
 	} else if n.attached {
 		a.most = op.FirstSlice
 	}
-	err := a.each(0, s.sizes.Piece, func(chunk processors.Batch) error {
-		before := n.read
-		output, err := s.stepChunk(ctx, i, chunk)
-		if sorting.ByGroup {
-			a.most = op.NextSlice(a.last, max(n.read-before, output), int(s.sizes.Piece))
-		} else {
-			a.most = n.nextSlice(a.last, n.read-before, output, int(s.sizes.Piece))
+	step := func(chunk processors.Batch) error {
+		in, before := make([]processors.Batch, len(n.inputs)), n.read
+		in[t.input] = chunk
+		out, pushed, err := s.stepOnce(ctx, i, in)
+		if err != nil {
+			return err
 		}
-		return err
-	})
-	if err == nil && isRunning {
-		_, err = s.stepChunk(ctx, i, processors.Batch{})
+		read, output := n.read-before, pushed+out.Footprint()
+		if a.sorting.ByGroup {
+			a.most = op.NextSlice(a.last, max(read, output), int(s.sizes.Piece))
+		} else {
+			a.most = n.nextSlice(a.last, read, output, int(s.sizes.Piece))
+		}
+		return s.passOn(ctx, i, out)
+	}
+	err := a.each(t.sign, s.sizes.Piece, step)
+	if err == nil && isRunning && a.last > 0 {
+		err = step(processors.Batch{})
 	}
 	return err
-}
-
-// stepChunk steps a node that has one input, and pushes its output. It returns the footprint of that.
-func (s *stepper) stepChunk(ctx context.Context, i int, chunk processors.Batch) (int, error) {
-	out, pushed, err := s.stepOnce(ctx, i, []processors.Batch{chunk})
-	if err != nil {
-		return 0, err
-	}
-	footprint := pushed + out.Footprint()
-	return footprint, s.passOn(ctx, i, out)
 }

@@ -23,22 +23,17 @@ type Sizes struct {
 func (c *Circuit) SetSizes(s Sizes) {
 	c.sizes, c.outputPiece = s, s.Piece
 	for i := range c.nodes {
-		switch n := &c.nodes[i]; n.operator.(type) {
-		case *op.Regroup, *op.Running:
-			if _, sorts := c.sortingOf(n); !sorts {
-				c.sizes.Piece = regroupFactor * s.Piece
-			}
+		if _, regroups := op.SortingOf(c.nodes[i].operator, 0); regroups && s.KeepsOrder {
+			c.sizes.Piece = regroupFactor * s.Piece
 		}
 	}
 }
 
-// sortingOf returns the order in which a node takes a large change, if it has one. A circuit that keeps the order of its rows sorts
+// sorts reports whether a node takes a large change in the order of an op.Sorting. A circuit that keeps the order of its rows sorts
 // nothing, because a watermark might pass the rows that wait.
-func (c *Circuit) sortingOf(n *node) (_ op.Sorting, ok bool) {
-	if c.sizes.KeepsOrder {
-		return op.Sorting{}, false
-	}
-	return op.SortingOf(n.operator)
+func (c *Circuit) sorts(n *node) bool {
+	_, ok := op.SortingOf(n.operator, 0)
+	return ok && !c.sizes.KeepsOrder
 }
 
 // partitionLarge partitions the operators whose state has become large, if there is memory for a second copy meanwhile.

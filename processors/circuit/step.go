@@ -212,7 +212,7 @@ func (s *stepper) feed(ctx context.Context, i int, in []processors.Batch, whole 
 		rows, sides = rows+b.Len(), sides+min(b.Len(), 1)
 	}
 	divides := s.readsEvicted(n) && (rows > op.FirstSlice || sides > 1)
-	if s.accumulates(i, whole) || divides && sides > 1 && s.accumulates(i, false) || s.sortsSmallChange(n, rows) {
+	if s.accumulates(i, whole) || divides && sides > 1 && s.accumulates(i, false) || s.sortsSmallChange(n, in) {
 		err := s.accumulate(i, in)
 		if err != nil || !whole || s.accumulated.incomplete && !n.comesFirst {
 			return processors.Batch{}, err

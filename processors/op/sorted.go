@@ -254,11 +254,11 @@ func decodeRows(codec *state.Codec, rows [][]byte) arrow.Record {
 	return newRecord(codec.Schema(), codec.DecodeRows(rows), len(rows))
 }
 
-// Sorting says in which order an operator should get the chunks of a large change. In any other order, every chunk would change the same
-// results again.
+// Sorting says in which order an operator should get the chunks of a large change of one input. In any other order, every chunk would
+// change the same results again.
 type Sorting struct {
 	input SortedInput
-	// ByGroup says that the operator computes each touched group whole, so that the order within a group does not matter.
+	// ByGroup says that the operator reads each touched group whole, so that the order within a group does not matter.
 	ByGroup bool
 	// Together says that it computes all rows of a place for a change of one, so that those changes belong into one chunk.
 	Together bool
@@ -266,14 +266,14 @@ type Sorting struct {
 	Causal bool
 }
 
-// SortingOf returns the Sorting of an operator with one input whose results depend on the neighbours of a row.
-func SortingOf(o processors.Operator) (_ Sorting, ok bool) {
+// SortingOf returns the Sorting of an input, if the operator's results depend on the neighbours of a row.
+func SortingOf(o processors.Operator, input int) (_ Sorting, ok bool) {
 	switch o := o.(type) {
 	case *Running:
 		return Sorting{input: o.spec.Input, Together: o.spec.ByPeers, Causal: true}, true
 	case *Regroup:
-		byGroup := o.spec.Margin == WholeGroup
-		return Sorting{input: o.spec.Inputs[0], ByGroup: byGroup, Together: byGroup || o.spec.Near != nil, Causal: byGroup}, len(o.spec.Inputs) == 1
+		byGroup, byItself := o.spec.Margin == WholeGroup, len(o.spec.Inputs) > 1 && input == 0
+		return Sorting{input: o.spec.Inputs[input], ByGroup: byGroup, Together: byGroup && !byItself || o.spec.Near != nil, Causal: byGroup}, true
 	}
 	return Sorting{}, false
 }

@@ -214,9 +214,10 @@ func TestWindowsOverWideRowsFitLittleMemory(t *testing.T) {
 		rows[i] = eventAt(int64(len(rows)-i), time.Time{})
 	}
 	for _, window := range []string{"sum(id) over (partition by id % 2 order by id)", "lag(id) over (partition by id % 2 order by id)",
-		"ntile(4) over (partition by id % 60 order by id)", "sum(id) over (partition by id % 60)"} {
+		"ntile(4) over (partition by id % 60 order by id)", "sum(id) over (partition by id % 60)",
+		"(select count(*) from r b where b.id % 600 = a.id % 600 and b.k < a.wide)"} {
 		t.Run(window, func(t *testing.T) {
-			query := "select id, wide, " + window + " from (select id, repeat(id::text, 300) as wide from r) r"
+			query := "select id, wide, " + window + " from (select id, repeat(id::text, 300) as wide from r) a"
 			v, atOnce := newBoundedView(t, query, 8*limit.MiB), newBoundedView(t, query, 4*limit.GiB)
 			v.fill(rows[:count])
 			v.step(time.Time{}, rows[count:], 1, tableR)
@@ -259,6 +260,24 @@ func TestManyPeersAreComputedOnce(t *testing.T) {
 	for _, n := range v.p.Nodes() {
 		if n.Rows > 3*count {
 			t.Errorf("%s has put out %d changes", n.Label, n.Rows)
+		}
+	}
+}
+
+// Each piece of the subquery's rows would otherwise compute it again for the outer rows of all keys.
+func TestLargeChangeComputesSubqueriesAboutOnce(t *testing.T) {
+	const count, keys = 20_000, 1000
+	rows := make([]row.Row, count)
+	for i := range rows {
+		rows[i] = eventAt(int64(i+1), time.Time{})
+	}
+	v := newBoundedView(t, "select id, (select count(*) from r where r.id % 1000 = l.id and r.id > l.id) from l", 16*limit.MiB)
+	v.p.SetSizes(circuit.Sizes{Piece: 8 * limit.KiB})
+	v.step(time.Time{}, rows[:keys], 1, tableL)
+	v.step(time.Time{}, rows, 1, tableR)
+	for _, n := range v.p.Nodes() {
+		if strings.HasPrefix(n.Label, "recompute") && n.Rows > 4*keys || v.rows != keys {
+			t.Errorf("%s has put out %d changes for %d rows", n.Label, n.Rows, v.rows)
 		}
 	}
 }
