@@ -112,10 +112,11 @@ func Open(o Options) (*Publisher, error) {
 	return p, p.ledger.load(context.Background())
 }
 
-// Cuts are the Positions from which publications resume. Views that are recomputed from the log must end a tick at each.
-func (p *Publisher) Cuts() (cuts []log.Position) {
-	for _, e := range p.ledger.all() {
-		cuts = append(cuts, e.Place.After, e.Place.Within)
+// Cuts returns, by member, the Positions from which publications resume. Views that are recomputed from the log must end a tick at each.
+func (p *Publisher) Cuts() map[delta.RelationID][]log.Position {
+	cuts := map[delta.RelationID][]log.Position{}
+	for id, e := range p.ledger.all() {
+		cuts[id] = []log.Position{e.Place.After, e.Place.Within}
 	}
 	return cuts
 }

@@ -24,12 +24,16 @@ func (a *Applier) findPreviousTime() time.Time {
 	return a.lastTime
 }
 
-// appendAbandoned appends, for the first append after a restore, the end of all Kafka transactions. The log has no marker for them.
-func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append {
+func (a *Applier) loadForks() []log.Fork {
 	if a.forks == nil {
 		a.forks = append([]log.Fork{}, a.o.Log.History().Forks...)
 	}
-	if !slices.ContainsFunc(a.forks, func(f log.Fork) bool { return f.At.After+1 == e.Position.Sequence }) {
+	return a.forks
+}
+
+// appendAbandoned appends, for the first append after a restore, the end of all Kafka transactions. The log has no marker for them.
+func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append {
+	if !slices.ContainsFunc(a.loadForks(), func(f log.Fork) bool { return f.At.After+1 == e.Position.Sequence }) {
 		return parts
 	}
 	for _, rel := range a.o.Catalog.Current().Relations() {

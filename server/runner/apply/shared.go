@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -74,7 +75,7 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	if !a.o.Replicated {
 		return a.noteAnnouncements(t, last)
 	}
-	t.Moment.Shared = a.o.Frozen && last.Position == a.o.Log.End()
+	t.Moment.Shared = a.o.Frozen && last.Position == a.o.Log.End() || a.hasPublishedView(last.Position)
 	for _, b := range last.Batches {
 		switch b.Partition.Topic {
 		case log.CatalogTopicID:
@@ -86,6 +87,19 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 		}
 	}
 	return err
+}
+
+// hasPublishedView reports whether the publication of a view stands at a Position from before the last restore. A single node may have
+// chosen it, for which every tick is a cut. The windows that time had closed there must close there again, or their rows are sent twice.
+func (a *Applier) hasPublishedView(at log.Position) bool {
+	if forks := a.loadForks(); len(forks) == 0 || at.Sequence > forks[len(forks)-1].At.After {
+		return false
+	}
+	snap := a.o.Catalog.Current()
+	return len(snap.Members(func(m *catalog.Member) bool {
+		rel, ok := snap.ByID(m.Relation)
+		return ok && rel.Kind == catalog.MaterializedView && slices.Contains(a.o.Cuts[m.ID], at)
+	})) > 0
 }
 
 // ordersOf returns the orders of an append to catalog.TimeTopic, and none for any other append.

@@ -113,7 +113,10 @@ func (o *options) findCuts(stores []log.Position) ([]log.Position, error) {
 	// Somebody may have a token of any mark. A view that has yet to pass one must stop there, or record that it has not.
 	marks, err := o.Views.MarksAfter(o.Views.Complete())
 	last := slices.MaxFunc(stores, log.Position.Compare)
-	cuts := slices.Concat(stores, marks, o.Cuts, o.findRestoredCuts(last))
+	cuts := slices.Concat(stores, marks, o.findRestoredCuts(last))
+	for _, places := range o.Cuts {
+		cuts = append(cuts, places...)
+	}
 	if last.Less(o.ReplayEnd) {
 		cuts = append(cuts, o.ReplayEnd) // a subscriber that got the last append before a crash resumes there
 	}

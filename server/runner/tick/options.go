@@ -79,8 +79,8 @@ type Options struct {
 	Window time.Duration
 	// Holders has the other readers that need history. The runner adds its own holds, and removes what nobody needs.
 	Holders *views.Holders
-	// Cuts are Positions from which those readers go on: a replay ends a tick at each.
-	Cuts []log.Position
+	// Cuts are the Positions from which the members of publications go on: a replay ends a tick at each.
+	Cuts map[delta.RelationID][]log.Position
 
 	// Memory is what the state and the steps of all views share; nil: there is no limit.
 	Memory *limit.Pool
