@@ -241,7 +241,10 @@ func (db *DB) Checkpoint(dir string) error {
 		return err
 	}
 	<-done
-	return cmp.Or(result, db.fatalError())
+	if result != nil {
+		return result
+	}
+	return db.fatalError()
 }
 
 // await waits for work in the background, until the disk has refused flushAttempts times.
