@@ -10,15 +10,18 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Need says which versions serve a reader. Every version has all tables and streams.
+// This file is the readers' side of Latest. A version is published before its materialized views are computed, and each view "arrives" in
+// it later. A reader names the views that it needs, and waits for those views only. latest.go defines shared versions and exempt views.
+
+// Need describes the versions that a reader can use. Every version has all tables and streams.
 type Need struct {
-	// At is the oldest Position that will do.
+	// At is the oldest acceptable Position.
 	At delta.Position
-	// Views are the views that the version must have. It has the views that those read too. Other relations in the list are ignored.
+	// Views are the views that the version must have, which implies the views that they read. Other relations in the list are ignored.
 	Views []delta.RelationID
-	// All stands for all views.
+	// All requires all views.
 	All bool
-	// Shared leaves out the versions that other replicas may not have.
+	// Shared excludes the versions that other replicas may not have.
 	Shared bool
 }
 
@@ -40,7 +43,8 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 			l.mu.Unlock()
 			return nil, errClosed
 		}
-		// first is the oldest version that will serve once it has the views. Each view arrives in the versions in their order.
+		// first ends up as the oldest version that will satisfy the need once it has the views. The reader waits for that version, because
+		// each view arrives in the older versions first.
 		first := l.mu.current
 		for _, h := range slices.Backward(l.mu.open) {
 			if h.Value.Position().Less(n.At) {
@@ -70,7 +74,8 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 	}
 }
 
-// suits reports whether the version may show the views of a need, and is as shared as that asks.
+// suits reports whether the version can satisfy n once its views have arrived: none of them is withdrawn, and the version is shared if n
+// requires that.
 func (h *Held[V]) suits(n Need) bool {
 	if slices.ContainsFunc(h.withdrawn, func(id delta.RelationID) bool { return slices.Contains(n.Views, id) }) {
 		return false
@@ -82,7 +87,7 @@ func (h *Held[V]) exempts(n Need) bool {
 	return slices.ContainsFunc(h.exempt, func(id delta.RelationID) bool { return n.All || slices.Contains(n.Views, id) })
 }
 
-// IsExpected reports whether a reader waits for the next version, and for no view.
+// IsExpected reports whether a reader is waiting for the next version to be published, as opposed to waiting for a view.
 func (l *Latest[V]) IsExpected() bool { return l.expecting.Load() > 0 }
 
 // NextMiss returns a channel that is closed when a reader next finds that a version lacks one of its views.
@@ -140,8 +145,8 @@ func (h *Held[V]) findArrival(n Need, waits bool) chan struct{} {
 	return m.arrived[n.Views[i]]
 }
 
-// Await waits until the version has some views. No view passes a version that is held. Errors: those of AcquireFor, and 40001 if a view had
-// passed the version before: see TryPass.
+// Await waits until the version has the given views. A view never skips a version that is held. Errors: those of AcquireFor, and 40001 if
+// an exempt view was allowed to skip the version before the caller held it: see TryPass.
 func (h *Held[V]) Await(ctx context.Context, views ...delta.RelationID) error {
 	return h.await(ctx, Need{Views: views})
 }
@@ -194,13 +199,14 @@ func (l *Latest[V]) AcquireAt(ctx context.Context, n Need) (*Held[V], error) {
 		err = found.await(ctx, n)
 	}
 	if err != nil {
-		_ = found.Release() // err says more
+		_ = found.Release() // the first error is the one to report
 		return nil, err
 	}
 	return found, nil
 }
 
-// NewestWith returns the newest version that has some views, without waiting. ok is false before the first such version and after Close.
+// NewestWith returns the newest version that has the given views, without waiting. ok is false before the first such version and after
+// Close.
 func (l *Latest[V]) NewestWith(views ...delta.RelationID) (_ *Held[V], ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

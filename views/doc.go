@@ -1,8 +1,8 @@
 // Package views is the contract of the stores that hold what was computed from the log: views/heap (rows by key, in
 // Pebble) and views/columnar (Arrow tails and Parquet segments).
 //
-// A store is a function of a log prefix. It is at one Position, which it keeps in the same atomic write as its data,
-// and it never knows more or less than that prefix. Three positions matter:
+// A store is a function of a prefix of the log. It is at one Position, which it writes atomically with its data, and it holds exactly the
+// effects of that prefix. Three positions matter:
 //
 //	Position          what has been applied; readers see it
 //	DurablePosition   what would be left if the machine stopped now; never above Position
@@ -10,18 +10,17 @@
 //
 // # One writer
 //
-// One goroutine, the applier, writes a store; any number read it. The applier hands every append (or a group of
-// appends, a tick) with the Position of its last one. What a store already has, it skips, so after a restart the applier
-// reads the log from the lowest DurablePosition of all stores and passes every append to every store. The rule that makes
-// this exact: while it replays, a tick ends at the Position of every store (Positions), so no tick is half
-// known to a store.
+// One goroutine, the applier, writes a store; any number read it. The applier passes the store each append, or each tick (a group of
+// consecutive appends), with the Position of the last append. A store skips what it already has, so after a restart the applier reads the
+// log from the lowest DurablePosition of all stores and passes every append to every store. During this replay a tick ends at the Position
+// of every store (Positions), so a store has either all of a tick or none of it.
 //
 // # Heap and columnar
 //
-// The heap is written by the applier, and a query waits until it has the commits to its tables; columnar and the circuits follow once a
-// tick. Their Positions differ, while running and more so after a crash. The heap keeps an undo record for each change above its undo
-// floor, so what changed between two Positions (Changes) and what was there at an earlier one (AsOf) is exact for a store that lags: no
-// delta is computed from the newest row.
+// The heap is written by the applier, and a query waits until the heap has the commits to its tables. The column store and the circuits
+// follow once per tick. Their Positions therefore differ while the server runs, and more so after a crash. The heap keeps an undo record
+// (the previous row) for each change above its undo floor. From these records it computes, for a store that lags, what changed between two
+// Positions (Changes) and the rows at an earlier Position (AsOf). No delta is computed from the newest row alone.
 //
 // Statements that read several relations need them at one Position: the runner publishes a version after each tick
 // (Latest), which holds a snapshot of each store; the version a reader acquired stays readable until it is released.

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// History is a kind of past that is removed unless somebody holds it.
+// History is a kind of old data that is removed unless a reader holds it.
 type History string
 
 // The kinds of history.
@@ -18,13 +18,13 @@ const (
 	UndoRecords History = "undo records"
 	// ExpiringRows are the rows of streams and append-only views that have a retention.
 	ExpiringRows History = "expiring rows"
-	// WaitingChanges are the changes that a view has yet to take.
+	// WaitingChanges are the changes that a view has not processed yet.
 	WaitingChanges History = "changes"
 )
 
 // HistoryHold says that a reader still needs the history after a Position.
 type HistoryHold struct {
-	// Holder is the name under which the reader is registered. Name tells its holds apart, and may be empty.
+	// Holder is the name under which the reader is registered. Name distinguishes the holds of one reader, and may be empty.
 	Holder, Name string
 	Keeps        History
 	// Relation is 0 for all relations.
@@ -32,7 +32,8 @@ type HistoryHold struct {
 	After    delta.Position
 }
 
-// Holders is the registry of who still needs history. Whoever removes history asks it first. The zero value is ready for use.
+// Holders is the registry of the readers that still need old data. Code that removes old data consults it first. The zero value is ready
+// for use.
 type Holders struct {
 	mu      sync.Mutex
 	sources []holdSource
@@ -44,7 +45,7 @@ type holdSource struct {
 	list   func(delta.RelationID) []HistoryHold
 }
 
-// Register adds a reader. list returns its holds on a relation, or for 0 all its holds, and need not set Holder and Keeps.
+// Register adds a reader. list returns the reader's holds on a relation, or all its holds for relation 0. It need not set Holder and Keeps.
 func (h *Holders) Register(holder string, keeps History, list func(delta.RelationID) []HistoryHold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -10,9 +10,14 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Latest holds the published versions and lets readers wait for them. A version is published as soon as it has the tables and streams, and
-// each view that was still at work then arrives in it later. A version is closed when a newer one has been published and its last holder
-// has released it. The zero Latest is empty and ready.
+// Latest holds the published versions and lets readers wait for them. A version is a set of snapshots of all stores at one Position. It is
+// published as soon as it has the tables and streams; a view that is still being computed arrives in it later. A version is closed when a
+// newer one has been published and its last holder has released it.
+//
+// In a cluster, a version is shared if every replica has a version at the same Position, and local otherwise. A slow view may be exempt
+// from a shared version, which means that other replicas need not have that view there.
+//
+// The zero Latest is empty and ready for use.
 type Latest[V Snapshot] struct {
 	// Asked, when set, is called whenever a reader looks for a version. It must not block.
 	Asked func()
@@ -27,17 +32,18 @@ type Latest[V Snapshot] struct {
 		// open are the versions that are published and not closed, oldest first.
 		open    []*Held[V]
 		current *Held[V]
-		shared  *Held[V]  // the newest version that is not local
+		shared  *Held[V]  // the newest shared version
 		recent  []kept[V] // earlier shared versions, oldest first
-		// next is closed at the next publication, completed when a version has got its last view, and a channel of arrived when that view
-		// arrives in a version. missed is the result of NextMiss. Each exists only while somebody waits for it.
+		// These channels wake waiting readers, and each exists only while a reader waits for it. next is closed at the next publication,
+		// and completed when a version receives its last view. arrived[id] is closed when view id arrives in a version. missed is the
+		// result of NextMiss.
 		next, completed, missed chan struct{}
 		arrived                 map[delta.RelationID]chan struct{}
 		closed                  bool
 	}
 }
 
-// kept is a shared version that has been replaced.
+// kept is a shared version that has been replaced, and that stays open for Latest.Keep.
 type kept[V Snapshot] struct {
 	held  *Held[V]
 	until time.Time
@@ -48,27 +54,27 @@ type Held[V Snapshot] struct {
 	Value V
 
 	latest *Latest[V]
-	// latest.mu guards the rest. missing are the views that have yet to arrive.
+	// latest.mu guards the remaining fields. missing are the views that have yet to arrive.
 	refs    int
 	missing map[delta.RelationID]struct{}
 	shared  bool
 	exempt  []delta.RelationID
 	// withdrawn are the views that no new reader gets in this version.
 	withdrawn []delta.RelationID
-	// isPassed says that the exempt views do not stop here.
+	// isPassed is set once TryPass has allowed the exempt views to skip this version.
 	isPassed bool
 }
 
 // Hold returns the first hold on a version that is not published. Its last holder closes it.
 func Hold[V Snapshot](v V) *Held[V] { return &Held[V]{Value: v, latest: new(Latest[V]), refs: 1} }
 
-// Prepare returns the first hold on a version that lacks some views, and that no reader finds before Publish.
+// Prepare returns the first hold on a version that still lacks the missing views. Readers cannot find the version before Publish.
 func (l *Latest[V]) Prepare(v V, missing map[delta.RelationID]struct{}) *Held[V] {
 	return &Held[V]{Value: v, latest: l, refs: 1, missing: missing}
 }
 
-// Publish makes a version of Prepare the newest, and takes a hold of its own. Versions are published in the order of their Positions.
-// shared is false at a Position at which other replicas may have no version. They may lack the exempt views in any case.
+// Publish makes a prepared version the newest, and takes a hold of its own. Versions are published in the order of their Positions. shared
+// is false if other replicas may have no version at this Position. They may lack the exempt views even if it is true.
 func (l *Latest[V]) Publish(h *Held[V], shared bool, exempt ...delta.RelationID) error {
 	l.mu.Lock()
 	if l.mu.closed {
@@ -92,8 +98,8 @@ func (l *Latest[V]) Publish(h *Held[V], shared bool, exempt ...delta.RelationID)
 	return release(old)
 }
 
-// Withdraw makes the readers of some views wait for the next version, because the published ones have erased rows. A view that is behind
-// would otherwise show those long after the erasure. The holders of a version keep it.
+// Withdraw makes new readers of the given views wait for the next version, because the published versions contain rows that have been
+// erased. A view that is behind would otherwise show those rows long after the erasure. A reader that already holds a version keeps it.
 func (l *Latest[V]) Withdraw(views ...delta.RelationID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +119,7 @@ func notify(waiters *chan struct{}) {
 	}
 }
 
-// Arrive says that the version has a view now.
+// Arrive records that a view has been added to the version, and wakes the readers that wait for the view.
 func (h *Held[V]) Arrive(view delta.RelationID) {
 	l := h.latest
 	l.mu.Lock()
@@ -128,7 +134,7 @@ func (h *Held[V]) Arrive(view delta.RelationID) {
 	}
 }
 
-// retire keeps the shared version for a while, and appends to old those whose time is over.
+// retire keeps the previous shared version open for Keep, and appends the versions whose time has run out to old. The caller holds mu.
 func (l *Latest[V]) retire(old []*Held[V]) []*Held[V] {
 	if l.Keep == 0 || l.mu.shared == nil {
 		return append(old, l.mu.shared)
@@ -168,7 +174,8 @@ func (h *Held[V]) TryRetain() bool {
 	return h.refs > 0
 }
 
-// TryPass reports whether the exempt views may pass the version, because it is open only for Keep. The answer then stays the same.
+// TryPass reports whether the exempt views may skip the version, which they may if it is open only because of Keep. Once the result is
+// true, it stays true.
 func (h *Held[V]) TryPass() bool {
 	h.latest.mu.Lock()
 	defer h.latest.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Store is what heap and columnar have in common: what the node's recovery, checkpoints and backup need of both.
+// Store is the part of the heap and the column store that recovery, checkpoints and backups use.
 type Store interface {
 	// Position is the last Position applied and visible to readers.
 	Position() delta.Position
@@ -18,7 +18,7 @@ type Store interface {
 	// Purge removes from the store's files every byte of what was deleted or replaced before the call. It waits for the snapshots
 	// that are older than the call, and may rewrite the whole store. Writers and readers go on meanwhile.
 	Purge(ctx context.Context) error
-	// Close makes the applied state durable and frees all. Snapshots must be closed before.
+	// Close makes the applied state durable and frees all resources. Snapshots must be closed first.
 	Close() error
 }
 
@@ -28,7 +28,7 @@ type Snapshot interface {
 	Close() error
 }
 
-// Remedy is the hint for damage in the store that a folder holds.
+// Remedy returns the hint for an error that reports damage to the store in folder.
 func Remedy(folder string) string {
 	return "Restore a backup, or stop the server and remove the folder " + folder + "; the server refuses to start if rebuilding it would lose rows."
 }
