@@ -13,7 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ReadsAll reports whether a role may read every row and column of a relation. nil is a role that may read nothing.
+// A fault is a row on which a materialized view's query fails (faults.go). Reading a view that has faults returns a Failure. A fault may
+// quote data that the reader has no privilege for, so its row and message are hidden unless the reader may read all its sources.
+
+// ReadsAll reports whether a role may read every row and column of a relation. A nil ReadsAll stands for a role that may read nothing.
 type ReadsAll func(*catalog.Relation) bool
 
 // Disclosed returns a fault of a view as a role may see it. Unless the role may read the relations that the failing row comes from,
@@ -30,7 +33,8 @@ func (f Fault) Disclosed(snap *catalog.Snapshot, view *catalog.Relation, reads R
 	return f, false
 }
 
-// readsSources looks through plain views, which may hide rows and columns that a fault shows.
+// readsSources reports whether a role may read all of sources. For a plain view it checks the underlying relations instead, because a fault
+// may show rows and columns that the view hides.
 func readsSources(snap *catalog.Snapshot, sources []delta.RelationID, reads ReadsAll, seen map[delta.RelationID]bool) bool {
 	return !slices.ContainsFunc(sources, func(id delta.RelationID) bool {
 		rel, ok := snap.ByID(id)
@@ -71,7 +75,7 @@ var conditions = map[string]string{
 
 // Failure is the error of reading a view that has faults. It shows nothing of the failing row until it is passed through Disclose.
 type Failure struct {
-	// Origin has Count faults, of which Fault is the first. It is View, or a view that View reads.
+	// Origin is the view that has the faults: View itself, or a view that View reads. It has Count faults, of which Fault is the first.
 	View, Origin *catalog.Relation
 	Fault        Fault
 	Count        int64
@@ -97,7 +101,8 @@ func (v *Version) Failure(view *catalog.Relation) error {
 	if err != nil {
 		return err
 	}
-	if f.Origin, _ = v.Catalog.ByID(failing.Origin); f.Origin == nil || len(first) == 0 { // in the past, and dropped since
+	// In a version of the past, the origin may have been dropped since.
+	if f.Origin, _ = v.Catalog.ByID(failing.Origin); f.Origin == nil || len(first) == 0 {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q had an error at position %v", view.Name, v.At)
 	}
 	f.Fault = first[0]
@@ -128,7 +133,8 @@ func (f *Failure) For(reads ReadsAll) *errs.Error {
 	case WholeFault:
 		return e.WithHint("Correct the data or replace the view. It then resumes by itself.")
 	}
-	if f.Origin.Final && (f.Origin.Staged() || f.Origin.Merged()) { // Its closed windows forbid a replacement.
+	// Such a view cannot be replaced, because of its closed windows.
+	if f.Origin.Final && (f.Origin.Staged() || f.Origin.Merged()) {
 		return e.WithHint("To set such rows aside, run ALTER MATERIALIZED VIEW %q SET (on_fault = 'skip').", f.Origin.Name)
 	}
 	return e.WithHint("Correct or delete the row; the view then resumes by itself. For an event of a stream, correct the query with CREATE OR REPLACE. "+

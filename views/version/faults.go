@@ -11,10 +11,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Faults are rows of the views' heap, so they have the Position, the past and the recovery of the views' own rows:
-// docs/internals/format/heap.md.
+// A fault is a row on which a materialized view's query fails. Faults are stored as rows in the heap of views, so they share the Position,
+// the history and the recovery of the view's own rows. docs/internals/format/heap.md specifies the format.
 
-// Failures is the relation that has a row for each view that cannot be read because of faults. No object's id has this bit.
+// Failures is the relation that has a row for each view that cannot be read because of faults. No catalog object has this bit in its id.
 const Failures delta.RelationID = 1 << 30
 
 // FaultsOf returns the relation that holds the faults of a view.
@@ -23,7 +23,7 @@ func FaultsOf(view delta.RelationID) delta.RelationID { return view | Failures }
 // FaultClass says what has failed. A view's faults are stored in this order.
 type FaultClass byte
 
-// The classes. on_fault = 'skip' sets only a RowFault aside.
+// These are the fault classes. on_fault = 'skip' ignores only faults of class RowFault.
 const (
 	WholeFault FaultClass = iota // the query, or a part of it, has no result at all
 	IndexFault                   // a row violates an index of the view
@@ -33,7 +33,7 @@ const (
 // FaultKeySize is the length of a FaultKey.
 const FaultKeySize = 21
 
-// FaultKey identifies a fault; source is the operator or the index that has it.
+// FaultKey returns the key of a fault. source is the operator or the index in which the fault occurred.
 func FaultKey(class FaultClass, source uint32, identity [16]byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{byte(class)}, source), identity[:]...)
 }
@@ -41,7 +41,7 @@ func FaultKey(class FaultClass, source uint32, identity [16]byte) []byte {
 // FaultSource returns the source in a FaultKey.
 func FaultSource(key []byte) uint32 { return binary.BigEndian.Uint32(key[1:]) }
 
-// Fault is one error of a view, which Count rows have.
+// Fault is one error of a view. Count is the number of rows that cause it.
 type Fault struct {
 	Class FaultClass
 	Count int64
@@ -50,11 +50,11 @@ type Fault struct {
 	// Row describes a row of Relation or, where that is 0, a row that the view has computed from any of its inputs.
 	Row      string
 	Relation delta.RelationID
-	// Seen is when an expiration has first found the fault, in Unix microseconds; 0: none has.
+	// Seen is when the expiration of old rows first found the fault, in Unix microseconds. It is 0 until then.
 	Seen int64
 }
 
-// messageBytes is how much of a message is stored. It may quote a value of any size.
+// messageBytes limits the stored length of a message, which may quote a value of any size.
 const messageBytes = 1000
 
 // AppendDetails appends what is stored of a fault beside its key and count.
@@ -66,7 +66,7 @@ func (f *Fault) AppendDetails(dst []byte) []byte {
 	return row.EncodeRow(dst, details)
 }
 
-// DecodeFault reads an entry of FaultsOf a view.
+// DecodeFault decodes a key and a value of the relation FaultsOf(view).
 func DecodeFault(view delta.RelationID, key, value []byte) (Fault, error) {
 	count, details, err := heap.SplitWeight(value)
 	if err != nil {
@@ -83,7 +83,7 @@ func DecodeFault(view delta.RelationID, key, value []byte) (Fault, error) {
 	return f, nil
 }
 
-// Faults returns the first faults of a view, those of the operators nearest to its inputs first.
+// Faults returns up to most faults of a view. Faults of the operators nearest to the view's inputs come first.
 func Faults(from heap.Reader, view delta.RelationID, most int) (list []Fault, err error) {
 	it := from.Scan(FaultsOf(view), nil, nil, false)
 	defer func() { err = errors.Join(err, it.Err(), it.Close()) }()
@@ -99,9 +99,9 @@ func Faults(from heap.Reader, view delta.RelationID, most int) (list []Fault, er
 
 // Failing is a view's row in Failures. The zero value stands for no row.
 type Failing struct {
-	// Origin is the view whose faults are the cause: one that this view reads, or else the view itself.
+	// Origin is the view whose faults are the cause: a view that this view reads, or else the view itself.
 	Origin delta.RelationID
-	// Own says that the view has faults of its own which are not set aside.
+	// Own reports that the view has faults of its own which on_fault = 'skip' does not ignore.
 	Own bool
 }
 

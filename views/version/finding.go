@@ -11,7 +11,7 @@ const (
 	PartView    = "view"
 )
 
-// Finding is what a check has to say of one part of a relation.
+// Finding is a problem that a consistency check reports for one part of a relation.
 type Finding struct {
 	Part string `json:"part"`
 	// Index is the name of the index or foreign key, and IndexID its id.

@@ -18,20 +18,25 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// In a sharded database each shard computes partial results of a view from its own partitions. One node, the writer, collects them and
+// commits them to a table of partial results; server/runner/exchange does that. This file has the records that describe the state of this
+// exchange.
+
 // Progress says how far the writer has exchanged the partial results and watermarks of a view. It is a row of the table of partial results.
 type Progress struct {
 	// Through is the Position up to which the view's inputs have taken effect, or have caused its Trouble.
 	Through log.Position `json:"through"`
-	// Copied is the cut up to which the tables have got the rows of append-only parts, or of a Repartitioned view. It moves only with a row.
+	// Copied is the Position up to which the rows of append-only parts, or of a Repartitioned view, have been copied to their tables. It
+	// advances only when a row is copied.
 	Copied log.Position `json:"copied,omitzero"`
 	// Paused is set by the writer of an earlier release while it copies no rows. The stored rows may then be of any age.
 	Paused bool `json:"paused,omitempty"`
-	// Filled is set once the tables have had all rows of the view's parts.
+	// Filled is set once all rows of the view's parts have been copied to the tables.
 	Filled  bool    `json:"filled,omitempty"`
 	Trouble Trouble `json:"trouble,omitzero"`
 }
 
-// Trouble is why a view cannot be read in some shard. The zero Trouble is none.
+// Trouble is the reason why a view cannot be read in some shard. The zero Trouble means that it can be read.
 type Trouble struct {
 	Stopped string `json:"stopped,omitempty"`
 	// Origin has Count faults, of which Fault is the first.
@@ -98,7 +103,7 @@ func (v *Version) exchangedFailure(view *catalog.Relation) error {
 	return nil
 }
 
-// Closing is how far the event time of a sharded view has come, in one shard or in several.
+// Closing is the progress of a sharded view's event time, in one shard or in several. It decides which windows close.
 type Closing struct {
 	// Times has an entry for each stream and shard.
 	Times []EventTime `json:",omitempty"`
@@ -108,7 +113,7 @@ type Closing struct {
 	Watermarks map[int]int64 `json:",omitempty"`
 }
 
-// With adds another shard.
+// With returns c combined with the Closing of another shard. Each watermark is the lower of the two.
 func (c Closing) With(other Closing) Closing {
 	least := maps.Clone(other.Watermarks)
 	for column, at := range least {
@@ -122,9 +127,9 @@ func (c Closing) With(other Closing) Closing {
 // EventTime is what a view has seen of a stream's event times in one shard. All values are in microseconds.
 type EventTime struct {
 	Stream delta.RelationID
-	// Reached is the time from which the view's watermark follows, and Settled is where silent partitions are.
+	// Reached is the event time from which the view's watermark is derived. Settled is the event time that idle partitions count as having.
 	Reached, Settled int64
-	// Whole and Partitions have the newest event time, and the log's time of the last rows.
+	// Whole, for the stream, and Partitions are pairs of the newest event time and the log's time of the last rows.
 	Whole      [2]int64
 	Partitions [][2]int64
 }

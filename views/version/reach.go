@@ -10,11 +10,11 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// confirmWithin outlasts an election.
+// confirmWithin bounds the wait for the leader's confirmation. It is longer than an election takes.
 const confirmWithin = 10 * time.Second
 
-// Reached reports whether the log has a Position. A client may have it from a member that is ahead of this one, so a replicated log first
-// catches up. Errors: Unavailable while there is no leader.
+// Reached reports whether the log has reached p. A client may have got p from a member that is ahead of this member, so a replicated log
+// first catches up with its leader. Errors: Unavailable while there is no leader.
 func Reached(ctx context.Context, l log.Log, p log.Position) (bool, error) {
 	if r, ok := l.(log.Replicated); ok && l.End().Less(p) {
 		patience, cancel := context.WithTimeout(ctx, confirmWithin)
@@ -28,8 +28,8 @@ func Reached(ctx context.Context, l log.Log, p log.Position) (bool, error) {
 	return !l.End().Less(p), nil
 }
 
-// RefuseUndone fails for a Position of an earlier epoch that a restore or the reset of a cluster has undone. It compares as less than the log's end,
-// although the log does not have it. Errors: Invalid.
+// RefuseUndone fails for a Position of an earlier epoch that a restore or the reset of a cluster has undone. Such a Position compares as
+// less than the log's end, although the log does not contain it. Errors: Invalid.
 func RefuseUndone(l log.Log, p log.Position) error {
 	if h, ok := l.(interface{ InHistory(log.Position) bool }); ok && p.Epoch < l.End().Epoch && !h.InHistory(p) {
 		return errs.SQL(codes.InvalidParameterValue, "position %v is not in this log's history", p).

@@ -9,26 +9,26 @@ import (
 
 // Status is what a materialized view is doing.
 type Status struct {
-	// Relation is the view's definition. That of a backfill is not committed yet.
+	// Relation is the view's definition. During a backfill it is not committed yet.
 	Relation *catalog.Relation
 	// Class is the ivm.Class, and Reason what keeps the view from being incremental.
 	Class, Reason string
-	// Backfilling is set while the view is computed from its inputs. It has read Read of about Total rows for that.
+	// Backfilling is set during the view's first computation from its inputs, which has read Read of about Total rows.
 	Backfilling bool
 	Read, Total int64
-	// Broken is why the view has stopped following.
+	// Broken is the reason why the view is no longer maintained.
 	Broken error
-	// Unavailable is why not all shards that the view needs have answered.
+	// Unavailable is set if a shard that the view needs has not answered.
 	Unavailable error
 	// Faults counts the rows on which the view fails. Failure is set while it cannot be read because of faults, its own or those of its inputs.
 	Faults  int64
 	Failure *Failure
-	// Lag is the age of the oldest change that the view has yet to take. WaitsFor is the view that keeps it from that, or nil.
+	// Lag is the age of the oldest change that the view has not processed. WaitsFor is the view that holds it up, or nil.
 	Lag      time.Duration
 	WaitsFor *catalog.Relation
-	// Rate is the rows added and taken away per second, over the last ten seconds.
+	// Rate is the number of rows inserted and deleted per second, over the last ten seconds.
 	Rate float64
-	// Usage is the time that the view takes, and Operators divide it.
+	// Usage is the time that the view takes. Operators breaks it down by operator.
 	Usage
 	Operators []OperatorUsage
 	// Entries and Memory are the size of the circuit's state, Unbounded the warnings of state that grows without bound.
@@ -37,7 +37,8 @@ type Status struct {
 	Unbounded []string
 	// Disk is the size of the state that was evicted from memory.
 	Disk limit.Bytes
-	// Watermark, in Unix microseconds, closes the windows of a view with final rows, and Late rows have come behind it. Both count if Closing.
+	// Watermark, in Unix microseconds, closes the windows of a view with final rows. Late counts the rows that arrived behind it. Both are
+	// valid only if Closing is set.
 	Watermark, Late int64
 	Closing         bool
 	// Lateness warns of many late rows, and of a watermark that is held back.

@@ -12,17 +12,19 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Two restores of one backup give out the same Positions, so the tokens of a restored database name its timeline.
+// A token is the text from which a client resumes reading: a Position, followed by optional marks. Two restores of one backup assign the
+// same Positions to different appends, so the tokens of a restored database have a mark that names its timeline.
 
-// MarkSeparator begins each of the marks that may follow the place in a token.
+// MarkSeparator begins each of the marks that may follow the Position in a token.
 const MarkSeparator = "~"
 
 const timelineMark = MarkSeparator + "in-"
 
-// timelinePattern has the length of a name, because the longer signature of a token may begin like the mark.
+// timelinePattern matches only the exact length of a timeline's name, because a token's signature, which is longer, may begin like the
+// mark.
 var timelinePattern = regexp.MustCompile(timelineMark + `(\w{12})(?:` + MarkSeparator + `|$)`)
 
-// TimelineMark returns the mark for the tokens of a log that descends from some restores.
+// TimelineMark returns the mark for the tokens of a log that has gone through the restores in forks. It is "" if there were none.
 func TimelineMark(forks []log.Fork) string {
 	if len(forks) == 0 {
 		return ""
@@ -45,8 +47,8 @@ func ParseToken(token string) (log.Position, error) {
 	return delta.ParsePosition(position)
 }
 
-// CheckTimeline fails if the Position p of a client's token is of another history than the log's: that of another restored copy, or one
-// that a restore or the reset of a cluster has undone. Errors: Invalid.
+// CheckTimeline fails if the Position p of a client's token does not belong to the log's history: it comes from another restored copy, or a
+// restore or the reset of a cluster has undone it. Errors: Invalid.
 func CheckTimeline(l log.Log, token string, p log.Position) error {
 	if p.IsZero() {
 		return nil

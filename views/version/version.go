@@ -22,14 +22,15 @@ type Version struct {
 	Time    time.Time // when the append at At was committed: now() of the views
 	Catalog *catalog.Snapshot
 	Tables  *heap.Snapshot
-	// Stores have the tables' and streams' columns, and the views that had nothing left to do when the version was made.
+	// Stores has the columns of the tables and streams, and the views that were already up to date when the version was created.
 	Stores
-	// States describes those views, and Missing names the others.
+	// States describes the views that were up to date. Missing names the other views, which arrive later.
 	States  map[delta.RelationID]*State
 	Missing map[delta.RelationID]struct{}
-	// Replicated says that other members compute the same relations: the past of views is then read at shared cuts only.
+	// Replicated reports that other members compute the same relations. The past of views is then read only at shared cuts, the Positions
+	// at which all members compute them.
 	Replicated bool
-	// Of is set of a version of the past: the one that it was made from, whose snapshots it lives on.
+	// Of is set only in a version of the past (see AsOf). It is the version whose snapshots this version reads.
 	Of *views.Held[*Version]
 
 	mu struct {
@@ -54,7 +55,7 @@ func StoresOf(views *heap.Snapshot, columns *columnar.Snapshot) Stores { return 
 // Position returns the log position of the version.
 func (v *Version) Position() log.Position { return v.At }
 
-// Columns returns what the column store has of a table, a stream or an append-only view; ok is false if that has never had a row.
+// Columns returns the column store's data of a table, a stream or an append-only view. ok is false if the relation has never had a row.
 func (v *Version) Columns(id delta.RelationID) (_ *columnar.Relation, ok bool) {
 	if v.Of != nil {
 		return v.Of.Value.Columns(id)
@@ -80,7 +81,7 @@ func (v *Version) Own(s views.Snapshot) {
 	v.mu.owned = append(v.mu.owned, s)
 }
 
-// Close lets go of the snapshots.
+// Close releases the snapshots.
 func (v *Version) Close() error {
 	if v.Of != nil {
 		return v.Of.Release()
@@ -88,7 +89,7 @@ func (v *Version) Close() error {
 	return errors.Join(v.heap.Close(), v.columns.Close(), v.Discard())
 }
 
-// Discard is Close for a version that has got no Stores.
+// Discard is Close for a version whose Stores were never set.
 func (v *Version) Discard() error {
 	err := v.Tables.Close()
 	for _, s := range v.mu.owned {

@@ -14,10 +14,11 @@ import (
 
 // State is what is known of a materialized view at a Position, apart from its rows.
 type State struct {
-	// Changed is the Position of the view's last change, so that what was made of its rows can be kept until then. It is zero if the view
-	// has not changed since the server started.
+	// Changed is the Position of the view's last change. It lets callers cache what they derive from the rows. It is zero if the view has
+	// not changed since the server started.
 	Changed log.Position
-	// Broken says why the view has stopped following. Readable says that its rows may be read all the same, because they exist nowhere else.
+	// Broken is the reason why the view is no longer maintained. Readable allows its rows to be read nevertheless, because they exist
+	// nowhere else.
 	Broken   error
 	Readable bool
 	// HasPast says that a Broken view may have rows that do not follow from the present rows of its inputs.
@@ -35,7 +36,7 @@ type View struct {
 	Stores
 }
 
-// Rows returns the snapshot that has the view's rows, indexes and faults. It may have other views at other Positions.
+// Rows returns the snapshot that has the view's rows, indexes and faults. Other views in that snapshot may be at other Positions.
 func (v View) Rows() *heap.Snapshot { return v.heap }
 
 var (
@@ -62,6 +63,7 @@ func (v *Version) View(id delta.RelationID) View {
 	return View{notArrived, v.Stores}
 }
 
+// pastView is View for a version of the past. It rewinds the view's snapshot with undo records, and caches the result.
 func (v *Version) pastView(id delta.RelationID) View {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -89,7 +91,7 @@ func (v *Version) keep(id delta.RelationID, view View) {
 	v.mu.arrived[id] = view
 }
 
-// Add adds a missing view, and takes over the snapshots of own. The version's own snapshots stand in for those that own lacks.
+// Add adds a missing view, and takes ownership of the snapshots in own. Where own has no snapshot, the view uses the version's.
 func (v *Version) Add(id delta.RelationID, state *State, own Stores) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -103,13 +105,13 @@ func (v *Version) Add(id delta.RelationID, state *State, own Stores) {
 	v.keep(id, view)
 }
 
-// mirror is a view that the version also has as columns.
+// mirror is a copy in the column store of a view that is stored in the heap.
 type mirror struct {
 	snapshot *columnar.Snapshot
 	read     *atomic.Bool
 }
 
-// AddMirror takes over a snapshot that has a view's rows as of the version. Each call of Mirror for the view sets read.
+// AddMirror takes ownership of a column snapshot that has a view's rows as of the version. Each call of Mirror for the view sets read.
 func (v *Version) AddMirror(id delta.RelationID, snapshot *columnar.Snapshot, read *atomic.Bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
