@@ -26,14 +26,14 @@ func Unique(rel *catalog.Relation, r row.Row) iter.Seq2[*catalog.Index, []byte] 
 
 // Reference is what a row refers to by one of its foreign keys.
 type Reference struct {
-	// Parent is the table referred to, nil when it is gone.
+	// Parent is the referenced table, or nil if it has been dropped.
 	Parent *catalog.Relation
-	// Index is the unique index of Parent that has Key; 0: Key is the heap key of a row.
+	// Index is the unique index of Parent in which Key is an entry. If it is 0, Key is the primary key of a row.
 	Index delta.RelationID
 	Key   []byte
 }
 
-// References yields the foreign keys by which a row of rel refers to another one, and to which.
+// References yields each foreign key through which r references a row, together with the referenced key.
 func References(snap *catalog.Snapshot, rel *catalog.Relation, r row.Row) iter.Seq2[*catalog.ForeignKey, Reference] {
 	return func(yield func(*catalog.ForeignKey, Reference) bool) {
 		for i := range rel.ForeignKeys {
@@ -48,7 +48,7 @@ func References(snap *catalog.Snapshot, rel *catalog.Relation, r row.Row) iter.S
 
 // Refers returns what a row of rel refers to by fk; ok is false when it refers to nothing, because of a NULL.
 func Refers(snap *catalog.Snapshot, rel *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (to Reference, ok bool) {
-	parent := rel // in a snapshot from before the definition that rel is, it may be missing
+	parent := rel // a snapshot that is older than rel's definition may lack rel
 	if fk.Table != rel.ID {
 		if parent, ok = snap.ByID(fk.Table); !ok {
 			return Reference{}, true
@@ -68,8 +68,8 @@ func target(parent *catalog.Relation, fk *catalog.ForeignKey) []int {
 	return parent.Key
 }
 
-// Referred returns the key in parent that fk names in a row of its table. ok is false when it has a NULL: it refers to nothing then.
-// Each value is encoded by the type of its own column, as in the foreign key's index, so the padding of character(n) does not count.
+// Referred returns the key in parent that the row r of child references through fk. ok is false if a column of fk is NULL. Each value is
+// encoded with the type of its own column, as in the foreign key's index, so the padding of character(n) is ignored.
 func Referred(child, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
 	for _, k := range target(parent, fk) {
 		i := fk.Columns[slices.Index(fk.Referred, k)]
@@ -81,7 +81,8 @@ func Referred(child, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row
 	return key, true
 }
 
-// Named returns the key by which others refer to a row of parent through fk; ok is false when it has a NULL: none does.
+// Named returns the key by which other rows reference the row r of parent through fk. ok is false if the key has a NULL, because no row can
+// reference it then.
 func Named(parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
 	columns := target(parent, fk)
 	null := slices.ContainsFunc(columns, func(i int) bool { return r[i].IsNull() })

@@ -7,7 +7,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// decodable returns the first places of a key whose values the key has exactly. It lacks the scale of a numeric, for example.
+// decodable returns the leading columns of key whose values can be recovered exactly from the encoded key. The encoding loses the scale of
+// a numeric, for example.
 func decodable(rel *catalog.Relation, key []int) []int {
 	for i, place := range key {
 		if place < 0 {
@@ -22,7 +23,8 @@ func decodable(rel *catalog.Relation, key []int) []int {
 	return key
 }
 
-// Covers reports whether an index entry and the primary key that it names have the wanted columns of a row; nil: all.
+// Covers reports whether the wanted columns of a row can be decoded from an index entry and its primary key alone, as in an index-only
+// scan. A nil want stands for all columns, and is never covered.
 func Covers(rel *catalog.Relation, x *catalog.Index, want []int) bool {
 	if want == nil || !rel.Keyed() {
 		return false

@@ -8,16 +8,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// An erasure removes all data of one key. The catalog and the log record the erased key only as a digest, so that the key itself is not
+// kept. This file computes those digests.
+
 // Digest returns the digest of the key by which a row is erased.
 func Digest(rel *catalog.Relation, r row.Row) log.KeyDigest {
 	return digest(rel, Order(nil, rel, rel.ErasableKey(), r))
 }
 
-// digest includes the era and the places of the key's columns, so that it matches no row under another primary key.
+// digest includes the relation's KeyEra and the numbers of the key's columns, so that it matches no row under another primary key.
 func digest(rel *catalog.Relation, key []byte) log.KeyDigest {
 	named := make([]byte, 0, 96)
 	if rel.KeyEra != 0 {
-		named = binary.BigEndian.AppendUint32(named, ^rel.KeyEra) // no column has so high a place
+		named = binary.BigEndian.AppendUint32(named, ^rel.KeyEra) // no column has so high a number
 	}
 	for _, i := range rel.ErasableKey() {
 		named = binary.BigEndian.AppendUint16(named, uint16(i))
@@ -25,8 +28,8 @@ func digest(rel *catalog.Relation, key []byte) log.KeyDigest {
 	return log.DigestOf(rel.Topic, append(named, key...))
 }
 
-// DigestAs returns the digest of some columns of a row of rel, with the types that another definition gives them. A value keeps its text.
-// The result is zero if that is not possible.
+// DigestAs returns the digest of some columns of a row of rel, after converting them to the types that they have in the definition other.
+// Values are converted through their text. The result is zero if a conversion fails.
 func DigestAs(other, rel *catalog.Relation, columns []int, r row.Row) log.KeyDigest {
 	var key []byte
 	for _, i := range columns {
@@ -45,8 +48,8 @@ func DigestAs(other, rel *catalog.Relation, columns []int, r row.Row) log.KeyDig
 // revisionBytes is the length of the revision that ends an event's key in the heap.
 var revisionBytes = len(row.AppendKey(nil, row.T(row.Int8), row.NewInt(1), false))
 
-// ErasedEvents recognizes the events of a keyed stream's erased keys. A digest is slow to compute, so it compares the keys themselves once
-// it has met them all.
+// ErasedEvents recognizes the events of a keyed stream's erased keys. A digest is slow to compute, so once it has seen a key for every
+// digest, it compares only the keys.
 type ErasedEvents struct {
 	rel     *catalog.Relation
 	digests catalog.ErasedKeys
@@ -59,7 +62,7 @@ func NewErasedEvents(rel *catalog.Relation, digests catalog.ErasedKeys) *ErasedE
 	return &ErasedEvents{rel: rel, digests: digests, met: map[string]bool{}}
 }
 
-// Meet takes the key that an event has in the heap, and that may be erased.
+// Meet shows e the heap key of an event that may be erased, so that e can learn the key behind a digest.
 func (e *ErasedEvents) Meet(key []byte) { e.hasKey(key[:len(key)-revisionBytes]) }
 
 // Has reports whether an event's key is erased. It reads no other column.

@@ -7,7 +7,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// HeadEntry returns the entry of an event's key in the index catalog.Events.Heads.
+// HeadEntry returns the entry of an event's key in the index catalog.Events.Heads, which has the newest revision of each key of a keyed
+// stream.
 func HeadEntry(rel *catalog.Relation, event row.Row) []byte {
 	return Order(nil, rel, []int{rel.Events.Key}, event)
 }

@@ -50,7 +50,7 @@ func hasKeys(x *catalog.Index, column int) bool {
 	return column >= len(x.Classes) || x.Classes[column] != "jsonb_path_ops"
 }
 
-// elementHashes appends the hashes of an array's elements in all dimensions. null reports whether one is NULL, which equals no other.
+// elementHashes appends the hashes of an array's elements in all dimensions. null reports whether an element is NULL, which equals nothing.
 func elementHashes(dst []uint64, element row.Type, array row.Value) (_ []uint64, null bool) {
 	var stack [64]byte
 	for _, v := range array.List() {
@@ -78,6 +78,7 @@ func distinct(hashes []uint64) []uint64 {
 	return slices.Compact(hashes)
 }
 
+// invertedEntries is Entries for an inverted index.
 func invertedEntries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []byte) (entries [][]byte) {
 	if !rel.In(x, r) {
 		return nil
@@ -124,10 +125,10 @@ const (
 	locatorColumn = 0xfe
 )
 
-// Locator is the entry that leads from a digest to its key.
+// Locator returns the index entry whose value is the row key that has a digest.
 func Locator(digest []byte) []byte { return append([]byte{locatorColumn}, digest...) }
 
-// EntryValue is what the heap keeps with one of a row's Entries: its key, or the digest of that.
+// EntryValue returns the value that the heap stores with one of a row's Entries: the row's key, or the key's digest.
 func EntryValue(rel *catalog.Relation, x *catalog.Index, entry, key []byte) []byte {
 	if x.Inverted && Digested(rel) && entry[0] != locatorColumn {
 		return entry[len(Term{}):]
@@ -135,7 +136,7 @@ func EntryValue(rel *catalog.Relation, x *catalog.Index, entry, key []byte) []by
 	return key
 }
 
-// Operator is one that an inverted index may serve, with the indexed value on its left.
+// Operator is an operator that an inverted index may serve. The indexed value is its left operand.
 type Operator string
 
 // The operators.
@@ -162,15 +163,15 @@ func (op Operator) Serves(rel *catalog.Relation, x *catalog.Index, column int, v
 	return false
 }
 
-// Match is a condition that an inverted index serves. Column counts the columns of the index.
+// Match is a condition that an inverted index serves. Column is a position among the columns of the index.
 type Match struct {
 	Column   int
 	Operator Operator
 	Value    row.Value
 }
 
-// Terms returns groups of terms: a row that matches has a term of every group. So no row matches if a group is empty, and any may if there
-// is no group.
+// Terms returns groups of terms such that a matching row has at least one term of every group. So no row matches if a group is empty, and
+// any row may match if there are no groups.
 func (m Match) Terms(rel *catalog.Relation, x *catalog.Index) (groups [][]Term) {
 	var all, one []uint64 // A matching row has every hash in all, or at least one hash in one.
 	switch t := rel.TypeOf(x.Columns[m.Column]); {
@@ -210,7 +211,8 @@ func (m Match) Terms(rel *catalog.Relation, x *catalog.Index) (groups [][]Term) 
 	return groups
 }
 
-// appendKeys appends a group for a text, or for each in an array: jsonb has it as a key, as a string in its array, or is that string.
+// appendKeys appends a group of terms for the text v, or for each text in the array v. A jsonb value matches a text if it has the text as a
+// key, has it as an element of its array, or is that string.
 func (m Match) appendKeys(groups [][]Term, v row.Value) [][]Term {
 	if v.Kind() == row.KindList {
 		for _, element := range v.List() {

@@ -17,7 +17,7 @@ func Key(dst []byte, rel *catalog.Relation, r row.Row) []byte {
 	return Order(dst, rel, rel.Key, r)
 }
 
-// KeyOf appends the key of the row with these values of the primary key's columns, or of its first ones.
+// KeyOf appends the key that has these values in the primary key's columns. Fewer values give a prefix of the key.
 func KeyOf(dst []byte, rel *catalog.Relation, values []row.Value) []byte {
 	for i, v := range values {
 		dst = row.AppendKey(dst, rel.Columns[rel.Key[i]].Type, v, false)
@@ -40,8 +40,9 @@ func Order(dst []byte, rel *catalog.Relation, columns []int, r row.Row) []byte {
 	return dst
 }
 
-// Entry returns what a row has in an index, without the primary key that a non-unique entry ends with. ok is false when a key is NULL, or
-// the row is not in the index (entry is nil then): such rows never conflict in a unique index. With NULLS NOT DISTINCT a NULL is a key like any other.
+// Entry returns a row's entry in an index, without the primary key that ends a non-unique entry. ok is false if an indexed column is NULL,
+// or if a partial index excludes the row (entry is then nil). Such rows never conflict in a unique index. With NULLS NOT DISTINCT, NULL
+// counts as an ordinary value.
 func Entry(rel *catalog.Relation, x *catalog.Index, r row.Row) (entry []byte, ok bool) {
 	if !rel.In(x, r) {
 		return nil, false
@@ -50,8 +51,8 @@ func Entry(rel *catalog.Relation, x *catalog.Index, r row.Row) (entry []byte, ok
 	return Order(nil, rel, x.Columns, r), !null
 }
 
-// Entries returns all that the row at key has in an index of any kind, as the heap keeps it, distinct and in rising order. An entry ends
-// with the key, unless it is in a table's unique index and has no NULL.
+// Entries returns all entries of the row at key in an index of any kind, as the heap stores them, distinct and in ascending order. An entry
+// ends with the key, unless it is in a table's unique index and has no NULL.
 func Entries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []byte) [][]byte {
 	if x.Inverted {
 		return invertedEntries(rel, x, r, key)
@@ -69,7 +70,8 @@ func Entries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []byte) [][
 // Pair is an entry of an index and the key of its row.
 type Pair struct{ Entry, Key []byte }
 
-// ChangedEntries returns the entries that go and come when the row at key changes. before or after is nil where the row is absent.
+// ChangedEntries returns the entries to remove (gone) and to add (come) when the row at key changes. before or after is nil where the row
+// is absent.
 func ChangedEntries(rel *catalog.Relation, x *catalog.Index, before, after row.Row, key []byte) (gone, come [][]byte) {
 	var was, is [][]byte
 	if before != nil {
@@ -103,7 +105,7 @@ func Decode(rel *catalog.Relation, encoded []byte) (row.Row, error) {
 	return DecodeWanted(rel, encoded, nil)
 }
 
-// DecodeWanted is Decode for the columns that want lists in rising order; the others may be NULL. nil: all.
+// DecodeWanted is Decode for the columns that want lists in ascending order. The other columns may be NULL. A nil want selects all columns.
 func DecodeWanted(rel *catalog.Relation, encoded []byte, want []int) (row.Row, error) {
 	r, n, err := row.DecodeRow(encoded, make(row.Row, len(rel.Columns)), want)
 	if err != nil {
@@ -124,8 +126,8 @@ func DecodeBorrowed(rel *catalog.Relation, encoded []byte, into row.Row) (row.Ro
 	return Widen(rel, r[:min(len(r), len(rel.Columns))])
 }
 
-// Widen adds to r the values of the columns that rel got after it was written; nil stays nil. r is not changed, but may
-// share its memory.
+// Widen appends the values of the columns that were added to rel after r was written. A nil row stays nil. r is not changed, but the result
+// may share its memory.
 func Widen(rel *catalog.Relation, r row.Row) (row.Row, error) {
 	if r == nil || len(r) == len(rel.Columns) {
 		return r, nil
@@ -149,11 +151,11 @@ func HasID(rel *catalog.Relation) int {
 	return slices.IndexFunc(rel.Columns, func(c catalog.Column) bool { return c.Hidden && c.Name == IDColumn })
 }
 
-// lastID is the time in the newest identity, in 2^-12 ms.
+// lastID is the timestamp of the newest id that NewID has returned, in units of 2^-12 ms.
 var lastID atomic.Int64
 
-// NewID is the identity of a row that SQL writes into a table without a primary key: a UUID of version 7 (RFC 9562). The ids of one process
-// increase, so that rows are stored in the order in which they were written.
+// NewID returns the hidden key for a row that SQL writes into a table without a primary key: a UUID of version 7 (RFC 9562). The ids of one
+// process increase, so that rows are stored in the order in which they were written.
 func NewID() row.Value {
 	now := time.Now().UnixNano()
 	at := now/1e6<<12 | now%1e6<<12/1e6
