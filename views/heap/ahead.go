@@ -9,9 +9,12 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// The relations of a store may advance separately. A batch of Begin then only moves the store's Position, which no relation is beyond, and
-// says which Position all relations have reached. A batch of BeginFor writes some relations, together with their own Position. A relation
-// is at the later of its own Position and that of all, so a relation that does not change needs no write.
+// The relations of a store may advance separately, as the materialized views do. The store then tracks three kinds of Position:
+//   - The store's Position, which no relation is beyond. A batch of Begin moves it.
+//   - The complete Position, which all relations have reached (SetComplete).
+//   - A relation's own Position, which a batch of BeginFor writes together with the relation's rows.
+//
+// A relation is at the later of its own Position and the complete Position, so a relation that does not change needs no write.
 
 func later(a, b delta.Position) delta.Position {
 	if a.Less(b) {
@@ -20,8 +23,8 @@ func later(a, b delta.Position) delta.Position {
 	return a
 }
 
-// BeginFor starts a batch that brings some relations to pos, which must not be above the store's Position. Such batches may be open side by
-// side, and beside one of Begin, if they write different keys.
+// BeginFor starts a batch that brings the relations in owners to pos, which must not be above the store's Position. Such batches may run
+// concurrently with each other and with a batch of Begin, if they write different keys.
 func (s *Store) BeginFor(pos delta.Position, owners ...delta.RelationID) (*Batch, error) {
 	s.mu.RLock()
 	failed := s.mu.failed
@@ -34,7 +37,7 @@ func (s *Store) BeginFor(pos delta.Position, owners ...delta.RelationID) (*Batch
 	return b, nil
 }
 
-// SetComplete says that all relations have reached pos, and not necessarily the batch's own Position.
+// SetComplete makes the batch record that all relations have reached pos. By default it records that they have reached its own Position.
 func (b *Batch) SetComplete(pos delta.Position) { b.complete = &pos }
 
 // SetComplete is Batch.SetComplete between the batches of Begin.
@@ -71,7 +74,8 @@ func (s *Store) FlushReached(pos delta.Position, relations ...delta.RelationID) 
 	return s.Flush()
 }
 
-// noteReached has a key of its own, because it must not overwrite the later Position of a batch that is being ingested.
+// noteReached records that relations have reached pos. It uses metaReached instead of metaAhead, because it must not overwrite the later
+// Position of a batch that is being ingested.
 func (s *Store) noteReached(pos delta.Position, relations []delta.RelationID) error {
 	s.files.committing.Lock()
 	defer s.files.committing.Unlock()
@@ -136,6 +140,7 @@ func (s *Store) ChangedSince(rel delta.RelationID, pos delta.Position) bool {
 	return !s.unchanged(rel, pos, pos)
 }
 
+// sealPosition adds the keys that record the batch's Position to the batch.
 func (b *Batch) sealPosition() (err error) {
 	pos := b.pos.AppendBinary(nil)
 	for _, rel := range b.owners {
@@ -151,7 +156,7 @@ func (b *Batch) sealPosition() (err error) {
 	return errors.Join(b.b.Set(metaNewest, pos, nil), b.b.Set(metaPosition, complete.AppendBinary(nil), nil))
 }
 
-// notePosition follows a commit. The caller holds the store's mutex.
+// notePosition updates the Positions in memory after a commit. The caller holds the store's mutex.
 func (b *Batch) notePosition() {
 	s := b.store
 	for _, rel := range b.owners {
@@ -169,8 +174,8 @@ func (b *Batch) notePosition() {
 	}
 }
 
-// orderIngest keeps a spilled batch from becoming durable before the earlier batches. Pebble flushes its memtables first only if
-// they share a key with the ingested files.
+// orderIngest keeps a spilled batch from becoming durable before the earlier batches. Pebble flushes its memtables before an ingestion only
+// if they share a key with the ingested files, so orderIngest deletes the same unused key in both.
 func (b *Batch) orderIngest() error {
 	out := b.store.db.NewBatch()
 	defer func() { _ = out.Close() }()
@@ -180,7 +185,8 @@ func (b *Batch) orderIngest() error {
 	return b.store.apply(out)
 }
 
-// pruneAhead removes the own Positions of relations that all have passed, so that those of dropped relations do not stay.
+// pruneAhead removes the own Position of each empty relation once the floor and the complete Position have passed it. Otherwise the
+// Positions of dropped relations would stay forever.
 func (b *Batch) pruneAhead(floor delta.Position) (err error) {
 	s := b.store
 	s.mu.Lock()
@@ -201,7 +207,7 @@ func (s *Store) loadAhead() error {
 	return s.raiseAhead(metaReached)
 }
 
-// raiseAhead reads the relations' Positions under the keys of one name.
+// raiseAhead raises the relations' Positions in memory to those stored under the key prefix name.
 func (s *Store) raiseAhead(name []byte) error {
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: name, UpperBound: []byte{spaceMeta, name[1] + 1}})
 	if err != nil {

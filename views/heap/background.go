@@ -19,8 +19,9 @@ import (
 //  2. Store.BeginOmitted begins the background batch, whose commit removes that record. Background batches commit in their order.
 //  3. Background.End takes a snapshot, from which the snapshots of the meantime read those relations.
 //
-// Until all background batches have ended, each has at least the relations of the one before it, and no other batch uses those. A reader
-// therefore needs only the last one up to its Position. After a crash, Omissions says what the replay must write again.
+// Until all background batches have ended, each includes the relations of the previous background batch, and no other batch uses those
+// relations. A reader therefore waits only for the last background batch up to its Position. After a crash, Omissions says what the replay
+// must write again.
 
 // Omission says that some relations and indexes lack the appends in (From, To].
 type Omission struct {
@@ -65,10 +66,10 @@ func (s *Store) loadOmissions() error {
 	return errors.Join(err, wrap("open", it.Close()))
 }
 
-// Omissions returns those that the store had when it was opened, in their order. No read waits for them.
+// Omissions returns the omissions that the store had when it was opened, oldest first. No read waits for them.
 func (s *Store) Omissions() []Omission { return slices.Clone(s.omissions) }
 
-// Background is an Omission for which readers wait.
+// Background is an Omission that a background batch is to write, and for which readers wait.
 type Background struct {
 	Omission
 	store *Store
@@ -79,7 +80,8 @@ type Background struct {
 	holders atomic.Int32
 }
 
-// Leave says that the batch lacks the changes of some relations and indexes. It comes last before Commit. The caller must call End.
+// Leave records that the batch omits the changes of some relations and indexes. It must be the last call before Commit. The caller must
+// call End on the result.
 func (b *Batch) Leave(ids []delta.RelationID) *Background {
 	s := b.store
 	g := &Background{Omission: Omission{From: s.Position(), To: b.pos, IDs: ids}, store: s, done: make(chan struct{})}
@@ -95,7 +97,8 @@ func (b *Batch) Leave(ids []delta.RelationID) *Background {
 	return g
 }
 
-// BeginOmitted starts a batch for the appends from first through last, with which the earliest Omission begins.
+// BeginOmitted starts the background batch for the appends from first through last. These must be the first appends of o, which must be the
+// earliest Omission.
 func (s *Store) BeginOmitted(o Omission, first, last delta.Position) (*Batch, error) {
 	b, err := s.BeginFor(first, []delta.RelationID{}...)
 	if err != nil {
@@ -111,7 +114,8 @@ func (s *Store) BeginOmitted(o Omission, first, last delta.Position) (*Batch, er
 	return b, nil
 }
 
-// End follows the commit of the background batch. After a failure, all reads of its relations fail until the store is opened again.
+// End is called after the background batch has committed or failed, and wakes its readers. After a failure, all reads of its relations fail
+// until the store is opened again.
 func (g *Background) End(failure error) {
 	defer close(g.done)
 	s := g.store
@@ -188,7 +192,8 @@ func (s *Store) holdBackground(through delta.Position) *Background {
 	return nil
 }
 
-// having returns the snapshot from which a relation or an index is read. It lives on s.
+// having returns the snapshot from which a relation or an index is read: s itself, or the result of the background batch that writes it,
+// for which it waits. The result is valid until s is closed.
 func (s *Snapshot) having(id delta.RelationID) (*Snapshot, error) {
 	g := s.background
 	if !g.has(id) {

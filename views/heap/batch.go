@@ -28,34 +28,37 @@ type Batch struct {
 	// overlay holds what the batch wrote, by full key: a hash map, because an indexed Pebble batch costs a skip list
 	// insertion per write and a merging iterator per read.
 	overlay map[string]*written
-	runs    map[delta.RelationID]rowRun // what the overlay lacks
+	runs    map[delta.RelationID]rowRun // rows that the batch has written and that are not in overlay yet
 	stats   map[delta.RelationID]*counts
 	undone  map[delta.RelationID]struct{}
 	undo    int
 	scratch []byte
-	err     error // first failure: the batch can only be discarded
+	err     error // the first failure, after which the batch can only be discarded
 
-	// framed are the blocks of undo records that wait in frames for an undo file. They have framedBytes before compression.
+	// framed are the blocks of undo records that the commit will append to an undo file. frames has their compressed bytes, and framedBytes
+	// is their size before compression.
 	framed      []framedBlock
 	frames      []byte
 	framedBytes int
 
-	// What has outgrown memory: see spill.
-	spilled *spill.Map    // nil: nothing has
-	ranges  []span        // that are removed
+	// These fields hold the part of the batch that has outgrown memory: see largebatch.go.
+	spilled *spill.Map    // nil until the batch spills
+	ranges  []span        // the range deletions
 	loaded  []string      // the files that Load wrote
-	entries *spill.Sorter // of Loader.SetIndex
+	entries *spill.Sorter // the index entries of Loader.SetIndex
 	// scratchDir has the batch's sorted files.
 	scratchDir string
 }
 
 // written is the newest state of one key in a batch, as far as it is in memory.
 type written struct {
-	value  []byte // nil: absent
+	value []byte // nil if the key is deleted
+	// undoAt is the last append for which the batch has written an undo record of the key.
 	undoAt delta.Position
 }
 
-// Begin starts the batch of the appends up to pos, which must be above Position. Commit or Discard ends it; one at a time.
+// Begin starts the batch of the appends up to pos, which must be above Position. Commit or Discard ends it. Only one such batch may be
+// open.
 func (s *Store) Begin(pos delta.Position) (*Batch, error) {
 	if !s.writing.CompareAndSwap(false, true) {
 		return nil, errs.New(errs.Internal, "heap: a batch is open already")
@@ -94,11 +97,11 @@ func (b *Batch) end() {
 	}
 }
 
-// Position is that of the append being applied.
+// Position returns the Position of the append that is being applied.
 func (b *Batch) Position() delta.Position { return b.pos }
 
-// Advance moves on to the next append inside the same batch. What follows gets its own undo records, so Changes and AsOf
-// know the state between the two; one Commit still makes all visible at once.
+// Advance moves on to the next append within the same batch. Later writes get their own undo records, so Changes and AsOf can tell the
+// appends apart. Commit still makes all of them visible at once.
 func (b *Batch) Advance(pos delta.Position) error {
 	if !b.pos.Less(pos) {
 		return errs.New(errs.Invalid, "heap: batch cannot go from %v to %v", b.pos, pos)
@@ -197,8 +200,8 @@ func (b *Batch) DeleteIndex(index delta.RelationID, entry []byte) error {
 	return b.wrote(b.b.Delete(full, nil))
 }
 
-// Drop removes a relation's rows, undo records and statistics, and so makes its past unreadable. The batch must not have
-// written to rel, and nobody may later: ids are never reused.
+// Drop removes a relation's rows, undo records and statistics, and so makes its past unreadable. The batch must not have written to rel,
+// and nothing may write to it later. Ids are never reused.
 func (b *Batch) Drop(rel delta.RelationID) error {
 	for _, space := range []byte{spaceRow, spaceUndo} {
 		lo, hi := bounds(space, rel, nil, nil)
@@ -282,7 +285,7 @@ func (b *Batch) applyInMemory(floor delta.Position) error {
 // Discard ends the batch without a trace.
 func (b *Batch) Discard() {
 	if b.spilled != nil {
-		_ = b.closeScratch() // what stays is removed at the next start
+		_ = b.closeScratch() // leftover files are removed at the next start
 	}
 	b.end()
 }
@@ -309,7 +312,7 @@ func (b *Batch) seal() error {
 	return nil
 }
 
-// change writes value (nil: delete) at key, and returns what was there before.
+// change writes value at key, or deletes the key if value is nil. It returns the previous value.
 func (b *Batch) change(rel delta.RelationID, key, value []byte) (old []byte, err error) {
 	old, w, err := b.read(b.fullKey(spaceRow, rel, key))
 	if err != nil {
@@ -357,7 +360,7 @@ func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *written, value
 	return b.wrote(b.b.Set(full, value, nil))
 }
 
-// wrote ends a write.
+// wrote is called with the result of each write. It records a failure, and spills the batch to disk if it has outgrown Options.Batch.
 func (b *Batch) wrote(err error) error {
 	if err == nil && b.b.Len()+b.framedBytes >= int(b.store.opts.Batch) {
 		return b.spill()
@@ -365,7 +368,7 @@ func (b *Batch) wrote(err error) error {
 	return b.fail(err)
 }
 
-// read gives the value of a full key; nil: absent.
+// read returns the value of a full key as the batch sees it, or nil if the key is absent. It also returns the key's overlay entry, if any.
 func (b *Batch) read(full []byte) ([]byte, *written, error) {
 	if len(b.runs) > 0 && full[0] == spaceRow {
 		b.overlayRun(delta.RelationID(binary.BigEndian.Uint32(full[1:])))
@@ -385,6 +388,7 @@ func (b *Batch) read(full []byte) ([]byte, *written, error) {
 	return v, nil, err
 }
 
+// put returns the overlay entry of a full key, and creates it if necessary.
 func (b *Batch) put(full []byte) *written {
 	w, ok := b.overlay[string(full)]
 	if !ok {
@@ -394,7 +398,7 @@ func (b *Batch) put(full []byte) *written {
 	return w
 }
 
-// fullKey is valid until the next call.
+// fullKey returns the Pebble key of a row or an index entry. The result is valid until the next call.
 func (b *Batch) fullKey(space byte, id delta.RelationID, key []byte) []byte {
 	b.scratch = appendKey(b.scratch[:0], space, id, key)
 	return b.scratch
@@ -404,7 +408,7 @@ func (b *Batch) fullKey(space byte, id delta.RelationID, key []byte) []byte {
 type counts struct {
 	Stats
 	written int64
-	// before are the Stats on which the batch has built.
+	// before are the Stats that the relation had when the batch first changed it.
 	before Stats
 }
 

@@ -8,18 +8,18 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// frugalCache is how far the block cache may grow while much is read once.
+// frugalCache is the size to which the block cache may still grow under Store.Frugal.
 const frugalCache = 64 * limit.MiB
 
 // blockCache is Pebble's cache with a size that can change. It is created at its largest size, and the part that it must not use is reserved.
 type blockCache struct {
 	*pebble.Cache
-	// own is Options.Cache. Pebble takes up to memTables out of the cache.
+	// own is Options.Cache. memTables is the most that Pebble takes out of the cache for its memtables.
 	own, memTables limit.Bytes
 	mu             struct {
 		sync.Mutex
 		loan limit.Bytes
-		// frozenAt bounds the size while there are frugal readers.
+		// frugal counts the unreleased calls of Store.Frugal. While there are any, frozenAt bounds the size.
 		frugal    int
 		frozenAt  limit.Bytes
 		unreserve func()

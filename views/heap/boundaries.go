@@ -9,8 +9,9 @@ import (
 // ownFilesBytes is the size from which a relation's rows, and its undo records, share no file with other keys.
 const ownFilesBytes = 8 << 20
 
-// fileEnd returns the key at which a file that begins with start must end; nil: anywhere. Undo records, and often rows, are added at the end
-// of their range. A file that ran on into the next range would overlap all files there, and its compaction would rewrite them for nothing.
+// fileEnd is Pebble's span policy. It returns the key at which a table file that begins with start must end, or nil if it may end anywhere.
+// Undo records, and often rows, are added at the end of their key range. A file that extended into the next range would overlap all files
+// there, and its compaction would rewrite them needlessly.
 func (s *Store) fileEnd(start []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -18,19 +18,21 @@ const (
 	cacheShards = 256
 	// cacheChunk is the unit in which a shard grows, and in which it looks for entries to evict. An entry takes at most half a chunk.
 	cacheChunk = 8 << 10
-	// slotBytes is about what a shard's slots take for an entry.
+	// slotBytes is the approximate memory that an entry takes in its shard's hash table.
 	slotBytes = 32
-	// slotSlack lets a row's numbers grow in place.
+	// slotSlack is spare room in an entry, so that a row whose numbers grow can be updated in place.
 	slotSlack = 4
 )
 
-// rowCache has the newest committed values of the rows and index entries that were read by key, and knows which of those keys are absent.
-// A read from Pebble searches the memtables and a block of every level. The cache holds few pointers for the garbage collector to follow.
+// rowCache has the newest committed values of the rows and index entries that were read by key, and remembers the keys that were absent. It
+// saves a read from Pebble, which searches the memtables and a block of every level. The cache holds few pointers, so it costs the garbage
+// collector little.
 //
-// A write hides the entries of its keys before Pebble shows it, and updates them afterwards, so the write becomes visible all at once. Each
-// entry has the epoch since which its value is unchanged, so it also answers for the snapshots that were taken since then.
+// A write hides the entries of its keys before Pebble shows it, and updates them afterwards, so the write becomes visible all at once. The
+// epoch is a counter that each write advances. Each entry records the epoch since which its value is unchanged, so the entry also serves
+// the snapshots that were taken since then.
 type rowCache struct {
-	limit int // bytes of one shard; 0: there is no cache
+	limit int // the size of one shard in bytes; 0 disables the cache
 	// epoch is odd during a write. A reader loads it before it reads Pebble or takes a snapshot.
 	epoch    atomic.Uint64
 	shards   [cacheShards]cacheShard
@@ -56,7 +58,7 @@ const (
 	entryEpoch  = 0  // uint64
 	entrySize   = 8  // uint16: of the whole entry
 	entryKey    = 10 // uint16: the key's length
-	entryValue  = 12 // uint16: the value's length plus one; 0: the key is absent
+	entryValue  = 12 // uint16: the value's length plus one, or 0 if the key is absent
 	entryRead   = 14 // byte: 1 if the entry was read since the hand's last visit
 	entryHeader = 15
 )
@@ -67,7 +69,7 @@ func (e cacheEntry) epoch() uint64      { return binary.LittleEndian.Uint64(e[en
 func (e cacheEntry) key() []byte        { return e[entryHeader:][:e.field(entryKey)] }
 func (e cacheEntry) room() []byte       { return e[entryHeader+e.field(entryKey) : e.field(entrySize)] }
 
-// set stores a value that fits; nil: the key is absent.
+// set stores a value, which must fit. A nil value records that the key is absent.
 func (e cacheEntry) set(epoch uint64, value []byte) {
 	binary.LittleEndian.PutUint64(e[entryEpoch:], epoch)
 	e.setField(entryValue, 0)
@@ -115,8 +117,8 @@ func nonNil(b []byte) []byte {
 	return b
 }
 
-// add keeps what a reader of an epoch has found in Pebble, unless a write has run since. It reports whether it has added an entry and
-// still has plenty of room.
+// add caches what a reader has found in Pebble, unless a write has run since the reader loaded epoch. It reports whether it has added an
+// entry and the shard is still less than half full.
 func (c *rowCache) add(epoch uint64, key, value []byte) (roomy bool) {
 	if c.limit == 0 || epoch%2 == 1 {
 		return false
@@ -139,7 +141,7 @@ func (s *cacheShard) insert(limit int, hash uint32, epoch uint64, key, value []b
 	for visited := 0; len(s.chunks) == 0 || len(s.chunks[s.hand])+size > chunkSize; visited++ {
 		if (len(s.chunks)+1)*chunkSize+s.slots.used*slotBytes <= limit {
 			s.hand, s.chunks = len(s.chunks), append(s.chunks, make([]byte, 0, chunkSize))
-		} else if visited == 2 { // all entries are in use, and a read must not pay for a whole round
+		} else if visited == 2 { // all entries are in use, and one read must not pay for a sweep of the whole shard
 			return
 		} else {
 			s.hand = (s.hand + 1) % len(s.chunks)
@@ -176,7 +178,8 @@ func (s *cacheShard) evict() {
 	s.chunks[s.hand] = chunk[:kept]
 }
 
-// write runs apply, which makes the keys of b visible in Pebble; nil: any keys. One write runs at a time.
+// write calls apply, which makes the keys of b visible in Pebble, and keeps the cache consistent with it. A nil b means that apply may
+// write any key. Only one write runs at a time.
 func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 	if c.limit == 0 {
 		return apply()
@@ -187,7 +190,7 @@ func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 		c.clear()
 	}
 	err := apply()
-	for _, changed := range slices.Backward(c.hidden) { // the last value of a key counts
+	for _, changed := range slices.Backward(c.hidden) { // backwards, so that the last value of a key wins
 		s, h, e := c.lock(changed.Key)
 		switch {
 		case e == nil || e.epoch() != hiddenEpoch || err != nil:
@@ -261,7 +264,7 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 	if absent {
 		return nil, false, nil
 	}
-	switch value, found, err = get(from, dst, bytes.Clone(full)); { // the clone keeps stack off the heap
+	switch value, found, err = get(from, dst, bytes.Clone(full)); { // without the clone, the array would escape to the Go heap
 	case err != nil:
 	case found:
 		if s.rows.add(loaded, full, value[len(dst):]) && space == spaceRow {

@@ -9,7 +9,7 @@ type cacheSlots struct {
 	used  int
 }
 
-// cacheSlot has the place of an entry: its chunk times cacheChunk, plus its offset, plus one. A free slot has place 0.
+// cacheSlot locates an entry. place is the entry's chunk times cacheChunk, plus its offset, plus one. A free slot has place 0.
 type cacheSlot struct{ hash, place uint32 }
 
 func cachePlace(chunk, offset int) uint32 { return uint32(chunk*cacheChunk + offset + 1) }

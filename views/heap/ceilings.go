@@ -17,14 +17,15 @@ import (
 )
 
 const (
-	// ceilingMisses is after how many reads of absent keys the store looks for another ceiling.
+	// ceilingMisses is the number of reads of absent keys between two attempts to find a ceiling.
 	ceilingMisses = 31
-	// maxCeilings bounds the ceilings of a store, and ceilingKeyBytes the keys of a new ceiling.
+	// maxCeilings limits the number of a store's ceilings, and ceilingKeyBytes the length of a new ceiling's keys.
 	maxCeilings, ceilingKeyBytes = 2048, 512
 )
 
-// ceilings know some keys that are followed by a range in which nothing is stored. An insert with a rising key, such as that of a sequence or
-// the next number of one tenant, then learns without Pebble that its key is free. They are a part of the row cache, and follow its epochs.
+// ceilings caches key ranges in which nothing is stored. A ceiling is the key at which such a range begins. An insert with an ascending
+// key, such as the next value of a sequence or the next number of one tenant, then learns that its key is free without a read from Pebble.
+// The ceilings are a part of the row cache, and use its epochs.
 type ceilings struct {
 	misses atomic.Uint64
 	mu     struct {
@@ -56,7 +57,7 @@ func (c *ceilings) check(full []byte, epoch uint64) (absent, known bool) {
 	return above && list[i].since <= epoch, above
 }
 
-// raise comes before the write of a full key.
+// raise moves a ceiling up to a full key that lies in its empty range. It is called before the key is written.
 func (c *ceilings) raise(full []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +72,7 @@ func (c *ceilings) clear() {
 	c.mu.byPrefix, c.mu.count = nil, 0
 }
 
-// add keeps as much of a ceiling as overlaps no other. The caller holds mu.
+// add inserts a ceiling, shortened so that it overlaps no other ceiling. The caller holds mu.
 func (c *ceilings) add(top *ceiling) {
 	if c.mu.count == maxCeilings {
 		c.evict()
@@ -89,7 +90,8 @@ func (c *ceilings) add(top *ceiling) {
 	c.mu.byPrefix[[prefixSize]byte(top.key)], c.mu.count = slices.Insert(list, i, top), c.mu.count+1
 }
 
-// evict forgets about half of the ceilings. Random keys make useless ones, and useful ones are soon found again. The caller holds mu.
+// evict forgets about half of the ceilings, at random. Random keys create useless ceilings, and useful ones are soon found again. The
+// caller holds mu.
 func (c *ceilings) evict() {
 	for prefix, list := range c.mu.byPrefix {
 		kept := slices.Clone(slices.DeleteFunc(list, func(*ceiling) bool { return rand.IntN(2) == 0 }))
@@ -100,7 +102,7 @@ func (c *ceilings) evict() {
 	}
 }
 
-// findCeiling makes an absent key a ceiling. It tries only for some of its calls.
+// findCeiling looks for an empty range that begins at an absent key, and records it as a ceiling. Only one call in ceilingMisses does so.
 func (s *Store) findCeiling(space byte, id delta.RelationID, key []byte) {
 	c, epoch := &s.rows.ceilings, s.rows.epoch.Load()
 	if s.rows.limit == 0 || epoch%2 == 1 || len(key) > ceilingKeyBytes || c.misses.Add(1)%ceilingMisses != 0 {
@@ -119,7 +121,7 @@ func (s *Store) findCeiling(space byte, id delta.RelationID, key []byte) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.rows.epoch.Load() == epoch { // else a write may have passed raise already
+	if s.rows.epoch.Load() == epoch { // otherwise a write may have called raise already, and missed this ceiling
 		c.add(&ceiling{lo, hi, epoch})
 	}
 }

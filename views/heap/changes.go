@@ -30,14 +30,15 @@ func (r *Run) Add(pos delta.Position, e Edit, oldKnown bool) {
 	if n := len(r.appends); n == 0 || r.appends[n-1] != pos {
 		r.appends = append(r.appends, pos)
 	}
-	if n := len(r.Edits); n == cap(r.Edits) { // append would grow a large run by a quarter at a time
+	if n := len(r.Edits); n == cap(r.Edits) { // double the capacity, because append grows a large slice by only a quarter
 		r.Edits, r.origins = slices.Grow(r.Edits, n+8), slices.Grow(r.origins, n+8)
 	}
 	r.origins = append(r.origins, origin{append: int32(len(r.appends) - 1), oldKnown: oldKnown})
 	r.Edits = append(r.Edits, e)
 }
 
-// maxRunBatches is how many times Options.Batch a run may take in a batch, which cannot spill in the middle of a run.
+// maxRunBatches limits the size of a run that Write keeps in memory, as a multiple of Options.Batch. A larger run is written key by key,
+// because a batch cannot spill in the middle of a run.
 const maxRunBatches = 2
 
 // Write has the effect of a Set or Delete for each edit of a run, at the edit's Position, and sets the Old row of each edit. It reads the

@@ -17,6 +17,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
+// This file lets a copy of a store omit the files that hold only old undo records. UndoFiles names those files, and DropUndo repairs a copy
+// that lacks them, so that it can be opened.
+
 // UndoFiles names the store's files that hold nothing but undo records at or before floor. A copy that Link has made before the call can do
 // without them: see DropUndo.
 func (s *Store) UndoFiles(floor delta.Position) ([]string, error) {
@@ -33,7 +36,8 @@ func (s *Store) UndoFiles(floor delta.Position) ([]string, error) {
 	return names, err
 }
 
-// undoSpans maps the tables among those files to the undo records of their relation up to floor.
+// undoSpans finds the Pebble tables that hold only undo records of one relation up to floor. It maps each file's name to the key range of
+// that relation's undo records up to floor.
 func undoSpans(db *pebble.DB, floor delta.Position) (map[string]pebble.KeyRange, error) {
 	levels, err := db.SSTables()
 	spans := map[string]pebble.KeyRange{}
@@ -90,6 +94,7 @@ func createSparse(fs vfs.FS, path string, size int64) error {
 	return errors.Join(err, f.Close())
 }
 
+// exciseUndo removes every reference to the missing files from the store, and raises the undo floor.
 func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error {
 	spans, err := undoSpans(s.db.DB, floor)
 	if err != nil {

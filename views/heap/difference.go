@@ -18,10 +18,10 @@ type Difference struct {
 	Key, Old, New []byte
 }
 
-// Changes calls fn for each key of rel whose row at to differs from that at from, in key order. Both must be Positions
-// at which an append was applied (Begin, Advance), from not below UndoFloor, to not above Position. The bytes are fn's to keep.
-// A difference larger than Options.Batch is sorted on disk.
-// Errors: NotFound when the past is no longer kept, Invalid for Positions out of order, and what fn returns.
+// Changes calls fn, in key order, for each key of rel whose row differs between the Positions from and to. Both must be Positions at which
+// an append was applied (Begin, Advance), with from not below UndoFloor and to not above Position. fn may keep the bytes. A difference
+// larger than Options.Batch is sorted on disk. Errors: NotFound when the past is no longer kept, Invalid for Positions out of order, and
+// what fn returns.
 func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
 	if s.unchanged(rel, from, to) {
 		return nil

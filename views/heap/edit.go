@@ -13,9 +13,9 @@ import (
 // Edit is the change of one key.
 type Edit struct {
 	Key []byte
-	// Row is the key's new row; nil deletes it.
+	// Row is the key's new row, or nil to delete the key.
 	Row []byte
-	// Old is the row that the key has; nil: none. Batch.Edit ignores it.
+	// Old is the key's previous row, or nil if it had none. Batch.Edit ignores it.
 	Old []byte
 	// Weight is set instead of Row in a relation without a key: it is added to the multiplicity of the row Key.
 	Weight int64
@@ -39,9 +39,9 @@ func (b *Batch) Edit(rel delta.RelationID, edits []Edit) (err error) {
 	return nil
 }
 
-// Rewrite is Edit for edits in the order of their keys, each key once. In a relation with a key the caller knows the Old rows, and nothing
-// is read from the store; in one without, Rewrite sets them. Undo records and rows are written as two runs, which a memtable takes with
-// little searching.
+// Rewrite is a faster Edit for edits that are sorted by key and have each key once. For a relation with a key, the caller supplies the Old
+// rows, and nothing is read from the store. For a relation without a key, Rewrite sets them. Undo records and rows are written as two
+// sorted runs, which a memtable inserts with little searching.
 func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 	if _, again := b.undone[rel]; again { // some keys may have their undo record already
 		return b.Edit(rel, edits)
@@ -95,15 +95,16 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 	return nil
 }
 
-// metaStage, followed by a relation, marks rows that are staged.
+// metaStage, followed by a relation's id, is the key that marks the relation's rows as staged: see Store.Stage.
 var metaStage = []byte{spaceMeta, 'g'}
 
 func metaKey(name []byte, rel delta.RelationID) []byte {
 	return binary.BigEndian.AppendUint32(bytes.Clone(name), uint32(rel))
 }
 
-// Stage writes rows of a relation that has no definition yet, beside the store's batches and from any goroutine. Each key stands in
-// edits once. The rows count as inserted at since, which is the same in every call. Adopt or Unstage ends the staging.
+// Stage writes rows of a relation whose definition is not committed yet. It may be called from any goroutine, concurrently with the store's
+// batches. Each key occurs in edits once. The rows count as inserted at since, which must be the same in every call. Adopt or Unstage ends
+// the staging.
 func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) error {
 	out := s.db.NewBatch()
 	defer func() { _ = out.Close() }()
@@ -144,8 +145,8 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 	return wrap("stage", err)
 }
 
-// over gives the value that an edit leaves in the place of old, and the number of rows that it adds. nil is no value. A counted row
-// is appended to buf.
+// over returns the value that the edit leaves in place of old, or nil if it leaves none, and the change in the number of rows. The value of
+// a row with a weight is appended to buf.
 func (e *Edit) over(buf, old []byte) (value []byte, rows int64, err error) {
 	if e.Weight == 0 {
 		if old != nil {

@@ -9,13 +9,13 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// A new index gets its entries in batches of their own, so that it may be of any size. Nobody reads it until its definition holds.
-// Each such batch sets a mark, which the batch of the definition removes.
+// The entries of a new index are written in separate batches, so that the index may be of any size. Nothing reads it until its definition
+// takes effect. Each of these batches sets a marker key, and the batch that applies the definition removes that key.
 
 // fillBytes is about how much an EntryWriter writes at once. Commits wait for each such write.
 const fillBytes = 512 << 10
 
-// EntryWriter writes the entries of a new index beside the store's batches. One goroutine uses it at a time.
+// EntryWriter writes the entries of a new index, concurrently with the store's batches. One goroutine uses it at a time.
 type EntryWriter struct {
 	store *Store
 	index delta.RelationID
@@ -26,8 +26,8 @@ type EntryWriter struct {
 	full  []byte
 }
 
-// StageIndex begins the entries of an index whose definition is not in the log yet. Batch.AdoptIndex or Discard ends the staging, and so
-// does UnstageAll after a crash. Only a writer that reads may call Get.
+// StageIndex returns a writer for the entries of an index whose definition is not in the log yet. Batch.AdoptIndex or Discard ends the
+// staging, and so does UnstageAll after a crash. Get may be called only if reads is true.
 func (s *Store) StageIndex(index delta.RelationID, reads bool) *EntryWriter {
 	return &EntryWriter{store: s, index: index, mark: metaKey(metaStagedIndex, index), reads: reads}
 }
@@ -99,8 +99,9 @@ func (b *Batch) AdoptIndex(index delta.RelationID) error {
 	return b.fail(b.b.Delete(metaKey(metaStagedIndex, index), nil))
 }
 
-// Fill gives a new index the entries of a relation's rows before b commits; entries makes those of one row. After a crash the next Fill
-// of the index goes on where the last one was, for the relation has the same rows then. b must not have written to it.
+// Fill writes the entries of a new index for all rows of a relation, before b commits. entries computes the entries of one row. After a
+// crash, the next Fill of the index resumes where the last one stopped, because the relation has the same rows then. b must not have
+// written to the relation.
 func (b *Batch) Fill(index, rel delta.RelationID, entries func(key, row []byte) ([][]byte, error)) error {
 	w := &EntryWriter{store: b.store, index: index, mark: metaKey(metaFill, index)}
 	defer w.close()

@@ -25,7 +25,7 @@ const (
 type gaps struct {
 	// writing is held during a write, and while a gap is added.
 	writing iolock.Mutex
-	// version counts the completed writes. A reader loads it before it pins its state, and known afterwards.
+	// version counts the completed writes. A reader loads version before it pins its state of the store, and loads known afterwards.
 	version atomic.Uint64
 	known   atomic.Pointer[[]*gap] // disjoint and in key order; never changed in place
 }
@@ -36,10 +36,11 @@ type extent struct {
 	since uint64
 }
 
+// gap is an empty range. A reader whose snapshot is older than the extent can use only one of the earlier extents.
 type gap struct {
 	extent
-	earlier []extent // inside it, the newest first
-	steps   int      // about how many it saves
+	earlier []extent // narrower extents that the gap had before, the newest first
+	steps   int      // about how many steps of Pebble a jump over the gap saves
 }
 
 // at returns the widest extent that a reader of a version may skip.
@@ -103,7 +104,8 @@ func (g *gaps) within(s span) []*gap {
 	return list[:firstFrom(list, s.hi)]
 }
 
-// write runs apply, which makes the keys of b visible; nil: any keys. Every write of rows or entries goes through it.
+// write shrinks the gaps for the keys of b, and then calls apply, which makes those keys visible. A nil b means that apply may write any
+// key. Every write of rows or index entries goes through this function.
 func (g *gaps) write(b *pebble.Batch, apply func() error) error {
 	g.writing.Lock()
 	defer g.writing.Unlock()
@@ -119,12 +121,12 @@ func (s *Store) apply(b *pebble.Batch) error {
 	return s.write(b, func() error { return s.db.Apply(b) })
 }
 
-// write is gaps.write that also keeps the row cache right.
+// write is gaps.write that also keeps the row cache consistent.
 func (s *Store) write(b *pebble.Batch, apply func() error) error {
 	return s.gaps.write(b, func() error { return s.rows.write(b, apply) })
 }
 
-// shrink leaves of each gap what lies below and above all the keys that b sets in it.
+// shrink splits each gap in which b sets keys. It keeps the part below the lowest of those keys and the part above the highest.
 func (g *gaps) shrink(b *pebble.Batch) error {
 	list := g.all()
 	if len(list) == 0 {

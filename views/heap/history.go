@@ -10,9 +10,9 @@ import (
 	"github.com/miracledb/miracledb/internal/spill"
 )
 
-// History calls fn for every change of rel after from, up to the Position of snap, ordered by Position and then by key. Unlike Changes it
-// keeps the versions of a row apart. A history larger than Options.Batch is prepared on disk. The bytes are fn's to keep.
-// Errors: NotFound when the past is no longer kept, and what fn returns.
+// History calls fn for every change of rel after from, up to the Position of snap, ordered by Position and then by key. Unlike Changes, it
+// reports each intermediate version of a row. A history larger than Options.Batch is prepared on disk. fn may keep the bytes. Errors:
+// NotFound when the past is no longer kept, and what fn returns.
 func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Position, fn func(delta.Position, Difference) error) (err error) {
 	snap, err = snap.having(rel)
 	if err != nil {
@@ -65,14 +65,15 @@ type spillingMap struct {
 	disk   *spill.Map // nil until memory is full
 }
 
-// link reads the undo records backwards. The record seen last of each row is kept under the row's own key.
+// link fills the map by reading the undo records backwards. Meanwhile it keeps each row's most recently read record under the row's own
+// key.
 func (n *successors) link(it *pebble.Iterator) error {
 	if !it.First() {
 		return wrap("read undo", it.Error())
 	}
 	first := bytes.Clone(it.Key()[:min(undoSize, len(it.Key()))])
 	if it.Last() && bytes.HasPrefix(it.Key(), first) {
-		return nil // one append has one record for each row
+		return nil // all records are of one append, which has one record per row
 	}
 	var rowKey, undoKey []byte
 	visit := func(_ delta.Position, key, old []byte) error {

@@ -27,7 +27,7 @@ type Iterator struct {
 	started bool
 	reverse bool
 	onBase  bool // the current entry is base's own
-	// over holds changed entries laid over base, in the direction of the walk; disk those of a spilled batch.
+	// over holds the entries that override base, in the direction of the scan. For a spilled batch, they are read one at a time from disk.
 	over []overlaid
 	disk *pebble.Iterator
 
@@ -35,7 +35,7 @@ type Iterator struct {
 	err        error
 }
 
-// overlaid is an entry that stands instead of base's; value nil: there is none.
+// overlaid is an entry that overrides the entry of base with the same key. A nil value hides that entry.
 type overlaid struct {
 	key   string
 	value []byte
@@ -102,7 +102,7 @@ func (it *Iterator) fetch() {
 	}
 }
 
-// Next goes to the next entry; false: there is none, or an error stopped the walk.
+// Next advances to the next entry. It returns false at the end, or after an error.
 func (it *Iterator) Next() bool {
 	if it.err != nil || it.base.Iterator == nil {
 		return false
@@ -147,8 +147,8 @@ func (it *Iterator) Next() bool {
 	}
 }
 
-// Restart begins another walk in the same state of the store, between other bounds in the same index or relation. upper must not be nil.
-// The iterator must be of a Store or of a Snapshot of the present.
+// Restart begins another scan of the same index or relation, with other bounds and in the same state of the store. upper must not be nil.
+// The iterator must come from a Store, or from a Snapshot that is not a result of AsOf.
 func (it *Iterator) Restart(lower, upper []byte) {
 	if it.err != nil || it.base.Iterator == nil {
 		return
@@ -180,7 +180,7 @@ func (it *Iterator) Key() []byte { return it.key[prefixSize:] }
 // Value is the row, or the primary key an index entry names.
 func (it *Iterator) Value() []byte { return it.value }
 
-// Err says why Next returned false; nil at the end.
+// Err returns the error that ended the scan, or nil if the scan reached its end.
 func (it *Iterator) Err() error { return it.err }
 
 // Close ends the walk.
@@ -199,7 +199,7 @@ func (it *Iterator) Close() error {
 	return it.err
 }
 
-// advance moves a positioned iterator on to the first key that is not before key, and reports whether that is key.
+// advance moves a positioned iterator forward to the first key at or after key, and reports whether it found key itself.
 func advance(it *pebble.Iterator, key []byte) bool {
 	before := func() bool { return it.Valid() && bytes.Compare(it.Key(), key) < 0 }
 	if before() && it.Next() && before() { // a step costs less than a seek, and is mostly enough

@@ -11,7 +11,7 @@ import (
 const (
 	spaceRow   = 'd' // d relation key           -> row
 	spaceIndex = 'i' // i index entry            -> primary key
-	spaceMeta  = 'm' // m name                   -> what the store knows of itself
+	spaceMeta  = 'm' // m name -> metadata of the store
 	spaceUndo  = 'u' // u relation position key  -> 0 (was absent) or 1 row, 2 block, or 3 reference; relation 0: see Mark
 )
 
@@ -29,7 +29,7 @@ var (
 	metaOmission = []byte{spaceMeta, 'o'} // + Omission.To -> its From and IDs
 	metaFloor    = []byte{spaceMeta, 'u'}
 	metaStats    = []byte{spaceMeta, 's'} // + relation -> rows, bytes
-	metaFill     = []byte{spaceMeta, 'i'} // + index -> the last row that it has, while it is filled
+	metaFill     = []byte{spaceMeta, 'i'} // + index -> the key of the last row indexed so far, while the index is filled
 	// metaStagedIndex + index says that the index has entries but no definition yet.
 	metaStagedIndex = []byte{spaceMeta, 'x'}
 )
@@ -50,7 +50,7 @@ func appendUndoKey(b []byte, id delta.RelationID, pos delta.Position, key []byte
 	return append(pos.AppendBinary(appendPrefix(b, spaceUndo, id)), key...)
 }
 
-// after gives the smallest position above p.
+// after returns the smallest position above p.
 func after(p delta.Position) delta.Position {
 	p.Sequence++
 	if p.Sequence == 0 {
@@ -79,7 +79,7 @@ func relationOf(key []byte) (delta.RelationID, error) {
 	return delta.RelationID(binary.BigEndian.Uint32(key[1:])), nil
 }
 
-// splitUndo gives the place and content of an undo record; old is nil when the key was absent.
+// splitUndo decodes a single undo record into its Position, the row's key and the previous row. old is nil if the key was absent.
 func splitUndo(k, v []byte) (pos delta.Position, key, old []byte, err error) {
 	if len(k) < undoSize || len(v) == 0 || v[0] > 1 || (v[0] == 0 && len(v) != 1) {
 		return pos, nil, nil, errs.New(errs.Corrupt, "heap: undo record %x of %d bytes is damaged", k, len(v))
@@ -105,7 +105,7 @@ func SplitWeight(value []byte) (weight int64, row []byte, err error) {
 
 // Stats is what the store counts per relation.
 type Stats struct {
-	Rows  int64 // a counted row as often as its weight
+	Rows  int64 // a row with a weight counts that many times
 	Bytes int64 // of keys and rows, before compression
 }
 

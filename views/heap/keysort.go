@@ -35,7 +35,7 @@ func (k SortKey) SameKey(other SortKey, edits []Edit) bool {
 	return k.head == other.head && bytes.Equal(edits[k.Index].Key, edits[other.Index].Key)
 }
 
-// byKey yields the part of a sorted order that each key has.
+// byKey splits a sorted order into the groups of edits that have the same key.
 func byKey(order []SortKey, edits []Edit) iter.Seq[[]SortKey] {
 	return func(yield func([]SortKey) bool) {
 		for rest := order; len(rest) > 0; {

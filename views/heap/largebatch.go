@@ -12,16 +12,19 @@ import (
 	"github.com/miracledb/miracledb/internal/spill"
 )
 
-// What a spilled batch's map holds of a key: that it goes, or its value behind the second byte.
+// A batch that outgrows Options.Batch spills: it moves its writes to a map on disk, and continues. Its commit then writes them as sorted
+// table files, which Pebble ingests atomically.
+
+// Each value in a spilled batch's map begins with one of these bytes. The key's new value follows opSet.
 const (
 	opDelete = 0
 	opSet    = 1
 )
 
-// span is a range of full keys: lo is in, hi is out.
+// span is the range [lo, hi) of full keys.
 type span struct{ lo, hi []byte }
 
-// spill moves what the batch has gathered to disk, so that it may grow on.
+// spill moves the batch's writes from memory to disk, so that the batch can keep growing.
 func (b *Batch) spill() error {
 	if b.spilled == nil {
 		if err := b.openScratch(); err != nil {
@@ -68,7 +71,8 @@ func (b *Batch) spill() error {
 	return b.fail(b.spilled.Commit())
 }
 
-// openScratch prepares the batch to go on on disk. Its append is durable, so each write waits for space instead of failing.
+// openScratch prepares the batch's files on disk. The append is already durable in the log and must be applied, so each write waits for
+// disk space instead of failing.
 func (b *Batch) openScratch() (err error) {
 	s := b.store
 	b.scratchDir = s.opts.FS.PathJoin(s.scratchDir(), rand.Text())
@@ -87,7 +91,7 @@ func (b *Batch) closeScratch() error {
 	return errors.Join(b.spilled.Close(), b.store.opts.FS.RemoveAll(b.scratchDir))
 }
 
-// fromDisk gives what a spilled batch has written at a full key; known is false when it has not.
+// fromDisk returns what a spilled batch has written at a full key. known is false if it has not written the key.
 func (b *Batch) fromDisk(full []byte) (value []byte, known bool, err error) {
 	v, known, err := b.spilled.Get(full)
 	if err != nil || !known || v[0] == opDelete {
@@ -122,7 +126,7 @@ func (b *Batch) ingest() error {
 	return err
 }
 
-// writeSorted writes the loaded index entries, the map and the removed ranges in key order. No key of the batch is within one of those.
+// writeSorted writes the loaded index entries, the map and the range deletions in key order. No key of the batch lies in a deleted range.
 func (b *Batch) writeSorted(w *sortedFiles) error {
 	slices.SortFunc(b.ranges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
 	ranges := b.ranges
@@ -142,8 +146,8 @@ func (b *Batch) writeSorted(w *sortedFiles) error {
 	return err
 }
 
-// Fullness returns the batch's size as a share of the largest size that is cheap to commit. A larger batch goes on on disk, or is too large
-// for a memtable, so that Pebble sorts and flushes it alone.
+// Fullness returns the batch's size as a share of the largest size that is cheap to commit. A larger batch spills to disk, or is too large
+// for a memtable, so that Pebble sorts and flushes it separately.
 func (b *Batch) Fullness() float64 {
 	const entryBytes = 200 // what Pebble reserves in a memtable beside key and value
 	if b.spilled != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Loader writes many changes of one relation, given in key order, straight into the sorted files in which its batch enters the store.
+// Loader bulk-loads changes of one relation, given in key order. It writes them straight into sorted files, which the batch's commit
+// ingests.
 type Loader struct {
 	batch      *Batch
 	rel        delta.RelationID
@@ -46,8 +47,8 @@ func (b *Batch) Load(rel delta.RelationID, fill func(*Loader) error) error {
 	return b.fail(err)
 }
 
-// Put writes a row, or deletes it (nil). Each key must be above the one before. old is the replaced row, valid until the next call; nil:
-// there was none.
+// Put writes a row, or deletes it if row is nil. Each key must be greater than the previous key. old is the replaced row, or nil if there
+// was none. It is valid until the next call.
 func (l *Loader) Put(key, row []byte) (old []byte, err error) {
 	if l.last != nil && bytes.Compare(l.last[prefixSize:], key) >= 0 {
 		return nil, errs.New(errs.Internal, "heap: key %x is loaded out of order", key)
@@ -77,7 +78,7 @@ func (l *Loader) SetIndex(index delta.RelationID, entry, key []byte) error {
 	return b.entries.Add(b.fullKey(spaceIndex, index, entry), l.buf)
 }
 
-// read gives the stored row of a full key; nil: there is none.
+// read returns the stored row of a full key, or nil if there is none.
 func (l *Loader) read(full []byte) ([]byte, error) {
 	it := l.stored
 	if !advance(it, full) {
@@ -90,20 +91,21 @@ func (l *Loader) read(full []byte) ([]byte, error) {
 	return v, err
 }
 
-// leastPart is the least size of a part of a sortedQueue, which otherwise has a quarter of a batch's memory.
+// leastPart is the minimum size of a part of a sortedQueue. Above that, a part is a quarter of Options.Batch.
 const leastPart = 512 << 10
 
-// sortedQueue cuts rising keys into parts. While one part gathers, the others are written in the background, each into a file of its own.
+// sortedQueue writes ascending keys to sorted files. It fills one part in memory while the other parts are written in the background, each
+// into a file of its own.
 type sortedQueue struct {
 	parts [3]queuePart
-	turn  int // the part that gathers
+	turn  int // the part that is being filled
 	size  int
 	paths []string // set by close
 }
 
 type queuePart struct {
 	files *sortedFiles
-	// pairs has the length of each key, that of its value plus one or 0 for a deletion, the key and the value.
+	// pairs has, for each key: the key's length, the value's length plus one (0 for a deletion), the key and the value.
 	pairs   []byte
 	writing sync.WaitGroup
 	err     error // read after writing.Wait

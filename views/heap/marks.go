@@ -10,7 +10,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// marks is no relation: its undo records are the Positions that Mark was called at.
+// A mark records a Position at which the store's state is known, so that readers of the past can use it. The heap of views needs marks
+// because one of its batches covers many appends, and the views were never computed at the Positions in between.
+
+// marks is the pseudo-relation under whose undo keys the marks are stored, so that they are removed with the undo records.
 const marks delta.RelationID = 0
 
 // Mark describes a Position at which a store's state is known. The zero Mark is one that every replica has.
@@ -19,11 +22,11 @@ type Mark struct {
 	Local bool
 	// Exempt are the relations for which a mark counts as Local.
 	Exempt []delta.RelationID
-	// Stale are the relations whose rows were out of date in this store. Only earlier releases have written it: see Batch.NoteUnknown.
+	// Stale are the relations whose rows were out of date in this store. Only earlier releases wrote it; Batch.NoteUnknown has replaced it.
 	Stale []delta.RelationID
 }
 
-// The second byte of a long mark says what its ids are.
+// The second byte of an encoded mark, if it has one, says what the ids that follow mean.
 const (
 	markStale = iota
 	markLocal
@@ -63,15 +66,15 @@ func decodeMark(b []byte) (m Mark, err error) {
 	return Mark{Local: b[1] == markLocal, Stale: ids}, nil
 }
 
-// Mark notes that the batch's Position is one that others may know the state of: for a store whose batches apply several appends.
-// What is applied again after a crash may be cut otherwise, and Changes from within a batch begin before it.
+// Mark records that the store's state is known at the batch's Position. It is for a store whose batches cover several appends. After a
+// crash the replay may group the appends differently, and Changes from a Position inside a batch include the whole batch.
 func (b *Batch) Mark(m Mark) error {
 	b.undo++
 	b.undone[marks] = struct{}{}
 	return b.fail(b.b.Set(appendUndoKey(nil, marks, b.pos, nil), m.encode(), nil))
 }
 
-// Marked returns the mark at pos; found is false if there is none as far back as Changes reach.
+// Marked returns the mark at pos. found is false if there is no mark, or if it has been removed with the undo records.
 func (s *Store) Marked(pos delta.Position) (m Mark, found bool, err error) {
 	b, found, err := get(s.db, nil, appendUndoKey(nil, marks, pos, nil))
 	if found {

@@ -8,10 +8,10 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// probeSample is after how many keys a probe looks again whether they are scattered.
+// probeSample is the number of keys after which a probe checks again whether the keys are scattered.
 const probeSample = 32
 
-// AnyRow reports whether a relation has a row at one of some rising keys. It is much cheaper than a Get for each.
+// AnyRow reports whether a relation has a row at any of keys, which are in ascending order. It is much cheaper than a Get for each key.
 func (s *Store) AnyRow(rel delta.RelationID, keys [][]byte) (bool, error) {
 	return s.anyStored(spaceRow, rel, keys)
 }
@@ -35,11 +35,11 @@ func (s *Store) anyStored(space byte, id delta.RelationID, keys [][]byte) (found
 	return found, p.close()
 }
 
-// probe looks for rising keys. It needs one search for all keys that lie between the same two stored ones. When most keys need a search of
-// their own, it asks the files' Bloom filters instead.
+// probe looks up ascending keys with one iterator. All keys that lie between the same two stored keys share one seek. When most keys need a
+// seek of their own (scattered), it uses the files' Bloom filters instead.
 type probe struct {
 	it        *pebble.Iterator
-	limit     []byte // the last full key, and a zero
+	limit     []byte // the last full key that was looked up, followed by a zero byte
 	asked     int
 	scattered bool
 	ended     bool // no stored key follows

@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Purge implements views.Store. Undo records are not deleted data: see Forget.
+// Purge implements views.Store. It does not remove undo records; Forget does.
 func (s *Store) Purge(ctx context.Context) error {
 	s.rows.clear() // it remembers deleted keys as absent
 	files, err := s.emptyUndoFiles(ctx)
@@ -23,7 +23,8 @@ func (s *Store) Purge(ctx context.Context) error {
 	return wrap("purge", err)
 }
 
-// Each of these keys, followed by a relation's id, has the Position before which the relation's changes, or also its rows, are forgotten.
+// Each of these keys is followed by a relation's id. They record the Position before which Forget has made the relation's changes, or also
+// its rows, unreadable.
 var metaChangesFrom, metaRowsFrom = []byte{spaceMeta, 'c'}, []byte{spaceMeta, 'r'}
 
 func relationKey(meta []byte, rel delta.RelationID) []byte {
@@ -35,7 +36,7 @@ func relationKey(meta []byte, rel delta.RelationID) []byte {
 // reader may hold such a row and would never learn of its deletion. No replay may begin before the Position.
 func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func(at delta.Position, key []byte) bool) error {
 	lo, hi := appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, after(through), nil)
-	snap := s.db.NewSnapshot() // it keeps the undo files
+	snap := s.db.NewSnapshot() // the snapshot keeps the undo files from being removed
 	defer func() { _ = snap.Close() }()
 	it, err := snap.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {

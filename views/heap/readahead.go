@@ -2,14 +2,14 @@ package heap
 
 import "github.com/miracledb/miracledb/internal/delta"
 
-// readAheadRows is how many rows may follow a row into the cache.
+// readAheadRows is the most rows that readAhead caches after one read.
 const readAheadRows = 32
 
 // readAhead caches the rows after a key that was just read from Pebble, as long as the cache is far from full. Their blocks are at hand, so
 // each costs a small part of a read, and a cold cache warms by ranges instead of by single rows. epoch was loaded before that read.
 func (s *Store) readAhead(epoch uint64, rel delta.RelationID, key []byte) {
 	it := s.Scan(rel, successor(nil, key), nil, false)
-	defer func() { _ = it.Close() }() // whoever needs a damaged row gets the error
+	defer func() { _ = it.Close() }() // a damaged row is reported when it is actually read
 	for n := 0; n < readAheadRows && it.Next() && s.rows.add(epoch, it.key, nonNil(it.value)); n++ {
 	}
 }

@@ -9,7 +9,7 @@ import (
 // probeAfter is the number of single reads after which an iterator is likely to repay its cost.
 const probeAfter = 4
 
-// risingReader reads what a batch sees at rising keys. It adds nothing to the row cache, which is for the rows that statements read.
+// risingReader reads ascending keys as a batch sees them. It adds nothing to the row cache, which is for the rows that statements read.
 type risingReader struct {
 	batch *Batch
 	space byte
@@ -23,7 +23,7 @@ func (b *Batch) newRisingReader(space byte, id delta.RelationID) risingReader {
 	return risingReader{batch: b, space: space, id: id}
 }
 
-// read returns the value of a key, which the caller may keep; nil: there is none.
+// read returns the value of a key, or nil if there is none. The caller may keep the value.
 func (r *risingReader) read(key []byte) (value []byte, err error) {
 	b := r.batch
 	full := b.fullKey(r.space, r.id, key)

@@ -10,12 +10,12 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// rowRun is a range of the Pebble batch's bytes that has rows of one relation which are not in the overlay yet. Most batches never read what
-// Rewrite has written, and the overlay would cost more than the writing.
+// rowRun is a range of the Pebble batch's bytes that holds rows of one relation which are not in Batch.overlay yet. They are added to it on
+// the first read. Most batches never read what Rewrite has written, and filling the overlay would cost more than the writes.
 type rowRun struct {
 	from, to int
-	at       delta.Position   // of the rows' undo records
-	each     []delta.Position // replaces at, row by row, unless it is nil
+	at       delta.Position   // the Position of the rows' undo records
+	each     []delta.Position // if not nil, that Position for each row, instead of at
 }
 
 // overlayRun puts a relation's run, if it has one, into the overlay.
@@ -42,7 +42,7 @@ func (b *Batch) overlayRun(rel delta.RelationID) {
 	}
 }
 
-// readCounted sets the Old row of each edit with a Weight, from the store. Rising keys share most of the search.
+// readCounted reads the Old row of each edit that has a Weight from the store. The keys ascend, so they share most seeks.
 func (s *Store) readCounted(rel delta.RelationID, edits []Edit) error {
 	p, err := s.newProbe(spaceRow, rel)
 	if err != nil {

@@ -80,7 +80,7 @@ func (m *sampler) pass(probability float64) {
 	}
 }
 
-// spread takes n rows from [lo, hi). It halves the range of keys, and divides n as the files' bytes are divided.
+// spread takes n rows from [lo, hi). It bisects the key range recursively, and divides n in proportion to the halves' sizes on disk.
 func (m *sampler) spread(lo, hi []byte, n int) {
 	if n == 0 || m.done() || !m.it.SeekGE(lo) || bytes.Compare(m.it.Key(), hi) >= 0 {
 		return

@@ -13,12 +13,12 @@ import (
 
 var _ views.Snapshot = (*Snapshot)(nil)
 
-// Reader reads rows: the newest ones (a *Store), those of a moment (a *Snapshot), or those a batch sees (a *Batch).
-// Rows come in key order. Scan and IndexScan take bounds on the key: lower is in, upper is out, nil is that end.
+// Reader reads the newest rows (a *Store), the rows at one Position (a *Snapshot), or the rows that a batch sees (a *Batch). Rows come in
+// key order. Scan and IndexScan read the keys in [lower, upper), and a nil bound leaves that end open.
 type Reader interface {
-	// Position is that of the last append in what is read.
+	// Position returns the Position of the last append that the reader sees.
 	Position() delta.Position
-	// Get appends nothing and returns the row, which the caller may keep; found is false when there is none.
+	// Get returns a row, which the caller may keep. found is false if there is none.
 	Get(rel delta.RelationID, key []byte) (row []byte, found bool, err error)
 	// GetIndex gives the primary key that an index entry names.
 	GetIndex(index delta.RelationID, entry []byte) (key []byte, found bool, err error)
@@ -63,7 +63,7 @@ func (s *Store) Get(rel delta.RelationID, key []byte) (row []byte, found bool, e
 	return s.AppendGet(nil, rel, key)
 }
 
-// AppendGet is Get into the memory after dst.
+// AppendGet is Get that appends the row to dst.
 func (s *Store) AppendGet(dst []byte, rel delta.RelationID, key []byte) (row []byte, found bool, err error) {
 	return s.getCached(nil, dst, spaceRow, rel, key)
 }
@@ -93,12 +93,12 @@ func (s *Store) scan(space byte, id delta.RelationID, lower, upper []byte, rever
 // Snapshot is the store at one Position. It is safe for several goroutines.
 type Snapshot struct {
 	s     *pebble.Snapshot
-	state state  // of s
-	epoch uint64 // of the row cache, just before s was taken
+	state state  // s, with the version of the gaps at which it was taken
+	epoch uint64 // the row cache's epoch just before s was taken
 	pos   delta.Position
-	// past is set for a snapshot at an earlier Position: per relation asked for, what differs from s.
+	// past is set for a result of AsOf. It has the earlier rows that differ from s.
 	past *past
-	// background is nil unless s may lack some relations.
+	// background is the background batch whose relations s may lack, or nil.
 	background *Background
 }
 
@@ -122,7 +122,7 @@ func (s *Store) snapshot() (*Snapshot, error) {
 		snap.pos = *settled
 		return snap, nil
 	}
-	// A commit is under way, and the snapshot may have it or not.
+	// A commit may be under way, and the snapshot may or may not include it, so the Position is read from the snapshot.
 	for _, key := range [][]byte{metaPosition, metaNewest} {
 		var pos delta.Position
 		b, found, err := get(snap.s, nil, key)
@@ -138,7 +138,7 @@ func (s *Store) snapshot() (*Snapshot, error) {
 	return snap, nil
 }
 
-// Position says what the snapshot has seen.
+// Position returns the Position of the last append that the snapshot includes.
 func (s *Snapshot) Position() delta.Position {
 	if s.past != nil {
 		return s.past.at
@@ -206,8 +206,7 @@ func (s *Snapshot) IndexScan(index delta.RelationID, lower, upper []byte, revers
 	return newIterator(s.state, spaceIndex, index, lower, upper, reverse, nil)
 }
 
-// Count gives the number of rows of rel: exact at the snapshot's Position, except in the past, where it is the number at
-// the snapshot it was made from.
+// Count returns the exact number of rows of rel. For a result of AsOf, it returns the number in the snapshot that AsOf was called on.
 func (s *Snapshot) Count(rel delta.RelationID) (int64, error) {
 	s, err := s.having(rel)
 	if err != nil {
@@ -249,7 +248,8 @@ func (b *Batch) iterator(space byte, id delta.RelationID, lower, upper []byte, r
 	return it
 }
 
-// writes collects what the batch wrote in one keyspace: a pass over the whole batch, for the rare scan inside one.
+// writes collects what the batch wrote to one relation or index. It passes over the whole overlay, which is acceptable because scans within
+// a batch are rare.
 func (b *Batch) writes(space byte, id delta.RelationID) map[string][]byte {
 	prefix := string(appendPrefix(nil, space, id))
 	over := map[string][]byte{}

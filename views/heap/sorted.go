@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// ingestFile is about how many bytes of keys and values each of the files has in which a spilled batch enters the store.
+	// ingestFile is the approximate size, in bytes of keys and values, of each file that is ingested for a spilled batch.
 	ingestFile = 64 << 20
 	// writeBytes is how much of such a file is written at once.
 	writeBytes = 1 << 20
@@ -52,7 +52,7 @@ func (w *sortedFiles) remove(r span) error {
 	return w.open.DeleteRange(r.lo, r.hi)
 }
 
-// reach opens the file that key belongs in.
+// reach opens a new file unless key belongs in the open file.
 func (w *sortedFiles) reach(key []byte) error {
 	if w.open != nil && w.size < ingestFile && bytes.HasPrefix(key, w.prefix) {
 		return nil

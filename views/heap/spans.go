@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// HistoryInSpans is History with the changes of several Positions merged into one for each key. end returns the last Position of the span
-// that has a Position, and fn gets that.
+// HistoryInSpans is History at a coarser grain. It divides the Positions into spans, and reports one net change per key and span. end
+// returns the last Position of the span that contains a given Position, and fn receives that last Position.
 func (s *Store) HistoryInSpans(snap *Snapshot, rel delta.RelationID, from delta.Position, end func(delta.Position) (delta.Position, error),
 	fn func(delta.Position, Difference) error) (err error) {
 	var until delta.Position

@@ -22,36 +22,38 @@ import (
 
 var _ views.Store = (*Store)(nil)
 
-// Options says where the store is and what it may take.
+// Options says where the store is and how much memory it may use.
 type Options struct {
-	FS  vfs.FS // nil: the operating system's
+	FS  vfs.FS // nil means the operating system's file system
 	Dir string
 
-	Cache    limit.Bytes // block cache, memtables come on top; 0: 64 MiB
-	MemTable limit.Bytes // size of one memtable; 0: 64 MiB
+	Cache    limit.Bytes // the block cache, not counting the memtables; 64 MiB by default
+	MemTable limit.Bytes // the size of one memtable; 64 MiB by default
 	// MaxLoan is how much Store.Lend may add to Cache.
 	MaxLoan limit.Bytes
-	// Rows is the size of the cache of rows and index entries that are read by key; 0: there is none.
+	// Rows is the size of the cache of rows and index entries that are read by key. 0 disables that cache.
 	Rows limit.Bytes
-	// Block is the size of the unit in which files are read; 0: 16 KiB. A read of one uncached row decompresses a whole block.
+	// Block is the unit in which files are read, 16 KiB by default. A read of one uncached row decompresses a whole block.
 	Block limit.Bytes
-	// Batch is how much a batch gathers in memory before it goes on on disk; 0: 32 MiB.
+	// Batch is how much a batch holds in memory before it spills to disk, 32 MiB by default.
 	Batch limit.Bytes
-	// Spill takes what outgrows a batch; nil: a space of the store's own, in Dir.
+	// Spill takes the data that outgrows a batch. If it is nil, the store opens a space of its own in Dir.
 	Spill *spill.Space
 	// WriteHeavy says that writes far outnumber reads by key. The store then compacts less often, and a read may visit more files.
 	WriteHeavy bool
-	// VerifyOld makes Batch.Write read the old rows that it is told, and fail if they differ. It is for tests.
+	// VerifyOld makes Batch.Write check the old rows that the caller supplies against the stored rows, and fail if they differ. It is for
+	// tests.
 	VerifyOld bool
-	// SingleUndo reports whether the store must stay readable for releases that know no blocks of undo records; nil: never.
+	// SingleUndo reports whether undo records must be written singly, because the store must stay readable by releases that cannot read
+	// blocks of them. If it is nil, blocks are always allowed.
 	SingleUndo func() bool
 	// UndoInFiles keeps the large blocks of undo records that Batch.Rewrite makes outside Pebble: see undofile.go.
 	UndoInFiles bool
-	// UndoBatch is how many undo records are at most written between two removals of those below the floor; 0: 100,000.
+	// UndoBatch is the most undo records that are written between two removals of the records below the floor, 100,000 by default.
 	UndoBatch int
 
-	// Fatal is called, from any goroutine, when Pebble cannot go on (its MANIFEST could not be synced, say): the process
-	// must stop and recover from the log. It must not return. nil: panic.
+	// Fatal is called, from any goroutine, when Pebble cannot continue, for example because its MANIFEST could not be synced. The process
+	// must stop and recover from the log, so Fatal must not return. The default panics.
 	Fatal func(error)
 }
 
@@ -79,7 +81,8 @@ func (o *Options) defaults() {
 	}
 }
 
-// Store is an open heap. One goroutine uses Begin and its Batch; everything else, BeginFor included, may be called from any.
+// Store is an open heap. One goroutine at a time uses Begin and its Batch. All other methods, including BeginFor, are safe for concurrent
+// use.
 type Store struct {
 	opts  Options
 	db    *lsm.DB
@@ -89,7 +92,8 @@ type Store struct {
 	files undoFiles
 
 	writing atomic.Bool // a batch is open
-	// settled is the Position that Pebble has. It is nil during a commit, and before the first.
+	// settled is the Position of the last batch in Pebble, so that a snapshot need not read it. It is nil during a commit, and before the
+	// first commit.
 	settled atomic.Pointer[delta.Position]
 	// lastBackground is the last of mu.background, or nil.
 	lastBackground atomic.Pointer[Background]
@@ -98,28 +102,30 @@ type Store struct {
 	mu struct {
 		sync.RWMutex
 		position delta.Position
-		// complete is the Position that all relations have reached, and ahead has the Positions of those that BeginFor has written.
+		// complete is the Position that all relations have reached. ahead has the own Positions of the relations that BeginFor has written.
 		complete delta.Position
 		ahead    map[delta.RelationID]delta.Position
 		stats    map[delta.RelationID]Stats
 		written  map[delta.RelationID]int64
-		// changed is the Position of each relation's newest undo record since opened, the Position at Open.
+		// changed has the Position of each relation's newest undo record, if that was written since Open. opened is the store's Position at
+		// Open.
 		changed map[delta.RelationID]delta.Position
 		opened  delta.Position
 		// background are the background batches that have not succeeded, in their order.
 		background []*Background
-		// wanted is the floor last asked for, floor the one whose removal was committed.
+		// wanted is the undo floor that SetUndoFloor last asked for. floor is the Position up to which undo records have actually been
+		// removed.
 		wanted, floor delta.Position
-		failed        error // of a commit: the state in memory is no longer known to be that on disk
+		failed        error // the error of a failed commit, after which memory and disk may disagree
 	}
 
 	// buffers has the *undoBuffers that no batch uses.
 	buffers sync.Pool
 
 	// files.committing guards the rest.
-	undoRelations map[delta.RelationID]struct{} // have undo records above floor
-	undoWritten   int                           // since the last removal
-	undoLeft      delta.Position                // up to which that may have left records; zero: it has not
+	undoRelations map[delta.RelationID]struct{} // the relations that have undo records above floor
+	undoWritten   int                           // the number of undo records written since the last removal
+	undoLeft      delta.Position                // the last removal may have left records up to this Position; zero if it left none
 }
 
 // Open opens the store in opts.Dir, creating it when there is none. Errors: Corrupt when what is there is damaged or of
@@ -154,7 +160,7 @@ func Open(opts Options) (*Store, error) {
 	return s, nil
 }
 
-// clearScratch removes what the last run did not finish, and opens the store's own space if it needs one.
+// clearScratch removes the temporary files of the last run, and opens the store's own spill space if Options has none.
 func (s *Store) clearScratch() (err error) {
 	fs := s.opts.FS
 	if err := fs.RemoveAll(s.scratchDir()); err != nil {
@@ -189,7 +195,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 		o.Levels[i].BlockSize = int(cmp.Or(s.opts.Block, 16*limit.KiB))
-		o.Levels[i].IndexBlockSize = 256 << 10 // one level of index in every table: a point read seeks in one block less
+		o.Levels[i].IndexBlockSize = 256 << 10 // large enough for a single-level index, which saves a point read one block
 	}
 	if s.opts.WriteHeavy {
 		o.L0CompactionThreshold, o.L0StopWritesThreshold, o.LBaseMaxBytes = 16, 32, 4*o.LBaseMaxBytes
@@ -198,10 +204,10 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	return o
 }
 
-// Damage returns the first damage that a read or a compaction has found; nil: none.
+// Damage returns the first damage that a read or a compaction has found, or nil.
 func (s *Store) Damage() error { return s.db.Damage() }
 
-// load reads what the store knows of itself.
+// load reads the store's metadata.
 func (s *Store) load() error {
 	format, found, err := s.get(nil, metaFormat)
 	if err != nil {
@@ -276,7 +282,7 @@ func (s *Store) loadUndoRelations() error {
 	return wrap("open", it.Error())
 }
 
-// Position is that of the last committed batch.
+// Position returns the Position of the last committed batch.
 func (s *Store) Position() delta.Position {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -293,7 +299,7 @@ func (s *Store) DurablePosition() delta.Position {
 	}
 	defer it.Close()
 	if !it.First() {
-		return delta.Position{} // none, or unreadable: replay from the start is always right
+		return delta.Position{} // there is no readable Position, and a replay from the start is always correct
 	}
 	p, err := delta.DecodePosition(it.Value())
 	if err != nil {
@@ -302,7 +308,8 @@ func (s *Store) DurablePosition() delta.Position {
 	return p
 }
 
-// Flush makes every committed batch durable. It gives up on a disk that keeps refusing: what was not flushed comes from the log again.
+// Flush makes every committed batch durable. It gives up if the disk keeps refusing writes; recovery then replays the unflushed batches
+// from the log.
 func (s *Store) Flush() error { return wrap("flush", s.retireUndo(s.findExpiredUndo(), s.db.Flush)) }
 
 // Close flushes and closes. Snapshots, iterators and batches must be closed before.
@@ -316,7 +323,8 @@ func (s *Store) Close() error {
 	return err
 }
 
-// Err gives the last error of a flush or compaction in the background, such as a full disk; nil when all is well.
+// Err returns the error of a failed commit, or the last error of a background flush or compaction, such as a full disk. It is nil
+// otherwise.
 func (s *Store) Err() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -326,15 +334,15 @@ func (s *Store) Err() error {
 	return wrap("background work", s.db.Err())
 }
 
-// Stats gives what is counted of a relation.
+// Stats returns the number and size of a relation's rows.
 func (s *Store) Stats(rel delta.RelationID) Stats {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.mu.stats[rel]
 }
 
-// Checkpoint writes a copy of the durable state to dir, which must not exist, on the same file system: tables are
-// hard-linked. It flushes first, so the copy stands at least at the Position of before the call. For backup.
+// Checkpoint writes a copy of the store to dir, for a backup. dir must not exist, and must be on the same file system, because the table
+// files are hard-linked. It flushes first, so the copy has every batch that was committed before the call.
 func (s *Store) Checkpoint(dir string) error {
 	if err := s.Flush(); err != nil {
 		return err

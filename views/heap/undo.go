@@ -12,8 +12,12 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// SetUndoFloor says that nobody will ask for a past below pos any more: not a circuit's durable checkpoint, not the
-// columnar manifest, not a subscription. A floor never goes back. The records go with a later batch.
+// An undo record holds the row that a key had before an append changed it. Its key is the relation, the append's Position and the row's
+// key. The earliest record of a key after a Position therefore has the key's row at that Position. This file reads past states from these
+// records, and removes the records below the undo floor, the oldest Position that readers still need.
+
+// SetUndoFloor declares that no reader needs the past below pos any more, including the circuits' durable checkpoint, the column store's
+// manifest and subscriptions. The floor never moves back. A later batch removes the records.
 func (s *Store) SetUndoFloor(pos delta.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -29,11 +33,11 @@ func (s *Store) UndoFloor() delta.Position {
 	return s.mu.wanted
 }
 
-// lightUndoShare is the part of Options.UndoBatch that is worth a removal once the floor has passed all of it.
+// Under a light load, Options.UndoBatch/lightUndoShare undo records are enough for a removal, once the floor has passed all of them.
 const lightUndoShare = 50
 
-// prune adds the removal of undo records below the floor to the batch, when enough have been written since the last
-// time: range deletions are few and wide, as Pebble likes them.
+// prune adds the removal of the undo records below the floor to the batch, if enough records have been written since the last removal. That
+// keeps range deletions few and wide, which Pebble handles best. It returns the floor that holds after the batch.
 func (b *Batch) prune() (floor delta.Position, err error) {
 	s := b.store
 	s.mu.RLock()
@@ -46,7 +50,8 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	if s.undoLeft.IsZero() && s.undoWritten > s.opts.UndoBatch/lightUndoShare {
 		s.undoWritten, s.undoLeft = 0, b.pos
 	}
-	// What a removal had to leave goes once the floor has passed it. Otherwise the records of a burst would stay until the next one.
+	// The records that a removal had to leave are removed once the floor has passed them. Otherwise the records of a burst of writes would
+	// stay until the next burst.
 	enough, passed := s.undoWritten >= s.opts.UndoBatch, !s.undoLeft.IsZero() && !wanted.Less(s.undoLeft)
 	if b.spilled != nil || b.owners != nil || !floor.Less(wanted) || !enough && !passed && !s.freesUndoFile(floor, wanted) {
 		return floor, nil
@@ -66,8 +71,7 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	if err := b.pruneAhead(wanted); err != nil {
 		return floor, wrap("prune", err)
 	}
-	// Relations that are written to come back; the others have nothing left but what is above the floor, which a later
-	// round takes: keep them until then.
+	// This removal leaves the records between the floor and the batch's Position. undoLeft schedules a later removal for them.
 	if enough {
 		s.undoWritten, s.undoLeft = 0, b.pos
 	} else if passed {
@@ -127,8 +131,8 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 	return wrap("read undo", it.Error())
 }
 
-// ChangesAt calls fn for each key of rel that the append at pos changed, in key order: for appends whose changes are too many for memory.
-// The bytes are fn's to keep. Memory is taken for what changed later.
+// ChangesAt calls fn, in key order, for each key of rel that the append at pos changed. It is for appends whose changes do not fit in
+// memory: it holds only the changes after pos there. fn may keep the bytes.
 func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(Difference) error) error {
 	s, err := s.having(rel)
 	if err != nil {
@@ -193,8 +197,8 @@ func (s *slab) clone(b []byte) []byte {
 	return b
 }
 
-// AsOf gives the state at an earlier Position, from undo records. It lives on s: close s after the last use of it. Its
-// memory is what changed since, per relation asked for. Errors: NotFound when that past is no longer kept.
+// AsOf returns the state at an earlier Position, computed from undo records. The result is valid until s is closed. For each relation that
+// is read, it keeps the rows that have changed since pos in memory. Errors: NotFound when that past is no longer kept.
 func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
 	if s.past != nil {
 		return nil, errs.New(errs.Invalid, "heap: a snapshot in the past has no past of its own")
@@ -208,7 +212,7 @@ func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
 	return &Snapshot{s: s.s, state: s.state, epoch: s.epoch, pos: s.pos, background: s.background, past: &past{of: s, at: pos}}, nil
 }
 
-// past is what differs from a snapshot at an earlier Position, found per relation when it is first asked for.
+// past holds the rows at an earlier Position that differ from a snapshot. They are computed when a relation is first read.
 type past struct {
 	of *Snapshot
 	at delta.Position
@@ -219,7 +223,7 @@ type past struct {
 	}
 }
 
-// relation gives the older values by full row key.
+// relation returns the earlier rows of rel by full key. A nil row means that the key was absent.
 func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -261,7 +265,7 @@ func (s *Snapshot) CheckUndo(ctx context.Context, rel delta.RelationID) (err err
 	return cmp.Or(wrap("read undo", it.Close()), err)
 }
 
-// checkKept reports whether undo records reach back to pos in this snapshot.
+// checkKept returns NotFound unless the snapshot's undo records reach back to pos.
 func (s *Snapshot) checkKept(pos delta.Position) error {
 	b, found, err := get(s.s, nil, metaFloor)
 	if err != nil || !found {
@@ -278,7 +282,7 @@ func (s *Snapshot) checkKept(pos delta.Position) error {
 	return nil
 }
 
-// undo gives, for each key changed in (from, to], its full row key and what it was at from; nil: absent.
+// undo maps the full key of each row that changed in (from, to] to the row at from, which is nil if the key was absent.
 func (s *Snapshot) undo(rel delta.RelationID, from, to delta.Position) (map[string][]byte, error) {
 	it, err := s.s.NewIter(&pebble.IterOptions{
 		LowerBound: appendUndoKey(nil, rel, after(from), nil),

@@ -184,7 +184,7 @@ func (m *undoMerge) visit(c undoCursor, visit undoVisitor) error {
 	return err
 }
 
-// visitBefore visits the records that precede next; nil: all.
+// visitBefore visits the records that precede next, or all records if next is nil.
 func (m *undoMerge) visitBefore(next *undoCursor, visit undoVisitor) error {
 	for len(*m) > 0 {
 		c := (*m)[len(*m)-1]
@@ -199,7 +199,7 @@ func (m *undoMerge) visitBefore(next *undoCursor, visit undoVisitor) error {
 	return nil
 }
 
-// eraseUndo adds to b the replacement of an entry by its records that erased does not select. It returns the entry's Position if any
+// eraseUndo makes b replace the entry at it with a copy that lacks the records which erased selects. It returns the entry's Position if any
 // record is selected, and otherwise zero.
 func (s *Store) eraseUndo(b *pebble.Batch, rel delta.RelationID, it *pebble.Iterator, erased func(delta.Position, []byte) bool) (at delta.Position, err error) {
 	var kept []Edit

@@ -16,8 +16,8 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// An undo file ends in three steps: its references are deleted or replaced, then its key is deleted, and once that is durable and no older
-// snapshot is open, the file is removed.
+// An undo file (undofile.go) is removed in three steps. First the references to it are deleted or replaced. Then its metaUndoFile key is
+// deleted. Once that deletion is durable and no older snapshot is open, the file itself is removed.
 
 // listUndoFiles returns the undo files that have a key. Errors: Corrupt if one is missing or too short.
 func (s *Store) listUndoFiles() (map[undoFileID]undoExtent, error) {
@@ -109,7 +109,8 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 	return nil
 }
 
-// freesUndoFile reports whether raising the floor lets an undo file go. The number of records says little about the size of these files.
+// freesUndoFile reports whether raising the floor allows an undo file to be removed. prune asks because the number of records says little
+// about the size of these files.
 func (s *Store) freesUndoFile(floor, raised delta.Position) bool {
 	s.files.mu.Lock()
 	defer s.files.mu.Unlock()
@@ -130,7 +131,7 @@ func (s *Store) findExpiredUndo() map[undoFileID]undoExtent {
 	return files
 }
 
-// emptyUndoFiles moves the blocks of all undo files into Pebble, and returns those files. What remains in them has been deleted.
+// emptyUndoFiles moves the live blocks of all undo files into Pebble, and returns those files, to which nothing refers afterwards.
 func (s *Store) emptyUndoFiles(ctx context.Context) (files map[undoFileID]undoExtent, err error) {
 	files = s.sealUndo()
 	for from := []byte{spaceUndo}; len(files) > 0 && from != nil && err == nil; {
@@ -140,7 +141,8 @@ func (s *Store) emptyUndoFiles(ctx context.Context) (files map[undoFileID]undoEx
 	return files, err
 }
 
-// inlineUndo does a part of that work, from one key up to the key next; nil: the end. No commit runs meanwhile, so no deleted block comes back.
+// inlineUndo moves a limited number of blocks from files into Pebble, starting at the key from. It returns the key at which to continue, or
+// nil at the end. No commit runs meanwhile, so a deleted block cannot come back.
 func (s *Store) inlineUndo(files map[undoFileID]undoExtent, from []byte) (next []byte, err error) {
 	const entriesAtOnce, bytesAtOnce = 4096, 1 << 20
 	s.files.committing.Lock()

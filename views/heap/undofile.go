@@ -69,7 +69,7 @@ type undoFiles struct {
 	mu struct {
 		sync.Mutex
 		extents map[undoFileID]undoExtent
-		// open takes the next blocks unless it is nil. refused is set when it has failed to.
+		// open is the file to which blocks are appended, or nil. refused is set once a write to it has failed.
 		open    vfs.File
 		id      undoFileID
 		refused bool
@@ -144,12 +144,13 @@ func (b *Batch) fileFramed(floor delta.Position) error {
 	return err
 }
 
+// appendFrames appends frames to the open undo file, which it creates if necessary. ok is false if the file cannot be written.
 func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ undoExtent, ok bool) {
 	f := &s.files.mu
 	f.Lock()
 	defer f.Unlock()
 	if f.open == nil {
-		id := undoFileID(rand.Uint64()) // after a crash or a restore, no name comes back with other contents
+		id := undoFileID(rand.Uint64()) // random, so that no name is reused after a crash or a restore
 		file, err := s.opts.FS.Create(s.undoPath(id), vfs.WriteCategory)
 		if err != nil {
 			return 0, undoExtent{}, false
@@ -192,7 +193,8 @@ func referenceIn(value []byte) (ref undoReference, ok bool) {
 	return ref, err == nil
 }
 
-// undoValue returns the record or block at an iterator. A snapshot that is no newer than the iterator must keep its undo file.
+// undoValue returns the record or block at an iterator. The caller must hold a snapshot that is no newer than the iterator, which keeps the
+// undo file from being removed.
 func (s *Store) undoValue(it *pebble.Iterator) ([]byte, error) {
 	value, err := it.ValueAndErr()
 	ref, ok := referenceIn(value)

@@ -11,8 +11,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A relation that advances by itself may pass marks without stopping at them, or be out of date for a while. Each such interval is stored as
-// an undo record of a relation that does not exist, under the Position of its end, so that it is removed with the rest of that past.
+// A relation that advances separately (ahead.go) may skip marks (marks.go), or be out of date for a while. Its undo records do not give its
+// true rows in such an interval of Positions. Each interval is stored as an undo record of a pseudo-relation, under the Position of the
+// interval's end, so that it is removed with the other undo records of that time.
 
 func unknownOf(rel delta.RelationID) delta.RelationID { return rel | 1<<29 }
 
@@ -30,11 +31,11 @@ type Unknown struct {
 type Cause uint8
 
 const (
-	// Passed: the changes of the interval are stored at its end.
+	// Passed means that the relation skipped the interval's marks, and its changes are all stored at the end of the interval.
 	Passed Cause = 1 + iota
-	// Stale: the relation was computed from one that was out of date.
+	// Stale means that the relation was computed from an input that was out of date.
 	Stale
-	// Lost: the relation was not maintained, and what it was computed with is lost.
+	// Lost means that the relation was not maintained, and the state that it was computed with is lost.
 	Lost
 )
 
@@ -89,7 +90,7 @@ func (s *Store) LastingUnknown(rel delta.RelationID) (*Unknown, error) {
 	return &u, err
 }
 
-// FindUnknown returns the interval that has the mark m, which is at pos. It returns nil if the relation's rows are known there.
+// FindUnknown returns the interval that contains the mark m, which is at pos. It returns nil if the relation's rows are known there.
 func (s *Store) FindUnknown(rel delta.RelationID, pos delta.Position, m Mark) (*Unknown, error) {
 	return findUnknown(s.db, rel, pos, m)
 }

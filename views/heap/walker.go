@@ -12,7 +12,8 @@ const (
 	gapSteps = 64
 	// jumpSteps is about what a seek over a gap costs in steps. Many small gaps in a row are thereby joined.
 	jumpSteps = 8
-	// watchedMoves is for how many moves a scan counts its steps. A long scan does not pay for that: its rows outweigh its gaps.
+	// watchedMoves is the number of moves at the start of a scan in which it looks for gaps. A long scan then stops counting steps, because
+	// its rows cost more than its gaps.
 	watchedMoves = 256
 )
 
@@ -25,21 +26,22 @@ type state struct {
 
 func (s *Store) newest() state { return state{s.db, s, s.gaps.version.Load()} }
 
-// walker moves a Pebble iterator in one direction. It jumps over the known gaps, and notes new ones.
+// walker moves a Pebble iterator in one direction. It jumps over the known gaps (ranges of tombstones: see gaps.go), and records new gaps.
+// A move goes to the next live key, and may take many of Pebble's internal steps.
 type walker struct {
 	*pebble.Iterator
 	state   state
 	reverse bool
 	known   []*gap // those within the bounds
-	// rest is the part of the bounds that has not been passed. It is kept up only while there are gaps to find or to jump over.
+	// rest is the part of the bounds that has not been passed. It is updated only while there are gaps to find or to jump over.
 	rest span
-	edge []byte // memory of the end of rest that moves
+	edge []byte // the buffer for the bound of rest that moves
 	// stepping says that a step from the iterator's key leads into rest; otherwise that takes a seek.
 	stepping bool
 	valid    bool
 	watched  int // how many more moves are counted
-	steps    int // of Pebble, before the current move
-	jumps    int // in the current move
+	steps    int // Pebble's step count before the current move
+	jumps    int // the gaps jumped over in the current move
 }
 
 func (w *walker) open(in state, bounds span, reverse bool) (err error) {
@@ -125,7 +127,8 @@ func (w *walker) backward() bool {
 		}
 		to, w.stepping = next.lo, false
 		w.jumps++
-		// Backwards, Pebble reaches the newest version of a key last. A gap that begins right after a key names it, for a seek forwards.
+		// Going backwards, Pebble steps over all old versions of a key before it reaches the newest. If the gap begins right after a key, a
+		// forward seek to that key avoids those steps.
 		if key, ok := bytes.CutSuffix(to, []byte{0}); ok && bytes.Compare(w.rest.lo, key) <= 0 {
 			if w.SeekGEWithLimit(key, to) == pebble.IterValid && bytes.Equal(w.Key(), key) {
 				return true
@@ -175,7 +178,7 @@ func (w *walker) watch(rest span) {
 	}
 	defer g.writing.Unlock()
 	found := w.passed(rest)
-	if !found.empty() && g.version.Load() != w.state.version { // keys may have come since
+	if !found.empty() && g.version.Load() != w.state.version { // keys may have been written since, so check the newest state
 		var now walker
 		if now.open(w.state.store.newest(), found, w.reverse) != nil {
 			return
