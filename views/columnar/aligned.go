@@ -8,9 +8,10 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Replicas must expire the same rows, although their ticks and segments differ. So an arrival stays within one cell of time, whose size
-// is a power of two, and rows expire up to the start of a cell. Cells grow with age, but those of arrivals more slowly than those of
-// expiry: no arrival has rows on both sides of a boundary at which rows may expire.
+// Replicas must expire the same rows, although their ticks and segments differ. An aligned store therefore divides time into cells whose
+// sizes are powers of two. An arrival (a group of rows that expire together: see expire.go) stays within one cell, and rows expire only up
+// to the start of a cell. Older rows use larger cells, but the cells of arrivals grow more slowly than the cells of expiry. So no arrival
+// has rows on both sides of an instant up to which rows may expire.
 const (
 	// finestCell is the size of the smallest cell as a power of two of microseconds: 131 ms.
 	finestCell = 17
@@ -22,21 +23,22 @@ const (
 // cell returns the exponent of the largest cell that is no larger than a duration in microseconds.
 func cell(most int64) int { return max(finestCell, bits.Len64(uint64(max(most, 1)))-1) }
 
-// AlignedExpiry is the instant up to which rows expire at now, when those up to until may.
+// AlignedExpiry rounds until, the instant up to which rows may expire at the time now, down to just before the start of its cell.
 func AlignedExpiry(until, now int64) int64 {
 	size := cell((now - until) / expiryCells)
 	return until>>size<<size - 1
 }
 
-// Align makes expiry a function of the Times and Expires that the store is given, whatever its ticks and flushes are. Apply then ignores
-// Hold: Expirable takes it into account. Align is called before the first Apply.
+// Align makes expiry depend only on the Time and Expire of the changes, and not on how ticks and flushes group the rows. Apply then ignores
+// Hold, which Expirable takes into account instead. Align must be called before the first Apply.
 func (s *Store) Align() {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	s.apply.aligned = true
 }
 
-// Expirable lowers until to what Hold allows, and reports whether a change of an aligned store with that Expire and the Time now has any effect.
+// Expirable lowers until to what Hold allows. It also reports whether a RelationChange with that Expire and the Time now would have any
+// effect on an aligned store.
 func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due bool) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -81,12 +83,12 @@ func (a arrival) sharesCell(b arrival, size int) bool {
 	return min(a.First, b.First)>>size == max(a.Last, b.Last)>>size
 }
 
-// arriveAligned notes the arrivals of the rows of c, which enter the tail at first. through is their last append.
+// arriveAligned records the arrivals of the rows of c, which enter the tail at row first. through is their last append.
 func (t *tail) arriveAligned(c *RelationChange, first int64, through delta.Position) {
 	note := func(rows arrow.Record, end int64, from, to Append) {
 		t.arrivals = t.arrivals.addAligned(arrival{first + end, from.Time, to.Time, to.At, newestOf(rows)})
 	}
-	if len(c.Appends) <= 1 { // its rows may be a part of the append
+	if len(c.Appends) <= 1 { // the rows may be only a part of the append
 		only := Append{At: through, Time: c.Time}
 		if len(c.Appends) == 1 {
 			only.Time = c.Appends[0].Time

@@ -12,20 +12,21 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// A relation without keys records which append brought each row, so that its changes are read from the rows that were stored.
+// A relation without keys, such as a stream, records which append brought each row. Its changes between two Positions can then be read from
+// the stored rows (changes.go), and need no undo records. Each segment has a file with this information.
 
-// Append says that the rows of a RelationChange up to End, from the End before, came with the append At.
+// Append says that a range of a RelationChange's rows came with the append At. The range is from the previous Append's End up to End.
 type Append struct {
 	At  delta.Position
 	End int
-	// Time is when it was committed, in Unix microseconds. Only an aligned store needs it.
+	// Time is when the append was committed, in Unix microseconds. Only an aligned store needs it.
 	Time int64
 }
 
-// run is consecutive rows of a tail or segment that one append brought.
+// run is a range of consecutive rows in a tail or segment that came with one append.
 type run struct {
-	at    delta.Position // zero: a release that recorded no appends stored them
-	skip  int64          // rows of the append that precede them
+	at    delta.Position // zero if the rows were stored by a release that recorded no appends
+	skip  int64          // the number of the append's rows that precede the run
 	first uint32
 	rows  uint32
 }
@@ -33,7 +34,7 @@ type run struct {
 // runBytes is the memory of a run.
 const runBytes = 32
 
-// History bounds the changes that a relation can give.
+// History says how far back the changes of a relation without keys can be read.
 type History struct {
 	// Unplaced is the last append whose rows may be stored without their Position.
 	Unplaced delta.Position `json:"unplaced,omitzero"`
@@ -41,7 +42,7 @@ type History struct {
 	Expired delta.Position `json:"expired,omitzero"`
 	// Thinned is the last tick that ordered rows of a stream to expire. It is zero where that is not recorded.
 	Thinned delta.Position `json:"thinned,omitzero"`
-	// Newest covers the rows that have expired, except some if Untimed.
+	// Newest has the greatest times among the rows that have expired. If Untimed is set, it omits some of those rows.
 	Newest  newestTimes `json:"newest,omitzero"`
 	Untimed bool        `json:"untimed,omitempty"`
 }
@@ -69,7 +70,7 @@ func (h History) MayHaveExpiredAfter(at delta.Position) bool {
 	return at.Less(h.Thinned)
 }
 
-// historyOf reads a manifest's entry. One without a History has no runs.
+// historyOf returns the History of a manifest's entry. An entry without a History was written by a release that recorded no appends.
 func historyOf(m *manifestRelation) History {
 	if m.History != nil {
 		return *m.History
@@ -89,7 +90,8 @@ func (r *relation) savedHistory() *History {
 	return new(r.history)
 }
 
-// place notes the appends of the rows of c, which are about to enter the tail, and returns the last one. skip rows of the tick precede them.
+// place records the appends of the rows of c, which are about to enter the tail, and returns the last append. skip is the number of the
+// tick's rows that were added earlier.
 func (t *tail) place(tick delta.Position, c *RelationChange, skip int64) delta.Position {
 	first, appends := uint32(t.rows()), c.Appends
 	if len(appends) <= 1 { // only a tick of one append comes in parts, or is cut short by a crash
@@ -107,7 +109,7 @@ func (t *tail) place(tick delta.Position, c *RelationChange, skip int64) delta.P
 	return appends[len(appends)-1].At
 }
 
-// appendsFile is what the manifest says of a segment's runs. First and Last are their lowest and highest Position.
+// appendsFile is the manifest's entry for the file with a segment's runs. First and Last are the lowest and highest Position of the runs.
 type appendsFile struct {
 	fileSum
 	First delta.Position `json:"first,omitzero"`
@@ -157,7 +159,8 @@ func (s *Store) runsOf(c *source) ([]run, error) {
 	return s.readAppends(c.segment.segment)
 }
 
-// readAppends returns the runs of a segment, in the order of its rows. Errors: Corrupt with the path, Unavailable while there are no descriptors.
+// readAppends returns the runs of a segment, in the order of its rows. Errors: Corrupt with the path, Unavailable while the process is out
+// of file descriptors.
 func (s *Store) readAppends(g *segment) ([]run, error) {
 	if g.appends == nil {
 		return []run{{rows: uint32(g.rows)}}, nil

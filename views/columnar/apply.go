@@ -13,54 +13,58 @@ import (
 // maxSegmentRows bounds a segment: rows are numbered by uint32, and rewriting one must stay cheap.
 const maxSegmentRows = 16 << 20
 
-// RelationChange is what a tick does to one relation. Deletes come first, then Rows.
+// RelationChange is what a tick does to one relation. Deletes are applied before Rows.
 type RelationChange struct {
 	Relation delta.RelationID
-	// Rows are appended; nil: none. The store keeps the record: its memory must be Go's (memory.DefaultAllocator). Its
-	// schema makes the relation, or is that of it, or adds nullable columns at the end.
+	// Rows are the rows to append, or nil. The store keeps the record, so its memory must come from Go (memory.DefaultAllocator). The first
+	// record defines the relation's schema. Later records have the same schema, or add nullable columns at the end.
 	Rows arrow.Record
-	// Keys has the key of each row of a keyed relation: the row takes the place of the one with its key. nil for a
-	// relation without keys.
+	// Keys has the key of each row of a keyed relation, and each row replaces the row that had its key. Keys is nil for a relation without
+	// keys.
 	Keys [][]byte
-	// Appends divides the Rows of a relation without keys among the appends of the tick; nil: all are of its last one.
+	// Appends divides the Rows of a relation without keys among the appends of the tick. If it is nil, all rows belong to the last append.
 	Appends []Append
 	// New promises that the Keys are distinct and that no live row has one. It saves a search for each key.
 	New bool
-	// Deletes has the keys whose rows go; missing ones are no error.
+	// Deletes has the keys of the rows to delete. A missing key is not an error.
 	Deletes [][]byte
 	// Edits change a keyed relation in their order, and Decode decodes their rows, which are never empty. The store copies the rows, and
-	// decodes them when it needs to. Rows and Keys are then empty but not nil, and Rows is the same record for as long as Decode is the same.
+	// decodes them lazily (backlog.go). With Edits, Rows and Keys must be empty but not nil, and Rows must be the same record for as long
+	// as Decode is the same function.
 	Edits  iter.Seq[Edit]
 	Decode Decoder
-	// Erase selects rows of a relation without keys that go; nil: none.
+	// Erase, unless it is nil, selects rows to delete from a relation without keys.
 	Erase *Selection
 	// Drop removes the relation and all its rows; nothing else may be set.
 	Drop bool
-	// Time is when the Rows of a stream came, and Expire removes the rows that came up to it. Both are Unix microseconds; 0: none.
+	// Time is when the Rows of a stream arrived. Expire removes the rows that arrived up to that instant. Both are in Unix microseconds,
+	// and 0 means unset.
 	Time, Expire int64
-	// Mark is the caller's note on the rows after this change. It is flushed with them, and the next change replaces it.
+	// Mark is a Position that the caller stores with the relation. It is flushed with the rows, and the next change replaces it.
 	Mark delta.Position
 }
 
-// Apply makes the changes of the appends up to pos visible, all at once. A tick at or below Position is skipped, and
-// so is the part for a relation that has it from before a restart. Errors: Invalid when a tick goes across the Position
-// of a relation during replay (see Positions); Unsupported for a schema that cannot follow; Unavailable when there is no
-// descriptor or space for the files, then the same tick is to be given again, or when a tail file that is begun cannot be
-// written, then the store is Stopped: reopen it.
+// Apply makes the changes of the appends up to pos visible, all at once. It skips a tick at or below Position, and the change of any
+// relation that has the tick from before a restart.
+//
+// Errors: Invalid if a replayed tick crosses the Position of a relation (see Positions). Unsupported for an incompatible schema.
+// Unavailable if there is no file descriptor or disk space; the caller then applies the same tick again. Unavailable also if a tail file
+// that has been begun cannot be written; the store is then Stopped, and must be reopened.
 func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
 	full, err := s.applyTick(pos, true, changes)
 	if err != nil || !full {
 		return err
 	}
-	// Twice the budget: Run is behind or not running.
+	// The tails hold twice their budget, so Run is behind or is not running.
 	return s.flush(false)
 }
 
-// ApplyPart takes some of the changes up to pos: a tick may be larger than memory. No Snapshot is to be asked for
-// until Apply has brought the rest. What a crash leaves of them is overwritten or skipped when the tick is given again, which must be
-// one append.
+// ApplyPart applies some of the changes up to pos, because a tick may be larger than memory. The tick must consist of one append. The
+// caller must not ask for a Snapshot until Apply has applied the rest. After a crash the whole tick is applied again, and the parts that
+// survived are overwritten or skipped.
 func (s *Store) ApplyPart(pos delta.Position, changes ...RelationChange) error {
-	// The flush comes first: a part that is given again after an error could not be told from the next one.
+	// The flush comes first. If it failed after the changes were applied, the caller would retry, and the store could not tell the repeated
+	// part from the next part.
 	full, err := s.applyTick(pos, false, nil)
 	if full {
 		err = s.flush(false)
@@ -71,6 +75,7 @@ func (s *Store) ApplyPart(pos delta.Position, changes ...RelationChange) error {
 	return err
 }
 
+// applyTick applies changes, and publishes the tick if they are its last part. full reports that the tails hold twice their budget.
 func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChange) (full bool, err error) {
 	a := &s.apply
 	a.Lock()
@@ -79,7 +84,7 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 		return false, a.failed
 	}
 	if !a.position.Less(pos) {
-		return s.full(), nil // maybe it is given again because its flush failed
+		return s.full(), nil // the caller may be retrying because the tick's flush failed
 	}
 	if err := s.applyChanges(pos, changes); err != nil {
 		return false, err
@@ -128,7 +133,7 @@ func (s *Store) kickIfDue() {
 	}
 }
 
-// noteChange counts the memory of a relation's tails again, and has the next version show it as it is now. Caller holds apply.
+// noteChange recounts the memory of a relation's tails, and marks the relation as changed for the next version. Caller holds apply.
 func (s *Store) noteChange(r *relation) {
 	a, memory := &s.apply, int64(0)
 	if a.relations[r.id] == r {
@@ -144,7 +149,8 @@ func (s *Store) noteChange(r *relation) {
 // full says that the tails hold twice their budget. Caller holds apply.
 func (s *Store) full() bool { return s.apply.memory >= 2*int64(s.opts.AllTails) }
 
-// newTails are the tails that a tick begins, by relation, made before anything is changed: there may be no descriptor for them.
+// newTails are the tails that a tick starts, by relation. They are created before anything is changed, because creating their files fails
+// when the process is out of file descriptors.
 type newTails map[delta.RelationID]*tail
 
 func (s *Store) newTails(pos delta.Position, changes []RelationChange) (newTails, error) {
@@ -172,7 +178,7 @@ func (s *Store) newTails(pos delta.Position, changes []RelationChange) (newTails
 	return tails, nil
 }
 
-// take gives the tail of a relation to its new owner; one is made where the tick changes a relation twice.
+// take passes the prepared tail to r. It creates another tail if none fits, which happens when a tick changes a relation twice.
 func (n newTails) take(s *Store, r *relation) (*tail, error) {
 	t := n[r.id]
 	if t == nil || !t.schema.Equal(r.schema) {
@@ -182,14 +188,14 @@ func (n newTails) take(s *Store, r *relation) (*tail, error) {
 	return t, nil
 }
 
-// release removes those that nobody took.
+// release removes the tails that were not taken.
 func (n newTails) release() {
 	for _, t := range n {
 		t.release()
 	}
 }
 
-// stands gives the Position that a relation had at Open.
+// stands returns the Position that a relation has on disk. Ticks up to that Position are skipped for the relation.
 func (s *Store) stands(id delta.RelationID) delta.Position {
 	if r, ok := s.apply.relations[id]; ok && r.saved.Schemas != nil {
 		return r.saved.Position
@@ -197,7 +203,7 @@ func (s *Store) stands(id delta.RelationID) delta.Position {
 	return s.apply.durable
 }
 
-// check finds every fault of a change before anything is changed.
+// check validates a change before anything is changed.
 func (s *Store) check(pos delta.Position, c *RelationChange) error {
 	if at := s.stands(c.Relation); s.apply.position.Less(at) && at.Less(pos) {
 		return errs.New(errs.Invalid, "columnar: the tick from %v to %v crosses %v, the position of relation %d", s.apply.position, pos, at, c.Relation)
@@ -230,9 +236,10 @@ func (s *Store) check(pos delta.Position, c *RelationChange) error {
 	return nil
 }
 
+// change applies one RelationChange.
 func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) error {
 	if pos.Compare(s.stands(c.Relation)) <= 0 {
-		return nil // has it from before the restart
+		return nil // the relation has the change from before the restart
 	}
 	r := s.apply.relations[c.Relation]
 	if r != nil && (c.Edits == nil || c.Rows != r.backlog.shape) {
@@ -308,7 +315,7 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 	for _, key := range c.Keys {
 		h := hashKey(s.apply.seed, key)
 		if !c.New {
-			r.kill(h) // of this very tick, too: a key's last version stays
+			r.kill(h) // also a row of this same tick, so that the key's last version wins
 		}
 		r.addKey(h)
 	}
@@ -326,6 +333,7 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 	return r.tail.append(c.Rows)
 }
 
+// widen gives r a new schema, and moves the rows of its tail into a tail with that schema.
 func (s *Store) widen(r *relation, schema *arrow.Schema, tails newTails) error {
 	r.schema = schema
 	if r.tail == nil {
@@ -358,7 +366,7 @@ func (s *Store) drop(r *relation) {
 	}
 }
 
-// obsoleteFile is a file that goes when the next manifest is durable.
+// obsoleteFile returns the reference to a file that is removed once the next manifest is durable.
 func (s *Store) obsoleteFile(path string) *counted {
 	c := &counted{free: func(obsolete bool) {
 		if obsolete {
@@ -373,7 +381,7 @@ func (s *Store) tailPath(rel delta.RelationID) string {
 	return s.fs.PathJoin(s.opts.TailDir, fmt.Sprintf("r%d-%d.tail", rel, s.newFile()))
 }
 
-// newFile gives a number that no file had. Caller holds apply.
+// newFile returns a file number that has never been used. Caller holds apply.
 func (s *Store) newFile() uint64 {
 	s.apply.nextFile++
 	return s.apply.nextFile - 1

@@ -9,16 +9,18 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Background takes the changes that some keyed relations have in one tick, while later ticks are applied. Until its end, those relations
-// keep their Position in the manifest, their readers wait, and only further Backgrounds may change them, in their order.
+// Background applies the changes that one large tick has for some keyed relations, while later ticks are applied to the other relations.
+// Until it ends, its relations keep their old Position in the manifest, their readers wait, and only later Backgrounds may change them, in
+// order.
 type Background struct {
 	store    *Store
 	from, to delta.Position
-	// shown stands for each relation in the snapshots of the meantime.
+	// shown has, for each relation, the placeholder that snapshots contain until the Background ends.
 	shown map[*relation]*Relation
 }
 
-// Leave begins a Background before the Apply of its tick. The caller must call End.
+// Leave begins a Background for the relations in schemas. It is called before the Apply of the tick that ends at to. The caller must call
+// End.
 func (s *Store) Leave(to delta.Position, schemas map[delta.RelationID]*arrow.Schema) *Background {
 	a := &s.apply
 	a.Lock()
@@ -39,7 +41,8 @@ func (s *Store) Leave(to delta.Position, schemas map[delta.RelationID]*arrow.Sch
 	return g
 }
 
-// Apply takes some of the changes of one relation. The other ticks wait meanwhile, so they should be few. Errors: those of Store.Apply.
+// Apply applies some of the changes of one relation. Other ticks wait meanwhile, so a call should have few changes. Errors: those of
+// Store.Apply.
 func (g *Background) Apply(change RelationChange) error {
 	s := g.store
 	s.apply.Lock()
@@ -58,7 +61,7 @@ func (g *Background) Apply(change RelationChange) error {
 	return s.feed(s.apply.relations[change.Relation])
 }
 
-// End shows the changes. After a failure, all reads of the relations fail until the store is opened again.
+// End makes the changes visible. After a failure, all reads of the relations fail until the store is opened again.
 func (g *Background) End(failure error) {
 	s := g.store
 	s.apply.Lock()
@@ -78,7 +81,7 @@ func (g *Background) End(failure error) {
 	}
 }
 
-// Await waits until a relation lacks no Background. Relation does so too, but cannot be canceled.
+// Await waits until the Backgrounds that the relation lacks have ended. Snapshot.Relation waits too, but cannot be canceled.
 func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
 	r, ok := s.v.relations.get(id)
 	if !ok || r.debt == nil || r.debt.ended == nil {
@@ -100,7 +103,7 @@ func (s *Store) positionOf(r *relation) delta.Position {
 	return s.apply.position
 }
 
-// show returns a reference to what the next version has of a relation. Caller holds apply.
+// show returns a new reference to the form in which the next version publishes r. Caller holds apply.
 func (s *Store) show(r *relation) *Relation {
 	if len(r.background) == 0 {
 		return r.owe(s.view(r))

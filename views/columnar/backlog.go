@@ -8,7 +8,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 )
 
-// backlogEdits is the number of edits at which a backlog is fed to the columns. Ticks wait meanwhile.
+// backlogEdits is the number of edits at which a backlog is fed to the columns. It is limited because ticks wait during the feeding.
 const backlogEdits = 16 << 10
 
 // Edit is the change of one key, with its row in the caller's encoding.
@@ -22,11 +22,12 @@ type Edit struct {
 // Decoder makes a record of the rows of Edits. The store calls it from any goroutine, one call at a time.
 type Decoder func(rows [][]byte) (arrow.Record, error)
 
-// backlog holds the Edits that a relation's columns lack. They are fed to the columns when a snapshot's reader asks for the relation, before a
-// flush or any other kind of change, and when they are many. So a small tick builds no arrays, and of a row that changes often only the last
-// version is decoded. A relation with a backlog has a tail, so feeding needs no file.
+// backlog holds the Edits that a relation's columns lack, still in the caller's encoding. They are fed (decoded and added) to the columns
+// when a snapshot's reader asks for the relation, before a flush or any other kind of change, and when there are many. So a small tick
+// builds no Arrow arrays, and only the last version of a frequently changed row is decoded. A relation with a backlog always has a tail, so
+// feeding never has to create a file.
 type backlog struct {
-	shape  arrow.Record // the Rows that came with decode
+	shape  arrow.Record // the RelationChange.Rows that came with decode
 	decode Decoder
 	edits  []waitingEdit
 	rows   []byte
@@ -43,13 +44,13 @@ type waitingEdit struct {
 
 func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
 
-// debt says that a published Relation lacks the first edits of its relation's backlog.
+// debt says that a published Relation lacks the first edits of its relation's backlog. Its reader uses paid instead: see Relation.complete.
 type debt struct {
 	of    *relation
 	edits int
-	// ended is nil unless the relation lacks a Background instead, at whose end it is closed.
+	// ended is set if the relation lacks a Background instead of edits. It is closed when the Background ends.
 	ended chan struct{}
-	// paid is the relation with those edits; nil until they are fed.
+	// paid is the relation including what it lacked. It is nil until the edits are fed.
 	paid atomic.Pointer[Relation]
 }
 
@@ -78,8 +79,8 @@ func (r *relation) owe(w *Relation) *Relation {
 	return w
 }
 
-// feed empties a relation's backlog into its columns. It stops on the way for each snapshot that is still open, so that snapshot gets the
-// rows of its own Position. An error stops the store. Caller holds apply.
+// feed empties a relation's backlog into its columns. It pauses at the Position of each snapshot that is still open, so that the snapshot
+// gets exactly its own rows. An error stops the store. Caller holds apply.
 func (s *Store) feed(r *relation) (err error) {
 	b, fed := &r.backlog, 0
 	if len(b.edits) == 0 {
@@ -135,7 +136,7 @@ func (s *Store) feedEdits(r *relation, edits []waitingEdit) error {
 	return t.append(rec)
 }
 
-// complete returns the relation with the edits that it lacks.
+// complete returns the relation including the changes that it lacks. It feeds the backlog or waits for the Background if necessary.
 func (r *Relation) complete() *Relation {
 	if r == nil || r.debt == nil {
 		return r

@@ -65,10 +65,10 @@ type tailRows struct {
 // cursor reads the runs of one tail or segment.
 type cursor struct {
 	lowest delta.Position
-	runs   []run // those that are left, in the order of their Origins
+	runs   []run // the remaining runs, in the order of their Origins
 	dead   *roaring.Bitmap
 
-	tail    *tailRows // or
+	tail    *tailRows // either tail or segment is set
 	segment *segment
 	file    *segmentReader
 
@@ -76,7 +76,8 @@ type cursor struct {
 	first int64
 }
 
-// visit merges the runs in [from, through] of all segments and tails: a flush that folds segments does not keep their order.
+// visit merges the runs in [from, through] of all segments and tails. A merge is needed because a flush that folds segments does not keep
+// their order.
 func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip int64, fn Visitor) error {
 	waiting := cursors(r, from, through)
 	var open []*cursor
@@ -121,8 +122,8 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip
 	return nil
 }
 
-// cursors returns those that may have runs in [from, through], by their lowest Position. As a method it would make Parquet's generic types
-// reachable from Relation, and every importer of this package would compile them again.
+// cursors returns a cursor for each segment and tail that may have runs in [from, through], sorted by lowest Position. It is not a method,
+// because that would make Parquet's generic types reachable from Relation, and every importer of this package would compile them again.
 func cursors(r *Relation, from, through delta.Position) (list []*cursor) {
 	for _, g := range r.Segments {
 		file := cmp.Or(g.segment.appends, &appendsFile{})

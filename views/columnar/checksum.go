@@ -9,14 +9,15 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// fileSum is what the manifest says of a file: nothing of a file is decoded before it was found equal, because a flipped
-// bit in a Parquet footer or page header (which have no checksum of their own) can ask for 32 GiB.
+// fileSum is a file's size and checksum, as the manifest records them. A file is decoded only after it has been verified, because a flipped
+// bit in a Parquet footer or page header, which have no checksum of their own, can make the reader allocate 32 GiB.
 type fileSum struct {
 	Bytes int64  `json:"bytes"`
 	XXH3  uint64 `json:"xxh3"`
 }
 
-// verify reads the whole file. Errors: Corrupt with the path; Unavailable while there are no descriptors.
+// verify reads the whole file and compares it with want. Errors: Corrupt with the path; Unavailable while the process is out of file
+// descriptors.
 func (want fileSum) verify(fs vfs.FS, path string) error {
 	f, err := fs.Open(path, vfs.SequentialReads)
 	if err != nil {
@@ -37,8 +38,8 @@ func (want fileSum) verify(fs vfs.FS, path string) error {
 	return nil
 }
 
-// summingFile writes a file and sums what it writes. It copies into a buffer of its own: a vfs.File may change the bytes
-// that it is given, which io.Writer forbids and the Parquet library relies on.
+// summingFile writes a file and computes its checksum. It copies the bytes into its own buffer, because a vfs.File may change the bytes
+// that it is given. io.Writer forbids that, and the Parquet library relies on the rule.
 type summingFile struct {
 	f    vfs.File
 	h    *xxh3.Hasher
@@ -77,7 +78,7 @@ func (s *summingFile) drain() error {
 	return err
 }
 
-// finish makes the file durable (its name is the caller's business) and gives its sum.
+// finish syncs and closes the file, and returns its checksum. The caller syncs the directory.
 func (s *summingFile) finish() (fileSum, error) {
 	err := s.drain()
 	if err == nil {

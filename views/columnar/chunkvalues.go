@@ -124,24 +124,24 @@ func appendInt32s[T int8 | int16](dst []byte, values []T) []byte {
 	return dst
 }
 
-// dictionary numbers the different values of a column chunk.
+// dictionary assigns a number to each distinct value of a column chunk, for Parquet's dictionary encoding.
 type dictionary struct {
 	values valueList
 	// slots is a hash table with linear probing, of 1<<(64-shift) entries. keys has the key of each value, for growing the table.
 	slots []dictionarySlot
 	keys  []uint64
 	shift uint
-	// factor is odd and random, so that no choice of values makes their slots collide.
+	// factor is the multiplier of the hash function. It is odd and random, so that no chosen values can force collisions.
 	factor uint64
-	// wanted is the buffer of keysOf. fetched makes the compiler keep the reads that fetch slots.
+	// wanted is the buffer of keysOf. fetched keeps the compiler from optimizing away the reads that prefetch slots.
 	wanted  []uint64
 	fetched int32
 }
 
 type dictionarySlot struct {
-	// key is a number or a short text itself, and otherwise the hash of the value.
+	// key is the value itself if that is a number or a short text, and otherwise the value's hash.
 	key uint64
-	// number is that of the value plus 1; 0: the slot is free.
+	// number is the value's number plus 1, or 0 if the slot is free.
 	number int32
 }
 
@@ -168,7 +168,8 @@ func (d *dictionary) home(key uint64) int {
 	return int((key ^ key>>32) * d.factor >> (d.shift & 63))
 }
 
-// hashedKey marks the key of a value that does not fit into it, unless the values are numbers of 8 bytes.
+// hashedKey is the bit that marks a key as a hash, for a value that does not fit into a key. It has no meaning if the values are numbers of
+// 8 bytes.
 const hashedKey = 1 << 63
 
 // keysOf returns the dictionarySlot.key of each value. They are valid until the next call.
@@ -190,7 +191,7 @@ func (d *dictionary) keysOf(values *valueList) []uint64 {
 		return d.wanted
 	}
 	keys, data, offsets := d.wanted, values.data, values.offsets
-	data = data[:offsets[len(keys)]] // what lies behind may belong to another goroutine
+	data = data[:offsets[len(keys)]] // the bytes beyond may belong to another goroutine
 	for i := range keys {
 		rest, n := data[offsets[i]:], uint(offsets[i+1]-offsets[i])
 		switch {
@@ -207,7 +208,8 @@ func (d *dictionary) keysOf(values *valueList) []uint64 {
 	return keys
 }
 
-// shortKey returns the key of the text in the first n of at least 8 bytes. A loop over so few bytes would cost more than finding their slot.
+// shortKey returns the key of text[:n]; text has at least 8 bytes. It reads one word, because a loop over the bytes would cost more than
+// finding their slot.
 func shortKey(text []byte, n uint) uint64 {
 	return binary.LittleEndian.Uint64(text)&(1<<(8*n)-1) | uint64(n)<<56
 }
@@ -218,7 +220,7 @@ const cachedSlots = 1 << 12
 // appendNumbers appends the number of each value to dst.
 func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 	keys, fetched := d.keysOf(&values), int32(0)
-	if len(d.slots) > cachedSlots { // no branch depends on these reads, so their cache misses overlap
+	if len(d.slots) > cachedSlots { // prefetch: no branch depends on these reads, so their cache misses overlap
 		for _, key := range keys {
 			fetched += d.slots[d.home(key)].number
 		}

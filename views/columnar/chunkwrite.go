@@ -30,7 +30,7 @@ type columnWriter struct {
 	distribution distribution
 	// compressible is set once a sample has shrunk enough. The rest of the file's pages need no sample.
 	compressible bool
-	// waiting are the column's values in the row group that is begun.
+	// waiting are the column's values in the current row group.
 	waiting []arrow.Array
 	// pages and meta are the last chunk. meta lacks its offsets in the file.
 	pages []*bytes.Buffer
@@ -46,7 +46,8 @@ type chunkEncoder struct {
 	// least and most bound the values so far.
 	least, most parquet.Value
 
-	// The open page has so many rows and values that are not null. Its values are in plain, or are numbers in the dictionary.
+	// These fields describe the open page. values counts its values that are not null. They are in plain, or in numbers if there is a
+	// dictionary.
 	rows, values             int
 	repetitions, definitions []byte
 	plain                    valueList
@@ -227,7 +228,7 @@ func (e *chunkEncoder) worthCompressing() bool {
 	if len(e.encoded) < 4*sample || len(e.encoded) > shortValue*e.values || e.compressible { // long values may repeat beyond a sample
 		return true
 	}
-	e.compressed, _ = compression.Encode(e.compressed, e.encoded[len(e.encoded)/2:][:sample]) // addPage meets an error again
+	e.compressed, _ = compression.Encode(e.compressed, e.encoded[len(e.encoded)/2:][:sample]) // an error recurs in addPage
 	e.compressible = len(e.compressed) < most
 	return e.compressible
 }
@@ -276,7 +277,7 @@ func (e *chunkEncoder) widen(v parquet.Value) {
 	}
 }
 
-// addPage completes a header, and inserts it among the pages with the levels and e.encoded.
+// addPage completes the header h, and inserts a page with h, the levels and e.encoded at index at of e.pages.
 func (e *chunkEncoder) addPage(at int, h *format.PageHeader, levels []byte) (err error) {
 	body := e.encoded
 	if h.Type == format.DictionaryPage || h.DataPageHeaderV2.V.IsCompressed.V {

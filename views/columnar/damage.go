@@ -11,10 +11,10 @@ func (s *Store) noteDamage(g *segment, err error) error {
 	return err
 }
 
-// outlives reports whether the store goes on after an error: see Options.OutliveDamage.
+// outlives reports whether the store continues after an error: see Options.OutliveDamage.
 func (s *Store) outlives(err error) bool { return s.opts.OutliveDamage && errs.Is(err, errs.Corrupt) }
 
-// Damage returns the error of the first damaged segment that was found; nil: none.
+// Damage returns the error of the first damaged segment that was found, or nil.
 func (s *Store) Damage() error {
 	if err := s.damage.Load(); err != nil {
 		return *err
@@ -22,7 +22,8 @@ func (s *Store) Damage() error {
 	return nil
 }
 
-// Damage returns the error of a segment of the relation that is known to be damaged; nil: there is none. Whoever reads the files itself asks first.
+// Damage returns the error of a segment of the relation that is known to be damaged, or nil. A caller that reads the files directly checks
+// it first.
 func (r *Relation) Damage() error {
 	for _, g := range r.Segments {
 		if err := g.segment.damage.Load(); err != nil {

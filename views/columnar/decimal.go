@@ -12,7 +12,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// narrowDecimal gives a decimal as an integer of a segment. NaN is the least integer of that width, which no precision reaches.
+// narrowDecimal converts a decimal to the integer that a segment stores. NaN becomes the least integer of that width, which no precision
+// reaches.
 func narrowDecimal[T int32 | int64](v decimal128.Num, least T) T {
 	if row.IsDecimalNaN(v) {
 		return least
@@ -40,8 +41,8 @@ func decimalOf(v parquet.Value) decimal128.Num {
 	return decodeDecimal(v.ByteArray())
 }
 
-// nanColumns are the decimal columns in which the footer does not rule out a NaN. unsigned says that a minimum is above its maximum:
-// earlier releases ordered decimals of 16 bytes without their sign.
+// nanColumns returns the decimal columns in which the footer does not rule out a NaN. unsigned reports that a minimum is above its maximum,
+// which happens because earlier releases compared decimals of 16 bytes as unsigned.
 func (r *segmentReader) nanColumns() (columns []int, unsigned bool) {
 	for _, c := range decimalColumns(r.schema) {
 		for _, group := range r.pq.RowGroups() {
@@ -58,7 +59,8 @@ func (r *segmentReader) nanColumns() (columns []int, unsigned bool) {
 	return slices.Compact(columns), unsigned
 }
 
-// outdated reports whether a query has found unsigned bounds in the segment. A flush then writes it anew.
+// outdated reports whether a flush should rewrite the segment, because a query has found unsigned bounds in it or because Purge waits for
+// it.
 func (g *placed) outdated() bool {
 	s := g.statistics.Load()
 	return s != nil && s.unsigned || g.purging

@@ -19,7 +19,7 @@ const (
 	deletedHeader  = 16
 )
 
-// vector is the dead rows of a segment at one moment.
+// vector is a deletion vector: the dead rows of a segment at one moment.
 type vector struct {
 	segment uint64
 	dead    *roaring.Bitmap
@@ -84,7 +84,7 @@ func decodeDeleted(b []byte) ([]vector, error) {
 	return vectors, nil
 }
 
-// readDeleted gives the segments of r their dead rows.
+// readDeleted loads the dead rows of r's segments from a file of deletion vectors.
 func readDeleted(fs vfs.FS, path string, sum fileSum, r *relation) error {
 	if err := sum.verify(fs, path); err != nil {
 		return err

@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A derived relation holds the rows of an append-only materialized view. A replay of the log does not bring its rows, so it is not
-// changed by Apply but by Extend and Trim, at any Position of the store. Its rows are numbered from 0 in the order of their arrival, and
-// these ordinals make both calls repeatable after a crash. Segments and tails stay in that order, and rows leave only from the front.
+// A derived relation holds the rows of an append-only materialized view. Its rows are not in the log, so Apply does not change it. Extend
+// and Trim do, at any Position of the store. Its rows are numbered from 0 in the order of their arrival, and these ordinals make both calls
+// idempotent after a crash. Segments and tails stay in that order, and rows are removed only from the front.
 
 // Derived describes a derived relation.
 type Derived struct {
@@ -23,7 +23,7 @@ type Derived struct {
 	Restarted delta.Position `json:"restarted,omitzero"`
 }
 
-// Extension is rows for the end of a derived relation.
+// Extension holds rows to append to a derived relation.
 type Extension struct {
 	Relation delta.RelationID
 	Birth    delta.Position
@@ -39,15 +39,16 @@ type Extension struct {
 // Storable reports whether the store can hold rows of a schema.
 func Storable(schema *arrow.Schema) bool { return schema.NumFields() > 0 && storable(schema) == nil }
 
-// DeriveFrom names the function that makes the source of the derived relations durable. A flush calls it before it makes their changes
-// durable, so that no crash leaves a derived relation ahead of its source.
+// DeriveFrom sets the function that flushes the store from which the derived relations get their rows. A flush calls it before making their
+// changes durable, so that no crash leaves a derived relation ahead of its source.
 func (s *Store) DeriveFrom(flushSource func() error) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	s.apply.flushSource = flushSource
 }
 
-// flushSource runs between the cut of a flush and its manifest.
+// flushSource calls the function of DeriveFrom if a derived relation has changed. A flush calls it after its cut, and before it writes the
+// manifest.
 func (s *Store) flushSource() error {
 	a := &s.apply
 	a.Lock()
@@ -266,7 +267,8 @@ func (r *relation) copyDerived() *Derived {
 	return new(*r.derived)
 }
 
-// keepOrder removes from fold each segment of a derived relation whose rows would move behind the rows of a later segment.
+// keepOrder removes a segment of a derived relation from fold, the set of segments to rewrite, if its rows would move behind the rows of a
+// later segment.
 func (r *relation) keepOrder(fold map[*placed]bool) {
 	blocked := false
 	for _, g := range slices.Backward(r.segments) {

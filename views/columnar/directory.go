@@ -43,7 +43,8 @@ func (d *directory) all() iter.Seq[*Relation] {
 	}
 }
 
-// with returns a directory in which the changed relations are what current returns for them, whose reference it takes over; nil removes one.
+// with returns a copy of the directory in which each changed relation is replaced by what current returns for it, or removed if that is
+// nil. The copy takes over the references that current returns.
 func (d *directory) with(changed iter.Seq[delta.RelationID], current func(delta.RelationID) *Relation) directory {
 	next := *d
 	for id := range changed {
@@ -76,7 +77,7 @@ func (d *directory) release() {
 	}
 }
 
-// clone of nil is an empty page.
+// clone returns a copy of the page. The copy of a nil page is empty.
 func (p *page) clone() *page {
 	c := &page{relations: map[delta.RelationID]*Relation{}}
 	if p != nil {

@@ -22,7 +22,7 @@ func sketchKey(column int) string { return "miracledb.distinct.1." + strconv.Ito
 
 func (s *sketch) encode() string { return base64.StdEncoding.EncodeToString(s[:]) }
 
-// sketches gives the sketch of each column; nil where the file has none.
+// sketches returns the sketch of each column, or nil for a column that has none in the file.
 func (r *segmentReader) sketches() []*sketch {
 	all := make([]*sketch, r.schema.NumFields())
 	for c := range all {
@@ -34,7 +34,7 @@ func (r *segmentReader) sketches() []*sketch {
 	return all
 }
 
-// add counts an array's values, but for booleans and lists. A null counts as the value that stands in its place.
+// add counts an array's values, unless they are booleans or lists. A null counts as whatever value its slot in the buffer holds.
 func (s *sketch) add(a arrow.Array) {
 	switch a := a.(type) {
 	case *array.String:

@@ -49,7 +49,8 @@ func distributionOf(records []arrow.Record, column int) distribution {
 	switch {
 	case values >= leastClustered && float64(8*packed)/n < min(dictionaryBits, float64(width)*3/4):
 		return clustered
-	// Wide values end the trial early, and keep their dictionary: without it, a view over them cannot be filled in the least memory.
+	// Very wide values end the sample before trialRows/2 rows, and so keep their dictionary. Without it, a view over them cannot be
+	// backfilled at the lowest memory limit.
 	case values >= trialRows/2 && distinct >= n*4/5:
 		return diverse
 	}

@@ -11,18 +11,22 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// arrival says that the rows of a tail or segment up to End, from the End before, came between two instants in Unix microseconds.
+// Rows of streams expire by the time at which they arrived. That time is not stored per row: each tail and segment has a short list of
+// arrivals, each of which covers a range of rows. An arrival expires as a whole, by marking its rows dead.
+
+// arrival says that a range of rows in a tail or segment arrived between the instants First and Last, in Unix microseconds. The range is
+// from the previous arrival's End up to End.
 type arrival struct {
 	End   int64 `json:"end"`
 	First int64 `json:"first"`
 	Last  int64 `json:"last"`
-	// Through is the last append that brought some of them.
+	// Through is the last append that brought some of the rows.
 	Through delta.Position `json:"through,omitzero"`
-	// Newest is nil for rows that a release stored without it.
+	// Newest is nil for rows from an earlier release, which did not record it.
 	Newest newestTimes `json:"newest,omitzero"`
 }
 
-// newestTimes has the greatest value of each column of timestamps or dates, by the column's place. It is never changed.
+// newestTimes has the greatest value of each timestamp or date column, by column number. It is immutable.
 type newestTimes map[int]int64
 
 func newestOf(rec arrow.Record) newestTimes {
@@ -65,7 +69,8 @@ func (n newestTimes) with(other newestTimes) newestTimes {
 // arrivals covers the rows of a tail or segment of a stream, in their order.
 type arrivals []arrival
 
-// maxArrivals bounds the list. A row outlives its retention by about a thirtieth of the time that its segment spans.
+// maxArrivals limits the length of a list of arrivals. Because of it, a row outlives its retention by about a thirtieth of the time that
+// its segment spans.
 const maxArrivals = 64
 
 // add notes more rows. A full list joins the two neighbours that span the least time.
@@ -91,7 +96,8 @@ func (a arrival) with(next arrival) arrival {
 	return both
 }
 
-// arrivalsOf covers the living rows of sources, which make one segment. Rows of unknown age take that of the rows behind them.
+// arrivalsOf returns the arrivals of the segment that is written from the live rows of sources. Rows of unknown age get the age of the rows
+// that follow them.
 func arrivalsOf(sources []source, aligned bool) (list arrivals) {
 	base, covered, add := int64(0), int64(0), arrivals.add
 	if aligned {
@@ -111,7 +117,8 @@ func arrivalsOf(sources []source, aligned bool) (list arrivals) {
 	return list
 }
 
-// expired calls f for each run of rows that came up to an instant and is not dead yet. Rows of appends after held stay.
+// expired calls f for each arrival that ended by the instant until and still has live rows. It leaves out arrivals with rows of appends
+// after held.
 func (r *relation) expired(until int64, held delta.Position, f func(dead *deadRows, from int64, a arrival)) {
 	visit := func(list arrivals, dead *deadRows) {
 		from := int64(0)
@@ -130,8 +137,8 @@ func (r *relation) expired(until int64, held delta.Position, f func(dead *deadRo
 	}
 }
 
-// expire marks the rows dead that came up to an instant. The next flush removes them from the disk. Rows that an earlier release
-// stored have no time: they count as having come now.
+// expire marks the rows that arrived by the instant until as dead. The next flush removes them from the disk. Rows that an earlier release
+// stored have no time, and count as having arrived now.
 func (r *relation) expire(until, now int64, held delta.Position) {
 	for _, g := range r.segments {
 		if g.undated() {
@@ -141,7 +148,7 @@ func (r *relation) expire(until, now int64, held delta.Position) {
 	r.expired(until, held, r.remove)
 }
 
-// remove marks the rows of an arrival dead, from a row on, and notes them in the History.
+// remove marks the rows of an arrival dead, starting at row from, and records that in the History.
 func (r *relation) remove(dead *deadRows, from int64, a arrival) {
 	h := &r.history
 	h.Untimed = h.unknownTimes() || a.Newest == nil
@@ -173,7 +180,8 @@ func (r *relation) expiring(until int64, held delta.Position) (due bool) {
 	return due || slices.ContainsFunc(r.segments, (*placed).undated)
 }
 
-// Hold keeps rows from expiring before they are read. read returns the Position up to which all readers have a relation's rows; ok is false when it has none.
+// Hold keeps rows from expiring before they are read. read returns the Position up to which all readers have read a relation's rows; ok is
+// false if the relation has no readers.
 func (s *Store) Hold(read func(delta.RelationID) (_ delta.Position, ok bool)) {
 	s.apply.Lock()
 	defer s.apply.Unlock()

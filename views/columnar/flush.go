@@ -11,12 +11,20 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// source is rows on their way into a new segment: those of an older segment or of a frozen tail that lived at the cut.
+// A flush turns the tails of relations into segments, in four steps:
+//  1. cut, under Store.apply, freezes the tails, and chooses the old segments to fold (merge) into each relation's new segment.
+//  2. write writes the new files, without that lock. Meanwhile Apply fills new tails, and may mark more rows dead.
+//  3. commit replaces the manifest, which makes the flush durable.
+//  4. install, under Store.apply, swaps in the new segments, and marks the rows in them that have died since the cut.
+//
+// If a step fails before the manifest can have been replaced, abandon keeps the frozen tails for the next flush.
+
+// source is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the cut are copied.
 type source struct {
-	segment *placed // or
+	segment *placed // either segment or tail is set
 	tail    *tail
 	rows    int64
-	dead    *roaring.Bitmap // at the cut; nil: none
+	dead    *roaring.Bitmap // the dead rows at the cut, or nil
 	base    int64           // the first living row's number in the new segment
 
 	arrivals arrivals // at the cut
@@ -29,7 +37,7 @@ func (c *source) living() int64 {
 	return c.rows - int64(c.dead.GetCardinality())
 }
 
-// place gives the new number of a row that lived at the cut.
+// place returns the number in the new segment of a row that was live at the cut.
 func (c *source) place(row uint32) uint32 {
 	if c.dead == nil {
 		return uint32(c.base) + row
@@ -37,7 +45,7 @@ func (c *source) place(row uint32) uint32 {
 	return uint32(c.base) + row - uint32(c.dead.Rank(row))
 }
 
-// job is the flush of one relation: what the cut took, and what was made of it.
+// job is the flush of one relation: the inputs that the cut chose, and the files written from them.
 type job struct {
 	r      *relation
 	schema *arrow.Schema
@@ -45,17 +53,17 @@ type job struct {
 	unhurried bool
 	sources   []source
 	kept      []*placed // segments that stay
-	vectors   []vector  // of kept, at the cut
-	// arrivals are those of kept at the cut, then those of the new segment.
+	vectors   []vector  // the dead rows of kept at the cut
+	// arrivals has the arrivals of each kept segment at the cut, followed by the arrivals of the new segment.
 	arrivals []arrivals
 
-	segment *segment // made of sources; nil: all rows are dead
+	segment *segment // the new segment, or nil if all rows of sources are dead
 	entry   manifestRelation
 	deleted *manifestFile
 }
 
-// flush makes relations durable: all that changed, or only those whose tails are over their budgets. Readers and Apply go
-// on meanwhile, except for the moments of the cut and of putting the new segments in.
+// flush makes relations durable: every changed relation if all is set, and otherwise only the relations whose tails are over their budgets.
+// Readers and Apply continue meanwhile, except during cut and install.
 func (s *Store) flush(all bool) error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
@@ -69,7 +77,7 @@ func (s *Store) flush(all bool) error {
 	if err == nil {
 		var tried bool
 		if tried, err = s.commit(jobs, m); err != nil && (tried || !errs.Is(err, errs.Unavailable)) {
-			// The new manifest may be the one: as it cannot be told, nothing more is done.
+			// It is unknown which manifest is on disk now, so the store stops.
 			err = errs.New(errs.Unavailable, "columnar: the manifest in %s: %w", s.opts.Dir, err)
 			s.apply.Lock()
 			s.apply.failed = err
@@ -94,8 +102,8 @@ func (s *Store) Flush() error {
 	return s.flush(true)
 }
 
-// cut freezes the tails of the relations to flush and begins the manifest of this moment. m is nil when there is nothing
-// to do; old is what the manifest will not name.
+// cut freezes the tails of the relations to flush, and begins the manifest for the current Position. m is nil if there is nothing to do.
+// old are the files that the new manifest no longer names.
 func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err error) {
 	a := &s.apply
 	a.Lock()
@@ -104,7 +112,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 		return nil, nil, nil, a.failed
 	}
 	if a.position.Less(a.readable) {
-		return nil, nil, nil, nil // replaying: relations stand at different Positions, a cut would be of no one moment
+		return nil, nil, nil, nil // during a replay the relations are at different Positions, so a cut would be inconsistent
 	}
 	m = &manifest{Seed: a.seed, Position: a.position}
 	for _, r := range a.relations {
@@ -125,7 +133,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 			}
 			m.Relations = append(m.Relations, entry)
 		default:
-			// Never flushed: what it has is to be replayed, although others are further on.
+			// The relation has never been flushed. It is listed at the old durable Position, so that a replay brings all its rows.
 			b, err := encodeSchema(r.schema)
 			if err != nil {
 				return nil, nil, nil, err
@@ -142,6 +150,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	return jobs, m, old, nil
 }
 
+// cutRelation freezes the tail of r, and returns the job that flushes it.
 func (s *Store) cutRelation(r *relation, all bool) (*job, error) {
 	if err := s.feed(r); err != nil {
 		return nil, err
@@ -204,10 +213,11 @@ func livingRows(sources []source) (n int64) {
 // largeFileBytes is the size from which a segment of a stream is not small, however few rows it has.
 const largeFileBytes = 2 << 20
 
-// foldable chooses the segments that are written again together with fresh new rows: those with a quarter of their rows
-// dead, one that is outdated, and small ones where that lowers the number of files. width is the size of a fresh row. A small
-// segment of wide rows waits until the new one has as many, or each flush would write it again. While a table is busy
-// enough to fill its tail, the next rows of a segment are about to die too, so the segment waits until three quarters are dead.
+// foldable chooses the segments to merge with the rows of the frozen tails, which are fresh rows of width bytes each. It chooses segments
+// in which a quarter of the rows are dead, one outdated segment, and small segments where that lowers the number of files.
+//
+// A small segment of wide rows waits until the new segment has as many rows, or else each flush would rewrite it. busy means that a table
+// changes fast enough to fill its tail. More rows of a segment are then about to die, so the segment waits until three quarters are dead.
 func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed]bool {
 	fold := map[*placed]bool{}
 	var small []*placed
@@ -234,7 +244,7 @@ func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed
 	return fold
 }
 
-// write makes the files of all jobs, durable but not yet named.
+// write writes and syncs the files of all jobs. No manifest names them yet.
 func (s *Store) write(jobs []*job) error {
 	for _, j := range jobs {
 		if j.segment != nil {
@@ -262,7 +272,7 @@ func (s *Store) write(jobs []*job) error {
 	return nil
 }
 
-// finish ends a file whose writing ended with err.
+// finish syncs and closes f. It returns err, the error of writing f, in preference to its own.
 func finish(f *summingFile, err error) (fileSum, error) {
 	sum, ferr := f.finish()
 	if err == nil {
@@ -298,10 +308,10 @@ func (s *Store) writeSegment(j *job) error {
 	return err
 }
 
-// writeRows writes the living rows of all sources and gives their keys.
+// writeRows writes the live rows of all sources, and returns their key entries.
 func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error) {
 	w := newSegmentWriter(f, j.segment.schema)
-	if j.unhurried { // a commit would wait up to 10 ms for a core at each of its steps
+	if j.unhurried { // leave one core free, or a commit would wait up to 10 ms for a core at each of its steps
 		w.cores--
 	}
 	w.groupBytes = int64(s.opts.RelationTail)
@@ -360,7 +370,7 @@ func allOf(s *arrow.Schema) []int {
 	return columns
 }
 
-// readSegment reads a segment, whose checksum it has checked.
+// readSegment verifies the checksum of a segment, and then reads it.
 func (s *Store) readSegment(g *segment, columns []int, fn func(first int64, rec arrow.Record) error) error {
 	if err := s.verify(g); err != nil {
 		return err
@@ -373,7 +383,7 @@ func (s *Store) readSegment(g *segment, columns []int, fn func(first int64, rec 
 	return r.read(columns, fn)
 }
 
-// commit makes the manifest durable that names what the jobs made. tried is that of writeManifest.
+// commit writes the manifest that names the jobs' files. For tried, see writeManifest.
 func (s *Store) commit(jobs []*job, m *manifest) (tried bool, err error) {
 	for _, j := range jobs {
 		schemas := map[*arrow.Schema]int{}
@@ -419,7 +429,7 @@ func (s *Store) commit(jobs []*job, m *manifest) (tried bool, err error) {
 	return writeManifest(s.fs, s.opts.Dir, m)
 }
 
-// install puts the new segments in the place of their sources. old is what the new manifest names no more.
+// install replaces the sources of each job by its new segment. old are the files that the new manifest no longer names.
 func (s *Store) install(jobs []*job, m *manifest, old []*counted) {
 	a := &s.apply
 	a.Lock()
@@ -429,7 +439,7 @@ func (s *Store) install(jobs []*job, m *manifest, old []*counted) {
 			old = append(old, s.installRelation(j)...)
 			continue
 		}
-		// Dropped meanwhile: this manifest names what was made, the next one will not.
+		// The relation was dropped during the flush. This manifest names its new files, and the next one will not.
 		if j.segment != nil {
 			a.garbage = append(a.garbage, &j.segment.counted)
 		}
@@ -443,7 +453,7 @@ func (s *Store) install(jobs []*job, m *manifest, old []*counted) {
 		}
 	}
 	a.durable = m.Position
-	s.publish() // before the release below: the newest version must not name what goes
+	s.publish() // first, so that the newest version names none of the files released below
 	for _, c := range old {
 		c.obsolete.Store(true)
 		c.release()
@@ -460,8 +470,8 @@ func (j *job) dropsExpired() bool {
 // Retired counts the flushes that have replaced files with expired rows. Such a file stays until every earlier Snapshot is closed.
 func (s *Store) Retired() uint64 { return s.retired.Load() }
 
-// installRelation gives the files that the manifest names no more. Rows that died since the cut are marked where they
-// stand now.
+// installRelation is install for one job, and returns the files that the manifest no longer names. Rows that have died since the cut are
+// marked dead in the new segment.
 func (s *Store) installRelation(j *job) (old []*counted) {
 	r := j.r
 	if d := r.saved.Deleted; d != nil {
@@ -498,7 +508,7 @@ func (s *Store) installRelation(j *job) (old []*counted) {
 	return old
 }
 
-// abandon puts everything back after a flush that failed: the frozen tails are flushed with the next one.
+// abandon undoes a flush that has failed. The frozen tails stay, and the next flush writes them.
 func (s *Store) abandon(jobs []*job, old []*counted) {
 	a := &s.apply
 	a.Lock()

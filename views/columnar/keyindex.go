@@ -14,8 +14,8 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// keyHash stands for a key: 96 bits, so that among 10^9 keys of a relation two meet with a probability of 10^-11; keys
-// themselves would take several times the memory.
+// keyHash stands for a key, which itself would take several times the memory. It has 96 bits, so the probability of a collision among 10^9
+// keys of a relation is 10^-11.
 type keyHash struct {
 	hi uint64
 	lo uint32
@@ -36,7 +36,7 @@ func (h keyHash) compare(g keyHash) int {
 	return 1
 }
 
-// keyEntry says in which row of a segment a key stands.
+// keyEntry says which row of a segment has a key.
 type keyEntry struct {
 	hash keyHash
 	row  uint32
@@ -115,7 +115,7 @@ func openKeys(fs vfs.FS, path string, rows int64) (*keyIndex, error) {
 	return k, nil
 }
 
-// decodeKeys checks the shape: findAll relies on it.
+// decodeKeys checks the header and the size of a key file, on which findAll relies.
 func decodeKeys(b []byte, rows int64) (*keyIndex, error) {
 	if len(b) < keyHeaderSize || string(b[:4]) != keyMagic {
 		return nil, errs.New(errs.Corrupt, "not a key file")
@@ -137,7 +137,7 @@ func (k *keyIndex) close() error {
 	return k.free()
 }
 
-// len is 0 for nil: the index of a segment without keys.
+// len returns the number of entries. It is 0 for a nil index, which a segment without keys has.
 func (k *keyIndex) len() int {
 	if k == nil {
 		return 0
@@ -168,8 +168,8 @@ func (k *keyIndex) search(h keyHash) keySearch {
 	return keySearch{in: k, hash: h, hi: k.len(), hiHash: ^uint64(0)}
 }
 
-// findAll completes searches. Hashes are spread evenly, so a few interpolations find a key; halving afterwards keeps a file made to deceive
-// from costing more than a binary search. The searches advance in rounds, so that the processor waits for their reads all at once.
+// findAll completes searches. Hashes are spread evenly, so a few rounds of interpolation search find a key. Later rounds bisect, so that a
+// crafted file costs no more than a binary search. The searches advance in lockstep, so that their cache misses overlap.
 func findAll(searches []keySearch) {
 	for round, open := 0, true; open; round++ {
 		for i := range searches {
@@ -211,7 +211,7 @@ func (s *keySearch) narrow() {
 	}
 }
 
-// mapFile gives the bytes of a file: mapped where it can be, else read.
+// mapFile returns the bytes of a file. It maps the file into memory if possible, and otherwise reads it.
 func mapFile(fs vfs.FS, path string) (b []byte, free func() error, err error) {
 	f, err := fs.Open(path)
 	if err != nil {

@@ -9,20 +9,21 @@ const (
 	// A slot of a locator has a segment's number in its low bits, and a part of a key's hash above them. An unused slot is zero.
 	locatorBits = 12
 	locatorMask = 1<<locatorBits - 1
-	// fewSegments are searched in turn as quickly as through a locator.
+	// fewSegments is the number of segments up to which searching each in turn is as fast as using a locator.
 	fewSegments = 3
 	// rowsPerSearch is how many rows can enter a locator in the time of one search of a key file.
 	rowsPerSearch = 8
 )
 
-// locator finds the segment with a key's live row, whatever the number of segments. It is a hash table in memory, with about seven bytes for a
-// row. A segment enters it once searches in vain have cost as much as that does, so a table that only grows has no locator.
+// locator finds the segment that has a key's live row, however many segments there are. It is a hash table in memory, with about seven
+// bytes per row. A segment is added to it only once unsuccessful searches have cost as much as adding it does, so a table that only grows
+// has no locator.
 type locator struct {
 	slots []uint32
 	used  int64
 	// segments are indexed by the numbers in slots, from 1. A segment that was folded is nil.
 	segments []*placed
-	// outside are the relation's other segments, oldest first. wasted counts the searches of them that found nothing.
+	// outside are the segments that are not in the table, oldest first. wasted counts the searches of them that found nothing.
 	outside []*placed
 	wasted  int64
 }
@@ -41,7 +42,7 @@ func (l *locator) next(at int) int {
 	return at
 }
 
-// segment returns the segment of a slot; nil: the slot is free.
+// segment returns the segment of a slot, or nil if the slot is free.
 func (l *locator) segment(slot uint32) *placed {
 	if n := int(slot & locatorMask); n < len(l.segments) {
 		return l.segments[n]
@@ -49,7 +50,7 @@ func (l *locator) segment(slot uint32) *placed {
 	return nil
 }
 
-// killGroup is how many keys are searched side by side.
+// killGroup is the number of keys that are searched together.
 const killGroup = 32
 
 // kill marks the live rows of up to killGroup keys dead, and returns how many of them the segments had.
@@ -73,7 +74,7 @@ func (l *locator) kill(hashes []keyHash) (killed int) {
 		}
 		candidates, searches = candidates[:0], searches[:0]
 	}
-	var first [killGroup]uint32 // read in a loop of their own, for the same reason as in findAll
+	var first [killGroup]uint32 // read in a separate loop, so that the cache misses overlap
 	for i := 0; i < len(hashes) && len(l.slots) > 0; i++ {
 		first[i] = l.slots[l.home(hashes[i])]
 	}
@@ -139,7 +140,8 @@ func (l *locator) add(g *placed) {
 	}
 }
 
-// finishKills searches the segments for the keys that relation.kill has not found in the tails. Caller holds apply.
+// finishKills marks the rows of r.doomed dead in the segments. These are the keys that relation.kill did not find in the tails. Caller
+// holds apply.
 func (s *Store) finishKills(r *relation) {
 	for group := range slices.Chunk(r.doomed, killGroup) {
 		r.live -= int64(r.locator.kill(group))

@@ -18,11 +18,12 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// manifest is what the store durably is: written whole at each flush, to a new name, synced, renamed, directory synced.
+// manifest describes the durable state of the store. Each flush writes it whole under a temporary name, syncs it, renames it and syncs the
+// directory.
 type manifest struct {
 	// Seed of the key hashes of this store.
 	Seed uint64 `json:"seed"`
-	// Position up to which everything was seen: a relation that is not listed had no rows then.
+	// Position is the store's Position at the flush. A relation that is not listed had no rows there.
 	Position delta.Position `json:"position"`
 	// NextFile is above the number of every file ever named.
 	NextFile  uint64             `json:"next_file"`
@@ -34,15 +35,16 @@ type manifest struct {
 type manifestRelation struct {
 	ID    delta.RelationID `json:"id"`
 	Keyed bool             `json:"keyed,omitempty"`
-	// Position of what is listed here.
+	// Position is the Position of the relation's listed rows.
 	Position delta.Position    `json:"position"`
 	Schemas  [][]manifestField `json:"schemas"` // the last one is the relation's
 	Segments []manifestSegment `json:"segments"`
-	// Deleted is the file of the segments' deletion vectors; nil: no row is dead.
+	// Deleted is the file with the segments' deletion vectors, or nil if no row is dead.
 	Deleted *manifestFile `json:"deleted,omitempty"`
-	// Unfinished is how many rows of the append after Position the segments of a relation without keys have already.
+	// Unfinished is, for a relation without keys, the number of rows of the append after Position that its segments already have: see
+	// part.go.
 	Unfinished int64 `json:"unfinished,omitempty"`
-	// Mark is that of the relation's last change.
+	// Mark is the RelationChange.Mark of the relation's last change.
 	Mark delta.Position `json:"mark,omitzero"`
 	// History is set for a relation without keys, unless a release that recorded no appends wrote the entry.
 	History *History `json:"history,omitempty"`
@@ -74,8 +76,8 @@ const (
 	manifestVersion = 1
 	// derivedVersion is the version of a manifest with derived relations, which earlier releases must not open: they would show empty views.
 	derivedVersion = 2
-	// compressedVersion is that of a manifest whose body is compressed, which one of compressFrom bytes may be. Each flush lists all
-	// relations again, and most of that text repeats.
+	// compressedVersion is the version of a manifest with a compressed body. A body of at least compressFrom bytes may be compressed,
+	// because each flush lists all relations again, and most of that text is repetitive.
 	compressedVersion = 3
 	compressFrom      = 16 << 10
 	manifestHeader    = 16
@@ -158,7 +160,7 @@ func expandBody(version byte, body []byte) ([]byte, error) {
 
 const manifestName = "manifest"
 
-// readManifest gives nil when there is none.
+// readManifest returns nil if dir has no manifest.
 func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 	path := fs.PathJoin(dir, manifestName)
 	f, err := fs.Open(path)
@@ -180,8 +182,8 @@ func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 	return m, nil
 }
 
-// writeManifest replaces the manifest. Files it names are durable already. After an error, tried says that the old one may
-// have been replaced: all that needs a descriptor or space comes before that.
+// writeManifest replaces the manifest. The files that it names must be durable already. After an error, tried reports that the old manifest
+// may have been replaced. Every step that needs a file descriptor or disk space comes before that point.
 func writeManifest(fs vfs.FS, dir string, m *manifest) (tried bool, err error) {
 	b, err := encodeManifest(m)
 	if err != nil {

@@ -86,8 +86,8 @@ func leafNode(f arrow.Field, plain bool) (parquet.Node, error) {
 	return node, nil
 }
 
-// plainNode gives the leaf for a type, nil when there is none, and whether a dictionary is worth trying: not for floats
-// and booleans.
+// plainNode returns the Parquet leaf for a type, or nil if there is none. It also reports whether a dictionary is worth trying, which it is
+// not for floats and booleans.
 func plainNode(f arrow.Field) (node parquet.Node, dictionary bool) {
 	switch t := f.Type.(type) {
 	case *arrow.BooleanType:
@@ -136,8 +136,8 @@ func plainNode(f arrow.Field) (node parquet.Node, dictionary bool) {
 		}
 		return parquet.Leaf(parquet.FixedLenByteArrayType(t.ByteWidth)), true
 	case *arrow.MonthDayNanoIntervalType:
-		// Parquet's INTERVAL has milliseconds only; 16 bytes (months, days int32, nanoseconds int64, little-endian) lose
-		// nothing.
+		// Parquet's INTERVAL has only milliseconds. So an interval is stored losslessly in 16 bytes: months and days as int32, and
+		// nanoseconds as int64, all little-endian.
 		return parquet.Leaf(parquet.FixedLenByteArrayType(16)), true
 	}
 	return nil, false

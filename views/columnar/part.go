@@ -2,14 +2,15 @@ package columnar
 
 import "github.com/apache/arrow/go/v17/arrow"
 
-// unfinished counts the rows that a relation without keys has of a tick that has not ended. A flush may make them durable; after a crash
-// the tick is given again from its start, and has no keys by which its rows would replace them.
+// unfinished counts the rows that a relation without keys has received from a tick that has not ended (see Store.ApplyPart). A flush may
+// make them durable. After a crash the tick is applied again from its start, and without keys its rows would be duplicated, so they are
+// skipped by count.
 type unfinished struct {
 	rows int64
-	skip int64 // how many of them are from before the crash, and have not been given again
+	skip int64 // how many of the rows are from before the crash, and have not been replayed yet
 }
 
-// take gives those of the tick's next rows that the relation lacks.
+// take returns rec, the tick's next rows, without the rows that the relation already has.
 func (u *unfinished) take(rec arrow.Record) arrow.Record {
 	if n := min(u.skip, rec.NumRows()); n > 0 {
 		u.skip -= n

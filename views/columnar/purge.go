@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// Selection chooses rows by one column, which the relation has had from its beginning.
+// Selection chooses rows by one column, which the relation must have had since it was created.
 type Selection struct {
 	Column int
 	// Has is called with a record of that column alone.
@@ -72,7 +72,7 @@ func livingRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 	return living
 }
 
-// Purge implements views.Store: it writes the segments with dead rows again, one of each relation at a time.
+// Purge implements views.Store. It rewrites the segments that have dead rows, one segment of each relation at a time.
 func (s *Store) Purge(ctx context.Context) error {
 	err := s.Flush()
 	s.eachSegment(func(r *relation, g *placed) {

@@ -15,7 +15,7 @@ type Range struct {
 	Low, High int64
 }
 
-// statistics is what a segment's footer tells of each column.
+// statistics is what a segment's footer says about each column.
 type statistics struct {
 	extremes []Range
 	sketches []*sketch
@@ -23,7 +23,8 @@ type statistics struct {
 	unsigned bool // see nanColumns
 }
 
-// statistics reads a segment's footer once. When that fails they rule nothing out: reading its rows reports the fault.
+// statistics reads a segment's footer once, and caches the result. If the footer cannot be read, the result rules nothing out, and reading
+// the rows reports the error.
 func (r *Relation) statistics(g Segment) *statistics {
 	if s := g.segment.statistics.Load(); s != nil {
 		return s
@@ -50,7 +51,7 @@ func (r *Relation) SegmentMayHold(g Segment, ranges []Range) bool {
 	})
 }
 
-// extremes gives the range of each column; it is that of all values where the footer does not tell.
+// extremes returns the minimum and maximum of each column. Where the footer lacks them, the range covers all values.
 func (r *segmentReader) extremes() []Range {
 	ranges := make([]Range, r.schema.NumFields())
 	for c := range ranges {

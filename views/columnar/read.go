@@ -13,10 +13,9 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// Read calls fn with the living rows, oldest first, in records of the wanted columns (indexes into Schema; nil: all; an
-// empty slice: none, for counting) and of at most some 120,000 rows. fn may retain rec; it is released after the call.
-// Errors: Corrupt with the path of a damaged segment, Unavailable while it cannot be opened for want of file descriptors,
-// Canceled, and what fn returns.
+// Read calls fn with the live rows, oldest first, in records of at most about 120,000 rows. columns are indexes into Schema; nil selects
+// all columns, and an empty slice selects none, for counting. rec is released after the call, unless fn retains it. Errors: Corrupt with
+// the path of a damaged segment, Unavailable while the process is out of file descriptors, Canceled, and what fn returns.
 func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Record) error) error {
 	if columns == nil {
 		columns = allOf(r.Schema)
@@ -67,7 +66,7 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 	return give(rec, 0, nil)
 }
 
-// readSegment reads the columns that the segment has and makes the others.
+// readSegment reads the columns that the segment has, and fills in the columns that were added after it was written.
 func (r *Relation) readSegment(g Segment, columns []int, schema *arrow.Schema, give func(arrow.Record, int64, *roaring.Bitmap) error) error {
 	var stored []int
 	for _, c := range columns {
@@ -94,7 +93,7 @@ func (r *Relation) readSegment(g Segment, columns []int, schema *arrow.Schema, g
 	})
 }
 
-// chosen gives some columns of a record of this process's memory; made where it is older than the column.
+// chosen returns some columns of a record in memory. It fills in the columns that were added after the record.
 func (r *Relation) chosen(rec arrow.Record, columns []int, schema *arrow.Schema) (arrow.Record, error) {
 	all := make([]arrow.Array, len(columns))
 	for i, c := range columns {

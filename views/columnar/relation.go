@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// counted frees something when its last holder lets go.
+// counted is a reference count. It calls free when the last reference is released.
 type counted struct {
 	refs     atomic.Int64
 	obsolete atomic.Bool         // no manifest names it any more
@@ -20,7 +20,7 @@ type counted struct {
 
 func (c *counted) retain() { c.refs.Add(1) }
 
-// retainIfHeld is retain unless the last holder has let go.
+// retainIfHeld is retain unless the count has already reached zero.
 func (c *counted) retainIfHeld() bool {
 	for {
 		if n := c.refs.Load(); n == 0 || c.refs.CompareAndSwap(n, n+1) {
@@ -35,11 +35,11 @@ func (c *counted) release() {
 	}
 }
 
-// deadRows is a bitmap that one goroutine changes and that views hold unchanging copies of, which share memory with it
-// until it changes.
+// deadRows is the bitmap of the dead rows of a tail or segment. One goroutine changes it. Snapshots hold immutable copies, which share
+// memory with it until it changes.
 type deadRows struct {
-	rows   *roaring.Bitmap // nil: none
-	shared *roaring.Bitmap // the newest copy; nil: rows changed since
+	rows   *roaring.Bitmap // nil if no row is dead
+	shared *roaring.Bitmap // the newest copy, or nil if rows has changed since
 }
 
 // add reports whether the row was alive.
@@ -61,7 +61,7 @@ func (d *deadRows) count() int64 {
 	return int64(d.rows.GetCardinality())
 }
 
-// share gives an unchanging copy; nil: no row is dead. Who holds it must only read, never clone it.
+// share returns an immutable copy, or nil if no row is dead. Its holder must only read it; even Clone would modify it.
 func (d *deadRows) share() *roaring.Bitmap {
 	if d.rows != nil && d.shared == nil {
 		d.shared = d.rows.Clone()
@@ -80,22 +80,22 @@ type segment struct {
 	path    string
 	keyPath string
 	index   *keyIndex
-	// appends is nil for a keyed relation, and for a segment of a release that recorded none.
+	// appends is nil for a keyed relation, and for a segment from a release that recorded no appends.
 	appends     *appendsFile
 	appendsPath string
-	verified    atomic.Bool // data was found equal to its sum in this run of the program, or written in it
+	verified    atomic.Bool // this process has written the file, or has verified its checksum
 	damage      atomic.Pointer[error]
 	// statistics is nil until a query asks for them.
 	statistics atomic.Pointer[statistics]
 }
 
-// placed is a segment in the state that the applier works on.
+// placed is a segment together with its mutable state, which Store.apply guards.
 type placed struct {
 	*segment
 	dead     deadRows
 	arrivals arrivals
-	purging  bool // Purge waits until it is written again
-	located  int  // its number in the locator; 0: it is not there
+	purging  bool // Purge is waiting for the segment to be rewritten
+	located  int  // the segment's number in the locator, or 0 if it is not there
 }
 
 // relation is the mutable state of one relation in the column store: its segments, and the rows that are not flushed yet.
@@ -110,19 +110,19 @@ type relation struct {
 	tail     *tail   // nil until the first row after a flush
 	backlog  backlog
 	locator  locator
-	doomed   []keyHash // see kill
+	doomed   []keyHash // keys that finishKills has yet to look for in the segments
 
 	live     int64
-	measured int64 // its part of the store's count of memory
-	dirty    bool  // since the state that saved lists: its rows are lost by a crash
+	measured int64 // the relation's share of Store.apply.memory
+	dirty    bool  // the relation has changed since saved, and a crash would lose the changes
 
-	// saved is the manifest's entry; its Position says up to where ticks are skipped after a restart.
+	// saved is the relation's entry in the manifest. After a restart, ticks up to its Position are skipped.
 	saved manifestRelation
-	// listed is set by the first cut. Until then, an entry with this id is that of a relation which was dropped.
+	// listed is set by the first flush that includes the relation. Until then, a manifest entry with this id belongs to a dropped relation.
 	listed bool
 	mark   delta.Position
 
-	// background are the ticks that the relation lacks, in their order.
+	// background are the unfinished Backgrounds that change the relation, oldest first.
 	background []*Background
 	unfinished unfinished
 	history    History

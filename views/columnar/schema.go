@@ -7,8 +7,8 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 )
 
-// manifestField is a column in the manifest. It is our own form, not Arrow's IPC schema, whose reader takes 64 GiB for
-// a damaged one.
+// manifestField is a column in the manifest. The manifest does not use Arrow's IPC schema, because Arrow's reader can allocate 64 GiB for a
+// damaged schema.
 type manifestField struct {
 	Name     string      `json:"name"`
 	Type     string      `json:"type"`

@@ -23,7 +23,7 @@ type segmentReader struct {
 	path string
 	file vfs.File
 	pq   *parquet.File
-	// schema is that the segment was written with.
+	// schema is the schema with which the segment was written.
 	schema *arrow.Schema
 }
 
@@ -36,7 +36,7 @@ func openSegment(fs vfs.FS, path string, size int64, schema *arrow.Schema) (_ *s
 	}
 	r := &segmentReader{path: path, file: f, schema: schema}
 	defer func() {
-		if p := recover(); p != nil { // the library meets damaged footers with panics at places
+		if p := recover(); p != nil { // the library panics on some damaged footers
 			err = damaged(path, fmt.Errorf("%v", p))
 		}
 		if err != nil {
@@ -53,7 +53,8 @@ func openSegment(fs vfs.FS, path string, size int64, schema *arrow.Schema) (_ *s
 	return r, nil
 }
 
-// damaged is the error for a file that is not what was made durable; Unavailable when it could not be looked at.
+// damaged returns the Corrupt error for a file that differs from what was written, or Unavailable if a lack of resources kept it from being
+// read.
 func damaged(path string, err error) error {
 	if vfs.Scarce(err) {
 		return fileError("read", path, err)
@@ -269,7 +270,7 @@ func appendDictionaryPage(b array.Builder, page parquet.Page, dict parquet.Dicti
 	return eachLevel(b, page, func(i int) { lookup(int(indexes[i])) })
 }
 
-// appendListPage adds a page of lists: levels as columnWriter.writeList writes them.
+// appendListPage adds a page of lists. chunkEncoder.addLists describes the definition levels.
 func appendListPage(b *array.ListBuilder, page parquet.Page) error {
 	elems := b.ValueBuilder()
 	values := page.Values()

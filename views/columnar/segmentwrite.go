@@ -35,14 +35,14 @@ type segmentWriter struct {
 	schema *arrow.Schema
 	// cores bounds how many columns are encoded at once.
 	cores int
-	// trial has the first records. footer is nil until they are enough to choose the encodings.
+	// trial buffers the first records, from which the encodings are chosen. footer is nil until then.
 	trial      []arrow.Record
 	trialBytes int64
 	footer     *format.FileMetaData
 	size       int64 // of the file so far
 	columns    []columnWriter
-	inGroup    int // rows of the row group begun
-	// groupBytes ends a row group of wide rows early, since writers and readers hold a whole one in memory; 0: no bound.
+	inGroup    int // the number of rows in the current row group
+	// groupBytes, unless it is 0, ends a row group of wide rows early, because writers and readers hold a whole group in memory.
 	groupBytes, bytesInGroup int64
 	rows                     int64
 }
@@ -119,7 +119,7 @@ func (w *segmentWriter) encode(rec arrow.Record) error {
 	return nil
 }
 
-// endGroup encodes and compresses the columns of a row group side by side, and writes the group.
+// endGroup encodes and compresses the columns of a row group in parallel, and writes the group.
 func (w *segmentWriter) endGroup() error {
 	if w.inGroup == 0 {
 		return nil

@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Sift rewrites a derived relation with the rows that keep selects from each record; nil selects none. They get new ordinals from
-// Derived.Next on, and keep their order, Positions and age. Sift returns their number.
-// As after Remove, the caller must discard the store if it crashes before a Flush.
+// Sift rewrites a derived relation with the rows that keep selects from each record, or with no rows if keep is nil. The rows get new
+// ordinals from Derived.Next on, and keep their order, Positions and age. Sift returns their number. As with Remove, the caller must
+// discard the store after a crash before the next Flush.
 func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.Record) arrow.Record) (kept int64, err error) {
 	snap, err := s.DerivedSnapshot()
 	if err != nil {
@@ -26,7 +26,7 @@ func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.R
 	if keep == nil {
 		return 0, nil
 	}
-	var run Extension // of whose Rows those from start to end have been visited
+	var run Extension // rows [start, end) of run.Rows have been visited, and wait for flush
 	var start, end int
 	flush := func() error {
 		if start == end {

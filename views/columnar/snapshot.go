@@ -16,14 +16,14 @@ import (
 
 var _ views.Snapshot = (*Snapshot)(nil)
 
-// Snapshot is all relations at one Position. It is safe for several goroutines; what it names stays until Close.
+// Snapshot is all relations at one Position. It is safe for concurrent use, and its files are kept until Close.
 type Snapshot struct {
 	store  *Store
 	v      *version
 	closed atomic.Bool
 }
 
-// Snapshot gives the newest state. Errors: Unavailable while the ticks since before a restart are being replayed.
+// Snapshot returns the newest state. Errors: Unavailable after a restart, until the replay has brought all relations to one Position.
 func (s *Store) Snapshot() (*Snapshot, error) {
 	v := s.published.acquire()
 	if v == nil || !v.readable {
@@ -33,10 +33,10 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 	return &Snapshot{store: s, v: v}, nil
 }
 
-// Position says what the snapshot has seen.
+// Position returns the Position of the last tick that the snapshot includes.
 func (s *Snapshot) Position() delta.Position { return s.v.position }
 
-// Close gives up the files that the snapshot names.
+// Close releases the snapshot's files.
 func (s *Snapshot) Close() error {
 	if !s.closed.Swap(true) {
 		s.v.release()
@@ -44,8 +44,8 @@ func (s *Snapshot) Close() error {
 	return nil
 }
 
-// Relation gives a relation; false: it has had no rows. It may have to decode the Edits of the latest ticks first,
-// or to wait for a Background.
+// Relation returns a relation, or false if the relation has never had rows. It may first have to decode the Edits of the latest ticks, or
+// to wait for a Background.
 func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
 	r, ok := s.v.relations.get(id)
 	return r.complete(), ok
@@ -66,21 +66,21 @@ type Relation struct {
 	ID     delta.RelationID
 	Schema *arrow.Schema
 	Keyed  bool
-	Rows   int64          // living ones
-	Mark   delta.Position // of the last change
+	Rows   int64          // the number of live rows
+	Mark   delta.Position // the RelationChange.Mark of the last change
 	// History bounds Appended and RowsAt.
 	History History
 	// Derived is nil unless the relation is derived.
 	Derived *Derived
-	// Segments and Tails are in the order in which their rows came, oldest first. There is mostly one tail, or none;
-	// while a flush runs also the one being flushed.
+	// Segments and Tails are in the order in which their rows arrived, oldest first. There is usually at most one tail; during a flush
+	// there is also the frozen tail.
 	Segments []Segment
 	Tails    []Tail
 
 	counted
 	store    *Store
-	debt     *debt // nil: it lacks nothing
-	failure  error // of decoding its Edits, or of its Background
+	debt     *debt // the changes that the relation lacks, or nil
+	failure  error // the error of decoding its Edits, or of its Background
 	tailRows []tailRows
 	open     []arrow.Record
 	openAt   int64 // the tail row number of the first open row
@@ -91,24 +91,24 @@ type Relation struct {
 	openErr  error
 }
 
-// Segment is a Parquet file. Only read Deleted: it shares memory with others, and even a Clone changes it.
+// Segment is a Parquet file. Deleted must only be read: it shares memory with other bitmaps, and even Clone modifies it.
 type Segment struct {
 	Path    string
-	Rows    int64 // dead ones among them
+	Rows    int64 // including dead rows
 	Bytes   int64
-	Deleted *roaring.Bitmap // row numbers in the file; nil: no row is dead
-	// Schema is that of the file: the first columns of the relation's. Columns added since are null in its rows; columns
-	// renamed since have their old name.
+	Deleted *roaring.Bitmap // the numbers of the dead rows in the file, or nil
+	// Schema is the file's schema, which has a prefix of the relation's columns. Columns that were added later are null in its rows, and
+	// columns that were renamed later have their old names.
 	Schema *arrow.Schema
 
 	segment *segment
 }
 
-// Tail is rows in memory that are in no segment yet. Only read Deleted.
+// Tail holds sealed rows in memory that are in no segment yet. Deleted must only be read, as in Segment.
 type Tail struct {
-	Bytes   int64           // about, in memory
-	Rows    int64           // dead ones among them
-	Deleted *roaring.Bitmap // row numbers in the file, and of rows after Rows; nil: no row is dead
+	Bytes   int64           // the approximate size in memory
+	Rows    int64           // including dead rows
+	Deleted *roaring.Bitmap // the numbers of the dead rows, or nil; some may be beyond Rows
 	// Batches have at most 2,048 rows each.
 	Batches []arrow.Record
 	Schema  *arrow.Schema
@@ -118,15 +118,15 @@ type Tail struct {
 	file *tailFile
 }
 
-// File writes what a file lacks of the tail. Its first size bytes are then an Arrow IPC stream of the Batches, until the snapshot is closed.
-// Errors: Unavailable when the disk has no space; a later call may succeed.
+// File writes the batches that the tail file still lacks. The file's first size bytes are then an Arrow IPC stream of the Batches, until
+// the snapshot is closed. Errors: Unavailable when the disk has no space; a later call may succeed.
 func (t *Tail) File() (path string, size int64, err error) {
 	size, err = t.file.write(t.Schema, t.Batches)
 	return t.file.path, size, err
 }
 
-// Open gives the newest rows, fewer than 2,048, which are in no file; dead ones are left out. The record is shared: it is
-// not to be released.
+// Open returns the live rows that are not sealed into a batch yet. They are fewer than 2,048, and are in no file. The record is shared, and
+// must not be released.
 func (r *Relation) Open() (arrow.Record, error) {
 	r.openOnce.Do(func() {
 		if len(r.open) == 0 {
@@ -205,7 +205,7 @@ func (s *Store) publish() {
 	s.published.replace(v)
 }
 
-// view makes the unchanging form of a relation.
+// view returns an immutable copy of a relation's current state, which holds references to its segments and tails.
 func (s *Store) view(r *relation) *Relation {
 	w := &Relation{ID: r.id, Schema: r.schema, Keyed: r.keyed, Rows: r.live, Mark: r.mark, History: r.history, Derived: r.copyDerived(), store: s}
 	var held []*counted

@@ -26,33 +26,36 @@ import (
 
 var _ views.Store = (*Store)(nil)
 
-// Options says where the store is and what it may take.
+// Options says where the store is and how much memory it may use.
 type Options struct {
-	FS  vfs.FS // nil: the operating system's
+	FS  vfs.FS // nil means the operating system's file system
 	Dir string
-	// TailDir holds the tail files; what is in it at Open is removed. "": Dir/tail. A directory in memory (/dev/shm) is
-	// faster and as good: tails are computed again after a restart.
+	// TailDir holds the tail files, which Open removes. The default is Dir/tail. A directory in memory (/dev/shm) is faster and just as
+	// safe, because tails are rebuilt after a restart.
 	TailDir string
 
-	// RelationTail is the tail memory at which a relation is flushed, and the most that a row group takes in memory; 0: 32 MiB.
+	// RelationTail is the tail memory at which a relation is flushed, and the most memory that a row group takes. The default is 32 MiB.
 	RelationTail limit.Bytes
-	// AllTails is the tail memory at which the largest tails are flushed; 0: 128 MiB. At twice as much Apply waits for
-	// the flush.
+	// AllTails is the memory of all tails at which the largest tails are flushed, 128 MiB by default. At twice as much, Apply waits for the
+	// flush.
 	AllTails limit.Bytes
-	// Locators bounds the memory of the tables that find the segment of a changed row; 0: 128 MiB.
+	// Locators limits the memory of the hash tables that find the segment of a changed row. The default is 128 MiB.
 	Locators limit.Bytes
-	// FlushEvery is the longest time that rows stay in a tail; 0: a minute. It bounds replay after a crash. It counts from the last
-	// Flush, so that no flush of Run competes with the checkpoints of an owner that flushes more often.
+	// FlushEvery is the longest time that rows stay in a tail, which bounds the replay after a crash. The default is a minute. The time
+	// counts from the last Flush, so that Run does not flush in competition with a caller whose checkpoints flush more often.
 	FlushEvery time.Duration
-	// VerifyAtOpen bounds the bytes of segments whose checksums Open checks; 0: 1 GiB. Run checks the rest.
+	// VerifyAtOpen limits the bytes of segments whose checksums Open verifies, 1 GiB by default. Run verifies the rest.
 	VerifyAtOpen limit.Bytes
-	// OutliveDamage keeps the store at work when a segment is damaged: only reads of its relation fail. Otherwise Open and Run do.
+	// OutliveDamage keeps the store working when a segment is damaged, so that only reads of that relation fail. Otherwise Open and Run
+	// fail.
 	OutliveDamage bool
-	// SmallRows is below how many live rows a segment is folded into the next flush; 0: 65,536.
+	// SmallRows is the number of live rows below which a segment is merged into the segment of the next flush. The default is 65,536.
 	SmallRows int64
-	// Bind binds an enum to the catalog, which knows the label that older rows have in an added column; nil: there are no enums.
+	// Bind binds an enum type to the catalog, which knows the label that older rows have in an added column. It may be nil if there are no
+	// enums.
 	Bind func(row.Type) row.Type
-	// MayCompress reports whether no earlier release will open a copy of the store, so that the manifest may be compressed; nil: one may.
+	// MayCompress reports whether no earlier release will open a copy of the store, so that the manifest may be compressed. If it is nil,
+	// the manifest is never compressed.
 	MayCompress func() bool
 }
 
@@ -97,21 +100,21 @@ type Store struct {
 
 	published published
 
-	// flushing is held by the one flush that runs. Taken before apply.
+	// flushing is held for the duration of a flush. It is locked before apply.
 	flushing iolock.Mutex
 	// flushedChanges is apply.derivedChanges as of the last flush of their source. Guarded by flushing.
 	flushedChanges uint64
 
-	// apply guards what the applier works on and what a flush takes from it and puts back: for moments only.
+	// apply guards the mutable state of the relations. A flush holds it only briefly, to freeze tails and to install segments.
 	apply struct {
 		sync.Mutex
 		seed      uint64
 		position  delta.Position // of the last tick
-		readable  delta.Position // the highest Position of a relation at Open: before it the state is of no one moment
-		durable   delta.Position // of the manifest: relations it does not list stand there
+		readable  delta.Position // the highest Position of a relation at Open; below it the relations are inconsistent
+		durable   delta.Position // the manifest's Position, which also holds for the relations that it does not list
 		nextFile  uint64
 		relations map[delta.RelationID]*relation
-		garbage   []*counted // named by the newest manifest, not by the next
+		garbage   []*counted // files that the newest manifest names, and the next one will not
 		memory    int64      // of all tails
 		hold      func(delta.RelationID) (delta.Position, bool)
 		aligned   bool // see Align
@@ -121,8 +124,8 @@ type Store struct {
 		flushSource    func() error // see DeriveFrom
 		derivedChanges uint64       // counts the changes of derived relations
 
-		// A tick visits only these relations: those that differ from the newest version, whose tails are due for a flush,
-		// and that may have unfinished rows.
+		// These sets spare a tick from visiting every relation. They hold the relations that differ from the newest version, whose tails
+		// are due for a flush, and that may have unfinished rows.
 		changed, due, unfinished relationSet
 	}
 }
@@ -138,8 +141,8 @@ func fileError(op, path string, err error) error {
 		WithHint("Check that the disk has space and works, and that there are file descriptors (ulimit -n); nothing is lost, the log has it.")
 }
 
-// Open opens the store in opts.Dir, creating it when there is none. Errors: Corrupt with the file's path when something
-// is not what was made durable.
+// Open opens the store in opts.Dir, creating it when there is none. Errors: Corrupt with the path of a file that differs from what was
+// written.
 func Open(opts Options) (*Store, error) {
 	opts.defaults()
 	s := &Store{opts: opts, fs: opts.FS, dir: opts.FS.PathJoin(opts.Dir, "segments"), due: time.NewTicker(opts.FlushEvery), kick: make(chan struct{}, 1)}
@@ -190,7 +193,7 @@ func (s *Store) create(files []string) error {
 	return nil
 }
 
-// load takes over what the manifest names and removes what it does not: files of a flush that did not get so far.
+// load opens the files that the manifest names, and removes all other files, which an unfinished flush has left.
 func (s *Store) load(m *manifest, files []string) error {
 	a := &s.apply
 	a.seed, a.nextFile, a.durable = m.Seed, m.NextFile, m.Position
@@ -282,7 +285,7 @@ func (s *Store) newSegment(rel delta.RelationID, number uint64, schema *arrow.Sc
 		g.index.close()
 		if obsolete {
 			s.fs.Remove(g.path)
-			s.fs.Remove(g.keyPath) // it has one of the two
+			s.fs.Remove(g.keyPath) // a segment has either a key file or a file of appends
 			s.fs.Remove(g.appendsPath)
 		}
 	}
@@ -295,7 +298,7 @@ func (s *Store) deletedPath(rel delta.RelationID, number uint64) string {
 
 func baseName(fs vfs.FS, path string) string { return fs.PathBase(path) }
 
-// verify checks the data file and its appends once in a run of the program.
+// verify checks the checksums of a segment's data file and its file of appends, once per process.
 func (s *Store) verify(g *segment) error {
 	if err := g.damage.Load(); err != nil {
 		return *err
@@ -331,7 +334,7 @@ func (s *Store) cleanTails() error {
 	return nil
 }
 
-// Position is that of the last tick applied; after Open the lowest of any relation's.
+// Position returns the Position of the last tick applied. After Open it is the lowest Position of any relation.
 func (s *Store) Position() delta.Position {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -352,7 +355,7 @@ func (s *Store) Positions() []delta.Position {
 		if r.saved.Schemas != nil {
 			all = append(all, r.saved.Position)
 		}
-		if p := r.saved.Position; r.saved.Unfinished > 0 { // before the next append, its rows are of no one moment
+		if p := r.saved.Position; r.saved.Unfinished > 0 { // the relation has a part of the next append, and is consistent only after it
 			all = append(all, delta.Position{Epoch: p.Epoch, Sequence: p.Sequence + 1})
 		}
 	}
@@ -360,8 +363,7 @@ func (s *Store) Positions() []delta.Position {
 	return slices.Compact(all)
 }
 
-// Err gives the reason why the store takes no more ticks, else that of the last flush that failed and will be tried again
-// (a full disk); nil when all is well.
+// Err returns the reason why the store has stopped, or else the error of the last flush, such as a full disk. A failed flush is retried.
 func (s *Store) Err() error {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -371,8 +373,8 @@ func (s *Store) Err() error {
 	return s.apply.flushErr
 }
 
-// Run flushes in the background until ctx ends; its last act is none: Close flushes. It returns an error that makes the
-// store useless: damage, or a manifest whose fate is not known.
+// Run flushes in the background until ctx ends. It does not flush on return; Close does. It returns an error only if the store has become
+// unusable, for example through damage, or because it is unknown whether the manifest was replaced.
 func (s *Store) Run(ctx context.Context) error {
 	for verified := false; ; {
 		if !verified {
@@ -380,7 +382,7 @@ func (s *Store) Run(ctx context.Context) error {
 			if err != nil && !errs.Is(err, errs.Unavailable) {
 				return err
 			}
-			verified = err == nil // else again after the next flush
+			verified = err == nil // otherwise try again after the next flush
 		}
 		all := false
 		select {
@@ -396,16 +398,16 @@ func (s *Store) Run(ctx context.Context) error {
 	}
 }
 
-// Stopped gives the reason why the store takes no more ticks; nil while it does. An Unavailable error of Apply or Flush without
-// it is for now: the same call may succeed later.
+// Stopped returns the reason why the store accepts no more ticks, or nil. While it is nil, an Unavailable error of Apply or Flush is
+// temporary, and the same call may succeed later.
 func (s *Store) Stopped() error {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	return s.apply.failed
 }
 
-// Verify checks the checksum of each segment not yet checked in this run of the program. Errors: Corrupt with the path;
-// Unavailable while there are no descriptors.
+// Verify checks the checksum of each segment that this process has not checked yet. Errors: Corrupt with the path; Unavailable while the
+// process is out of file descriptors.
 func (s *Store) Verify(ctx context.Context) error {
 	v := s.published.acquire()
 	defer v.release()
@@ -433,7 +435,7 @@ func (s *Store) Close() error {
 	return err
 }
 
-// closeSegments lets go of all files without removing segments.
+// closeSegments releases all files without removing any segment.
 func (s *Store) closeSegments() {
 	s.apply.Lock()
 	defer s.apply.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// sealRows is the size of a sealed batch: DuckDB's vector size; a chunk of more rows than that crashes its joins.
+// sealRows is the size of a sealed batch. It is DuckDB's vector size; a larger chunk crashes DuckDB's joins.
 const sealRows = 2048
 
 // openChunks bounds how many small records the open remainder of a tail is made of.
@@ -18,7 +18,7 @@ const openChunks = 16
 
 // tail holds the rows of a relation that are in no segment yet. Rows are numbered from 0 as they come.
 //
-// Records are in Go's memory, never released by hand: views share them.
+// The records are in Go's memory, and are never released explicitly, because snapshots share them.
 type tail struct {
 	counted
 	schema *arrow.Schema
@@ -36,7 +36,7 @@ type tail struct {
 	memory   int64
 
 	arrivals arrivals
-	runs     []run // of every row, when not keyed; only appended to, because views share it
+	runs     []run // the runs of all rows, unless the relation is keyed; only appended to, because snapshots share it
 }
 
 func newTail(fs vfs.FS, path string, schema *arrow.Schema) (*tail, error) {
@@ -86,7 +86,7 @@ func (t *tail) append(rec arrow.Record) error {
 		if err != nil {
 			return err
 		}
-		t.open = []arrow.Record{merged} // a new slice: views hold the old one
+		t.open = []arrow.Record{merged} // a new slice, because snapshots hold the old one
 	}
 	return nil
 }
@@ -124,7 +124,7 @@ func (t *tail) widenInto(w *tail, o *Options) error {
 	return nil
 }
 
-// padded gives rec with the columns of schema.
+// padded returns rec with schema, filling in the columns that it lacks.
 func (o *Options) padded(rec arrow.Record, schema *arrow.Schema) (arrow.Record, error) {
 	columns := append([]arrow.Array(nil), rec.Columns()...)
 	for i := len(columns); i < schema.NumFields(); i++ {
@@ -161,7 +161,7 @@ func concatenate(schema *arrow.Schema, recs []arrow.Record) (arrow.Record, error
 	return array.NewRecord(schema, columns, rows), nil
 }
 
-// recordBytes is about what the rows of rec take, whatever larger buffers they are slices of.
+// recordBytes estimates the memory of the rows of rec. It ignores the rest of any larger buffers of which they are slices.
 func recordBytes(rec arrow.Record) (n int64) {
 	for _, a := range rec.Columns() {
 		n += arrayBytes(a)

@@ -12,8 +12,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// tailFile has a tail's sealed batches as an Arrow IPC stream without end marker: the schema, then whole messages. It is for the analytical
-// engine only, never synced, and gone after a restart. Queries write it, so rows that none reads before their flush cost nothing here.
+// tailFile has a tail's sealed batches as an Arrow IPC stream without an end marker: the schema, then whole messages. Only the analytical
+// engine reads it. It is never synced, and is removed at a restart. Queries write it on demand, so rows that no query reads before their
+// flush are never written here.
 type tailFile struct {
 	path string
 	file vfs.File
@@ -24,7 +25,7 @@ type tailFile struct {
 		// buf has what ipc has encoded and the file lacks.
 		buf     bytes.Buffer
 		written int64
-		ends    []int64 // of each batch that is encoded
+		ends    []int64 // the end offset of each encoded batch
 		failed  error
 	}
 }
