@@ -8,18 +8,20 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// catalogRows compacts the catalog's topic, for one round of the cleaner.
+// catalogRows tells the log's cleaner how to compact the catalog's topic, for one round. It gives each record a name (see log.Rows), and
+// the cleaner keeps the newest record of each name.
 //
-// The newest record of each counter stays. The record's key would not do as its name: it names the sequence, which has a second counter
-// after a RESTART that may be rolled back.
+// The newest record of each counter stays. The record's key is unsuitable as its name, because the key identifies the sequence, which has a
+// second counter after a RESTART that may be rolled back.
 //
-// All prunes have one name, and give it to the records that they cover, so the newest prune replaces the rest. A round names all its new
-// batches before it removes any record. It therefore obeys just the prunes that every store and backup has passed.
+// A prune is a record that removes dropped definitions. All prunes, and the records that they cover, share one name, so the newest prune
+// replaces the rest. A round names all its new batches before it removes any record. It therefore obeys only the prunes that every store
+// and backup has passed.
 type catalogRows struct{ pruned catalog.Pruned }
 
 // Names implements log.Rows.
 func (c catalogRows) Names(_ log.Partition, batch []byte, _ log.Position, _ bool) (names [][]byte, _ error) {
-	b, _, err := record.Parse(batch) // DecodeBatches compares no CRC
+	b, _, err := record.Parse(batch) // Parse checks the CRC, which DecodeBatches does not
 	if err != nil {
 		return nil, err
 	}

@@ -15,13 +15,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Compaction tells the log's cleaner which rows the records of tables' topics change. A record means what it meant when it
-// took effect: so it keeps every definition that a table has had, as the catalog's topic tells them. What it gives belongs to
-// the asking goroutine.
+// Compaction tells the log's cleaner which row each record of a table's topic changes. A record must be decoded with the definition that
+// its table had when the record took effect, so Compaction keeps every past definition, which it reads from the catalog's topic. A log.Rows
+// that it returns belongs to the calling goroutine.
 //
-// While a table has UNIQUE or FOREIGN KEY constraints, or another refers to it, whether a record was accepted depends on other
-// rows, and taking a record away could change what becomes of those that stay: nothing of that time is compacted, and nothing
-// of before is replaced by anything after.
+// While a table has UNIQUE or FOREIGN KEY constraints, or another table refers to it, the acceptance of a record depends on other rows.
+// Removing a record could then change the outcome of the records that remain. So no record of such a period is compacted, and no record
+// from before the period is replaced by a record from after it.
 type Compaction struct {
 	log   log.Log
 	codec func(*catalog.Relation) (*ingest.Codec, error)
@@ -31,7 +31,7 @@ type Compaction struct {
 		read   int64 // offset in the catalog's topic
 		tables map[delta.RelationID]*compactedTable
 		topics map[log.TopicID]*compactedTable
-		types  *catalog.Snapshot // has the types' records alone
+		types  *catalog.Snapshot // a catalog without relations
 	}
 }
 
@@ -39,19 +39,19 @@ type Compaction struct {
 type compactedTable struct {
 	rel         *catalog.Relation
 	definitions []definitionAt
-	referred    map[delta.RelationID]bool // tables whose foreign keys name it
+	referred    map[delta.RelationID]bool // the tables whose foreign keys refer to this table
 }
 
-// definitionAt is how records are read that take effect at a Position or later.
+// definitionAt is the definition with which the records are decoded that take effect at or after the Position from.
 type definitionAt struct {
 	from        log.Position
 	rel         *catalog.Relation
 	constrained bool
-	era         uint32 // names of different eras are names of different rows
+	era         uint32 // prefixes the row names, so that records of different eras never replace each other
 }
 
-// NewCompaction begins with what the catalog's topic holds when it is first asked. codec gives a codec of a table's version,
-// for the caller alone.
+// NewCompaction returns a Compaction, which reads the catalog's topic on first use. codec returns a codec for one version of a table, which
+// no other caller shares.
 func NewCompaction(l log.Log, codec func(*catalog.Relation) (*ingest.Codec, error)) *Compaction {
 	c := &Compaction{log: l, codec: codec}
 	c.mu.tables, c.mu.topics = map[delta.RelationID]*compactedTable{}, map[log.TopicID]*compactedTable{}
@@ -59,7 +59,8 @@ func NewCompaction(l log.Log, codec func(*catalog.Relation) (*ingest.Codec, erro
 	return c
 }
 
-// Rows gives how a topic is compacted: nil for one that is neither a table's nor the catalog. ok is false when that is not known now.
+// Rows returns how a topic is compacted, or nil if the topic is neither a table's nor the catalog's. ok is false if the catalog's topic
+// cannot be read at present.
 func (c *Compaction) Rows(ctx context.Context, t log.Topic) (rows log.Rows, ok bool) {
 	if t.Internal && t.ID != log.CatalogTopicID {
 		return nil, true
@@ -81,7 +82,7 @@ func (c *Compaction) Rows(ctx context.Context, t log.Topic) (rows log.Rows, ok b
 		topic: t, codec: c.codec, registry: registry}, true
 }
 
-// advanceLocked reads what the catalog's topic has got since.
+// advanceLocked reads the records that have been added to the catalog's topic since the last call.
 func (c *Compaction) advanceLocked(ctx context.Context) error {
 	r := catalog.FollowTopic(ctx, c.log, c.mu.read)
 	for r.Next(ctx) {
@@ -100,7 +101,7 @@ func (c *Compaction) advanceLocked(ctx context.Context) error {
 	return r.Err()
 }
 
-// applyLocked takes in one definition; a version that is there already changes nothing.
+// applyLocked applies one record of the catalog. It ignores a version that is known already.
 func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 	table := c.mu.tables[r.ID]
 	switch {
@@ -137,7 +138,8 @@ func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 	return nil
 }
 
-// retypeLocked begins a definition of each table that uses a changed enum: a record means what its label meant at its time.
+// retypeLocked starts a new definition of each table that uses a changed enum, because a label in a record has the meaning that it had at
+// the record's time.
 func (c *Compaction) retypeLocked(r *catalog.Record, at log.Position) error {
 	types, err := c.mu.types.With(r)
 	if err != nil || types == c.mu.types {
@@ -153,7 +155,7 @@ func (c *Compaction) retypeLocked(r *catalog.Record, at log.Position) error {
 	return nil
 }
 
-// referLocked follows the foreign keys of a table that has another definition.
+// referLocked updates the referenced tables when a table's definition changes from before to after. Either may be nil.
 func (c *Compaction) referLocked(before, after *catalog.Relation, at log.Position) {
 	if before != nil {
 		for _, k := range before.ForeignKeys {
@@ -173,7 +175,7 @@ func (c *Compaction) referLocked(before, after *catalog.Relation, at log.Positio
 	}
 }
 
-// define begins a definition where records are read otherwise than before.
+// define starts a new definition at a Position, unless records are decoded and compacted as before.
 func (t *compactedTable) define(at log.Position) {
 	d := definitionAt{from: at, rel: t.rel, constrained: len(t.referred) > 0 || t.rel.Constrained()}
 	if n := len(t.definitions); n > 0 {
@@ -202,10 +204,11 @@ func keyTypes(rel *catalog.Relation) (columns []catalog.Column) {
 // tableRows are the rows of a table's topic, for one round of the cleaner.
 type tableRows struct {
 	definitions []definitionAt
-	readers     map[readerKey]ingest.Reader // those that were needed
+	readers     map[readerKey]ingest.Reader // created on demand
 	topic       log.Topic
 	codec       func(*catalog.Relation) (*ingest.Codec, error)
-	// registry is set when there are schemas: one that a record names counts if it was registered before the record took effect.
+	// registry is set if the schema registry's topic exists. A schema that a record names counts only if it was registered before the
+	// record took effect.
 	registry bool
 }
 
@@ -214,8 +217,8 @@ type readerKey struct {
 	bySQL      bool
 }
 
-// at is the definition by which a record was read that took effect at a Position. What was there before the table was
-// declared took effect with the declaration.
+// at returns the index of the definition for a record that took effect at p. Records from before the table's declaration took effect with
+// the declaration.
 func (r *tableRows) at(p log.Position) int {
 	i := len(r.definitions) - 1
 	for i > 0 && p.Less(r.definitions[i].from) {
@@ -247,7 +250,7 @@ func (r *tableRows) reader(i int, bySQL bool) (_ ingest.Reader, err error) {
 	return reader, nil
 }
 
-// Names: see log.Rows.
+// Names implements log.Rows.
 func (r *tableRows) Names(p log.Partition, batch []byte, at log.Position, bySQL bool) ([][]byte, error) {
 	header, err := record.ParseHeader(batch)
 	if err != nil {
@@ -274,13 +277,14 @@ func (r *tableRows) Names(p log.Partition, batch []byte, at log.Position, bySQL 
 	return names, nil
 }
 
-// Alike: see log.Rows.
+// Alike implements log.Rows.
 func (r *tableRows) Alike(a, b log.Position) bool {
 	return r.at(a) == r.at(b) && r.history(a) == r.history(b) && (a == b || !r.registry)
 }
 
-// Forgets: see log.Rows. Of several partitions one that has the deletion knows nothing of the others. What was written before
-// the table was declared may have been compacted by keys, which does not know what a deletion deletes.
+// Forgets implements log.Rows. It requires a single partition, because the partition that has a deletion knows nothing of the others. It
+// also excludes records from before the table's declaration: they may have been compacted by record key, which does not know which row a
+// deletion deletes.
 func (r *tableRows) Forgets(at log.Position) bool {
 	all := r.definitions
 	return r.topic.Partitions == 1 && all[len(all)-1].era == 0 && !at.Less(all[0].from)

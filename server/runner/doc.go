@@ -2,13 +2,14 @@
 //
 // The work has two stages, so that a write is acknowledged without waiting for the views:
 //
-//   - The applier (runner/apply) reads whole appends in order, applies tables to their heap, and cuts ticks.
+//   - The applier (runner/apply) reads whole appends in order, applies the changes of tables to their heap, and groups the appends into
+//     ticks. A tick is the changes of all relations between two Positions.
 //   - runner/maintain applies each tick to the column store, publishes its Version, and lets each view follow by itself.
 //     Changes wait for their views in runner/changes.
 //
-// The two meet only in runner/tick. Every store keeps its own Position and skips what it has. After a crash they may all be
-// at different places: the replay starts at the lowest and ends a tick at each of them, so that a store is either behind a
-// tick or past it.
+// The two stages share only runner/tick. Every store keeps its own Position and skips what it has. After a crash the stores may all be at
+// different Positions. The replay starts at the lowest and ends a tick at each of them, so that a store has either all of a tick or none of
+// it.
 //
 // This package starts and stops both stages. It also refuses to rebuild a store from an incomplete log (rebuild.go),
 // and tells the log's cleaner which row a record of a table's topic changed (compaction.go).

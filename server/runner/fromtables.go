@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// RebuildFromTables tells how the heap of tables can replace the stores that are missing beside it, for a log that CheckStores has found
-// unfit for that. It returns tick.FromLog when something would be lost, and the obstacle if that is a view.
-// Of o it uses what CheckStores does, and an empty Catalog.
+// RebuildFromTables decides whether the missing stores can be computed from the heap of tables, after CheckStores has found that the log
+// cannot rebuild them. It returns tick.FromLog if something would be lost that way; if the cause is a view, obstacle describes it. It uses
+// the same fields of o as CheckStores, and a Catalog that must be empty.
 func RebuildFromTables(ctx context.Context, o Options) (_ tick.Rebuild, obstacle string, _ error) {
 	if o.Tables.Position().IsZero() {
 		return tick.FromLog, "", nil

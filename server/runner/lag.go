@@ -14,8 +14,9 @@ import (
 // lagPoll is how often a waiting producer looks again.
 const lagPoll = 5 * time.Millisecond
 
-// Throttle bounds the lag of the views of one relation by delaying its producers. It bounds the waiting records by the number that the views have taken in the
-// last half of the allowed lag. Their age alone would not do: by the time the oldest is too old, a fast producer has added hours of work.
+// Throttle bounds the lag of the views of one relation by delaying the relation's producers. It lets only as many records wait as the views
+// have processed in the last half of the allowed lag. A limit on their age alone would not be enough: by the time the oldest record is too
+// old, a fast producer has added hours of work.
 type Throttle struct {
 	lag time.Duration
 	// published returns the Position of the views.
@@ -23,7 +24,8 @@ type Throttle struct {
 
 	mu struct {
 		sync.Mutex
-		// waiting are the admitted appends that the views lack, and taken those that they have taken lately, with the sums of their records.
+		// waiting are the admitted appends that the views have not processed, and taken are the appends that they processed recently. The
+		// two counters sum their records.
 		waiting, taken               []admitted
 		waitingRecords, takenRecords int64
 	}
@@ -32,7 +34,7 @@ type Throttle struct {
 type admitted struct {
 	ticket  *log.Ticket
 	records int64
-	// at is when the append was admitted, or when it was found to be taken.
+	// at is when the append was admitted or, in taken, when the views were seen to have processed it.
 	at time.Time
 }
 
@@ -68,7 +70,7 @@ func (t *Throttle) reserve(records int64, now time.Time) bool {
 	s.Lock()
 	defer s.Unlock()
 	for len(s.waiting) > 0 && (!published.Less(s.waiting[0].ticket.Position) || log.Failed(s.waiting[0].ticket) != nil) {
-		// After a pause of the producers nobody has seen when the views took it.
+		// After a pause of the producers it is unknown when the views processed the append. Assume that they took no longer than the lag.
 		done := admitted{records: s.waiting[0].records, at: slices.MinFunc([]time.Time{now, s.waiting[0].at.Add(t.lag)}, time.Time.Compare)}
 		s.waiting, s.taken = s.waiting[1:], append(s.taken, done)
 		s.waitingRecords, s.takenRecords = s.waitingRecords-done.records, s.takenRecords+done.records
@@ -83,7 +85,7 @@ func (t *Throttle) reserve(records int64, now time.Time) bool {
 	return true
 }
 
-// note follows reserve. The ticket is nil if the append was refused.
+// note records the outcome of an append for which reserve has succeeded. ticket is nil if the append was refused.
 func (t *Throttle) note(ticket *log.Ticket, records int64, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

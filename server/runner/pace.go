@@ -9,11 +9,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// defaultPace is how long small commits gather while nobody waits for them. A tick costs about as much as a small transaction, whatever
-// it holds.
+// defaultPace is how long the applier lets small commits accumulate while no reader waits for them. Each tick has a fixed cost of about one
+// small transaction, so fewer ticks save work.
 const defaultPace = 20 * time.Millisecond
 
-// gatheredEntries is the number of appends in one reading from which a follower counts as behind.
+// gatheredEntries is the number of appends in one read of the log above which a follower counts as behind.
 const gatheredEntries = 1024
 
 // Hurry ends the applier's current pause, or else its next one.
@@ -24,8 +24,8 @@ func (r *Runner) Hurry() {
 	}
 }
 
-// pause lets the next appends gather after entries for which mayGather holds, and on a follower after any. Readers
-// of the heap and of versions end it with Hurry.
+// pause waits for Options.Pace, so that the next appends form one tick. It does so if mayGather holds for all entries just applied, and on
+// a follower after any entries. Readers of the heap and of versions end the pause with Hurry.
 func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 	size, follows := 0, r.Follows()
 	for i := range applied {
@@ -46,7 +46,7 @@ func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 	}
 }
 
-// mayGather reports whether an append is a commit of SQL, or has only records of users' topics without a schema, which no store takes.
+// mayGather reports whether an append is a SQL commit, or has only records of user topics without a schema, which enter no store.
 func (r *Runner) mayGather(e *log.Entry) bool {
 	if e.Txn != 0 && e.Attachment != nil {
 		return true

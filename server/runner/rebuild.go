@@ -19,12 +19,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ErrIncompleteLog is inside the error of a rebuild that would lose rows.
+// A store that is missing or outdated is rebuilt by replaying the log. That gives wrong rows if the log has lost records, through
+// retention, compaction or a dropped topic. The checks in this file run before such a replay, and refuse it if it would lose rows.
+
+// ErrIncompleteLog is wrapped in the error of a rebuild that would lose rows.
 var ErrIncompleteLog = errors.New("the log no longer has all records that the rows came from")
 
-// CheckStores refuses to rebuild a missing store from a log that lacks some of its records. together is set when the other stores must be
-// rebuilt with it: a replay beside stores that have dropped expired rows neither sees those rows nor expires them. Of o it uses FS, Dir, Log,
-// Clock, Tables, Views and Columnar. Errors: ErrIncompleteLog.
+// CheckStores refuses to rebuild a missing store from a log that lacks some of its records. together reports that the other stores must be
+// rebuilt too: if they have already dropped expired rows, a replay would neither see those rows nor expire them. CheckStores uses the
+// fields FS, Dir, Log, Clock, Tables, Views and Columnar of o. Errors: ErrIncompleteLog.
 func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 	saved, err := checkpoint.Exists(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -53,8 +56,9 @@ func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 	return together, err
 }
 
-// CheckAges refuses a store that an older copy has replaced, when the log cannot bring it up to date. The log keeps every append after the
-// newest checkpoint, at which every store was durable, so only an older copy can be followed by an append that lacks records. Of o it uses what CheckStores does. Errors: ErrIncompleteLog.
+// CheckAges refuses a store that has been replaced by an older copy, if the log cannot bring it up to date. Every store was durable at the
+// newest checkpoint, and the log keeps all appends after that. So only an older copy can have an append that lacks records after its
+// Position. CheckAges uses the same fields of o as CheckStores. Errors: ErrIncompleteLog.
 func CheckAges(ctx context.Context, o Options) error {
 	saved, err := checkpoint.FindPosition(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -94,7 +98,7 @@ func CheckAges(ctx context.Context, o Options) error {
 	return err
 }
 
-// CheckRebuild tells whether a replay of the whole log gives the rows of now. Errors: ErrIncompleteLog.
+// CheckRebuild checks that a replay of the whole log would produce the current rows. Errors: ErrIncompleteLog.
 func CheckRebuild(ctx context.Context, l log.Log, now time.Time) error {
 	c, err := readLineage(ctx, l)
 	if err != nil {
@@ -127,7 +131,7 @@ func (c *lineage) markInputs(view *catalog.Relation, marked map[delta.RelationID
 	}
 }
 
-// check is CheckRebuild for all relations, or else for those that materialized views read.
+// check is CheckRebuild. Unless all is set, it checks only the relations that materialized views read.
 func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 	untimed, err := c.findUntimed(ctx)
 	if err != nil {
@@ -178,7 +182,7 @@ type lineage struct {
 	alive  map[delta.RelationID]*catalog.Relation
 	viewed map[delta.RelationID]bool // read by a materialized view, also through other views
 	topics map[log.TopicID]*origin
-	links  map[[2]log.TopicID]*link // by child and parent
+	links  map[[2]log.TopicID]*link // by the topics of the child and the parent
 }
 
 // origin is the topic of a table or stream.
@@ -188,7 +192,7 @@ type origin struct {
 	partitions int32
 }
 
-// link is a foreign key between two tables, and the appends during which it existed; to is zero while it does.
+// link is a foreign key between two tables, and the range of appends during which it existed. to is zero if it still exists.
 type link struct {
 	from, to log.Position
 	acts     bool // deleting or updating the parent changes the child
@@ -263,7 +267,8 @@ func (c *lineage) relink(at log.Position) {
 
 func acts(a catalog.Action) bool { return a != catalog.NoAction && a != catalog.Restrict }
 
-// missing says which records of a relation's topic the log has lost; empty: none. Compaction of a table loses none.
+// missing describes the records of a relation's topic that the log has lost, or returns "" if it has lost none. The compaction of a table's
+// topic does not count as a loss.
 func (c *lineage) missing(ctx context.Context, id log.TopicID, kind catalog.Kind) (string, error) {
 	o := c.topics[id]
 	topic, there := c.log.TopicByID(id)
@@ -285,7 +290,8 @@ func (c *lineage) missing(ctx context.Context, id log.TopicID, kind catalog.Kind
 		if err == nil && b.End <= first {
 			continue
 		}
-		// The bounds do not tell: records below the start may be stored, and a Kafka cluster's start is learned by reading.
+		// Only a read can tell. Records below the start may still be stored, and the start in an external Kafka cluster is learned by
+		// reading.
 		_, err = c.log.Read(ctx, p, first, log.ReadLimit{MaxBytes: 1, GivenUp: true})
 		if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, log.ErrUnknownPartition) {
 			b, _ = c.log.Bounds(p) // zero for a dropped topic
@@ -298,8 +304,8 @@ func (c *lineage) missing(ctx context.Context, id log.TopicID, kind catalog.Kind
 	return "", nil
 }
 
-// DecidedByDropped is for stores that have missed records of dropped tables after a Position. It returns the topics of the tables whose
-// rows may differ for that, each with the name of a dropped table.
+// DecidedByDropped is for stores that have missed the records of dropped tables after a Position. It returns the topics of the tables whose
+// rows may be different as a result, each with the name of a dropped table.
 func DecidedByDropped(ctx context.Context, l log.Log, after log.Position) (map[log.TopicID]string, error) {
 	c, err := readLineage(ctx, l)
 	if err != nil {
@@ -313,8 +319,8 @@ func DecidedByDropped(ctx context.Context, l log.Log, after log.Position) (map[l
 	return c.decidedByDropped(ctx)
 }
 
-// decidedByDropped finds the tables whose rows depended on a dropped table that the log has lost. SQL writes the outcome of foreign
-// keys into the log, so only produced records count.
+// decidedByDropped finds the tables whose rows depended, through a foreign key, on a dropped table whose records the log has lost. SQL
+// writes the outcome of foreign keys into the log, so only records from Kafka producers count.
 func (c *lineage) decidedByDropped(ctx context.Context) (map[log.TopicID]string, error) {
 	lost := map[log.TopicID]string{}
 	for pair, k := range c.links {
@@ -345,7 +351,7 @@ func (c *lineage) decidedByDropped(ctx context.Context) (map[log.TopicID]string,
 	return lost, nil
 }
 
-// transactional reports whether a batch is part of a transaction: the append that commits it says who wrote it.
+// transactional reports whether a batch is part of a transaction. Only the append that commits it tells whether SQL or a producer wrote it.
 func transactional(b log.PartitionBatch) bool {
 	h, err := record.ParseHeader(b.Batch)
 	return err == nil && h.Transactional()

@@ -11,11 +11,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// LacksTime follows the name of a stream that FindUntimed returns.
+// LacksTime is the text that follows, in a message, the name of a stream that FindUntimed returns.
 const LacksTime = "lacks the events of " + log.TimeTopic + " that decided which of its rows were late"
 
-// FindUntimed returns the streams whose watermarks decide the rows of a view, and that are older than the events in log.TimeTopic.
-// A replay would take a stop or a wait of that time for silence, and drop punctual events as late.
+// FindUntimed returns the streams whose watermarks decide the rows of a view, and that have records older than the first remaining event in
+// log.TimeTopic. Without those events, a replay would mistake a period in which the server was stopped or waiting for an idle stream, and
+// would drop punctual events as late.
 func FindUntimed(ctx context.Context, l log.Log) ([]delta.RelationID, error) {
 	c, err := readLineage(ctx, l)
 	if err != nil {
@@ -47,7 +48,7 @@ func (c *lineage) findUntimed(ctx context.Context) (lost []delta.RelationID, _ e
 	return lost, nil
 }
 
-// findTimeStart returns the Position from which on log.TimeTopic has all its events. It is zero if none has left.
+// findTimeStart returns the Position from which log.TimeTopic has all its events. It is zero if no event has been removed.
 func (c *lineage) findTimeStart(ctx context.Context) (log.Position, error) {
 	topic, _ := c.log.Topic(log.TimeTopic)
 	p := log.Partition{Topic: topic.ID}

@@ -25,12 +25,12 @@ type Options = tick.Options
 // Runner applies the log to the stores and the views: see the package comment.
 type Runner struct {
 	stop context.CancelFunc // ends Options.Stopping
-	// Views answers for the materialized views, and makes checkpoints.
+	// Views maintains the materialized views, and writes checkpoints.
 	*maintain.Views
 	o       Options
 	applier *apply.Applier
 	hurry   chan struct{} // capacity 1: see Hurry
-	waiters atomic.Int32  // in WaitApplied
+	waiters atomic.Int32  // the number of callers in WaitApplied
 
 	mu struct {
 		sync.Mutex
@@ -40,7 +40,7 @@ type Runner struct {
 	}
 }
 
-// Open brings catalog and circuits to where the stores stand. It starts nothing.
+// Open restores the catalog and the circuits to the Position at which the replay starts. It starts no goroutine.
 func Open(o Options) (_ *Runner, err error) {
 	o.CheckpointInterval = orDefault(o.CheckpointInterval, 30*time.Second)
 	o.CheckpointRecords = orDefault(o.CheckpointRecords, 1_000_000)
@@ -79,8 +79,8 @@ func Open(o Options) (_ *Runner, err error) {
 	return r, nil
 }
 
-// Stored returns the version that the stores of a stopped server hold, or nil unless all of them are at the log's end. Of o it uses
-// FS, Dir, Log, an empty Catalog, Tables, Views and Columnar.
+// Stored returns the version that the stores of a stopped server hold, or nil unless all of them are at the log's end. It uses the fields
+// FS, Dir, Log, Tables, Views and Columnar of o, and a Catalog that must be empty.
 func Stored(o Options) (*version.Version, error) {
 	return maintain.StoredVersion(o, func(end log.Position) error { return apply.ReadCatalog(&o, end) })
 }
@@ -93,7 +93,7 @@ func orDefault[T comparable](v, def T) T {
 	return v
 }
 
-// Run applies the log until ctx ends or a fault stops it.
+// Run applies the log until ctx ends or an error stops it.
 func (r *Runner) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	context.AfterFunc(ctx, r.stop)
@@ -103,14 +103,14 @@ func (r *Runner) Run(ctx context.Context) error {
 		defer wg.Done()
 		defer r.Views.EndOfTicks()
 		cancel(r.apply(ctx))
-		_ = r.applier.Wait() // The source reports a failure.
+		_ = r.applier.Wait() // Views.Follow reports a failure.
 	}()
 	err := r.Views.Follow(ctx)
 	cancel(err)
 	r.Views.Stop()
 	wg.Wait()
 	if err == nil || errors.Is(err, context.Canceled) {
-		err = context.Cause(ctx) // the applier's fault, when it ended first
+		err = context.Cause(ctx) // the applier's error, if it ended first
 	}
 	r.mu.Lock()
 	r.mu.err = err
@@ -123,6 +123,7 @@ func (r *Runner) Run(ctx context.Context) error {
 	return err
 }
 
+// apply is the applier's loop: it reads appends, applies them as ticks, and sends each tick to the views.
 func (r *Runner) apply(ctx context.Context) error {
 	for {
 		entries, err := r.applier.Next(ctx)
@@ -188,16 +189,17 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 	}
 }
 
-// Close writes a last checkpoint, so that the next start replays nothing. Run has returned.
+// Close writes a last checkpoint, so that the next start replays nothing. Run must have returned.
 func (r *Runner) Close() error {
 	if r.mu.err != nil && !errs.Is(r.mu.err, errs.Canceled) && r.mu.err != context.Canceled {
 		r.Views.Discard()
-		return nil // after a fault, what is on disk is right as it is
+		return nil // after a failure no checkpoint is written; recovery starts from what is on disk
 	}
 	return r.Views.Close()
 }
 
-// Filling reports which index is being filled, and how many of its table's rows it has; ok is false when none is.
+// Filling reports which index is being built, the number of its table's rows, and how many of them are done. ok is false if no index is
+// being built.
 func (r *Runner) Filling() (relation, index delta.RelationID, rows, done int64, ok bool) {
 	return r.applier.Filling()
 }
