@@ -14,11 +14,12 @@ import (
 // cutHeader is the header in which a record of catalog.TimeTopic has its Orders: docs/internals/format/cut.md.
 const cutHeader = "miracledb.cut"
 
-// Orders are what the leader has decided for all members at a shared cut.
+// Orders are the decisions that the leader makes for all members at a shared cut, a Position at which every member of a cluster computes
+// all views. They travel in the log, so all members act on them at the same Position.
 type Orders struct {
 	// Expire has, for some streams, the instant in Unix microseconds up to which their rows may expire.
 	Expire map[delta.RelationID]int64 `json:"expire,omitempty"`
-	// Exempt are the views for which the cut does not count.
+	// Exempt are the views that need not be computed at this cut.
 	Exempt []delta.RelationID `json:"exempt,omitempty"`
 	// Check asks the members to keep their version of the cut for a comparison.
 	Check bool `json:"check,omitempty"`
@@ -26,15 +27,15 @@ type Orders struct {
 	Announcements []ivm.Announcement `json:"announcements,omitempty"`
 	// Rejected has, for some streams, the offset in each partition below which rejected records expire.
 	Rejected map[delta.RelationID]map[int32]int64 `json:"rejected,omitempty"`
-	// Faults has, for some views, the instant in Unix microseconds up to which the faults expire that they have set aside.
+	// Faults has, for some views, the instant in Unix microseconds up to which their skipped faults expire.
 	Faults map[delta.RelationID]int64 `json:"faults,omitempty"`
-	// Start is set for the first cut of a leader. It is the key of the record.
+	// Start is set for the first cut of a leader. It is derived from the record's key.
 	Start bool `json:"-"`
-	// Waited is ivm.Moment.Waited. It follows from the key too.
+	// Waited is ivm.Moment.Waited. It is also derived from the record's key.
 	Waited bool `json:"-"`
 }
 
-// ExpiresFailures reports whether the orders expire rejected records or faults. They do so outside a cluster too.
+// ExpiresFailures reports whether the orders expire rejected records or faults. Such orders are written outside a cluster too.
 func (o *Orders) ExpiresFailures() bool { return len(o.Rejected)+len(o.Faults) > 0 }
 
 // Batch returns the record batch of a cut.

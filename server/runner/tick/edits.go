@@ -10,7 +10,8 @@ import (
 // EditDecoder decodes the rows of edits into memory that it reuses.
 type EditDecoder struct{ old, now row.Row }
 
-// Decode returns a key's row before and after an edit; nil: it has none. The rows refer to the edit, and are valid until the next call.
+// Decode returns a key's row before and after an edit, or nil where it has none. The rows refer to the edit, and are valid until the next
+// call.
 func (d *EditDecoder) Decode(rel *catalog.Relation, e *heap.Edit) (before, now row.Row, err error) {
 	if e.Old != nil {
 		d.old, err = rows.DecodeBorrowed(rel, e.Old, d.old)
@@ -23,7 +24,7 @@ func (d *EditDecoder) Decode(rel *catalog.Relation, e *heap.Edit) (before, now r
 	return before, now, err
 }
 
-// AddEdit notes that a row became another.
+// AddEdit adds an edit as the deletion of its old row and the insertion of its new row.
 func (c *Changes) AddEdit(e *heap.Edit) error {
 	before, now, err := c.decoder.Decode(c.Rel, e)
 	if before != nil {

@@ -11,20 +11,21 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// Span says whether a view may take a tick together with its neighbours. It may only where the applier could have made them one tick, had it
-// read their appends at once. The zero Span forbids it.
+// Span says whether a view may process a tick in one step with its neighbours. That is allowed only if the applier could have made them one
+// tick, had it read their appends at once. The zero Span forbids merging.
 type Span struct {
-	// Open says that the tick need not stand alone, and Closes that it ends at a cut, after which no append may share it.
+	// Open says that the tick may be merged at all. Closes says that it ends at a cut, so that no later tick may be merged with it.
 	Open, Closes bool
-	// Events and Tables say that the tick has rows for that side of a temporal join, which must not see a later change of its table.
+	// Events and Tables say that the tick has rows for that side of a temporal join. An event must not see a later change of the joined
+	// table, so a tick with Tables is not merged into an earlier tick with Events.
 	Events, Tables bool
-	// Commits says that the tick has more than produced events. A view merges such ticks only if it must.
+	// Commits says that the tick contains more than events from producers. A view merges such ticks only if it must.
 	Commits bool
-	// Until is the latest time of an append that may share the tick; zero: any.
+	// Until is the latest time of an append that may be merged with the tick. Zero means no limit.
 	Until time.Time
 }
 
-// Extend makes s the Span of its ticks and the next, which ends at a time. It reports false if they may not be merged.
+// Extend adds the next tick, which ends at the time now, to s. It reports false if the ticks may not be merged.
 func (s *Span) Extend(next Span, now time.Time) bool {
 	if !s.Open || s.Closes || !next.Open || s.Events && next.Tables || !s.Until.IsZero() && now.After(s.Until) {
 		return false

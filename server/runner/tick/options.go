@@ -36,9 +36,9 @@ type Options struct {
 	Mirrors  *columnar.Store // columns of the views that the analytical engine reads
 	Versions *views.Latest[*version.Version]
 	Clock    clock.Clock
-	Spill    *spill.Space // of tallies
+	Spill    *spill.Space // for the Tallies that outgrow memory
 
-	// Codec gives a record codec of one version of a table or stream, for the caller alone.
+	// Codec returns a record codec for one version of a table or stream, which no other caller shares.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// Compile compiles a materialized view's query against a catalog; query runs a whole query for a view that has no
 	// incremental form.
@@ -49,52 +49,54 @@ type Options struct {
 	Replicated bool
 	// Frozen says that a Replicated log never grows, and ends at the same Position on all members. Its end then counts as a shared cut.
 	Frozen bool
-	// Shard is the node's, and Split says from which larger shard its stores have come.
+	// Shard is the node's shard. Split says from which larger shard its stores were copied.
 	Shard log.Shard
 	Split log.Split
-	// MarkTime submits an event that carries the time into a log that is not Replicated, and does not wait for it; nil: another node writes the log.
-	// An event that frees space is appended on a full disk too.
+	// MarkTime appends an event with the current time to a log that is not Replicated, without waiting for it. It is nil if another node
+	// writes the log. An event that frees space is appended even on a full disk.
 	MarkTime func(ctx context.Context, freesSpace bool) error
 
-	// Applied is told the Position of the tables' heap after each tick.
+	// Applied is called after each tick with the Position of the tables' heap.
 	Applied func(log.Position)
-	// Defined is told every change of a definition, before it takes effect.
+	// Defined is called for every change of a definition, before the change takes effect.
 	Defined func(before, after *catalog.Relation)
-	// Rejected is told how many records could not enter a relation; Broken that a view is no longer maintained, with its
-	// version.State.HasPast.
+	// Rejected is called with the number of records that could not enter a relation. Broken is called when a view is no longer maintained;
+	// for hasPast, see version.State.
 	Rejected func(rel *catalog.Relation, records int)
 	Broken   func(view *catalog.Relation, hasPast bool, cause error)
-	// Delayed is told what fails for want of file descriptors or space and is tried again.
+	// Delayed is called when an operation fails for lack of file descriptors or disk space, and will be retried.
 	Delayed func(err error)
 
-	// LargeTick is how many records take effect with an append whose changes are not held in memory; 0: 100,000.
+	// LargeTick is the number of records from which an append counts as large, so that its changes are not held in memory. The default is
+	// 100,000.
 	LargeTick int64
-	// Pace is how long small commits, and the records of topics without a schema, gather for one tick while nobody waits for them; 0: 20 ms.
+	// Pace is how long small commits, and the records of topics without a schema, accumulate for one tick while no reader waits for them.
+	// The default is 20 ms.
 	Pace time.Duration
 
-	// CheckpointInterval and CheckpointRecords say when a checkpoint is due, whichever comes first; 0: 30 s, a million.
+	// A checkpoint is due after CheckpointInterval or CheckpointRecords, whichever comes first. The defaults are 30 s and a million.
 	CheckpointInterval time.Duration
 	CheckpointRecords  int64
-	// Window is how long undo records are kept for subscriptions and as-of; 0: 1 h.
+	// Window is how long undo records are kept for subscribers and for queries of the past. The default is an hour.
 	Window time.Duration
 	// Holders has the other readers that need history. The runner adds its own holds, and removes what nobody needs.
 	Holders *views.Holders
-	// Cuts are the Positions from which the members of publications go on: a replay ends a tick at each.
+	// Cuts are the Positions from which the relations in publications resume. A replay ends a tick at each of them.
 	Cuts map[delta.RelationID][]log.Position
 
-	// Memory is what the state and the steps of all views share; nil: there is no limit.
+	// Memory is the pool that the state and the steps of all views share. If it is nil, there is no limit.
 	Memory *limit.Pool
 	// EvictAlways moves all state of views to disk after every step, and suspends their stores at each checkpoint. It is for tests.
 	EvictAlways bool
-	// ChangeMemory is how much of the changes that wait for views stays in memory; 0: as suits Memory.
+	// ChangeMemory limits the memory of the changes that wait for views. The default depends on Memory.
 	ChangeMemory limit.Bytes
 	// BeforeStep, unless it is nil, is called before each step of a view, or of a table that is behind. It lets tests make them slow.
 	BeforeStep func(context.Context, delta.RelationID)
-	// Sizes say when circuits divide their work; zero: as suits Memory.
+	// Sizes say when circuits divide their work. The default depends on Memory.
 	Sizes circuit.Sizes
 	// OlderMembers reports whether checkpoints must stay readable for a release that knows fewer partitioned operators. It may be nil.
 	OlderMembers func() bool
-	// RecoveryPatience is how long a start keeps the tables waiting for the views; 0: until they have recovered.
+	// RecoveryPatience is how long a start keeps the tables waiting for the views. If it is 0, they wait until the views have recovered.
 	RecoveryPatience time.Duration
 	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see view/repair.go.
 	WithoutViews bool
@@ -114,10 +116,12 @@ const (
 	ColumnsFromTables
 )
 
-// MayFollow reports whether another node may be the one that writes the log. No append then comes for this node's sake.
+// MayFollow reports whether another node may be the one that writes the log. This node then cannot have an event appended for its own
+// needs.
 func (o *Options) MayFollow() bool { return o.Replicated || o.MarkTime == nil }
 
-// Patient does again what fails for want of what others may give back any moment, as again tells of an error.
+// Patient calls do until it succeeds, or fails with an error for which again returns false. It is for temporary shortages, such as of file
+// descriptors or disk space. It reports the first failure to Delayed.
 func (o *Options) Patient(ctx context.Context, again func(error) bool, do func() error) error {
 	for told := false; ; told = true {
 		err := do()
@@ -144,17 +148,17 @@ func (o *Options) RetryColumnWrite(ctx context.Context, write func() error) erro
 	return o.Patient(ctx, again, write)
 }
 
-// ReportDelay reports a fault after which the same is tried again.
+// ReportDelay reports the failure of an operation that will be retried.
 func (o *Options) ReportDelay(err error) {
 	if o.Delayed != nil {
 		o.Delayed(err)
 	}
 }
 
-// retryAfter is how long what failed for want of descriptors or space waits.
+// retryAfter is the pause before Patient tries again.
 const retryAfter = time.Second
 
-// ScratchName is the folder beside the checkpoints for evicted state and unfinished checkpoints. A start empties it.
+// ScratchName is the folder beside the checkpoints that holds evicted state and unfinished checkpoints. It is emptied at each start.
 const ScratchName = "scratch"
 
 // Tally returns a tally for work that must not fail on a full disk. The tally waits for space until the runner stops.

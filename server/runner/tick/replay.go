@@ -2,7 +2,7 @@ package tick
 
 import "github.com/miracledb/miracledb/log"
 
-// Replay says where the log and the stores were at the start.
+// Replay records the Positions of the log and the stores when the server started.
 type Replay struct {
 	// ReplayEnd is the log's end, and TablesAt the Position of the heap of tables.
 	ReplayEnd, TablesAt log.Position

@@ -16,5 +16,6 @@ func (o *Options) PieceRows() int { return int(min(PartRows, o.LargeTick)) }
 // PieceBytes is the size at which a piece ends even if it has fewer than PieceRows rows.
 func (o *Options) PieceBytes() int { return int(min(MaxPieceBytes, o.Memory.Limit()/32)) }
 
-// QueueBytes is the memory for the ticks that wait for the source, and again for the changes that wait for the views.
+// QueueBytes is the memory limit of the ticks that wait between the applier and runner/maintain. The changes that wait for the views have a
+// separate limit of the same size.
 func (o *Options) QueueBytes() int64 { return int64(min(o.Memory.Limit()/16, MaxQueued)) }

@@ -18,19 +18,20 @@ import (
 // Tick has the changes that the appends after From, up to and including To, have made.
 type Tick struct {
 	From, To log.Position
-	// Deltas has one entry per changed stream. The Edits that views read are added later.
+	// Deltas has one entry per changed stream. The Edits that views read are decoded and added later.
 	Deltas map[delta.RelationID]delta.Delta
 	// Edits has the changes of tables and rejected relations, in their order, with the rows as the heap stores them.
 	Edits map[delta.RelationID][]heap.Edit
-	// Streams has the rows of streams, in pieces, until JoinStreams moves them to Deltas. A piece may be a row.Loan, which ends then.
+	// Streams has the rows of streams, in pieces, until JoinStreams moves them to Deltas. A piece may be a row.Loan, which JoinStreams
+	// returns.
 	Streams map[delta.RelationID][]arrow.Record
 	// Appends divides the rows of a stream's delta among the appends that brought them.
 	Appends map[delta.RelationID][]columnar.Append
 	// Large lists the keyed tables whose changes do not fit in memory and are stored only in the heap. Such a tick has one append.
 	Large []*catalog.Relation
-	// Bulk is that append if SQL has committed it in pieces. The rows that it adds to streams must be read from the log.
+	// Bulk is the append of a large tick, if SQL has committed it in pieces. The rows that it adds to streams must be read from the log.
 	Bulk log.Entry
-	// Rest is nil unless the tick may change tables that are behind.
+	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change tables that are behind.
 	Rest *Rest
 	// Catalog is the catalog at To. Changed lists the definitions that the tick changes. Only its last append can change any.
 	Catalog *catalog.Snapshot
@@ -38,12 +39,12 @@ type Tick struct {
 	// Erasures are the erasures among the tick's catalog records. OnlyErases says that all its other catalog records define materialized views.
 	Erasures   []*catalog.Erasure
 	OnlyErases bool
-	// Declared says that a relation got rows from the history of its topic. No pin keeps those records for a replay.
+	// Declared says that a new relation got rows from the records that its topic already had. Nothing pins those records for a replay.
 	Declared bool
 	// Tables is a snapshot of the tables at To. It is nil during a replay in which the heap is already past the tick.
 	Tables  *heap.Snapshot
 	Records int64
-	// Merged says that several appends have brought the rows.
+	// Merged says that the rows come from several appends.
 	Merged bool
 	// Began is the time of the first append.
 	Began  time.Time
@@ -61,7 +62,8 @@ type Rest struct {
 	// Tables are the relations that it may change, and Bytes estimates its memory.
 	Tables []delta.RelationID
 	Bytes  int64
-	// IsLarge says that it will have Large, and no Edits. Both are as in a Tick, and are set when the Job has succeeded.
+	// IsLarge says that the Rest will have Large instead of Edits. Both have the same meaning as in a Tick, and are set when Job has
+	// succeeded.
 	IsLarge bool
 	Job     *workers.Job
 	Edits   map[delta.RelationID][]heap.Edit
@@ -71,6 +73,7 @@ type Rest struct {
 // Definition is one change of the catalog.
 type Definition struct{ Before, After *catalog.Relation }
 
+// Release releases the tick's deltas and its snapshot.
 func (t *Tick) Release() {
 	for _, d := range t.Deltas {
 		d.Release()
@@ -85,16 +88,16 @@ type Changes struct {
 	Rel     *catalog.Relation
 	Rows    *row.Builder
 	weights []int64
-	// retracts is set once a row has another weight than +1: until then weights are all +1 and not kept.
+	// retracts is set once a row has a weight other than +1. Until then weights stays empty.
 	retracts bool
 	decoder  EditDecoder
 	// Appends divides a stream's rows among their appends. Growing says that the current append may add rows: see apply/appends.go.
 	Appends []columnar.Append
 	Growing bool
-	// pieces precede Rows, and have inPieces rows.
+	// pieces are finished records that precede Rows. inPieces is their number of rows.
 	pieces   []arrow.Record
 	inPieces int
-	Active   bool // the applier has asked for it in the current tick
+	Active   bool // the applier has used these Changes in the current tick
 }
 
 func NewChanges(rel *catalog.Relation) *Changes {
@@ -115,6 +118,7 @@ func (c *Changes) Add(r row.Row, weight int64) {
 	}
 }
 
+// Delta returns the rows gathered so far as a delta, and empties c.
 func (c *Changes) Delta(from, to log.Position) delta.Delta {
 	d := delta.Delta{Relation: c.Rel.ID, From: from, To: to, Rows: c.Rows.NewRecord(), Weights: c.weights}
 	c.weights, c.retracts = nil, false
