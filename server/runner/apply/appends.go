@@ -11,7 +11,10 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// notePart assigns the new rows of a stream with a watermark to a partition.
+// A tick merges the rows of many appends. This file records, for each stream, which append and partition brought which rows. Views need
+// that to advance their watermarks, and the column store needs it to read a stream's changes between two Positions.
+
+// notePart attributes the rows that a stream with a watermark has received since the last call to a partition.
 func (a *Applier) notePart(id delta.RelationID, partition int32) {
 	if c := a.open[id]; c != nil && c.Len() > a.noted[id] {
 		a.noted[id] = c.Len()
@@ -19,7 +22,7 @@ func (a *Applier) notePart(id delta.RelationID, partition int32) {
 	}
 }
 
-// noteAppend tells a tick the time of an append, and how far the deltas of streams with a watermark reach after it.
+// noteAppend records in t the time of an append, and how many rows each stream with a watermark has after it.
 func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	t.Moment.Now, t.Moment.Waited = e.Time, a.endsWait(e)
 	if t.Moment.Waited {
@@ -39,8 +42,9 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	a.parts = a.parts[:0]
 }
 
-// arrivesBy lowers until, the latest time at which a tick may end (zero: any), for an append in it. A stream's rows count as having
-// arrived at the end of their tick, and a replay's tick could span days: its rows would outlive their retention by as much.
+// arrivesBy returns the latest time at which a tick that contains e may end. until is the limit so far, and zero means none. The limit
+// exists because a stream's rows count as having arrived at the end of their tick. In a replay a tick could span days, and its rows would
+// outlive their retention by as much.
 func (a *Applier) arrivesBy(e *log.Entry, until time.Time) time.Time {
 	for i := range e.Batches {
 		if rel, ok := a.o.Catalog.Current().ByTopic(e.Batches[i].Partition.Topic); ok && rel.Retention > 0 {
@@ -59,7 +63,7 @@ func (a *Applier) growing(c *tick.Changes) {
 	}
 }
 
-// endAppend assigns the streams' new rows to an append.
+// endAppend attributes the streams' new rows to the append e.
 func (a *Applier) endAppend(e *log.Entry) {
 	for _, c := range a.grown {
 		if n := len(c.Appends); c.Len() > 0 && (n == 0 || c.Appends[n-1].End < c.Len()) {

@@ -20,8 +20,8 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// ReadBytes is about how much of the log one tick of the applier takes: large enough that a tick's fixed cost vanishes
-// when behind, small enough that a tick is applied in tens of milliseconds.
+// ReadBytes is about how much of the log the applier reads for one tick. It is large enough that a tick's fixed cost is negligible when the
+// applier is behind, and small enough that a tick is applied in tens of milliseconds.
 const ReadBytes = 4 << 20
 
 // Applier turns log entries into ticks. It belongs to one goroutine.
@@ -30,59 +30,63 @@ type Applier struct {
 	pos log.Position
 	// at is the append whose effects are being applied.
 	at log.Position
-	// judged says that SQL appended it. Its rows were validated as a whole before, and are applied as they are, in any order.
+	// judged says that SQL wrote the current append. SQL has validated its rows as a whole, so they are applied unchecked, in any order.
 	judged bool
-	// cuts are the Positions above pos where a tick must end, rising.
+	// cuts are the Positions above pos at which a tick must end, in ascending order.
 	cuts   []log.Position
 	codecs map[delta.RelationID]*ingest.Codec
-	// committed read the records that SQL wrote.
+	// committed are the readers of the records that SQL wrote; codecs read all other records.
 	committed map[delta.RelationID]*ingest.Committed
-	open      map[delta.RelationID]*tick.Changes
-	touched   map[delta.RelationID]*catalog.Relation // keyed tables changed while replaying
-	batch     *heap.Batch
-	// runs have about gathered bytes of changes that the batch lacks. edits are the tick's Edits.
+	// open gathers the rows of each stream for the tick.
+	open map[delta.RelationID]*tick.Changes
+	// touched are the keyed tables whose changes are not in edits and must be read from the heap, because the tick is large or replayed.
+	touched map[delta.RelationID]*catalog.Relation
+	// batch is nil in a replay of appends that the heap already has.
+	batch *heap.Batch
+	// runs hold the changes that are not in the batch yet, and gathered is their approximate size in bytes. edits are the tick's Edits.
 	runs     map[delta.RelationID]*tableRun
 	gathered int
 	edits    map[delta.RelationID][]heap.Edit
 	decoder  tick.EditDecoder
 	// watermarked are the streams among open that have a watermark.
 	watermarked map[delta.RelationID]bool
-	// noted is how many rows of each of those the tick's Appends cover; parts are the Appends of the current append.
+	// noted is the number of rows of each watermarked stream that are attributed to an append already. parts are the entries of
+	// Moment.Appends for the current append.
 	noted    map[delta.RelationID]int
 	parts    []ivm.Append
 	temporal temporalTopics
 	common   commonEnds
 	// timeTopic is the id of catalog.TimeTopic, once the log has it.
 	timeTopic log.TopicID
-	// lastTime is that of the last append; zero before the first.
+	// lastTime is the time of the last append, or zero before the first.
 	lastTime time.Time
-	// forks are the restores of the log; nil before the first append.
+	// forks are the restores in the log's history. They are loaded on first use.
 	forks []log.Fork
-	// active are those among open that the tick may have given rows.
+	// active are the entries of open that may have received rows in this tick.
 	active []*tick.Changes
-	// grown are the streams among open that the current append may have given rows.
+	// grown are the entries of open that may have received rows in the current append.
 	grown []*tick.Changes
-	// referring counts the rows that refer to one, those of the batch less those that it took away, by foreign key and key.
+	// referring is the net number of referencing rows that the batch has added, by foreign key and referenced key.
 	referring map[string]int
-	// waiting are the append's changes that a constraint has kept out so far; waits finds them by their rows. While they are settled, freed
-	// are the places where something has changed.
+	// waiting are the append's changes that a constraint has blocked so far, and waits finds them by row: see constraints.go. While settle
+	// runs, settling is set and freed collects the places at which something has changed.
 	waiting  []waiting
 	waits    map[string]int
 	settling bool
 	freed    []string
-	// large says that the tick has more changes than are held in memory: the source of the views reads those of touched relations from the heap.
+	// large says that the tick's changes are too many for memory. Its readers get the changes of the touched relations from the heap.
 	large bool
-	// loading are topics of tables that are not committed yet.
+	// loading are the topics that were created for tables whose definitions are not committed yet.
 	loading map[string]bool
 	it      record.Iterator
-	filling atomic.Pointer[filling] // the index that is being filled; nil: none
+	filling atomic.Pointer[filling] // the index that is being filled, or nil
 	// staged may be used from any goroutine.
 	staged stagedIndexes
 	// newUnique are the unique indexes that the append has filled from stored rows.
 	newUnique []newUnique
 	widths    widths
 	decoders  decoders
-	// behind are the tables that the second Applier writes, whose own background is nil: see background.go.
+	// behind are the tables that a second Applier writes in the background: see background.go. In that second Applier, background is nil.
 	behind     tableSet
 	background *background
 }
@@ -101,7 +105,7 @@ func newApplier(o *tick.Options) *Applier {
 		referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}, widths: widths{}, runs: map[delta.RelationID]*tableRun{}}
 }
 
-// Next reads what is there, at least one entry.
+// Next returns the next entries of the log, and waits until there is at least one.
 func (a *Applier) Next(ctx context.Context) ([]log.Entry, error) { return a.read(ctx, ReadBytes) }
 
 func (a *Applier) read(ctx context.Context, bytes int) (entries []log.Entry, err error) {
@@ -112,8 +116,8 @@ func (a *Applier) read(ctx context.Context, bytes int) (entries []log.Entry, err
 	return entries, err
 }
 
-// Cut is the number of entries in the next tick: up to a forced cut. A change of the catalog is a tick of its own: the rows of a
-// tick are all of one shape. Several appends together have at most so many records.
+// Cut returns how many of entries form the next tick. A tick ends at each Position in a.cuts. A change of the catalog is a tick of its own,
+// so that all rows of a relation in a tick have one schema. A tick of several appends has at most the given number of records.
 func (a *Applier) Cut(entries []log.Entry, records int64) int {
 	for len(a.cuts) > 0 && !a.pos.Less(a.cuts[0]) {
 		a.cuts = a.cuts[1:]
@@ -142,14 +146,15 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 	return len(entries)
 }
 
-// isLarge reports whether an append is a tick of its own, whose changes nobody holds in memory.
+// isLarge reports whether an append has too many records to hold its changes in memory. Such an append is a tick of its own.
 func (a *Applier) isLarge(e *log.Entry) bool {
 	return sumRecords(e, func(log.TopicID) int64 { return 1 }) > a.o.LargeTick
 }
 
-// skipsTables reports whether replayed ticks go without the changes of tables, which the log and the undo records may lack.
+// skipsTables reports whether replayed ticks omit the changes of tables, which the log and the undo records may no longer have.
 func (a *Applier) skipsTables() bool { return a.o.Rebuild == tick.ColumnsFromTables }
 
+// Apply applies entries, which Cut has chosen, to the heap of tables, and returns their tick.
 func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, error) {
 	to := entries[len(entries)-1].Position
 	t := &tick.Tick{From: a.pos, To: to, Began: entries[0].Time, Deltas: map[delta.RelationID]delta.Delta{}, Edits: map[delta.RelationID][]heap.Edit{}}
@@ -280,9 +285,10 @@ func (a *Applier) replayed(t *tick.Tick) error {
 	return nil
 }
 
+// changes returns the builder that gathers a stream's rows for the tick.
 func (a *Applier) changes(rel *catalog.Relation) *tick.Changes {
 	c := a.open[rel.ID]
-	if c == nil || c.Rel.Version != rel.Version { // SQL's rows come with a definition of their own
+	if c == nil || c.Rel.Version != rel.Version { // by version, because rows that SQL attaches carry their own copy of the definition
 		c = tick.NewChanges(rel)
 		a.open[rel.ID] = c
 		if rel.Options["watermark"] != "" {
@@ -308,8 +314,8 @@ func (a *Applier) codec(rel *catalog.Relation) (*ingest.Codec, error) {
 	return c, nil
 }
 
-// reader returns what decodes a relation's records in the current append. A definition that does not compile must not stop the
-// log for everybody, so its records are rejected.
+// reader returns the decoder of a relation's records in the current append. A definition that does not compile must not stop the applier
+// for all relations, so its records are rejected instead.
 func (a *Applier) reader(rel *catalog.Relation) ingest.Reader {
 	if a.judged {
 		c := a.committed[rel.ID]

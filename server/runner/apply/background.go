@@ -15,17 +15,18 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// The tables of a large append fall behind: a second Applier writes them in the background, while the first goes on with all other
-// relations. It also takes their later changes, until it has caught up. A definition that concerns them waits for that.
-// The heap makes the readers of those tables wait, and records what a crash would lose: see heap.Omission.
+// A large append must not hold up the appends after it. So its tables fall behind: a second Applier writes them in the background, while
+// the first continues with all other relations. The second Applier also takes the later changes of those tables, until it has caught up. A
+// catalog change that concerns them waits for that. The heap makes the readers of those tables wait, and records what a crash would lose:
+// see heap.Omission.
 
 // tableSet has tables and rejected relations by their ids.
 type tableSet map[delta.RelationID]*catalog.Relation
 
-// background is what the first Applier knows of the second.
+// background is the first Applier's state for the tables that are behind.
 type background struct {
 	queue *workers.Queue
-	// omitted is what a crash has left for the replay.
+	// omitted are the writes that a crash interrupted, and that the replay must repeat.
 	omitted   []heap.Omission
 	replayEnd log.Position
 }
@@ -44,7 +45,8 @@ func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 	if a.background.queue.Last().HasSucceeded() {
 		a.behind = nil
 	}
-	// Nobody waits for a single append of a replay. A member of an earlier release may copy the heap, and would overlook an omission.
+	// A replay writes nothing in the background, because nothing waits for its individual appends. Nor does a cluster with a member of an
+	// earlier release, which may copy the heap and would overlook an omission.
 	begins := a.large && a.background.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked
 	if a.behind == nil && !begins {
 		return false, nil
@@ -93,7 +95,8 @@ func findUsedTables(snap *catalog.Snapshot, entries []log.Entry) (list []tableSe
 	return list
 }
 
-// add adds a table with its rejected records and, if asked to, all that foreign keys connect it with.
+// add adds a table and its relation of rejected records. If connected is set, it also adds all tables that are connected to it by foreign
+// keys.
 func (s tableSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connected bool) {
 	if s[rel.ID] != nil {
 		return
@@ -151,9 +154,9 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	rest := &tick.Rest{Tables: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, IsLarge: a.large}
 	for i := range entries {
 		if attached, ok := entries[i].Attachment.(*ingest.Decoded); ok {
-			entries[i].Attachment = new(*attached) // The sequencer empties its own when the tick has ended.
+			entries[i].Attachment = new(*attached) // A copy, because the sequencer clears the original when the tick has ended.
 		}
-		if !a.large || len(entries[i].Commits) == 0 { // Else the rows are on disk.
+		if !a.large || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
 			rest.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
 	}

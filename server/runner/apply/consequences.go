@@ -12,21 +12,22 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Foreign keys with an action change the rows that refer to one that a produced record deletes, or gives another unique value. Those changes have no
-// records of their own: they follow from the log's prefix, as the rows do.
+// This file carries out the actions of foreign keys (CASCADE, SET NULL, SET DEFAULT) when a produced record deletes a referenced row or
+// changes a referenced unique value. All effects are computed and checked in memory first, so the record is either applied with all of them
+// or not at all. The effects have no records of their own: like the rows, they follow from the log's prefix.
 
-// effect is one change with the row that it replaces, and the row that others now find in its place.
+// effect is one change. old is the row that it replaces, and now is the row to which references to old should point afterwards, or nil.
 type effect struct {
 	ingest.RecordChange
 	old, now row.Row
 }
 
-// effects are what one produced change brings about, itself first.
+// effects are the changes that one produced change causes, beginning with that change itself.
 type effects struct {
 	a    *Applier
 	list []effect
-	at   map[string]int // the last effect on a row, by its place
-	// kept are the foreign keys that allow no change, to be looked at when all effects are known.
+	at   map[string]int // the index in list of the last effect on each row, by place
+	// kept are the references through NO ACTION or RESTRICT foreign keys. They are checked when all effects are known.
 	kept []kept
 	// vacated are the unique values that no row has after all effects, by their places. removes fills it.
 	vacated map[string]bool
@@ -36,10 +37,10 @@ type kept struct {
 	child *catalog.Relation
 	fk    *catalog.ForeignKey
 	key   []byte
-	by    int // the effect that took the key away
+	by    int // the index of the effect that removed the key
 }
 
-// consequences gives the changes that follow of a produced one, or tells why it cannot be: rows refer to what goes.
+// consequences returns the changes that a produced change causes in referencing rows, or the obstacle that forbids it.
 func (a *Applier) consequences(c *ingest.RecordChange) ([]ingest.RecordChange, *obstacle, error) {
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), c.Relation) {
@@ -80,7 +81,7 @@ func (e *effects) add(f effect) {
 	e.list = append(e.list, f)
 }
 
-// spread finds the rows that refer to what effect i takes away, and does to them what their foreign keys say.
+// spread finds the rows that reference a key which effect i removes, and applies the actions of their foreign keys.
 func (e *effects) spread(i int) (*obstacle, error) {
 	f := e.list[i]
 	if f.old == nil {
@@ -88,7 +89,7 @@ func (e *effects) spread(i int) (*obstacle, error) {
 	}
 	for child, fk := range rows.Referring(e.a.o.Catalog.Current(), f.Relation) {
 		key, ok := rows.Named(f.Relation, fk, f.old)
-		if !ok || len(fk.Key) == 0 { // foreign keys without an index are of databases from before there was one
+		if !ok || len(fk.Key) == 0 { // a foreign key has no index if an early release created it
 			continue
 		}
 		if f.now != nil {
@@ -122,12 +123,12 @@ func (e *effects) spread(i int) (*obstacle, error) {
 	return nil, nil
 }
 
-// stopped ends a walk over children.
+// stopped is the error with which children returns an obstacle.
 type stopped struct{ *obstacle }
 
 func (s stopped) Error() string { return s.reason }
 
-// children calls fn with the rows that refer to a key, as the effects so far leave them.
+// children calls fn with each row that references key, as the effects so far have left that row.
 func (e *effects) children(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, fn func(at []byte, r row.Row) (*obstacle, error)) error {
 	var found [][]byte
 	it := e.a.batch.IndexScan(fk.ID, key, row.After(key), false)
@@ -170,7 +171,7 @@ func (e *effects) children(child *catalog.Relation, fk *catalog.ForeignKey, key 
 	return nil
 }
 
-// follow changes the row at a key because the one that it refers to became now.
+// follow applies the action of fk to the child row r, whose key is at. now is the new parent row, or nil if the parent was deleted.
 func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) (*obstacle, error) {
 	next, err := write.Consequence(child, parent, fk, r, now, func(column int) (row.Value, error) {
 		c := &child.Columns[column]
@@ -209,7 +210,7 @@ func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey
 	return nil, nil
 }
 
-// judge tells what speaks against the effects as a whole.
+// judge checks the effects as a whole, and returns the first obstacle.
 func (e *effects) judge() (*obstacle, error) {
 	for _, k := range e.kept {
 		by := &e.list[k.by]
@@ -218,7 +219,7 @@ func (e *effects) judge() (*obstacle, error) {
 		if err != nil {
 			return nil, err
 		}
-		if some && len(e.list) > 1 { // they may go as well
+		if some && len(e.list) > 1 { // other effects may have removed the referencing rows
 			err = e.children(k.child, k.fk, k.key, func([]byte, row.Row) (*obstacle, error) { return refused, nil })
 			_, some = err.(stopped)
 			if err != nil && !some {
@@ -241,7 +242,7 @@ func (e *effects) judge() (*obstacle, error) {
 	return nil, nil
 }
 
-// stands tells what speaks against a row that follows of a change.
+// stands checks a row that a foreign key's action has written against the constraints of its table, and returns the first obstacle.
 func (e *effects) stands(f *effect) (*obstacle, error) {
 	codec, err := e.a.codec(f.Relation)
 	if err != nil {
@@ -256,7 +257,7 @@ func (e *effects) stands(f *effect) (*obstacle, error) {
 		}
 	}
 	return e.a.conflict(&f.RecordChange, func(to rows.Reference) bool {
-		if to.Index != 0 { // the row that has the value now is the one that changed
+		if to.Index != 0 { // the value may be in a row that the effects have changed
 			return slices.ContainsFunc(e.list, func(f effect) bool {
 				return f.Relation.ID == to.Parent.ID && f.Row != nil && hasEntry(to, f.Row)
 			})
@@ -283,7 +284,7 @@ func (e *effects) removes(to rows.Reference) bool {
 			}
 		}
 	}
-	return e.vacated[place(to.Index, to.Key)] && to.Parent.Mapping > 0 // releases with Mapping 0 did not notice, and neither does their replay
+	return e.vacated[place(to.Index, to.Key)] && to.Parent.Mapping > 0 // releases with Mapping 0 lacked this check, and so must their replay
 }
 
 func (e *effects) noteUnique(rel *catalog.Relation, r row.Row, vacated bool) {
@@ -295,7 +296,7 @@ func (e *effects) noteUnique(rel *catalog.Relation, r row.Row, vacated bool) {
 	}
 }
 
-// hasEntry tells whether a row has the value that is referred to by a unique index.
+// hasEntry reports whether r has the referenced value in the referenced unique index.
 func hasEntry(to rows.Reference, r row.Row) bool {
 	for x, entry := range rows.Unique(to.Parent, r) {
 		if x.ID == to.Index && string(entry) == string(to.Key) {

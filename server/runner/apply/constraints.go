@@ -15,19 +15,21 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// UNIQUE and FOREIGN KEY are checked for produced records here, as a function of the log's prefix. The records of one append (a Kafka
-// transaction's all come with the one that commits it) may need each other, in whatever order they come: who meets a conflict waits for
-// the append's end, and is rejected if it is still there.
+// This file checks produced records against UNIQUE and FOREIGN KEY constraints. The outcome depends only on the log's prefix. The records
+// of one append may depend on each other in any order, and all records of a Kafka transaction take effect with the append that commits it.
+// So a change that violates a constraint is not rejected at once. It waits until the end of the append, where settle tries it again, and
+// rejects it only if the violation remains.
 
-// waiting is a produced change that met a conflict.
+// waiting is a produced change that a constraint has blocked.
 type waiting struct {
 	change    *ingest.RecordChange
 	partition int32
-	fault     ingest.Fault // without a reason once it was applied
-	over      bool         // applied, or followed by another change of the same row
+	fault     ingest.Fault // its Reason is cleared when the change is applied
+	over      bool         // the change was applied, or superseded by a later change of the same row
 }
 
-// settle applies the changes that waited and can be now, and rejects the others. Each is tried once, and again when what it met has gone.
+// settle applies the waiting changes that are now valid, and rejects the others. It tries each change once, and again whenever something
+// changes at the place of its obstacle.
 func (a *Applier) settle() error {
 	if len(a.waiting) == 0 {
 		return nil
@@ -90,10 +92,10 @@ func (a *Applier) supersede(c *ingest.RecordChange) {
 	}
 }
 
-// judge applies a change that was produced unless a constraint speaks against it: then it waits.
+// judge applies a produced change, or adds it to the waiting changes if it violates a constraint.
 func (a *Applier) judge(c *ingest.RecordChange, partition int32) (err error) {
 	if c.Row != nil && len(c.Row) == 0 {
-		c = new(*c) // the sequencer shares it
+		c = new(*c) // a copy, because the sequencer shares the original
 		if c.Row, err = rows.Decode(c.Relation, c.Encoded); err != nil {
 			return err
 		}
@@ -107,22 +109,23 @@ func (a *Applier) judge(c *ingest.RecordChange, partition int32) (err error) {
 	return nil
 }
 
-// obstacle is what keeps a change out: a row that is not there, or an entry or reference that is.
+// obstacle is what blocks a change: a referenced row that is missing, or a unique entry or a reference that exists. at is its place.
 type obstacle struct{ at, reason string }
 
-// place names a row of a relation, an entry of a unique index, or what refers to a row by a foreign key.
+// place returns a map key for a row of a relation, an entry of a unique index, or the references to one key through a foreign key.
 func place(id delta.RelationID, key []byte) string {
 	return string(append(binary.BigEndian.AppendUint32(nil, uint32(id)), key...))
 }
 
-// free notes that a row came, or that an entry or a reference went: who has met a conflict there is tried again.
+// free records that a row was added, or that an index entry or a reference changed. settle retries the changes that were blocked at that
+// place.
 func (a *Applier) free(id delta.RelationID, key []byte) {
 	if a.settling {
 		a.freed = append(a.freed, place(id, key))
 	}
 }
 
-// recall gives changes that wait the bytes of their records, in case they are rejected. All are of b, in its order.
+// recall copies the records of waiting changes into their faults, in case they are rejected. All of ws come from b, in its order.
 func (a *Applier) recall(ws []waiting, b log.PartitionBatch) error {
 	index := int32(0)
 	for h, err := range record.Batches(b.Batch) {
@@ -145,7 +148,7 @@ func (a *Applier) recall(ws []waiting, b log.PartitionBatch) error {
 	return nil
 }
 
-// admit applies a change with all that follows of it, or tells why it cannot stand.
+// admit applies a change with all its consequences, or returns the obstacle that blocks it.
 func (a *Applier) admit(c *ingest.RecordChange) (*obstacle, error) {
 	if err := a.writeRuns(); err != nil {
 		return nil, err
@@ -166,7 +169,8 @@ func (a *Applier) admit(c *ingest.RecordChange) (*obstacle, error) {
 	return nil, a.row(c)
 }
 
-// conflict tells why a row cannot stand beside those that are there; nil: it can. Rows that come with it are there too.
+// conflict returns the obstacle if a change's row violates a unique index or lacks a referenced row, and otherwise nil. coming, which may
+// be nil, reports whether a referenced row is being added together with the change.
 func (a *Applier) conflict(c *ingest.RecordChange, coming func(to rows.Reference) bool) (*obstacle, error) {
 	rel := c.Relation
 	if c.Row == nil {
@@ -197,7 +201,7 @@ func (a *Applier) conflict(c *ingest.RecordChange, coming func(to rows.Reference
 	return nil, nil
 }
 
-// placeOf is where a row would be that a foreign key refers to.
+// placeOf returns the place of the row or unique entry that a foreign key references.
 func placeOf(fk *catalog.ForeignKey, to rows.Reference) string {
 	if to.Index != 0 {
 		return place(to.Index, to.Key)
@@ -224,8 +228,8 @@ func (a *Applier) isThere(to rows.Reference, c *ingest.RecordChange) (bool, erro
 	return hasEntry(to, c.Row) || found && string(holder) != string(c.Key), err
 }
 
-// others tells whether rows refer to a key of old, which c replaces or deletes; that row itself is left out. The index has them as they
-// were before the batch.
+// others reports whether any row references key, a key of the row old that c replaces or deletes. old itself does not count. The result
+// combines the stored index, which lacks the batch's changes, with a.referring.
 func (a *Applier) others(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, c *ingest.RecordChange, old row.Row) (bool, error) {
 	n := a.referring[place(fk.ID, key)]
 	if child.ID == c.Relation.ID {
@@ -240,9 +244,10 @@ func (a *Applier) others(child *catalog.Relation, fk *catalog.ForeignKey, key []
 	return n > 0, it.Close()
 }
 
-// refer counts an entry of a foreign key's index that the batch has added or (n is -1) taken away. It ends with the referring row's key.
+// refer counts an entry of a foreign key's index that the batch has added (n is 1) or removed (n is -1). The entry ends with key, the key
+// of the referencing row.
 func (a *Applier) refer(x *catalog.Index, entry, key []byte, n int) {
-	if !x.Foreign || a.large && a.judged { // nobody asks, and there are many
+	if !x.Foreign || a.large && a.judged { // a large SQL transaction has many entries, and needs no checks
 		return
 	}
 	to := entry[:len(entry)-len(key)]

@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// What a produced batch of a stream means depends only on its records, its place and the stream's definition. The batches of a tick are
-// therefore decoded side by side before the tick is applied, and the applier takes the results in the log's order.
+// The rows of a stream's produced batch depend only on its records, its place in the log and the stream's definition. The batches of a tick
+// are therefore decoded in parallel before the tick is applied, and the applier takes the results in the log's order.
 const (
 	// leastPooledBatch is the number of records from which a batch is worth an Arrow record of its own.
 	leastPooledBatch = 32
@@ -21,13 +21,13 @@ const (
 	leastPooledTick = 2048
 )
 
-// decodedBatch is a batch of a stream, and what a worker has made of it.
+// decodedBatch is a batch of a stream, and the result of decoding it.
 type decodedBatch struct {
 	rel   *catalog.Relation
 	batch []byte
 	place ingest.Place
 
-	rows    arrow.Record // nil: the applier decodes the batch itself, and meets the worker's error again
+	rows    arrow.Record // if nil, the applier decodes the batch itself, and gets any error then
 	faults  []ingest.Fault
 	retried []ingest.Retried
 }
@@ -39,7 +39,7 @@ type batchID struct {
 
 // decoders is the pool that decodes streams.
 type decoders struct {
-	// byWorker has each worker's decoders for the catalog of.
+	// byWorker has each worker's decoders. They are valid for the catalog snapshot in the field of.
 	byWorker []map[delta.RelationID]*streamDecoder
 	of       *catalog.Snapshot
 	decoded  map[batchID]*decodedBatch

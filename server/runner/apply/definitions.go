@@ -28,7 +28,7 @@ func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
 		return err
 	}
 	for _, r := range records {
-		if r.Topic != nil && r.Relation == nil { // it may be for a table to come
+		if r.Topic != nil && r.Relation == nil { // the topic may be for a table that is defined later
 			a.loading[r.Topic.ID] = !r.Topic.Dropped
 		}
 	}
@@ -45,8 +45,8 @@ func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
 	return a.noteErasures(t, records)
 }
 
-// redefine brings the heap of tables in line with a changed definition: a dropped table's rows and entries go, a new
-// index is filled.
+// redefine adapts the heap of tables to a changed definition. It removes the rows and index entries of a dropped table, and fills a new
+// index.
 func (a *Applier) redefine(before, after *catalog.Relation) error {
 	if a.o.Defined != nil {
 		a.o.Defined(before, after)

@@ -18,7 +18,7 @@ func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBat
 	for i := range d.Changes {
 		c := &d.Changes[i]
 		c.Relation = rel.AsTable()
-		if c.Row != nil && len(t.Bulk.Commits) == 0 { // the source of the views reads a bulk from the log
+		if c.Row != nil && len(t.Bulk.Commits) == 0 { // the rows of a bulk append are read from the log later
 			a.changes(rel).Add(c.Row, 1)
 		}
 		if a.batch != nil {
@@ -40,7 +40,7 @@ func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBat
 func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
 	table, event, write := c.Relation, c.Row, a.batch.SetIndex
 	if event != nil {
-		c.OldKnown = true // a revision is new
+		c.OldKnown = true // each revision has a new key, so there is no old row
 		err = a.gather(c)
 	} else if err = a.writeRuns(); err == nil {
 		var old []byte

@@ -12,10 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// filling is how far a new index is.
+// filling is the progress of building a new index.
 type filling struct {
 	relation, index delta.RelationID
-	rows            int64 // of the table
+	rows            int64 // the number of the table's rows
 	done            atomic.Int64
 }
 
@@ -40,12 +40,13 @@ func (a *Applier) fill(rel *catalog.Relation, x *catalog.Index) error {
 	})
 }
 
-// newUnique is a unique index that is filled from the rows before its append. Those may have duplicates that the same append removes, and
-// the entry goes with such a duplicate although another row still has its value.
+// newUnique is a unique index that is filled from the rows as they were before its append. Those rows may contain duplicates that the same
+// append removes. Removing a duplicate also removes the entry, although another row still has that value, so endFills restores such
+// entries.
 type newUnique struct {
 	rel     *catalog.Relation
 	index   *catalog.Index
-	vacated *spill.Tally // the keys of the rows that give up their values; nil: none does
+	vacated *spill.Tally // the keys of the rows that give up their values, or nil if there are none
 }
 
 // noteVacated notes that a row gives up its value in a unique index.
@@ -83,7 +84,7 @@ func (a *Applier) endFills(err error) error {
 func (a *Applier) restoreEntries(u newUnique) error {
 	it := a.o.Tables.Scan(u.rel.ID, nil, nil, false)
 	more := it.Next()
-	// restoreBefore handles the rows below a key and skips the one at it; nil: all that are left.
+	// restoreBefore handles the rows below key, and skips the row at key. With a nil key it handles all remaining rows.
 	restoreBefore := func(key []byte, _ int64) (err error) {
 		for ; more && err == nil && (key == nil || bytes.Compare(it.Key(), key) <= 0); more = it.Next() {
 			if !bytes.Equal(it.Key(), key) {
@@ -115,7 +116,8 @@ func (a *Applier) restoreEntry(u newUnique, key, encoded []byte) error {
 	return a.batch.SetIndex(u.index.ID, entry, key)
 }
 
-// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
+// Filling reports which index is being built, the number of its table's rows, and how many of them are done. ok is false if no index is
+// being built.
 func (a *Applier) Filling() (relation, index delta.RelationID, rows, done int64, ok bool) {
 	f := cmp.Or(a.filling.Load(), a.staged.findFilling())
 	if f == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// history applies what a topic has from before the append at pos that gave it a schema: the same rows come out as if the schema had been
-// there from the first record on that is left.
+// history applies the records that a topic already had when the append at pos declared a relation over it. The relation gets the same rows
+// as if it had existed since the oldest remaining record.
 func (a *Applier) history(t *tick.Tick, rel *catalog.Relation, pos log.Position) error {
 	if a.batch == nil && rel.Kind == catalog.Table {
 		a.touch(rel)
@@ -20,11 +20,12 @@ func (a *Applier) history(t *tick.Tick, rel *catalog.Relation, pos log.Position)
 	}
 	err := a.past(t, rel, pos)
 	if errors.Is(err, log.ErrUnknownPartition) {
-		return nil // dropped since: its end follows in the log
+		return nil // the topic has been dropped, and the drop follows in the log
 	}
 	return err
 }
 
+// past does the work of history. It merges the partitions in the order of their appends.
 func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) error {
 	topic, _ := a.o.Log.TopicByID(rel.Topic)
 	var parts []*pastRecords
@@ -92,16 +93,17 @@ type pastRecords struct {
 	log       log.Log
 	partition log.Partition
 	until     log.Position
-	start     int64 // of the partition: what is below it was given up
+	start     int64 // the partition's start offset, below which records are ignored
 	reader    *record.Reader
-	committed []log.PartitionBatch // of the transaction whose marker was read last, at its place
+	committed []log.PartitionBatch // the remaining batches of the transaction whose commit marker was read last
 
-	current *log.PartitionBatch // nil: no more
+	current *log.PartitionBatch // nil at the end
 	at      log.Position
-	effect  log.Effect // of the last batch that may have had erased records
+	effect  log.Effect // describes the last batch that may have had erased records
 }
 
-// without returns the current batch as the purge leaves it. Each member purges at its own time, and a backup has the records from before.
+// without returns the current batch without its erased records, as a purge would leave it. The log may still have them, because each member
+// purges at its own time, and a backup has the records from before the erasure.
 func (p *pastRecords) without(erased *ingest.ErasedRecords) (log.PartitionBatch, error) {
 	left := *p.current
 	if erased.Last.IsZero() || erased.Last.Less(p.at) {
@@ -109,7 +111,7 @@ func (p *pastRecords) without(erased *ingest.ErasedRecords) (log.PartitionBatch,
 	}
 	if p.effect.Position != p.at {
 		p.effect = log.Effect{Partition: p.partition, Position: p.at}
-		for epoch := p.at.Epoch; epoch > 0; epoch-- { // the append before may be from before a restore
+		for epoch := p.at.Epoch; epoch > 0; epoch-- { // the previous append may be in an epoch from before a restore
 			entries, err := p.log.ReadFrom(context.Background(), log.Position{Epoch: epoch, Sequence: p.at.Sequence - 1}, 1)
 			if err == nil {
 				p.effect.BySQL = entries[0].Txn != 0
@@ -135,16 +137,16 @@ func (p *pastRecords) advance() error {
 		}
 		b := p.reader.Batch()
 		if b.Transactional() && !b.Control() {
-			continue // they take effect with their marker
+			continue // transactional records take effect with their commit marker
 		}
 		var err error
 		if p.at, err = p.reader.Position(); errors.Is(err, log.ErrOffsetOutOfRange) {
-			continue // given up meanwhile
+			continue // removed from the log meanwhile
 		} else if err != nil {
 			return err
 		}
 		if !p.at.Less(p.until) {
-			continue // it is applied in its turn; over a Kafka cluster older ones may follow
+			continue // applied later with its own append; over a Kafka cluster, older batches may follow
 		}
 		if !b.Control() {
 			cut, err := p.reader.Cut()

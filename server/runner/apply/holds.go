@@ -11,12 +11,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Watermarks need two facts beside the rows of a stream. Each follows from one append alone.
+// Watermarks need two facts besides the rows of a stream: whether an append ends a period in which the server was stopped or waiting, and
+// which Kafka transactions are open. Each fact is derived from one append alone.
 
 // endsWait returns the ivm.Moment.Waited of an append.
 func (a *Applier) endsWait(e *log.Entry) bool { return a.ordersOf(e).Waited }
 
-// findPreviousTime returns the time of the last append that was applied, also by an earlier run. It is zero if the log does not know it.
+// findPreviousTime returns the time of the last append that was applied, even if that was before a restart. It is zero if the log does not
+// know it.
 func (a *Applier) findPreviousTime() time.Time {
 	if l, ok := a.o.Log.(tick.DatedLog); ok && a.lastTime.IsZero() {
 		a.lastTime, _ = l.TimeOf(a.pos)
@@ -31,7 +33,8 @@ func (a *Applier) loadForks() []log.Fork {
 	return a.forks
 }
 
-// appendAbandoned appends, for the first append after a restore, the end of all Kafka transactions. The log has no marker for them.
+// appendAbandoned appends, if e is the first append after a restore, an event that ends all open Kafka transactions. The log has no markers
+// for them.
 func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append {
 	if !slices.ContainsFunc(a.loadForks(), func(f log.Fork) bool { return f.At.After+1 == e.Position.Sequence }) {
 		return parts

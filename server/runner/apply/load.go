@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// attachedTables applies the changes of tables from the typed rows that SQL has attached to an append, if it has. The rows of streams are always
-// read from the records, because only the log knows their places. attached may be nil.
+// attachedTables applies the changes of tables from the typed rows that SQL has attached to an append, and reports whether it could. The
+// rows of streams are always read from the records, because only the log knows their partitions and offsets. attached may be nil.
 func (a *Applier) attachedTables(e *log.Entry, attached *ingest.Decoded) (done bool, err error) {
 	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil && !slices.Contains(tx.Relations(), ingest.Rejections.ID) {
 		return true, a.load(tx)
@@ -22,7 +22,7 @@ func (a *Applier) attachedTables(e *log.Entry, attached *ingest.Decoded) (done b
 	return false, nil
 }
 
-// load applies the tables of a large transaction of SQL from its write buffer. A replay decodes its records instead.
+// load applies the table changes of a large SQL transaction from the transaction's write buffer. A replay decodes its records instead.
 func (a *Applier) load(tx *txn.Committed) (err error) {
 	if err := a.writeRuns(); err != nil {
 		return err
@@ -31,7 +31,7 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 	for _, id := range tx.Relations() {
 		switch rel, ok := snap.ByID(id); {
 		case !ok, !rel.Keyed(), !a.owns(id):
-		case a.large && a.touched[id] == nil: // else the batch has rows already, from the past of the table's topic
+		case a.large && a.touched[id] == nil: // otherwise the batch already has rows from the history of the table's topic
 			err = a.loadSorted(tx, rel)
 		default:
 			err = tx.Each(id, func(key, encoded []byte) error {

@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// One order removes at most so many rejected records of a stream, and stops after so many bytes, because a tick holds them in memory. The writer repeats
-// its order for the rest. Both numbers decide what a replay stores, so they never change.
+// These constants limit the rejected records of a stream that one order (tick.Orders.Rejected) removes, because a tick holds them in
+// memory. The node that writes the log repeats its order for the rest. Both numbers decide what a replay stores, so they must never change.
 const (
 	mostExpired      = 20_000
 	mostExpiredBytes = 8 << 20

@@ -25,13 +25,13 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	if err := a.define(t, e); err != nil {
 		return err
 	}
-	a.judged = false              // what a topic has from its past was produced
-	for _, d := range t.Changed { // only the last append of a tick has any
+	a.judged = false              // the records that a topic had before its relation count as produced
+	for _, d := range t.Changed { // only the last append of a tick changes definitions
 		if d.Before != nil {
 			continue
 		}
-		rel, ok := a.o.Catalog.Current().ByID(d.After.ID)      // what the append has made of it in the end
-		if topic := d.After.Topic.String(); a.loading[topic] { // all it has comes with this very append
+		rel, ok := a.o.Catalog.Current().ByID(d.After.ID)      // the definition at the end of the append
+		if topic := d.After.Topic.String(); a.loading[topic] { // all records of the topic take effect with this same append
 			delete(a.loading, topic)
 			continue
 		}
@@ -95,8 +95,8 @@ func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) 
 	return a.settle()
 }
 
-// inHeap notes the tables that a large transaction of SQL has changed, when the heap has its rows already: nothing else is to be known of its
-// records, and they are many.
+// inHeap handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed tables, which saves
+// reading the many records. It reports whether the transaction has changed nothing but tables.
 func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
 	if a.batch != nil || !a.judged || len(e.Commits) == 0 {
 		return false
@@ -130,7 +130,7 @@ func (a *Applier) place(b log.PartitionBatch) ingest.Place {
 	return ingest.Place{Topic: b.Partition.Topic, Partition: b.Partition.Index, Position: a.at}
 }
 
-// touch notes that the heap, which has the tick already, may have changes of a table and of its rejected records.
+// touch notes, in a replay, that the heap may have changes of a table and of its rejected records for this tick.
 func (a *Applier) touch(rel *catalog.Relation) {
 	a.touched[rel.ID] = rel
 	if rejected, ok := a.o.Catalog.Current().RejectedOf(rel.ID); ok {
@@ -149,7 +149,7 @@ func (a *Applier) table(rel *catalog.Relation, b log.PartitionBatch, d *ingest.D
 			return err
 		}
 	} else {
-		for i := range d.Faults { // decoded before the batch had its place
+		for i := range d.Faults { // the batch was decoded before it had its offsets
 			d.Faults[i].Offset = b.BaseOffset + int64(d.Faults[i].Index)
 		}
 	}
@@ -163,8 +163,8 @@ func (a *Applier) table(rel *catalog.Relation, b log.PartitionBatch, d *ingest.D
 	return a.rows(d.Changes, b)
 }
 
-// rows applies row changes. b is where they stand when a record that breaks a constraint is to be rejected; what SQL
-// attached was validated before it was appended.
+// rows applies row changes. b is the batch that they come from, which is needed to reject a record that violates a constraint. It is empty
+// for the rows that SQL attached, which were validated before they were appended.
 func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err error) {
 	before, produced := len(a.waiting), b.Batch != nil && !a.judged
 	var passes []bool
@@ -196,7 +196,7 @@ func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err erro
 	return nil
 }
 
-// index brings one index in line with a change; set writes the new entry.
+// index updates one index for a change. set writes a new entry.
 func (a *Applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row, set func(index delta.RelationID, entry, key []byte) error) error {
 	gone, come := rows.ChangedEntries(c.Relation, x, before, c.Row, c.Key)
 	for _, entry := range gone {
@@ -207,7 +207,7 @@ func (a *Applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row
 	}
 	for _, entry := range come {
 		if x.Unique {
-			a.free(x.ID, entry) // others may refer to it
+			a.free(x.ID, entry) // a waiting change may reference this value
 		}
 		a.refer(x, entry, c.Key, 1)
 		if err := set(x.ID, entry, c.Key); err != nil {
@@ -217,8 +217,8 @@ func (a *Applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row
 	return nil
 }
 
-// unindex removes a row's entry. A value that may be there once can be another row's by now, whose last version in the transaction
-// stands before this one's.
+// unindex removes a row's index entry. In a unique index the entry may already belong to another row, whose change came earlier in the same
+// transaction. The entry then stays.
 func (a *Applier) unindex(x *catalog.Index, entry, key []byte) error {
 	if x.Unique {
 		if err := a.noteVacated(x.ID, key); err != nil {
@@ -233,6 +233,7 @@ func (a *Applier) unindex(x *catalog.Index, entry, key []byte) error {
 	return a.batch.DeleteIndex(x.ID, entry)
 }
 
+// reject stores faults in the relation of rel's rejected records.
 func (a *Applier) reject(snap *catalog.Snapshot, rel *catalog.Relation, partition int32, faults []ingest.Fault) error {
 	if len(faults) == 0 {
 		return nil

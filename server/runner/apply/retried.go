@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// unreject removes the rejected records whose copies have arrived. Anybody may write the header of a copy, so its bytes must be the original's.
+// unreject removes the rejected records that have been retried: a copy of each has arrived, with a header that names the original. Any
+// client can write that header, so the copy's key and value must also equal the original's.
 func (a *Applier) unreject(rel *catalog.Relation, copies []ingest.Retried) error {
 	if len(copies) == 0 {
 		return nil

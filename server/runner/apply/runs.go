@@ -12,8 +12,9 @@ import (
 // runBytes bounds the rows that wait in runs. It matters for a tick that is too large for memory.
 const runBytes = 16 << 20
 
-// tableRun holds changes of a table that the batch lacks. Changes that no constraint can reject wait there until the end of the tick, or until
-// a constraint reads the batch. They are then sorted by key, which makes both reading their old rows and writing them much cheaper.
+// tableRun holds changes of a table that are not in the batch yet. Changes that no constraint can reject wait in it until the end of the
+// tick, or until a constraint check reads the batch. They are then sorted by key, which makes both reading their old rows and writing them
+// much cheaper.
 type tableRun struct {
 	heap.Run
 	rel *catalog.Relation
@@ -107,7 +108,7 @@ func indexesOf(rel *catalog.Relation) (indexes []catalog.Index) {
 	return indexes
 }
 
-// indexEdit brings indexes in line with an edit; set writes a new entry.
+// indexEdit updates indexes for an edit. set writes a new entry.
 func (a *Applier) indexEdit(rel *catalog.Relation, indexes []catalog.Index, e *heap.Edit, set func(index delta.RelationID, entry, key []byte) error) error {
 	before, now, err := a.decoder.Decode(rel, e)
 	c := ingest.RecordChange{Relation: rel, Key: e.Key, Row: now}

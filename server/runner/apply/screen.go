@@ -10,24 +10,25 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Judging a produced record costs a read for each of its constraints, and a write of its own. A batch is therefore screened first, with reads
-// in key order. A change that would pass whatever becomes of the batch's other changes joins its table's sorted run. Only the rest is judged.
+// Checking a produced record by itself (judge) costs a read for each of its constraints, and a separate write. A batch is therefore
+// screened first, with reads in key order. A change that passes whatever happens to the batch's other changes joins its table's sorted run.
+// Only the remaining changes are checked one by one.
 
 // leastScreened is the number of changes from which screening is cheaper than judging.
 const leastScreened = 8
 
 // lookups are the keys that one constraint looks up for a batch.
 type lookups struct {
-	// table has the keys: as its primary keys if index is 0.
+	// The keys are looked up in index, or among the primary keys of table if index is 0.
 	table, index delta.RelationID
-	// unique says that no other row may have a key. Otherwise some row must have it.
+	// unique says that no other row may have a key. Otherwise the constraint is a foreign key, and some row must have each key.
 	unique  bool
 	keys    []heap.Edit
 	changes []int // for each key, the change that needs it
 }
 
-// screen returns for each change of one produced batch whether it is sure to pass its table's constraints, and to change no other row. It
-// returns nil if it has not looked.
+// screen reports for each change of one produced batch whether it is certain to pass its table's constraints, and to change no other row.
+// It returns nil if the batch cannot be screened, or is too small for that to pay.
 func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
 	if len(cs) < leastScreened || !cs[0].Relation.Constrained() || !a.screenable(cs) {
 		return nil, nil
@@ -90,7 +91,7 @@ func (a *Applier) lookUp(l *lookups, cs []ingest.RecordChange, passes []bool) er
 	}
 	return a.batch.LookUp(l.table, l.index, l.keys, func(same []heap.SortKey, value []byte) {
 		sure := value != nil
-		if l.unique { // all these changes must be of one row, which may have the entry already
+		if l.unique { // all these changes must be to the same row, which may have the entry already
 			row := cs[l.changes[same[0].Index]].Key
 			sure = (value == nil || bytes.Equal(value, row)) &&
 				!slices.ContainsFunc(same[1:], func(k heap.SortKey) bool { return !bytes.Equal(cs[l.changes[k.Index]].Key, row) })

@@ -13,16 +13,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// commonEnds tells where all members of a replicated database end a tick: at each shared cut, and at each append to a stream that
-// is among the ivm.Program.Triggers of a view.
+// commonEnds finds the appends at which all members of a replicated database must end a tick, so that their views agree. These are each
+// shared cut, and each append to a stream that is among the ivm.Program.Triggers of a view.
 type commonEnds struct {
 	of     *catalog.Snapshot
 	time   log.TopicID
 	topics map[log.TopicID]bool
-	// triggers saves compiling a definition again.
+	// triggers caches the result of triggersOf, which compiles the view.
 	triggers map[*catalog.Relation][]delta.RelationID
 }
 
+// follow recomputes the topics if the catalog has changed.
 func (c *commonEnds) follow(o *tick.Options) {
 	snap := o.Catalog.Current()
 	if c.of == snap || !o.Replicated && !hasPartials(snap) {
@@ -57,7 +58,7 @@ func (c *commonEnds) follow(o *tick.Options) {
 	}
 }
 
-// triggersOf returns none for a view that does not compile: it does not run either.
+// triggersOf returns the ivm.Program.Triggers of a view. A view that does not compile has none, because it does not run either.
 func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot) (streams []delta.RelationID) {
 	_ = errs.Guard(func() error {
 		p, err := o.Compile(view, snap, func(context.Context, plan.Node, log.Position, func(row.Row) error) error { return nil })
@@ -69,7 +70,7 @@ func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot)
 	return streams
 }
 
-// noteCut tells a tick whether its last append is a shared cut, and the leader's orders.
+// noteCut records in t whether its last append is a shared cut, and the leader's orders there.
 func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	t.Moment.Replicated = a.o.Replicated
 	if !a.o.Replicated {
@@ -89,8 +90,9 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	return err
 }
 
-// hasPublishedView reports whether the publication of a view stands at a Position from before the last restore. A single node may have
-// chosen it, for which every tick is a cut. The windows that time had closed there must close there again, or their rows are sent twice.
+// hasPublishedView reports whether at is from before the last restore, and is the Position from which the publication of a view resumes.
+// Such a Position counts as a shared cut, because a single node, for which every tick is a cut, may have chosen it. The windows that time
+// closed there must close there again, or their rows would be sent twice.
 func (a *Applier) hasPublishedView(at log.Position) bool {
 	if forks := a.loadForks(); len(forks) == 0 || at.Sequence > forks[len(forks)-1].At.After {
 		return false

@@ -22,7 +22,7 @@ func (a *Applier) endsTick(e *log.Entry) bool {
 	return writes(e, a.common.topics) || len(a.cuts) > 0 && !e.Position.Less(a.cuts[0])
 }
 
-// spanOf passes the rules of Cut on to the views, for the tick of some appends.
+// spanOf returns the tick.Span of a tick, which lets the views merge ticks by the same rules as Cut.
 func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
 	s.Open, s.Closes, s.Commits = true, t.Moment.Shared, len(t.Edits) > 0 || t.Rest != nil
 	for i := range entries {

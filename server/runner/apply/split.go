@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// splitHeap removes the rows of other shards from the heap that a new shard has taken over from its parent. It does so with the
-// first append after log.Split.Until. The heap may have got such rows with any earlier append.
+// splitHeap removes the rows of other shards from the heap that a new shard has copied from its parent shard. It does so at the first
+// append after log.Split.Until, because any earlier append may have added such rows.
 func (a *Applier) splitHeap(at log.Position) error {
 	split, snap := a.o.Split, a.o.Catalog.Current()
 	if split.At.IsZero() || at.Sequence > split.Until.Sequence+1 {

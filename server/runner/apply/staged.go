@@ -18,8 +18,8 @@ import (
 )
 
 // The session that creates an index writes its entries before the definition commits, so that the applier, and with it every commit, need
-// not wait for them. The applier adopts the entries when it meets the definition. Without them, as in a replay or on a follower, it fills
-// the index itself.
+// not wait for them. The applier adopts these staged entries when it reaches the definition. If there are none, as in a replay or on a
+// follower, it fills the index itself.
 
 // stagedIndexes are the indexes that sessions are building.
 type stagedIndexes struct {
@@ -38,7 +38,7 @@ type StagedIndex struct {
 
 	mu      sync.Mutex
 	entries *heap.EntryWriter
-	// at is the Position of the rows that the entries belong to. It is zero while they belong to none.
+	// at is the Position of the rows that the entries reflect. It is zero while the entries are incomplete.
 	at log.Position
 }
 
@@ -76,8 +76,8 @@ func hasIndex(snap *catalog.Snapshot, id delta.RelationID) bool {
 	return false
 }
 
-// CatchUp brings the entries to the table's newest rows, and returns the number of rows that were new or changed. It passes each of those to
-// check, and says whether another row has the same entry in a unique index. An error of check is returned.
+// CatchUp updates the entries to the table's newest rows, and returns the number of rows that were new or changed. It calls check with each
+// of those rows; isDuplicate says that another row has the same entry in a unique index. An error of check is returned.
 func (s *StagedIndex) CatchUp(ctx context.Context, check func(r row.Row, isDuplicate bool) error) (changed int64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,7 +156,7 @@ func (s *StagedIndex) applyChanges(snap *heap.Snapshot, from log.Position, add f
 	})
 }
 
-// findOther reports whether another row than that at key has an entry.
+// findOther reports whether entry belongs, in a unique index, to a row other than the row at key.
 func (s *StagedIndex) findOther(entry, key []byte) (bool, error) {
 	if !s.index.Unique {
 		return false, nil
@@ -218,7 +218,7 @@ func (s *StagedIndex) Release() {
 	// The applier must not begin another index with this id meanwhile, so the index stays listed until its entries are gone.
 	s.mu.Lock()
 	if !s.ended.Swap(true) {
-		_ = s.entries.Discard() // else the next start removes them
+		_ = s.entries.Discard() // if this fails, the next start removes them
 	}
 	s.mu.Unlock()
 	list := &s.applier.staged
@@ -229,7 +229,7 @@ func (s *StagedIndex) Release() {
 	}
 }
 
-// adoptStaged gives the batch the staged entries of a new index, and reports whether there were any that fit.
+// adoptStaged makes the batch adopt the staged entries of a new index. It reports false if there are none, or if they are unusable.
 func (a *Applier) adoptStaged(rel *catalog.Relation, x *catalog.Index) (bool, error) {
 	a.staged.mu.Lock()
 	s := a.staged.byID[x.ID]
@@ -257,9 +257,9 @@ func (a *Applier) adoptStaged(rel *catalog.Relation, x *catalog.Index) (bool, er
 	return false, s.entries.Discard()
 }
 
-// describeEntries returns all that decides which entries an index has.
+// describeEntries returns an encoding of everything that decides which entries an index has.
 func describeEntries(rel *catalog.Relation, x *catalog.Index) []byte {
-	text, _ := json.Marshal([]any{rel.ID, rel.Columns, rel.Exprs, rel.LazyIndexes, x}) // the catalog stores the same
+	text, _ := json.Marshal([]any{rel.ID, rel.Columns, rel.Exprs, rel.LazyIndexes, x}) // cannot fail, because the catalog encodes the same values
 	return text
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A tick does not tell the order of its changes, and a temporal join takes those of its table before its events. So a tick ends
-// between an event and a later change of the table.
+// A tick does not record the order of its changes, and a temporal join processes the changes of its table before its events. So a tick must
+// end between an event and a later change of the table. This file finds the topics to which that rule applies.
 
 // temporalTopics are the topics of the streams and tables that temporal joins and final views read, also through other views.
 // Their rows depend on whether an event came before or after a change of a table.
@@ -19,7 +19,7 @@ type temporalTopics struct {
 	merged map[log.TopicID]bool
 }
 
-// follow finds them in a catalog.
+// follow recomputes the topics if the catalog has changed.
 func (t *temporalTopics) follow(snap *catalog.Snapshot) {
 	if t.of == snap {
 		return
@@ -84,7 +84,7 @@ func (t *temporalTopics) addTable(rel *catalog.Relation) {
 		return
 	}
 	t.tables[rel.Topic] = true
-	for _, fk := range rel.ForeignKeys { // a record of the referred table may change this one
+	for _, fk := range rel.ForeignKeys { // a record of the referenced table may cascade to this table
 		if parent, ok := t.of.ByID(fk.Table); ok {
 			t.addTable(parent)
 		}

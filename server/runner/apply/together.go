@@ -5,10 +5,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// together lets in the rows of one append that only lack each other: references in a circle. It takes all that are left for there, and leaves out,
-// one after the other, those that lack something else.
+// together applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
+// at first that all waiting rows exist, then repeatedly excludes the rows that would still violate a constraint, and applies the rest.
 func (a *Applier) together() error {
-	at := map[string]int{} // who brings a row, or a unique value
+	at := map[string]int{} // the waiting change that supplies each row or unique value, by place
 	in := make([]bool, len(a.waiting))
 	for i := range a.waiting {
 		w := &a.waiting[i]
@@ -24,7 +24,7 @@ func (a *Applier) together() error {
 		at[place(w.change.Relation.ID, w.change.Key)] = i
 		for x, entry := range rows.Unique(w.change.Relation, w.change.Row) {
 			if _, taken := at[place(x.ID, entry)]; taken {
-				in[i] = false // of two rows with one value the first may come
+				in[i] = false // of two rows with the same unique value, only the first can be applied
 				break
 			}
 			at[place(x.ID, entry)] = i
@@ -73,8 +73,9 @@ func (a *Applier) together() error {
 	return nil
 }
 
-// takesReferredValue reports whether a change replaces a unique value that a foreign key may refer to. Only admit checks the referring
-// rows and applies their actions, so such a change cannot come in with a circle. Releases with Mapping 0 let it in, and so does their replay.
+// takesReferredValue reports whether a change replaces a unique value that a foreign key may reference. Only admit checks the referencing
+// rows and applies their actions, so such a change must not be applied as part of a cycle. Releases with Mapping 0 allowed that, and so
+// must their replay.
 func (a *Applier) takesReferredValue(c *ingest.RecordChange) (bool, error) {
 	if c.Relation.Mapping == 0 {
 		return false, nil

@@ -8,13 +8,14 @@ import (
 )
 
 const (
-	// tickShare of the views' memory bounds the rows of appends that are merged into one tick. ReadBytes does not, since the log is compressed.
+	// The decoded rows of the appends that are merged into one tick may take 1/tickShare of the views' memory. ReadBytes does not bound
+	// them, because the log is compressed.
 	tickShare = 32
-	// unknownWidth is assumed for the records of a topic that has given no rows yet.
+	// unknownWidth is the size in bytes that is assumed for a row of a topic that has had no rows yet.
 	unknownWidth = 1024
 )
 
-// widths are the bytes of a decoded row in each topic's latest tick.
+// widths has, for each topic, the mean size in bytes of a decoded row in the topic's latest tick.
 type widths map[log.TopicID]int64
 
 func (w widths) of(topic log.TopicID) int64 {
@@ -35,6 +36,7 @@ func sumRecords(e *log.Entry, weight func(log.TopicID) int64) (n int64) {
 	return n
 }
 
+// learn updates the widths from the rows of a tick.
 func (w widths) learn(t *tick.Tick) {
 	for id, edits := range t.Edits {
 		if rel, ok := t.Catalog.ByID(id); ok { // a NULL takes one byte in an edit, and more in a delta
@@ -52,7 +54,7 @@ func (w widths) learn(t *tick.Tick) {
 	}
 }
 
-// severalWrite reports whether more than one of the appends has rows for a relation. learn has seen their tick.
+// severalWrite reports whether more than one of the appends has rows for some relation. learn must have been called with their tick.
 func (w widths) severalWrite(entries []log.Entry) bool {
 	writing := 0
 	for i := 0; i < len(entries) && writing < 2; i++ {
