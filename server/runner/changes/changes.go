@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// smallChunk is the size up to which a chunk may exceed the budget, until twice the budget is used. Small chunks are those of the
-	// quick views, which should not pay for a file because a slow view fills the memory.
+	// smallChunk is the size up to which a chunk stays in memory beyond the budget, until twice the budget is used. Small chunks belong to
+	// the fast views, which should not pay for a file because a slow view fills the memory.
 	smallChunk = 16 << 10
 	// columnOverhead estimates the memory of an Arrow array apart from its buffers, chunkOverhead that of a chunk in a file, and appendBytes
 	// that of an ivm.Append.
@@ -22,7 +22,7 @@ const (
 	appendBytes    = 96
 )
 
-// Deltas are the rows of a relation, and beside them what its readers need to know of those rows, such as their watermarks.
+// Deltas has the changed rows of a relation, and further deltas that describe those rows to their readers, such as their watermarks.
 type Deltas = map[delta.RelationID]delta.Delta
 
 // Options describe a Buffer.
@@ -42,7 +42,7 @@ type Buffer struct {
 		sync.Mutex
 		queues map[delta.RelationID]*queue
 		memory int64
-		// freed is closed when chunks are next removed. It exists only while somebody waits for it.
+		// freed is closed when chunks are next removed. It is nil until Usage is called.
 		freed chan struct{}
 	}
 }
@@ -50,7 +50,7 @@ type Buffer struct {
 // queue has the chunks of one relation, in their order.
 type queue struct {
 	chunks []*Chunk
-	// joined has the results of the last Joins, which the relation's other readers usually need too.
+	// joined caches the results of the last calls of Join, which the relation's other readers usually need too.
 	joined []*joined
 }
 
@@ -80,8 +80,8 @@ func New(o Options) *Buffer {
 	return b
 }
 
-// Add appends a chunk to a relation's changes, and sets its Rows, Retracts and Bytes. The Buffer keeps the deltas, which nobody may release or change.
-// Readers must not ask for a tick before its last chunk has been added.
+// Add appends a chunk to a relation's changes, and sets its Rows, Retracts and Bytes. The Buffer keeps the deltas, which must not be
+// released or changed afterwards. Readers must not ask for a tick before its last chunk has been added.
 func (b *Buffer) Add(relation delta.RelationID, c Chunk, deltas Deltas) error {
 	c.relation, c.Rows = relation, deltas[relation].Len()
 	c.Retracts = slices.ContainsFunc(deltas[relation].Weights, func(w int64) bool { return w < 0 })
@@ -91,7 +91,7 @@ func (b *Buffer) Add(relation delta.RelationID, c Chunk, deltas Deltas) error {
 		}
 		c.Bytes += int64(processors.Batch{Rows: d.Rows}.Bytes()+8*len(d.Weights)) + d.Rows.NumCols()*columnOverhead
 		for _, column := range d.Rows.Columns() {
-			column.NullN() // an array caches this at its first use, which would be a race between readers
+			column.NullN() // an array caches this at first use, which would otherwise be a race between readers
 		}
 	}
 	return b.o.Retry(func() (err error) {
@@ -170,7 +170,7 @@ func (q *queue) after(t schedule.Tick) int {
 	return i
 }
 
-// Revoke removes the chunks that a relation has in a tick, which no reader has asked for yet.
+// Revoke removes a relation's chunks of the tick t. No reader may have asked for them yet.
 func (b *Buffer) Revoke(relation delta.RelationID, t schedule.Tick) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -222,7 +222,7 @@ func (b *Buffer) Usage() (memory, disk int64, freed <-chan struct{}) {
 	return b.mu.memory, b.files.bytes.Load(), b.mu.freed
 }
 
-// Close removes all chunks. Nobody may use the Buffer any more.
+// Close removes all chunks. The Buffer must not be used afterwards.
 func (b *Buffer) Close() {
 	b.Trim(func(delta.RelationID) schedule.Tick { return ^schedule.Tick(0) })
 	b.RemoveFiles()

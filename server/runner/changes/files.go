@@ -28,7 +28,7 @@ type files struct {
 	bytes atomic.Int64
 	mu    struct {
 		sync.Mutex
-		// open takes the next chunk, unless it is nil.
+		// open is the file to which the next chunk is written, or nil.
 		open   *file
 		unused []*file
 	}

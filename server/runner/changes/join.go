@@ -13,16 +13,16 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
-// parallelRows is the number of rows from which the columns of a record are joined side by side.
+// parallelRows is the number of rows from which the columns of records are concatenated in parallel.
 const parallelRows = 4096
 
-// keptJoins is how many results of Join are kept for a relation. Its readers are seldom all in the same step.
+// keptJoins is how many results of Join are cached for a relation. One is not enough, because its readers are seldom all in the same step.
 const keptJoins = 3
 
 // Joined is the deltas of consecutive chunks as one change. Its readers must not release or change them.
 type Joined struct {
 	Deltas Deltas
-	// derived has what readers have computed from the deltas for each other.
+	// derived caches the values that readers compute from the deltas: see Derive.
 	derived sync.Map
 }
 
@@ -132,7 +132,7 @@ func Concatenate(records []arrow.Record) (arrow.Record, error) {
 	return array.NewRecord(records[0].Schema(), columns, rows), nil
 }
 
-// JoinArrivals returns the Arrivals of consecutive chunks as they divide the joined rows of each stream.
+// JoinArrivals returns the Arrivals of consecutive chunks, with their row numbers adjusted to the joined rows of each stream.
 func JoinArrivals(chunks []*Chunk) []ivm.Append {
 	if len(chunks) == 1 {
 		return chunks[0].Arrivals
