@@ -15,8 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// A table that is behind in the heap falls behind here too. A second Writer takes its changes in the background until it has caught up,
-// which is later than the heap has.
+// A table that the applier writes in the background (see apply/background.go) falls behind in the column store too. A second Writer applies
+// its changes in the background until it has caught up, which happens after the heap has caught up.
 
 // Rest is the part of a tick that is applied in the background.
 type Rest struct {
@@ -26,11 +26,11 @@ type Rest struct {
 	columns *columnar.Background
 }
 
-// Background returns the job with whose end the column store has all ticks so far.
+// Background returns the last background job. Once it has ended, the column store has all ticks so far.
 func (c *Writer) Background() *workers.Job { return c.queue.Last() }
 
-// Divide comes before Apply. It takes the tables that are behind out of a tick, and returns nil if it has none. The caller must pass any
-// other result to Start.
+// Divide removes the tables that are behind from a tick and returns them, or nil if the tick has none. It is called before Apply. The
+// caller must pass a result that is not nil to Start.
 func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
 	isBehind := func(rel *catalog.Relation) bool { return rel != nil && c.behind[rel.ID] }
 	if slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isBehind(d.Before) }) {
@@ -83,7 +83,7 @@ func (r *Rest) Tables() []delta.RelationID {
 // IsLarge reports whether the changes are read from the heap.
 func (r *Rest) IsLarge() bool { return r.tick.Rest != nil && r.tick.Rest.IsLarge }
 
-// Abandon takes the place of Start after a failure.
+// Abandon is called instead of Start after a failure.
 func (r *Rest) Abandon(failure error) {
 	if r != nil {
 		r.columns.End(failure)
@@ -113,7 +113,7 @@ func (c *Writer) applyRest(ctx context.Context, t *tick.Tick, tables *heap.Snaps
 	return c.applyPartOf(ctx, t, t)
 }
 
-// editsPerTurn keep the column store from the other ticks for a few milliseconds.
+// editsPerTurn is the number of edits that a background job applies at once. They hold up the other ticks for a few milliseconds.
 const editsPerTurn = 2048
 
 // applyBehind is applyPartOf in the background.

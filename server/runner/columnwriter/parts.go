@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// partBytes ends a part of a table with wide rows earlier.
+// partBytes is the size at which a part of a table's changes ends, even if it has fewer than tick.PartRows rows.
 const partBytes = 8 << 20
 
 // applyParts applies the changes of a tick that is too large for memory to the column store and passes them on, one part
@@ -61,7 +61,7 @@ func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn 
 	add := func(ch heap.Difference) error {
 		if rows >= tick.PartRows || size > partBytes {
 			select {
-			case parts <- edits: // fn has then finished with spare
+			case parts <- edits: // once this send succeeds, fn has finished with spare
 			case <-stop:
 				return context.Canceled
 			}
@@ -91,7 +91,7 @@ func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn 
 	return fn(edits, true)
 }
 
-// applyPart applies the rows of a stream that are collected in rows, and empties that.
+// applyPart applies the stream rows that have been collected in rows, and empties rows.
 func (c *Writer) applyPart(ctx context.Context, t *tick.Tick, rows *tick.Changes) error {
 	d := rows.Delta(t.From, t.To)
 	c.notePart(d)

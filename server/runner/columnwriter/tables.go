@@ -40,7 +40,7 @@ func (c *Writer) decoderOf(rel *catalog.Relation) *tableDecoder {
 	return d
 }
 
-// decodeEdits adds to t.Deltas the edits of each table that a task reads.
+// decodeEdits adds to t.Deltas the edits of each table that a view reads.
 func (c *Writer) decodeEdits(t *tick.Tick) error {
 	for id, edits := range t.Edits {
 		rel, ok := t.Catalog.ByID(id)
@@ -65,7 +65,8 @@ func addEdits(t *tick.Tick, c *tick.Changes, edits []heap.Edit) error {
 	return nil
 }
 
-// columnEdits returns the change of a table's columns. exact says that the columns have just the rows from before the edits.
+// columnEdits returns the change that edits make to a table in the column store. exact says that the store has exactly the rows from before
+// the edits, so that a key without an old row needs no search.
 func (c *Writer) columnEdits(rel *catalog.Relation, edits []heap.Edit, exact bool) columnar.RelationChange {
 	d := c.decoderOf(rel)
 	return columnar.RelationChange{Relation: rel.ID, Rows: d.empty, Keys: [][]byte{}, Decode: d.decode, Edits: func(yield func(columnar.Edit) bool) {

@@ -20,7 +20,7 @@ import (
 type Readers interface {
 	// IsRead reports whether a view needs the changes that a relation has in the tick in progress.
 	IsRead(delta.RelationID) bool
-	// PassOn takes over some of those changes, which a number of appends have brought.
+	// PassOn takes ownership of some of those changes. appends is the number of appends that brought them.
 	PassOn(id delta.RelationID, d delta.Delta, appends int) error
 }
 
@@ -31,13 +31,14 @@ type Writer struct {
 	readers  Readers
 	notePart func(delta.Delta)
 	decoders map[delta.RelationID]*tableDecoder
-	// behind are the tables whose changes go through the queue. background is nil except in the Writers of its jobs.
+	// behind are the tables whose changes go through queue: see background.go. background is set only in the Writers that run the queue's
+	// jobs.
 	behind     map[delta.RelationID]bool
 	queue      *workers.Queue
 	background *columnar.Background
 }
 
-// New returns a writer of o.Columnar. notePart is told of the rows of a stream that are too many for the Deltas of their tick.
+// New returns a writer of o.Columnar. notePart is called with each part of a stream's rows that are too many for the Deltas of their tick.
 func New(o *tick.Options, replay tick.Replay, readers Readers, notePart func(delta.Delta)) *Writer {
 	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, notePart: notePart,
 		behind: map[delta.RelationID]bool{}, queue: workers.NewQueue(o.QueueBytes())}
