@@ -26,7 +26,7 @@ import (
 // checkpoint removes them from the journal. The column store flushes the heap first, so the Position of the heap alone decides which rows
 // survive a crash, as it does for all other views.
 type appendedRows struct {
-	// indexed has a copy of the rows while the view has indexes, which refer to that copy.
+	// indexed keeps a copy of the rows in the heap while the view has indexes, because their entries refer to rows in the heap.
 	indexed
 	// head includes the changes of the open batch. exists is false before the first batch, and after Drop.
 	head   head
@@ -34,12 +34,13 @@ type appendedRows struct {
 	// isIncomplete is set when the column store has lost rows that are not in the journal.
 	isIncomplete bool
 	columns      columnCopy
-	// recalled is the ordinal up to which Changes has read. The journal is empty up to trimmed, which belongs to Checkpoint's cleanups.
+	// recalled is the ordinal up to which Changes has read. trimmed is the ordinal up to which the journal is empty; only the cleanup
+	// functions of Checkpoint use it.
 	recalled, trimmed int64
 	chunk             []byte
 }
 
-// change precedes each change of the head.
+// change must be called before each change of the head. It creates the head if necessary, and notes that the column store is behind.
 func (a *appendedRows) change(at log.Position) {
 	if !a.exists {
 		a.o.Columnar.Discard(a.rel.ID)
@@ -171,7 +172,7 @@ func (a *appendedRows) findExpiredBefore(c columnar.RelationChange, b *Batch) (i
 	return max(before, firstKept), err
 }
 
-// Filter leaves the kept rows their Positions and their age. The view's readers see no change, as for a stream.
+// Filter preserves the Positions and the age of the rows that it keeps. The view's readers see no change, as for a stream.
 func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Record, int) bool, _ func(delta.Delta) error) error {
 	if err := a.copyOldest(ctx, b, math.MaxInt64, -1); err != nil {
 		return err
@@ -198,7 +199,7 @@ func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Rec
 
 func (a *appendedRows) Restart(ctx context.Context, b *Batch, isLost bool) (err error) {
 	a.change(b.Position())
-	if a.isIncomplete && a.rel.InHeap() { // The copy alone knows which rows it has.
+	if a.isIncomplete && a.rel.InHeap() { // Only the copy in the heap knows which rows it has.
 		err = a.retract(ctx, nil, func(d delta.Delta) error { return a.write(ctx, b, d, nil) })
 	} else {
 		err = a.copyOldest(ctx, b, math.MaxInt64, -1)
@@ -235,7 +236,7 @@ func (a *appendedRows) Stage(ctx context.Context, since log.Position, d delta.De
 	return a.extend(ctx, e)
 }
 
-// Adopt makes the staged rows durable before Define writes the head, because they are in no journal.
+// Adopt flushes the staged rows, because they are in no journal and must be durable before Define writes the head.
 func (a *appendedRows) Adopt(ctx context.Context, b *Batch) error {
 	if !a.exists {
 		return nil
@@ -251,7 +252,7 @@ func (a *appendedRows) Unstage() error {
 
 func (a *appendedRows) Resume() {}
 
-// Snapshot may have later rows in a replay, which a Reading leaves out.
+// Snapshot may include later rows during a replay. A Reading leaves those out.
 func (a *appendedRows) Snapshot(at log.Position, _ *version.Version) (*heap.Snapshot, *columnar.Snapshot, error) {
 	journal, err := a.o.Views.SnapshotAt(at)
 	if err != nil {
@@ -307,7 +308,8 @@ func (a *appendedRows) Restarted() log.Position { return a.head.Restarted }
 
 func (a *appendedRows) IsIncomplete() bool { return a.isIncomplete }
 
-// WithoutWeights returns a change of an append-only view with each row as often as its weight says. The caller releases the result.
+// WithoutWeights returns a change of an append-only view in which each row is repeated as often as its weight says. The caller releases the
+// result.
 func WithoutWeights(d delta.Delta) (delta.Delta, error) {
 	b, err := op.Unweighted(processors.Batch{Rows: d.Rows, Weights: d.Weights})
 	d.Rows, d.Weights = b.Rows, nil

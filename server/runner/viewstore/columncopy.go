@@ -14,12 +14,15 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
+// This file copies the committed rows of an append-only view to the column store: from memory after a small step, and otherwise from the
+// journal.
+
 // columnCopy says what the column store has of an append-only view.
 type columnCopy struct {
-	// isBehind says that it lacks a change, and copied is the ordinal up to which it has the rows.
+	// isBehind says that the column store lacks a change. copied is the ordinal up to which it has the rows.
 	isBehind bool
 	copied   int64
-	// fresh are the rows after copied, unless inJournal is set: they must be read from the journal then.
+	// fresh are the rows after copied. If inJournal is set, those rows must be read from the journal instead.
 	fresh      []columnar.Extension
 	freshBytes int
 	inJournal  bool
@@ -29,7 +32,7 @@ type columnCopy struct {
 
 func (c *columnCopy) useJournal() { c.fresh, c.inJournal = nil, true }
 
-// keepFresh saves Publish the decoding of rows from the journal, as long as they are few.
+// keepFresh keeps new rows in memory while they are few, so that Publish need not decode them from the journal.
 func (a *appendedRows) keepFresh(e columnar.Extension) {
 	c := &a.columns
 	c.freshBytes += processors.Batch{Rows: e.Rows}.Bytes()
@@ -119,7 +122,7 @@ func columnSchema(rel *catalog.Relation) *row.Schema {
 	return schema
 }
 
-// findAppended reads the heads, and removes the rows of backfills that never became a view.
+// findAppended loads the heads of the append-only views at the start, and removes the rows of backfills that never became a view.
 func (s *Store) findAppended() error {
 	o := s.o
 	o.Columnar.DeriveFrom(o.Views.Flush)

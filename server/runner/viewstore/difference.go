@@ -23,7 +23,8 @@ type Difference struct {
 	schema *row.Schema
 	tally  *spill.Tally
 	entry  []byte
-	// Ordered keeps rows that are only added in their order: their key is their number, which added counts.
+	// Ordered preserves the order in which rows are added, for a view whose rows are only ever added. Each row's key is then its sequence
+	// number, which added counts.
 	Ordered bool
 	added   uint64
 }

@@ -133,13 +133,14 @@ func (enc *encoder) encodeRun(d delta.Delta, run int) {
 	enc.encoded[run] = buf
 }
 
-// rowReader is peek for many rows of one record. It decides once for each column how its values are read.
+// rowReader is a faster Peek for many rows of one record. It decides once for each column how its values are read.
 type rowReader struct {
 	columns []columnReader
 	row     row.Row
 }
 
-// columnReader reads a column of integers, times or texts without nulls from the field of that name, and any other column from other.
+// columnReader reads one column. For a column without nulls, the matching field among integers, times and texts is set. Otherwise it reads
+// other.
 type columnReader struct {
 	integers []int64
 	times    []arrow.Timestamp

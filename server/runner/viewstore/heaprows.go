@@ -40,7 +40,7 @@ func (h *heapRows) Write(ctx context.Context, b *Batch, d delta.Delta) error {
 	return h.write(ctx, b, d, func(piece delta.Delta, e *encoder) { h.mirrors.apply(e, piece, b) })
 }
 
-// Expire finds nothing, because the circuit of a tier retracts its expired buckets itself.
+// Expire removes nothing, because the circuit of a tier (a downsampling view) retracts its expired buckets itself.
 func (h *heapRows) Expire(context.Context, *Batch, columnar.RelationChange) (bool, error) {
 	return false, nil
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// indexed is rows of a view in the heap of views, with their index entries. Both kinds of Rows build on it.
+// indexed stores rows of a view in the heap of views, with their index entries. Both implementations of Rows embed it.
 type indexed struct {
 	o      *tick.Options
 	rel    *catalog.Relation
@@ -71,7 +71,7 @@ func (r *indexed) retract(ctx context.Context, keep func(arrow.Record, int) bool
 	})
 }
 
-// buildIndexes gives the committed rows their entries in the indexes that the definition before lacks.
+// buildIndexes adds the entries of all committed rows to the indexes that the previous definition, before, lacks.
 func (r *indexed) buildIndexes(ctx context.Context, b *Batch, before *catalog.Relation) error {
 	w := &indexWriter{b: b, rel: r.rel, indexes: subtractIndexes(r.rel, before)}
 	if len(w.indexes) == 0 {
@@ -85,7 +85,7 @@ func (r *indexed) buildIndexes(ctx context.Context, b *Batch, before *catalog.Re
 	})
 }
 
-// dropIndexes removes the indexes that only the definition before has, with their faults.
+// dropIndexes removes the indexes that only the previous definition, before, has. It removes their faults too.
 func (r *indexed) dropIndexes(b *Batch, before *catalog.Relation) error {
 	for _, x := range subtractIndexes(before, r.rel) {
 		if err := dropEntries(b, x); err != nil {

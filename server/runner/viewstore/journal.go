@@ -14,7 +14,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file has the format in which the heap of views holds the newest rows of append-only views: see docs/internals/format/heap.md.
+// The journal of an append-only view holds the view's newest rows in the heap of views, until the column store has made them durable. This
+// file implements its format, which docs/internals/format/heap.md specifies.
 
 // headsIndex is the index of the heap that has the head of each append-only view.
 const headsIndex = version.Failures
@@ -23,7 +24,7 @@ const headsIndex = version.Failures
 type head struct {
 	// First is the ordinal of the oldest row that has not been removed, and Next that of the next row.
 	First, Next int64
-	// Birth and Restarted are those of columnar.Derived. The changes up to Lost cannot be read.
+	// Birth and Restarted are as in columnar.Derived. The changes up to Lost cannot be read.
 	Birth, Restarted, Lost log.Position
 }
 
@@ -89,7 +90,8 @@ func eachInChunk(rel *catalog.Relation, chunk []byte, fn func(row.Row) error) (e
 	return err
 }
 
-// entryHeader precedes the chunk in an entry of a view's journal, which is the index of the heap that has the view's id.
+// entryHeader precedes the chunk of rows in each entry of a view's journal. The journal is stored as an index of the heap, under the view's
+// id.
 type entryHeader struct {
 	// First is the ordinal of the first row, At the end of the tick that brought the rows, and Time their arrival in Unix microseconds.
 	First int64
@@ -97,7 +99,7 @@ type entryHeader struct {
 	Time  int64
 }
 
-// entryKey is the key of the entry whose last row precedes the ordinal end.
+// entryKey returns the key of the journal entry whose last row has the ordinal end-1.
 func entryKey(end int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(end)) }
 
 // errEnough ends a scan of a journal early.

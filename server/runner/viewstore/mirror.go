@@ -21,8 +21,8 @@ import (
 const (
 	// mirrorRows is the largest number of rows that a mirror writes to its store at once.
 	mirrorRows = 4096
-	// A mirror that no query reads is dropped after a number of changes: unreadFactor times the view's rows, plus
-	// unreadPieces times pieceRows. Beyond that, filling it again is cheaper than maintaining it.
+	// A mirror that no query reads is dropped after a number of changes: unreadFactor times the view's rows, plus unreadPieces times
+	// Options.PieceRows. Beyond that, filling it again is cheaper than maintaining it.
 	unreadFactor = 4
 	unreadPieces = 8
 )

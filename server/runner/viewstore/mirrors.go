@@ -16,8 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// mirrors holds the mirrors of all views, each of which belongs to the owner of its view's task. Their store takes no part in a replay: its
-// Positions only count its own writes. The heap has all rows, so a mirror can simply be dropped after an error.
+// mirrors holds the mirrors of all views (see mirror). Each is changed only by the goroutine that currently owns its view's task. Their
+// column store takes no part in a replay: its Positions are not the log's, and only count its own writes. The heap has all rows, so a
+// mirror can simply be dropped after an error.
 type mirrors struct {
 	o    *tick.Options
 	byID sync.Map
@@ -81,7 +82,8 @@ func (ms *mirrors) apply(enc *encoder, d delta.Delta, b *Batch) {
 	}
 }
 
-// AddMirror adds a view's complete mirror to a version. The caller owns the view, whose rows are those of the version.
+// AddMirror adds a view's complete mirror to a version. The caller must own the view's task, and the view must be at the version's
+// Position.
 func (s *Store) AddMirror(id delta.RelationID, to *version.Version) {
 	if m := s.mirrors.find(id); m != nil {
 		s.mirrors.dropOnError(m, m.publish(to))
@@ -91,8 +93,8 @@ func (s *Store) AddMirror(id delta.RelationID, to *version.Version) {
 // MirrorFill fills the mirror of one view in turns, between which the view may change.
 type MirrorFill struct{ mirror *mirror }
 
-// Continue fills for about the time of a turn. It reports false once the mirror is complete or has been dropped, and if the rows can have
-// no mirror.
+// Continue fills the mirror for about the duration turn, and reports whether more remains to do. It returns false once the mirror is
+// complete or has been dropped, and if the rows cannot have a mirror.
 func (f *MirrorFill) Continue(of Rows, turn time.Duration) bool {
 	h, ok := of.(*heapRows)
 	if !ok || !h.isResumed {
@@ -112,7 +114,8 @@ func (f *MirrorFill) Continue(of Rows, turn time.Duration) bool {
 	return false
 }
 
-// AddIdleMirrors adds the mirrors of the views that a new version has from the start. The next owner of its task drops a damaged mirror.
+// AddIdleMirrors adds to a new version the mirrors of the views that are already up to date in it. A damaged mirror is skipped, and is
+// dropped when its view next runs.
 func (s *Store) AddIdleMirrors(to *version.Version) {
 	for id, m := range s.mirrors.byID.Range {
 		if _, missing := to.Missing[id.(delta.RelationID)]; !missing {
@@ -130,7 +133,7 @@ func (ms *mirrors) mark(id delta.RelationID, at log.Position) {
 	}
 }
 
-// FlushMirrors makes the mirrors durable. A failure only loses them.
+// FlushMirrors makes the mirrors durable. A failure is only reported, because the mirrors can be rebuilt.
 func (s *Store) FlushMirrors() {
 	if err := s.o.Mirrors.Flush(); err != nil {
 		s.o.ReportDelay(err)

@@ -17,19 +17,21 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// Progress says how far the stored rows of a view have got. It is an index of the heap, so it is written in the batch of those rows and
-// needs no undo records: see docs/internals/format/heap.md.
+// Progress says how much of its input the stored rows of a view reflect, so that the view can resume from them without a checkpoint. It is
+// stored as an index of the heap, so it is written in the same batch as those rows and needs no undo records: see
+// docs/internals/format/heap.md.
 type Progress struct {
 	Stop
 	ivm.Progress
 }
 
-// Stop is zero while a view runs. Its Position in the heap then says which input it has taken, so an idle view writes nothing.
+// Stop records where a view stopped, and is zero while the view runs. The view's Position in the heap then says which input it has
+// processed, so an idle view writes nothing.
 type Stop struct {
-	// At is the Position up to which the view has taken all input. Beyond counts the rows that it has emitted of later input.
+	// At is the Position up to which the view has processed all input. Beyond counts the rows that it has emitted for later input.
 	At     log.Position
 	Beyond int64
-	// Interrupted and Failing are those of ivm.Resumption. Redefined says that the view has got another query since.
+	// Interrupted and Failing are as in ivm.Resumption. Redefined says that the view's query has been replaced since the stop.
 	Interrupted, Failing, Redefined bool
 }
 
@@ -43,7 +45,8 @@ const (
 
 func progressIndex(view delta.RelationID) delta.RelationID { return view | 3<<29 }
 
-// timesKey returns the key of the Stop and the Times from which a view has resumed at a Position. The zero Position gives the newest.
+// timesKey returns the key of the Stop and the Times from which a view resumed at a Position. The zero Position gives the key of the
+// newest.
 func timesKey(at log.Position) []byte {
 	if at.IsZero() {
 		return []byte{newestEntry}
@@ -51,7 +54,7 @@ func timesKey(at log.Position) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32([]byte{definedEntry}, at.Epoch), at.Sequence)
 }
 
-// ReadTimes returns a Progress without its crossings and failing events, or nil if the view has none. at is that of WriteTimes.
+// ReadTimes returns a Progress without its crossings and failing events, or nil if the view has none. For at, see WriteTimes.
 func ReadTimes(from heap.Reader, view delta.RelationID, at log.Position) (*Progress, error) {
 	value, found, err := from.GetIndex(progressIndex(view), timesKey(at))
 	if err != nil || !found {
@@ -126,8 +129,8 @@ func ResetProgress(b *Batch, view delta.RelationID) error {
 	return b.DeleteIndex(progressIndex(view), timesKey(log.Position{}))
 }
 
-// CountAfter returns the number of rows that a stream or an append-only view has got after a Position, and whether it has lost some of them.
-// A view whose rows were all replaced since cannot tell them from the others.
+// CountAfter returns the number of rows that a stream or an append-only view has received after a Position, and whether it has lost some of
+// them. A view whose rows have all been replaced since counts as having lost them.
 func (r *Reading) CountAfter(ctx context.Context, rel *catalog.Relation, after log.Position) (count int, lost bool, err error) {
 	var h head
 	if rel.AppendOnly {

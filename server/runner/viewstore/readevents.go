@@ -18,10 +18,11 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// ErrPastLost says that a replay cannot read a view as it was.
+// ErrPastLost says that a replay cannot read a view as it was at an earlier Position.
 var ErrPastLost = errors.New("the rows of an append-only view have been replaced since")
 
-// HeadOf returns the head that an append-only view has at the reading's Position. The journal still has all later rows.
+// HeadOf returns the head that an append-only view has at the reading's Position. It can leave out later rows because they are all still in
+// the journal.
 func (r *Reading) HeadOf(id delta.RelationID) (head, error) {
 	h, err := readHead(r.RowsOf(id), id)
 	if err != nil || !r.Ahead {
@@ -40,8 +41,8 @@ func (r *Reading) HeadOf(id delta.RelationID) (head, error) {
 	return h, err
 }
 
-// scanAppended is ScanInput for an append-only view. It yields the rows in their order: those in the column store, and then those that only the
-// journal has yet.
+// scanAppended is ScanInput for an append-only view. It yields the rows in order: first the rows in the column store, and then the rows
+// that are only in the journal so far.
 func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, columns []int, size int, yield func(processors.Batch) error) error {
 	h, err := r.HeadOf(rel.ID)
 	if err != nil || h.First >= h.Next {
@@ -66,7 +67,7 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 		return err
 	}
 	if of, ok := r.ColumnsOf(rel.ID); ok && of.Derived.Next > next {
-		absent := func(column int) bool { return column >= of.Schema.NumFields() } // the running tick has added it
+		absent := func(column int) bool { return column >= of.Schema.NumFields() } // the current tick has added the column
 		first, named := of.Derived.Next-of.Rows, row.ArrowSchema(schema)
 		err := of.Read(ctx, slices.DeleteFunc(slices.Clone(columns), absent), func(rec arrow.Record) error {
 			arrays := slices.Clone(rec.Columns())

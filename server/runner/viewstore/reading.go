@@ -30,7 +30,7 @@ type Reading struct {
 	// RowsOf returns the heap that has a view, and ColumnsOf is version.Version.Columns.
 	RowsOf    func(delta.RelationID) heap.Reader
 	ColumnsOf func(delta.RelationID) (*columnar.Relation, bool)
-	// Undone is set when tables is reconstructed from undo records. Its indexes cannot be used then.
+	// Undone is set when Tables is reconstructed from undo records. Its indexes cannot be used then.
 	Undone bool
 	// Ahead is set when streams and append-only views may have rows from after the Position.
 	Ahead bool
@@ -43,7 +43,7 @@ func ReadingOf(v *version.Version) *Reading {
 	return &Reading{At: v.At, Now: v.Time, Catalog: v.Catalog, Tables: v.Tables, RowsOf: rowsOf, ColumnsOf: v.Columns}
 }
 
-// ReadViews calls fn with a reading that has only the views, as a heap has them. It needs no version.
+// ReadViews calls fn with a Reading of only the views, as the heap reader views sees them. It needs no version.
 func ReadViews(o *tick.Options, views heap.Reader, fn func(*Reading) error) error {
 	snap, err := o.Columnar.DerivedSnapshot()
 	if err != nil {
@@ -53,7 +53,8 @@ func ReadViews(o *tick.Options, views heap.Reader, fn func(*Reading) error) erro
 	return fn(&Reading{RowsOf: func(delta.RelationID) heap.Reader { return views }, ColumnsOf: snap.Relation})
 }
 
-// ReadPast calls fn with the relations as of the newest checkpoint, which has a catalog, a Position and a time. It needs no version.
+// ReadPast calls fn with a Reading of the relations as of the newest checkpoint, whose catalog, Position and time are snap, at and now. It
+// needs no version.
 func ReadPast(o *tick.Options, snap *catalog.Snapshot, at log.Position, now time.Time, fn func(*Reading) error) error {
 	if at.Less(o.Tables.UndoFloor()) || at.Less(o.Views.UndoFloor()) {
 		return ErrPastLost

@@ -18,26 +18,27 @@ import (
 // Batch has the writes of one step of one view.
 type Batch struct {
 	*heap.Batch
-	// At and Arrival date the rows that an append-only view gets. Arrival is in Unix microseconds.
+	// At and Arrival are the Position and the time that are recorded for the new rows of an append-only view. Arrival is in Unix
+	// microseconds.
 	At      log.Position
 	Arrival int64
 	// ChangesFaults is set once the view's faults have been written.
 	ChangesFaults bool
 }
 
-// Rows are the stored rows of one materialized view, with their indexes. They belong to the owner of the view's task. No method keeps or
-// releases a delta that it is given, and a delta that it passes to a callback is valid only during the call.
+// Rows are the stored rows of one materialized view, with their indexes. Only the goroutine that currently owns the view's task uses them.
+// No method keeps or releases a delta that it is given, and a delta that it passes to a callback is valid only during the call.
 type Rows interface {
-	// Define adapts the rows to a definition, before the batch changes them. before is nil for a new view. b is nil if the heap has the
-	// step already.
+	// Define adapts the rows to a new definition, before the batch changes them. before is nil for a new view. b is nil in a replay of a
+	// step that the heap already has.
 	Define(ctx context.Context, b *Batch, before, after *catalog.Relation) error
-	// Write applies a change. Its retractions come first, and are of stored rows.
+	// Write applies a change. Its retractions must come first, and must be of stored rows.
 	Write(ctx context.Context, b *Batch, d delta.Delta) error
 	// Expire removes the rows that are older than an expiration allows, and reports whether there were any. Readers see no change.
 	Expire(ctx context.Context, b *Batch, expiration columnar.RelationChange) (bool, error)
 	// Filter keeps the rows that keep accepts, or none if it is nil. It passes to removed the change that the view's readers see.
 	Filter(ctx context.Context, b *Batch, keep func(rec arrow.Record, i int) bool, removed func(delta.Delta) error) error
-	// Restart removes all rows. With isLost, nobody may read the earlier changes any more.
+	// Restart removes all rows. With isLost, the earlier changes become unreadable too.
 	Restart(ctx context.Context, b *Batch, isLost bool) error
 	// Drop removes the rows, indexes and faults.
 	Drop(b *Batch) error
@@ -47,15 +48,16 @@ type Rows interface {
 	Adopt(ctx context.Context, b *Batch) error
 	Unstage() error
 
-	// Resume is called when a replay has reached the stored rows, before they first change. Further calls do nothing.
+	// Resume is called when a replay has reached the Position of the stored rows, before they first change. Further calls do nothing.
 	Resume()
 	// Publish makes the committed batches readable, and reports whether earlier snapshots lack anything.
 	Publish(ctx context.Context) (bool, error)
-	// Snapshot returns snapshots that have the view at a Position. columns may be nil. to takes over what else they need.
+	// Snapshot returns snapshots that have the view at a Position. columns may be nil. The version to takes ownership of any other snapshot
+	// that they depend on.
 	Snapshot(at log.Position, to *version.Version) (rows *heap.Snapshot, columns *columnar.Snapshot, err error)
-	// Changes passes to yield, in pieces, what the batches in (from, to] have written. A replay asks for rising ranges.
+	// Changes passes to yield, in pieces, what the batches in (from, to] have written. A replay asks for ascending ranges.
 	Changes(from, to log.Position, yield func(delta.Delta) error) error
-	// Checkpoint says that all stores are about to be durable at a Position. Once they are, any goroutine calls cleanup.
+	// Checkpoint announces that all stores are about to be durable at a Position. Once they are, cleanup is called, from any goroutine.
 	Checkpoint(at log.Position) (cleanup func() error)
 
 	// Restarted returns the Position of the last Restart that Changes does not show.
@@ -95,7 +97,7 @@ func (s *Store) Rows(rel *catalog.Relation) Rows {
 	return a
 }
 
-// flushChanges passes the collected rows to yield if there are at least so many.
+// flushChanges passes the rows collected in c to yield, unless there are fewer than least.
 func flushChanges(c *tick.Changes, least int, yield func(delta.Delta) error) error {
 	if c.Rows.Len() < least {
 		return nil

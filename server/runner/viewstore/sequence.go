@@ -15,12 +15,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Sequence is the result of an append-only view that is computed within a tick, in its order. It spills to disk when it is large.
+// Sequence collects, in order, the result of an append-only view that is computed within one tick. It spills to disk when it is large.
+// Match compares it with the stored rows, so that only the new rows need to be written.
 type Sequence struct {
 	o      *tick.Options
 	rel    *catalog.Relation
 	schema *row.Schema
-	// chunks has the rows, each chunk after the number of the row that follows it.
+	// chunks has the rows in chunks. Each chunk is prefixed with the number of the first row after it, so the chunks sort in order.
 	chunks *spill.Tally
 	open   []byte
 	rows   uint64
@@ -39,7 +40,7 @@ func NewSequence(o *tick.Options, rel *catalog.Relation) *Sequence {
 // PrepareMatch must precede the first row of a sequence that Match will compare.
 func (s *Sequence) PrepareMatch() { s.hashes = s.o.Tally() }
 
-// IsStored reports whether Match has found all rows.
+// IsStored reports whether Match has found all computed rows among the stored rows.
 func (s *Sequence) IsStored() bool { return s.rows == s.stored.GetCardinality() }
 
 // IsInterleaved reports whether a new row precedes a row that Match has found.
@@ -95,7 +96,8 @@ func (s *Sequence) endChunk() error {
 	return err
 }
 
-// Match finds the computed rows that the view has stored after its first skip rows, and reports whether it has stored others too.
+// Match marks the computed rows that the view has already stored, ignoring its first skip stored rows. others reports that the view also
+// has stored rows that were not computed.
 func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (others bool, err error) {
 	var encoded, current []byte
 	err = from.EachStored(ctx, s.rel, func(r row.Row, weight int64) error {
