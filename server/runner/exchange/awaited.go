@@ -8,28 +8,30 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Only committed records of a sharded stream reach the log, so the shards would take a partition with an open transaction for silent. The
-// writer asks the Kafka cluster instead. Its announcements are in the log, so a replay needs no such answer.
+// Only committed records of a sharded stream reach the log, so the shards would mistake a partition with an open transaction for an idle
+// one, and move the watermark past its records. The writer therefore asks the Kafka cluster which partitions have such records. Its
+// announcements of watermarks are in the log, so a replay need not ask.
 
 // awaitingLog is a log over a Kafka cluster: see external.Log.UpdateAwaited.
 type awaitingLog interface {
 	UpdateAwaited(ctx context.Context, topics []log.TopicID, awaited map[log.Partition]int64, committed bool) (arrived bool, _ error)
 }
 
-// awaited has the partitions that are not silent, because the log has yet to get some of their records.
+// awaited has the partitions that must not count as idle, because some of their records have not reached the log yet.
 type awaited struct {
 	offsets map[log.Partition]int64
 	asked   time.Time
-	// hasArrived says that the next survey must be of a new cut, which has records that are no longer awaited.
+	// hasArrived says that awaited records have arrived, so the next survey needs a new cut that includes them.
 	hasArrived bool
 }
 
-// updateAwaited precedes the survey of a round. The first round of a writer also awaits what was produced while there was none.
+// updateAwaited refreshes e.awaited before the survey of a round. A writer's first round also awaits the records that were produced while
+// there was no writer.
 func (e *exchange) updateAwaited(ctx context.Context) error {
 	a := &e.awaited
 	if l, ok := e.Log.(awaitingLog); ok && time.Since(a.asked) >= clockEvery {
 		if topics := findWatermarked(e.Catalog.Current()); len(topics) > 0 {
-			arrived, _ := l.UpdateAwaited(ctx, topics, a.offsets, a.asked.IsZero()) // A broker that cannot tell must not stop all windows.
+			arrived, _ := l.UpdateAwaited(ctx, topics, a.offsets, a.asked.IsZero()) // An unresponsive broker must not stop all windows.
 			a.hasArrived = a.hasArrived || arrived
 		}
 		a.asked = time.Now()

@@ -19,8 +19,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// copyViews brings the partial results of some groups to the survey's cut. If that fails, it copies each view by itself, so that a view whose
-// rows the log refuses fails alone.
+// copyViews brings the partial results of some groups up to the survey's cut, in one transaction. If that fails, it copies each view in its
+// own transaction, so that a view whose rows the log refuses fails alone.
 func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, through map[int64]log.Position) error {
 	partials, ok := s.Version.Catalog.Partials()
 	if !ok {
@@ -50,7 +50,7 @@ func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, thr
 	return nil
 }
 
-// refusal is why the rows of a view could not be copied at a time.
+// refusal records why and when the rows of a view could not be copied.
 type refusal struct {
 	trouble version.Trouble
 	at      time.Time
@@ -64,7 +64,7 @@ func newRefusal(err error) refusal {
 	return refusal{version.Trouble{Stopped: reason}, time.Now()}
 }
 
-// passes reports whether an error is of the moment, and not of a view.
+// passes reports whether an error is transient, as opposed to caused by a particular view.
 func passes(err error) bool {
 	return errors.Is(err, dist.ErrLost) || errors.Is(err, context.Canceled) ||
 		slices.Contains([]errs.Kind{errs.Unavailable, errs.Canceled, errs.Unknown, errs.NotFound}, errs.KindOf(err))
@@ -77,8 +77,8 @@ type copier struct {
 	partials *catalog.Relation
 	through  map[int64]log.Position
 	tx       *txn.Tx
-	parts    []delta.RelationID // that the transaction has copied
-	// put reuses key and values, of which the transaction keeps nothing.
+	parts    []delta.RelationID // the parts that the transaction has copied
+	// key and values are buffers that put reuses. The transaction keeps no reference to them.
 	key    []byte
 	values row.Row
 }
@@ -107,6 +107,7 @@ func (c *copier) commit(ctx context.Context, views []*catalog.Relation) error {
 	return err
 }
 
+// copyView copies the parts of one view, unless a shard cannot compute them, and updates the view's Progress.
 func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 	snap, id := c.survey.Version.Catalog, version.ProgressPart(view)
 	before, err := version.ProgressOf(snap, c.Tables, view)
@@ -140,6 +141,6 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 }
 
 func (c *copier) putProgress(id int64, p version.Progress) error {
-	encoded, _ := json.Marshal(p) // numbers and texts
+	encoded, _ := json.Marshal(p) // cannot fail for numbers and texts
 	return c.putIfChanged(partial{table: c.partials, part: id, row: encoded})
 }

@@ -22,56 +22,58 @@ import (
 )
 
 const (
-	// lookEvery is how often an idle exchange looks for its first view, and how long it pauses after a failed round.
+	// lookEvery is how often an idle exchange checks whether a view needs it, and how long it pauses after a failed round.
 	lookEvery = 200 * time.Millisecond
-	// clockEvery is how often the log's time moves while a watermark waits for a silent partition.
+	// clockEvery is how often a cut is appended to advance the log's time while a watermark waits for an idle partition.
 	clockEvery = 500 * time.Millisecond
-	// Every node applies each exchanged row. The pause after a round grows by rowPause for each row, up to maxPause, so that a group that
-	// changes all the time is sent less often.
+	// The pause after a round grows by rowPause for each row written, up to maxPause. Every node must apply each exchanged row, so an
+	// aggregate group that changes all the time is sent less often.
 	minPause, rowPause, maxPause = 20 * time.Millisecond, 200 * time.Microsecond, 3 * time.Second
 	// A large row counts once more for each rowBytes.
 	rowBytes = 1 << 10
-	// retryEvery is how long the rounds leave out a view whose rows the log has refused.
+	// retryEvery is how long the rounds skip a view whose rows the log has refused.
 	retryEvery = 3 * time.Second
-	// slowAfter is the lag at which a round goes on without a view, and how often the exchange then looks whether the view has caught up.
+	// slowAfter is the lag at which a round continues without a view, and how often the exchange then checks whether the view has caught
+	// up.
 	slowAfter = 100 * time.Millisecond
 )
 
-// Options are the parts of the writer that the exchange works with. Log and Sequencer are those of its term.
+// Options are the components of the writer that the exchange uses. Log and Sequencer belong to the writer's current term.
 type Options struct {
 	Log       log.Log
 	Sequencer *txn.Sequencer
 	Catalog   *catalog.Catalog
 	Tables    *heap.Store
 	Versions  *views.Latest[*version.Version]
-	// Shards is nil on a node that is no member of a sharded cluster.
+	// Shards is nil on a node that is not a member of a sharded cluster.
 	Shards *dist.Cluster
 	Feed   *feed.Feed
 	Tally  func() *spill.Tally
 	Clock  clock.Clock
 	// Exempt returns the views that are too slow to end a step at each of the exchange's cuts.
 	Exempt func() []delta.RelationID
-	// Failed is told why a round has failed, or nil after one that has not.
+	// Failed is called after each round with its error, or with nil if it succeeded.
 	Failed func(error)
 }
 
 type exchange struct {
 	Options
-	// copied has the cut at which the table last got the rows of each part, from a set of so many shards.
+	// copied has, for each part, the cut at which its rows were last copied to the table. shards is the number of shards at that time.
 	copied map[delta.RelationID]log.Position
 	shards int
-	// refused has those views, by version.ProgressPart, whose rows the log has lately refused.
+	// refused has the views whose rows the log has recently refused, by version.ProgressPart.
 	refused map[int64]refusal
 	// swept is the last catalog for which the table had no rows of dropped views.
 	swept *catalog.Snapshot
-	// at is the cut of the last round, and written counts that round's rows. waits says that time alone may move a watermark.
+	// at is the cut of the last round, and written counts that round's rows. waits says that the passing of time alone may move a
+	// watermark.
 	at      log.Position
 	written int
 	waits   bool
 	awaited awaited
 	// quietSince is when awaitNews has last found or appended a cut.
 	quietSince time.Time
-	// groups are those of the catalog grouped.
+	// groups is the result of findGroups for the catalog snapshot grouped.
 	groups  []group
 	grouped *catalog.Snapshot
 	// behind are the surveys that wait for slow views.
@@ -110,7 +112,8 @@ func Run(ctx context.Context, o Options) error {
 	return nil
 }
 
-// awaitNews returns when there is a later cut, or when it is time to look at the slow views.
+// awaitNews returns when there is a cut after e.at, or when it is time to check the slow views. It appends a cut itself if a watermark
+// waits for time to pass.
 func (e *exchange) awaitNews(ctx context.Context) {
 	patience := clockEvery
 	if len(e.behind) > 0 {
@@ -127,7 +130,7 @@ func (e *exchange) awaitNews(ctx context.Context) {
 			return
 		}
 		if e.waits && time.Since(e.quietSince) >= clockEvery || !timedOut {
-			if at, err := e.appendCut(ctx, nil); err == nil { // the next round reports a log that fails
+			if at, err := e.appendCut(ctx, nil); err == nil { // the next round reports a failing log
 				e.at, e.quietSince = at, time.Now()
 			}
 			return
@@ -185,8 +188,8 @@ func (e *exchange) forgetBehind() {
 	e.behind = nil
 }
 
-// findThrough returns the Position up to which the first stage of each Exchanged view has its input, by version.ProgressPart. That is
-// before the version for a view that reads another such view.
+// findThrough returns, by version.ProgressPart, the Position up to which the first stage of each Exchanged view has received its input. For
+// a view that reads another Exchanged view, that may be before the version's Position.
 func (e *exchange) findThrough(v *version.Version) (map[int64]log.Position, error) {
 	all := map[int64]log.Position{}
 	for _, view := range v.Catalog.Relations() {

@@ -14,7 +14,8 @@ func (g group) overlaps(other group) bool {
 	return slices.ContainsFunc(g, func(id delta.RelationID) bool { return slices.Contains(other, id) })
 }
 
-// findGroups divides the views that the shards maintain. Exchanged views are together if they have a sharded source, or a reader, in common.
+// findGroups divides the views that the shards maintain into groups. Exchanged views are in one group if they have a sharded source or a
+// reader in common.
 func findGroups(snap *catalog.Snapshot) (groups []group) {
 	joined := map[delta.RelationID]delta.RelationID{}
 	root := func(id delta.RelationID) delta.RelationID {
@@ -50,7 +51,7 @@ func findGroups(snap *catalog.Snapshot) (groups []group) {
 	return groups
 }
 
-// findViews returns the definitions of the views of some groups, as far as they exist.
+// findViews returns the definitions of the views in some groups, leaving out the views that snap lacks.
 func findViews(snap *catalog.Snapshot, groups ...group) (views []*catalog.Relation) {
 	for _, id := range slices.Concat(groups...) {
 		if view, ok := snap.ByID(id); ok {

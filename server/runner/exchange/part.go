@@ -16,7 +16,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// copyPart writes the changes of a part since its last copy. Without one, it compares all rows. committed is the view's Progress.
+// copyPart writes the changes of a part since its last copy. If this writer has not copied the part yet, it compares all rows instead.
+// committed is the view's stored Progress.
 func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined catalog.ViewPart, committed version.Progress) error {
 	c.parts = append(c.parts, part.ID)
 	to := destination{table: c.survey.Version.Catalog.TableOf(defined), part: defined}
@@ -31,7 +32,8 @@ func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined c
 	return err
 }
 
-// readPart calls fn with each shard's changes of a part after a cut, and with their column key. fn borrows both.
+// readPart calls fn with each shard's changes of a part after the cut from, each with its value for the table's column "key". Both
+// arguments are valid only during the call.
 func (c *copier) readPart(ctx context.Context, part *catalog.Relation, from log.Position, fn func(key []byte, change feed.ShardChange) error) (err error) {
 	var key []byte
 	for shard := 0; shard < c.survey.Size() && (shard == 0 || part.Spread != nil) && err == nil; shard++ {
@@ -64,7 +66,8 @@ func (d *destination) place(key, encoded []byte) (p partial, err error) {
 	return p, nil
 }
 
-// putChange writes the change of one row. If the row has got another shard key, that is a delete in one partition and an insert in another.
+// putChange writes the change of one row. If the row's shard key has changed, that may be a delete in one partition and an insert in
+// another.
 func (c *copier) putChange(to *destination, key []byte, change feed.ShardChange) (err error) {
 	var before, after partial
 	if len(change.After) > 0 {
@@ -139,7 +142,7 @@ func appendEntry(entry []byte, p partial) []byte {
 
 // putDifference writes the new rows among the sorted entries of a part, and deletes the old rows that none of them replaces.
 func (c *copier) putDifference(of partial, each func(func(entry []byte, sum int64) error) error) error {
-	// pending is the last key's row, which is written once the entries of that key have ended.
+	// pending is the row for the current key. It is written after the last entry of that key.
 	var pending *partial
 	err := each(func(entry []byte, sum int64) error {
 		d := varint.NewDecoder(entry)

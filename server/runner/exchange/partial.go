@@ -19,15 +19,16 @@ type partial struct {
 	key   []byte
 	// row is empty for a delete.
 	row []byte
-	// partition belongs to the primary key of the sharded table. It is 0 in the other one.
+	// partition is part of the primary key of the sharded table of partial results. It is 0 in the unsharded table.
 	partition int32
 }
 
-// keyBytes is how much of a row's key in its shard the column key repeats.
+// keyBytes is the length of the prefix of a row's key that appendKey keeps as it is.
 const keyBytes = 32
 
-// appendKey appends the column key: the row's key, with a hash for the end of a long key; the shard; and the row's number among equal rows.
-// It keeps the order of the groups, so new time buckets go to the end of the table.
+// appendKey appends the value of the table's column "key". It consists of the row's key, with a hash in place of the end of a long key; the
+// shard; and the row's number among equal rows. It preserves the order of the aggregate groups, so new time buckets go to the end of the
+// table.
 func appendKey(key []byte, shard int, change feed.ShardChange) []byte {
 	key = append(key, change.Key[:min(len(change.Key), keyBytes)]...)
 	if len(change.Key) > keyBytes {
@@ -73,7 +74,8 @@ func (c *copier) put(p partial) error {
 	return c.tx.Write(change)
 }
 
-// putIfChanged is put for a row of the table that every node has. It keeps an idle exchange from writing.
+// putIfChanged is put for a row of the unsharded table, which this node can read. It skips an unchanged row, so that an idle exchange
+// writes nothing.
 func (c *copier) putIfChanged(p partial) error {
 	stored, found, err := c.Tables.Get(p.table.ID, rows.Key(nil, p.table, p.appendValues(nil)))
 	if err != nil {

@@ -21,18 +21,21 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file reads the rows that the tables of partial results already have: from the local heap for the unsharded table, and from the
+// shards for the sharded table. The exchange needs them to compare a part with its table, and to delete the rows of dropped views.
+
 // messageBytes is the size at which a shard sends the stored rows that it has gathered.
 const messageBytes = 256 << 10
 
-// partRange has the values of the column part from one to before another.
+// partRange is the range [From, To) of values of the column "part".
 type partRange struct{ From, To int64 }
 
-// firstKey returns the lowest heap key of a part's rows whose column key is at least key.
+// firstKey returns the lowest heap key of a part's rows whose column "key" is at least key.
 func firstKey(table *catalog.Relation, part int64, key []byte) []byte {
 	return rows.KeyOf(nil, table, []row.Value{row.NewInt(part), row.NewBytes(key)})
 }
 
-// scanHeap calls fn with the rows of a table from one result of firstKey to before another. fn borrows the stored form.
+// scanHeap calls fn with the rows of a table in [from, to), which are results of firstKey. stored is valid only during the call.
 func scanHeap(tables heap.Reader, table *catalog.Relation, from, to []byte, fn func(p partial, stored []byte) error) (err error) {
 	it := tables.Scan(table.ID, from, to, false)
 	for err == nil && it.Next() {
@@ -54,7 +57,7 @@ func scanRanges(tables heap.Reader, table *catalog.Relation, parts []partRange, 
 	return nil
 }
 
-// scanParts calls fn with the rows that a table has of some parts. The shards supply those of the sharded table, as of the survey's cut.
+// scanParts calls fn with a table's rows for some parts. The rows of the sharded table come from the shards, as of the survey's cut.
 func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partial) error) error {
 	if _, sharded := table.ShardKey(); sharded {
 		return c.askShards(ctx, table, parts, fn)
@@ -63,7 +66,7 @@ func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts [
 }
 
 func (c *copier) askShards(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partial) error) error {
-	request, _ := json.Marshal(parts) // numbers
+	request, _ := json.Marshal(parts) // cannot fail for numbers
 	for shard := range c.survey.Size() {
 		err := c.survey.Ask(ctx, shard, StoredRows(c.Shards.Shard()), request, func(message []byte) error {
 			for d := varint.NewDecoder(message); !d.Done(); {
@@ -88,7 +91,7 @@ func (c *copier) askShards(ctx context.Context, table *catalog.Relation, parts [
 	return nil
 }
 
-// StoredRows is the stream with which a node of a shard tells the writer its rows of the sharded table of partial results.
+// StoredRows returns the stream with which a shard's node sends the writer its rows of the sharded table of partial results.
 func StoredRows(shard log.Shard) dist.Stream {
 	return dist.Stream{Method: "exchange.Stored", Answer: func(ctx context.Context, held dist.Version, request []byte, send func([]byte) error) error {
 		var parts []partRange
@@ -159,7 +162,7 @@ func (c *copier) removeDropped(ctx context.Context) error {
 	return nil
 }
 
-// findDropped returns the values of the column part that belong to nothing in a catalog.
+// findDropped returns the ranges of values of the column "part" that belong to no part or view in a catalog.
 func findDropped(snap *catalog.Snapshot) (dropped []partRange) {
 	living := []int64{math.MinInt64, math.MaxInt64}
 	for _, rel := range snap.WithInternal() {

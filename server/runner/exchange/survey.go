@@ -13,17 +13,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// survey is a cut that all shards hold until some views have been exchanged at it. A slow view stays with its survey while the others go on
-// with later ones, because it would never have reached the newest cut.
+// survey is a cut whose version all shards keep open until some views have been exchanged at it. A slow view stays with its survey while
+// the other views move on to later surveys, because the slow view might never reach the newest cut.
 type survey struct {
 	*dist.Team
 	// groups have the views that are yet to be exchanged, and status is the shards' last answer about them.
 	groups []group
 	status map[delta.RelationID]dist.ViewStatus
-	// awaited is the exchange's at the cut. Records that have arrived since then are not in the status.
+	// awaited is a copy of exchange.awaited at the cut. Records that have arrived since then are not in the status.
 	awaited awaited
-	// through is nil until the watermarks of the groups have been announced. They are those of an earlier survey, so that is how far the input
-	// has taken effect: see findThrough.
+	// through is nil until the watermarks of the groups have been announced. It is then the result of findThrough for the earlier survey
+	// from which those watermarks came, because the input has taken effect only that far.
 	through map[int64]log.Position
 }
 
@@ -41,7 +41,7 @@ func (e *exchange) convene(ctx context.Context) (*survey, error) {
 	return &survey{Team: team, awaited: awaited{offsets: maps.Clone(e.awaited.offsets)}}, nil
 }
 
-// resume continues the surveys that wait for slow views. A view with another definition, or in another set of shards, begins again.
+// resume continues the surveys that wait for slow views. A view starts over if its definition or the number of shards has changed.
 func (e *exchange) resume(ctx context.Context) error {
 	for range len(e.behind) {
 		s, now := e.behind[0], e.Catalog.Current()
@@ -60,7 +60,7 @@ func (e *exchange) resume(ctx context.Context) error {
 	return nil
 }
 
-// isBehind reports whether a view of a group is in one of those surveys.
+// isBehind reports whether a view of g is in a survey that waits for slow views.
 func (e *exchange) isBehind(g group) bool {
 	return slices.ContainsFunc(e.behind, func(s *survey) bool { return slices.ContainsFunc(s.groups, g.overlaps) })
 }
@@ -79,7 +79,7 @@ func (e *exchange) advance(ctx context.Context, s *survey, patience time.Duratio
 	return err
 }
 
-// takeReady asks the shards, and removes the groups of which no view is behind.
+// takeReady asks the shards for the status of the survey's views. It removes and returns the groups in which no view is behind.
 func (s *survey) takeReady(ctx context.Context, c *catalog.Catalog, patience time.Duration) (ready []group, err error) {
 	snap := s.Version.Catalog
 	request := dist.StatusRequest{Only: findInShards(snap, s.groups...), Patience: patience}
@@ -100,7 +100,8 @@ func (s *survey) takeReady(ctx context.Context, c *catalog.Catalog, patience tim
 	return ready, nil
 }
 
-// exchangeReady copies the rows of some groups. If their watermarks have moved, it announces those, and leaves the rows to a survey of that cut.
+// exchangeReady copies the rows of some groups. If their watermarks have moved, it first announces the watermarks in a new cut, and copies
+// the rows in a survey of that cut.
 func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) error {
 	if s.through != nil {
 		return e.copyViews(ctx, s, ready, s.through)
@@ -110,7 +111,7 @@ func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) 
 		return err
 	}
 	list := e.announcements(s, ready)
-	if list == nil || log.HasOlderMembers(e.Log) { // they would not obey
+	if list == nil || log.HasOlderMembers(e.Log) { // members of an earlier release would ignore announcements
 		return e.copyViews(ctx, s, ready, through)
 	}
 	at, err := e.appendCut(ctx, list)
@@ -126,6 +127,7 @@ func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) 
 	return e.advance(ctx, next, slowAfter)
 }
 
+// announcements returns the watermarks to announce for some groups, and sets e.waits if one of them waits for time to pass.
 func (e *exchange) announcements(s *survey, ready []group) (all []ivm.Announcement) {
 	for _, id := range findInShards(s.Version.Catalog, ready...) {
 		if status := s.status[id]; status.Trouble.Stopped == "" { // a stopped view has not seen its shard's partitions
