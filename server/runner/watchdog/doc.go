@@ -1,5 +1,5 @@
-// Package watchdog knows which steps of views are slow. It cancels one whose view the log drops or replaces later, and ends the wait of a
-// request behind one.
+// Package watchdog tracks the slow steps of views. It cancels a slow step if a later append drops or replaces its view, and it limits how
+// long a request waits behind a slow step.
 //
 // The package deliberately does not know what a step computes.
 package watchdog

@@ -39,13 +39,13 @@ type Watchdog struct {
 		// offset up to which the catalog's topic has been read.
 		newest map[delta.RelationID]laterRecord
 		read   int64
-		// pruned have left newest. A replay may still meet them.
+		// pruned are the relations that a prune record has removed from newest. A replay may still run their steps.
 		pruned []delta.RelationID
 	}
 }
 
-// laterRecord is a record of the catalog. isConsequence says that it follows from a change of the view's inputs, or from an erasure. Nobody
-// has then given up the view, and its readers would fail if a step were canceled.
+// laterRecord is a record of the catalog. isConsequence says that it results from a change of the view's inputs, or from an erasure. The
+// view is then still wanted, and its readers would fail if a step were canceled.
 type laterRecord struct {
 	*catalog.Record
 	isConsequence bool
@@ -159,7 +159,7 @@ func (w *Watchdog) pruneLocked(ids []delta.RelationID) {
 	}
 }
 
-// isConsequence returns laterRecord.isConsequence, given the records of the same commit.
+// isConsequence computes laterRecord.isConsequence for r. all are the records of the same commit.
 func isConsequence(r *catalog.Record, all []*catalog.Record) bool {
 	changesInputs := slices.ContainsFunc(all, func(other *catalog.Record) bool {
 		return other.Erasure != nil || !other.Dropped && (other.Type != nil || other.Relation != nil && other.Relation.Kind != catalog.MaterializedView && other.Relation.Kind != catalog.Rejected)
@@ -168,8 +168,8 @@ func isConsequence(r *catalog.Record, all []*catalog.Record) bool {
 	return changesInputs && isKept
 }
 
-// findStalled returns a view that counts accepts and whose current step has run for at least
-// patience. It returns nil if there is none.
+// findStalled returns a view whose current step has kept readers waiting for at least patience, and for which counts returns true. It
+// returns nil if there is none.
 func (w *Watchdog) findStalled(patience time.Duration, counts func(*catalog.Relation) bool) *catalog.Relation {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -181,7 +181,7 @@ func (w *Watchdog) findStalled(patience time.Duration, counts func(*catalog.Rela
 	return nil
 }
 
-// Interrupt cancels the steps that have run for at least patience.
+// Interrupt cancels the steps that have kept readers waiting for at least patience.
 func (w *Watchdog) Interrupt(patience time.Duration, cause error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
