@@ -23,7 +23,7 @@ const PublicID delta.RelationID = 2200
 // Catalog applies catalog records in log order and publishes a Snapshot after each.
 type Catalog struct {
 	current atomic.Pointer[Snapshot]
-	losses  atomic.Pointer[Losses] // nil: none
+	losses  atomic.Pointer[Losses] // nil if the node has lost no rows
 	mu      struct {
 		sync.Mutex
 		system   []*Relation
@@ -67,7 +67,7 @@ func New(system ...*Relation) *Catalog {
 	return c
 }
 
-// Compile says how the expressions of indexes are compiled. It is called once, before the first record.
+// Compile sets the function that compiles the expressions of indexes. It is called once, before the first record.
 func (c *Catalog) Compile(f func(*Relation) (Program, error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,7 +83,7 @@ func (c *Catalog) Current() *Snapshot { return c.current.Load() }
 // Bind binds an enum to its newest committed version.
 func (c *Catalog) Bind(t row.Type) row.Type { return c.Current().enums.Bind(t) }
 
-// Change is a relation's definition before and after a record; nil: none.
+// Change is a relation's definition before and after a record. Before is nil for a new relation, and After for a dropped one.
 type Change struct{ Before, After *Relation }
 
 // Apply is ApplyAll for one record. It returns the definition of the record's relation before and after.
@@ -154,7 +154,8 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 	before, after := old.byID.at(r.ID), s.byID.at(r.ID)
 	if after != nil {
 		after.Since, after.RowsSince = p, p
-		if before != nil && len(before.Indexes) < len(after.Indexes) && len(before.Columns) == len(after.Columns) { // readers do not wait while it is filled
+		// Readers need not wait while a new index is filled.
+		if before != nil && len(before.Indexes) < len(after.Indexes) && len(before.Columns) == len(after.Columns) {
 			after.RowsSince = before.RowsSince
 		}
 	}
@@ -177,9 +178,9 @@ type Snapshot struct {
 	byName     hashed[name, *Relation]
 	byID       relationSet
 	byTopic    hashed[log.TopicID, *Relation]
-	byPart     hashed[name, relationSet]               // by the names of their indexes and constraints
-	referring  func() map[delta.RelationID][]*Relation // found out when it is first asked
-	namespaces map[name]*Namespace                     // by their names without relation
+	byPart     hashed[name, relationSet]               // the relations that have an index or a constraint of each name
+	referring  func() map[delta.RelationID][]*Relation // the result of references, computed on first use
+	namespaces map[name]*Namespace                     // keyed by names whose relation field is empty
 	databases  map[delta.RelationID]*Database
 	types      map[delta.RelationID]*UserType
 	enums      Enums
@@ -192,7 +193,7 @@ type Snapshot struct {
 	position                  log.Position
 	prunes                    int
 	compile                   func(*Relation) (Program, error)
-	// database is where names are looked for. A scoped snapshot lists nothing else.
+	// database is the database in which names are resolved. If scoped is set, lists contain only that database's objects: see In.
 	database delta.RelationID
 	scoped   bool
 	scopes   *scopes
@@ -207,7 +208,7 @@ type Snapshot struct {
 
 	routines  hashed[delta.RelationID, *Routine]
 	overloads hashed[name, []*Routine]
-	// successors leads from a relation to the one that Replaces it.
+	// successors maps a relation to the relation that Replaces it.
 	successors hashed[delta.RelationID, delta.RelationID]
 }
 
@@ -234,7 +235,7 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	}
 	n := s.clone()
 	n.versions.set(r.ID, r.Version)
-	if r.Type != nil { // its OID is drawn by chance, and not one of those that are counted up
+	if r.Type != nil { // a type's OID is random, so it does not advance the next id
 		n.withType(r)
 		return n, nil
 	}
@@ -289,8 +290,7 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	return n, nil
 }
 
-// Prepare binds a definition that is not yet part of a snapshot to the snapshot's enums, and adds what it needs to compute the keys of its
-// indexes.
+// Prepare binds a definition that is not yet part of a snapshot to the snapshot's enums, and compiles the expressions of its indexes.
 func (s *Snapshot) Prepare(r *Relation) (err error) {
 	s.Enums().BindRelation(r)
 	if len(r.Exprs) == 0 || r.Program != nil {
@@ -314,7 +314,7 @@ func (s *Snapshot) put(r *Relation) {
 	} else if r.Kind == Table {
 		s.partials = r.ID
 	}
-	// A rejected relation is derived from its relation's topic and does not answer for it.
+	// A Rejected relation shares the topic of its table or stream, and ByTopic must return that table or stream.
 	if !r.Topic.IsZero() && r.Kind != Rejected {
 		s.byTopic.set(r.Topic, r)
 	}
@@ -334,7 +334,7 @@ func (s *Snapshot) remove(r *Relation) {
 	}
 }
 
-// references tells who refers to whom.
+// references maps each table to the tables whose foreign keys refer to it.
 func (s *Snapshot) references() map[delta.RelationID][]*Relation {
 	referring := map[delta.RelationID][]*Relation{}
 	for r := range s.byID.all() {
@@ -350,7 +350,7 @@ func (s *Snapshot) references() map[delta.RelationID][]*Relation {
 	return referring
 }
 
-// reserve keeps every id that a record names from being given out again.
+// reserve keeps every id that a record names from being assigned again.
 func (s *Snapshot) reserve(r *Record) {
 	ids := []delta.RelationID{r.ID}
 	if rel := r.Relation; rel != nil {
@@ -381,13 +381,13 @@ func (s *Snapshot) reserve(r *Record) {
 	}
 }
 
-// Position is that of the last record applied.
+// Position returns the Position of the last record applied.
 func (s *Snapshot) Position() log.Position { return s.position }
 
-// NextID is the first id never used. Whoever appends to the catalog takes ids from here under the DDL lock.
+// NextID returns the first id that was never used. A writer of the catalog takes ids from here while it holds the DDL lock.
 func (s *Snapshot) NextID() delta.RelationID { return s.next }
 
-// Version is the last version of an object, dropped ones included; 0: never seen, or pruned.
+// Version returns the last version of an object, even if it was dropped. It is 0 for an object that never existed or has been pruned.
 func (s *Snapshot) Version(id delta.RelationID) uint64 { return s.versions.at(id) }
 
 // Lookup finds a relation by schema and name.
@@ -403,8 +403,8 @@ func (s *Snapshot) Lookup(schema, relation string) (*Relation, bool) {
 	return r, ok
 }
 
-// RejectedSchema is where system catalogs show the relations of rejected records, which are found by their table's schema too:
-// programs leave schemas of such names out when they list or dump what users made.
+// RejectedSchema is the schema in which the system catalogs show the relations of rejected records. Clients leave out schemas whose names
+// begin with pg_ when they list or dump users' objects. Such a relation can also be found in its table's schema.
 const RejectedSchema = "pg_rejected"
 
 // ByID finds a relation by its id.
@@ -445,7 +445,7 @@ func sortByID(rs []*Relation) {
 	slices.SortFunc(rs, func(a, b *Relation) int { return int(int64(a.ID) - int64(b.ID)) })
 }
 
-// Referring lists the tables with a foreign key to id, by their own ids; id itself may be among them.
+// Referring lists the tables with a foreign key to id, sorted by their ids. The table id itself may be among them.
 func (s *Snapshot) Referring(id delta.RelationID) []*Relation { return s.referring()[id] }
 
 // Namespaces lists the schemas by name.
@@ -476,7 +476,7 @@ func (s *Snapshot) Dependents(id delta.RelationID) []*Relation {
 	return rs
 }
 
-// System fails when a relation may not be written by a user.
+// System returns an error if the relation is a system catalog, which users may not write.
 func (r *Relation) System() error {
 	if r.Kind == System {
 		return errs.SQL(codes.InsufficientPrivilege, "permission denied: %q is a system catalog", r.Name)

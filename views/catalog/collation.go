@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// A user's collation is a UserType with a Locale, so it has an owner, a schema and a history like a type, but names of its own.
-// Columns, plans and stored expressions spell it "LOCALE@ID", which says how to sort without a catalog.
+// A user's collation is stored as a UserType with a Locale. It therefore has an owner, a schema and a history like a type, but its name
+// does not conflict with the names of types. Columns, plans and stored expressions refer to it as "LOCALE@ID", which says how to sort
+// without a catalog.
 
 // NewCollation returns the definition of a collation.
 func NewCollation(schema, name, locale string) *UserType {

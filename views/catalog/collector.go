@@ -10,17 +10,18 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Collector finds the dropped objects that no replay of the log needs. A replay reads each record under the definitions of its time, so an
-// existing object needs all its versions, and all that these refer to.
+// Collector finds the dropped objects whose records no replay of the log needs, so that they can be pruned from the catalog's topic. It
+// works like a tracing garbage collector. A replay reads each record under the definitions of its time, so an existing object needs all its
+// own versions, and every object that those versions refer to.
 type Collector struct {
 	objects map[delta.RelationID]*object
-	// topics are those that exist.
+	// topics are the topics that exist.
 	topics map[word]bool
-	// offset is where the next read begins, and records counts those that were read.
+	// offset is where the next read begins, and records counts the records read so far.
 	offset, records int64
 }
 
-// object is what all records of one id have in common.
+// object summarizes all records of one id.
 type object struct {
 	id delta.RelationID
 	// parts are the ids that it has used for parts of a view.
@@ -90,7 +91,8 @@ func (c *Collector) add(r *Record, at log.Position) error {
 	return o.links.add(r, c.withoutPredecessor(r))
 }
 
-// withoutPredecessor hides the view that a materialized view has replaced, if the new one's rows follow from its inputs alone.
+// withoutPredecessor returns r without its reference to the materialized view that it has replaced, if the new view's rows follow from its
+// inputs alone. The replaced view can then be pruned.
 func (c *Collector) withoutPredecessor(r *Record) *Record {
 	rel := r.Relation
 	if rel == nil || rel.Kind != MaterializedView || rel.KeepsRows || rel.AppendOnly || rel.Final || rel.Temporal {
@@ -105,7 +107,7 @@ func (c *Collector) withoutPredecessor(r *Record) *Record {
 	return &alone
 }
 
-// readsExpiring reports whether a relation, or one that it was computed from, has had a retention.
+// readsExpiring reports whether a relation, or any relation that it was computed from, has had a retention.
 func (c *Collector) readsExpiring(id delta.RelationID, seen map[*object]bool) bool {
 	o := c.objects[id]
 	if o == nil || seen[o] {
@@ -115,7 +117,7 @@ func (c *Collector) readsExpiring(id delta.RelationID, seen map[*object]bool) bo
 	return o.expires || slices.ContainsFunc(o.inputs, func(input delta.RelationID) bool { return c.readsExpiring(input, seen) })
 }
 
-// Find returns objects that were dropped by a Position, and that no other object needs. It stops once it has enough.
+// Find returns the ids of objects that were dropped by the Position until, and that no other object needs. It stops once it has enough ids.
 func (c *Collector) Find(until log.Position, enough int) (ids []delta.RelationID) {
 	m := marking{marked: map[*object]bool{}, byKey: map[word][]*object{}, byName: map[word][]*object{}}
 	var roots []*object
@@ -129,7 +131,7 @@ func (c *Collector) Find(until log.Position, enough int) (ids []delta.RelationID
 		}
 	}
 	m.reach(roots...)
-	var groups [][]*object // None needs a later one.
+	var groups [][]*object // No group needs a later group, so they are pruned from the end.
 	for _, o := range newestFirst {
 		groups = append(groups, m.reach(o))
 	}
@@ -145,7 +147,7 @@ func (c *Collector) Find(until log.Position, enough int) (ids []delta.RelationID
 	return ids
 }
 
-// marking follows the references to dropped objects.
+// marking is the state of Find's search for the dropped objects that are still referenced.
 type marking struct {
 	marked        map[*object]bool
 	byKey, byName map[word][]*object

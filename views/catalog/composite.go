@@ -24,8 +24,8 @@ func (r *Relation) HasRowType() bool {
 	return r.Kind != Sequence && r.Kind != Rejected && r.Kind != Raw
 }
 
-// RelationOfType returns the relation that has a row type, or whose rows are the elements of an array type; nil: there is none. A table
-// that was rewritten under another id answers for its earlier row types.
+// RelationOfType returns the relation whose row type, or the array of whose row type, has the OID. It returns nil if there is none. A table
+// that was rewritten under another id is also returned for its earlier row types.
 func (s *Snapshot) RelationOfType(oid TypeRef) *Relation {
 	for id := delta.RelationID(row.CompositeClass(oid)); id != 0; id = s.successors.at(id) {
 		if r, ok := s.ByID(id); ok {
@@ -35,7 +35,7 @@ func (s *Snapshot) RelationOfType(oid TypeRef) *Relation {
 	return nil
 }
 
-// UserTypeOf returns the user's type that an OID means, itself or as the type of its elements; nil: there is none.
+// UserTypeOf returns the user-defined type that has the OID, or whose array type has it. It returns nil if there is none.
 func (s *Snapshot) UserTypeOf(oid TypeRef) *UserType {
 	if row.CompositeClass(oid) != 0 || row.T(oid).EnumOID() != 0 {
 		oid &^= 1

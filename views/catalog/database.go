@@ -8,24 +8,24 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// DatabaseName is the database that every data directory has. Its objects name no database.
+// DatabaseName is the default database, which every data directory has. Its objects have 0 as their database id.
 const DatabaseName = "miracledb"
 
 // OwnExtension is the extension that every database has. Raw topics belong to it.
 const OwnExtension = "miracledb"
 
-// DatabaseID is its OID.
+// DatabaseID is the OID of the database DatabaseName.
 const DatabaseID delta.RelationID = 5
 
-// Database is a catalog of its own over the one log: schemas and relations of two databases do not see each other.
+// Database is a separate scope of names over the shared log: the schemas and relations of one database are invisible in another.
 type Database struct {
 	ID   delta.RelationID `json:"id"`
 	Name string           `json:"name"`
-	// Settings are those that its sessions begin with.
+	// Settings are the settings with which its sessions begin.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Ctype is "C" or "POSIX" if only ASCII letters have a case there; "": all letters of Unicode have.
+	// Ctype is "C" or "POSIX" if only ASCII letters have upper and lower case in the database. If it is empty, all Unicode letters do.
 	Ctype string `json:"ctype,omitempty"`
-	// Extensions are those that CREATE EXTENSION has named. Their functions exist without it.
+	// Extensions are the extensions that CREATE EXTENSION has named. Their functions exist even without that statement.
 	Extensions []string `json:"extensions,omitempty"`
 	Access
 }
@@ -33,7 +33,7 @@ type Database struct {
 // Databases lists all databases by id.
 func (s *Snapshot) Databases() []*Database {
 	out := append([]*Database{{ID: DatabaseID, Name: DatabaseName}}, slices.Collect(maps.Values(s.databases))...)
-	if own := s.databases[DatabaseID]; own != nil { // it has been altered
+	if own := s.databases[DatabaseID]; own != nil { // the default database has been altered, so it has a record
 		out = out[1:]
 	}
 	slices.SortFunc(out, func(a, b *Database) int { return int(int64(a.ID) - int64(b.ID)) })
@@ -60,15 +60,15 @@ func (s *Snapshot) DatabaseByID(id delta.RelationID) (*Database, bool) {
 	return nil, false
 }
 
-// scopes are the snapshots of single databases that were made of one snapshot.
+// scopes caches what is derived from one snapshot: the results of In and of Derived.
 type scopes struct {
 	sync.Mutex
 	made    map[delta.RelationID]*Snapshot
 	derived sync.Map // see Derived
 }
 
-// In returns the snapshot as sessions of a database see it: names mean that database's objects, and lists have no others. Ids lead to all. Each call
-// for the same database gives the same snapshot.
+// In returns the snapshot as the sessions of a database see it. Names resolve to that database's objects, and lists contain no others, but
+// ids still find the objects of all databases. Each call for the same database returns the same snapshot.
 func (s *Snapshot) In(database delta.RelationID) *Snapshot {
 	if s.scoped && s.database == within(database) || len(s.databases) == 0 && database == DatabaseID {
 		return s
@@ -87,7 +87,7 @@ func (s *Snapshot) In(database delta.RelationID) *Snapshot {
 	return &one
 }
 
-// Within is what objects of a database note: nothing for the first one.
+// Within returns the database id that the objects of the snapshot's database record. It is 0 for the default database.
 func (s *Snapshot) Within() delta.RelationID { return s.database }
 
 func within(database delta.RelationID) delta.RelationID {
@@ -97,10 +97,10 @@ func within(database delta.RelationID) delta.RelationID {
 	return database
 }
 
-// shared reports whether all databases have a schema.
+// shared reports whether a schema is common to all databases.
 func shared(schema string) bool { return schema == "pg_catalog" || schema == "information_schema" }
 
-// key is what a relation is found by.
+// key returns the name under which the snapshot indexes the relation.
 func (r *Relation) key() name { return nameIn(r.Database, r.Schema, r.Name) }
 
 func (n *Namespace) key() name { return nameIn(n.Database, n.Name, "") }

@@ -5,7 +5,8 @@
 // independent parts: "topic", which the log itself reads to create or drop the topic, and "relation" or "namespace",
 // which are read here; so CREATE TABLE, its topic and the first rows can be one append.
 //
-// Every version of an existing object stays. A Collector finds the dropped objects that nothing needs, and a Prune replaces their records.
+// Every version of an existing object is kept. A Collector finds the dropped objects that nothing needs any more, and a Prune record
+// replaces their records.
 //
 // Ids are never reused: the next one follows the highest ever seen, dropped objects included.
 //
@@ -13,17 +14,18 @@
 //
 // # An enum travels in its row.Type
 //
-// A catalog snapshot binds each definition to its version of the enum (enums.go), so a rollback needs no code. A circuit or cursor that
-// meets a label added later finds it in the newest committed version. Arrow columns, constant defaults and the plans of circuits spell a
-// label by a stored name that a rename does not change; a rename rewrites the SQL texts that spell it (sql/bind/typeuses.go).
+// A catalog snapshot binds each definition to that snapshot's version of the enum (enums.go), so a rollback needs no extra code. A circuit
+// or cursor that meets a label which was added later finds it in the newest committed version. Arrow columns, constant defaults and the
+// plans of circuits refer to a label by a stored name that a rename does not change. A rename rewrites the SQL texts that contain the label
+// (sql/bind/typeuses.go).
 //
 // # An enum's value is a number
 //
-// The number has the labels' order, so rows, indexes, circuits and DuckDB treat it as any number, and only texts need the label. A domain's
-// rules are copied into each column's definition.
+// The numbers are in the order of the labels, so rows, indexes, circuits and DuckDB treat an enum as any number, and only the text form
+// needs the label. A domain's constraints are copied into the definition of each column that uses it.
 //
 // # A database is a scope of names
 //
-// Relations and schemas note their database's id, and a session sees a snapshot of the catalog in which names mean its database. Log,
-// stores and ids are shared, so applier, views and backups know nothing of it.
+// Relations and schemas record their database's id, and a session sees a snapshot of the catalog in which names resolve within its
+// database. The log, the stores and the ids are shared, so the applier, the views and backups know nothing of databases.
 package catalog

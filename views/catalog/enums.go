@@ -18,7 +18,8 @@ type Enums struct {
 	byOID hashed[row.OID, *row.Enum]
 	// committed has each enum's row.Enum.Committed. All snapshots of a Catalog share it, those of transactions too.
 	committed *sync.Map
-	// snapshot has the routines and composite types that stored expressions name. A definition without such names does not keep it alive.
+	// snapshot resolves the routines and composite types that stored expressions name. It is nil in a definition without such names, so
+	// that the definition does not keep the snapshot alive.
 	snapshot *Snapshot
 }
 
@@ -58,7 +59,8 @@ func (e *Enums) define(t *UserType, version uint64) *row.Enum {
 	return enum
 }
 
-// BindRelation binds a definition that is not part of a snapshot yet. It does not write to slices, which an older definition may share.
+// BindRelation binds a definition that is not part of a snapshot yet to these enums. It copies slices before changing them, because an
+// older definition may share them.
 func (e Enums) BindRelation(r *Relation) {
 	r.Enums = e
 	if !r.mentions(`"`+routineQualifier) && !r.mentions(`"1`) {
@@ -103,7 +105,7 @@ func (r *Relation) mentions(name string) bool {
 		})
 }
 
-// withEnum binds the snapshot's definitions to a new version of an enum. They keep their own versions.
+// withEnum binds the snapshot's definitions to a new version of an enum. Their own version numbers do not change.
 func (s *Snapshot) withEnum(t *UserType, version uint64) {
 	known := s.enums.Lookup(t.OID()) != nil
 	t.enum = s.enums.define(t, version)

@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Erasure records that a key was erased from a table or keyed stream. It commits with the deletion of the key's rows, and holds no data of them.
+// Erasure records that a key was erased from a table or keyed stream. It commits together with the deletion of the key's rows, and contains
+// none of their data.
 type Erasure struct {
 	log.Erased
 	ID   delta.RelationID `json:"id"`
@@ -18,7 +19,7 @@ type Erasure struct {
 	// Rows counts the removed rows, and Rejected are the removed rejected records.
 	Rows     int64        `json:"rows"`
 	Rejected OffsetRanges `json:"rejected,omitempty"`
-	// Views are the materialized views that the same append has computed again.
+	// Views are the materialized views that the same append recomputes.
 	Views     []delta.RelationID `json:"views,omitempty"`
 	Unreached []Copy             `json:"unreached,omitempty"`
 	// Skipped is set if a restore could not repeat the erasure, because the topic had no relation with a key at the restored time.
@@ -39,13 +40,13 @@ func (e *Erasure) Listed() []log.Erased {
 	return list
 }
 
-// Copy is a place that may keep data of an erased key.
+// Copy is a place that an erasure cannot reach, and that may still have data of the erased key.
 type Copy struct {
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 }
 
-// ErasableKey returns the columns by which a relation's rows are erased; nil: they cannot be.
+// ErasableKey returns the columns by which a relation's rows are erased, or nil if they cannot be erased.
 func (r *Relation) ErasableKey() []int {
 	switch {
 	case r.Events != nil:
@@ -63,7 +64,7 @@ func (c *Catalog) SkippedErasures() []*Erasure {
 	return slices.Clip(c.mu.skipped)
 }
 
-// Erasures returns all other erasures in the order of the log. The caller must not change the list.
+// Erasures returns all erasures that were not skipped, in the order of the log. The caller must not change the list.
 func (c *Catalog) Erasures() []*Erasure {
 	c.mu.Lock()
 	defer c.mu.Unlock()

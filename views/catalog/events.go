@@ -14,8 +14,8 @@ const (
 	TagsOption    = "tags"
 )
 
-// ReusedIDOption says what a keyed stream does with an event that has the id of another event of its key: "reject", the default, keeps it among
-// the rejected records, and "refuse" makes it a conflict.
+// ReusedIDOption says what a keyed stream does with an event that has the id of another event of its key. With "reject", the default, the
+// event becomes a rejected record. With "refuse" it is a conflict.
 const ReusedIDOption = "on_reused_id"
 
 // SystemColumnsOption says whether a stream without a key stores the PlaceColumns. It is on for new streams by default.
@@ -43,8 +43,8 @@ func (r *Relation) MissingPlaceColumns() []Column {
 	return slices.DeleteFunc(slices.Clone(PlaceColumns), func(c Column) bool { return r.Kind != Stream || r.ColumnIndex(c.Name) >= 0 })
 }
 
-// Yields reports whether a column gives way to a column or alias of the same name. Streams without a key had no hidden columns in earlier
-// releases, so programs may use those names for their own purposes.
+// Yields reports whether a hidden column gives way to a user's column or alias of the same name. Streams without a key had no hidden
+// columns in earlier releases, so applications may already use those names.
 func (r *Relation) Yields(column int) bool {
 	return r.Kind == Stream && r.Events == nil && r.Columns[column].Hidden
 }
@@ -52,7 +52,7 @@ func (r *Relation) Yields(column int) bool {
 // Events describes a keyed stream. Views and subscribers read it like any stream, from the column store. The heap of tables has a second
 // copy of its events, by key and revision: see Relation.AsTable.
 type Events struct {
-	// Key, ID, Tags, Revision and Position are the places of columns. ID and Tags may be -1.
+	// Key, ID, Tags, Revision and Position are column numbers. ID and Tags are -1 if the stream has no such column.
 	Key      int `json:"key"`
 	ID       int `json:"id"`
 	Tags     int `json:"tags"`
@@ -96,7 +96,7 @@ func (r *Relation) AsTable() *Relation {
 	return &t
 }
 
-// SystemColumns returns the places of a stream's hidden columns.
+// SystemColumns returns the numbers of a stream's hidden columns.
 func (r *Relation) SystemColumns() (places []int) {
 	for i := range r.Columns {
 		if c := &r.Columns[i]; r.Kind == Stream && c.Hidden && !c.Dropped {
@@ -106,7 +106,7 @@ func (r *Relation) SystemColumns() (places []int) {
 	return places
 }
 
-// SystemColumn returns the place of a stream's hidden column, or -1.
+// SystemColumn returns the number of a stream's hidden column, or -1.
 func (r *Relation) SystemColumn(name string) int {
 	if i := r.ColumnIndex(name); r.Kind == Stream && i >= 0 && r.Columns[i].Hidden {
 		return i

@@ -2,7 +2,8 @@ package catalog
 
 import "github.com/miracledb/miracledb/log"
 
-// SetGap says that this node's stores missed records of a topic which later ones have replaced: its table has the right rows only from a Position on.
+// SetGap records that this node's stores have missed records of a topic, which later records have replaced. The topic's table therefore has
+// the correct rows only from the Position until on.
 func (c *Catalog) SetGap(topic log.TopicID, until log.Position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -12,7 +13,8 @@ func (c *Catalog) SetGap(topic log.TopicID, until log.Position) {
 	c.mu.gaps[topic] = until
 }
 
-// Gap returns the Position before which the past of a relation is not known on this node, for a gap of its own or of what it reads; zero: there is none.
+// Gap returns the Position before which this node does not know the past of a relation, because the relation or one of its sources has a
+// gap (see SetGap). It is zero if there is none.
 func (c *Catalog) Gap(r *Relation) (until log.Position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

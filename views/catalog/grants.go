@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// changed returns a map with the object of a record changed, or without it when it is dropped.
+// changed returns a copy of old in which the object of r is set to the value to, or is removed if r drops it.
 func changed[T any](old map[delta.RelationID]*T, r *Record, to *T) map[delta.RelationID]*T {
 	out := maps.Clone(old)
 	if out == nil {
@@ -26,7 +26,8 @@ func (s *Snapshot) DefaultACLs() []*DefaultACL {
 	return slices.DeleteFunc(list, func(d *DefaultACL) bool { return d.Database != s.database })
 }
 
-// DefaultACL finds what is set for a role's objects of a class in a schema, or with schema 0 everywhere.
+// DefaultACL finds the default privileges for the objects of a class that a role creates in a schema. Schema 0 finds the entry for all
+// schemas.
 func (s *Snapshot) DefaultACL(role uint32, schema delta.RelationID, c Class) (*DefaultACL, bool) {
 	for _, d := range s.defaults {
 		if d.Database == s.database && d.Role == role && d.Schema == schema && d.Class == c {
@@ -36,7 +37,7 @@ func (s *Snapshot) DefaultACL(role uint32, schema delta.RelationID, c Class) (*D
 	return nil, false
 }
 
-// BeginsWith is the ACL of a new object of a role's; nil: what its class has.
+// BeginsWith returns the initial ACL of an object that a role creates in a schema. nil stands for the default of its class.
 func (s *Snapshot) BeginsWith(role uint32, schema string, c Class) ACL {
 	if len(s.defaults) == 0 {
 		return nil
@@ -73,10 +74,11 @@ func (s *Snapshot) Builtin(c Class, object uint32) (Access, delta.RelationID) {
 // HasBuiltins reports whether anything was granted or revoked on a built-in object.
 func (s *Snapshot) HasBuiltins() bool { return len(s.builtins) > 0 }
 
-// databaseOwner is pg_database_owner, to whom the schema public belongs.
+// databaseOwner is the role pg_database_owner, which owns the schema public.
 const databaseOwner uint32 = 6171
 
-// given returns a schema that nobody made the rights that it has in PostgreSQL 15: everybody may look into it, and its owner alone makes things there.
+// given returns a built-in schema with the privileges that it has in PostgreSQL 15: every role has USAGE, and only the owner has CREATE. It
+// returns any other schema, or one that has an ACL, unchanged.
 func (n *Namespace) given() *Namespace {
 	if n.ID >= FirstID || n.ACL != nil {
 		return n

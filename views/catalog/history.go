@@ -9,18 +9,19 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// history has the Positions of the last changes after which the same query reads other rows, although no row has changed. A subscriber's token is
-// valid only from there on. Each start computes it from the catalog's records.
+// history has the Positions of the last catalog changes after which the same query reads different rows, although no row has changed. A
+// subscriber can resume only from a token after such a change. The history is not stored; each start computes it from the catalog's
+// records.
 type history struct {
-	// taken and vacated are when a name last got a relation, and last lost one.
+	// taken is when each name was last given to a relation, and vacated is when it last stopped naming one.
 	taken, vacated map[name]log.Position
-	// reshaped is when a relation last got other columns, a plain view another query, or an enum another name for a label.
+	// reshaped is when a relation's columns, a plain view's query or the name of an enum's label last changed.
 	reshaped map[delta.RelationID]log.Position
 	// created is when a materialized view got its first definition.
 	created map[delta.RelationID]log.Position
-	// widths are the numbers of columns that a view's relations had when its query was stored, for views that are not Canonical.
+	// widths has, for each view that is not Canonical, the number of columns that each of its relations had when the query was stored.
 	widths map[delta.RelationID]map[delta.RelationID]int
-	// pruned is the last Prune.Until. Up to there, vacated lacks the names that no relation had then.
+	// pruned is the last Prune.Until. Up to that Position, vacated lacks the names that no relation had at the time of the prune.
 	pruned log.Position
 }
 
@@ -43,7 +44,7 @@ func (h *history) noteWidths(s *Snapshot, before, after *Relation) {
 	case after.Query != "":
 		widths := map[delta.RelationID]int{}
 		for i, id := range after.DependsOn {
-			if before != nil && before.Query == after.Query && i < len(before.DependsOn) { // a successor takes the same place
+			if before != nil && before.Query == after.Query && i < len(before.DependsOn) { // a rewritten table has the same index in DependsOn
 				widths[id] = h.widths[after.ID][before.DependsOn[i]]
 			} else if in := s.byID.at(id); in != nil {
 				widths[id] = len(in.Columns)
@@ -53,14 +54,14 @@ func (h *history) noteWidths(s *Snapshot, before, after *Relation) {
 	}
 }
 
-// WidthFor returns how many columns a relation had when an earlier release stored the query of a view; 0: not known.
+// WidthFor returns how many columns a relation had when an earlier release stored the query of a view, or 0 if that is not known.
 func (c *Catalog) WidthFor(id delta.RelationID, view *Relation) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.history.widths[view.ID][id]
 }
 
-// note takes in the record of an object, which has made s out of old.
+// note updates the history for the record of the object id, which has turned the snapshot old into s.
 func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	if was, is := old.types[id], s.types[id]; was != nil && is != nil && relabeled(was.Labels, is.Labels) {
 		h.reshaped[id] = at
@@ -94,14 +95,15 @@ func relabeled(before, after []row.Label) bool {
 	})
 }
 
-// showAlike reports whether a query reads the same of a stored row under two definitions of a column. Defaults and constraints concern new rows only.
+// showAlike reports whether a query reads the same value from a stored row under two definitions of a column. It ignores defaults and
+// constraints, which concern only new rows.
 func showAlike(a, b Column) bool {
 	return a.Name == b.Name && a.Type.OID == b.Type.OID && a.Hidden == b.Hidden && a.Collation == b.Collation && reflect.DeepEqual(a.Before, b.Before)
 }
 
-// Vacated is the last Position at which the name of r stopped meaning a relation: one that was dropped, renamed or rewritten. Where
-// pruning may have forgotten that, it is the last Position that is possible. Readers of events are spared this: they hold no rows, and
-// their Positions may be older than the name.
+// Vacated returns the last Position at which the name of r stopped naming a relation, because that relation was dropped, renamed or
+// rewritten. If pruning may have removed that fact, it returns the latest Position that is possible. It makes no such guess for keyed
+// streams and append-only views: their readers hold no rows, and their Positions may be older than the name.
 func (c *Catalog) Vacated(r *Relation) log.Position {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,7 +121,7 @@ func (c *Catalog) Created(r *Relation) log.Position {
 	return c.mu.history.created[r.ID]
 }
 
-// Reshaped is the last Position at which a relation got its name, its key or other columns. Its stored rows have one form from there on.
+// Reshaped returns the last Position at which a relation's name, key or columns changed. Its stored rows have had one form since then.
 func (c *Catalog) Reshaped(r *Relation) log.Position {
 	last := c.Redefined([]*Relation{r}, nil, nil)
 	c.mu.Lock()
@@ -130,8 +132,8 @@ func (c *Catalog) Reshaped(r *Relation) log.Position {
 	return last
 }
 
-// Redefined is the last Position at which a query got another meaning. The query names relations, looks names up along a search path, and has results
-// of some types.
+// Redefined returns the last Position at which the meaning of a query changed. The query reads relations, resolves names along the search
+// path path, and has results of the given types.
 func (c *Catalog) Redefined(relations []*Relation, path []string, types []row.Type) (last log.Position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -159,7 +161,7 @@ func (c *Catalog) Redefined(relations []*Relation, path []string, types []row.Ty
 			other := nameIn(r.Database, schema, r.Name)
 			raise(h.vacated[other])
 			if schema != r.Schema && now.byName.at(other) != nil {
-				raise(h.taken[r.key()]) // the name may have meant the other one until then
+				raise(h.taken[r.key()]) // until then the name may have resolved to the relation in the other schema
 			}
 		}
 	}

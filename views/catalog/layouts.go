@@ -8,11 +8,12 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Layout is a definition by which the records of a table or keyed stream are read that take effect at From or later.
+// Layout is the definition with which the records of a table or keyed stream are decoded, if they take effect at From or later.
 type Layout struct {
 	*Relation
 	From log.Position
-	// declares is set for the first layout of a declaration, which also reads the earlier records of the topic.
+	// declares is set for the first layout of a relation that was declared over the topic. That layout also applies to the topic's earlier
+	// records.
 	declares bool
 }
 
@@ -22,7 +23,8 @@ func (r *Relation) ReadsAlike(other *Relation) bool {
 		maps.Equal(r.Options, other.Options) && r.CanonicalKeys == other.CanonicalKeys && r.Mapping == other.Mapping
 }
 
-// noteLayout keeps a definition that a record at a Position has made. rel may be nil. The caller holds mu.
+// noteLayout adds the definition rel, which the record r has made at a Position, to the layouts of its topic, unless it decodes records as
+// the last layout does. rel may be nil. The caller holds mu.
 func (c *Catalog) noteLayout(r *Record, rel *Relation, at log.Position) {
 	if r.Topic != nil && r.Topic.Dropped {
 		id, _ := ParseTopicID(r.Topic.ID) // the log has checked it

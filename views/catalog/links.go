@@ -14,24 +14,26 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// links say which objects need each other. Definitions refer to objects in many fields, and in SQL that this package cannot parse. Every
-// word of a record therefore counts as a reference: a new field is covered, and a coincidence only keeps a record.
+// links say which objects need each other, for the Collector. Definitions refer to objects in many fields, and in SQL text that this
+// package cannot parse. Every word in a record therefore counts as a reference. That covers new fields automatically, and a false match
+// only keeps a record from being pruned.
 type links struct {
 	// mentions are the words of the object's records.
 	mentions []word
-	// keys are the words that mean the object, and names those that meant it while it existed.
+	// keys are the words that always identify the object, such as its id. names are the words that identified it only while it existed.
 	keys, names []word
 }
 
 // word is the hash of a name, a number or a topic's id.
 type word uint64
 
-// These prefixes make words that no text has.
+// These prefixes form words that cannot occur in any text, because they contain a space.
 const (
-	// ownPrefix with an id is mentioned by that object alone. It lets a record say that another object needs it.
+	// Only the object with an id mentions ownPrefix plus that id. By having that word as a key, a record declares that the other object
+	// needs it.
 	ownPrefix = "own "
-	// relationPrefix with a name is mentioned by immutable routines, whose bodies may name a row type. All other definitions have the ids of
-	// their relations.
+	// relationPrefix plus a name is mentioned by immutable routines, whose bodies may name a row type. All other definitions refer to
+	// relations by id.
 	relationPrefix = "relation "
 )
 
@@ -51,7 +53,7 @@ func splitWords(text string) []string {
 	return strings.FieldsFunc(strings.ToLower(text), func(c rune) bool { return c != '_' && !unicode.IsLetter(c) && !unicode.IsDigit(c) })
 }
 
-// add takes in one record of the object. needs is that record without the references that do not count.
+// add adds one record of the object. needs is the same record without the references that do not count.
 func (l *links) add(r, needs *Record) error {
 	mentions, err := listMentions(needs)
 	if err != nil {
@@ -77,7 +79,8 @@ func listKeys(r *Record) []word {
 	}
 	rowType := delta.RelationID(row.CompositeOID(uint32(r.ID)))
 	keys = append(keys, wordOfID("", rowType), wordOfID("", rowType+1))
-	// A relation needs its rejected records, the successor that answers for its row type, and the tables that could refuse its deletes.
+	// A relation needs its Rejected relation, its successor, through which its row type is found, and the tables whose foreign keys could
+	// refuse its deletes.
 	keys = append(keys, wordOfID(ownPrefix, rel.Of), wordOfID(ownPrefix, rel.Replaces))
 	for _, k := range rel.ForeignKeys {
 		keys = append(keys, wordOfID(ownPrefix, k.Table))

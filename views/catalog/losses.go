@@ -11,9 +11,9 @@ import (
 
 // Losses say which streams lack rows in this node's stores. A read of such a stream, or of anything that is computed from it, must fail.
 type Losses struct {
-	// Topics says what each stream has lost, by its topic.
+	// Topics describes what each stream has lost, by the stream's topic.
 	Topics map[log.TopicID]string
-	// Alone is set when the stores hold only this shard, and the node has no other shards to ask.
+	// Alone is the node's shard if the stores hold only that shard, and the node has no other shards to ask.
 	Alone log.Shard
 }
 

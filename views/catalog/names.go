@@ -35,7 +35,7 @@ const (
 	PolicyAll    = "*"
 )
 
-// Word returns what messages call a relation of this kind. Streams and topics are tables.
+// Word returns the noun that messages use for a relation of this kind. Streams and topics are called tables.
 func (k Kind) Word() string {
 	switch k {
 	case View, MaterializedView, Sequence:
@@ -75,12 +75,13 @@ func (s *Snapshot) OwnDatabase() *Database {
 	return d
 }
 
-// TimeTopic carries time into the log. It has an event for each start of the server, and one whenever the time alone changes a view.
+// TimeTopic carries time into the log. It has an event for each start of the server, and an event whenever the passing of time alone
+// changes a view.
 const TimeTopic = log.TimeTopic
 
-// WaitKey is the key of an event in TimeTopic which says that the server has taken no records, or has kept a producer waiting, since the
-// previous append. The event of a start says so too.
+// WaitKey is the key of an event in TimeTopic which says that, since the previous append, the server has accepted no records or has kept a
+// producer waiting. The event of a start implies the same.
 const WaitKey = "wait"
 
-// RestorePointKey begins the key of the event in TimeTopic that is a restore point. Its name follows.
+// RestorePointKey is the key prefix of an event in TimeTopic that is a restore point. The restore point's name follows it.
 const RestorePointKey = "restore point "

@@ -1,6 +1,6 @@
 package catalog
 
-// OffsetRange is the records of one partition from an offset to before another.
+// OffsetRange is the records of one partition with offsets in [From, To).
 type OffsetRange struct {
 	Partition int32 `json:"partition"`
 	From      int64 `json:"from"`

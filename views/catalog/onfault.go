@@ -10,11 +10,11 @@ const (
 	SkipOnFault = "skip"
 )
 
-// SkipsFaults reports whether a materialized view sets failing rows aside.
+// SkipsFaults reports whether a materialized view skips failing rows instead of failing its reads.
 func (r *Relation) SkipsFaults() bool { return r.Options["on_fault"] == SkipOnFault }
 
-// FaultRetention returns how long a view keeps a fault that it has set aside: the longest retention of its streams. It is 0 if the faults
-// stay, because a stream keeps its events, or because the view follows the changes of a table, by which a fault may be corrected.
+// FaultRetention returns how long a view keeps the fault of a skipped row: the longest retention of its streams. It is 0 if faults are kept
+// forever, either because a stream keeps its events forever, or because the view follows the changes of a table, which may correct a fault.
 func (s *Snapshot) FaultRetention(view *Relation) (longest time.Duration) {
 	if view.Kind != MaterializedView || !view.SkipsFaults() {
 		return 0

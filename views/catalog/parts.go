@@ -2,12 +2,12 @@ package catalog
 
 import "iter"
 
-// Naming returns the relations of a schema that have a key, an index or a constraint of a name, in the order of their ids.
+// Naming returns the relations of a schema that have a primary key, an index or a constraint named part, in the order of their ids.
 func (s *Snapshot) Naming(schema, part string) iter.Seq[*Relation] {
 	return s.byPart.at(nameIn(s.database, schema, part)).all()
 }
 
-// editParts changes the set of relations under each name that a part of r has.
+// editParts applies edit to the set in byPart of each name that r's primary key, indexes and constraints have.
 func (s *Snapshot) editParts(r *Relation, edit func(*relationSet)) {
 	parts := []string{r.KeyName}
 	for _, x := range r.Indexes {

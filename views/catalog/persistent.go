@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Snapshots share all but the changed paths of these maps. Plans and versions keep old snapshots alive, so copies would make the memory
-// of n tables grow as n².
+// The maps in this file are persistent: a changed copy shares all but the changed path with the original. Plans and versions keep old
+// snapshots alive, so full copies would make the memory for n tables grow as n².
 
 // The library's types are behind interfaces, because every importer of this package compiles the generic types that it can reach from Snapshot.
 

@@ -11,19 +11,19 @@ import (
 // pruneID is the id of the records that have a Prune. No object has it.
 const pruneID delta.RelationID = 1
 
-// Prune takes the place of all earlier records of some dropped objects, and of all earlier Prunes. A Catalog that has applied it is the
-// same with and without those records.
+// Prune replaces all earlier records of some dropped objects, and all earlier Prunes. A Catalog that has applied it has the same state
+// whether or not it has read those records, so compaction can remove them.
 type Prune struct {
 	IDs []delta.RelationID `json:"ids"`
-	// Until is a Position by which all of them were dropped. It never goes back.
+	// Until is a Position by which all of the objects were dropped. It never moves back from one Prune to the next.
 	Until log.Position `json:"until"`
 	// Next is Snapshot.NextID.
 	Next delta.RelationID `json:"next"`
-	// Vacated are the names that lost a relation by Until, and that a query of an existing relation may look up.
+	// Vacated are the names that stopped naming a relation by Until, and that a query of an existing relation may look up.
 	Vacated []VacatedName `json:"vacated,omitempty"`
 }
 
-// VacatedName says when a name last lost a relation.
+// VacatedName says when a name last stopped naming a relation.
 type VacatedName struct {
 	Database delta.RelationID `json:"database,omitempty"`
 	Schema   string           `json:"schema"`
@@ -99,13 +99,13 @@ func later(a, b log.Position) log.Position {
 // Pruned has, for each pruned object, the offset of the batch that prunes it.
 type Pruned map[delta.RelationID]int64
 
-// Add takes in the Prune of the batch at an offset.
+// Add records the Prune of the batch at an offset.
 func (p Pruned) Add(prune *Prune, offset int64) {
 	for _, id := range prune.IDs {
 		p[id] = max(p[id], offset)
 	}
 }
 
-// Covers reports whether an object's record in the batch at an offset is pruned. A later record is of another object, because the ids
-// of types are drawn by chance.
+// Covers reports whether an object's record in the batch at an offset is pruned. A record after the prune belongs to another object: the
+// ids of types are random, so an id can recur.
 func (p Pruned) Covers(id delta.RelationID, offset int64) bool { return offset < p[id] }

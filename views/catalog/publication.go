@@ -22,14 +22,14 @@ const ProgressTopic = "__publications"
 // Publication sends the changes of its members to topics, and from there to a webhook.
 type Publication struct {
 	ID delta.RelationID `json:"id"`
-	// Database is the one that it is in; 0: DatabaseName.
+	// Database is the publication's database, or 0 for DatabaseName.
 	Database delta.RelationID `json:"database,omitempty"`
 	Name     string           `json:"name"`
 	// AllTables makes every table of the database a member, future ones included.
 	AllTables bool `json:"all_tables,omitempty"`
 	// Options are those of WITH (...), without "secret" and with "webhook" cut down to scheme and host.
 	Options map[string]string `json:"options,omitempty"`
-	// Endpoint names the log's property that holds the webhook's Endpoint; "": there is no webhook.
+	// Endpoint is the name of the log property that holds the webhook's Endpoint. It is empty if there is no webhook.
 	Endpoint string `json:"endpoint,omitempty"`
 	// Semantics is StreamSemantics for a publication whose records inherit the key and event time of a stream's rows. Publications of earlier
 	// releases have ReleasedSemantics, and keep writing the same bytes.
@@ -43,10 +43,10 @@ type Publication struct {
 
 // Selection is the row filter and the column list of one relation in a publication.
 type Selection struct {
-	// Where is the SQL text of the filter; "": all rows. Names are those that the relation's columns had when it was written.
+	// Where is the SQL text of the filter, or empty for all rows. Names are the names that the relation's columns had when it was written.
 	Where string   `json:"where,omitempty"`
 	Names []string `json:"names,omitempty"`
-	// Columns are the indexes of the listed columns, in rising order; nil: all columns.
+	// Columns are the indexes of the listed columns, in ascending order, or nil for all columns.
 	Columns []int `json:"columns,omitempty"`
 }
 
@@ -109,9 +109,9 @@ func (p *Publication) Publishes(operation string) bool {
 // Endpoint is the secret part of a webhook. It is a property of the log, because clients can read the catalog's topic.
 type Endpoint struct {
 	URL string `json:"url"`
-	// Key signs the requests; empty: they are not signed.
+	// Key signs the requests. Without a Key or a Secret they are not signed.
 	Key []byte `json:"key,omitempty"`
-	// Secret has the keys instead when there are several, or one is asymmetric.
+	// Secret has the keys instead of Key when there are several, or when one is asymmetric.
 	Secret string `json:"secret,omitempty"`
 }
 
@@ -148,11 +148,12 @@ type Member struct {
 	ID          delta.RelationID `json:"id"`
 	Publication delta.RelationID `json:"publication"`
 	Relation    delta.RelationID `json:"relation"`
-	// View is the plain view whose query is evaluated on each row of Relation; 0: none. A view has one member for each stream that it reads.
+	// View is the plain view whose query is evaluated on each row of Relation, or 0. A view has one member for each stream that it reads.
 	View delta.RelationID `json:"view,omitempty"`
-	// Topic receives the changes; "": the publication is a definition only, or exports.
+	// Topic receives the changes. It is empty if the publication sends nothing, or exports to Iceberg.
 	Topic string `json:"topic,omitempty"`
-	// Table is the Iceberg table of an export, with its namespace. Origin is the relation that it began with, which rewrites may have replaced.
+	// Table is the Iceberg table of an export, with its namespace. Origin is the relation with which the export began; rewrites may have
+	// replaced it since.
 	Table  string           `json:"table,omitempty"`
 	Origin delta.RelationID `json:"origin,omitempty"`
 	// Copy sends the rows that exist at Since before the changes.
@@ -168,10 +169,10 @@ type Member struct {
 // Published is the relation that the publication names.
 func (m *Member) Published() delta.RelationID { return cmp.Or(m.View, m.Relation) }
 
-// Routes reports whether a column of each row completes the name of its topic.
+// Routes reports whether the name of the topic depends on a column of each row.
 func (m *Member) Routes() bool { return strings.Contains(m.Topic, TopicPlaceholder) }
 
-// MayWrite reports whether a topic is the member's, or has a name that its rows can give.
+// MayWrite reports whether a topic is the member's topic, or has a name that its rows can be routed to.
 func (m *Member) MayWrite(topic string) bool {
 	prefix, suffix, routes := strings.Cut(m.Topic, TopicPlaceholder)
 	if !routes {
@@ -186,7 +187,7 @@ func (s *Snapshot) Publications() []*Publication {
 	return slices.DeleteFunc(list, func(p *Publication) bool { return s.scoped && p.Database != s.database })
 }
 
-// Publication finds a publication by name; nil: there is none.
+// Publication returns the publication with a name, or nil.
 func (s *Snapshot) Publication(name string) *Publication {
 	for _, p := range s.publications {
 		if p.Name == name && p.Database == s.database {
@@ -196,10 +197,10 @@ func (s *Snapshot) Publication(name string) *Publication {
 	return nil
 }
 
-// PublicationByID finds a publication of any database; nil: there is none.
+// PublicationByID returns the publication with an id, from any database, or nil.
 func (s *Snapshot) PublicationByID(id delta.RelationID) *Publication { return s.publications[id] }
 
-// PublicationInto finds a publication of any database that writes to a topic; nil: there is none.
+// PublicationInto returns a publication of any database that writes to a topic, or nil.
 func (s *Snapshot) PublicationInto(topic string) *Publication {
 	for _, p := range s.publications {
 		if topic == ProgressTopic || p.Endpoint != "" && (p.Options["topic"] == topic || p.Options["dead_letter_topic"] == topic) {
@@ -223,7 +224,7 @@ func (s *Snapshot) Members(match func(*Member) bool) (list []*Member) {
 	return list
 }
 
-// MemberByID finds a member; nil: there is none.
+// MemberByID returns the member with an id, or nil.
 func (s *Snapshot) MemberByID(id delta.RelationID) *Member { return s.members[id] }
 
 // MembersOf lists the members of one publication by id.

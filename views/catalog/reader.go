@@ -52,7 +52,8 @@ func ReadUnpruned(ctx context.Context, l log.Log, until log.Position) *TopicRead
 	return r
 }
 
-// FollowTopic is for a reader that keeps its offset between calls. It never meets the objects that were pruned before its first call.
+// FollowTopic is ReadTopic for a caller that keeps its offset between calls. Its first call, with offset 0, skips the objects that have
+// been pruned by then.
 func FollowTopic(ctx context.Context, l log.Log, from int64) *TopicReader {
 	if from == 0 {
 		return ReadUnpruned(ctx, l, l.End())

@@ -31,9 +31,9 @@ type Record struct {
 	// Defaults and Builtin are privileges that belong to no object of the catalog.
 	Defaults *DefaultACL `json:"default_acl,omitempty"`
 	Builtin  *BuiltinACL `json:"builtin_acl,omitempty"`
-	// Prune is not a version of a definition either.
+	// Prune replaces the records of dropped objects. Such a record is not a version of a definition.
 	Prune *Prune `json:"prune,omitempty"`
-	// Dropped ends the object of ID.
+	// Dropped says that the object ID is dropped.
 	Dropped bool             `json:"dropped,omitempty"`
 	ID      delta.RelationID `json:"id"`
 	Version uint64           `json:"version"`
@@ -46,7 +46,7 @@ type Namespace struct {
 	ID      delta.RelationID `json:"id"`
 	Name    string           `json:"name"`
 	Comment string           `json:"comment,omitempty"`
-	// Database is the one that it is in; 0: DatabaseName.
+	// Database is the schema's database, or 0 for DatabaseName.
 	Database delta.RelationID `json:"database,omitempty"`
 	Access
 }
@@ -68,7 +68,7 @@ func idOfKey(key []byte) delta.RelationID {
 // Encode returns the record's value.
 func (r *Record) Encode() ([]byte, error) { return json.Marshal(r) }
 
-// DecodeRecord reads a record's value. A value that is not ours is Corrupt: only the node writes the catalog.
+// DecodeRecord decodes a record's value. An invalid value is Corrupt, because only the server writes the catalog.
 func DecodeRecord(value []byte) (*Record, error) {
 	r := &Record{}
 	if err := json.Unmarshal(value, r); err != nil {

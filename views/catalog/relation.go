@@ -14,19 +14,19 @@ type Kind string
 
 // The kinds.
 const (
-	Table  Kind = "table"  // upsert by primary key; heap and columnar
-	Stream Kind = "stream" // append-only; columnar
-	// MaterializedView is a circuit over relations; heap and columnar.
+	Table  Kind = "table"  // upserts by primary key; stored in the heap and the column store
+	Stream Kind = "stream" // append-only; stored in the column store
+	// MaterializedView is a query whose result a circuit keeps current. It is stored in the heap or the column store.
 	MaterializedView Kind = "materialized view"
 	// View is a stored query without data.
 	View Kind = "view"
 	// Raw is a topic without a schema: its records as _key, _value, _headers, _partition, _offset, _timestamp.
 	Raw Kind = "raw"
-	// Rejected is t__rejected: what could not enter a table or stream.
+	// Rejected is a relation t__rejected, which lists the records that could not enter the table or stream t.
 	Rejected Kind = "rejected"
 	// System is a relation of pg_catalog or information_schema; it has no data of its own.
 	System Kind = "system"
-	// Sequence gives numbers; read as a relation, it has one row with its state.
+	// Sequence generates numbers. Read as a relation, it has one row with its state.
 	Sequence Kind = "sequence"
 )
 
@@ -35,21 +35,21 @@ type Column struct {
 	Name    string   `json:"name"`
 	Type    row.Type `json:"type"`
 	NotNull bool     `json:"not_null,omitempty"`
-	// Default is the SQL text of the default expression, "" for none. Const is its value in text form when it is a
-	// constant: what a produced record without the field gets.
+	// Default is the SQL text of the default expression, or empty. If the default is a constant, Const is its value in text form, which a
+	// produced record without the field gets.
 	Default string  `json:"default,omitempty"`
 	Const   *string `json:"const,omitempty"`
-	// Generated is the SQL text, over the relation's columns, that the column is always computed by; "" for none.
+	// Generated is the SQL text of a generated column's expression over the relation's columns, or empty.
 	Generated string `json:"generated,omitempty"`
-	// Before is what the rows have that were written before the column was added: its default of that time, in text form;
-	// nil: NULL.
+	// Before is the column's value, in text form, in the rows that were written before the column was added. It is the default of that
+	// time, and nil means NULL.
 	Before *string `json:"before,omitempty"`
 	// Hidden columns (_rowid) are left out of SELECT * and of \d.
 	Hidden bool `json:"hidden,omitempty"`
-	// Dropped columns keep their place in the rows, so that those written before need no change. They are hidden, under a name that
-	// nobody can type, and no record has them.
+	// Dropped columns keep their position in the rows, so that existing rows need no change. They are hidden, under a name that cannot be
+	// typed, and no record has them.
 	Dropped bool `json:"dropped,omitempty"`
-	// Former are the names that the column had before it was renamed: who produces records with them need not change at once.
+	// Former are the names that the column had before it was renamed. Producers can keep using them, and need not change at once.
 	Former  []string `json:"former,omitempty"`
 	Comment string   `json:"comment,omitempty"`
 	// Options say how records fill the column: see internal/row/mapping.
@@ -58,7 +58,8 @@ type Column struct {
 	Collation string `json:"collation,omitempty"`
 	// Identity is "a" for GENERATED ALWAYS AS IDENTITY, "d" for BY DEFAULT; its sequence is the first of Owns.
 	Identity string `json:"identity,omitempty"`
-	// Domain is set when the column was declared with one. Its rules are copied: a row is checked by the relation's definition alone.
+	// Domain is set if the column was declared with a domain. The domain's constraints are copied, so that a row can be checked with the
+	// relation's definition alone.
 	Domain *ColumnDomain `json:"domain,omitempty"`
 	// Owns are the sequences that are dropped with the column.
 	Owns []delta.RelationID `json:"owns,omitempty"`
@@ -72,37 +73,39 @@ type Column struct {
 type Index struct {
 	ID   delta.RelationID `json:"id"`
 	Name string           `json:"name"`
-	// Columns are the places of its keys in the relation's rows; a negative one is an expression: see Relation.Exprs.
+	// Columns are the places of the index's keys. A place is a column number, or a negative number for an expression: see Relation.Exprs.
 	Columns []int `json:"columns"`
 	Unique  bool  `json:"unique,omitempty"`
 	// NullsEqual is NULLS NOT DISTINCT: a unique index treats NULL as one more value.
 	NullsEqual bool `json:"nulls_equal,omitempty"`
-	// Where is the expression (a negative place, too) that is true of the rows in the index; 0: all are.
+	// Where is the negative place of a partial index's predicate, or 0 if all rows are in the index.
 	Where int `json:"where,omitempty"`
-	// Include are columns that PostgreSQL keeps beside the keys. Here an index leads to the whole row: they stand in the definition only.
+	// Include are the columns of INCLUDE. They are only part of the definition, because here an entry leads to the whole row.
 	Include []int `json:"include,omitempty"`
-	// Order has PostgreSQL's indoption of each key (1: DESC, 2: NULLS FIRST), Classes the operator classes that were named. An index is
-	// read both ways and decides no answer: they, too, are part of the definition only.
+	// Order has PostgreSQL's indoption of each key (1 for DESC, 2 for NULLS FIRST), and Classes has the operator classes that were named.
+	// An index is read in both directions and never decides a result, so these too are only part of the definition.
 	Order   []int16  `json:"order,omitempty"`
 	Classes []string `json:"classes,omitempty"`
-	// Collations has the COLLATE of each key, as Column.Collation spells it, where it differs from the column's. Entries are in the order of bytes.
+	// Collations has the COLLATE of each key, as Column.Collation spells it, where it differs from the column's. The entries are
+	// nevertheless sorted by their bytes.
 	Collations []string `json:"collations,omitempty"`
-	// Method is the access method that was asked for; "": btree.
+	// Method is the access method that was asked for. Empty means btree.
 	Method string `json:"method,omitempty"`
-	// Inverted is set for a gin index that has entries, one for each term of a value (rows.Match). Those of earlier releases have none until
-	// a start replaces them.
+	// Inverted is set for a gin index that has entries, one for each term of a value (rows.Match). The gin indexes of earlier releases have
+	// no entries until a server start replaces them.
 	Inverted bool `json:"inverted,omitempty"`
 	// Constraint is set when the index belongs to a UNIQUE constraint.
 	Constraint bool `json:"constraint,omitempty"`
-	// Deferrable makes a UNIQUE constraint hold at a statement's end, Deferred at the transaction's unless SET CONSTRAINTS says otherwise.
+	// Deferrable allows a UNIQUE constraint to be checked at the end of a statement. With Deferred it is checked at the end of the
+	// transaction, unless SET CONSTRAINTS says otherwise.
 	Deferrable bool `json:"deferrable,omitempty"`
 	Deferred   bool `json:"deferred,omitempty"`
-	// Foreign is set of a foreign key's own index, which SQL does not name.
+	// Foreign is set for the index that belongs to a foreign key, which SQL cannot name.
 	Foreign bool `json:"-"`
 }
 
-// Stored reports whether the heap keeps an entry for each row, in the order of the index's keys. An index that is neither that nor Inverted is
-// a definition only.
+// Stored reports whether the heap keeps an entry for each row, in the order of the index's keys. An index that is neither Stored nor
+// Inverted is only a definition.
 func (x *Index) Stored() bool {
 	switch x.Method {
 	case "", "btree", "hash", "brin":
@@ -121,7 +124,7 @@ type Expr struct {
 
 // Program computes a relation's Exprs.
 type Program interface {
-	// Value is expression i of a row; NULL where it fails, which no row that was let in does.
+	// Value returns expression i for a row. It returns NULL if the expression fails, which it does for no row that a table has accepted.
 	Value(i int, r row.Row) row.Value
 }
 
@@ -130,14 +133,15 @@ type Check struct {
 	ID   delta.RelationID `json:"id"`
 	Name string           `json:"name"`
 	Expr string           `json:"expr"`
-	// NotValid is set until the rows from before the constraint have been held against it.
+	// NotValid is set until the rows from before the constraint have been validated.
 	NotValid bool `json:"not_valid,omitempty"`
 }
 
-// Action says what becomes of the rows that refer to one that goes, or that gets another key.
+// Action says what happens to the referencing rows when a referenced row is deleted or its key changes.
 type Action string
 
-// The actions. NoAction refuses the change unless the key is there again in the end, Restrict at once.
+// These are the actions. Restrict refuses the change at once. NoAction refuses it only if the key is still missing when the constraint is
+// checked.
 const (
 	NoAction   Action = ""
 	Restrict   Action = "restrict"
@@ -153,18 +157,18 @@ type ForeignKey struct {
 	Columns  []int            `json:"columns"`
 	Table    delta.RelationID `json:"table"`
 	Referred []int            `json:"referred"`
-	// Key has Columns in the order of the primary key that they refer to. The heap keeps an index of them under ID: it finds the rows
-	// that refer to one by that one's key. Empty in definitions from before 21 December 2026, which have no such index.
+	// Key has Columns in the order of the key that they refer to. The heap keeps an index on them under ID, which finds the referencing
+	// rows of a referenced key. Key is empty in definitions from before 21 December 2026, which have no such index.
 	Key []int `json:"key,omitempty"`
-	// NotValid: see Check.
+	// NotValid is as in Check.
 	NotValid bool `json:"not_valid,omitempty"`
-	// Index is the parent's unique index that the foreign key refers to; 0: its primary key.
+	// Index is the parent's unique index that the foreign key refers to, or 0 for its primary key.
 	Index    delta.RelationID `json:"index,omitempty"`
 	OnDelete Action           `json:"on_delete,omitempty"`
 	OnUpdate Action           `json:"on_update,omitempty"`
-	// Cleared are the columns that a deletion sets to NULL or their defaults; nil: all.
+	// Cleared are the columns that a deletion sets to NULL or to their defaults. nil means all of Columns.
 	Cleared []int `json:"cleared,omitempty"`
-	// Deferrable and Deferred: see Index. Of the actions only NoAction can wait.
+	// Deferrable and Deferred are as in Index. NoAction is the only action that can be deferred.
 	Deferrable bool `json:"deferrable,omitempty"`
 	Deferred   bool `json:"deferred,omitempty"`
 }
@@ -174,19 +178,19 @@ type Relation struct {
 	ID delta.RelationID `json:"id"`
 	// Version counts the definitions of this id, from 1.
 	Version uint64 `json:"version"`
-	// Since is where this definition stands in the log; zero in a transaction that has not committed it yet.
+	// Since is the Position of this definition in the log. It is zero until the definition's transaction commits.
 	Since log.Position `json:"-"`
 	// RowsSince is the append that a store must have for its rows to fit this definition. It is Since, unless the append only added an index.
 	RowsSince log.Position `json:"-"`
-	// Database is the one that it is in; 0: DatabaseName.
+	// Database is the relation's database, or 0 for DatabaseName.
 	Database delta.RelationID `json:"database,omitempty"`
 	Schema   string           `json:"schema"` // namespace: public, pg_catalog...
 	Name     string           `json:"name"`
 	Kind     Kind             `json:"kind"`
 	Columns  []Column         `json:"columns"`
-	// Key holds the indexes of the primary key's columns in key order. Streams and raw topics have none; a table
-	// without one in its DDL has the hidden column _rowid. A materialized view has one when its query implies it (the
-	// group columns), else all rows count.
+	// Key holds the indexes of the primary key's columns in key order. Streams and raw topics have none. A table that was created without a
+	// primary key has the hidden column _rowid as its key. A materialized view has a key if its query implies one, such as the group
+	// columns; otherwise it may have duplicate rows.
 	Key     []int            `json:"key,omitempty"`
 	KeyName string           `json:"key_name,omitempty"` // the primary key constraint, t_pkey
 	KeyID   delta.RelationID `json:"key_id,omitempty"`   // its index's OID
@@ -195,11 +199,12 @@ type Relation struct {
 	// KeyInclude is Index.Include of the primary key.
 	KeyInclude []int   `json:"key_include,omitempty"`
 	Indexes    []Index `json:"indexes,omitempty"`
-	// Exprs are what indexes have instead of columns: -1 is the first of them. None is ever taken away, since later ones are counted.
+	// Exprs are the expressions that indexes use instead of columns. Place -1 is the first of them, -2 the second, and so on. None is ever
+	// removed, because that would renumber the later ones.
 	Exprs []Expr `json:"exprs,omitempty"`
 	// LazyIndexes says that a produced record need only have values for the expressions of the indexes that it is in. Earlier releases computed all Exprs.
 	LazyIndexes bool `json:"lazy_indexes,omitempty"`
-	// Program computes them. A Catalog sets it.
+	// Program computes Exprs. A Catalog sets it.
 	Program     Program           `json:"-"`
 	Checks      []Check           `json:"checks,omitempty"`
 	ForeignKeys []ForeignKey      `json:"foreign_keys,omitempty"`
@@ -209,15 +214,16 @@ type Relation struct {
 	Triggers []TriggerDef `json:"triggers,omitempty"`
 	// ActionsDisabled is set by DISABLE TRIGGER ALL: SQL's changes of this table do not run the actions of foreign keys.
 	ActionsDisabled bool `json:"actions_disabled,omitempty"`
-	// Comments are those on its indexes and constraints, by "index NAME" and "constraint NAME".
+	// Comments are the comments on its indexes and constraints, under the keys "index NAME" and "constraint NAME".
 	Comments map[string]string `json:"comments,omitempty"`
 	// Topic is the relation's topic (zero for views and system relations).
 	Topic     log.TopicID `json:"-"`
 	TopicName string      `json:"topic_name,omitempty"`
-	// Partitions is how many the topic has as of this definition.
+	// Partitions is the number of the topic's partitions as of this definition.
 	Partitions int32 `json:"-"`
-	// CanonicalKeys, when not 0, makes a record of a table a fault whose key is not the canonical one, or that does not stand where
-	// Kafka's clients put that key in a topic of so many partitions. Only definitions of earlier releases have it, and a start replaces them.
+	// CanonicalKeys, unless it is 0, is a number of partitions. A table then rejects a record whose key is not the canonical one, or that
+	// is not in the partition which Kafka's clients choose for that key among so many. Only definitions of earlier releases have it, and a
+	// server start replaces them.
 	CanonicalKeys int32 `json:"canonical_keys,omitempty"`
 	// Mapping is the version of the rules by which produced records become rows of a table or stream. A replay reads each record by the
 	// definition in force at its Position, so a version changes no stored row. A Rejected relation with Mapping 0 may hold rows that SQL committed.
@@ -225,12 +231,13 @@ type Relation struct {
 	// Query is the SQL text of a view; DependsOn the relations it reads.
 	Query     string             `json:"query,omitempty"`
 	DependsOn []delta.RelationID `json:"depends_on,omitempty"`
-	// Respelled is the version whose Query had the same meaning before a type or a label in it was renamed; 0: none.
+	// Respelled is the earlier version whose Query had the same meaning, before a type or a label in it was renamed. It is 0 if there is
+	// none.
 	Respelled uint64 `json:"respelled,omitempty"`
 	// Canonical says that Query means the same under every search path. Earlier releases did not set it.
 	Canonical bool `json:"canonical,omitempty"`
-	// GuardsOrder is set if a materialized view checks that the bytes that it sorts by are not encrypted. The check is part of its plan, to
-	// which its state belongs, so views of earlier releases run without it.
+	// GuardsOrder is set if a materialized view checks that the bytes by which it sorts are not encrypted. The check is part of the view's
+	// plan, and the saved state depends on the plan, so views of earlier releases run without it.
 	GuardsOrder bool `json:"guards_order,omitempty"`
 	// GuardsComparisons is the same for all bytes that the view compares, groups, joins or sorts by. New views have it instead.
 	GuardsComparisons bool `json:"guards_comparisons,omitempty"`
@@ -246,11 +253,12 @@ type Relation struct {
 	Interleaved bool `json:"interleaved,omitempty"`
 	// KeepsRows is set for a materialized view that has kept the stored rows of an earlier query. They cannot be computed again.
 	KeepsRows bool `json:"keeps_rows,omitempty"`
-	// TimeZone is the zone in which a materialized view computes; "": UTC.
+	// TimeZone is the zone in which a materialized view computes. Empty means UTC.
 	TimeZone string `json:"time_zone,omitempty"`
-	// Generation counts repairs, and changes elsewhere that gave the same Query other rows, such as a renamed label that it shows as text.
+	// Generation counts the events that require the rows to be computed again although Query is the same: repairs, and changes elsewhere,
+	// such as the rename of an enum label that the view shows as text.
 	Generation uint64 `json:"generation,omitempty"`
-	// Enums are those that its types are bound to, and that its expressions name.
+	// Enums are the enums that the relation's types are bound to, and that its expressions name.
 	Enums Enums `json:"-"`
 	// Temporal is set for a materialized view that joins events with a table as it was when they arrived, or that reads late rows.
 	Temporal bool `json:"temporal,omitempty"`
@@ -258,40 +266,43 @@ type Relation struct {
 	Partitioner string `json:"partitioner,omitempty"`
 	// Spread is set for a materialized view of which each shard stores a part.
 	Spread *Spread `json:"spread,omitempty"`
-	// Stage is set for a materialized view that merges the results of the shards, and for its parts. PartOf leads from a part to that view.
+	// Stage is set for a materialized view that merges the results of the shards, and for its parts. In a part, PartOf is the id of that
+	// view.
 	Stage  *Stage           `json:"stage,omitempty"`
 	PartOf delta.RelationID `json:"part_of,omitempty"`
 	// SharedTime says that the watermarks of a view over sharded streams move only when the writer announces them.
 	SharedTime bool `json:"shared_time,omitempty"`
-	// Replaces is the relation whose place this one has taken because its rows had to be written anew (another key, another type). The
-	// records that the topic has from before are those of that relation.
+	// Replaces is the relation whose place this relation has taken because the rows had to be rewritten, for example for another key or
+	// type. The topic's earlier records belong to that relation.
 	Replaces delta.RelationID `json:"replaces,omitempty"`
-	// Starts are the first offsets of the topic's partitions when the relation was declared over records: its rows begin there.
+	// Starts are the start offsets of the topic's partitions at the time when the relation was declared over existing records. Its rows
+	// begin there.
 	Starts []int64 `json:"starts,omitempty"`
-	// Rekeyed are the offsets of the topic's partitions at which ALTER TABLE last wrote all rows again under another primary key. Earlier
-	// records name their rows in another way, so a table that is declared over the topic begins here.
+	// Rekeyed are the offsets of the topic's partitions at which ALTER TABLE last rewrote all rows under another primary key. Earlier
+	// records identify their rows differently, so a table that is declared over the topic begins at these offsets.
 	Rekeyed []int64 `json:"rekeyed,omitempty"`
-	// Unlogged is what CREATE UNLOGGED TABLE said. It changes nothing: every table's rows are in the log.
+	// Unlogged is set by CREATE UNLOGGED TABLE. It has no effect, because every table's rows are in the log.
 	Unlogged bool `json:"unlogged,omitempty"`
-	// OnCommit is a temporary table's.
+	// OnCommit is the ON COMMIT clause of a temporary table.
 	OnCommit OnCommit `json:"on_commit,omitempty"`
 	// Of is the relation whose rejected records a Rejected relation holds.
 	Of delta.RelationID `json:"of,omitempty"`
 	// Repaired are the records of a Rejected relation whose rows SQL has committed again.
 	Repaired OffsetRanges `json:"repaired,omitempty"`
-	// Truncated is the sequence of the log's last append before the table of a Rejected relation was truncated. It supersedes the records up to there.
+	// Truncated is, for a Rejected relation, the sequence of the log's last append before its table was truncated. The truncation
+	// supersedes the rejected records up to that append.
 	Truncated uint64 `json:"truncated,omitempty"`
-	// Events is set for a keyed stream. Stream is set in the result of its AsTable, and leads back to it.
+	// Events is set for a keyed stream. Stream is set in the result of AsTable, and points back to the keyed stream.
 	Events *Events   `json:"events,omitempty"`
 	Stream *Relation `json:"-"`
-	// Sequence is set of a Sequence.
+	// Sequence is set if Kind is Sequence.
 	Sequence *SequenceInfo `json:"sequence,omitempty"`
 	Access
 	Security
 	Timing
 }
 
-// Class is what its rights are called after.
+// Class returns the class of objects whose privileges apply to the relation.
 func (r *Relation) Class() Class {
 	if r.Kind == Sequence {
 		return ClassSequence
@@ -308,7 +319,7 @@ func (r *Relation) RowSchema() *row.Schema {
 	return s
 }
 
-// Value is what a row has at a place: in a column, or by an expression.
+// Value returns the value of a row at a place. A place is a column number, or a negative number for an expression of Exprs.
 func (r *Relation) Value(place int, of row.Row) row.Value {
 	if place >= 0 {
 		return of[place]
@@ -316,7 +327,7 @@ func (r *Relation) Value(place int, of row.Row) row.Value {
 	return r.Program.Value(-1-place, of)
 }
 
-// TypeOf is the type of what stands at a place.
+// TypeOf returns the type of the column or expression at a place.
 func (r *Relation) TypeOf(place int) row.Type {
 	if place >= 0 {
 		return r.Columns[place].Type
@@ -324,7 +335,7 @@ func (r *Relation) TypeOf(place int) row.Type {
 	return r.Exprs[-1-place].Type
 }
 
-// NameOf names what stands at a place.
+// NameOf returns the name of the column, or the text of the expression, at a place.
 func (r *Relation) NameOf(place int) string {
 	if place >= 0 {
 		return r.Columns[place].Name
@@ -332,7 +343,7 @@ func (r *Relation) NameOf(place int) string {
 	return r.Exprs[-1-place].Text
 }
 
-// In reports whether a row is in an index.
+// In reports whether a row satisfies the predicate of an index, if it has one.
 func (r *Relation) In(x *Index, of row.Row) bool {
 	if x.Where == 0 {
 		return true
@@ -394,14 +405,14 @@ func (r *Relation) UniqueKey(columns []int) (index delta.RelationID, key []int, 
 	return 0, nil, false
 }
 
-// Constrained tells whether the relation has constraints beside its primary key by which a row stands or falls with others:
-// UNIQUE and FOREIGN KEY.
+// Constrained reports whether the relation has UNIQUE or FOREIGN KEY constraints, under which the validity of a row depends on other rows.
+// The primary key does not count.
 func (r *Relation) Constrained() bool {
 	return len(r.ForeignKeys) > 0 || slices.ContainsFunc(r.Indexes, func(x Index) bool { return x.Unique })
 }
 
-// Columns of a topic's records as they are queryable without a schema. Keys and values are text: bytes
-// that are no UTF-8 stand there in bytea's hex form.
+// RawColumns are the columns with which the records of a topic without a schema are queried. Keys and values are text; bytes that are not
+// valid UTF-8 appear in bytea's hex form.
 var (
 	RawColumns = []Column{
 		{Name: "_key", Type: row.T(row.Text)},
@@ -411,7 +422,7 @@ var (
 		{Name: "_offset", Type: row.T(row.Int8), NotNull: true},
 		{Name: "_timestamp", Type: row.T(row.TimestampTZ), NotNull: true},
 	}
-	// RejectedColumns are those of t__rejected, whose key is the record's place: RejectedKey.
+	// RejectedColumns are the columns of t__rejected. Its key, RejectedKey, is the record's partition and offset.
 	RejectedColumns = []Column{
 		{Name: "reason", Type: row.T(row.Text), NotNull: true},
 		{Name: "_key", Type: row.T(row.Text)},
@@ -423,7 +434,7 @@ var (
 	RejectedKey = []int{3, 4}
 )
 
-// Expression is the SQL text that gives the column its value when nobody else does: its default, or what generates it; "" for none.
+// Expression returns the SQL text of the column's generation expression or of its default. It is empty if the column has neither.
 func (c *Column) Expression() string {
 	if c.Generated != "" {
 		return c.Generated
@@ -431,7 +442,7 @@ func (c *Column) Expression() string {
 	return c.Default
 }
 
-// Missing is the value of a row that was written before the column was added.
+// Missing returns the column's value in a row that was written before the column was added.
 func (c *Column) Missing() (row.Value, error) {
 	if c.Before == nil {
 		return row.Null, nil

@@ -32,7 +32,7 @@ const (
 // Letters are the privileges as an aclitem spells them, from the lowest bit on.
 const Letters = "arwdDxtXUCTcsA"
 
-// words are how GRANT spells them.
+// words are the privileges as GRANT spells them, from the lowest bit on.
 var words = [...]string{"INSERT", "SELECT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER", "EXECUTE", "USAGE", "CREATE", "TEMPORARY",
 	"CONNECT", "SET", "ALTER SYSTEM"}
 
@@ -46,7 +46,7 @@ func (r Right) Words() (out []string) {
 	return out
 }
 
-// RightNamed is the right that a word of GRANT means, in upper case; 0: none.
+// RightNamed returns the privilege that an upper-case keyword of GRANT names, or 0.
 func RightNamed(word string) Right {
 	if word == "TEMP" {
 		return Temporary
@@ -57,7 +57,7 @@ func RightNamed(word string) Right {
 	return 0
 }
 
-// AllRights are all there are.
+// AllRights is the set of all privileges.
 const AllRights Right = 1<<14 - 1
 
 // Class is a kind of object that has privileges, identified by acldefault's letter.
@@ -77,7 +77,7 @@ const (
 	ClassWrapper  Class = 'F'
 )
 
-// classRights are the rights that there are on objects of a class.
+// classRights are the privileges that apply to the objects of each class.
 var classRights = map[Class]Right{
 	ClassRelation: Insert | Select | Update | Delete | Truncate | References | Trigger,
 	ClassSequence: Select | Update | Usage,
@@ -91,7 +91,7 @@ var classRights = map[Class]Right{
 	ClassWrapper:  Usage,
 }
 
-// Rights are those that there are on objects of the class.
+// Rights returns the privileges that apply to objects of the class.
 func (c Class) Rights() Right { return classRights[c] }
 
 // Public returns the privileges that every role has on an object of the class by default.
@@ -108,7 +108,7 @@ func (c Class) Public() Right {
 // Everybody is the grantee PUBLIC.
 const Everybody uint32 = 0
 
-// Grant is the privileges that one role has granted to another. Options are those that the grantee may grant in turn.
+// Grant is the privileges that one role has granted to another. Options are the privileges that the grantee may grant in turn.
 type Grant struct {
 	To      uint32 `json:"to,omitempty"`
 	By      uint32 `json:"by"`
@@ -116,17 +116,17 @@ type Grant struct {
 	Options Right  `json:"options,omitempty"`
 }
 
-// ACL are the grants on an object. nil means what the object's class has before the first GRANT: see Access.Grants.
+// ACL is the list of grants on an object. nil stands for the default of the object's class, before the first GRANT: see Access.Grants.
 type ACL []Grant
 
 // Access is the owner of an object and the privileges on it.
 type Access struct {
-	// Owner is a role's OID; 0: the first role's.
+	// Owner is a role's OID. 0 stands for FirstRole.
 	Owner uint32 `json:"owner,omitempty"`
 	ACL   ACL    `json:"acl,omitzero"`
 }
 
-// FirstRole owns what notes no owner: everything that is older than roles.
+// FirstRole owns every object that records no owner, such as the objects from before roles existed.
 const FirstRole uint32 = 10
 
 // OwnerID is the OID of the object's owner.
@@ -137,7 +137,7 @@ func (a *Access) OwnerID() uint32 {
 	return a.Owner
 }
 
-// Grants are the object's grants, those that its class begins with included.
+// Grants returns the object's ACL, or the default of its class if it has none.
 func (a *Access) Grants(c Class) ACL {
 	if a.ACL != nil {
 		return a.ACL
@@ -189,7 +189,7 @@ func (a ACL) Take(to, by uint32, rights Right, onlyOption bool) ACL {
 	return out
 }
 
-// Of returns the ACL after the object has another owner: what the old one had and gave is the new one's (aclnewowner).
+// Of returns the ACL after a change of the object's owner. The grants to and by the old owner pass to the new owner (aclnewowner).
 func (a ACL) Of(old, owner uint32) ACL {
 	if a == nil {
 		return nil
@@ -217,13 +217,13 @@ func (a ACL) Names(role uint32) bool {
 	return slices.ContainsFunc(a, func(g Grant) bool { return g.To == role || g.By == role })
 }
 
-// DefaultACL is ALTER DEFAULT PRIVILEGES: the grants that objects of a class begin with which a role makes.
+// DefaultACL is an entry of ALTER DEFAULT PRIVILEGES: the initial grants on the objects of a class that a role creates.
 type DefaultACL struct {
 	ID delta.RelationID `json:"-"`
-	// Database is the one that it holds in; 0: DatabaseName.
+	// Database is the database in which it applies, or 0 for DatabaseName.
 	Database delta.RelationID `json:"database,omitempty"`
 	Role     uint32           `json:"role"`
-	// Schema is where it holds; 0: everywhere. What holds in one schema is added to what holds everywhere.
+	// Schema is the schema in which it applies, or 0 for all schemas. The grants for one schema are added to the grants for all.
 	Schema delta.RelationID `json:"schema,omitempty"`
 	Class  Class            `json:"class"`
 	ACL    ACL              `json:"acl"`
@@ -240,12 +240,12 @@ type BuiltinACL struct {
 type Policy struct {
 	ID   delta.RelationID `json:"id"`
 	Name string           `json:"name"`
-	// Command is "r", "a", "w" or "d" for SELECT, INSERT, UPDATE, DELETE; "*": all.
+	// Command is "r", "a", "w" or "d" for SELECT, INSERT, UPDATE or DELETE, and "*" for all.
 	Command     string `json:"command"`
 	Restrictive bool   `json:"restrictive,omitempty"`
-	// Roles are those that the policy is for; Everybody: all.
+	// Roles are the roles to which the policy applies. Everybody stands for all roles.
 	Roles []uint32 `json:"roles"`
-	// Using and Check are SQL texts over the table's columns; "": none.
+	// Using and Check are SQL texts over the table's columns. Each may be empty.
 	Using string `json:"using,omitempty"`
 	Check string `json:"check,omitempty"`
 	// DependsOn are the relations that the texts read.
@@ -254,7 +254,7 @@ type Policy struct {
 
 // Security is a table's row-level security: which rows each role may read and write.
 type Security struct {
-	// Enabled makes the policies hold, Forced for the table's owner too.
+	// Enabled turns the policies on. Forced applies them to the table's owner too.
 	Enabled  bool     `json:"row_security,omitempty"`
 	Forced   bool     `json:"force_row_security,omitempty"`
 	Policies []Policy `json:"policies,omitempty"`

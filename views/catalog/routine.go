@@ -47,7 +47,7 @@ type Routine struct {
 	Volatility      string `json:"volatility"`
 	Strict          bool   `json:"strict,omitempty"`
 	SecurityDefiner bool   `json:"security_definer,omitempty"`
-	// Settings hold during a call, each as name=value.
+	// Settings are in effect during a call. Each has the form name=value.
 	Settings []string `json:"settings,omitempty"`
 	// Fold is set for an aggregate.
 	Fold Fold `json:"fold,omitzero"`
@@ -70,7 +70,7 @@ type Fold struct {
 	Initial *string `json:"initial,omitempty"`
 	Step    string  `json:"step"`
 	Final   string  `json:"final,omitempty"`
-	// Combine is only shown.
+	// Combine is shown in the system catalogs, and never called.
 	Combine string `json:"combine,omitempty"`
 }
 
@@ -149,8 +149,8 @@ func (r *Routine) SameBehavior(other *Routine) bool {
 	return bytes.Equal(a, b)
 }
 
-// A stored text calls a routine as "routine 16400".name(…). The qualifier decides, so neither a rename nor a new overload changes what the
-// text means. The name remains that of the call's output column.
+// Stored SQL text calls a routine as "routine 16400".name(…). The id in the qualifier selects the routine, so neither a rename nor a new
+// overload changes what the text means. The name only names the call's output column.
 const routineQualifier = "routine "
 
 var storedCall = regexp.MustCompile(`"routine ([0-9]+)"\.((?:"[^"]*")+|[^\s("]+)`)
@@ -234,7 +234,7 @@ func Derived[T any](s *Snapshot, key any, compute func() T) T {
 	return derive(&s.scopes.derived, key, compute)
 }
 
-// DerivedAcrossRoutines is Derived for what stays the same when a routine is created, or replaced by one with the same types. All
+// DerivedAcrossRoutines is Derived for results that stay valid when a routine is created, or is replaced by one with the same types. All
 // databases share the keys.
 func DerivedAcrossRoutines[T any](s *Snapshot, key any, compute func() T) T {
 	return derive(s.acrossRoutines, key, compute)

@@ -11,7 +11,8 @@ import (
 type BodyUses struct {
 	Relations []RelationUse      `json:"relations,omitempty"`
 	Types     []delta.RelationID `json:"types,omitempty"`
-	// BareNames are the columns and parameters that the body names without a qualifier. A new column of such a name could capture it.
+	// BareNames are the columns and parameters that the body names without a qualifier. A new column with such a name could change what the
+	// name resolves to.
 	BareNames []string `json:"bare_names,omitempty"`
 }
 

@@ -1,13 +1,13 @@
 package catalog
 
-// Semantics is a version of the rules by which stored definitions compute rows. A replay must give the rows that the release which wrote the
-// log gave, so a correction that changes such rows adds a version here, and the earlier behaviour is frozen in a file named released*.go.
-// docs/internals/semantics.md lists those files, and says when one may be deleted.
+// Semantics is a version of the rules by which stored definitions compute rows. A replay must produce the same rows as the release that
+// wrote the log. So a fix that changes such rows adds a version here, and the earlier behaviour is frozen in a file named released*.go.
+// docs/internals/semantics.md lists those files, and says when each may be deleted.
 type Semantics int
 
 const (
-	// ReleasedSemantics is the version of a definition that names none. A view with it is a heap of rows, and all windows of a final view
-	// follow one watermark.
+	// ReleasedSemantics is the version of a definition that records none. A view with it stores its rows in the heap, and all windows of a
+	// final view follow one watermark.
 	ReleasedSemantics Semantics = iota
 	// RecordSemantics reads records of all formats by the rules of internal/row/mapping.
 	RecordSemantics
@@ -20,8 +20,8 @@ const (
 	// ReferenceSemantics corrects the check of a produced record's foreign key to a unique index of its own table. Only tables with such a
 	// foreign key have this version.
 	ReferenceSemantics
-	// WatermarkSemantics lets a stream's partition hold the watermark unless it is really silent, lets a failing event of a final view cost
-	// no other event, and corrects right() and jsonpath. A cluster uses it from log.LevelOwnSettings on.
+	// WatermarkSemantics lets a stream's partition hold back the watermark unless it is really idle, keeps a failing event of a final view
+	// from affecting other events, and corrects right() and jsonpath. A cluster uses it from log.LevelOwnSettings on.
 	WatermarkSemantics
 )
 

@@ -17,23 +17,24 @@ var SequenceColumns = []Column{
 	{Name: "is_called", Type: row.T(row.Bool), NotNull: true},
 }
 
-// SequenceInfo is what a sequence counts. Its state is not here: it belongs to Counter, and moves without the catalog.
+// SequenceInfo has the parameters of a sequence. Its current value is not here: that belongs to Counter, and advances without a new
+// definition.
 type SequenceInfo struct {
 	Type      row.OID `json:"type"` // int2, int4 or int8
 	Start     int64   `json:"start"`
 	Increment int64   `json:"increment"`
 	Min       int64   `json:"min"`
 	Max       int64   `json:"max"`
-	Cache     int64   `json:"cache"` // accepted and shown: every session takes its values one by one
+	Cache     int64   `json:"cache"` // only stored and shown; every session takes its values one by one
 	Cycle     bool    `json:"cycle,omitempty"`
-	// Counter names what gives the values. A RESTART names a new one that begins at First, so that a rollback finds the old one
-	// where it was.
+	// Counter identifies the counter that supplies the values. RESTART switches to a new counter that begins at First, so that a rollback
+	// finds the old counter unchanged.
 	Counter uint64 `json:"counter"`
 	First   int64  `json:"first"`
 }
 
-// Count is how far a counter may be: every value up to Last may have been given out. It is written to the log before the
-// first of a block of values is, so that no value is given out twice, whatever ends the server.
+// Count is the high-water mark of a counter: every value up to Last may have been handed out. It is written to the log before the first
+// value of a block is used, so that no value is handed out twice, even after a crash.
 type Count struct {
 	Counter uint64 `json:"counter"`
 	Last    int64  `json:"last"`
@@ -41,7 +42,7 @@ type Count struct {
 	Called bool `json:"called,omitempty"`
 }
 
-// count takes in how far a counter is. It changes no definition: plans stay valid.
+// count records the new state of a counter. It changes no definition, so plans stay valid.
 func (c *Catalog) count(n Count) {
 	if c.mu.counts == nil {
 		c.mu.counts = map[uint64]Count{}
@@ -49,7 +50,7 @@ func (c *Catalog) count(n Count) {
 	c.mu.counts[n.Counter] = n
 }
 
-// Count returns how far a counter was when its last record was applied; ok is false for one that has given out nothing.
+// Count returns the state of a counter as of its last applied record. ok is false for a counter that has handed out nothing.
 func (c *Catalog) Count(counter uint64) (n Count, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,14 +58,14 @@ func (c *Catalog) Count(counter uint64) (n Count, ok bool) {
 	return n, ok
 }
 
-// forget drops the counter of a sequence that is gone or begins another one. The caller holds mu.
+// forget drops the counter of a sequence that has been dropped, or has switched to another counter. The caller holds mu.
 func (c *Catalog) forget(before, after *Relation) {
 	if before != nil && before.Sequence != nil && (after == nil || after.Sequence == nil || after.Sequence.Counter != before.Sequence.Counter) {
 		delete(c.mu.counts, before.Sequence.Counter)
 	}
 }
 
-// named is how a default's text names a relation: by its id, so that it may be renamed.
+// named matches a relation in the text of a default. The text has the relation's id, so that the relation can be renamed.
 var named = regexp.MustCompile(`'([0-9]+)'::regclass`)
 
 // NextValue is the default of a column whose values come from a sequence.
@@ -85,10 +86,10 @@ func (c *Column) Uses() (ids []delta.RelationID) {
 	return ids
 }
 
-// typed is how a stored expression names a type that a user made.
+// typed matches a user-defined type in a stored expression, which names it by its OID.
 var typed = regexp.MustCompile(`"(1[0-9]{9})"`)
 
-// Readable is a stored expression as a reader wants it: relation and userType give the names of what it has ids of.
+// Readable returns a stored expression with names in place of ids. relation and userType look up the names.
 func Readable(text string, relation, userType func(id delta.RelationID) (string, bool)) string {
 	replace := func(in *regexp.Regexp, name func(delta.RelationID) (string, bool), format func(string) string) {
 		text = in.ReplaceAllStringFunc(text, func(s string) string {
@@ -108,7 +109,7 @@ func Readable(text string, relation, userType func(id delta.RelationID) (string,
 	return text
 }
 
-// OwnerOf finds the column that owns a sequence: it goes with it.
+// OwnerOf finds the column that owns a sequence, and with which the sequence is dropped.
 func (s *Snapshot) OwnerOf(sequence delta.RelationID) (r *Relation, column int, ok bool) {
 	for r := range s.byID.all() {
 		for i := range r.Columns {

@@ -22,7 +22,7 @@ func (r *Relation) ShardKey() (column int, ok bool) {
 	return column, column >= 0
 }
 
-// DeclaredShardKey returns the column that the option ShardKeyOption names, also of a materialized view; -1: there is none.
+// DeclaredShardKey returns the column that the option ShardKeyOption names, or -1. Unlike ShardKey, it also works for a materialized view.
 func (r *Relation) DeclaredShardKey() int {
 	if name := r.Options[ShardKeyOption]; name != "" {
 		return r.ColumnIndex(name)
@@ -36,19 +36,19 @@ func (r *Relation) ShardPartitions() int32 {
 	return max(int32(n), 1)
 }
 
-// ByPartition is the partitioner of a relation whose shard key is the number of its row's partition, as the hidden column SystemPartition
-// of a stream is. Every record is in the right partition.
+// ByPartition is the partitioner of a relation whose shard key is the partition number itself, such as the hidden column SystemPartition of
+// a stream. Every record is then in the right partition by definition.
 const ByPartition = "partition"
 
 // Placement maps the values of a shard key to partitions. Relations with equal Placements have equal keys in the same shard.
 type Placement struct {
-	// Partitions is 0 where no column tells a row's partition.
+	// Partitions is 0 if no column determines a row's partition.
 	Partitions int32
 	// Partitioner is "" for murmur2, "crc32", "fnv1a" or ByPartition.
 	Partitioner string
 }
 
-// Placement returns the column of a sharded relation that tells a row's partition, and how it does.
+// Placement returns the column of a sharded relation that determines a row's partition, and the mapping. column is -1 if there is none.
 func (r *Relation) Placement() (column int, p Placement) {
 	if column, ok := r.ShardKey(); ok {
 		return column, Placement{r.ShardPartitions(), r.Partitioner}

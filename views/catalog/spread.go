@@ -9,24 +9,25 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Spread says how the shards keep a materialized view over sharded relations.
+// Spread says how a materialized view over sharded relations is divided among the shards.
 type Spread struct {
-	// Merged says that each shard stores partial results in hidden columns, and NULL in the others. Otherwise the view's rows are
-	// those of all shards together.
+	// Merged says that each shard stores partial results in hidden columns, and NULL in the other columns. Otherwise the view's rows are
+	// the union of the shards' rows.
 	Merged bool `json:"merged,omitempty"`
-	// ByKey says that the view is right only while the rows of one shard key are in one shard.
+	// ByKey says that the view is correct only while all rows with one shard key are in one shard.
 	ByKey bool `json:"by_key,omitempty"`
-	// Key is the column that has the shard key of streams with so many Partitions. Without such a column Partitions is 0.
+	// Key is the view's column that holds the shard key of its streams, and Partitions is the number of their partitions. Partitions is 0
+	// if there is no such column.
 	Key        int   `json:"key,omitempty"`
 	Partitions int32 `json:"partitions,omitempty"`
-	// Partitioner is that of those streams.
+	// Partitioner is the partitioner of those streams.
 	Partitioner string `json:"partitioner,omitempty"`
 }
 
 // Merged reports whether a relation is a materialized view whose stored rows are partial results.
 func (r *Relation) Merged() bool { return r.Spread != nil && r.Spread.Merged }
 
-// PlacedByKey reports whether Relation.PlacedByKey holds now of a sharded stream, or of all those that a view reads.
+// PlacedByKey reports whether Relation.PlacedByKey currently holds for a sharded stream, or for all sharded streams that a view reads.
 func (s *Snapshot) PlacedByKey(id delta.RelationID) bool {
 	r, ok := s.ByID(id)
 	if !ok || r.Staged() {

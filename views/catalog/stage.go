@@ -12,9 +12,10 @@ import (
 // tables of partial results, and every node computes the view from its rows of those tables. See sql/dist/DESIGN.md.
 type Stage struct {
 	Parts []ViewPart `json:"parts"`
-	// Unplaced are the relations whose shard key the division does not rely on, because their topics had got more partitions.
+	// Unplaced are the relations on whose shard key the division into stages does not rely, because partitions had been added to their
+	// topics.
 	Unplaced []delta.RelationID `json:"unplaced,omitempty"`
-	// Finer are the expiring two-stage views whose parts this view's parts read in their place.
+	// Finer are two-stage views with a retention that this view reads. This view's parts read the parts of those views instead.
 	Finer []delta.RelationID `json:"finer,omitempty"`
 	// Gathers says that some part has a row for each event.
 	Gathers bool `json:"gathers,omitempty"`
@@ -24,7 +25,7 @@ type Stage struct {
 	EventTimes []int `json:"event_times,omitempty"`
 }
 
-// ViewPart is the first stage of one sub-plan. A Snapshot has it as a materialized view that no name leads to.
+// ViewPart is the first stage of one sub-plan. A Snapshot has it as a materialized view that cannot be found by name.
 type ViewPart struct {
 	ID      delta.RelationID `json:"id"`
 	Columns []Column         `json:"columns"`
@@ -73,8 +74,8 @@ func (r *Relation) Repartitioned() bool { return r.Staged() && r.Spread != nil }
 // Staged reports whether a relation, which may be nil, is the second stage of a view.
 func (r *Relation) Staged() bool { return r != nil && r.Stage != nil && r.PartOf == 0 }
 
-// Exchanged reports whether a view gets partial results from the writer, or watermarks that decide its rows. It then follows its inputs by a
-// later commit.
+// Exchanged reports whether a view receives partial results, or watermarks that decide its rows, from the node that writes the log. Such a
+// view reflects its inputs only after a later commit: see server/runner/exchange.
 func (r *Relation) Exchanged() bool {
 	return r.PartOf == 0 && (r.Stage != nil || r.SharedTime && (r.Final || r.Temporal))
 }
@@ -96,7 +97,7 @@ func partIDs(views ...*Relation) (ids []delta.RelationID) {
 	return ids
 }
 
-// replaceParts follows a new definition of a view. Either definition may be nil.
+// replaceParts replaces the parts of a view's old definition by those of its new definition. Either definition may be nil.
 func (s *Snapshot) replaceParts(before, after *Relation) {
 	for _, id := range partIDs(before) {
 		s.byID.delete(id)
@@ -115,10 +116,10 @@ const (
 	ShardedPartialsTopic = "__partials_by_key"
 )
 
-// ViewPartitions is the number of partitions of ShardedPartialsTopic, which the usual numbers of shards divide.
+// ViewPartitions is the number of partitions of ShardedPartialsTopic. It is divisible by the usual numbers of shards.
 const ViewPartitions = 48
 
-// WatermarksKey is the column key of the row that has the watermarks of an append-only part. It sorts after the part's rows.
+// WatermarksKey is the value of the column "key" in the row that has the watermarks of an append-only part. It sorts after the part's rows.
 const WatermarksKey = "\xff"
 
 // NewPartials returns the definition of the table of partial results, without an id and a topic id.
@@ -173,7 +174,7 @@ func (s *Snapshot) WithInternal() []*Relation {
 	return slices.AppendSeq(make([]*Relation, 0, s.byID.len()), s.byID.all())
 }
 
-// ExchangedSources returns the Exchanged views among some relations and all that they are computed from.
+// ExchangedSources returns the Exchanged views among some relations and among everything that they are computed from.
 func (s *Snapshot) ExchangedSources(relations ...*Relation) (views []*Relation) {
 	for _, rel := range relations {
 		if s.partials == 0 || rel.Kind != MaterializedView {

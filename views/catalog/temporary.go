@@ -2,8 +2,8 @@ package catalog
 
 import "github.com/miracledb/miracledb/internal/delta"
 
-// Temporary objects are not logged: a session adds them to its own snapshots of the catalog, in a schema that nobody else sees. Their ids are
-// assigned again after each start of the server.
+// Temporary objects are not logged. A session adds them to its own snapshots of the catalog, in a schema that no other session sees. Their
+// ids are in this range, and are reused after each start of the server.
 const (
 	FirstTemporaryID delta.RelationID = 1 << 27
 	lastTemporaryID  delta.RelationID = 1<<28 - 1
@@ -20,7 +20,7 @@ func (r *Relation) Temporary() bool { return IsTemporary(r.ID) }
 // OnCommit says what becomes of a temporary table's rows when a transaction has committed.
 type OnCommit string
 
-// The kinds. The zero value keeps them.
+// These are the ON COMMIT actions. The zero value keeps the rows.
 const (
 	OnCommitDelete OnCommit = "delete rows"
 	OnCommitDrop   OnCommit = "drop"

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Timing holds the options retention and emit as they are in force. Relation.Options holds their text. A definition that an
-// earlier release stored has the text alone, which has no effect until ALTER ... SET gives it again.
+// Timing holds the effective values of the options retention and emit, whose text is in Relation.Options. A definition that an earlier
+// release stored has only the text, which has no effect until ALTER ... SET sets it again.
 type Timing struct {
-	// Retention is how long a stream or an append-only view keeps a row, or a tier a bucket; 0: for ever.
+	// Retention is how long a stream or an append-only view keeps a row, or a tier keeps a bucket. 0 means forever.
 	Retention time.Duration `json:"retention,omitempty"`
 	// Expired is the instant, in Unix microseconds, up to which an earlier Retention has removed rows. They do not come back.
 	Expired int64 `json:"expired,omitempty"`
@@ -32,18 +32,20 @@ func (t Timing) Horizon(now time.Time) int64 {
 	return horizon
 }
 
-// Reprieved reports whether nothing expires at now, because a server resumed at since after a restore to the past: see log.History.
+// Reprieved reports whether expiration is suspended at the time now. It is suspended for one Retention after since, the time at which a
+// server resumed after a restore to the past: see log.History.
 func (t Timing) Reprieved(since, now time.Time) bool {
 	return !since.IsZero() && !now.Before(since) && now.Sub(since) < t.Retention
 }
 
-// Partial says where a tier keeps the partial state behind one of its columns, so that a coarser tier can merge it.
+// Partial says where a tier (a downsampling view) keeps the partial aggregate behind one of its columns, so that a coarser tier can merge
+// it.
 type Partial struct {
 	// Method names the state: mean, sum, count, min, max, first, last, percentiles, approx_percentile or approx_count_distinct.
 	Method string `json:"method"`
 	// Columns hold the state. They are hidden columns, or the column itself.
 	Columns []int `json:"columns"`
-	// Growing is set when no value ever leaves the state: the tiers are built on a stream.
+	// Growing is set if no value is ever retracted from the state, because the tiers are built on a stream.
 	Growing bool `json:"growing,omitempty"`
 }
 
@@ -52,13 +54,13 @@ func (r *Relation) Growing() bool {
 	return slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Partial != nil && c.Partial.Growing })
 }
 
-// EventTime is the place of the column that the option event_time names; -1: none.
+// EventTime returns the number of the column that the option event_time names, or -1.
 func (r *Relation) EventTime() int {
 	name := r.Options["event_time"]
 	return slices.IndexFunc(r.Columns, func(c Column) bool { return name != "" && c.Name == name })
 }
 
-// Outlived returns a relation that a view reads and whose rows expire; nil: none.
+// Outlived returns a relation that a view reads directly and whose rows expire, or nil.
 func (s *Snapshot) Outlived(view *Relation) *Relation {
 	for _, id := range view.DependsOn {
 		if in, ok := s.ByID(id); ok && in.Expires() {
@@ -71,7 +73,7 @@ func (s *Snapshot) Outlived(view *Relation) *Relation {
 // SameRows reports whether two definitions of a view are computed in the same way.
 func (r *Relation) SameRows(other *Relation) bool {
 	respelled := (r.Respelled != 0 || other.Respelled != 0) && cmp.Or(r.Respelled, r.Version) == cmp.Or(other.Respelled, other.Version)
-	// Two programs may list the relations of one query in different orders.
+	// Two releases may list the relations of one query in different orders.
 	sameInputs := slices.Equal(slices.Sorted(slices.Values(r.DependsOn)), slices.Sorted(slices.Values(other.DependsOn)))
 	return (r.Query == other.Query || respelled) && sameInputs && r.Final == other.Final && r.DeclaredShardKey() == other.DeclaredShardKey() &&
 		r.TimeZone == other.TimeZone && r.Semantics == other.Semantics && r.Generation == other.Generation

@@ -85,11 +85,12 @@ func (r *Relation) HasTrigger(timing TriggerTiming, events Event) bool {
 	return slices.ContainsFunc(r.Triggers, func(t TriggerDef) bool { return t.PerRow && t.Timing == timing && t.Events&events != 0 })
 }
 
-// TriggerColumn names a column of TriggerRows. side is old or new, and place the index of a column of the relation, or -1 for the whole row.
+// TriggerColumn returns the name of a column of TriggerRows. side is "old" or "new". place is the index of a column of the relation, or -1
+// for the whole row.
 func TriggerColumn(side string, place int) string { return side + "." + strconv.Itoa(place+1) }
 
-// TriggerRows describes what the condition of a trigger sees: the old row as a whole and its columns, and then the same of the new row.
-// The columns are named by their places, so a rename does not concern the condition.
+// TriggerRows describes what the condition of a trigger sees: the old row as a whole and its columns, and then the same for the new row.
+// The columns are named by their numbers, so a rename does not affect the condition.
 func (r *Relation) TriggerRows() *Relation {
 	rows := &Relation{Schema: r.Schema, Name: r.Name, Kind: r.Kind, Enums: r.Enums}
 	for _, side := range []string{"old", "new"} {

@@ -11,7 +11,7 @@ import (
 // UserType is a type that a user made: an enum, a domain or a composite type. Its id is its OID.
 type UserType struct {
 	ID delta.RelationID `json:"-"`
-	// Database is the one that it is in; 0: DatabaseName.
+	// Database is the type's database, or 0 for DatabaseName.
 	Database delta.RelationID `json:"database,omitempty"`
 	Schema   string           `json:"schema"`
 	Name     string           `json:"name"`
@@ -42,7 +42,7 @@ func (t *UserType) Type() row.Type {
 	return t.enum.Type()
 }
 
-// EnumType returns an enum, also a dropped one, as a type without privileges or a schema; nil: there is none.
+// EnumType returns an enum, even a dropped one, as a type without privileges or a schema. It returns nil if there is no such enum.
 func (e Enums) EnumType(oid row.OID) *UserType {
 	enum := e.Lookup(oid)
 	if enum == nil {
@@ -51,25 +51,25 @@ func (e Enums) EnumType(oid row.OID) *UserType {
 	return &UserType{ID: delta.RelationID(oid), Name: enum.Name, Labels: enum.Labels, enum: enum}
 }
 
-// Domain is a type with rules. Its values are those of Base: a column of a domain has the type Base and the domain's rules.
+// Domain is a base type with constraints. A column of a domain has the type Base, and a copy of the domain's constraints.
 type Domain struct {
 	Base row.Type `json:"base"`
-	// Of is the domain that it was made of, whose rules of that time it has too.
+	// Of is the domain on which this domain is based, if any. This domain has a copy of the constraints that Of had at that time.
 	Of      delta.RelationID `json:"of,omitempty"`
 	NotNull bool             `json:"not_null,omitempty"`
-	// Default and Const are as those of a Column.
+	// Default and Const are as in Column.
 	Default string  `json:"default,omitempty"`
 	Const   *string `json:"const,omitempty"`
-	// Collation is that of a column of the domain that names none.
+	// Collation is the collation of a column of the domain that specifies none.
 	Collation string `json:"collation,omitempty"`
-	// Checks are over a row of one column, value.
+	// Checks are evaluated on a row with one column, named value.
 	Checks []Check `json:"checks,omitempty"`
 }
 
 // OID is the type's OID.
 func (t *UserType) OID() row.OID { return row.OID(t.ID) }
 
-// Word is what messages call it.
+// Word returns the noun that messages use for the type.
 func (t *UserType) Word() string {
 	if t.Locale != "" {
 		return "collation"
@@ -80,7 +80,7 @@ func (t *UserType) Word() string {
 	return "type"
 }
 
-// withType gives the types after one more record. The caller has its own copy of s.
+// withType applies the record of a type to s, which must be the caller's own copy.
 func (s *Snapshot) withType(r *Record) {
 	s.types = maps.Clone(s.types)
 	if s.types == nil {
@@ -96,7 +96,7 @@ func (s *Snapshot) withType(r *Record) {
 		return
 	}
 	r.Type.ID = r.ID
-	if r.Type.IsComposite() { // its entry of pg_class has a counted id
+	if r.Type.IsComposite() { // the id of its pg_class entry comes from the catalog's counter
 		s.next = max(s.next, delta.RelationID(row.CompositeClass(r.Type.OID()))+1)
 		return
 	}
@@ -133,7 +133,7 @@ func (s *Snapshot) TypeByID(oid row.OID) (*UserType, bool) {
 	return t, ok
 }
 
-// ColumnDomain is what a column has of its domain.
+// ColumnDomain is a column's copy of its domain's name and constraints.
 type ColumnDomain struct {
 	ID      delta.RelationID `json:"id"`
 	Name    string           `json:"name"`
@@ -145,5 +145,5 @@ type ColumnDomain struct {
 	NullDefault bool `json:"null_default,omitempty"`
 }
 
-// DomainID returns the OID of a new domain of 29 random bits.
+// DomainID returns the OID for a new domain, made from 29 random bits.
 func DomainID(random uint32) delta.RelationID { return 1<<29 | delta.RelationID(random&(1<<29-1)) }
