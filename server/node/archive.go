@@ -24,21 +24,21 @@ import (
 const (
 	defaultArchiveEvery  = 5 * time.Second
 	defaultSnapshotEvery = 6 * time.Hour
-	// lateArchive is the lag, beyond one interval, that is an alarm.
+	// lateArchive is how far the archive may lag, beyond one interval, before an alarm is raised.
 	lateArchive = 30 * time.Second
-	// lastUpload is how long a server that stops waits for the store.
+	// lastUpload is how long a stopping server waits for its last upload.
 	lastUpload = 5 * time.Second
-	// cutSteps is into how many segments at least a table's topic is divided over TableLogRetention.
+	// cutSteps is the least number of segments into which a table's topic is divided over TableLogRetention.
 	cutSteps = 4
 )
 
 // Archive configures the continuous archive: see backup.ArchiveOptions.
 type Archive struct {
-	// URL is the repository, KeyFile the file with its key; "": it is not encrypted.
+	// URL is the repository. KeyFile is the file with its encryption key; without one the archive is not encrypted.
 	URL, KeyFile string
-	// Every is 5 s by default, and SnapshotEvery 6 h. With Keep 0 nothing is pruned.
+	// Every is the interval of uploads, 5 s by default, and SnapshotEvery that of snapshots, 6 h by default. With Keep 0 nothing is pruned.
 	Every, SnapshotEvery, Keep time.Duration
-	// ReadBackEvery is the time in which the whole archive is read back once; 0: never.
+	// ReadBackEvery is the time in which the whole archive is read back once. With 0 it is never read back.
 	ReadBackEvery time.Duration
 	MaxLag        limit.Bytes
 }
@@ -56,13 +56,13 @@ func (c Config) validateArchive() error {
 }
 
 type archiveState struct {
-	store backup.Store // nil: there is no --archive
+	store backup.Store // nil without --archive
 	key   backup.Key
 	// running is the archiver of the node's last term as a leader.
 	running atomic.Pointer[backup.Archiver]
 }
 
-// openArchive checks the URL and reads the key. A store that fails never stops a server.
+// openArchive checks the URL and reads the key. A repository that fails later never stops the server.
 func (n *Node) openArchive() (err error) {
 	c := n.config.Archive
 	if c.URL == "" {
@@ -77,7 +77,7 @@ func (n *Node) openArchive() (err error) {
 	return err
 }
 
-// runArchive archives for one term as a leader.
+// runArchive runs the archiver for one term as a leader.
 func (n *Node) runArchive(ctx context.Context) error {
 	c, store := n.config.Archive, n.archive.store
 	if store == nil {
@@ -91,7 +91,7 @@ func (n *Node) runArchive(ctx context.Context) error {
 	}
 	o.Notice = func(text string) { n.slog.Warn(text) }
 	confirm := n.confirmTerm(n.term())
-	o.Confirm = func(ctx context.Context) error { // unlike a reader, it does not wait for the stores
+	o.Confirm = func(ctx context.Context) error { // unlike a reader's confirmation, it does not wait for the stores
 		ctx, cancel := context.WithTimeout(ctx, replica.ConfirmWithin)
 		defer cancel()
 		return confirm(ctx)
@@ -118,7 +118,7 @@ func (n *Node) runArchive(ctx context.Context) error {
 	return a.Run(ctx)
 }
 
-// archiver returns the archiver; nil: the node does not archive now.
+// archiver returns the archiver, or nil if the node is not archiving now.
 func (n *Node) archiver() *backup.Archiver {
 	if !n.term().Leads {
 		return nil
@@ -126,7 +126,7 @@ func (n *Node) archiver() *backup.Archiver {
 	return n.archive.running.Load()
 }
 
-// finishArchive uploads the last commits of a single node that stops in order. In a cluster the next leader does.
+// finishArchive uploads the last commits when a single node shuts down cleanly. In a cluster the next leader uploads them.
 func (n *Node) finishArchive(ctx context.Context) {
 	a := n.archiver()
 	if a == nil || !errors.Is(context.Cause(ctx), context.Canceled) {
@@ -142,7 +142,8 @@ func (n *Node) finishArchive(ctx context.Context) {
 	}
 }
 
-// healthOfArchive raises the archive's alarms. Only roles that monitor see the repository and its errors.
+// healthOfArchive returns the archive's status and raises its alarms. Only roles that may monitor the server see the repository and its
+// errors.
 func (n *Node) healthOfArchive(v httpapi.Viewer, raise func(severity, message, hint string)) *httpapi.Archive {
 	a := n.archiver()
 	if a == nil {
@@ -223,9 +224,12 @@ func (n *Node) collectArchive(to chan<- prometheus.Metric) {
 	to <- prometheus.MustNewConstMetric(archiveFailingMetric, prometheus.GaugeValue, failing)
 }
 
-// cutOf is broker.Options.Cut: the topic of a table gives up what is older than TableLogRetention and in the stores of an archived
-// snapshot, and the catalog its pruned definitions and outdated values of sequences. Only a replay reads the events of the time, so they
-// leave with the tables' records.
+// cutOf is broker.Options.Cut. It returns the Position up to which a topic may give up records:
+//   - A table's topic gives up the records that are older than TableLogRetention and, with an archive, are in the stores of an archived
+//     snapshot.
+//   - The catalog's topic gives up its pruned definitions and outdated values of sequences.
+//   - The time topic follows the tables, because only a replay reads its events.
+//
 // The log itself keeps what the running stores, publications and holds need.
 func (n *Node) cutOf(topic log.TopicID) (cut log.Position) {
 	if log.Recovering(n.recovered) != nil {

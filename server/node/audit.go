@@ -16,17 +16,18 @@ import (
 const (
 	// AuditTopic holds access.Event as JSON, each under its role's name.
 	AuditTopic = "__audit"
-	// auditKept is how long they are kept: retention.ms of the topic.
+	// auditKept is the retention.ms of AuditTopic.
 	auditKept = 365 * 24 * time.Hour
 	// auditPending bounds the events that wait for the disk; auditBatch is how many are written at once.
 	auditPending = 10_000
 	auditBatch   = 1000
-	// auditPatience is how long a batch waits for the disk or for a leader, and auditParting how long when the node stops.
+	// auditPatience is how long a batch waits for the disk or for a leader. auditParting is how long it waits once the node is stopping.
 	auditPatience = 30 * time.Second
 	auditParting  = 3 * time.Second
 )
 
-// audit takes an event for writeAudit, and waits for nobody: of a flood that the disk cannot follow some are only in the server's messages.
+// audit queues an event for writeAudit, and never blocks. If the queue is full because the disk cannot keep up, the event goes only to the
+// server's log.
 func (n *Node) audit(e access.Event) {
 	select {
 	case n.audited <- e:
@@ -39,7 +40,7 @@ func (n *Node) logEvent(e access.Event) {
 	n.slog.Warn("an event is missing in "+AuditTopic, "kind", e.Kind, "role", e.Role, "address", e.Address, "detail", e.Detail)
 }
 
-// writeAudit writes events until ctx ends, and then those that are left.
+// writeAudit writes events to AuditTopic until ctx ends, and then writes the events that are still queued.
 func (n *Node) writeAudit(ctx context.Context) error {
 	select {
 	case <-n.recovered:
@@ -96,7 +97,7 @@ func (n *Node) appendAudit(ctx context.Context, list []access.Event) error {
 	return n.appendOwn(ctx, AuditTopic, batch)
 }
 
-// auditStatement notes a statement of a session.
+// auditStatement records an audit event for a session's statement.
 func (n *Node) auditStatement(kind, user, remote, statement string) {
 	e := access.Event{Kind: kind, Role: user, Detail: statement}
 	if a, err := netip.ParseAddrPort(remote); err == nil {

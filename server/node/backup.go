@@ -17,7 +17,7 @@ import (
 
 // Backup makes a backup of the running node. Errors: those of backup.Create.
 func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Manifest, error) {
-	if err := n.catchUp(ctx); err != nil { // a backup has every record that was acknowledged before it began
+	if err := n.catchUp(ctx); err != nil { // a backup must have every record that was acknowledged before it began
 		return nil, err
 	}
 	n.backups.running.Add(1)
@@ -33,7 +33,7 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 	return m, nil
 }
 
-// backupOptions adds what a backup needs to know of the running node.
+// backupOptions returns o with the fields that describe the running node.
 func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
 	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.parts.DatabaseID(), n.tool(), n.dir.Paused, n.digests
 	o.Shard, o.Join = n.config.Shard, n.parts.JoinBackupSet
@@ -50,7 +50,7 @@ func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
 	return o
 }
 
-// tool is this program with the release that --version prints, if the node was given it.
+// tool returns the program's name and the release that --version prints, if the node was given it.
 func (n *Node) tool() string {
 	if n.config.Version == "" {
 		return tool()
@@ -58,7 +58,7 @@ func (n *Node) tool() string {
 	return "miracledb " + n.config.Version
 }
 
-// tool is this program, as a backup's manifest names it.
+// tool returns the program's name and version, for a backup's manifest.
 func tool() string {
 	if b, ok := debug.ReadBuildInfo(); ok && b.Main.Version != "" {
 		return "miracledb " + b.Main.Version
@@ -66,8 +66,8 @@ func tool() string {
 	return "miracledb"
 }
 
-// BackupStopped makes a backup of the data directory of a server that does not run. Errors: NotFound (there is no
-// server's data), Unavailable (a server uses it), and those of backup.Create.
+// BackupStopped makes a backup of the data directory of a stopped server. Errors: NotFound (the directory has no server's data),
+// Unavailable (a server uses it), and those of backup.Create.
 func BackupStopped(ctx context.Context, data string, o backup.CreateOptions) (m *backup.Manifest, err error) {
 	err = withStopped(ctx, data, func(l *broker.Broker, d *datadir.Dir) error {
 		o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = l, d.Meta.ClusterID, tool(), d.Paused, storedDigests(d, l)
@@ -85,17 +85,17 @@ func BackupStopped(ctx context.Context, data string, o backup.CreateOptions) (m 
 	return m, err
 }
 
-// WithStoppedHolds runs f on the holds of a server that does not run. Errors: see BackupStopped, and f's.
+// WithStoppedHolds calls f with the backup holds of a stopped server. Errors: those of BackupStopped and of f.
 func WithStoppedHolds(ctx context.Context, data string, f func(log.Holder) error) error {
 	return withStopped(ctx, data, func(l *broker.Broker, _ *datadir.Dir) error { return f(l) })
 }
 
-// ChangeUsersStopped changes the users of a server that does not run. Errors: see BackupStopped, and f's.
+// ChangeUsersStopped calls f with the users of a stopped server. Errors: those of BackupStopped and of f.
 func ChangeUsersStopped(ctx context.Context, data string, f func(*access.Store) error) error {
 	return withStopped(ctx, data, func(l *broker.Broker, _ *datadir.Dir) error { return f(access.NewStore(l)) })
 }
 
-// openStopped opens the directory of a server that does not run, and has a log of its own.
+// openStopped opens the data directory of a stopped server, which must contain the log.
 func openStopped(data string) (*datadir.Dir, error) {
 	if _, err := vfs.Default.Stat(filepath.Join(data, backup.LogFolder)); err != nil {
 		hint := "Name the server's data directory with --data."
@@ -108,7 +108,7 @@ func openStopped(data string) (*datadir.Dir, error) {
 	return d, d.Open()
 }
 
-// withStopped runs f on the log of a server that does not run.
+// withStopped calls f with the log of a stopped server.
 func withStopped(ctx context.Context, data string, f func(*broker.Broker, *datadir.Dir) error) (err error) {
 	d, err := openStopped(data)
 	if errors.Is(err, datadir.ErrInUse) {
@@ -119,7 +119,7 @@ func withStopped(ctx context.Context, data string, f func(*broker.Broker, *datad
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	// Without the catalog any topic may be a stream's.
+	// Without the catalog any topic may belong to a stream, so every topic is kept.
 	l, err := broker.Open(broker.Options{Dir: d.Join(backup.LogFolder), Keeps: func(log.TopicID) bool { return true }})
 	if errors.Is(err, broker.ErrMember) {
 		return errs.New(errs.Invalid, "%s belongs to a member of a cluster, and cannot be opened on its own", data).
@@ -130,7 +130,7 @@ func withStopped(ctx context.Context, data string, f func(*broker.Broker, *datad
 	}
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan error, 1)
-	go func() { done <- l.Run(running) }() // keeps what the backup pins
+	go func() { done <- l.Run(running) }() // the running log keeps what the backup pins
 	defer func() {
 		stop()
 		err = errors.Join(err, <-done, l.Close())

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// bootstrapUser makes the configured user when there is none, so that a server never answers strangers.
+// bootstrapUser creates the user of --bootstrap-user if there are no users yet, so that the server never answers unauthenticated clients.
 func (n *Node) bootstrapUser(ctx context.Context) error {
 	name := n.config.BootstrapUser
 	users := n.gate.Store
@@ -15,7 +15,7 @@ func (n *Node) bootstrapUser(ctx context.Context) error {
 		return nil
 	}
 	if r := users.Current().Role(name); r != nil && !r.Login && (r.Deletions == 0 || r.OID == access.BootstrapOID) {
-		return nil // an operator has closed it
+		return nil // an operator has disabled the role's login
 	}
 	password, err := access.NewPassword(n.config.BootstrapPassword)
 	if err != nil {

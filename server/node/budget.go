@@ -10,7 +10,7 @@ import (
 // LeastMemory is the smallest memory budget.
 const LeastMemory = memory.LeastTotal
 
-// tickRecord is how much of the budget is needed for each record of a tick that is held in memory whole.
+// tickRecord is how many bytes of the memory budget are needed for each record of a tick that is held in memory.
 const tickRecord = 10_000
 
 // divideMemory sets the sizes that the configuration leaves open.

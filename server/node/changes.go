@@ -14,7 +14,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// openChanges opens the change feed and what stands on it. It comes before the runner, which asks the publisher what history it needs.
+// openChanges opens the change feed, and the bus and the publisher that use it. It must precede the runner, which asks the publisher what
+// history it needs.
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live,
 		Shards: n.shards, Frozen: n.traits.Frozen, Split: n.dir.Meta.Split,
@@ -37,7 +38,7 @@ func (n *Node) openChanges() (err error) {
 	return err
 }
 
-// changes opens a call of SQL's changes().
+// changes implements the SQL function changes().
 func (n *Node) changes(ctx context.Context, rel *catalog.Relation, since string, snapshot bool, columns []row.Type) (session.Changes, error) {
 	return n.Bus.Rows(ctx, rel, since, snapshot, columns)
 }

@@ -29,33 +29,36 @@ import (
 	"github.com/miracledb/miracledb/server/node/raftmember"
 )
 
-// Address is where a door listens. One that nobody asked for moves to the next free port when it is taken.
+// Address is the address of a listener. Asked says that the user has chosen it. Any other address moves to the next free port if its port
+// is taken.
 type Address struct {
 	HostPort string
 	Asked    bool
 }
 
-// Config is everything that can be set of a node. The zero value is the default.
+// Config has all settings of a node. The zero value is the default.
 type Config struct {
 	Host  Host   `json:"-"`
-	Data  string // directory; "": ./data
+	Data  string // the data directory; ./data by default
 	Kafka Address
-	// KafkaTLS is a second door for Kafka clients that speak TLS; "": none.
+	// KafkaTLS is an optional second listener, for Kafka clients that use TLS.
 	KafkaTLS Address
 	PG       Address
 	HTTP     Address
-	// PGLeader is a second PostgreSQL listener, whose sessions run on the leader; "": none.
+	// PGLeader is an optional second PostgreSQL listener, whose sessions run on the leader.
 	PGLeader Address
-	// TLS is the certificate of KafkaTLS, and of PostgreSQL clients that ask for TLS; they may show certificates of their own, where
-	// those of KafkaTLS must.
+	// TLS is the server's certificate for KafkaTLS, and for PostgreSQL clients that ask for TLS. Where clients of KafkaTLS must present a
+	// certificate of their own, PostgreSQL clients may.
 	TLS certs.Options
-	// Trust are addresses whose SQL and HTTP clients come in as from this machine: without a password who has none.
+	// Trust are the addresses whose SQL and HTTP clients are treated like clients on this machine: a role without a password can log in
+	// from them.
 	Trust []netip.Prefix
 	// Secure requires TLS and credentials on every listener, and trusts no address.
 	Secure bool
-	// TrustedProxies are the senders whose forwarding headers are believed; nil: this machine.
+	// TrustedProxies are the senders whose forwarding headers are trusted. The default is this machine.
 	TrustedProxies []netip.Prefix
-	// HTTPHosts are names that HTTP clients on this machine may call the server by, beside localhost and the machine's own.
+	// HTTPHosts are the host names under which HTTP clients on this machine may address the server, besides localhost and the machine's own
+	// name.
 	HTTPHosts []string
 	// JWT names the identity provider whose tokens HTTP accepts.
 	JWT identity.JWT
@@ -63,97 +66,99 @@ type Config struct {
 	WebhookHosts webhook.Hosts
 	// Iceberg is the catalog that publications export to; none by default.
 	Iceberg iceberg.Config
-	// Limits are how much clients may do.
+	// Limits are the rate limits of clients.
 	Limits access.Limits
-	// KafkaAuth says when Kafka clients must authenticate; "": as soon as there is a user.
+	// KafkaAuth says when Kafka clients must authenticate. By default they must as soon as there is a user.
 	KafkaAuth kafka.Authentication
-	// KafkaSession is how long an authentication holds; 0: as long as its connection.
+	// KafkaSession is how long an authentication is valid. By default it lasts as long as its connection.
 	KafkaSession time.Duration
-	// OffsetsRetention is how long committed offsets are kept that nobody uses; 0: 7 days.
+	// OffsetsRetention is how long unused committed offsets are kept, 7 days by default.
 	OffsetsRetention time.Duration
-	// History is how far back tables and views can be read; 0: 1 h.
+	// History is how far back tables and views can be read, 1 h by default.
 	History time.Duration
-	// Archive is the continuous archive; its zero value is none.
+	// Archive configures the continuous archive. With the zero value there is none.
 	Archive Archive
-	// TableLogRetention is how long the topics of tables keep records that the stores have applied; 0: for ever.
+	// TableLogRetention is how long the topics of tables keep records that the stores have applied. By default they keep them forever.
 	TableLogRetention time.Duration
-	// SuperUsers may do everything (super.users); nil: the user miracledb.
+	// SuperUsers may do everything, as with Kafka's super.users. The default is the user miracledb.
 	SuperUsers []access.Principal
-	// EveryoneWithoutACL: see kafka.Options.
+	// EveryoneWithoutACL is as in kafka.Options.
 	EveryoneWithoutACL *bool
-	// BootstrapUser is made at the start when there is no user.
+	// BootstrapUser is created at the start, with BootstrapPassword, if there are no users.
 	BootstrapUser, BootstrapPassword string
-	// ClusterAddress is where the other members of a cluster connect, HOST:PORT; "": the node is not a member of one.
+	// ClusterAddress is the HOST:PORT to which the other members of a cluster connect. It is empty unless the node is a member of a
+	// cluster.
 	ClusterAddress string
-	// Shard is the part of each sharded stream that a node with Brokers and ClusterAddress holds; zero: 1/1.
+	// Shard is the part of each sharded stream that a node with Brokers and ClusterAddress holds, 1/1 by default.
 	Shard log.Shard
 	// Join are addresses of members, at which a new member asks to be admitted.
 	Join []string
 	// Follow keeps the node from ever leading, in a Raft cluster or over Brokers.
 	Follow bool
-	// Advertise is the host name that clients are given; "": that of the listener, or of ClusterAddress.
+	// Advertise is the host name that is advertised to clients. The default is the host of the listener, or of ClusterAddress.
 	Advertise string
-	// AdvertisePort is the port that Kafka clients are given, for KafkaTLS if there is one; 0: the listener's.
+	// AdvertisePort is the port that is advertised to Kafka clients, for KafkaTLS if that is set. The default is the listener's port.
 	AdvertisePort uint16
-	// ClusterTLS is the certificate that members show each other. Its ClientCA is the cluster's authority.
+	// ClusterTLS is the certificate that members present to each other. Its ClientCA is the cluster's certificate authority.
 	ClusterTLS certs.Options
 	// ClusterKeep is how much of its released journal a member keeps for others that lag; beyond it they need a clone. Default 1 GiB, or a sixteenth of a small volume.
 	ClusterKeep limit.Bytes
 	// Version names the release to the other members.
 	Version string
-	// ClusterDial connects to another member; nil: over TCP. Tests cut and slow links with it.
+	// ClusterDial connects to another member, by default over TCP. Tests cut and slow links with it.
 	ClusterDial func(ctx context.Context, address string) (net.Conn, error) `json:"-"`
-	// MaxAge is the default of miracledb.max_age, above which a follower also refuses logins; 0: 10 s. Tests change it.
+	// MaxAge is the default of miracledb.max_age, above which a follower also refuses logins. It is 10 s unless a test sets it.
 	MaxAge time.Duration
 	// Replicate decides the roles of a node without ClusterAddress and Brokers. Only tests set it.
 	Replicate func(Log) log.Replicated `json:"-"`
-	// Brokers are addresses of a Kafka cluster that is the log; none: the log is in Data, and Kafka clients connect to Kafka.
+	// Brokers are the addresses of a Kafka cluster that holds the log. Without them the log is in Data, and Kafka clients connect to the
+	// listener Kafka.
 	Brokers []string
-	// Cluster is how the node comes into the cluster of Brokers.
+	// Cluster says how the node connects to the Kafka cluster of Brokers.
 	Cluster Cluster
 	// Registry is the schema registry of the producers of Brokers.
 	Registry registry.RemoteOptions
-	// Log is the sizes of the log in Data, which gives its Dir.
+	// Log has the size options of the log in Data. Its Dir is derived from Data.
 	Log broker.Options
-	// Memory is the budget of the server and its analytical engine together; 0: memory.DefaultTotal.
+	// Memory is the budget of the server and its analytical engine together. The default is memory.DefaultTotal.
 	Memory limit.Bytes
-	// WithoutViews starts for repairs: no materialized view is computed or can be read.
+	// WithoutViews starts the node for repairs, so that no materialized view is computed or can be read.
 	WithoutViews bool
-	// MaxViewLag is how far the views may be behind before producers are slowed; 0: any distance.
+	// MaxViewLag is how far the views may be behind before producers are slowed. By default there is no limit.
 	MaxViewLag time.Duration
-	// RecoveryPatience is how long a single node waits for its views before it serves the tables and the log; 0: three seconds.
+	// RecoveryPatience is how long a single node waits for its views before it serves the tables and the log, three seconds by default.
 	RecoveryPatience time.Duration
-	// MaxTransaction bounds what one transaction changes where it cannot spill; 0: an eighth of Memory.
+	// MaxTransaction limits the changes of one transaction where they cannot spill to disk. The default is an eighth of Memory.
 	MaxTransaction limit.Bytes
-	// Spill says from when on what is gathered goes to disk. Tests lower it.
+	// Spill has the sizes above which data in memory moves to disk. Tests lower them.
 	Spill Spill
 	// BeforeStep lets tests make a view slow, or stop it by a panic: see runner.Options.
 	BeforeStep func(context.Context, delta.RelationID)
 	// Pace is how long small commits gather before they are applied: see runner.Options. Tests raise it.
 	Pace time.Duration
-	// EngineMemory bounds the analytical engine; 0: nearly a quarter of Memory.
+	// EngineMemory limits the analytical engine. The default is nearly a quarter of Memory.
 	EngineMemory limit.Bytes
 	// MCPTools are an operator's own tools for assistants at /mcp; MCPWrites lets assistants change data.
 	MCPTools  []mcp.Tool
 	MCPWrites bool
-	// LogMinDuration is the default of log_min_duration_statement; nil: no statement is logged.
+	// LogMinDuration is the default of log_min_duration_statement. If it is nil, no statement is logged.
 	LogMinDuration *time.Duration
-	// LLM is a language model that questions in English may be given to; the zero value: none.
+	// LLM is the language model to which questions in English may be sent. With the zero value there is none.
 	LLM LLM
 	// TextModels are the models that ner() and sentiment() use on request.
 	TextModels TextModels
-	// EngineCommand starts the analytical engine's process; nil: this binary.
+	// EngineCommand starts the analytical engine's process. The default runs this binary.
 	EngineCommand []string
-	// WarmEngine starts that process with the node, and not for the first query that needs it.
+	// WarmEngine starts that process together with the node, instead of at the first query that needs it.
 	WarmEngine bool
 
 	// replacement is set by Serve.
 	replacement *raftmember.Replacement
-	// VerifyReplacedRows stops the node if a commit carries another old row than the heap has. It is for tests.
+	// VerifyReplacedRows stops the node if the old row that a commit carries differs from the row in the heap. It is for tests.
 	VerifyReplacedRows bool
 }
 
-// Spill is how much is held in memory; zero values are for servers.
+// Spill says how much of each kind of data is held in memory. The zero values select the defaults for servers.
 type Spill struct {
 	Transaction limit.Bytes   // of a transaction's changes: see txn.Options
 	Tick        int64         // records that take effect at once: see runner.Options
@@ -168,27 +173,27 @@ type Spill struct {
 	CheckpointInterval time.Duration
 }
 
-// Cluster is what a Kafka cluster knows a node by.
+// Cluster has the name and the credentials with which a node uses an external Kafka cluster.
 type Cluster struct {
-	Name string // the database's; "": external.DefaultName
+	Name string // the database's name; external.DefaultName by default
 	TLS  certs.Client
-	// User comes in with Password by the SASL Mechanism; see external.Security.
+	// User authenticates with Password through the SASL Mechanism: see external.Security.
 	User, Password, Mechanism string
-	// AcceptLoss starts although the cluster has removed records that are needed, and clears the alarms about them.
+	// AcceptLoss lets the node start although the cluster has removed records that are needed, and clears the alarms about them.
 	AcceptLoss bool
 	// Resume makes the restored backup of a shard a member of a new database.
 	Resume bool
-	// Replication is the replication factor of the topics that the node creates; 0: see external.Options.
+	// Replication is the replication factor of the topics that the node creates. For the default, see external.Options.
 	Replication int
 }
 
-// LLM is an endpoint with OpenAI's chat completions API. It gets questions and the schema, and Rows rows of each table.
+// LLM is an endpoint with OpenAI's chat completions API. It receives questions, the schema, and as many rows of each table as Rows says.
 type LLM struct {
 	URL, Model, KeyFile string
 	Rows                int
 }
 
-// settings are those by which features/nlp knows the endpoint.
+// settings returns the SQL settings through which features/nlp finds the endpoint.
 func (l LLM) settings() map[string]string {
 	return map[string]string{"miracledb.llm_url": l.URL, "miracledb.llm_model": l.Model, "miracledb.llm_key_file": l.KeyFile,
 		"miracledb.llm_rows": strconv.Itoa(l.Rows)}
@@ -207,7 +212,7 @@ func (l LLM) validate() error {
 	return nil
 }
 
-// security is how the node comes in, without TLS.
+// security returns the node's SASL credentials. It leaves out TLS.
 func (c *Cluster) security() external.Security {
 	return external.Security{User: c.User, Password: c.Password, Mechanism: c.Mechanism}
 }
@@ -218,7 +223,7 @@ func (c *Cluster) options() (o external.Options, err error) {
 	return o, err
 }
 
-// brokerList is --brokers as it is written; "": there are none.
+// brokerList returns the value of --brokers, which is empty without brokers.
 func (c Config) brokerList() string { return strings.Join(c.Brokers, ",") }
 
 // Default addresses.
@@ -228,7 +233,7 @@ const (
 	DefaultHTTP  = "127.0.0.1:8080"
 )
 
-// DefaultSuperUser may do everything unless others are named: the first user, PostgreSQL's superuser.
+// DefaultSuperUser is the super user unless SuperUsers names others. It is the first user, and the superuser in SQL.
 const DefaultSuperUser = "User:miracledb"
 
 func (c Config) withDefaults() Config {
@@ -254,7 +259,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate gives every fault at once.
+// Validate returns all errors of the configuration at once.
 func (c Config) Validate() error {
 	var faults []error
 	for name, a := range map[string]Address{"--kafka": c.Kafka, "--kafka-tls": c.KafkaTLS, "--pg": c.PG, "--pg-leader": c.PGLeader, "--http": c.HTTP} {
@@ -298,7 +303,8 @@ func (c Config) Validate() error {
 	return errors.Join(faults...)
 }
 
-// validateCluster gives what does not fit a log on a Kafka cluster, or the one that is none.
+// validateCluster checks the flags that concern an external Kafka cluster. Some of them require --brokers, and others cannot be used with
+// it.
 func (c Config) validateCluster() error {
 	if len(c.Brokers) == 0 {
 		if c.Registry != (registry.RemoteOptions{}) {
@@ -332,7 +338,7 @@ func (c Config) validateCluster() error {
 	return errors.Join(append(faults, c.Cluster.TLS.Validate(), security.Validate(), c.Registry.Validate())...)
 }
 
-// portsTried is how many ports after a taken one are tried.
+// portsTried is how many of the following ports are tried when a port is taken.
 const portsTried = 100
 
 // listen opens a listener for clients.

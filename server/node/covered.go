@@ -14,16 +14,20 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// coverage is the history of tables that no store or publication needs from now on.
+// The history of tables is "covered" once a snapshot's stores contain its effects, so that a restore from that snapshot does not need it.
+// This file finds the log segments and the files of undo records in a snapshot that hold only such history: see backup.Covered.
+
+// coverage says up to where no store or publication needs the history of tables any more.
 type coverage struct {
 	at, undo log.Position      // see backup.Covered
 	catalog  *catalog.Snapshot // as of at
 }
 
-// catchUp is how long a snapshot lets the stores reach the log's end. A segment with one record that they lack is not covered.
+// catchUp is how long a snapshot waits for the stores to reach the log's end. It waits because a segment is not covered if the stores lack
+// even one of its records.
 const catchUp = 5 * time.Second
 
-// coverage must be taken before the snapshot that it describes.
+// coverage returns the current coverage. It must be called before the snapshot that it describes is taken.
 func (n *Node) coverage(ctx context.Context) (coverage, error) {
 	patience, cancel := context.WithTimeout(ctx, catchUp)
 	defer cancel()
@@ -43,7 +47,7 @@ func (n *Node) coverage(ctx context.Context) (coverage, error) {
 	return c, held.Release()
 }
 
-// markCovered notes which files of a snapshot hold only that history: segments of tables, and undo records.
+// markCovered records which files of a snapshot hold only covered history. They are log segments of tables, and files of undo records.
 func (n *Node) markCovered(s *datadir.Snapshot, c coverage) error {
 	if !s.Log || s.From.Less(c.at) { // the views are behind under --without-views
 		return nil

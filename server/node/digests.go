@@ -45,7 +45,7 @@ func (n *Node) digests(ctx context.Context, from log.Position) (_ log.Position, 
 	unchanged, ends := map[delta.RelationID]inspect.Digest{}, map[delta.RelationID]int64{}
 	for _, rel := range v.Catalog.Relations() {
 		same := rel.Kind == catalog.MaterializedView && !c.at.Less(v.View(rel.ID).Changed)
-		if (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) && len(rel.ForeignKeys) == 0 && !rel.Expires() { // only its own records change it
+		if (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) && len(rel.ForeignKeys) == 0 && !rel.Expires() { // only records of its own topic change such a relation
 			if ends[rel.ID], err = n.endOf(rel.Topic, v.At); err != nil {
 				return from, nil, err
 			}
@@ -63,7 +63,7 @@ func (n *Node) digests(ctx context.Context, from log.Position) (_ log.Position, 
 	return v.At, describeDigests(v, all), nil
 }
 
-// endOf sums the end offsets of a topic at a Position; -1: it was dropped since.
+// endOf returns the sum of the end offsets of a topic at a Position, or -1 if the topic has been dropped since.
 func (n *Node) endOf(id log.TopicID, at log.Position) (sum int64, _ error) {
 	topic, ok := n.Log.TopicByID(id)
 	if !ok {
@@ -82,8 +82,8 @@ func (n *Node) endOf(id log.TopicID, at log.Position) (sum int64, _ error) {
 	return sum, nil
 }
 
-// storedDigests is backup.CreateOptions.Digest for a stopped server. It gives none unless the stores open and stand at the log's end:
-// a backup of a crashed or damaged directory must still work.
+// storedDigests is backup.CreateOptions.Digest for a stopped server. It returns no digests, and no error, unless the stores open and are at
+// the log's end, because a backup of a crashed or damaged directory must still work.
 func storedDigests(d *datadir.Dir, l log.Log) func(context.Context, log.Position) (log.Position, []backup.Digest, error) {
 	return func(ctx context.Context, at log.Position) (log.Position, []backup.Digest, error) {
 		if slices.ContainsFunc(datadir.StoreFolders, func(name string) bool { return !d.Has(name) }) {
@@ -95,7 +95,7 @@ func storedDigests(d *datadir.Dir, l log.Log) func(context.Context, log.Position
 }
 
 func readDigests(ctx context.Context, d *datadir.Dir, l log.Log, at log.Position) (_ []backup.Digest, err error) {
-	var opened Node // for its closers
+	var opened Node // used only for its list of closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
 	o := runner.Options{FS: d.FS, Dir: d.Join("circuits"), Log: l, Catalog: mode.NewCatalog()}
 	for name, store := range map[string]**heap.Store{"tables": &o.Tables, "views": &o.Views} {

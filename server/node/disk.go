@@ -22,17 +22,17 @@ import (
 )
 
 const (
-	// ballastName is a file that only takes space. It is removed when another program has left none for a start, a DROP, or the
-	// checkpoint after which expired records can be removed.
+	// ballastName is a file whose only purpose is to reserve space. It is removed when another program has filled the disk and space is
+	// needed for a start, a DROP, or the checkpoint after which expired records can be removed.
 	ballastName = "ballast"
 	ballastSize = 32 * limit.MiB
 	// startSpace is about what the stores write when they open.
 	startSpace = limit.MiB
 	// watchEvery is how often the stores are asked for damage, and the ballast is put back.
 	watchEvery = time.Second
-	// resumeWithin is how long the log's writers, which wait for space, take to notice it.
+	// resumeWithin is how long the log's writers, which wait for space, take to notice that it has been freed.
 	resumeWithin = 500 * time.Millisecond
-	// fatalGrace is how long a fatal fault leaves the server to stop in order.
+	// fatalGrace is how long the server has to shut down cleanly after a fatal error.
 	fatalGrace = 5 * time.Second
 	// stallPatience is how long a statement waits for a store that has no space.
 	stallPatience = 5 * time.Second
@@ -43,12 +43,12 @@ const (
 // disk watches the data directory's volume and the stores on it. It implements session.Disk and raftmember.Disk.
 type disk struct {
 	n *Node
-	// circuits is the damage that the start has found in a checkpoint; nil: none.
+	// circuits is the damage that the start has found in a checkpoint, or nil.
 	circuits error
 	ballast  sync.Mutex
 }
 
-// findStartSpace comes before the log or a store opens. It refuses a start for which they have no space.
+// findStartSpace removes the ballast if space is short, and refuses to start if the log and the stores still have too little space to open.
 func (n *Node) findStartSpace() error {
 	n.disk.removeBallast()
 	if u, err := n.dir.FS.GetDiskUsage(n.dir.Path); err == nil && limit.Bytes(u.AvailBytes) < startSpace {
@@ -57,13 +57,13 @@ func (n *Node) findStartSpace() error {
 	return nil
 }
 
-// Room: see session.Disk.
+// Room implements session.Disk.
 func (d *disk) Room() limit.Bytes { return d.n.parts.Files.Room() }
 
-// RefusesAppends: see session.Disk.
+// RefusesAppends implements session.Disk.
 func (d *disk) RefusesAppends() bool { return d.n.parts.Files.CheckRoom() != nil }
 
-// Release: see session.Disk.
+// Release implements session.Disk.
 func (d *disk) Release() {
 	if d.removeBallast() {
 		time.Sleep(resumeWithin)
@@ -81,7 +81,7 @@ func (d *disk) isStalled() bool {
 	return d.isExhausted() && errors.Join(d.n.Tables.Err(), d.n.Views.Err(), d.n.Columnar.Err()) != nil
 }
 
-// isFull reports whether appends are refused or stores wait. A log in a Kafka cluster takes appends whatever this disk has left.
+// isFull reports whether appends are refused or stores wait for space. A log in a Kafka cluster accepts appends however full this disk is.
 func (d *disk) isFull() bool { return d.Room() < 0 || d.isStalled() }
 
 // checkTemporaryRoom refuses new rows of temporary tables, which bypass the log and would otherwise take the space of the stores.
@@ -104,7 +104,7 @@ func (d *disk) roomOfFiles() limit.Bytes {
 	return limit.Bytes(u.AvailBytes) - 2*ballastSize
 }
 
-// AwaitStores: see session.Disk.
+// AwaitStores implements session.Disk.
 func (d *disk) AwaitStores(ctx context.Context, wait func(context.Context) error) error {
 	bounded, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -122,8 +122,8 @@ func (d *disk) AwaitStores(ctx context.Context, wait func(context.Context) error
 	return err
 }
 
-// boundStop ends the process if its stop, which begins when serving ends, waits for a store that has no space. The log has every commit, so
-// the next start recovers as after a crash.
+// boundStop ends the process if its shutdown, which begins when the context serving ends, hangs on a store that has no space. The log has
+// every commit, so the next start recovers as after a crash.
 func (d *disk) boundStop(serving, running context.Context) {
 	select {
 	case <-serving.Done():
@@ -136,7 +136,7 @@ func (d *disk) boundStop(serving, running context.Context) {
 	}
 }
 
-// removeBallast removes it if less than its size is free.
+// removeBallast removes the ballast if less space than its size is free.
 func (d *disk) removeBallast() (removed bool) {
 	d.ballast.Lock()
 	defer d.ballast.Unlock()
@@ -144,7 +144,8 @@ func (d *disk) removeBallast() (removed bool) {
 	return err == nil && limit.Bytes(u.AvailBytes) < ballastSize && d.n.dir.FS.Remove(d.n.dir.Join(ballastName)) == nil
 }
 
-// createBallast creates it if it is missing and there is room to spare. A file system that cannot preallocate has none.
+// createBallast creates the ballast if it is missing and there is room to spare. On a file system that cannot preallocate, it reserves
+// nothing.
 func (d *disk) createBallast() {
 	d.ballast.Lock()
 	defer d.ballast.Unlock()
@@ -157,7 +158,8 @@ func (d *disk) createBallast() {
 	}
 }
 
-// tendBallast removes the ballast if the log can free space only after a checkpoint that has none. Otherwise it puts the ballast back.
+// tendBallast removes the ballast if the log could free space after a checkpoint, but the stores have no space for that checkpoint.
+// Otherwise it puts the ballast back.
 func (d *disk) tendBallast() {
 	isHeld := func(u broker.Usage) bool { return u.Held > 0 }
 	if d.isStalled() && slices.ContainsFunc(d.n.parts.Files.Usage(), isHeld) {
@@ -184,7 +186,7 @@ func (d *disk) damages() (found []damage) {
 	return found
 }
 
-// FindDamagedStore: see raftmember.Disk.
+// FindDamagedStore implements raftmember.Disk.
 func (d *disk) FindDamagedStore() string {
 	if found := d.damages(); len(found) > 0 {
 		return found[0].folder
@@ -192,7 +194,7 @@ func (d *disk) FindDamagedStore() string {
 	return ""
 }
 
-// Remedy is a member's remedy in a cluster, whose other members have the data, and otherwise that of a lone node.
+// Remedy returns the hint for damage. In a cluster it is the repair from the other members, which have the data. Otherwise it is alone.
 func (d *disk) Remedy(alone string) string {
 	if !d.n.traits.ExternalLog && len(d.n.roles.Members()) > 1 {
 		return broker.RepairHint
@@ -241,7 +243,7 @@ func (d *disk) watch(ctx context.Context) error {
 	}
 }
 
-// alarms reports damage and a full disk. The errors have paths, so they are for roles that monitor the server.
+// alarms reports damage and a full disk. The errors contain paths, so only roles that may monitor the server see them.
 func (d *disk) alarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
 	for _, one := range d.damages() {
 		message, path := "the store "+one.folder+" is damaged", one.folder
@@ -264,7 +266,7 @@ func (d *disk) alarms(v httpapi.Viewer, raise func(severity, message, hint strin
 	}
 }
 
-// explainFullDisk adds the remedy to an error that ends the server for want of space.
+// explainFullDisk adds the remedy to an error that stops the server for lack of disk space.
 func (n *Node) explainFullDisk(err error) error {
 	if !vfs.Scarce(err) || vfs.NoDescriptors(err) {
 		return err
@@ -272,8 +274,8 @@ func (n *Node) explainFullDisk(err error) error {
 	return errs.New(errs.Unavailable, "the disk is full: %w", err).WithHint("Free space on the volume of %s, and start again: nothing is lost.", n.config.Data)
 }
 
-// fatal is a fault after which the process must stop and recover from the log. Its caller must not go on, and Open, Run and Close may all be
-// waiting for that caller, so it ends the process itself.
+// fatal handles an error after which the process must stop and recover from the log. Its caller must not continue, and Open, Run and Close
+// may all be waiting for that caller, so fatal ends the process itself.
 func (n *Node) fatal(err error) {
 	n.slog.Error("stopping: a store cannot write; free space or repair the disk, and start again", "error", err)
 	select {

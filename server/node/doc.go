@@ -16,20 +16,20 @@
 // mode.go gives each mode the options that it needs. The other files depend only on the mode's Traits and Parts, and a test in internal/tidy
 // keeps it so. No package below this one imports it, except those of tests.
 //
-// What writes or serves clients lives for one term (roles.go), and is opened again when the node's role changes. The package replica knows how far a
-// follower is behind, and forward.go takes a follower's own records to the leader.
+// Everything that writes or serves clients lives for one term: a period in which the node leads, or in which it follows (roles.go). It is
+// opened again when the node's role changes. The package replica knows how far a follower is behind, and forward.go sends the records that
+// a follower itself writes, such as audit events, to the leader.
 //
-// This is where the pieces that may not know each other meet: the runner's functions that compile SQL, the sequencer's
-// admission hooks on topics, the Kafka server's catalog. It is also where errors end: below it they are returned, here
-// they are logged.
+// This package connects the pieces that may not import each other: the runner's functions that compile SQL, the sequencer's admission hooks
+// on topics, and the Kafka server's catalog. It is also where errors end: lower layers return them, and here they are logged.
 //
 // # A full disk keeps a reserve
 //
-// The reserve is for the stores that are computed from the log, and for appends that free space (log.Append.Reserve). The catalog records
-// of a commit decide whether it is one, not its statements. A store waits for space where it cannot fail, and never repeats a sync.
-// TRUNCATE without room gives the table a successor over a new topic (sql/schemachange/fulldisk.go).
+// The reserve is for the stores that are computed from the log, and for appends that free space (log.Append.Reserve). Whether a commit
+// frees space is decided from its catalog records, not from its statements. A store waits for space where it must not fail, and never
+// repeats a sync. On a full disk, TRUNCATE replaces the table by a successor over a new topic (sql/schemachange/fulldisk.go).
 //
 // # The first version
 //
-// Each start appends an event to __time: from then on there is a version to read, even of an empty database.
+// Each start appends an event to the topic __time. From then on there is a version to read, even in an empty database.
 package node

@@ -11,18 +11,18 @@ import (
 	"github.com/miracledb/miracledb/server/runner/exchange"
 )
 
-// exchangeAlarm is how long the writer's exchange may fail before that is an alarm.
+// exchangeAlarm is how long the exchange (server/runner/exchange) may fail before an alarm is raised.
 const exchangeAlarm = 5 * time.Second
 
-// exchangeFault is why the rounds of the exchange have failed since a time.
+// exchangeFault has the error of the exchange's last round, and the time since which its rounds have been failing.
 type exchangeFault struct {
 	sync.Mutex
 	err   error
 	since time.Time
 }
 
-// runExchange carries the results of the shards into the log while the node leads. A node that holds all rows runs it too, because a
-// database keeps the stages of its views wherever it is restored.
+// runExchange carries the shards' partial results into the log while the node leads. A node that holds all rows runs it too, because views
+// stay divided into stages when a sharded database is restored elsewhere.
 func (n *Node) runExchange(ctx context.Context, t *term) error {
 	return exchange.Run(ctx, exchange.Options{Exempt: n.Runner.Exempt, Log: t.Log, Sequencer: t.Sequencer, Catalog: n.Catalog, Tables: n.Tables, Versions: n.Versions,
 		Shards: n.shards, Feed: n.Bus.Feed, Tally: n.spill.NewTally, Clock: clock.OrSystem(n.config.Log.Clock),

@@ -17,7 +17,8 @@ func (n *Node) pruneCatalog(ctx context.Context, t *term) error {
 		Clock: clock.OrSystem(n.config.Log.Clock), Logger: n.slog, History: n.config.History, MayWrite: n.mayPrune})
 }
 
-// mayPrune is false while a restore would take the record for a client's write to a server that another has superseded.
+// mayPrune reports whether the catalog may be pruned now. It may not while the archive fails or another server has taken it over, because a
+// restore would mistake the prune's record for a client's write to a superseded server.
 func (n *Node) mayPrune() bool {
 	a := n.archiver()
 	if a == nil {

@@ -16,10 +16,13 @@ import (
 	"github.com/miracledb/miracledb/server/node/peerset"
 )
 
+// Only the leader writes the log, but followers also have records to write, such as audit events. They forward those records to the leader.
+
 // ownTopics are the topics in which every node records what its clients do, with their retention.
 var ownTopics = map[string]time.Duration{AuditTopic: auditKept, httpapi.HistoryTopic: httpapi.HistoryKept}
 
-// appendOwn appends a batch to one of ownTopics, through the leader. It tries until ctx ends, so a change of leader may repeat a batch and loses none.
+// appendOwn appends a batch to one of ownTopics, through the leader. It retries until ctx ends, so a change of leader may duplicate a
+// batch, but loses none.
 func (n *Node) appendOwn(ctx context.Context, topic string, batch []byte) error {
 	for {
 		var err error
@@ -54,7 +57,7 @@ func (n *Node) appendOwnAsLeader(ctx context.Context, t *term, name string, batc
 	return err
 }
 
-// takeForwarded answers peerset.Set.ForwardToLeader.
+// takeForwarded handles, on the leader, a request of peerset.Set.ForwardToLeader.
 func (n *Node) takeForwarded(ctx context.Context, request []byte) ([]byte, error) {
 	topic, batch, _ := bytes.Cut(request, []byte("\n"))
 	if string(topic) == logoutSubject {

@@ -23,13 +23,13 @@ import (
 )
 
 const (
-	// littleSpace is the share of the volume below which free space is an alarm.
+	// littleSpace is the share of the volume below which free space raises an alarm.
 	littleSpace = 0.1
-	// lateViews is how far views may be behind before it is an alarm.
+	// lateViews is how far views may be behind before an alarm is raised.
 	lateViews = time.Minute
 )
 
-// flow reports what a materialized view does.
+// flow returns the class, throughput and resource use of a materialized view.
 func (n *Node) flow(id delta.RelationID) (httpapi.Flow, bool) {
 	for _, f := range n.Runner.Status() {
 		if f.Relation.ID == id {
@@ -66,7 +66,7 @@ func (n *Node) rememberBackup(repo string, m *backup.Manifest) {
 	}
 }
 
-// health is the server's own account of itself, as far as a role may see it.
+// health returns the server's status and alarms, as far as the viewer's role may see them.
 func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 	t := n.term()
 	h := httpapi.Health{Alarms: []httpapi.Alarm{}, Role: t.role(), Version: n.tool(), Started: n.started, Groups: []httpapi.Group{}}
@@ -206,7 +206,7 @@ func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer) (alarm
 	return alarms
 }
 
-// lagAlarms names a view that is far behind.
+// lagAlarms returns an alarm if a view is far behind.
 func lagAlarms(s *version.Status, v httpapi.Viewer) []httpapi.Alarm {
 	if s.Lag <= lateViews {
 		return nil
@@ -222,7 +222,7 @@ func lagAlarms(s *version.Status, v httpapi.Viewer) []httpapi.Alarm {
 	return []httpapi.Alarm{late}
 }
 
-// shardAlarms names the sharded streams whose topics have got more partitions.
+// shardAlarms raises an alarm for each sharded stream to whose topic partitions have been added.
 func (n *Node) shardAlarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
 	for _, rel := range n.Catalog.Current().Relations() {
 		if _, sharded := rel.ShardKey(); sharded && !rel.PlacedByKey() && v.Sees(rel) {

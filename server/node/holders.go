@@ -9,14 +9,14 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// registerHolders connects the readers of history, apart from the views, with the column store, which removes rows.
+// registerHolders registers the readers of old data other than the views, and makes the column store keep the expiring rows that they need.
 func (n *Node) registerHolders() {
 	n.Publisher.RegisterHolds(&n.holders)
 	n.holders.Register("shards", views.ExpiringRows, n.listUncopiedParts)
 	n.Columnar.Hold(func(id delta.RelationID) (log.Position, bool) { return n.holders.Floor(views.ExpiringRows, id) })
 }
 
-// listUncopiedParts returns the holds of the exchange, which reads the parts of views.
+// listUncopiedParts returns the holds of the exchange, which must copy the rows of the views' parts before they expire.
 func (n *Node) listUncopiedParts(id delta.RelationID) (holds []views.HistoryHold) {
 	snap := n.Catalog.Current()
 	var candidates []*catalog.Relation
@@ -27,7 +27,7 @@ func (n *Node) listUncopiedParts(id delta.RelationID) (holds []views.HistoryHold
 	}
 	for _, part := range candidates {
 		if part.PartOf != 0 {
-			p, _ := version.ProgressOf(snap, n.Tables, part) // with an error nothing expires
+			p, _ := version.ProgressOf(snap, n.Tables, part) // after an error p is zero, so nothing expires
 			holds = append(holds, views.HistoryHold{Relation: part.ID, After: p.Copied})
 		}
 	}

@@ -14,23 +14,23 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A hold that keeps expired records is an alarm when it is older than staleHold, which leaves room for daily backups, or keeps more
-// than largeHold, or when its repository is gone.
+// A backup repository's hold keeps expired records in the log. It raises an alarm when it is older than staleHold, which leaves room for
+// daily backups, when it keeps more than largeHold, or when its repository is gone.
 const (
 	staleHold = 26 * time.Hour
 	largeHold = limit.GiB
-	// releaseAlarm is how long a released hold is an alarm, unless a backup into its repository follows.
+	// releaseAlarm is how long the alarm about a released hold lasts, unless a backup into its repository follows.
 	releaseAlarm = 24 * time.Hour
 )
 
 // backupState is what a node remembers between backups.
 type backupState struct {
 	digests  digestCache
-	released sync.Map // by repository, when its hold passed a bound
+	released sync.Map // for each repository, when its hold was released for exceeding a limit
 	running  atomic.Int32
 }
 
-// keeps is broker.Options.Keeps: a stream without a retention keeps its log. Until recovery ends any topic may be such a stream's.
+// keeps is broker.Options.Keeps: a stream without a retention keeps its log. Until recovery ends, any topic may belong to such a stream.
 func (n *Node) keeps(topic log.TopicID) bool {
 	if log.Recovering(n.recovered) != nil {
 		return true

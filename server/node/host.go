@@ -17,11 +17,11 @@ type Host struct {
 	Listen func(address string) (Listener, error)
 	// Uptime is broker.Options.Uptime.
 	Uptime func() (boot string, uptime time.Duration)
-	// Exit ends the process after a fatal fault. It does not return.
+	// Exit ends the process after a fatal error. It does not return.
 	Exit func()
 }
 
-// Listener is a net.Listener whose Accept a deadline can interrupt, so that it outlasts the server of one term.
+// Listener is a net.Listener whose Accept can be interrupted by a deadline. The socket can therefore stay open between terms: see lend.go.
 type Listener interface {
 	net.Listener
 	SetDeadline(time.Time) error

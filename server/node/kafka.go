@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/server/node/tasks"
 )
 
-// serveKafka serves Kafka clients for one term. Over a Kafka cluster there is no such listener: clients go there.
+// serveKafka serves Kafka clients for one term. With an external Kafka cluster it does nothing, because clients connect to that cluster.
 func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
 	l, ok := t.Log.(kafka.Log)
 	if !ok {
@@ -44,8 +44,8 @@ func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
 	return nil
 }
 
-// advertisedKafka is what --advertise says of a Kafka listener; zero values: nothing. The listener in clear keeps its port beside one with TLS, and
-// also its address if only the other one is public.
+// advertisedKafka returns the host and port to advertise for a Kafka listener, or zero values for the listener's own. If there is a TLS
+// listener, the advertised port applies only to it. The plaintext listener then also keeps its own host if only the TLS listener is public.
 func (n *Node) advertisedKafka(ln net.Listener) (host string, port uint16) {
 	switch encrypted := n.listeners.kafkaTLS; {
 	case encrypted == nil || ln == encrypted:

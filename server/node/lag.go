@@ -15,8 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// recoveryPatience is runner.Options.RecoveryPatience. Other nodes rely on the views of a node that is ready, and a rebuild, a repair or a
-// restore is incomplete without them, so only an ordinary start of a single node serves early.
+// recoveryPatience is runner.Options.RecoveryPatience. Only an ordinary start of a single node serves clients before its views have
+// recovered. Other nodes rely on the views of a node that is ready, and a rebuild, a repair or a restore is incomplete without them.
 func (n *Node) recoveryPatience() time.Duration {
 	forks := n.Log.History().Forks
 	restored := len(forks) > 0 && forks[len(forks)-1].Resumed.IsZero()
@@ -26,8 +26,8 @@ func (n *Node) recoveryPatience() time.Duration {
 	return cmp.Or(n.config.RecoveryPatience, 3*time.Second)
 }
 
-// newThrottle returns the hook that bounds the lag of views; nil: there is no bound. A producer waits only for the views that
-// are computed from the relations which it writes.
+// newThrottle returns the hook that bounds the lag of views, or nil if there is no bound. A producer waits only for the views that are
+// computed from the relations which it writes.
 func (n *Node) newThrottle() log.AdmissionHook {
 	if n.config.MaxViewLag == 0 {
 		return nil

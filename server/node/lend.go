@@ -15,7 +15,7 @@ type lentListener struct {
 	once   sync.Once
 }
 
-// lend lends a listener. The loan before it is closed, and its Accept has returned.
+// lend returns a lentListener for ln. The previous lentListener of ln must be closed, and its Accept must have returned.
 func lend(ln net.Listener) net.Listener {
 	l := &lentListener{Listener: ln.(Listener)}
 	_ = l.SetDeadline(time.Time{}) // Accept reports a closed socket

@@ -35,7 +35,7 @@ const (
 	maxKafka = 10_000
 	maxHTTP  = 10_000
 	maxPG    = 2_000
-	// sparePG is the share of further connections that may be starting, canceling or waiting for their refusal.
+	// Beyond the sessions, 1/sparePG as many connections may be starting, canceling a query or waiting for their refusal.
 	sparePG = 10
 )
 
@@ -43,7 +43,7 @@ const (
 // listeners together leave two fifths for files.
 func connections(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
 
-// clientLimits are those of the HTTP listener.
+// clientLimits returns the limits of the HTTP listener.
 func clientLimits(parting time.Duration) httpserver.Limits {
 	return httpserver.Limits{Connections: connections(maxHTTP), Header: 10 * time.Second, Idle: 2 * time.Minute, Stall: time.Minute, Parting: parting}
 }
@@ -101,7 +101,7 @@ func (n *Node) unready(leader bool) error {
 	return nil
 }
 
-// live plans a query that subscribers follow.
+// live plans a live query for its subscribers.
 func (n *Node) live(ctx context.Context, q feed.Request) (feed.Query, error) {
 	r := session.StandingRequest{User: q.User, Claims: q.Claims, Text: q.Query, Follows: q.Follow}
 	if len(q.Params) > 0 || q.Follow {
@@ -117,7 +117,7 @@ func (n *Node) visible(ctx context.Context, p log.Position) (log.Position, error
 	return n.AwaitVersion(ctx, n.Log, p)
 }
 
-// metrics are the node's, for /metrics.
+// metrics are the node's Prometheus metrics, for /metrics.
 type metrics struct {
 	registry        *prometheus.Registry
 	rejectedRecords *prometheus.CounterVec
@@ -144,7 +144,7 @@ func (m *metrics) addGauge(name, help string, value func() float64) {
 	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
 }
 
-// observe adds the gauges that are read from the parts when asked.
+// observe registers the gauges that are read from the node's components at each scrape.
 func (m *metrics) observe(n *Node) {
 	m.addGauge("miracledb_log_sequence", "Sequence of the newest durable append.",
 		func() float64 { return float64(n.Log.End().Sequence) })
@@ -167,7 +167,7 @@ func (m *metrics) observeRole(n *Node) {
 		func() float64 { return n.parts.Replica.Age().Seconds() })
 }
 
-// sniffing returns the HTTP listener that takes TLS too, if the node has a certificate.
+// sniffing wraps the HTTP listener so that it also accepts TLS on the same port, if the node has a certificate.
 func (n *Node) sniffing(ln net.Listener) net.Listener {
 	if n.tls.http == nil {
 		return ln
@@ -175,7 +175,8 @@ func (n *Node) sniffing(ln net.Listener) net.Listener {
 	return httpserver.Sniff(ln, n.tls.http.Config())
 }
 
-// answerWhileOpening gives HTTP clients a reason until stop is called. Nobody is authenticated yet, so it must tell no detail.
+// answerWhileOpening answers HTTP requests with the error reason until stop is called. No client can be authenticated yet, so reason must
+// reveal no details.
 func (n *Node) answerWhileOpening(ctx context.Context, reason error) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	answer := func(w http.ResponseWriter, r *http.Request) {

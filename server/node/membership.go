@@ -15,7 +15,7 @@ import (
 // clustered reports whether the node is a member of a Raft cluster or a sharded one.
 func (c Config) clustered() bool { return c.ClusterAddress != "" }
 
-// validateMembership returns every fault of the flags that make a node one of several.
+// validateMembership returns all errors in the flags that make a node a member of a cluster or a follower.
 func (c Config) validateMembership() error {
 	var faults []error
 	invalid := func(format string, args ...any) { faults = append(faults, errs.New(errs.Invalid, format, args...)) }
@@ -70,7 +70,7 @@ func (c Config) validateMembership() error {
 	return errors.Join(faults...)
 }
 
-// validHost accepts an IP address other than a wildcard, and what a host name can be.
+// validHost reports whether host is an IP address other than a wildcard, or a well-formed host name.
 func validHost(host string) bool {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return !a.IsUnspecified()
@@ -90,7 +90,7 @@ func loopback(host string) bool {
 	return host == "localhost" || err == nil && a.IsLoopback()
 }
 
-// addresses returns where members and clients reach this node. Its listeners are open.
+// addresses returns the addresses at which members and clients reach this node. Its listeners must be open.
 func (n *Node) addresses() log.Addresses {
 	c := n.config
 	a := log.Addresses{Cluster: c.ClusterAddress, HTTPS: n.tls.http != nil}
@@ -102,7 +102,7 @@ func (n *Node) addresses() log.Addresses {
 		if ln == nil {
 			return ""
 		}
-		// A listener that is bound to one address is reached there alone, whatever the host of --cluster is.
+		// A listener that is bound to one address can be reached only there, whatever the host of --cluster is.
 		host, port, _ := net.SplitHostPort(ln.Addr().String())
 		if wildcard(host) {
 			host = cmp.Or(clusterHost, host)

@@ -114,7 +114,7 @@ func (n *Node) viewsLag() time.Duration {
 	return max(0, time.Since(httpapi.FreshnessOf(ctx, n.Log, at).FreshAt))
 }
 
-// residentMemory is that of a process on Linux, and 0 when it is not known.
+// residentMemory returns the resident memory of a process on Linux, or 0 if it is not known.
 func residentMemory(pid int) int64 {
 	b, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/statm")
 	fields := strings.Fields(string(b))

@@ -57,7 +57,7 @@ func (n *Node) openLog(ctx context.Context) error {
 	return nil
 }
 
-// soleLeader is the log.Replicated of a node that has one term.
+// soleLeader is the log.Replicated of a node that always leads, and so has only one term.
 type soleLeader struct{ log Log }
 
 func (s soleLeader) Role() (log.Role, <-chan struct{}) {
@@ -80,7 +80,7 @@ func (n *Node) env() mode.Env {
 func (n *Node) newSingle() *single.Mode {
 	options := n.config.Log
 	options.Uptime = n.config.Host.Uptime
-	options.Rows = func(ctx context.Context, t log.Topic) (log.Rows, bool) { return n.compaction.Rows(ctx, t) } // asked once the log runs
+	options.Rows = func(ctx context.Context, t log.Topic) (log.Rows, bool) { return n.compaction.Rows(ctx, t) } // called only once the log runs, when n.compaction is set
 	options.HistoryStart = n.findHistoryStart
 	options.AfterPause = n.markPause
 	options.Keeps, options.Released = n.keeps, n.holdReleased

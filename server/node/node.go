@@ -70,7 +70,7 @@ type Node struct {
 	Views      *heap.Store
 	Columnar   *columnar.Store
 	Mirrors    *columnar.Store
-	rebuild    tick.Rebuild // of this start
+	rebuild    tick.Rebuild // how this start rebuilds missing stores
 	compaction *runner.Compaction
 	Engine     *duck.Engine
 	Bus        *bus.Bus
@@ -79,6 +79,7 @@ type Node struct {
 	backups    backupState
 	archive    archiveState
 
+	// present is the current term.
 	present atomic.Pointer[term]
 	// formerLeader is the member that this node has last followed, or nil.
 	formerLeader atomic.Pointer[log.Member]
@@ -93,11 +94,11 @@ type Node struct {
 	streams      losses.Streams
 	exchange     exchangeFault
 	started      time.Time
-	running      time.Time // since Run was called
+	running      time.Time // when Run was called
 	announced    sync.Once
 	kafka        atomic.Pointer[kafka.Server]                               // nil while no Kafka server runs
 	listeners    struct{ kafka, kafkaTLS, pg, pgLeader, http net.Listener } // kafkaTLS and pgLeader may be nil
-	tls          struct{ kafka, pg, http *certs.Files }                     // nil: none
+	tls          struct{ kafka, pg, http *certs.Files }                     // nil without TLS
 	certificates []certificate
 	recovered    chan struct{} // closed when sessions and appends are admitted
 	ready        chan struct{}
@@ -200,7 +201,7 @@ func (n *Node) listen() error {
 	return nil
 }
 
-// openTLS reads the certificate. PostgreSQL clients may show theirs in place of a password; none has to.
+// openTLS loads the certificates. A PostgreSQL client may present its own certificate instead of a password, but never has to.
 func (n *Node) openTLS() (err error) {
 	if o := n.config.ClusterTLS; o.Enabled() {
 		files, err := certs.Open(o)
@@ -228,7 +229,7 @@ func (n *Node) openTLS() (err error) {
 	return err
 }
 
-// openSpill empties the directory of temporary data, and the one in which earlier releases kept large transactions.
+// openSpill opens an empty directory for temporary data, and removes the directory in which earlier releases kept large transactions.
 func (n *Node) openSpill() (err error) {
 	if err := n.dir.FS.RemoveAll(n.dir.Join("transactions")); err != nil {
 		return err
@@ -263,7 +264,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err := n.openRowStores(); err != nil {
 		return err
 	}
-	// Checkpoints flush the mirrors. A mirror that is flushed in between does not outlast a crash.
+	// Checkpoints flush the mirrors. A mirror that is flushed between checkpoints does not survive a crash, so the timed flush is rare.
 	if n.Mirrors, err = columnar.Open(n.budget.Columns(columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar/views"), OutliveDamage: true, FlushEvery: time.Hour})); err != nil {
 		return err
 	}
@@ -309,7 +310,7 @@ func (n *Node) openSQL() (err error) {
 	n.compaction = runner.NewCompaction(n.Log, n.codec)
 	markTime := n.markTime
 	if n.traits.FailsOver {
-		markTime = nil // a leader's runner gets the term's handle
+		markTime = nil // a leader's runner appends through its term's log instead: see leadViews
 	}
 	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.SharedTicks,
 		ChangeMemory: n.config.Spill.Changes, BeforeStep: n.config.BeforeStep, EvictAlways: n.config.Spill.State, Frozen: n.traits.Frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Catalog: n.Catalog,
@@ -336,6 +337,8 @@ func (n *Node) openSQL() (err error) {
 	return nil
 }
 
+// markTime appends an event with the current time to the time topic. While the term is recovering, the event also marks a wait: see
+// waits.go.
 func (n *Node) markTime(ctx context.Context, freesSpace bool) error {
 	t, key := n.term(), "tick"
 	if log.Recovering(t.Ready) != nil {
@@ -362,7 +365,8 @@ func (n *Node) compile(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.
 	return schemachange.CompileStored(rel, snap, query)
 }
 
-// defined keeps a table's topic under the sequencer's order, and topics that want schemas under the registry's.
+// defined is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches for a table
+// pass the sequencer, and batches for a topic that validates schemas pass the schema registry.
 func (n *Node) defined(before, after *catalog.Relation) {
 	if after == nil {
 		n.disk.removeBallast() // The session of a DROP does this only on the node that writes.
@@ -375,7 +379,7 @@ func (n *Node) defined(before, after *catalog.Relation) {
 	n.setHook(after, after.AsTable().Kind == catalog.Table || after.Options["on_fault"] == "refuse")
 }
 
-// orderStream puts a stream's topic under the sequencer's order until the stream's next definition: see txn.Options.OrderStream.
+// orderStream makes the batches of a stream's topic pass the sequencer, until the stream's next definition: see txn.Options.OrderStream.
 func (n *Node) orderStream(ctx context.Context, stream *catalog.Relation) error {
 	n.setHook(stream, true)
 	behindEarlier, err := n.term().Database.MarkTime(ctx, "tick")
@@ -429,7 +433,10 @@ func (n *Node) KafkaTLSAddress() string {
 // Ready is closed once recovery is over and every listener answers. A follower must also have caught up with a leader.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
-// Run serves until ctx ends or a part fails, and gives the fault.
+// Run serves until ctx ends or a component fails, and returns that failure.
+//
+// The goroutines run in groups, which stop from the top down: first the current term with its clients, then the writers of audit records
+// and erasures (records), then the stores and views (stores), and last the log (ground).
 func (n *Node) Run(ctx context.Context) error {
 	n.running = time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -481,7 +488,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// awaitFatal returns the first fault of a store.
+// awaitFatal waits for the first fatal error of a store, and returns it.
 func (n *Node) awaitFatal(ctx context.Context) error {
 	select {
 	case err := <-n.failed:
@@ -514,10 +521,10 @@ func (n *Node) announce() {
 
 func (n *Node) report(err error) { n.slog.Error("a connection failed", "error", err) }
 
-// Close lets go of everything, newest first. Run has returned.
+// Close releases everything, in the reverse order of opening. Run must have returned.
 func (n *Node) Close() error { return n.closeFrom(0) }
 
-// closeFrom closes what was opened after there were so many closers, the last first.
+// closeFrom calls the closers from index first on, in reverse order, and removes them.
 func (n *Node) closeFrom(first int) (err error) {
 	for i := len(n.closers) - 1; i >= first; i-- {
 		err = errors.Join(err, n.closers[i]())
@@ -526,7 +533,7 @@ func (n *Node) closeFrom(first int) (err error) {
 	return err
 }
 
-// trees are the Merkle trees of the log. There are none until a client asks for a root.
+// trees returns the store of the log's Merkle trees. No tree exists until a client asks for a root.
 func (n *Node) trees() *merkle.Store {
 	return &merkle.Store{Log: n.Log, Dir: filepath.Dir(n.dir.Join(datadir.SigningKey)), Shared: n.Runner.Replicated(), External: n.dir.Meta.Log != ""}
 }

@@ -22,7 +22,7 @@ import (
 // Replay applies the node's log up to a Position to empty stores in dir, as a start without stores would, and returns the digests
 // of the result. It changes neither the log nor the node's own stores.
 func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[delta.RelationID]inspect.Digest, err error) {
-	var opened Node // for its closers
+	var opened Node // used only for its list of closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
 	o := runner.Options{Replicated: n.Runner.Replicated(), FS: n.dir.FS, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: mode.NewCatalog(), LargeTick: n.config.Spill.Tick,
 		Versions: &views.Latest[*version.Version]{}, Spill: n.spill, Codec: n.codec, Compile: n.compile, Memory: memory.NewBudget(n.config.Memory).Views, MarkTime: func(context.Context, bool) error { return nil }}
@@ -82,8 +82,8 @@ func (l logPrefix) ReadFrom(ctx context.Context, after log.Position, maxBytes in
 	return entries, err
 }
 
-// MemberOptions returns what a second runner over the node's log, and its feed, need besides their stores. Tests run a
-// member of a cluster in the same process with them.
+// MemberOptions returns the options, apart from the stores, for a second runner and its feed over the node's log. Tests use them to run a
+// member of a cluster in the same process.
 func (n *Node) MemberOptions() (runner.Options, feed.Options) {
 	return runner.Options{Replicated: true, Catalog: mode.NewCatalog(), Codec: n.codec, Compile: n.compile, LargeTick: n.config.Spill.Tick, Clock: n.config.Log.Clock, Spill: n.spill},
 		feed.Options{Codec: n.codec, Query: n.live}

@@ -25,7 +25,8 @@ type replication struct {
 
 func (n *Node) replication() replication { return replication{n.parts.Replica, n} }
 
-// MayQuery: see session.Replication. A member that has just started is given the time to find its leader.
+// MayQuery implements session.Replication. It lets a superuser query a member that has no leader, but only once the member has run long
+// enough to find one.
 func (r replication) MayQuery(user string) error {
 	err := r.MayLogIn()
 	if err == nil {
@@ -38,14 +39,14 @@ func (r replication) MayQuery(user string) error {
 	return err
 }
 
-// Replayed: see session.Replication.
+// Replayed implements session.Replication.
 func (r replication) Replayed() (log.Position, time.Time) {
 	at := r.n.Tables.Position()
 	committed, _ := r.n.Log.TimeOf(at)
 	return at, committed
 }
 
-// Standbys: see session.Replication.
+// Standbys implements session.Replication.
 func (r replication) Standbys() (list []pgcatalog.Standby) {
 	s := r.n.parts.RaftStatus()
 	for _, m := range s.Members {
@@ -57,10 +58,10 @@ func (r replication) Standbys() (list []pgcatalog.Standby) {
 	return list
 }
 
-// Remedy: see session.Replication.
+// Remedy implements session.Replication.
 func (r replication) Remedy(alone string) string { return r.n.disk.Remedy(alone) }
 
-// DialLeader: see httpapi.Follower.
+// DialLeader implements httpapi.Follower.
 func (r replication) DialLeader(request *http.Request) (net.Conn, error) {
 	address, _ := netip.ParseAddrPort(request.RemoteAddr)
 	client := tunnel.Describe(identity.Door, pgwire.Origin{Address: address, TLS: request.TLS})

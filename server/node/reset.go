@@ -26,6 +26,6 @@ func ResetCluster(data string) (end log.Position, err error) {
 	if err != nil {
 		return end, err
 	}
-	options.Keeps = func(log.TopicID) bool { return true } // without the catalog any topic may be a stream's
+	options.Keeps = func(log.TopicID) bool { return true } // without the catalog, any topic may belong to a stream
 	return broker.Reset(options)
 }

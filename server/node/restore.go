@@ -44,12 +44,12 @@ func (n *Node) unlessPaused(run func(context.Context) error) func(context.Contex
 	}
 }
 
-// Verify is backup.Verify whose sandbox starts the copy.
+// Verify is backup.Verify with a sandbox (see inSandbox) that opens the restored copy to compute its digests.
 func Verify(ctx context.Context, s backup.Store, level backup.Level, progress func(done, total int64)) (backup.Report, error) {
 	return backup.VerifyWith(ctx, backup.VerifyOptions{Store: s, Level: level, Progress: progress, Restore: Restore, Digest: sandboxDigests})
 }
 
-// sandboxDigests reads the relations of a restored directory.
+// sandboxDigests returns the digests of the relations in a restored directory.
 func sandboxDigests(ctx context.Context, data string, now time.Time) (digests []backup.Digest, err error) {
 	err = inSandbox(ctx, data, now, func(ctx context.Context, n *Node) (err error) {
 		_, digests, err = n.digests(ctx, n.Log.End())
@@ -65,7 +65,7 @@ func Query(ctx context.Context, data string, now time.Time, database string, fn 
 		if _, err := n.visible(ctx, n.Log.End()); err != nil {
 			return err
 		}
-		close(n.recovered) // which admits sessions
+		close(n.recovered) // this admits sessions
 		if err := n.repeatErasures(ctx); err != nil {
 			return err
 		}
@@ -80,8 +80,8 @@ func Query(ctx context.Context, data string, now time.Time, database string, fn 
 	})
 }
 
-// inSandbox recovers a data directory without listeners, subscriptions or publications, and calls fn. The clock stands at now, so
-// nothing expires and no view moves.
+// inSandbox recovers a data directory without listeners, subscriptions or publications, and calls fn. The clock is fixed at now, so nothing
+// expires and time changes no view.
 func inSandbox(ctx context.Context, data string, now time.Time, fn func(context.Context, *Node) error) (err error) {
 	c := Config{Data: data, Log: broker.Options{Clock: clock.NewManual(now)}}.withDefaults()
 	n := newNode(c, slog.New(slog.DiscardHandler), datadir.At(c.Host.FS, data))

@@ -30,33 +30,40 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// How long clients get to take their last answers when a term ends.
+// A node runs as a sequence of terms. For each term, openTerm builds the sequencer and the SQL database over that term's handle of the log.
+// serveTerm then starts the HTTP listener, waits for recovery (startTerm), and starts the other listeners and, on a leader, the background
+// writers (serveClients). When the node's role changes or the node stops, serveTerm waits until all of these have ended. Only then does the
+// next term begin.
+
+// These are how long clients get to receive their last responses when a term ends.
 const (
-	// followerParting delays a promotion, and a follower has no commit to answer.
+	// followerParting is short because it delays a promotion, and because a follower has no commits to acknowledge.
 	followerParting = 200 * time.Millisecond
 	aloneParting    = 2 * time.Second
 	// leaderParting outlasts the log's wait for the outcome of a write.
 	leaderParting = 7 * time.Second
 )
 
-// At an orderly stop, a leader waits resignAfter for its clients, and has mode.ResignWithin to save the counters and hand over.
+// resignAfter is how long a leader waits for its clients at a clean shutdown. It then has mode.ResignWithin to save the counters of
+// sequences and hand over.
 const resignAfter = 200 * time.Millisecond
 
-// Why a term ends, as its clients are told.
+// These errors tell clients why their term has ended.
 var (
 	errStopping    = errs.SQL(codes.AdminShutdown, "terminating connection due to administrator command")
 	errRoleChanged = errs.SQL(codes.AdminShutdown, "terminating connection because the node's role in the cluster has changed").WithHint("Connect again.")
 )
 
-// term is everything that writes, or serves clients. It lives as long as the node leads in one of the log's terms, or follows, whoever leads.
-// So work that began under one leadership is never submitted under another. A single node has one term.
+// term holds everything that writes or serves clients. It lasts as long as the node leads in one of the log's terms, or as long as it
+// follows, even across changes of the leader. So work that began under one leadership is never submitted under another. A single node has
+// one term.
 type term struct {
 	mode.Term
 	hub        *live.Hub
 	subscriber *postgres.Subscriber // nil on a follower
 	// handler returns the HTTP handler, which the listener and the tunnels share.
 	handler func() http.Handler
-	// tunnels take the clients of followers, by protocol. They are set before Ready is closed.
+	// tunnels accept the client connections that followers relay, by protocol. They are set before Ready is closed.
 	tunnels map[string]*tunnel.Listener
 }
 
@@ -76,11 +83,13 @@ func (n *Node) lostLead(err error) bool {
 	return n.traits.FailsOver && (errors.Is(err, log.ErrNotLeader) || errors.Is(err, log.ErrUndecided))
 }
 
-// staleConfirmation is the duration of a confirmation above which the process may have been paused after the majority had answered.
+// staleConfirmation is the duration above which a confirmation is repeated, because the process may have been paused after the majority had
+// answered.
 const staleConfirmation = time.Second
 
-// confirmTerm returns the function that precedes every effect of a leader outside the log. The log refuses a former leader's writes, but a
-// webhook, a repository or a source cannot. The function waits until a majority has confirmed the term, and fails when the term or ctx is over.
+// confirmTerm returns the function that a leader calls before every effect outside the log. The log refuses a former leader's writes, but a
+// webhook, a backup repository or a replication source cannot. The function waits until a majority has confirmed the term, and fails when
+// the term or ctx is over.
 func (n *Node) confirmTerm(t *term) func(context.Context) error {
 	confirm := func(ctx context.Context) error {
 		_, err := n.roles.Confirm(ctx)
@@ -95,14 +104,14 @@ func (n *Node) confirmTerm(t *term) func(context.Context) error {
 		if err == nil && time.Since(began) > staleConfirmation {
 			err = confirm(ctx)
 		}
-		if role, _ := n.role(); !t.Continues(role) { // a successor confirms too
+		if role, _ := n.role(); !t.Continues(role) { // a later term also passes confirm
 			return log.ErrNotLeader
 		}
 		return err
 	}
 }
 
-// openTerm replaces the present term, whose work has ended. It starts nothing.
+// openTerm replaces the present term, whose work must have ended. It starts nothing.
 func (n *Node) openTerm() *term {
 	role, _ := n.role()
 	t := &term{Term: mode.Term{Log: role.Log.(Log), Number: role.Term, Leads: role.Leads, Ready: make(chan struct{})}}
@@ -110,7 +119,7 @@ func (n *Node) openTerm() *term {
 	tables := &temporary.Tables{Store: n.Tables, Temporary: n.temporaries}
 	hurry := n.Runner.Hurry
 	if n.traits.ExternalLog {
-		hurry = nil // the cluster's clients write to tables past the sequencer
+		hurry = nil // the Kafka cluster's clients write to tables without passing the sequencer
 	}
 	t.Sequencer = txn.New(txn.Options{Log: t.Log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, Space: n.spill, Spill: n.config.Spill.Transaction,
 		Memory: n.budget.Statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, AwaitTable: n.Tables.Await, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
@@ -148,7 +157,7 @@ func (n *Node) openTerm() *term {
 	return t
 }
 
-// serveTerms serves one term after another until ctx ends. fail ends the node.
+// serveTerms serves one term after another until ctx ends. fail stops the node.
 func (n *Node) serveTerms(ctx context.Context, fail func(error)) {
 	for t := n.term(); ; t = n.openTerm() {
 		n.serveTerm(ctx, t, fail)
@@ -158,7 +167,7 @@ func (n *Node) serveTerms(ctx context.Context, fail func(error)) {
 	}
 }
 
-// serveTerm returns when the term or ctx has ended, and with it all the term's connections and goroutines.
+// serveTerm serves one term. It returns when the term or ctx has ended, and all the term's connections and goroutines have ended too.
 func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	lasts, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var watching sync.WaitGroup
@@ -187,7 +196,7 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 		}
 	}
 	parts := tasks.NewGroup(lasts, failed)
-	parts.Run("HTTP", func(ctx context.Context) error { // health is answered while recovery goes on
+	parts.Run("HTTP", func(ctx context.Context) error { // first, so that health checks are answered during recovery
 		ln := lend(n.listeners.http)
 		defer func() { _ = ln.Close() }()
 		return httpserver.Serve(ctx, n.sniffing(ln), t.handler(), clientLimits(n.parting(t)))
@@ -199,9 +208,10 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	if err != nil {
 		failed(err)
 	}
-	<-parts.Context().Done() // Canceling it here could overtake the term's cause, which its requests report.
+	// Wait instead of canceling, which could overtake the cause that the term's requests report to their clients.
+	<-parts.Context().Done()
 	if ctx.Err() != nil {
-		n.closeListeners() // clients go to another node at once
+		n.closeListeners() // so that clients fail over to another node at once
 	}
 	drained := make(chan struct{})
 	go func() {
@@ -225,7 +235,7 @@ func (n *Node) parting(t *term) time.Duration {
 	return followerParting
 }
 
-// startTerm waits for the tables to have the log, and does what a leader owes before its first client.
+// startTerm waits until the tables have applied the whole log. On a leader it then runs the steps that must precede the first client.
 func (n *Node) startTerm(ctx context.Context, t *term) error {
 	if err := n.Runner.WaitApplied(ctx, n.Log.End()); err != nil {
 		return err
@@ -261,7 +271,8 @@ func (n *Node) publishingTerm(t *term) publish.Term {
 	return publish.Term{Log: t.Log, Schemas: n.Schemas, Confirm: n.confirmTerm(t)}
 }
 
-// prepareFeeds writes what the subscribers of followers and of restored copies need. Without it only those subscribers fail, so a full disk stops no start.
+// prepareFeeds creates the secret that subscribers on followers and on restored copies need. Only those subscribers fail without it, so an
+// error, such as a full disk, does not stop the start.
 func (n *Node) prepareFeeds(ctx context.Context) error {
 	if err := feed.CreateSecret(ctx, n.term().Log); err != nil && ctx.Err() == nil {
 		n.slog.Warn("subscriptions whose results lack a key may fail", "error", err)
@@ -328,8 +339,8 @@ func (t *term) role() string {
 	return "follower"
 }
 
-// resign ends a leadership in order, so that sequences go on without a gap. What it cannot write costs a gap. A cluster takes no writes
-// meanwhile, so it does not wait for slow clients.
+// resign ends a leadership cleanly. It saves the counters, so that sequences continue without a gap; a counter that cannot be saved only
+// causes a gap. A cluster accepts no writes meanwhile, so resign does not wait for slow clients there.
 func (n *Node) resign(t *term, drained <-chan struct{}) {
 	var late <-chan time.Time
 	if n.traits.FailsOver {
@@ -348,8 +359,8 @@ func (n *Node) resign(t *term, drained <-chan struct{}) {
 	n.parts.HandOver(ctx)
 }
 
-// termWriter is the log of the parts that outlive terms: the schema registry and the store of roles. They write only for callers that end with
-// their term, so the present handle is the caller's.
+// termWriter is the log of the components that outlive terms: the schema registry and the store of roles. It writes through the present
+// term's handle. That is the caller's own term, because all callers end with their term.
 type termWriter struct {
 	Log
 	n *Node
@@ -371,7 +382,7 @@ func (n *Node) logSlow(s session.SlowStatement) {
 	n.slog.Info("slow statement", attributes...)
 }
 
-// saveCounters is raft.Options.Resigning: after a planned handover sequences go on without a gap.
+// saveCounters is raft.Options.Resigning. It saves the counters of sequences, so that they continue without a gap after a planned handover.
 func (n *Node) saveCounters(ctx context.Context) {
 	t := n.term()
 	if role, _ := n.role(); !t.Leads || !t.Continues(role) || log.Recovering(t.Ready) != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log/kafka"
 )
 
-// ValidateSecure returns what contradicts Secure.
+// ValidateSecure returns an error for each setting that contradicts Secure.
 func (c Config) ValidateSecure() error {
 	if !c.Secure {
 		return nil
@@ -35,7 +35,8 @@ func (c Config) ValidateSecure() error {
 	return errors.Join(faults...)
 }
 
-// kafkaListeners are where Kafka clients connect in clear and with TLS. A secure node has one listener: KafkaTLS, or else Kafka.
+// kafkaListeners returns the addresses for Kafka clients without and with TLS. A secure node has only the TLS listener, at KafkaTLS or else
+// at Kafka.
 func (c Config) kafkaListeners() (plain, encrypted Address) {
 	switch {
 	case !c.Secure:
@@ -62,7 +63,8 @@ func public(ln net.Listener) bool {
 	return !loopback(host)
 }
 
-// openings lists what a client can do without credentials or TLS. shared says that the server is evidently more than one person's.
+// openings lists what a client can do without credentials or TLS. shared reports that the server evidently has more than one user: a
+// password is set, a listener is public, or --trust is given.
 func (n *Node) openings() (open []httpapi.Alarm, shared bool) {
 	open = []httpapi.Alarm{}
 	if n.config.Secure {
@@ -105,7 +107,7 @@ func (n *Node) openings() (open []httpapi.Alarm, shared bool) {
 	return open, users.AnyPassword() || len(inClear) > 0 || public(l.kafkaTLS) || len(n.config.Trust) > 0
 }
 
-// healthOfAccess tells a role that monitors the server what is open, and anybody of certificates that end.
+// healthOfAccess adds the alarms about certificates for every viewer. For a role that may monitor the server it also adds the openings.
 func (n *Node) healthOfAccess(h *httpapi.Health, v httpapi.Viewer) {
 	h.Alarms, h.Open = append(h.Alarms, n.certificateAlarms()...), []httpapi.Alarm{}
 	if !v.Monitors() {
@@ -118,10 +120,10 @@ func (n *Node) healthOfAccess(h *httpapi.Health, v httpapi.Viewer) {
 	}
 }
 
-// expiring is how long before its end a certificate is an alarm.
+// expiring is how long before its expiry a certificate raises an alarm.
 const expiring = 14 * 24 * time.Hour
 
-// certificate is one that the node shows, with the flag that names its file.
+// certificate is a certificate that the node presents, with the flag that names its file.
 type certificate struct {
 	flag  string
 	files *certs.Files

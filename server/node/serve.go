@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/server/node/raftmember"
 )
 
-// Serve opens a node, gives it to run and closes it, and does so again after mode.ErrReopen.
+// Serve opens a node, calls run with it, and closes it. It repeats that as long as the result is mode.ErrReopen.
 func Serve(ctx context.Context, c Config, l *slog.Logger, run func(*Node) error) error {
 	c.replacement = &raftmember.Replacement{}
 	for {

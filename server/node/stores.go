@@ -22,7 +22,7 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// openRowStores opens the stores that follow from the log. Where a missing one cannot be rebuilt alone, it empties them all.
+// openRowStores opens the stores that are computed from the log. If a missing store cannot be rebuilt alone, it empties all of them.
 func (n *Node) openRowStores() error {
 	before := len(n.closers)
 	if err := n.dropUnfinishedColumns(); err != nil {
@@ -80,7 +80,7 @@ func (n *Node) openHeapsAndColumns() (err error) {
 	return nil
 }
 
-// unopened adds the remedy to the error of a store that is damaged or lacks a file.
+// unopened adds the remedy to the error of opening a store that is damaged or lacks a file.
 func (n *Node) unopened(folder string, err error) error {
 	if _, denied := errors.AsType[*fs.PathError](err); denied && !errors.Is(err, fs.ErrNotExist) || vfs.Scarce(err) {
 		return err
@@ -92,10 +92,12 @@ func (n *Node) unopened(folder string, err error) error {
 	return errs.New(kind, "opening %s: %w", folder, err).WithHint("%s", views.Remedy(n.dir.Join(folder)))
 }
 
-// fillingColumns is a file that says, until the next checkpoint, that the column store does not have all rows of the tables yet.
+// fillingColumns is a marker file. It says that the column store is being rebuilt from the tables, and is incomplete until the next
+// checkpoint.
 const fillingColumns = "circuits/filling-columns"
 
-// beginRebuild removes a checkpoint that does not belong to the stores. After a crash it would meet views that lack rows.
+// beginRebuild removes a checkpoint that does not match the stores, because after a crash it would be combined with views that lack rows.
+// It also creates fillingColumns if the column store is to be rebuilt from the tables.
 func (n *Node) beginRebuild() error {
 	if saved, _ := checkpoint.Exists(n.dir.FS, n.dir.Join("circuits")); saved && (n.rebuild != tick.FromLog || n.Views.Position().IsZero()) {
 		if err := n.dir.RemoveStores("circuits"); err != nil {
@@ -122,7 +124,7 @@ func (n *Node) dropUnfinishedColumns() error {
 	return n.dir.RemoveStores("columnar")
 }
 
-// checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. together: see runner.CheckStores.
+// checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. For together, see runner.CheckStores.
 func (n *Node) checkStores() (together bool, err error) {
 	o := runner.Options{FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Clock: clock.OrSystem(n.config.Log.Clock), Catalog: mode.NewCatalog(),
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar}
@@ -162,13 +164,14 @@ func (n *Node) checkStores() (together bool, err error) {
 		"To lose those rows and rebuild from what is left, remove tables, columnar, views and circuits, create the empty file %s, and start again.", n.dir.Join(datadir.RebuildSignal))
 }
 
-// proveCommits tells a member's log how far the stores have come. They apply only what is committed.
+// proveCommits tells a member's log the highest Position of the stores. The stores apply only committed appends, so the log is committed at
+// least that far.
 func (n *Node) proveCommits() error {
 	stores := append([]log.Position{n.Tables.Position(), n.Views.Position(), n.Columnar.DurablePosition()}, n.Columnar.Positions()...)
 	return n.parts.Files.Prove(slices.MaxFunc(stores, log.Position.Compare))
 }
 
-// acceptsLoss reports whether the operator lets this start go on with what is left.
+// acceptsLoss reports whether the operator has allowed this start to continue although records are lost.
 func (n *Node) acceptsLoss() bool {
 	return n.config.Cluster.AcceptLoss || n.dir.Has(datadir.RebuildSignal)
 }
@@ -176,7 +179,8 @@ func (n *Node) acceptsLoss() bool {
 // hasOlderMembers reports whether a member of the cluster runs an earlier release, which may copy this node's stores.
 func (n *Node) hasOlderMembers() bool { return log.HasOlderMembers(n.Log) }
 
-// checkForked refuses stores that would need the records from before a fork.
+// checkForked refuses stores that would need records from before the Position at which this log continues a backup. The log does not have
+// those records.
 func (n *Node) checkForked() error {
 	l, ok := n.Log.(interface{ ForkedAt() log.Position })
 	if !ok || l.ForkedAt().IsZero() || n.acceptsLoss() {

@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/sql/pgwire"
 )
 
+// A follower relays some client connections to the leader, through a tunnel between the two members. The leader serves a tunnel like a
+// connection to its own PostgreSQL or HTTP listener.
+
 // relaySession is pgwire.Options.Relay.
 func (n *Node) relaySession(ctx context.Context, o pgwire.Origin) (net.Conn, error) {
 	c, err := n.parts.DialLeader(ctx, tunnel.Describe(pgwire.Door, o))
@@ -25,7 +28,7 @@ func (n *Node) relaySession(ctx context.Context, o pgwire.Origin) (net.Conn, err
 	return c, nil
 }
 
-// acceptTunnel gives a tunnel to the present term's server of its protocol.
+// acceptTunnel passes a tunnel to the present term's server for its protocol.
 func (n *Node) acceptTunnel(gone context.Context, greeting []byte, c net.Conn) error {
 	conn, err := tunnel.NewConn(gone, greeting, c)
 	if err != nil {

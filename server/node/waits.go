@@ -11,14 +11,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Watermarks follow from the log alone, so the log must tell a producer that is kept waiting from one that is silent. A start marks the end of
-// a stop or a failover. This file marks the rest of the start, a pause of the process, the time for which a former leader hangs, and the
-// time for which a lock or --max-view-lag holds a produced batch back.
+// Watermarks are derived from the log alone, so the log must distinguish a producer that is kept waiting from one that is idle. An event
+// with catalog.WaitKey marks such a wait. The event of a start marks the end of a shutdown or a failover. This file marks the other waits:
+// the rest of the start, a pause of the process, the time for which a former leader hangs, and the time for which a lock or --max-view-lag
+// holds a produced batch back.
 
 // waitMarkEvery is the time between two events with catalog.WaitKey during a wait. It is well below any useful idle_timeout.
 const waitMarkEvery = 250 * time.Millisecond
 
-// beginWait marks the log for as long as producers wait. The caller calls end when they do not any more.
+// beginWait appends a mark every waitMarkEvery, until the caller calls end because the producers no longer wait.
 func (n *Node) beginWait(ctx context.Context) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -43,7 +44,7 @@ func (n *Node) markWait(ctx context.Context) {
 		return
 	}
 	if n.hasWatermarks() {
-		_, _ = n.term().Database.MarkTime(ctx, catalog.WaitKey) // a log that refuses appends has reported why
+		_, _ = n.term().Database.MarkTime(ctx, catalog.WaitKey) // a log that refuses appends has already reported why
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/sql/pgwire"
 )
 
-// tellWhoComesIn logs what a start has opened to others than this machine, and the certificates that end.
+// tellWhoComesIn logs, at the start, who can connect without credentials or TLS, and which certificates are about to expire.
 func (n *Node) tellWhoComesIn() {
 	warnings := n.certificateAlarms()
 	if open, shared := n.openings(); shared {
@@ -30,13 +30,13 @@ func (n *Node) tellWhoComesIn() {
 	}
 }
 
-// Limit changes how much clients may do; it holds at once.
+// Limit changes the rate limits of clients, with immediate effect.
 func (n *Node) Limit(l access.Limits) {
 	n.gate.SetLimits(l)
 	n.gate.Note(access.Event{Kind: "setting", Detail: fmt.Sprintf("user-rate %g, address-rate %g, only counted: %t", l.User, l.Address, l.CountOnly)})
 }
 
-// refusals are the requests over a limit, for /metrics.
+// refusals is the prometheus.Collector of failed logins and of the requests over a rate limit.
 type refusals struct{ gate *access.Gate }
 
 var refusalsDesc = prometheus.NewDesc("miracledb_limited_total", "Requests over a rate limit. counted: they were served anyway (--rate-limits count).",
@@ -44,10 +44,10 @@ var refusalsDesc = prometheus.NewDesc("miracledb_limited_total", "Requests over 
 
 var failedLoginsDesc = prometheus.NewDesc("miracledb_failed_logins_total", "Logins and tokens that were refused.", []string{"door"}, nil)
 
-// Describe is prometheus.Collector's.
+// Describe implements prometheus.Collector.
 func (r refusals) Describe(c chan<- *prometheus.Desc) { c <- refusalsDesc; c <- failedLoginsDesc }
 
-// Collect is prometheus.Collector's.
+// Collect implements prometheus.Collector.
 func (r refusals) Collect(c chan<- prometheus.Metric) {
 	failed := r.gate.FailedLogins()
 	for _, door := range []string{kafka.Door, pgwire.Door, identity.Door} {
