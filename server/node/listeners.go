@@ -167,8 +167,8 @@ func (m *metrics) observeRole(n *Node) {
 		func() float64 { return n.parts.Replica.Age().Seconds() })
 }
 
-// sniffing wraps the HTTP listener so that it also accepts TLS on the same port, if the node has a certificate.
-func (n *Node) sniffing(ln net.Listener) net.Listener {
+// acceptTLSToo wraps the HTTP listener so that it also accepts TLS on the same port, if the node has a certificate.
+func (n *Node) acceptTLSToo(ln net.Listener) net.Listener {
 	if n.tls.http == nil {
 		return ln
 	}
@@ -191,7 +191,7 @@ func (n *Node) answerWhileOpening(ctx context.Context, reason error) (stop func(
 	serving.Go(func() {
 		ln := lend(n.listeners.http)
 		defer func() { _ = ln.Close() }()
-		if err := httpserver.Serve(ctx, n.sniffing(ln), http.HandlerFunc(answer), clientLimits(aloneParting)); ctx.Err() == nil && err != nil {
+		if err := httpserver.Serve(ctx, n.acceptTLSToo(ln), http.HandlerFunc(answer), clientLimits(aloneParting)); ctx.Err() == nil && err != nil {
 			n.report(err)
 		}
 	})

@@ -515,7 +515,7 @@ func (n *Node) announce() {
 			told = append(told, "kafka-tls", a)
 		}
 		n.slog.Info("ready", told...)
-		n.tellWhoComesIn()
+		n.logAccessWarnings()
 	})
 }
 

@@ -199,7 +199,7 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	parts.Run("HTTP", func(ctx context.Context) error { // first, so that health checks are answered during recovery
 		ln := lend(n.listeners.http)
 		defer func() { _ = ln.Close() }()
-		return httpserver.Serve(ctx, n.sniffing(ln), t.handler(), clientLimits(n.parting(t)))
+		return httpserver.Serve(ctx, n.acceptTLSToo(ln), t.handler(), clientLimits(n.parting(t)))
 	})
 	err := n.startTerm(lasts, t)
 	if err == nil {

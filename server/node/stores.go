@@ -63,25 +63,25 @@ func (n *Node) openRowStores() error {
 
 func (n *Node) openHeapsAndColumns() (err error) {
 	if n.Tables, err = heap.Open(n.budget.Tables(heap.Options{FS: n.dir.FS, Dir: n.dir.Join("tables"), VerifyOld: n.config.VerifyReplacedRows, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal})); err != nil {
-		return n.unopened("tables", err)
+		return n.explainOpenFailure("tables", err)
 	}
 	n.onClose(n.Tables.Close)
 	if n.Views, err = heap.Open(n.budget.ViewRows(heap.Options{FS: n.dir.FS, Dir: n.dir.Join("views"), WriteHeavy: true, UndoInFiles: true, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal})); err != nil {
-		return n.unopened("views", err)
+		return n.explainOpenFailure("views", err)
 	}
 	n.onClose(n.Views.Close)
 	columns := columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar"), OutliveDamage: true,
 		Bind:        func(t row.Type) row.Type { return n.Catalog.Bind(t) },
 		MayCompress: func() bool { return log.LevelOf(n.Log) > log.LevelChecked }}
 	if n.Columnar, err = columnar.Open(n.budget.Columns(columns)); err != nil {
-		return n.unopened("columnar", err)
+		return n.explainOpenFailure("columnar", err)
 	}
 	n.onClose(n.Columnar.Close)
 	return nil
 }
 
-// unopened adds the remedy to the error of opening a store that is damaged or lacks a file.
-func (n *Node) unopened(folder string, err error) error {
+// explainOpenFailure adds the remedy to the error of opening a store that is damaged or lacks a file.
+func (n *Node) explainOpenFailure(folder string, err error) error {
 	if _, denied := errors.AsType[*fs.PathError](err); denied && !errors.Is(err, fs.ErrNotExist) || vfs.Scarce(err) {
 		return err
 	}

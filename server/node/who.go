@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/sql/pgwire"
 )
 
-// tellWhoComesIn logs, at the start, who can connect without credentials or TLS, and which certificates are about to expire.
-func (n *Node) tellWhoComesIn() {
+// logAccessWarnings logs, at the start, who can connect without credentials or TLS, and which certificates are about to expire.
+func (n *Node) logAccessWarnings() {
 	warnings := n.certificateAlarms()
 	if open, shared := n.openings(); shared {
 		warnings = append(warnings, open...)

@@ -55,7 +55,7 @@ func New(system ...*Relation) *Catalog {
 		enums:          Enums{committed: new(sync.Map)},
 	}
 	for id, n := range map[delta.RelationID]string{PublicID: "public", 11: "pg_catalog", 13000: "information_schema"} {
-		s.namespaces[name{schema: n}] = (&Namespace{ID: id, Name: n}).given()
+		s.namespaces[name{schema: n}] = (&Namespace{ID: id, Name: n}).withBuiltinPrivileges()
 	}
 	s.namespaces[name{schema: "public"}].Comment = "standard public schema"
 	for _, r := range system {
@@ -263,7 +263,7 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	case r.Namespace != nil && r.Dropped:
 		delete(n.namespaces, r.Namespace.key())
 	case r.Namespace != nil:
-		n.namespaces[r.Namespace.key()] = r.Namespace.given()
+		n.namespaces[r.Namespace.key()] = r.Namespace.withBuiltinPrivileges()
 	case r.Dropped:
 		n.replaceParts(n.byID.at(r.ID), nil)
 		n.remove(n.byID.at(r.ID))

@@ -77,9 +77,9 @@ func (s *Snapshot) HasBuiltins() bool { return len(s.builtins) > 0 }
 // databaseOwner is the role pg_database_owner, which owns the schema public.
 const databaseOwner uint32 = 6171
 
-// given returns a built-in schema with the privileges that it has in PostgreSQL 15: every role has USAGE, and only the owner has CREATE. It
-// returns any other schema, or one that has an ACL, unchanged.
-func (n *Namespace) given() *Namespace {
+// withBuiltinPrivileges returns a built-in schema with the privileges that it has in PostgreSQL 15: every role has USAGE, and only the
+// owner has CREATE. It returns any other schema, or one that has an ACL, unchanged.
+func (n *Namespace) withBuiltinPrivileges() *Namespace {
 	if n.ID >= FirstID || n.ACL != nil {
 		return n
 	}

@@ -84,7 +84,7 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	case after == nil:
 		delete(h.created, id)
 		delete(h.reshaped, id)
-	case !slices.EqualFunc(before.Columns, after.Columns, showAlike) || after.Kind == View && before.Query != after.Query:
+	case !slices.EqualFunc(before.Columns, after.Columns, readsSameValue) || after.Kind == View && before.Query != after.Query:
 		h.reshaped[id] = at
 	}
 }
@@ -95,9 +95,9 @@ func relabeled(before, after []row.Label) bool {
 	})
 }
 
-// showAlike reports whether a query reads the same value from a stored row under two definitions of a column. It ignores defaults and
+// readsSameValue reports whether a query reads the same value from a stored row under two definitions of a column. It ignores defaults and
 // constraints, which concern only new rows.
-func showAlike(a, b Column) bool {
+func readsSameValue(a, b Column) bool {
 	return a.Name == b.Name && a.Type.OID == b.Type.OID && a.Hidden == b.Hidden && a.Collation == b.Collation && reflect.DeepEqual(a.Before, b.Before)
 }
 

@@ -157,7 +157,7 @@ func (s *Store) newTails(pos delta.Position, changes []RelationChange) (newTails
 	tails := newTails{}
 	for i := range changes {
 		c := &changes[i]
-		if c.Rows == nil || tails[c.Relation] != nil || pos.Compare(s.stands(c.Relation)) <= 0 {
+		if c.Rows == nil || tails[c.Relation] != nil || pos.Compare(s.savedPosition(c.Relation)) <= 0 {
 			continue
 		}
 		r := s.apply.relations[c.Relation]
@@ -195,8 +195,8 @@ func (n newTails) release() {
 	}
 }
 
-// stands returns the Position that a relation has on disk. Ticks up to that Position are skipped for the relation.
-func (s *Store) stands(id delta.RelationID) delta.Position {
+// savedPosition returns the Position that a relation has on disk. Ticks up to that Position are skipped for the relation.
+func (s *Store) savedPosition(id delta.RelationID) delta.Position {
 	if r, ok := s.apply.relations[id]; ok && r.saved.Schemas != nil {
 		return r.saved.Position
 	}
@@ -205,10 +205,10 @@ func (s *Store) stands(id delta.RelationID) delta.Position {
 
 // check validates a change before anything is changed.
 func (s *Store) check(pos delta.Position, c *RelationChange) error {
-	if at := s.stands(c.Relation); s.apply.position.Less(at) && at.Less(pos) {
+	if at := s.savedPosition(c.Relation); s.apply.position.Less(at) && at.Less(pos) {
 		return errs.New(errs.Invalid, "columnar: the tick from %v to %v crosses %v, the position of relation %d", s.apply.position, pos, at, c.Relation)
 	}
-	if pos.Compare(s.stands(c.Relation)) <= 0 {
+	if pos.Compare(s.savedPosition(c.Relation)) <= 0 {
 		return nil // The relation has the change, and perhaps later columns.
 	}
 	if c.Drop && (c.Rows != nil || c.Deletes != nil) {
@@ -238,7 +238,7 @@ func (s *Store) check(pos delta.Position, c *RelationChange) error {
 
 // change applies one RelationChange.
 func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) error {
-	if pos.Compare(s.stands(c.Relation)) <= 0 {
+	if pos.Compare(s.savedPosition(c.Relation)) <= 0 {
 		return nil // the relation has the change from before the restart
 	}
 	r := s.apply.relations[c.Relation]
@@ -276,9 +276,9 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		}
 	}
 	for _, key := range c.Deletes {
-		r.kill(hashKey(s.apply.seed, key))
+		r.markDead(hashKey(s.apply.seed, key))
 	}
-	s.finishKills(r)
+	s.markDeadInSegments(r)
 	if c.Rows == nil {
 		return nil
 	}
@@ -315,11 +315,11 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 	for _, key := range c.Keys {
 		h := hashKey(s.apply.seed, key)
 		if !c.New {
-			r.kill(h) // also a row of this same tick, so that the key's last version wins
+			r.markDead(h) // also a row of this same tick, so that the key's last version wins
 		}
 		r.addKey(h)
 	}
-	s.finishKills(r)
+	s.markDeadInSegments(r)
 	through := pos
 	if !r.keyed {
 		r.live += c.Rows.NumRows()

@@ -118,14 +118,14 @@ func (s *Store) feedEdits(r *relation, edits []waitingEdit) error {
 				rows[at-first] = encoded
 				continue
 			}
-			r.kill(e.hash)
+			r.markDead(e.hash)
 		}
 		if len(encoded) > 0 {
 			r.addKey(e.hash)
 			rows = append(rows, encoded)
 		}
 	}
-	s.finishKills(r)
+	s.markDeadInSegments(r)
 	if len(rows) == 0 {
 		return nil
 	}

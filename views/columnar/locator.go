@@ -50,18 +50,18 @@ func (l *locator) segment(slot uint32) *placed {
 	return nil
 }
 
-// killGroup is the number of keys that are searched together.
-const killGroup = 32
+// searchGroup is the number of keys that are searched together.
+const searchGroup = 32
 
-// kill marks the live rows of up to killGroup keys dead, and returns how many of them the segments had.
-func (l *locator) kill(hashes []keyHash) (killed int) {
+// markDead marks the live rows of up to searchGroup keys dead, and returns how many of them the segments had.
+func (l *locator) markDead(hashes []keyHash) (killed int) {
 	// candidate is a segment that may have the key of hashes[key].
 	type candidate struct {
 		segment *placed
 		key     int
 	}
-	candidates, searches := make([]candidate, 0, killGroup), make([]keySearch, 0, killGroup)
-	var done [killGroup]bool
+	candidates, searches := make([]candidate, 0, searchGroup), make([]keySearch, 0, searchGroup)
+	var done [searchGroup]bool
 	try := func(g *placed, key int) {
 		candidates, searches = append(candidates, candidate{g, key}), append(searches, g.index.search(hashes[key]))
 	}
@@ -74,7 +74,7 @@ func (l *locator) kill(hashes []keyHash) (killed int) {
 		}
 		candidates, searches = candidates[:0], searches[:0]
 	}
-	var first [killGroup]uint32 // read in a separate loop, so that the cache misses overlap
+	var first [searchGroup]uint32 // read in a separate loop, so that the cache misses overlap
 	for i := 0; i < len(hashes) && len(l.slots) > 0; i++ {
 		first[i] = l.slots[l.home(hashes[i])]
 	}
@@ -140,14 +140,14 @@ func (l *locator) add(g *placed) {
 	}
 }
 
-// finishKills marks the rows of r.doomed dead in the segments. These are the keys that relation.kill did not find in the tails. Caller
-// holds apply.
-func (s *Store) finishKills(r *relation) {
-	for group := range slices.Chunk(r.doomed, killGroup) {
-		r.live -= int64(r.locator.kill(group))
+// markDeadInSegments marks the rows of r.pendingDead dead in the segments. These are the keys that relation.markDead did not find in the
+// tails. Caller holds apply.
+func (s *Store) markDeadInSegments(r *relation) {
+	for group := range slices.Chunk(r.pendingDead, searchGroup) {
+		r.live -= int64(r.locator.markDead(group))
 		s.locate(r)
 	}
-	r.doomed = nil
+	r.pendingDead = nil
 }
 
 // locate enters a segment into a relation's locator if that has become worthwhile. Caller holds apply.

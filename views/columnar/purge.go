@@ -34,7 +34,7 @@ func (s *Store) erase(r *relation, selected *Selection) error {
 			mark(&g.dead, first, column)
 			return nil
 		})
-		if err != nil && !s.outlives(err) { // nothing can read a damaged segment
+		if err != nil && !s.tolerates(err) { // nothing can read a damaged segment
 			return err
 		}
 	}

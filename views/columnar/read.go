@@ -46,7 +46,7 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 	for _, t := range r.Tails {
 		first := int64(0)
 		for _, rec := range t.Batches {
-			part, err := r.chosen(rec, columns, schema)
+			part, err := r.project(rec, columns, schema)
 			if err != nil {
 				return err
 			}
@@ -60,7 +60,7 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 	if err != nil {
 		return err
 	}
-	if rec, err = r.chosen(rec, columns, schema); err != nil {
+	if rec, err = r.project(rec, columns, schema); err != nil {
 		return err
 	}
 	return give(rec, 0, nil)
@@ -93,8 +93,8 @@ func (r *Relation) readSegment(g Segment, columns []int, schema *arrow.Schema, g
 	})
 }
 
-// chosen returns some columns of a record in memory. It fills in the columns that were added after the record.
-func (r *Relation) chosen(rec arrow.Record, columns []int, schema *arrow.Schema) (arrow.Record, error) {
+// project returns some columns of a record in memory. It fills in the columns that were added after the record.
+func (r *Relation) project(rec arrow.Record, columns []int, schema *arrow.Schema) (arrow.Record, error) {
 	all := make([]arrow.Array, len(columns))
 	for i, c := range columns {
 		if c < int(rec.NumCols()) {
@@ -144,7 +144,7 @@ func (r *Relation) ReadInOrder(ctx context.Context, columns []int, fn func(rec a
 		if from == to {
 			return nil
 		}
-		rec, err := r.chosen(current.NewSlice(int64(from), int64(to)), columns, arrow.NewSchema(fields, nil))
+		rec, err := r.project(current.NewSlice(int64(from), int64(to)), columns, arrow.NewSchema(fields, nil))
 		if err != nil {
 			return err
 		}

@@ -105,12 +105,12 @@ type relation struct {
 	keyed  bool
 	schema *arrow.Schema
 
-	segments []*placed
-	frozen   []*tail // being flushed, oldest first
-	tail     *tail   // nil until the first row after a flush
-	backlog  backlog
-	locator  locator
-	doomed   []keyHash // keys that finishKills has yet to look for in the segments
+	segments    []*placed
+	frozen      []*tail // being flushed, oldest first
+	tail        *tail   // nil until the first row after a flush
+	backlog     backlog
+	locator     locator
+	pendingDead []keyHash // keys that markDeadInSegments has yet to look for in the segments
 
 	live     int64
 	measured int64 // the relation's share of Store.apply.memory
@@ -145,8 +145,8 @@ func (r *relation) memory() (n int64) {
 	return n + r.backlog.memory()
 }
 
-// kill marks the live row of a key dead, if there is one. A row in a segment is marked by Store.finishKills, which must follow.
-func (r *relation) kill(h keyHash) {
+// markDead marks the live row of a key dead, if there is one. A row in a segment is marked by Store.markDeadInSegments, which must follow.
+func (r *relation) markDead(h keyHash) {
 	inTail := func(t *tail) bool {
 		row, ok := t.liveRow(h)
 		if ok {
@@ -157,7 +157,7 @@ func (r *relation) kill(h keyHash) {
 	if r.tail != nil && inTail(r.tail) || slices.ContainsFunc(r.frozen, inTail) {
 		r.live--
 	} else if len(r.segments) > 0 {
-		r.doomed = append(r.doomed, h)
+		r.pendingDead = append(r.pendingDead, h)
 	}
 }
 

@@ -147,7 +147,7 @@ func appendPage(b array.Builder, page parquet.Page) error {
 	if dict := page.Dictionary(); dict != nil {
 		return appendDictionaryPage(b, page, dict)
 	}
-	put, err := putter(b, page.Type(), page)
+	put, err := valueAppender(b, page.Type(), page)
 	if err != nil {
 		return err
 	}
@@ -175,8 +175,8 @@ func eachLevel(b array.Builder, page parquet.Page, put func(i int)) error {
 	return nil
 }
 
-// putter gives a function that appends the i-th plain value of page to b.
-func putter(b array.Builder, typ parquet.Type, page parquet.Page) (func(i int), error) {
+// valueAppender gives a function that appends the i-th plain value of page to b.
+func valueAppender(b array.Builder, typ parquet.Type, page parquet.Page) (func(i int), error) {
 	data := page.Data()
 	switch b := b.(type) {
 	case *array.BooleanBuilder:
@@ -263,7 +263,7 @@ func appendDictionaryPage(b array.Builder, page parquet.Page, dict parquet.Dicti
 			return fmt.Errorf("index %d into a dictionary of %d", i, dict.Len())
 		}
 	}
-	lookup, err := putter(b, dict.Type(), dict.Page())
+	lookup, err := valueAppender(b, dict.Type(), dict.Page())
 	if err != nil {
 		return err
 	}

@@ -257,7 +257,7 @@ func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget 
 			}
 		}
 		if *budget -= g.data.Bytes; *budget >= 0 {
-			if err := s.verify(g); err != nil && !s.outlives(err) {
+			if err := s.verify(g); err != nil && !s.tolerates(err) {
 				return nil, err
 			}
 		} else if st, err := s.fs.Stat(g.path); err != nil || st.Size() != g.data.Bytes {
@@ -392,7 +392,7 @@ func (s *Store) Run(ctx context.Context) error {
 			all = true
 		case <-s.kick:
 		}
-		if err := s.flush(all); err != nil && (errs.Is(err, errs.Corrupt) && !s.outlives(err) || s.Stopped() != nil) {
+		if err := s.flush(all); err != nil && (errs.Is(err, errs.Corrupt) && !s.tolerates(err) || s.Stopped() != nil) {
 			return err
 		}
 	}
@@ -416,7 +416,7 @@ func (s *Store) Verify(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			}
-			if err := s.verify(g.segment); err != nil && !s.outlives(err) {
+			if err := s.verify(g.segment); err != nil && !s.tolerates(err) {
 				return err
 			}
 		}

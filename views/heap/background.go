@@ -192,9 +192,9 @@ func (s *Store) holdBackground(through delta.Position) *Background {
 	return nil
 }
 
-// having returns the snapshot from which a relation or an index is read: s itself, or the result of the background batch that writes it,
+// snapshotFor returns the snapshot from which a relation or an index is read: s itself, or the result of the background batch that writes it,
 // for which it waits. The result is valid until s is closed.
-func (s *Snapshot) having(id delta.RelationID) (*Snapshot, error) {
+func (s *Snapshot) snapshotFor(id delta.RelationID) (*Snapshot, error) {
 	g := s.background
 	if !g.has(id) {
 		return s, nil

@@ -246,7 +246,7 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 	if snap == nil {
 		err = s.Await(context.Background(), id)
 	} else {
-		snap, err = snap.having(id)
+		snap, err = snap.snapshotFor(id)
 	}
 	if err != nil {
 		return nil, false, err

@@ -31,7 +31,7 @@ func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(D
 		return err
 	}
 	defer snap.Close()
-	if snap, err = snap.having(rel); err != nil {
+	if snap, err = snap.snapshotFor(rel); err != nil {
 		return err
 	}
 	if err := snap.checkRemembered(metaChangesFrom, rel, from); err != nil {
@@ -49,7 +49,7 @@ func (s *Store) unchanged(rel delta.RelationID, from, to delta.Position) bool {
 
 // Changes is Store.Changes up to the snapshot's Position.
 func (s *Snapshot) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
-	s, err := s.having(rel)
+	s, err := s.snapshotFor(rel)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (s *Snapshot) Changes(rel delta.RelationID, from, to delta.Position, fn fun
 // RowsAt calls fn with each row that rel had at a Position, in key order. Unlike AsOf, it does not keep the later changes in memory.
 // The bytes are valid only during the call. Errors: NotFound when that past is no longer kept, and what fn returns.
 func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, row []byte) error) (err error) {
-	s, err = s.having(rel)
+	s, err = s.snapshotFor(rel)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 // reports each intermediate version of a row. A history larger than Options.Batch is prepared on disk. fn may keep the bytes. Errors:
 // NotFound when the past is no longer kept, and what fn returns.
 func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Position, fn func(delta.Position, Difference) error) (err error) {
-	snap, err = snap.having(rel)
+	snap, err = snap.snapshotFor(rel)
 	if err != nil {
 		return err
 	}

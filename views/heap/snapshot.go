@@ -181,7 +181,7 @@ var errPastIndex = errs.New(errs.Unsupported, "heap: indexes are not kept for th
 
 // Scan iterates over the rows of a relation.
 func (s *Snapshot) Scan(rel delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
-	s, err := s.having(rel)
+	s, err := s.snapshotFor(rel)
 	if err != nil {
 		return &Iterator{err: err}
 	}
@@ -196,7 +196,7 @@ func (s *Snapshot) Scan(rel delta.RelationID, lower, upper []byte, reverse bool)
 
 // IndexScan iterates over the entries of an index. A snapshot in the past has none: Unsupported.
 func (s *Snapshot) IndexScan(index delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
-	s, err := s.having(index)
+	s, err := s.snapshotFor(index)
 	if err != nil {
 		return &Iterator{err: err}
 	}
@@ -208,7 +208,7 @@ func (s *Snapshot) IndexScan(index delta.RelationID, lower, upper []byte, revers
 
 // Count returns the exact number of rows of rel. For a result of AsOf, it returns the number in the snapshot that AsOf was called on.
 func (s *Snapshot) Count(rel delta.RelationID) (int64, error) {
-	s, err := s.having(rel)
+	s, err := s.snapshotFor(rel)
 	if err != nil {
 		return 0, err
 	}

@@ -61,7 +61,7 @@ func (w *sortedFiles) reach(key []byte) error {
 		return err
 	}
 	s, path := w.store, fmt.Sprint(w.name, "-", len(w.paths))
-	f := &patientFile{store: s}
+	f := &waitingFile{store: s}
 	err := s.db.WaitForSpace(func() (err error) {
 		f.file, err = s.db.WaitingFS().Create(path, vfs.WriteCategory)
 		return err
@@ -93,22 +93,22 @@ func (w *sortedFiles) close() error {
 	return err
 }
 
-// patientFile is a file for Pebble's table writer that waits while the disk is full.
-type patientFile struct {
+// waitingFile is a file for Pebble's table writer that waits while the disk is full.
+type waitingFile struct {
 	store *Store
 	file  vfs.File
 	size  int64
 	buf   []byte
 }
 
-func (f *patientFile) Write(p []byte) error {
+func (f *waitingFile) Write(p []byte) error {
 	if f.buf = append(f.buf, p...); len(f.buf) < writeBytes {
 		return nil
 	}
 	return f.flush()
 }
 
-func (f *patientFile) flush() error {
+func (f *waitingFile) flush() error {
 	return f.store.db.WaitForSpace(func() error {
 		if _, err := f.file.WriteAt(f.buf, f.size); err != nil {
 			return err
@@ -119,6 +119,6 @@ func (f *patientFile) flush() error {
 	})
 }
 
-func (f *patientFile) Finish() error { return errors.Join(f.flush(), f.file.Sync(), f.file.Close()) }
+func (f *waitingFile) Finish() error { return errors.Join(f.flush(), f.file.Sync(), f.file.Close()) }
 
-func (f *patientFile) Abort() { _ = f.file.Close() }
+func (f *waitingFile) Abort() { _ = f.file.Close() }

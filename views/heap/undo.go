@@ -96,7 +96,7 @@ func (s *Store) raiseFloor(floor delta.Position) {
 
 // Appends calls fn with each kept append that changed rel and the number of its changed rows, the newest first, until fn returns false.
 func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, rows int64) bool) error {
-	s, err := s.having(rel)
+	s, err := s.snapshotFor(rel)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 // ChangesAt calls fn, in key order, for each key of rel that the append at pos changed. It is for appends whose changes do not fit in
 // memory: it holds only the changes after pos there. fn may keep the bytes.
 func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(Difference) error) error {
-	s, err := s.having(rel)
+	s, err := s.snapshotFor(rel)
 	if err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
 	if m, ok := p.mu.relations[rel]; ok {
 		return m, nil
 	}
-	of, err := p.of.having(rel)
+	of, err := p.of.snapshotFor(rel)
 	if err != nil {
 		return nil, err
 	}

@@ -30,8 +30,8 @@ type Applier struct {
 	pos log.Position
 	// at is the append whose effects are being applied.
 	at log.Position
-	// judged says that SQL wrote the current append. SQL has validated its rows as a whole, so they are applied unchecked, in any order.
-	judged bool
+	// fromSQL says that SQL wrote the current append. SQL has validated its rows as a whole, so they are applied unchecked, in any order.
+	fromSQL bool
 	// cuts are the Positions above pos at which a tick must end, in ascending order.
 	cuts   []log.Position
 	codecs map[delta.RelationID]*ingest.Codec
@@ -317,7 +317,7 @@ func (a *Applier) codec(rel *catalog.Relation) (*ingest.Codec, error) {
 // reader returns the decoder of a relation's records in the current append. A definition that does not compile must not stop the applier
 // for all relations, so its records are rejected instead.
 func (a *Applier) reader(rel *catalog.Relation) ingest.Reader {
-	if a.judged {
+	if a.fromSQL {
 		c := a.committed[rel.ID]
 		if c == nil || c.Relation != rel {
 			c = ingest.NewCommitted(rel)

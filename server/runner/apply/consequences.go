@@ -64,7 +64,7 @@ func (a *Applier) consequences(c *ingest.RecordChange) ([]ingest.RecordChange, *
 			return nil, o, err
 		}
 	}
-	if o, err := e.judge(); o != nil || err != nil {
+	if o, err := e.checkAll(); o != nil || err != nil {
 		return nil, o, err
 	}
 	var out []ingest.RecordChange
@@ -105,7 +105,7 @@ func (e *effects) spread(i int) (*obstacle, error) {
 			e.kept = append(e.kept, kept{child, fk, key, i})
 			continue
 		}
-		some, err := e.a.others(child, fk, key, &f.RecordChange, f.old)
+		some, err := e.a.isReferenced(child, fk, key, &f.RecordChange, f.old)
 		if err != nil {
 			return nil, err
 		}
@@ -210,12 +210,12 @@ func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey
 	return nil, nil
 }
 
-// judge checks the effects as a whole, and returns the first obstacle.
-func (e *effects) judge() (*obstacle, error) {
+// checkAll checks the effects as a whole, and returns the first obstacle.
+func (e *effects) checkAll() (*obstacle, error) {
 	for _, k := range e.kept {
 		by := &e.list[k.by]
 		refused := &obstacle{place(k.fk.ID, k.key), fmt.Sprintf("deletion violates foreign key constraint %q on table %q", k.fk.Name, k.child.Name)}
-		some, err := e.a.others(k.child, k.fk, k.key, &by.RecordChange, by.old)
+		some, err := e.a.isReferenced(k.child, k.fk, k.key, &by.RecordChange, by.old)
 		if err != nil {
 			return nil, err
 		}
@@ -235,15 +235,15 @@ func (e *effects) judge() (*obstacle, error) {
 		if f.Row == nil || e.at[place(f.Relation.ID, f.Key)] != i {
 			continue
 		}
-		if o, err := e.stands(f); o != nil || err != nil {
+		if o, err := e.checkRow(f); o != nil || err != nil {
 			return o, err
 		}
 	}
 	return nil, nil
 }
 
-// stands checks a row that a foreign key's action has written against the constraints of its table, and returns the first obstacle.
-func (e *effects) stands(f *effect) (*obstacle, error) {
+// checkRow checks a row that a foreign key's action has written against the constraints of its table, and returns the first obstacle.
+func (e *effects) checkRow(f *effect) (*obstacle, error) {
 	codec, err := e.a.codec(f.Relation)
 	if err != nil {
 		return &obstacle{place(f.Relation.ID, f.Key), fmt.Sprintf("%v in table %q", err, f.Relation.Name)}, nil

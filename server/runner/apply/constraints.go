@@ -65,7 +65,7 @@ func (a *Applier) settle() error {
 		slices.Sort(next)
 	}
 	a.settling = false
-	if err := a.together(); err != nil {
+	if err := a.admitCycles(); err != nil {
 		return err
 	}
 	for i := range a.waiting {
@@ -92,8 +92,8 @@ func (a *Applier) supersede(c *ingest.RecordChange) {
 	}
 }
 
-// judge applies a produced change, or adds it to the waiting changes if it violates a constraint.
-func (a *Applier) judge(c *ingest.RecordChange, partition int32) (err error) {
+// admitOrWait applies a produced change, or adds it to the waiting changes if it violates a constraint.
+func (a *Applier) admitOrWait(c *ingest.RecordChange, partition int32) (err error) {
 	if c.Row != nil && len(c.Row) == 0 {
 		c = new(*c) // a copy, because the sequencer shares the original
 		if c.Row, err = rows.Decode(c.Relation, c.Encoded); err != nil {
@@ -125,8 +125,8 @@ func (a *Applier) free(id delta.RelationID, key []byte) {
 	}
 }
 
-// recall copies the records of waiting changes into their faults, in case they are rejected. All of ws come from b, in its order.
-func (a *Applier) recall(ws []waiting, b log.PartitionBatch) error {
+// copyRecords copies the records of waiting changes into their faults, in case they are rejected. All of ws come from b, in its order.
+func (a *Applier) copyRecords(ws []waiting, b log.PartitionBatch) error {
 	index := int32(0)
 	for h, err := range record.Batches(b.Batch) {
 		if err == nil && len(ws) > 0 {
@@ -228,9 +228,9 @@ func (a *Applier) isThere(to rows.Reference, c *ingest.RecordChange) (bool, erro
 	return hasEntry(to, c.Row) || found && string(holder) != string(c.Key), err
 }
 
-// others reports whether any row references key, a key of the row old that c replaces or deletes. old itself does not count. The result
+// isReferenced reports whether any row references key, a key of the row old that c replaces or deletes. old itself does not count. The result
 // combines the stored index, which lacks the batch's changes, with a.referring.
-func (a *Applier) others(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, c *ingest.RecordChange, old row.Row) (bool, error) {
+func (a *Applier) isReferenced(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, c *ingest.RecordChange, old row.Row) (bool, error) {
 	n := a.referring[place(fk.ID, key)]
 	if child.ID == c.Relation.ID {
 		if to, ok := rows.Referred(child, child, fk, old); ok && string(to) == string(key) {
@@ -247,7 +247,7 @@ func (a *Applier) others(child *catalog.Relation, fk *catalog.ForeignKey, key []
 // refer counts an entry of a foreign key's index that the batch has added (n is 1) or removed (n is -1). The entry ends with key, the key
 // of the referencing row.
 func (a *Applier) refer(x *catalog.Index, entry, key []byte, n int) {
-	if !x.Foreign || a.large && a.judged { // a large SQL transaction has many entries, and needs no checks
+	if !x.Foreign || a.large && a.fromSQL { // a large SQL transaction has many entries, and needs no checks
 		return
 	}
 	to := entry[:len(entry)-len(key)]

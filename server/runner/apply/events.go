@@ -27,7 +27,7 @@ func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBat
 			}
 		}
 	}
-	if a.watermarked[rel.ID] && !a.judged {
+	if a.watermarked[rel.ID] && !a.fromSQL {
 		a.notePart(rel.ID, b.Partition.Index)
 	}
 	if err := a.unreject(rel, d.Retried); err != nil {

@@ -25,7 +25,7 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	if err := a.define(t, e); err != nil {
 		return err
 	}
-	a.judged = false              // the records that a topic had before its relation count as produced
+	a.fromSQL = false             // the records that a topic had before its relation count as produced
 	for _, d := range t.Changed { // only the last append of a tick changes definitions
 		if d.Before != nil {
 			continue
@@ -50,8 +50,8 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 
 // applyRecords applies the records of an append to the relations that the Applier owns.
 func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) error {
-	a.at, a.judged = e.Position, e.Txn != 0
-	bulk := a.large && a.judged && len(e.Commits) > 0
+	a.at, a.fromSQL = e.Position, e.Txn != 0
+	bulk := a.large && a.fromSQL && len(e.Commits) > 0
 	if bulk {
 		t.Bulk = *e
 	}
@@ -98,7 +98,7 @@ func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) 
 // inHeap handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed tables, which saves
 // reading the many records. It reports whether the transaction has changed nothing but tables.
 func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
-	if a.batch != nil || !a.judged || len(e.Commits) == 0 {
+	if a.batch != nil || !a.fromSQL || len(e.Commits) == 0 {
 		return false
 	}
 	all := true
@@ -114,7 +114,7 @@ func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
 
 func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.PartitionBatch) error {
 	faults, retried, err := a.decodeStream(rel, b)
-	if a.watermarked[rel.ID] && !a.judged {
+	if a.watermarked[rel.ID] && !a.fromSQL {
 		a.notePart(rel.ID, b.Partition.Index)
 	}
 	if err == nil {
@@ -166,7 +166,7 @@ func (a *Applier) table(rel *catalog.Relation, b log.PartitionBatch, d *ingest.D
 // rows applies row changes. b is the batch that they come from, which is needed to reject a record that violates a constraint. It is empty
 // for the rows that SQL attached, which were validated before they were appended.
 func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err error) {
-	before, produced := len(a.waiting), b.Batch != nil && !a.judged
+	before, produced := len(a.waiting), b.Batch != nil && !a.fromSQL
 	var passes []bool
 	if produced {
 		if passes, err = a.screen(cs); err != nil {
@@ -181,7 +181,7 @@ func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err erro
 		}
 		a.supersede(c)
 		if produced && (passes == nil || !passes[i]) && a.mayReject(c) {
-			if err := a.judge(c, b.Partition.Index); err != nil {
+			if err := a.admitOrWait(c, b.Partition.Index); err != nil {
 				return err
 			}
 			continue
@@ -191,7 +191,7 @@ func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err erro
 		}
 	}
 	if len(a.waiting) > before {
-		return a.recall(a.waiting[before:], b)
+		return a.copyRecords(a.waiting[before:], b)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Checking a produced record by itself (judge) costs a read for each of its constraints, and a separate write. A batch is therefore
+// Checking a produced record by itself (admitOrWait) costs a read for each of its constraints, and a separate write. A batch is therefore
 // screened first, with reads in key order. A change that passes whatever happens to the batch's other changes joins its table's sorted run.
 // Only the remaining changes are checked one by one.
 

@@ -5,9 +5,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// together applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
+// admitCycles applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
 // at first that all waiting rows exist, then repeatedly excludes the rows that would still violate a constraint, and applies the rest.
-func (a *Applier) together() error {
+func (a *Applier) admitCycles() error {
 	at := map[string]int{} // the waiting change that supplies each row or unique value, by place
 	in := make([]bool, len(a.waiting))
 	for i := range a.waiting {

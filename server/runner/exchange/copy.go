@@ -34,12 +34,12 @@ func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, thr
 		return c.commit(ctx, views)
 	}
 	maps.DeleteFunc(e.refused, func(_ int64, r refusal) bool { return time.Since(r.at) >= retryEvery })
-	if err := commit(all); err == nil || passes(err) {
+	if err := commit(all); err == nil || isTransient(err) {
 		return err
 	}
 	for i, view := range all {
 		err := commit(all[i : i+1])
-		if err != nil && !passes(err) {
+		if err != nil && !isTransient(err) {
 			e.refused[version.ProgressPart(view)] = newRefusal(err)
 			err = commit(all[i : i+1])
 		}
@@ -64,8 +64,8 @@ func newRefusal(err error) refusal {
 	return refusal{version.Trouble{Stopped: reason}, time.Now()}
 }
 
-// passes reports whether an error is transient, as opposed to caused by a particular view.
-func passes(err error) bool {
+// isTransient reports whether an error is transient, as opposed to caused by a particular view.
+func isTransient(err error) bool {
 	return errors.Is(err, dist.ErrLost) || errors.Is(err, context.Canceled) ||
 		slices.Contains([]errs.Kind{errs.Unavailable, errs.Canceled, errs.Unknown, errs.NotFound}, errs.KindOf(err))
 }
