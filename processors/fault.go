@@ -10,23 +10,24 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Fault is a change of a circuit's errors. They are a Z-set beside its rows: an operator leaves out what it cannot compute and adds
-// a fault, and it retracts the fault when that input goes.
+// Fault reports input on which a view's query fails, or retracts such a report. A circuit's faults are a Z-set beside its rows: an operator
+// leaves out what it cannot compute and adds a fault, and it retracts the fault when that input is retracted.
 type Fault struct {
-	// Operator and Identity are equal in a fault and in its retraction. The message is not part of them, so its wording may change.
+	// Operator and Identity identify the fault, and are equal in its retraction. The error message is not part of the identity, so its wording
+	// may change.
 	Operator int
 	Identity [16]byte
-	// Whole says that the operator's whole result is missing, and not the part of one row or group.
+	// Whole says that the operator's whole result is missing, and not only the result of one row or group.
 	Whole  bool
 	Weight int64
 
 	// Err is the cause. It may be nil in a retraction.
 	Err *errs.Error
-	// Row describes the failing row: by its key in Relation or, where that is 0, by the values that the operator has.
+	// Row describes the failing row. It shows the row's key in Relation or, if Relation is 0, the values that the operator has received.
 	Row      string
 	Relation delta.RelationID
-	// Input is set if the row has come through maps and filters alone, and no operator has acted on the step's new watermarks yet.
-	// It is also set, without a Relation, to a result on which the last maps and filters of the circuit fail.
+	// Input is the failing row as the circuit received it. It is set if the row has passed only maps and filters, and no operator has acted on
+	// the step's new watermarks yet. If the circuit's last maps and filters fail on a result, Input is that result and has no Relation.
 	Input InputRow
 }
 
@@ -37,7 +38,7 @@ type InputRow struct {
 	Index    int
 }
 
-// FaultSink takes the faults of a step. Its error ends the step.
+// FaultSink receives the faults of a step. If it returns an error, the step ends.
 type FaultSink func(Fault) error
 
 type sinkKey struct{}

@@ -1,20 +1,21 @@
 package processors
 
-// The interfaces in this file make a circuit's first computation cheaper. An operator is correct without them.
+// The optional interfaces in this file speed up a fill, which is a circuit's first computation from the rows that its inputs already have. An
+// operator is correct without them.
 
 // Replayer is a Stateful operator that can reproduce its whole output from its state. A new circuit may take such state over from an old one.
 type Replayer interface {
 	Stateful
-	// Replays reports whether this operator keeps all that Replay needs.
+	// Replays reports whether this operator's state is sufficient for Replay.
 	Replays() bool
-	// Replay yields the operator's whole output in pieces, which yield borrows.
+	// Replay passes the operator's whole output to yield in pieces. Each piece is valid only during the call.
 	Replay(yield func(Batch) error) error
 }
 
 // Loader is a Replayer that can take its first input without computing any output.
 type Loader interface {
 	Replayer
-	// Load takes inputs without retractions. Replay follows the last Load, before any Step or Checkpoint.
+	// Load adds input that has no retractions to the state. The caller must call Replay after the last Load, before any Step or Checkpoint.
 	Load(in []Batch) error
 }
 

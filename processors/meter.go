@@ -10,8 +10,9 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// Meter bounds one step of a circuit. An operator whose output can be much larger than its input and its state calls Take for
-// each chunk, before it builds the chunk. The zero Meter has no bounds.
+// Meter counts the memory of one step of a circuit in the view's limit.Account, so that a view which needs too much fails instead of
+// exhausting the process. Working memory lasts for the step, and state lasts between steps. An operator whose output can be much larger than
+// its input and its state calls Take before it builds each chunk of output. The zero Meter has no bounds.
 type Meter struct {
 	ctx     context.Context
 	account *limit.Account
@@ -22,15 +23,16 @@ type Meter struct {
 type share struct {
 	sync.Locker
 	account *limit.Account
-	// owed is the part of taken that the account does not have yet. Workers that count each row would otherwise wait for the lock.
+	// taken is the worker's working memory, and owed is the part of it that has not been charged to the account yet. Charges are batched
+	// because workers that count each row would otherwise contend for the lock.
 	taken, owed int
 }
 
-// mostOwed bounds share.owed.
+// mostOwed is the number of bytes at which a worker charges share.owed to the account.
 const mostOwed = 16 << 10
 
-// WithSharedMeter returns the context for one of several workers of a step. Its Meter holds lock while it uses the step's account, and
-// counts the worker's own memory in Taken and Reset. A worker does not call Keep or Shrink.
+// WithSharedMeter returns the context for one of several parallel workers of a step. The context's Meter holds lock while it uses the step's
+// account, and its Taken and Reset refer to that worker's memory alone. A worker must not call Keep or Shrink.
 func WithSharedMeter(ctx context.Context, lock sync.Locker) context.Context {
 	if a := MeterOf(ctx).account; a != nil {
 		return context.WithValue(ctx, accountKey{}, &share{Locker: lock, account: a})
@@ -47,8 +49,8 @@ func WithAccount(ctx context.Context, a *limit.Account) context.Context {
 
 type reliefKey struct{}
 
-// WithRelief returns a context under which a step that lacks memory calls relieve before it fails, and again while that reports
-// that other holders may have returned some.
+// WithRelief returns a context under which a step that lacks memory calls relieve before it fails. relieve tries to make others free memory.
+// The step asks the pool again for as long as relieve returns true.
 func WithRelief(ctx context.Context, relieve func() bool) context.Context {
 	return context.WithValue(ctx, reliefKey{}, relieve)
 }
@@ -91,6 +93,8 @@ func (m Meter) Take(n int) error {
 	return err
 }
 
+// relieved calls the function given to WithRelief, and reports whether to ask the pool again. It gives up at once if the step needs more than
+// the whole pool.
 func (m Meter) relieved() bool {
 	relieve, _ := m.ctx.Value(reliefKey{}).(func() bool)
 	return relieve != nil && m.account.Work() <= m.account.Pool.Size && relieve()
@@ -107,7 +111,7 @@ func (m Meter) Taken() int {
 	return int(m.account.Work())
 }
 
-// Reset returns to an earlier result of Taken.
+// Reset sets the working memory back to an earlier result of Taken, which frees all memory counted since.
 func (m Meter) Reset(taken int) {
 	if s := m.share; s != nil {
 		s.Lock()
@@ -120,15 +124,15 @@ func (m Meter) Reset(taken int) {
 	}
 }
 
-// Portion is the working memory of one holder within a step, who knows it as a total.
+// Portion adapts a Meter for a user that reports its total working memory instead of increments.
 type Portion struct {
 	Meter Meter
-	// Err is the reason of the last refusal.
+	// Err is the result of the last Meter.Take, and so the reason why SetWork has reported a shortage.
 	Err  error
 	held int
 }
 
-// SetWork records that total, and reports whether the step cannot have so much.
+// SetWork sets the portion's total working memory, and reports whether the Meter has refused the increase.
 func (p *Portion) SetWork(total limit.Bytes) (short bool) {
 	grown := int(total) - p.held
 	p.held = int(total)
@@ -156,7 +160,7 @@ func (m Meter) Shrink(state limit.Bytes) {
 	}
 }
 
-// Pool is the pool of the step's account; nil when there is no limit.
+// Pool returns the pool of the step's account, or nil if there is no limit.
 func (m Meter) Pool() *limit.Pool {
 	if m.account == nil {
 		return nil
@@ -164,7 +168,7 @@ func (m Meter) Pool() *limit.Pool {
 	return m.account.Pool
 }
 
-// MaxValue bounds one computed value; 0 when there is no limit.
+// MaxValue returns the largest size allowed for one computed value, or 0 if there is no limit.
 func (m Meter) MaxValue() limit.Bytes {
 	if p := m.Pool(); p != nil {
 		return p.MaxValue

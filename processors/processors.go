@@ -12,7 +12,7 @@ import (
 
 // Batch is a Z-set on a wire of a circuit: the change of one operator's output in one tick.
 type Batch struct {
-	// Rows has one row per change; nil is an empty Batch. Whoever gets a Batch as a result owns one reference to it.
+	// Rows has one row per change, and is nil in an empty Batch. A caller that receives a Batch as a result owns one reference to Rows.
 	Rows arrow.Record
 	// Weights has one entry per row; nil means that every weight is +1.
 	Weights []int64
@@ -60,9 +60,9 @@ func (b Batch) Release() {
 
 // Operator is one node of a circuit.
 type Operator interface {
-	// Step maps the input deltas of the tick that ends at Position to to the output delta; one entry of in per input, in
-	// a fixed order. It borrows in and gives a Batch of its own. An error leaves the operator's state undefined: the
-	// circuit must be restored.
+	// Step maps the input deltas of the tick that ends at the Position to to the output delta. in has one entry per input, in a fixed order.
+	// Step only borrows in, and the caller owns the result. An error leaves the operator's state undefined, so the circuit must then be
+	// restored.
 	Step(ctx context.Context, to delta.Position, in []Batch) (Batch, error)
 }
 
@@ -78,11 +78,10 @@ type Stateful interface {
 	Size() (entries int, memory limit.Bytes)
 }
 
-// Circuit is a materialized view's computation. It is opened by its package's New, at Position zero (before the first
-// append) and with empty state, or continued by Restore. A Circuit is used by one goroutine at a time.
+// Circuit is a materialized view's computation. A new Circuit has empty state and is at Position zero, before the first append, unless
+// Restore continues it from a checkpoint. A Circuit is used by one goroutine at a time.
 //
-// A failed Step leaves it broken: it gives the same error until Restore. A Circuit at Position p answers for the log's
-// prefix up to and including p.
+// After a failed Step, the Circuit returns the same error until Restore. A Circuit at Position p reflects the log up to and including p.
 type Circuit interface {
 	// Inputs are the relations whose deltas Step wants, without duplicates.
 	Inputs() []delta.RelationID

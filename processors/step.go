@@ -24,18 +24,18 @@ type offeredWorkers struct {
 	leastRows int
 }
 
-// WithWorkers returns a context under which keyed operators use the workers for steps of at least leastRows rows.
+// WithWorkers returns a context under which operators with partitioned state use w for steps of at least leastRows rows.
 func WithWorkers(ctx context.Context, w Workers, leastRows int) context.Context {
 	return context.WithValue(ctx, workersKey{}, offeredWorkers{w, leastRows})
 }
 
-// HasWorkers reports whether a step of some rows is offered more than the calling goroutine.
+// HasWorkers reports whether ctx offers Workers to a step with the given number of rows.
 func HasWorkers(ctx context.Context, rows int) bool {
 	o, ok := ctx.Value(workersKey{}).(offeredWorkers)
 	return ok && rows >= o.leastRows
 }
 
-// WorkersOf returns the Workers for a step of some rows.
+// WorkersOf returns the Workers for a step with the given number of rows, or InTurn if ctx offers none.
 func WorkersOf(ctx context.Context, rows int) Workers {
 	if HasWorkers(ctx, rows) {
 		return ctx.Value(workersKey{}).(offeredWorkers).workers
@@ -43,10 +43,10 @@ func WorkersOf(ctx context.Context, rows int) Workers {
 	return InTurn
 }
 
-// Overflow takes a step's output early, so that a large output is never in memory whole. The step's result is the sum of the pieces and of
-// what Step returns. With the zero Overflow, Step returns everything.
+// Overflow receives pieces of a step's output while the step runs, so that a large output is never in memory all at once. The step's result
+// is the sum of the pieces and of what Step returns. With the zero Overflow, Step returns everything.
 type Overflow struct {
-	// Bytes is the Footprint from which output is passed to Take, which borrows it.
+	// Bytes is the Batch.Footprint at which the output so far is passed to Take. The batch is valid only during that call.
 	Bytes int
 	Take  func(Batch) error
 }
@@ -70,16 +70,18 @@ const rowOverhead = 32
 // Footprint estimates the memory for processing the batch.
 func (b Batch) Footprint() int { return b.Bytes() + rowOverhead*b.Len() }
 
-// Saved names bytes that a Splicer has stored. A checkpoint may have that name, which is then valid after a restart. An empty Saved names nothing.
+// Saved is an opaque handle of bytes that a Splicer has stored. A handle that is written into a checkpoint stays valid after a restart. An
+// empty Saved refers to nothing.
 type Saved []byte
 
-// Splicer is a writer of checkpoints that can store bytes ahead of a checkpoint, and include them in that checkpoint and in later ones.
+// Splicer is a writer of checkpoints that can store bytes in advance, and then include them by reference in the current checkpoint and in
+// later ones. State that has not changed therefore need not be written again.
 type Splicer interface {
 	io.Writer
 	// Store stores what a function writes, without adding it to the checkpoint. After an error the result is nil.
 	Store(write func(io.Writer) error) (Saved, error)
 	// Has reports whether Splice can use the bytes.
 	Has(Saved) bool
-	// Splice has the effect of a Write of the bytes.
+	// Splice adds the stored bytes to the checkpoint, with the same effect as writing them.
 	Splice(Saved) error
 }
