@@ -2,14 +2,18 @@ package schedule
 
 import "github.com/miracledb/miracledb/internal/delta"
 
-// Owe says that the changes which some tables have in the newest tick are not known yet. Their readers take that tick after Supply.
+// A task is parked when its next step waits for the driver and not for another task. There are two causes: a table has yet to supply its
+// changes (Owe), or the driver delays the heavy steps so that they take more ticks at once (Withhold). Supply and Release put all parked
+// tasks back into the queue, where Next examines them again.
+
+// Owe records that the changes of the tables in the newest tick are not available yet. Their readers take that tick only after Supply.
 func (s *Schedule[T]) Owe(tables []delta.RelationID) {
 	for _, id := range tables {
 		s.owed[id] = append(s.owed[id], s.newest)
 	}
 }
 
-// Supply ends the earliest Owe of each table.
+// Supply records that each of the tables has delivered the changes of the oldest tick that it owed.
 func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 	for _, id := range tables {
 		s.owed[id] = s.owed[id][1:]
@@ -20,7 +24,7 @@ func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 	s.unpark()
 }
 
-// Withhold keeps the heavy steps from beginning with a tick or a later one, until Release.
+// Withhold delays every heavy step that would begin with the tick first or a later tick, until Release.
 func (s *Schedule[T]) Withhold(first Tick) { s.withheld = first }
 
 // Release ends Withhold.
@@ -38,6 +42,7 @@ func (s *Schedule[T]) isWithheld(step Step[T]) bool {
 	return step.From+1 >= s.withheld && (step.Heavy || s.o.IsHeavy(step))
 }
 
+// isOwed reports whether a step needs changes that a table has not supplied yet.
 func (s *Schedule[T]) isOwed(step Step[T]) bool {
 	for in := range s.InputsOf(step) {
 		if ticks := s.owed[in.Relation]; len(ticks) > 0 && ticks[0] <= step.To {

@@ -20,7 +20,7 @@ type Input[T any] struct {
 	Relation delta.RelationID
 	// Producer is the task that computes the relation, or nil for a table or a stream.
 	Producer *Task[T]
-	// Held keeps the producer from passing the reader.
+	// Held says that the reader inspects the producer's state, so the producer must wait after each step until the reader has caught up.
 	Held bool
 }
 
@@ -36,15 +36,19 @@ type Task[T any] struct {
 	// Value belongs to the caller.
 	Value T
 
-	// at is the end of the last step, and is valid while the task is awake. last is the tick with which the task ends.
+	// at is the tick at which the last step ended, and is valid only while the task is awake. last is the final tick that the task will take,
+	// or never until EndWith sets it.
 	at, last Tick
 	awake    bool
 	// busy is set during a step or a claim, and queued while the task is in a queue or among the blocked tasks of another task.
 	busy, queued bool
-	inputs       []*edge[T]
-	holders      []*edge[T]
-	blocked      []*Task[T]
-	// merged are the steps that have passed a preferred end, in their order.
+	// inputs are the edges that this task reads, and holders the edges of the readers that hold it. blocked are the tasks whose next step waits
+	// for this task.
+	inputs  []*edge[T]
+	holders []*edge[T]
+	blocked []*Task[T]
+	// merged has the tick ranges of the task's steps that have passed a preferred end, oldest first. Its readers cannot end a step inside such
+	// a range.
 	merged []span
 }
 
@@ -57,7 +61,7 @@ func (t *Task[T]) Awake() bool { return t.awake }
 // Busy reports whether the task is in a step or is claimed.
 func (t *Task[T]) Busy() bool { return t.busy }
 
-// Holds reports whether the task holds an input that has no end.
+// Holds reports whether the task holds a producer for which EndWith has not been called.
 func (t *Task[T]) Holds() bool {
 	return slices.ContainsFunc(t.inputs, func(e *edge[T]) bool { return e.Held && e.Producer.last == never })
 }
@@ -71,13 +75,15 @@ type Step[T any] struct {
 
 // Options connect a Schedule to its driver.
 type Options[T any] struct {
-	// StopAfter returns a task's first stop after a tick that is not the newest.
+	// StopAfter returns the task's first stop after the given tick, which is never the newest tick.
 	StopAfter func(T, Tick) Tick
-	// PreferredAfter returns the first preferred end after a tick, if there is one. No tick becomes one once a step has passed it.
+	// PreferredAfter returns the first preferred end after the given tick, if there is one. A tick must not become a preferred end once a step
+	// has passed it.
 	PreferredAfter func(Tick) (Tick, bool)
-	// Merges reports whether a task passes the preferred ends.
+	// Merges reports whether a task's steps ignore the preferred ends.
 	Merges func(T) bool
-	// Passes, if set, reports whether a task ignores a boundary. Its readers must do so too, and it must neither hold nor be held.
+	// Passes, if set, reports whether a task ignores the boundary at a tick. The task's readers must then ignore it too, and the task must
+	// neither hold a producer nor be held.
 	Passes func(T, Tick) bool
 	// IsHeavy reports whether a step is expected to be slow.
 	IsHeavy func(Step[T]) bool
@@ -94,8 +100,8 @@ type Schedule[T any] struct {
 	readers        map[delta.RelationID][]*edge[T]
 	// ready are the tasks whose next step has yet to be examined, and heavy those whose step was found heavy.
 	ready, heavy []*Task[T]
-	// owed has the ticks whose changes a table has yet to supply, in their order. No heavy step begins with withheld or a later tick.
-	// parked are the tasks that wait for either.
+	// owed has, for each table, the ticks whose changes it has yet to supply, oldest first. withheld is the argument of Withhold, or never.
+	// parked are the tasks that wait for Supply or Release.
 	owed     map[delta.RelationID][]Tick
 	withheld Tick
 	parked   []*Task[T]
@@ -113,15 +119,15 @@ func NewTask[T any](value T) *Task[T] { return &Task[T]{Value: value, last: neve
 // Newest returns the number of the last tick.
 func (s *Schedule[T]) Newest() Tick { return s.newest }
 
-// EndGroup makes the newest tick a boundary.
+// EndGroup makes the newest tick a boundary. A group is the ticks between two boundaries, which one step may merge.
 func (s *Schedule[T]) EndGroup() {
 	if n := len(s.boundaries); n == 0 || s.boundaries[n-1] != s.newest {
 		s.boundaries = append(s.boundaries, s.newest)
 	}
 }
 
-// DropBoundary lets later steps pass a boundary, and reports whether it has. It keeps one that a task has reached and not left, because a
-// held task would wait there for ever. The caller must keep those at which steps that are running will end.
+// DropBoundary removes the boundary at a tick, and reports whether it has done so. It keeps the boundary if an awake task is exactly there,
+// because a held task would wait there for ever. The caller must not drop a boundary at which a running step will end.
 func (s *Schedule[T]) DropBoundary(at Tick) bool {
 	i, found := slices.BinarySearch(s.boundaries, at)
 	for t := range s.awake {
@@ -133,8 +139,8 @@ func (s *Schedule[T]) DropBoundary(at Tick) bool {
 	return found
 }
 
-// SetInputs gives a task other inputs from the next tick on. The newest tick must be a boundary. An input whose producer has an end is only
-// for the next tick, which must become a boundary too.
+// SetInputs replaces a task's inputs from the next tick on. The newest tick must be a boundary. If EndWith has been called for a producer,
+// that input lasts only for the next tick, which must become a boundary too.
 func (s *Schedule[T]) SetInputs(t *Task[T], inputs []Input[T]) {
 	for _, e := range t.inputs {
 		e.through = min(e.through, s.newest)
@@ -199,9 +205,9 @@ func keys[T any](set map[*Task[T]]struct{}) iter.Seq[*Task[T]] {
 	}
 }
 
-// Advance adds a tick that has changed some relations. It wakes their readers, the tasks in wanted, the timed tasks, and every task
-// that reads the relations of those. wanted must have each task that has new inputs. relationOf returns the relation that a task computes.
-// Advance returns the tasks that were idle.
+// Advance adds a tick in which the relations in changed have changed. It wakes their readers, the tasks in wanted and the timed tasks, and
+// then all direct and indirect readers of those tasks. wanted must include each task that has new inputs. relationOf returns the relation
+// that a task computes. Advance returns the tasks that it has woken, without those that were already awake.
 func (s *Schedule[T]) Advance(changed []delta.RelationID, wanted []*Task[T], relationOf func(T) delta.RelationID) (woken []*Task[T]) {
 	wake := func(t *Task[T]) {
 		if !t.awake && t.last > s.newest {
@@ -265,8 +271,8 @@ func (s *Schedule[T]) enqueue(t *Task[T]) {
 // Waiting reports whether Next may return a light step, and whether it may return a heavy step.
 func (s *Schedule[T]) Waiting() (light, heavy bool) { return len(s.ready) > 0, len(s.heavy) > 0 }
 
-// Next begins a step of a kind that is allowed, if there is one. Light steps come first. The caller must keep its end a stop, if it is one,
-// until it calls Finish.
+// Next begins a step, if one can run now. light and heavy say which kinds of step are allowed, and light steps come first. If the step ends
+// at a stop, the caller must keep that tick a stop until it calls Finish.
 func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 	for {
 		queue := &s.ready
@@ -278,7 +284,7 @@ func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 		}
 		t := (*queue)[0]
 		*queue = (*queue)[1:]
-		if !t.awake || t.busy { // the end of a claim examines it again
+		if !t.awake || t.busy { // Unclaim queues a claimed task again.
 			t.queued = false
 			continue
 		}
@@ -296,6 +302,7 @@ func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 	}
 }
 
+// findEnd returns the tick at which the task's next step ends, by the rules in the package comment.
 func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 	end := s.o.StopAfter(t.Value, t.at)
 	for i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) && s.boundaries[i] < end; i++ {
@@ -303,7 +310,7 @@ func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 			end = s.boundaries[i]
 		}
 	}
-	// A holder may be unable to stop at a preferred end, and would never let the task go on from there.
+	// A held task ignores the preferred ends: its holder may be unable to end a step there, and the task would then wait for ever.
 	if s.o.Merges(t.Value) || len(t.holders) > 0 {
 		return end
 	}
@@ -320,7 +327,7 @@ func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 	}
 }
 
-// findMerged returns the end of a step in which one of the task's inputs has passed a tick, or 0.
+// findMerged returns the end of a step in which one of the task's producers has passed the tick without stopping, or 0 if there is none.
 func (t *Task[T]) findMerged(tick Tick) Tick {
 	for _, e := range t.inputs {
 		if e.Producer == nil {
@@ -335,7 +342,8 @@ func (t *Task[T]) findMerged(tick Tick) Tick {
 	return 0
 }
 
-// findObstacle returns a task that must go on before a step can begin, or nil.
+// findObstacle returns a task that must advance before the step can begin, or nil. That is a producer which has not reached the step's end, a
+// held producer that is busy, or a holder which has not reached the step's start.
 func (s *Schedule[T]) findObstacle(step Step[T]) *Task[T] {
 	for _, e := range step.Task.inputs {
 		if e.Producer == nil || step.To <= e.after || step.To > e.through {
@@ -346,7 +354,7 @@ func (s *Schedule[T]) findObstacle(step Step[T]) *Task[T] {
 		}
 	}
 	for _, e := range step.Task.holders {
-		// The holder needs the state as of each of its steps in (after, through] that has an end up to From.
+		// The holder inspects this task's state at each of its own steps in (after, through], so it must reach From before that state changes.
 		if at := s.At(e.reader); e.reader.awake && at < min(step.From, e.through) && e.after < step.From {
 			return e.reader
 		}
@@ -379,7 +387,8 @@ func (s *Schedule[T]) Finish(step Step[T]) {
 	s.settle(t)
 }
 
-// settle lets a task that has stopped being busy go on, or become idle, and does the same for the tasks that have waited for it.
+// settle follows a step or a claim. It queues the task if it has more ticks to take, and otherwise makes it idle. It also queues the tasks
+// that were blocked by it.
 func (s *Schedule[T]) settle(t *Task[T]) {
 	s.dropEdges(t, s.At(t))
 	if t.awake && t.at < min(s.newest, t.last) {
@@ -396,7 +405,7 @@ func (s *Schedule[T]) unblock(t *Task[T]) {
 	t.blocked = t.blocked[:0]
 }
 
-// LetGo ends a task's hold on its inputs.
+// LetGo ends the task's holds on its producers, which then no longer wait for it.
 func (s *Schedule[T]) LetGo(t *Task[T]) {
 	for _, e := range t.inputs {
 		if e.Held {
@@ -407,7 +416,8 @@ func (s *Schedule[T]) LetGo(t *Task[T]) {
 	s.unblock(t)
 }
 
-// Claim lends a task to the caller between two of its steps, until Unclaim. It reports false while anybody else may use the task's state.
+// Claim gives the caller exclusive use of a task between two of its steps, until Unclaim. It reports false if the task is busy, or if a
+// reader that holds it is busy.
 func (s *Schedule[T]) Claim(t *Task[T]) bool {
 	if t.busy || slices.ContainsFunc(t.holders, func(e *edge[T]) bool { return e.reader.busy }) {
 		return false
@@ -436,7 +446,7 @@ func (s *Schedule[T]) Consumed(id delta.RelationID) Tick {
 	return floor
 }
 
-// Complete returns the tick that all tasks have taken, and forgets the boundaries up to it.
+// Complete returns the newest tick that all tasks have taken, and forgets the boundaries up to that tick.
 func (s *Schedule[T]) Complete() Tick {
 	floor := s.newest
 	for t := range s.awake {
