@@ -61,7 +61,7 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 	})
 }
 
-// tryFill is view.Backfill.Try at the end of the log.
+// tryFill computes the view once at the end of the log and discards the result, to find errors before the definition commits.
 func (r *Views) tryFill(ctx context.Context, fill *view.Backfill) error {
 	current, err := r.o.Versions.AcquireFor(ctx, views.Need{At: r.o.Log.End(), Views: version.IDs(fill.Definitions()...)})
 	if err != nil {
@@ -89,7 +89,8 @@ func (r *Views) release(k *task) {
 	}
 }
 
-// startBackfill starts computing a view from the newest version. It returns nil when the view must be computed in the step of its definition.
+// startBackfill creates a task that computes a view from the newest version, and may reuse the state of the view old. It returns nil when the
+// view must be computed in the step of its definition instead.
 func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task, error) {
 	s := c.o.scheduler
 	current, donor := s.find(fill.Rel.ID), s.find(old)
@@ -108,7 +109,7 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	k := s.newTask()
 	var inherited *view.Task
 	inputs := s.inputsOf(fill.Rel, c.catalog, fill.Definitions())
-	// Inherited state would give its rows in another order than the input has.
+	// An append-only view inherits no state, because that state would yield its rows in another order than the input has.
 	if donor != nil && !fill.Rel.AppendOnly && (donor == current || !donor.place.Awake()) {
 		inherited = donor.Task
 		inputs = append(inputs, schedule.Input[*task]{Relation: old, Producer: donor.place, Held: true})
@@ -136,7 +137,8 @@ func (s *scheduler) findBackfill(id delta.RelationID) *task {
 	return nil
 }
 
-// takeBackfill ends the backfill of a view whose definition the next tick has, and returns it. The caller holds the mutex.
+// takeBackfill ends the backfill of the view rel, whose definition is in the next tick, and returns its task, or nil if there is none. The
+// caller holds the mutex.
 func (s *scheduler) takeBackfill(rel *catalog.Relation) *task {
 	i := slices.IndexFunc(s.mu.backfills, func(k *task) bool { return k.Fill.Rel.ID == rel.ID })
 	if i < 0 {

@@ -7,29 +7,29 @@ import (
 	"github.com/miracledb/miracledb/processors/schedule"
 )
 
-// A view that is behind takes each commit in a step of its own, so that its subscribers and miracledb.as_of see every state. It merges them
-// only when it would not catch up otherwise.
+// A view that is behind takes each SQL commit in a step of its own, so that its subscribers and miracledb.as_of see every state. It merges
+// commits into one step only when it would not catch up otherwise.
 const (
-	// After its first step a view is judged by trialSteps steps, or by those of trialTime.
-	// It must promise to catch up within longestCatchUp.
+	// After its first step, a view's pace is measured over trialSteps steps or over trialTime, whichever ends first. The view is too slow if,
+	// at that pace, it would not catch up within longestCatchUp.
 	trialSteps     = 32
 	trialTime      = time.Second
 	longestCatchUp = 5 * time.Second
-	// maxCommits bounds the commits that are kept apart.
+	// maxCommits bounds the number of frames that are remembered as ends of commits.
 	maxCommits = 1 << 16
 )
 
 // catchingUp measures how fast a task that is awake gains on the log.
 type catchingUp struct {
 	since time.Time
-	// backlog is how many ticks the task was behind then, and steps counts its steps since.
+	// backlog is how many ticks the task was behind at the time since, and steps counts its steps from then on.
 	backlog schedule.Tick
 	steps   int
-	// isTooSlow lasts until the task is idle.
+	// isTooSlow makes the task merge commits. It stays set until the task is idle.
 	isTooSlow bool
 }
 
-// noteStep follows a step after which the task is some ticks behind.
+// noteStep records a step after which the task is still backlog ticks behind.
 func (c *catchingUp) noteStep(now time.Time, backlog schedule.Tick) {
 	if backlog == 0 {
 		*c = catchingUp{}
@@ -47,8 +47,9 @@ func (c *catchingUp) noteStep(now time.Time, backlog schedule.Tick) {
 	c.since, c.backlog, c.steps = now, backlog, 0
 }
 
-// keepApart makes a frame one at which the tasks that are behind prefer to end a step. The caller holds the mutex.
-func (s *scheduler) keepApart(f *frame) {
+// addPreferredEnd makes a frame a preferred end, so that tasks which are behind do not merge the ticks on its two sides. The caller holds the
+// mutex.
+func (s *scheduler) addPreferredEnd(f *frame) {
 	if s.mu.plan.IsIdle() {
 		return
 	}
@@ -60,7 +61,7 @@ func (s *scheduler) keepApart(f *frame) {
 	s.mu.commits = append(s.mu.commits, &kept)
 }
 
-// findCommit is schedule.Options.PreferredAfter.
+// findCommit returns the first preferred end after a tick. It implements schedule.Options.PreferredAfter.
 func (s *scheduler) findCommit(after schedule.Tick) (schedule.Tick, bool) {
 	i, _ := findFrame(s.mu.commits, after+1)
 	if i == len(s.mu.commits) {
@@ -69,5 +70,6 @@ func (s *scheduler) findCommit(after schedule.Tick) (schedule.Tick, bool) {
 	return s.mu.commits[i].number, true
 }
 
-// merges is schedule.Options.Merges. The query of a recomputed view needs a version, which a commit may not have any more.
+// merges reports whether the task's steps ignore the ends of commits. It implements schedule.Options.Merges. A view without an incremental
+// form ignores them because its query needs an open version, which the frame of a commit may no longer have.
 func (k *task) merges() bool { return k.catchingUp.isTooSlow || k.isRecomputed || k.Fill != nil }

@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// A check compares the relations of a cluster's members. The leader appends a shared cut (Check), each member keeps its version at that cut,
+// and DigestsAt summarizes the kept version so that the caller can compare the summaries.
+
 // A member keeps the versions of the last maxChecks checks, each for the time checkKept. Both are bounded because a
 // kept version prevents compaction from removing files.
 const (

@@ -13,35 +13,40 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// A shared cut is an append to catalog.TimeTopic or to the catalog. Every member of a replicated database ends a tick there.
+// The members of a cluster divide the log into ticks independently, but a subscriber must be able to resume on any of them. A shared cut is
+// therefore an append at which every member ends a tick: an append to catalog.TimeTopic or to the catalog. The leader appends cuts regularly.
+// A cut also carries the leader's decisions (tick.Orders), such as which rows expire, so that all members act alike.
 const (
 	// cutEvery is the least time between two cuts that the leader appends.
 	cutEvery = 100 * time.Millisecond
-	// The cuts of a slow view are cutPause times its step apart, so that it catches up on every member: see exempt.go.
+	// The cuts that a slow view must compute are cutPause times the duration of its step apart, so that it catches up on every member: see
+	// exempt.go.
 	cutPause = 2
-	// expiryPatience is how long rows wait for a cut without exemptions, at which alone they can expire.
+	// expiryPatience is how long rows that are due to expire wait for a cut that exempts no view. They can expire only at such a cut.
 	expiryPatience = time.Minute
 	// idleCutEvery is how often an idle leader appends a cut: a member computes a view that it has lost only in a tick.
 	idleCutEvery = 10 * time.Second
 )
 
-// term holds the log's handle of one leadership.
+// term holds the handle through which this node appends to the log during one term as leader.
 type term struct{ log log.Log }
 
 // cutting is what a leader needs to append cuts.
 type cutting struct {
 	// wanted is set when the source is not at a cut, or when the passing of time alone changes a view.
 	wanted bool
-	// pending is the last cut that was submitted, in the term of.
+	// pending is the last cut that was submitted, and of is the term in which it was submitted.
 	pending *log.Ticket
 	of      *term
-	// submitted and applied are when the last cut was, and whole is when the last without exemptions was submitted.
+	// submitted and applied are the times at which a cut was last submitted and last applied. whole is the time at which the last cut without
+	// exemptions was submitted.
 	submitted, applied, whole time.Time
 	// expired has the last tick.Orders.Expire of each relation.
 	expired map[delta.RelationID]int64
 }
 
-// Lead gives the runner of a replicated database the handle of the term in which this node leads; nil: it follows.
+// Lead tells the views of a replicated database that this node leads, and gives them the log's handle for that term. A nil handle means that
+// the node follows.
 func (r *Views) Lead(handle log.Log) {
 	if handle == nil {
 		r.o.term.Store(nil)
@@ -66,7 +71,7 @@ func (o *options) submit(ctx context.Context, in *term, orders tick.Orders) (*lo
 	if err != nil {
 		return nil, err
 	}
-	// On a full disk a cut may expire rows, and subscribers wait for it.
+	// The cut may use the disk's reserve, because on a full disk it may expire rows, and subscribers wait for it.
 	return in.log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}, Reserve: true})
 }
 
@@ -106,7 +111,8 @@ func (c *source) cut(ctx context.Context) (wait time.Duration) {
 	return 0
 }
 
-// expirable is the leader's decision which rows of streams expire at a time. Only the leader knows what publications have yet to read.
+// expirable is the leader's decision on which rows expire at the time now. It returns, for each relation with such rows, the instant in Unix
+// microseconds up to which they expire. The leader decides because only it knows what publications have yet to read.
 func (c *source) expirable(now time.Time) map[delta.RelationID]int64 {
 	orders := map[delta.RelationID]int64{}
 	for _, rel := range c.time.expiring {
@@ -121,7 +127,8 @@ func (c *source) expirable(now time.Time) map[delta.RelationID]int64 {
 	return orders
 }
 
-// orderedExpirations are the expirations of a tick in a replicated database. A retention may have grown since the leader decided.
+// orderedExpirations returns the expirations that the leader has ordered for a tick. Each is limited by the current retention, which may have
+// grown since the leader decided.
 func orderedExpirations(t *tick.Tick) (changes []columnar.RelationChange) {
 	for id, until := range t.Orders.Expire {
 		if rel, ok := t.Catalog.ByID(id); ok && rel.Retention > 0 {
@@ -131,7 +138,8 @@ func orderedExpirations(t *tick.Tick) (changes []columnar.RelationChange) {
 	return changes
 }
 
-// isFilling reports whether a backfill reads a relation, or a view whose definition is in no checkpoint.
+// isFilling reports whether a relation is read by a backfill, or by a view whose definition is in no checkpoint yet. The relation's rows must
+// not expire meanwhile, because the view is computed from them, now or in a replay.
 func (s *scheduler) isFilling(id delta.RelationID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -32,13 +32,14 @@ func (d *delivery) PassOn(id delta.RelationID, rows delta.Delta, appends int) er
 	return d.o.Changes.Add(id, changes.Chunk{Tick: d.number, Appends: appends}, changes.Deltas{id: rows})
 }
 
-// startRest applies the tables that are behind in the newest tick, and then lets their readers take it. made is its version.
+// startRest applies, in the background, the large table changes that the newest tick has put off, and then lets the readers of those tables
+// take the tick. made is a hold on the tick's version, or nil.
 func (c *source) startRest(ctx context.Context, rest *columnwriter.Rest, made held) {
 	if rest == nil {
 		return
 	}
 	s := c.o.scheduler
-	// No task passes a version that is held, so small ticks do without.
+	// Holding the version makes every task end a step there, so it is held only for a large change.
 	var kept held
 	var tables *heap.Snapshot
 	if rest.IsLarge() && made != nil {

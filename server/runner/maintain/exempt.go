@@ -10,15 +10,17 @@ import (
 	"github.com/miracledb/miracledb/processors/schedule"
 )
 
-// A view whose every step is slow would never catch up if it ended one at each cut. The leader therefore exempts it, with its readers, from
-// most cuts. No member gives out a token of a view at such a cut, so each member decides by itself whether the view passes it.
+// A view whose every step is slow would never catch up if it had to end a step at each shared cut. The leader therefore exempts the view and
+// its readers from most cuts. No member gives a subscriber a resume token for the view at such a cut, so each member can decide by itself
+// whether the view passes the cut, which means that its step does not end there.
 
-// slowViews describes the views that are at work and slow.
+// slowViews describes the views that are awake and whose steps are slow.
 type slowViews struct {
-	// exempt are those that can be exempted, with their readers, and step is the duration of their slowest step.
+	// exempt are the slow views that can be exempted, with their readers. step is the duration of the slowest step among those slow views.
 	exempt []delta.RelationID
 	step   time.Duration
-	// blocking is that duration for the others, for which all cuts wait. One slow step does not count there.
+	// blocking is the longest step among the slow views that cannot be exempted, which delay all cuts. Each view counts with the shorter of its
+	// last two steps, so that a single slow step delays nothing.
 	blocking time.Duration
 }
 
@@ -36,7 +38,7 @@ func (s *scheduler) findSlowViews() (slow slowViews) {
 		if slices.Contains(s.mu.running, &k.step) {
 			step = max(step, time.Since(k.step.began))
 		}
-		// The cost of a view that only adds rows is that of its events, so it would gain nothing from fewer cuts.
+		// An append-only view costs the same for each event however its steps end, so it would gain nothing from fewer cuts.
 		if rel, ok := s.mu.newest.Catalog.ByID(k.id); !ok || rel.AppendOnly || cutPause*step < cutEvery {
 			continue
 		}
@@ -52,8 +54,8 @@ func (s *scheduler) findSlowViews() (slow slowViews) {
 	return slow
 }
 
-// addWithReaders adds a view and its readers to a set. It reports false if the rows of one may depend on where its steps end. The caller
-// holds the mutex, as for the methods below.
+// addWithReaders adds a view and its direct and indirect readers to a set. It reports false if one of them cannot be exempted, because its
+// rows may depend on where its steps end. The caller holds the mutex, as for the methods below.
 func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool {
 	if set[k.id] {
 		return true
@@ -74,7 +76,8 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	return true
 }
 
-// findPassing returns the views that pass the newest frame, which is a cut. Definitions may have changed since the leader decided.
+// findPassing returns the tasks that may pass the newest frame, a cut whose orders exempt the given views. It checks the list again, because
+// definitions may have changed since the leader decided, and returns nil if the list is no longer valid as a whole.
 func (s *scheduler) findPassing(exempt []delta.RelationID) (passing []*task) {
 	found := map[delta.RelationID]bool{}
 	for _, id := range exempt {
@@ -90,7 +93,7 @@ func (s *scheduler) findPassing(exempt []delta.RelationID) (passing []*task) {
 	return passing
 }
 
-// passes is schedule.Options.Passes.
+// passes reports whether a task is exempt from the cut at a boundary. It implements schedule.Options.Passes.
 func (s *scheduler) passes(k *task, boundary schedule.Tick) bool {
 	i, found := findFrame(s.mu.boundaries, boundary)
 	return found && slices.Contains(s.mu.boundaries[i].passing, k)

@@ -14,16 +14,18 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// The stops of the schedule are the ticks whose versions are open. A version is open while anybody holds it:
+// A query needs all its views at one Position, although each view advances by itself. This file achieves that by making every tick whose
+// version is open a stop of the schedule, at which all tasks end a step. A version is open while anybody holds it:
 //
 //   - Readers hold the versions that they read, and views.Latest the newest.
 //   - A task that is awake holds the last version that has its view, so that there is always one to read, and the version at the end of
 //     its step.
 //   - A task holds each version that it will have to read, such as that of its definition.
 //
-// Whatever a reader waits for therefore comes to exist: the slowest of its views holds a version at which the others stop too.
+// A reader that waits for several views therefore always gets a version with all of them: the slowest view holds a version at which the
+// others stop too.
 
-// held is a hold on a version; nil is none.
+// held is a counted reference that keeps a version open. It may be nil.
 type held = *views.Held[*version.Version]
 
 func release(list ...held) {
@@ -34,27 +36,28 @@ func release(list ...held) {
 	}
 }
 
-// frame is the end of a tick.
+// frame is what the scheduler remembers about the end of a tick, so that a step can end there later.
 type frame struct {
 	number schedule.Tick
 	view.Frame
-	// records counts those of all ticks so far.
+	// records is the number of log records in this tick and all earlier ticks.
 	records int64
-	// commits is tick.Span.Commits.
+	// commits says that the tick has more than events from producers, such as a SQL commit.
 	commits bool
-	// group has the ticks since the last boundary. isProvisional says that the frame is a boundary only because the next tick did not fit.
+	// group describes the ticks since the last boundary. isProvisional says that the frame is a boundary only because the next tick did not fit
+	// into the group, so widenGroup may remove the boundary later.
 	group         group
 	isProvisional bool
-	// passing are the tasks for which the frame is no boundary.
+	// passing are the tasks that are exempt from the cut at this frame, and need not end a step here.
 	passing []*task
-	// version is nil if the relations cannot be read at the tick or it has closed. It is no hold.
+	// version is nil if the relations cannot be read at the tick, or if the version has closed. The field does not keep the version open.
 	version held
-	// visit is set for a frame that repeats the Position of the frame before it.
+	// visit is set for a frame that repeatFrame has added, which has no changes and the same Position as the frame before it.
 	visit *visit
 }
 
-// forgetClosed reports whether the frame's version has closed, and then drops it. A closed version still leads to the rows that the column
-// store had in memory, and a view that is behind keeps many frames.
+// forgetClosed reports whether the frame's version has closed, and if so clears the pointer. A closed version still references the rows that
+// the column store had in memory, and a view that is behind keeps many frames.
 func (f *frame) forgetClosed() bool {
 	if !f.version.IsOpen() {
 		f.version = nil
@@ -62,7 +65,7 @@ func (f *frame) forgetClosed() bool {
 	return f.version == nil
 }
 
-// pin is a hold that lasts until a tick has been passed.
+// pin is a hold on a version that is released once the tick until has been taken.
 type pin struct {
 	until schedule.Tick
 	held  held
@@ -71,10 +74,10 @@ type pin struct {
 // frames has the frames at which a step can end.
 type frames struct {
 	newest *frame
-	// stops are the frames whose versions were open when last looked at. commits are the preferred ends: see catchup.go.
-	// All three lists are in their order.
+	// stops are the frames whose versions were open when last checked, boundaries those that no step may pass, and commits the preferred ends
+	// (see catchup.go). All three lists are sorted by tick.
 	stops, boundaries, commits []*frame
-	// last is a hold on the newest version, and candidate one on the result of findStop.
+	// last is a hold on the newest version. candidate is a hold on the version of the stop that findStop has last returned.
 	last, candidate held
 	// pins last until all tasks have passed their ticks.
 	pins []pin
@@ -84,7 +87,8 @@ func findFrame(list []*frame, number schedule.Tick) (int, bool) {
 	return slices.BinarySearchFunc(list, number, func(f *frame, number schedule.Tick) int { return cmp.Compare(f.number, number) })
 }
 
-// findStop is schedule.Options.StopAfter. It holds the version, which could otherwise close before the step begins.
+// findStop returns the first tick after the given one whose version is open, and implements schedule.Options.StopAfter. It holds that version
+// in s.mu.candidate, because the version could otherwise close before the step begins.
 func (s *scheduler) findStop(k *task, after schedule.Tick) schedule.Tick {
 	s.releaseCandidate()
 	s.widenGroup(after)
@@ -125,8 +129,9 @@ func (s *scheduler) endGroup() {
 	s.mu.boundaries = append(s.mu.boundaries, f)
 }
 
-// pinForQueries lets the views without an incremental form run their queries at the newest frame, where others depend on that: at a cut, or
-// for a reader that depends on the order of changes. Elsewhere such a view skips to the next stop.
+// pinForQueries keeps the newest frame's version open for the views that have no incremental form, and so need a version to run their whole
+// query. It does so only where others depend on their result: at a cut, or if a reader depends on the order of changes. Elsewhere such a view
+// skips to the next stop. At a cut it also pins the version for a view that was exempt from the cut before.
 func (s *scheduler) pinForQueries(isCut bool, passing []*task) {
 	f := s.mu.newest
 	for k := range s.eachAwake {
@@ -147,10 +152,10 @@ func (k *task) pin(f *frame, newest held) {
 	}
 }
 
-// advance adds a frame, and wakes the tasks that it concerns.
+// advance adds a frame, and wakes the readers of the changed relations and the tasks in wanted.
 func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task) {
 	if s.mu.newest.commits || f.commits {
-		s.keepApart(s.mu.newest)
+		s.addPreferredEnd(s.mu.newest)
 	}
 	places := make([]*schedule.Task[*task], len(wanted))
 	for i, k := range wanted {
@@ -166,7 +171,8 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 	f.number, s.mu.newest = s.mu.plan.Newest(), f
 }
 
-// addVersion makes v the version of the newest frame. It returns the hold on the version before.
+// addVersion completes v with snapshots of the stores, marks the views that are awake as missing, and makes v the version of the newest
+// frame. past is Frame.Past. It returns the hold on the previous version, which the caller must release.
 func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, err error) {
 	v.Missing = map[delta.RelationID]struct{}{}
 	for k := range s.eachAwake {
@@ -195,6 +201,7 @@ func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, er
 	return previous, nil
 }
 
+// setState sets a view's State for later versions, or removes it if state is nil. It copies the map first if a version shares it.
 func (s *scheduler) setState(id delta.RelationID, state *version.State) {
 	if s.mu.states[id] == state {
 		return
@@ -219,7 +226,7 @@ func (s *scheduler) findEnd(ticks schedule.Step[*task]) *frame {
 	return s.mu.newest
 }
 
-// prepare describes a step for its task.
+// prepare fills in the task's step for the range of ticks that the schedule has chosen.
 func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	k, end := ticks.Task.Value, s.findEnd(ticks)
 	t := &k.step
@@ -246,7 +253,8 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	return t
 }
 
-// complete makes the results of a step known. It returns the holds that have ended.
+// complete records the results of a successful step, and wakes the readers that wait for the view. It returns the holds that are no longer
+// needed, which the caller releases after unlocking.
 func (s *scheduler) complete(t *step) (unused []held) {
 	k := t.planned.Task.Value
 	if t.Outcome != nil {
@@ -292,7 +300,7 @@ func (s *scheduler) complete(t *step) (unused []held) {
 	return unused
 }
 
-// forgetPassed frees what no task needs any more, and returns the holds that have ended.
+// forgetPassed frees the frames, pins and buffered changes that no task needs any more. It returns the holds that the caller must release.
 func (s *scheduler) forgetPassed() (unused []held) {
 	before := s.mu.plan.Passed()
 	complete := s.mu.plan.Complete()
@@ -315,7 +323,7 @@ func (s *scheduler) forgetPassed() (unused []held) {
 	return unused
 }
 
-// dropVersions returns all holds, after the last step.
+// dropVersions gives up all holds of the scheduler after its last step, and returns them for the caller to release.
 func (s *scheduler) dropVersions() []held {
 	unused := []held{s.mu.last}
 	for k := range s.eachAwake {
@@ -328,7 +336,7 @@ func (s *scheduler) dropVersions() []held {
 	return unused
 }
 
-// dropVersions returns the holds of a task that is idle or abandoned.
+// dropVersions gives up the holds of a task that is idle or abandoned, and returns them for the caller to release.
 func (k *task) dropVersions() []held {
 	unused := []held{k.shown}
 	for _, p := range k.pins {
@@ -349,7 +357,8 @@ func (s *scheduler) findComplete() log.Position {
 	return at
 }
 
-// repeatFrame adds a frame without changes.
+// repeatFrame adds a frame without changes at the newest Position, with a boundary on either side, and wakes the tasks in wanted. This gives
+// a visit, or the start of a backfill, a tick of its own.
 func (s *scheduler) repeatFrame(v *visit, wanted []*task) {
 	s.endGroup()
 	before := s.mu.newest

@@ -11,7 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The inputs of the tasks follow from the catalog alone, so they are known before a task has reached and compiled its definition.
+// This file keeps the graph of tasks in line with the catalog: it creates and ends tasks when views are defined and dropped, and connects
+// each task to its inputs. The inputs follow from the catalog alone, so they are known before a task that is behind has reached and compiled
+// its definition.
 
 // redefine adapts the tasks to the definitions of the next tick. It returns the tasks that must take that tick, and those among them whose
 // own definitions change. The caller holds the mutex, as for all methods in this file.
@@ -68,7 +70,7 @@ func (s *scheduler) redefine(t *tick.Tick) (wanted, defined []*task) {
 	return wanted, defined
 }
 
-// connect gives some tasks the inputs that their views have in a catalog, from a tick on.
+// connect gives the tasks the inputs that their views have in the catalog snap, from the tick from on.
 func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule.Tick) {
 	done := map[*task]bool{}
 	for _, k := range tasks {
@@ -86,8 +88,8 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 	}
 }
 
-// inputsOf returns the relations whose changes a view takes, and the views into whose circuits it looks. read are the
-// definitions that its query reads.
+// inputsOf returns the inputs of the view rel: the relations whose changes it takes, and the views whose circuits it inspects, which it
+// holds. read are the relations that its query reads.
 func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read []*catalog.Relation) (inputs []schedule.Input[*task]) {
 	add := func(id delta.RelationID, held bool) {
 		in := schedule.Input[*task]{Relation: id}
@@ -120,7 +122,8 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 			events = append(events, in)
 		}
 	}
-	// A silent stream borrows the time of the view's other streams, which it finds in the circuits between them and the view.
+	// A stream without new events borrows the event time of the view's other streams. That time is found in the circuits of the append-only
+	// views between those streams and this view, so the view holds them.
 	for i := 0; i < len(events) && len(events) > 1 && (rel.Final || len(rel.EventTimes) > 0); i++ {
 		for _, in := range snap.WithSources(events[i]) {
 			if in.AppendOnly && len(in.EventTimes) > 0 {
@@ -131,7 +134,7 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 	return inputs
 }
 
-// listTasks renews s.tasks, given the tasks that may be new.
+// listTasks rebuilds s.tasks in topological order. defined are the tasks that may not be in the list yet.
 func (s *scheduler) listTasks(defined ...*task) {
 	list := make([]*task, 0, len(s.mu.byID)+len(s.mu.backfills))
 	s.mu.lists++
@@ -153,7 +156,7 @@ func (s *scheduler) listTasks(defined ...*task) {
 	s.tasks.Store(&list)
 }
 
-// findOrdered returns Frame.Ordered for the newest definitions.
+// findOrdered returns the views whose order of changes matters, because a final view or a temporal join reads them, directly or not.
 func (s *scheduler) findOrdered() map[delta.RelationID]bool {
 	ordered := map[delta.RelationID]bool{}
 	for _, k := range slices.Backward(*s.tasks.Load()) {
@@ -166,7 +169,7 @@ func (s *scheduler) findOrdered() map[delta.RelationID]bool {
 	return ordered
 }
 
-// noteSaved says that a replay no longer needs the stores as of the task's definition.
+// noteSaved records that a replay no longer needs the stores as they were at the task's definition, so rows may expire again.
 func (s *scheduler) noteSaved(k *task) {
 	k.unsaved = 0
 	delete(s.mu.unsaved, k)

@@ -12,13 +12,14 @@ import (
 // split.
 func (r *Views) MergeLimit() int64 { return r.o.Merging.Limit() }
 
-// group describes consecutive ticks that a view may take as one.
+// group describes consecutive ticks that a view may take in one step. Its size is bounded so that the step fits into memory.
 type group struct {
 	span           tick.Span
 	records, bytes int64
 }
 
-// extend adds the following ticks, which end at a time, if the applier could have merged their appends. It reports whether it has.
+// extend adds the ticks of next, which end at the time now, if the applier could have merged their appends with those of g. It reports
+// whether it has added them.
 func (g *group) extend(o *options, next group, now time.Time) bool {
 	if g.records+next.records > o.Merging.Limit() || g.bytes+next.bytes > o.QueueBytes()/2 || !g.span.Extend(next.span, now) {
 		return false
@@ -27,7 +28,8 @@ func (g *group) extend(o *options, next group, now time.Time) bool {
 	return true
 }
 
-// widenGroup joins the group after a tick with the following ones, as far as the limit has grown while they waited. The caller holds the mutex.
+// widenGroup joins the group that follows the tick after with later groups, by removing provisional boundaries. That is possible when the
+// limit on merged records has grown while the ticks waited. The caller holds the mutex.
 func (s *scheduler) widenGroup(after schedule.Tick) {
 	i, _ := findFrame(s.mu.boundaries, after+1)
 	for i+1 < len(s.mu.boundaries) && s.mu.boundaries[i].isProvisional {

@@ -12,17 +12,21 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// These are the names among the holders of history. The log stores the pin of the views under its name.
+// Old log records and undo records can be removed only when nobody needs them, and views.Holders is the registry of those needs. This file
+// registers the needs of the next replay, of the --history window and of views that are behind. It also passes the oldest need on to the
+// stores: as pins of the log, and as the undo floor, below which a heap discards its undo records.
+
+// These are the names under which this package registers with views.Holders. The log also stores the views' pin under viewsHolder.
 const (
 	viewsHolder  = "views"
 	windowHolder = "--history"
 )
 
-// past is the history that a replay and the readers of the past need.
+// past has the Positions from which a replay and queries of the past need history.
 type past struct {
 	mu struct {
 		sync.Mutex
-		// replay is where the next start begins, and window was current when --history begins.
+		// replay is the Position from which the next start replays the log. window is the Position at the start of the --history window.
 		replay, window log.Position
 	}
 }
@@ -37,7 +41,8 @@ func (r *Views) HistoryStart() time.Time {
 	return now.Add(-o.Window)
 }
 
-// moveWindow gives up the undo records from before a moment. The log knows the times of appends, so a restart does not shorten the history.
+// moveWindow moves the beginning of the --history window to start, and gives up older undo records. The Position is looked up in the log,
+// which knows the times of appends, so a restart does not shorten the history.
 func (c *source) moveWindow(start time.Time) {
 	if start.IsZero() {
 		return
@@ -79,7 +84,7 @@ func (c *source) registerHolds() {
 	holders.Register(viewsHolder, views.WaitingChanges, c.o.scheduler.listBehind)
 }
 
-// listBehind returns a hold for each view that is behind, or for one of them.
+// listBehind returns a hold for each view that is behind. If id is not 0, it considers only that view.
 func (s *scheduler) listBehind(id delta.RelationID) (holds []views.HistoryHold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,7 +112,7 @@ func (c *source) retainFrom(p log.Position) error {
 			o.Log.Unpin(name)
 			continue
 		}
-		// Any other holder reports a Position that is gone when it reads from there.
+		// Only the error of the views' own pin counts. Any other holder finds out that its Position is gone when it reads from there.
 		if err := o.Log.Pin(name, holds[i].After); name == viewsHolder {
 			failed = err
 		}
@@ -115,15 +120,17 @@ func (c *source) retainFrom(p log.Position) error {
 	return failed
 }
 
-// leftovers is what only another tick frees, although nobody needs it any more.
+// leftovers tracks disk space that nobody needs any more, but that only another tick frees. An idle server appends a tick for it: see beat.
 type leftovers struct {
-	// retired is columnar.Store.Retired before the newest version, which keeps the files that it names.
+	// retired is the result of columnar.Store.Retired just before the newest version was created. Files that were retired later stay on disk
+	// while that version is open.
 	retired uint64
-	// undo is the last tick whose undo records no later tick has found below the floor; zero: none. The heaps remove them with a write.
+	// undo is the end of the last tick that may have written undo records, or zero once a later tick has found them below the undo floor. The
+	// heaps remove such records only as part of a write.
 	undo log.Position
 }
 
-// noteLeftovers comes before a tick gets its version.
+// noteLeftovers updates c.leftovers. It must be called before the tick gets its version.
 func (c *source) noteLeftovers(t *tick.Tick) {
 	c.leftovers.retired = c.o.Columnar.Retired()
 	if len(t.Edits)+len(t.Large)+len(t.Streams)+len(t.Bulk.Commits) > 0 || t.Rest != nil {

@@ -2,9 +2,10 @@ package maintain
 
 import "time"
 
-// A step rewrites each row of a view that its events touch, however many events that were. A quick view would take a load of events in many
-// small steps, and write states that nobody reads. The heavy steps therefore linger during a load, as a Kafka producer does, and then take
-// the ticks so far together. The wait ends as soon as anybody misses a view, so it delays no subscriber and no statement.
+// A step rewrites each row of a view that its events touch, however many events touch that row. A fast view would take a burst of events in
+// many small steps, and write intermediate states that nobody reads. During such a load the heavy steps therefore linger, as a Kafka producer
+// does, and then take all the waiting ticks together. The wait ends as soon as a reader finds a view missing from its version, so it delays
+// no subscriber and no statement.
 
 // maxLinger bounds the wait. A longer time without ticks ends a load.
 const maxLinger = 200 * time.Millisecond
@@ -17,7 +18,8 @@ type load struct {
 	ended chan struct{}
 }
 
-// linger follows the addition of a tick. The caller holds the mutex.
+// linger is called after a tick with the given number of records has been added. It withholds the heavy steps if the load has become large
+// enough. The caller holds the mutex.
 func (s *scheduler) linger(records int64) {
 	l, now := &s.mu.load, time.Now()
 	if now.Sub(l.lastTick) > maxLinger {
@@ -25,7 +27,7 @@ func (s *scheduler) linger(records int64) {
 	}
 	l.records += records
 	l.lastTick = now
-	// Commits get steps of their own, and a statement waits for each backfill.
+	// Lingering is pointless for SQL commits, which get steps of their own, and would delay the statement that waits for a backfill.
 	if s.mu.newest.commits || len(s.mu.backfills) > 0 {
 		s.endLinger()
 		return
@@ -39,7 +41,7 @@ func (s *scheduler) linger(records int64) {
 	go s.timeLinger(ended, missed)
 }
 
-// timeLinger lets the steps begin when their wait is over, unless ended is closed before.
+// timeLinger lets the withheld steps begin after maxLinger, or when a reader misses a view. It does nothing if ended is closed first.
 func (s *scheduler) timeLinger(ended, missed <-chan struct{}) {
 	select {
 	case <-time.After(maxLinger):
@@ -52,7 +54,7 @@ func (s *scheduler) timeLinger(ended, missed <-chan struct{}) {
 	s.hurry()
 }
 
-// hurry begins the steps that linger. The caller holds the mutex.
+// hurry ends the lingering and starts the withheld steps at once. The caller holds the mutex.
 func (s *scheduler) hurry() {
 	if s.mu.load.ended != nil {
 		s.endLinger()

@@ -10,8 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views"
 )
 
-// A query waits for each turn about as long as it would run without the mirror: leastTurnWait, plus turnWaitPerRow for
-// each row of the view.
+// A mirror is a copy of a view's rows by column, for the analytical engine (see package viewstore). A query fills it in turns, between the
+// view's steps. The query waits for each turn about as long as it would run without the mirror: leastTurnWait, plus turnWaitPerRow for each
+// row of the view.
 const (
 	leastTurnWait  = time.Second
 	turnWaitPerRow = time.Microsecond

@@ -11,9 +11,10 @@ import (
 	"github.com/miracledb/miracledb/server/runner/watchdog"
 )
 
-// Ticks wait in a short queue for the source, and their changes then wait in the changes.Buffer for the views. When either is full, the stage
-// before it waits, so a burst stays in the log. It does not wait for long, and not at all once somebody waits for it in turn: the Buffer
-// then goes on on disk. Only when that has reached maxBacklog does a slow view hold up the others.
+// This file applies backpressure. Ticks wait in a short queue for the source, and their changes then wait in the changes.Buffer for the
+// views. When the queue is full the applier waits, and when the Buffer is full the source waits, so a burst stays in the log. The source
+// waits only briefly, and not at all once a client is waiting for it. The Buffer then spills to disk. Only when the spilled changes have
+// reached maxBacklog does a slow view hold up the others.
 const (
 	// queuedTicks is the usual length of the queue, and maxTicks its length while the source is blocked.
 	queuedTicks = 64
@@ -27,7 +28,7 @@ const (
 	blockedPatience = 10 * time.Second
 	// stopPatience is how long the queue and the views may each delay a stop.
 	stopPatience = time.Second
-	// queuePoll is how often a stage that waits checks whether it is awaited.
+	// queuePoll is how often the applier or the source, while it waits for room, checks whether a client is waiting for it.
 	queuePoll = 2 * time.Millisecond
 )
 
@@ -41,10 +42,10 @@ const (
 type queue struct {
 	ticks chan *tick.Tick
 	bytes atomic.Int64
-	// taken is signaled when a tick has left, and moved is the time of that.
+	// taken is signaled when the source takes a tick. moved is when that last happened, or when a tick last entered the empty queue.
 	taken chan struct{}
 	moved atomic.Pointer[time.Time]
-	// awaited is the last argument of Send.
+	// awaited is the function that was last passed to Send.
 	awaited atomic.Pointer[func() bool]
 	// stopping is the time of BeginStop, or nil. leftBehind is set once Send has discarded a tick.
 	stopping   atomic.Pointer[time.Time]
@@ -80,8 +81,8 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) err
 	return nil
 }
 
-// hasRoom reports whether the queue takes a tick. It grows for statements while the source is blocked, so that they can free a full disk or
-// drop a slow view.
+// hasRoom reports whether the queue accepts a tick of the given size. While the source is blocked and a statement is waiting, the queue grows
+// beyond its usual length, so that statements can still free a full disk or drop a slow view.
 func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	q := &r.queue
 	length, bytes := len(q.ticks), q.bytes.Load()+size
@@ -94,7 +95,8 @@ func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	return length < maxTicks && (length < queuedTicks || bytes <= 2*r.o.QueueBytes()) && time.Since(*q.moved.Load()) > writerPatience && r.isAwaited()
 }
 
-// isAwaited reports whether somebody waits for the tables. A start waits for the views too, for a while.
+// isAwaited reports whether a client is waiting for the applier. During the replay, it reports instead whether the start has waited for the
+// views for longer than RecoveryPatience.
 func (r *Views) isAwaited() bool {
 	awaited := r.queue.awaited.Load()
 	if r.source.isReplaying.Load() {
@@ -103,7 +105,7 @@ func (r *Views) isAwaited() bool {
 	return awaited != nil && (*awaited)()
 }
 
-// noteTaken follows the receipt of a tick.
+// noteTaken records that the source has received a tick from the queue, and wakes Send.
 func (q *queue) noteTaken(t *tick.Tick) {
 	q.bytes.Add(-tickBytes(t))
 	q.moved.Store(new(time.Now()))
@@ -113,8 +115,8 @@ func (q *queue) noteTaken(t *tick.Tick) {
 	}
 }
 
-// awaitsRoom returns a channel if the source should wait for the views before it takes the next tick. The channel is closed when they have
-// freed something.
+// awaitsRoom returns nil if the source may take the next tick. Otherwise the source should wait for the views, and the returned channel is
+// closed when they have freed some buffered changes. If the backlog stays full, awaitsRoom interrupts a slow step.
 func (r *Views) awaitsRoom() <-chan struct{} {
 	c, budget := r.source, r.o.QueueBytes()
 	memory, disk, freed := r.o.Changes.Usage()

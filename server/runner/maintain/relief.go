@@ -9,8 +9,11 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// The state of all views shares one pool. A task that finds the pool short claims the tasks with the most state, and evicts it. If the state
-// is still too large, views are suspended, which also moves small states and closes their stores. If that cannot suffice, one view stops.
+// The state of all views shares one pool of memory. A task that finds the pool short frees memory in three stages:
+//
+//  1. It claims the tasks with the most state, and evicts that state to disk.
+//  2. It suspends views, which also moves small states to disk and closes their stores of evicted state.
+//  3. If suspending cannot free enough, it stops one view (chooseVictim).
 
 // reliefPatience is how long a step that lacks memory waits for other steps before it considers overdrawing the pool.
 const reliefPatience = 3 * time.Second
@@ -18,8 +21,9 @@ const reliefPatience = 3 * time.Second
 // A view whose state is at most 1/smallShare of the pool is not stopped while a larger view keeps running.
 const smallShare = 64
 
-// FitState evicts state to disk until the state in memory fits into the pool, and then stops the views that chooseVictim selects. Unless the
-// caller isHeavy, it leaves it to the larger views to make room in advance.
+// FitState evicts state to disk until the state in memory fits into the pool, and stops the views that chooseVictim selects if that fails.
+// Once half of the pool is used, it also evicts in advance to make room for the next steps. A caller whose step is not heavy does that only
+// if it has the most evictable state itself.
 func (k *task) FitState(isHeavy bool) {
 	pool, s := k.s.o.Memory, k.s
 	for pool != nil && pool.Used() > pool.Size/2 && (isHeavy || s.hasMostEvictable(k)) && s.NeedsRoom() && s.evictLargest(k) {
@@ -35,7 +39,7 @@ func (k *task) FitState(isHeavy bool) {
 		if s.evictLargest(k) {
 			continue
 		}
-		// A task in a step comes here itself, and may have state to evict.
+		// A task that is in a step cannot be claimed. It calls FitState itself afterwards, and may have state to evict then.
 		if list := s.findSuspendable(all - pool.MaxState()); list != nil {
 			if !s.suspendFirst(list, k) {
 				return
@@ -49,7 +53,8 @@ func (k *task) FitState(isHeavy bool) {
 	}
 }
 
-// withTask calls do as the owner of a task, and reports false if somebody else has the task. self is the caller's task, or nil.
+// withTask claims the task k, calls do and ends the claim. It reports false without calling do if k is in use. self is the caller's own task,
+// which needs no claim, or nil.
 func (s *scheduler) withTask(k, self *task, do func()) bool {
 	if k != self {
 		if !s.tryClaim(k) {
@@ -80,8 +85,8 @@ func (s *scheduler) byEvictable() []*task {
 	return list
 }
 
-// findSuspendable returns the tasks whose suspension frees memory. It returns nil unless there is an excess that they can remove together,
-// because a view that must stop anyway should not send all others to disk.
+// findSuspendable returns the tasks whose suspension frees memory, the largest first. It returns nil unless excess is positive and the tasks
+// together can free that much, because a view that must stop anyway should not send all others to disk.
 func (s *scheduler) findSuspendable(excess limit.Bytes) []*task {
 	if excess <= 0 {
 		return nil
@@ -130,7 +135,7 @@ func (s *scheduler) NeedsRoom() bool {
 // chooseVictim returns the view to stop because the state of all views, whose total size is all, is too large. It
 // returns nil when no view should be stopped. It prefers the largest view that can be computed again.
 //
-// A spared view may not be computable again, so it may use the whole pool. It is never stopped for the state that it
+// A view that is marked as Spared may be impossible to compute again, so it may use the whole pool. It is never stopped for the state that it
 // was loaded with: starting the server with too small a budget must not destroy it.
 func (s *scheduler) chooseVictim(all limit.Bytes) *task {
 	pool, largest, sizes := s.o.Memory, slices.Clone(*s.tasks.Load()), map[*task]limit.Bytes{}

@@ -27,8 +27,8 @@ func (r *Views) do(ctx context.Context, request func(running context.Context) er
 // levelPatience is how long doLevel first keeps the ticks waiting.
 const levelPatience = 100 * time.Millisecond
 
-// doLevel is do for a request that needs all views at the source's Position, and idle. Ticks wait meanwhile, so it first lets slow views
-// catch up, and tries again with more patience if they have fallen behind since.
+// doLevel runs a request as do does, but only when the views are level: all idle at the source's Position. Ticks wait meanwhile, so doLevel
+// first lets slow views catch up outside the source's goroutine. If they have fallen behind again, it retries with twice the patience.
 func (r *Views) doLevel(ctx context.Context, request func() error) error {
 	s := r.o.scheduler
 	for patience, ran := levelPatience, false; ; patience *= 2 {

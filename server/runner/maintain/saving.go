@@ -16,24 +16,25 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A checkpoint is written in four phases, during all of which ticks go on:
+// A checkpoint saves the state of every circuit at one Position, its cut, so that a restart replays the log only from there. It is written in
+// four phases, during all of which ticks go on:
 //
-//  1. Each view names its partitioned operators, which hold most of any large state.
-//  2. A goroutine stores images of these operators.
-//  3. The source chooses the cut. When a view reaches it, it serializes what the images lack, and waits for no sync.
+//  1. Each view lists its partitioned operators, which hold most of any large state.
+//  2. A goroutine stores an image, which is a serialized copy, of the partitions of these operators.
+//  3. The source chooses the cut. When a view reaches the cut, it serializes the state that the images lack, and waits for no sync.
 //  4. A goroutine flushes the stores, syncs the files, and writes the manifest.
 //
 // A view whose state has not changed gets a link to its last file. The stores may be past the cut when they are flushed. A replay allows for
 // that, because each store also flushes when it is full.
 
-// checkpointPause is how many times the work of a checkpoint must pass before a long replay causes the next checkpoint. The wait for a
-// view that is behind is no work.
+// checkpointPause limits the cost of checkpoints. After one ends, this multiple of its working time must pass before the length of the replay
+// can trigger the next. Time spent waiting for a view that is behind does not count as work.
 const checkpointPause = 10
 
-// longSteps is the duration of the views' steps from which their replay is long, however few records they have taken.
+// longSteps triggers a checkpoint when the steps since the last one have taken this long in total, however few records they had.
 const longSteps = 2 * time.Second
 
-// farBehind is a number of records: see gainsFromImages.
+// farBehind is the lag, in records, beyond which images of a view's state are not worth storing: see gainsFromImages.
 const farBehind = 200_000
 
 // checkpoints is what the source knows of the checkpoints.
@@ -42,10 +43,11 @@ type checkpoints struct {
 	at     log.Position
 	newest *checkpoint.Checkpoint
 	past   past
-	// saving is the checkpoint that is being written, or nil. Before rested, no length of the replay causes the next.
+	// saving is the checkpoint that is being written, or nil. Before the time rested, the length of the replay triggers no checkpoint.
 	saving *saving
 	rested time.Time
-	// isWanted makes a checkpoint begin, and requests wait for that one. isOwed says that no version may be published before one.
+	// isWanted asks for a checkpoint to begin, and requests wait for the next checkpoint that begins. isOwed says that a checkpoint must be
+	// written before the next version is published.
 	isWanted, isOwed bool
 	requests         []checkpointRequest
 }
@@ -79,11 +81,11 @@ type saving struct {
 	requests []checkpointRequest
 	// writer is nil if the newest checkpoint has the same Position. That is not overwritten, because a crash could then leave none.
 	writer *checkpoint.Writer
-	// These are the source's at the cut.
+	// catalog, at and cutTick are the source's catalog, Position and tick at the checkpoint's cut.
 	catalog *catalog.Snapshot
 	at      log.Position
 	cutTick schedule.Tick
-	// tables ends when no table is behind the cut.
+	// tables is the background work that brings the column store's tables up to the cut.
 	tables *workers.Job
 
 	phase phase
@@ -93,11 +95,11 @@ type saving struct {
 	// result is nil until the checkpoint is durable.
 	result *checkpoint.Checkpoint
 
-	// The tasks and the goroutines of the phases add to these.
+	// mu guards the results that the tasks and the goroutines of the phases report.
 	mu struct {
 		sync.Mutex
 		err error
-		// worked is the time that they have taken.
+		// worked is the total time that they have spent on the checkpoint.
 		worked time.Duration
 		// cleanups are called once the checkpoint is durable.
 		cleanups []func() error
@@ -133,7 +135,7 @@ func (c *source) isCheckpointDue() bool {
 	return k.isWanted || len(k.requests) > 0 || isLong && time.Now().After(k.rested)
 }
 
-// resetUnsaved follows the choice of a checkpoint's Position.
+// resetUnsaved restarts the measures of how much a restart would replay. It is called when a checkpoint's Position has been chosen.
 func (o *options) resetUnsaved() {
 	o.UnsavedRecords.Store(0)
 	o.unsavedSteps.Store(0)
@@ -151,6 +153,7 @@ func (c *source) checkpoint() error {
 	return c.completeCheckpoint()
 }
 
+// completeCheckpoint runs the checkpoint in progress, if any, to its end. The source takes no ticks meanwhile.
 func (c *source) completeCheckpoint() (err error) {
 	s := c.o.scheduler
 	for err == nil && c.checkpoints.saving != nil {
@@ -178,7 +181,7 @@ func (c *source) awaitSaved(t *tick.Tick) error {
 	return c.unlessScarce(c.checkpoint())
 }
 
-// readsUnsaved reports whether a view whose definition is in no checkpoint reads one of some relations.
+// readsUnsaved reports whether a view whose definition is in no checkpoint reads one of the relations.
 func (s *scheduler) readsUnsaved(relations map[delta.RelationID]int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,8 +222,8 @@ func (c *source) beginCheckpoint() error {
 	return nil
 }
 
-// gainsFromImages reports whether a view with partitioned state is near the newest tick. One that is far behind would outdate its
-// images before the cut, and its readers wait anyway.
+// gainsFromImages reports whether the first two phases are worthwhile, which they are if a view with partitioned state is near the newest
+// tick. The images of a view that is far behind would be outdated before the cut, and its readers wait anyway.
 func (s *scheduler) gainsFromImages() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -229,7 +232,8 @@ func (s *scheduler) gainsFromImages() bool {
 	})
 }
 
-// visit has each view call do when it reaches the source's Position. The channel is closed when all have.
+// visit has each view's task call do when it reaches the source's Position. It returns a channel that is closed when all have done so, and
+// the tick of the visit.
 func (c *source) visit(do func(*task)) (<-chan struct{}, schedule.Tick) {
 	s := c.o.scheduler
 	if c.isClosed {
@@ -268,7 +272,7 @@ func (s *saving) noteWork(began time.Time, err error) {
 	}
 }
 
-// continueCheckpoint follows the end of a phase. It starts the next, or ends the checkpoint.
+// continueCheckpoint is called when a phase has ended. It starts the next phase, or ends the checkpoint.
 func (c *source) continueCheckpoint() error {
 	s := c.checkpoints.saving
 	switch {
@@ -284,7 +288,7 @@ func (c *source) continueCheckpoint() error {
 	return nil
 }
 
-// cutCheckpoint starts the third phase.
+// cutCheckpoint starts the third phase: it fixes the checkpoint's Position, and has each view save its state there.
 func (c *source) cutCheckpoint(s *saving) {
 	s.phase, s.cancel = serializing, nil
 	s.at, s.catalog, s.tables = c.pos, c.catalog, c.columns.Background()
@@ -295,7 +299,7 @@ func (c *source) cutCheckpoint(s *saving) {
 	s.done, s.cutTick = c.visit(s.cut)
 }
 
-// cut is the third phase for one view.
+// cut saves one view's state at the checkpoint's Position, in the third phase.
 func (s *saving) cut(k *task) {
 	for _, r := range s.requests {
 		if r.inspect != nil {
@@ -310,7 +314,7 @@ func (s *saving) cut(k *task) {
 	s.mu.cleanups = append(s.mu.cleanups, cleanup)
 }
 
-// commit is the last phase.
+// commit is the last phase, which makes the stores and then the checkpoint durable.
 func (s *saving) commit(ctx context.Context) (err error) {
 	s.o.Store.FlushMirrors() // first, because the next change of a mirror removes its mark
 	if s.writer == nil {
@@ -322,7 +326,7 @@ func (s *saving) commit(ctx context.Context) (err error) {
 	if err := s.o.Views.SetComplete(s.at); err != nil {
 		return err
 	}
-	// In turn, because together the flushes would take every core of a small machine from the writes.
+	// The stores are flushed one after another, because concurrent flushes would take every core of a small machine from the writes.
 	if err := errors.Join(s.o.Tables.Flush(), s.o.Views.Flush(), s.o.Columnar.Flush()); err != nil {
 		return err
 	}
@@ -361,12 +365,13 @@ func (c *source) endCheckpoint() error {
 	for _, r := range s.requests {
 		r.done <- result
 	}
-	// A dropped view leads to its last checkpoint, and that would lead to the circuits of the one before, without end.
+	// Clear the references to avoid a leak: a dropped view references its last checkpoint, which would reference the circuits of the checkpoint
+	// before, and so on without end.
 	s.writer, s.result, s.mu.cleanups = nil, nil, nil
 	return err
 }
 
-// noteSavedThrough is noteSaved for the definitions up to a tick.
+// noteSavedThrough calls noteSaved for each task whose unsaved definition is at or before the tick.
 func (s *scheduler) noteSavedThrough(tick schedule.Tick) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

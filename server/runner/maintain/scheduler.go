@@ -15,8 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Light steps run one after the other in one goroutine, because most take less time than waking another would. Heavy steps run side by side,
-// one on each core. No step can be interrupted, so a step that has run for its patience no longer counts, and the next begins beside it.
+// The scheduler runs steps on worker goroutines. Light steps run one after the other in one goroutine, because most take less time than
+// waking another goroutine would. Heavy steps run in parallel, one on each core. A step cannot be preempted, so once it has run for longer
+// than the patience of its kind, it no longer counts against these limits, and the next step begins beside it.
 const (
 	lightPatience = 5 * time.Millisecond
 	heavyPatience = 100 * time.Millisecond
@@ -35,7 +36,7 @@ type scheduler struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	workers sync.WaitGroup
-	// handoff reaches a worker that has nothing to do. parked counts those workers.
+	// handoff passes a step to an idle worker. parked counts the idle workers.
 	handoff chan *step
 	parked  atomic.Int32
 
@@ -47,21 +48,21 @@ type scheduler struct {
 		load   load
 		// byID has the task of each view in the newest catalog.
 		byID map[delta.RelationID]*task
-		// lists counts the lists of tasks so far.
+		// lists counts the calls of listTasks: see task.listedIn.
 		lists int
 		// states has the State of each view after its last step. A version shares the map while statesShared is set.
 		states       map[delta.RelationID]*version.State
 		statesShared bool
 		running      []*step
 		backfills    []*task
-		// unsaved are the tasks with task.unsaved.
+		// unsaved are the tasks whose newest definition is in no checkpoint yet.
 		unsaved map[*task]struct{}
 		// claims counts the claimed tasks, and starved the running steps that wait for memory.
 		claims, starved int
 		// ended is closed when a step or a claim next ends. It exists only while somebody waits for it.
 		ended chan struct{}
 		timer *time.Timer
-		// due is when the timer fires; zero if it is not set.
+		// due is when the timer next calls dispatch, or zero if the timer is not set.
 		due time.Time
 		// started is set while steps may begin. torn is set once a step was interrupted, after which no checkpoint may be written.
 		started, torn bool
@@ -78,12 +79,14 @@ func newScheduler(o *options) *scheduler {
 	return s
 }
 
+// isHeavy reports whether a step is expected to be slow. It implements schedule.Options.IsHeavy.
 func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
 	k := next.Task.Value
 	if k.wasSlow || len(k.definitions) > 0 || !k.Latest().Running && k.Latest().Broken == nil {
 		return true
 	}
-	// A few rows can read or release much of a large state, and light steps would begin one after another while they all wait for memory.
+	// When memory is short, any step of a view with much state is heavy. A few rows can read or release much of that state, and light steps
+	// would begin one after another while they all wait for memory.
 	if pool := s.o.Memory; pool.Busy() && (k.Memory.Evicted.Load() || limit.Bytes(k.Memory.State.Load()) > pool.Size/smallShare) {
 		return true
 	}
@@ -174,7 +177,7 @@ func (s *scheduler) work(t *step) {
 	}
 }
 
-// finish ends a step, and returns the worker's next.
+// finish records the end of a step, and returns the next step for the same worker, or nil.
 func (s *scheduler) finish(t *step, err error) *step {
 	s.mu.Lock()
 	s.mu.running = slices.DeleteFunc(s.mu.running, func(other *step) bool { return other == t })
@@ -204,7 +207,8 @@ func (s *scheduler) fail(err error) {
 	s.cancel(err)
 }
 
-// noteEnded follows a step or a claim of a task. The caller holds the mutex.
+// noteEnded is called when a step or a claim of a task has ended. It hands the task to its first claimant, and wakes the callers of nextEnd.
+// The caller holds the mutex.
 func (s *scheduler) noteEnded(k *task) {
 	if len(k.claimants) > 0 && s.claimLocked(k) {
 		close(k.claimants[0])
@@ -270,7 +274,7 @@ func (s *scheduler) claimLocked(k *task) bool {
 	return true
 }
 
-// claim is tryClaim that waits for the end of the task's step.
+// claim is like tryClaim, but waits until the task is free.
 func (s *scheduler) claim(ctx context.Context, k *task) error {
 	s.mu.Lock()
 	if s.claimLocked(k) {

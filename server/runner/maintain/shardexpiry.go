@@ -9,11 +9,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// expirySteps is how often within one retention the leader expires a sharded stream of which it has no such rows itself.
+// expirySteps is how many times within one retention period the leader orders the expiration of a sharded stream when its own shard has no
+// rows to expire.
 const expirySteps = 32
 
-// expirableInShards is columnar.Store.Expirable for all shards. The leader does not have the rows of other shards, so it judges those by the
-// times of the log's appends.
+// expirableInShards reports up to which instant the rows of rel may expire, and whether an expiration is due. It extends
+// columnar.Store.Expirable to all shards. The leader does not have the rows of other shards, so it estimates their age from the times of the
+// log's appends.
 func (c *source) expirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
 	l, dated := c.o.Log.(tick.DatedLog)
 	if c.o.Shard.Whole() || !dated || !c.catalog.Sharded(rel) {

@@ -30,16 +30,17 @@ type source struct {
 	pos     log.Position
 	catalog *catalog.Snapshot
 	moment  ivm.Moment
-	// failed is set when a tick was interrupted. isReplaying is set until the source has reached the log's end at Open.
+	// failed is the error that has interrupted a tick, or nil. isReplaying is set until the source has reached the Position at which the log
+	// ended at Open.
 	failed      error
 	isReplaying atomic.Bool
-	// readable counts the readable ticks of the replay.
+	// readable counts the first two ticks since the start at which all relations can be read: see addFrame.
 	readable int
 	// pending is what the tick in progress gives the tasks.
 	pending pendingFrame
 	group   group
 	columns *columnwriter.Writer
-	// roomlessSince is when the changes.Buffer became full or last freed something; zero while it has room.
+	// roomlessSince is when the changes.Buffer became full or last freed something. It is zero while the Buffer has room.
 	roomlessSince time.Time
 
 	time        timekeeping
@@ -48,7 +49,7 @@ type source struct {
 	leftovers   leftovers
 	// checks are the versions that are kept for DigestsAt, oldest first.
 	checks []check
-	// closed are the tasks that have a view after the last step, at which isClosed is set.
+	// isClosed is set by close, after the last step. closed are the tasks that still had a view then, which the last checkpoint saves.
 	closed   []*task
 	isClosed bool
 }
@@ -96,6 +97,7 @@ func (r *Views) Follow(ctx context.Context) error {
 	return err
 }
 
+// awaitRecovery closes r.recovered once all views have reached the end of the replay, and asks for a checkpoint if that took long.
 func (r *Views) awaitRecovery(ctx context.Context) {
 	began, replays := r.o.Clock.Now(), r.start.Less(r.o.ReplayEnd)
 	complete, err := r.o.Versions.Acquire(ctx, r.o.ReplayEnd)
@@ -107,6 +109,7 @@ func (r *Views) awaitRecovery(ctx context.Context) {
 	r.o.noteDefined(replays && r.o.Clock.Now().Sub(began) > longReplay)
 }
 
+// follow is the source's event loop. It takes no tick while the views' backlog is too large: see awaitsRoom.
 func (r *Views) follow(ctx context.Context) error {
 	c := r.source
 	timer := time.NewTicker(r.o.CheckpointInterval)
@@ -200,7 +203,8 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	return c.conclude(t, made)
 }
 
-// advance brings the stores and the schedule to the end of a tick, apart from some tables. It returns the result of addFrame.
+// advance brings the stores and the schedule to the end of a tick, apart from the tables in owed, which follow in the background. It returns
+// a hold on the tick's version, or nil if the tick has none.
 func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []delta.RelationID) (held, error) {
 	s := c.o.scheduler
 	c.noteArrival(ctx, t)
@@ -238,7 +242,8 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []d
 	return c.addFrame(t, wanted, defined)
 }
 
-// noteDefinitions follows a change of the catalog.
+// noteDefinitions is called for a tick that changes the catalog. It asks for a checkpoint if a relation's Timing has changed, and updates the
+// list of relations whose rows expire.
 func (c *source) noteDefinitions(t *tick.Tick) {
 	for _, d := range t.Changed {
 		if d.Before != nil {
@@ -248,7 +253,8 @@ func (c *source) noteDefinitions(t *tick.Tick) {
 	c.listExpiring()
 }
 
-// advanceHeap moves the heap of views to the end of a tick, which no view has taken yet. Its mark says that views may be read there.
+// advanceHeap moves the heap of views to the end of a tick, which no view has taken yet. It also writes a heap.Mark, which records that views
+// may be read as of that Position.
 func (c *source) advanceHeap(t *tick.Tick) error {
 	o, s := c.o, c.o.scheduler
 	if o.WithoutViews || !o.Views.Position().Less(t.To) {
@@ -284,7 +290,8 @@ func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
 	return c.columns.Apply(ctx, t, c.passViewExpirations(append(c.dueExpirations(), orderedExpirations(t)...)))
 }
 
-// addFrame hands a tick to the tasks. It returns a hold on its version, or nil if it has none.
+// addFrame adds a tick's frame and version to the schedule, and starts the steps that it allows. wanted and defined are the results of
+// redefine. It returns a hold on the tick's version, or nil if the tick has none.
 func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err error) {
 	o, s := c.o, c.o.scheduler
 	f := &frame{commits: t.Span.Commits, group: c.group}
@@ -336,8 +343,9 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 		}
 		unused, made = append(unused, previous), s.mu.last.Retain()
 	}
-	// A view that has lost its state is computed as early as it can be, because it may take all earlier events for stored. At the first
-	// readable tick it may have nothing to write.
+	// Pin the versions of the first two readable ticks for all tasks that are awake. A view that has lost its state must be computed as early
+	// as possible, because it may assume that the results of all earlier events are stored. One tick is not enough, because at the first the
+	// view may have nothing to write.
 	if !f.Past && c.readable < 2 {
 		c.readable++
 		defined = append(defined, slices.Collect(s.eachAwake)...)
@@ -360,12 +368,12 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	return made, nil
 }
 
-// newVersion returns the version of a tick without its Stores, and takes over the tick's Tables. In a replay, a tick that some store is
-// ahead of gets one only if it defines views: see view/replay.go.
+// newVersion returns the version of a tick without its Stores, or nil, and takes over the tick's Tables. In a replay, a tick that some store
+// is ahead of gets a version only if it defines views: see view/replay.go.
 func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error) {
 	o := c.o
 	v := &version.Version{At: t.To, Time: t.Moment.Now, Catalog: t.Catalog, Tables: t.Tables, Replicated: o.Replicated}
-	// A rebuild from the tables may skip their changes, so it computes the views at its end. It has none that depends on its past.
+	// A rebuild from the tables may skip their changes, so it computes the views at its end instead. It has no view that depends on its past.
 	hasPast := defines && o.Rebuild == tick.FromLog && !t.To.Less(o.Tables.UndoFloor()) && !t.To.Less(o.Views.UndoFloor())
 	if !c.isReadable(t) && !hasPast {
 		return nil, nil
@@ -385,7 +393,7 @@ func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error
 	return v, nil
 }
 
-// conclude publishes the version of a tick, once what a replay could not repeat is durable.
+// conclude publishes the version of a tick. It first makes durable whatever a replay could not repeat.
 func (c *source) conclude(t *tick.Tick, made held) error {
 	o := c.o
 	for _, e := range t.Erasures {
@@ -423,7 +431,7 @@ func (c *source) publish(made held, exempt []delta.RelationID) error {
 	return c.o.Versions.Publish(made, !c.o.Replicated || c.moment.Shared, exempt...)
 }
 
-// close follows the last step. It releases the kept versions, abandons the backfills, and frees the memory of the views.
+// close is called after the last step. It releases the kept versions, abandons the backfills, and frees the memory of the views.
 func (c *source) close() {
 	if c.checkpoints.saving != nil {
 		_ = c.endCheckpoint() // the last checkpoint meets a lasting error again

@@ -9,7 +9,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// CheckSplit fails if the stores could not be divided among smaller shards now. uneven is that of log.Split. Errors: 0A000.
+// CheckSplit fails if the stores could not be divided among smaller shards now. uneven reports that one new shard would inherit the whole
+// state of some view: see log.Split. Errors: 0A000.
 func (r *Views) CheckSplit(ctx context.Context) (uneven bool, err error) {
 	err = r.doLevelUnlessStalled(ctx, func() error {
 		uneven, err = r.o.CheckSplit(r.source.catalog, r.source.moment.Now)
@@ -18,8 +19,9 @@ func (r *Views) CheckSplit(ctx context.Context) (uneven bool, err error) {
 	return uneven, err
 }
 
-// split divides the parent's stores if they are still at the Position of its checkpoint. No task has taken a step then. Each sharded view
-// gets the batch of its first step, t.
+// split runs before the first tick t of a new shard that began with a copy of a larger shard, its parent. It removes the rows that belong to
+// the other new shards. It acts only if the stores are still at the Position of the parent's checkpoint, when no task has taken a step. The
+// changes to each sharded view go into the heap batch of that view's first step.
 func (c *source) split(ctx context.Context, t *tick.Tick) (err error) {
 	o := c.o
 	if c.pos != o.Split.At || c.pos.IsZero() {

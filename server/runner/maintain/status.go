@@ -14,7 +14,7 @@ import (
 // statusPatience is how long a reader of the status waits for the steps that are running before it settles for the previous status.
 const statusPatience = 250 * time.Millisecond
 
-// refreshStatus renews each stale status between two steps of its task, and waits at most statusPatience for all of those.
+// refreshStatus updates the stale statuses of the tasks, each between two of its steps. It waits at most statusPatience in total.
 func (s *scheduler) refreshStatus(tasks ...*task) {
 	ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
 	defer cancel()
@@ -80,7 +80,8 @@ func (r *Views) Explain(id delta.RelationID) (text string, ok bool) {
 	return k.Explain()
 }
 
-// withoutParts adds the status of each part to that of its view.
+// withoutParts adds the status of each part, an internal view that computes some of a user's view, to the status of that view. It removes the
+// parts from the list.
 func withoutParts(list []version.Status) []version.Status {
 	for _, part := range list {
 		if part.Relation.PartOf == 0 {

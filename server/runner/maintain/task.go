@@ -18,38 +18,42 @@ type task struct {
 	// step is reused for each step.
 	step  step
 	place *schedule.Task[*task]
-	// id is the view's in the newest catalog, and 0 for a backfill.
+	// id is the view's id in the newest catalog, and 0 for a backfill.
 	id delta.RelationID
-	// needsOrder says that the view depends on the order of its inputs' changes. listedIn numbers the last list that has the task.
+	// needsOrder says that the view depends on the order of its inputs' changes. listedIn is the value of scheduler.mu.lists when listTasks
+	// last listed the task.
 	needsOrder bool
 	listedIn   int
 	// from is the frame at which the next step begins, and behindSince the time of the oldest change that the view lacks.
 	from        *frame
 	behindSince time.Time
-	// definitions are those that the task has yet to reach. uncompiled counts them, and the one that it is compiling.
-	// isRecomputed says that the last one which it has compiled has no incremental form.
+	// definitions are the view's definitions in ticks that the task has yet to reach. uncompiled counts them, plus the definition that is being
+	// compiled. isRecomputed says that the last compiled definition has no incremental form.
 	definitions  []pendingDefinition
 	uncompiled   int
 	isRecomputed bool
-	// outcomes has each different outcome that a reader may still ask for.
+	// outcomes has the view's past outcomes that a reader which is behind may still ask for, oldest first.
 	outcomes []*view.Outcome
-	shown    held
-	pins     []pin
+	// shown holds the last version that has the view while the task is awake, so that readers always have one. pins hold the versions that the
+	// task will have to read.
+	shown held
+	pins  []pin
 	// visitAhead is a visit that the task has yet to reach, and visitDue one that must precede its next step.
 	visitAhead, visitDue *visit
-	// claimants wait for the task, and get it by the closing of their channel.
+	// claimants has a channel for each caller of claim that waits for the task. Closing the channel grants the claim.
 	claimants []chan struct{}
 	// unsaved is the tick of a definition that no checkpoint has yet, or 0.
 	unsaved schedule.Tick
 	// wroteAt is the tick that was newest when the task last finished a write. Later versions have that write in their own snapshots.
 	wroteAt schedule.Tick
-	// wasSlow describes the last step, and took has the durations of the last two steps to a shared cut.
+	// wasSlow says that the last step took too long for a light step. took has the durations of the last two steps that wrote and ended at a
+	// shared cut, the later one last.
 	wasSlow    bool
 	took       [2]time.Duration
 	catchingUp catchingUp
 	// hasPassed says that the view was exempt from the last cut. It keeps the version of its next cut open for its subscribers.
 	hasPassed bool
-	// rested is the time from which the clock alone may cause the next step of a view that is recomputed whole.
+	// rested is the earliest time at which the passing of time alone may cause another step of a view without an incremental form.
 	rested time.Time
 }
 
@@ -60,6 +64,7 @@ func (s *scheduler) newTask() *task {
 	return k
 }
 
+// outcomeAt returns the outcome that the view had at the end of a tick.
 func (k *task) outcomeAt(tick schedule.Tick) *view.Outcome {
 	for _, o := range slices.Backward(k.outcomes) {
 		if o.Tick <= tick {
@@ -94,7 +99,7 @@ type step struct {
 	visitDue *visit
 }
 
-// take takes a step. An error concerns all views.
+// take runs the step in a worker, after any visit that is due. An error stops all views.
 func (t *step) take(ctx context.Context) error {
 	k := t.planned.Task.Value
 	if t.visitDue != nil {
@@ -137,7 +142,8 @@ func (k *task) IsNewest(t schedule.Tick) bool {
 	return t == k.s.mu.plan.Newest()
 }
 
-// stepInPlace returns a step of an idle task that goes nowhere. The views that it reads must be idle too.
+// stepInPlace returns an empty step of an idle task, which begins and ends at the newest frame. The views that the task reads must be idle
+// too.
 func (k *task) stepInPlace() *view.Step {
 	s := k.s
 	s.mu.Lock()
@@ -150,7 +156,7 @@ func (k *task) stepInPlace() *view.Step {
 	return t
 }
 
-// settle makes the view known before its first step. It must follow the views that the view reads.
+// settle publishes the view's Outcome and State before its first step. It must be called for the view's inputs first.
 func (k *task) settle() error {
 	t := k.stepInPlace()
 	if err := k.SettleStart(t); err != nil {

@@ -13,8 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// The time of a view is the commit time of the last append. When nothing is appended and the time alone would change a view,
-// expire rows or free their files, the source has an event appended that carries the current time.
+// The time of a view is the commit time of the last append, so time stands still while nothing is appended. The source therefore checks at
+// each beat whether the passing of time would change a view, expire rows or free their files. If so, it appends an event that carries the
+// current time.
 const (
 	// beatEvery is how often the source checks whether such an event is needed.
 	beatEvery = 200 * time.Millisecond
@@ -28,9 +29,9 @@ type timekeeping struct {
 	// expiring are the streams and append-only views with a retention, and expired is the log's time when their rows were last looked at.
 	expiring []*catalog.Relation
 	expired  time.Time
-	// wasHeld says that a view has kept the last expiration from being done.
+	// wasHeld says that the last expiration was put off because a view still needed the rows: see holdsExpiry.
 	wasHeld bool
-	// arrival is frame.arrival of the current tick, or the last one.
+	// arrival is view.Frame.Arrival of the current tick, or of the last tick.
 	arrival int64
 	streams *ivm.StreamTracker
 }
@@ -88,7 +89,7 @@ func (c *source) findFirstAfterCut(ctx context.Context) time.Time {
 	return entries[0].Time
 }
 
-// beat moves the log's time if that would change something.
+// beat appends an event or asks for a cut, if advancing the log's time would change something.
 func (c *source) beat(ctx context.Context) {
 	now, s := c.o.Clock.Now(), c.o.scheduler
 	switch {
@@ -112,7 +113,8 @@ func (c *source) idle(now time.Time) bool {
 	return now.Sub(c.moment.Now) >= beatEvery && c.pos == c.o.Log.End()
 }
 
-// needsEmptyTick reports whether a tick without rows would change an idle view. Only the caller wakes tasks, and the mutex keeps claims out.
+// needsEmptyTick reports whether a tick without rows would change an idle view. It may inspect the circuits of idle tasks, because only the
+// source, which calls it, wakes tasks, and nobody can claim a task while it holds the mutex.
 func (s *scheduler) needsEmptyTick(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,14 +141,15 @@ func (s *scheduler) needsEmptyTick(now time.Time) bool {
 	return false
 }
 
-// alarms has the views that the passing of time concerns, but not yet. The scheduler's mutex guards it.
+// alarms has the views that the passing of time will change, but only later, so that not every tick needs to wake them. The scheduler's mutex
+// guards it.
 type alarms struct {
-	// until is the time of the log up to which a view needs no tick. None is before earliest.
+	// until has, for each task, the log's time up to which its view needs no tick. No entry is before earliest.
 	until    map[*task]time.Time
 	earliest time.Time
 }
 
-// set replaces the alarm of a task. Without a quiet time it has none.
+// set makes a task's alarm go off when quiet has passed after now. A quiet of 0 removes the alarm.
 func (a *alarms) set(k *task, now time.Time, quiet time.Duration) {
 	if quiet == 0 {
 		delete(a.until, k)
@@ -179,7 +182,7 @@ func (a *alarms) appendDue(due []*task, m *ivm.Moment) []*task {
 	return due
 }
 
-// holdsExpiry reports whether a view has yet to be computed from the rows of streams, now or in a replay.
+// holdsExpiry reports whether expiration must wait, because a view has yet to be computed from the rows of streams, now or in a replay.
 func (s *scheduler) holdsExpiry() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -110,7 +110,8 @@ func (r *Views) Cuts() []log.Position { return r.cuts }
 
 // findCuts returns Views.Cuts, given the Positions of all stores.
 func (o *options) findCuts(stores []log.Position) ([]log.Position, error) {
-	// Somebody may have a token of any mark. A view that has yet to pass one must stop there, or record that it has not.
+	// A subscriber may have a resume token for any marked Position. A view that has yet to pass such a Position must end a step there, or
+	// record that it has not.
 	marks, err := o.Views.MarksAfter(o.Views.Complete())
 	last := slices.MaxFunc(stores, log.Position.Compare)
 	cuts := slices.Concat(stores, marks, o.findRestoredCuts(last))

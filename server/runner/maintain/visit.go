@@ -2,9 +2,9 @@ package maintain
 
 import "github.com/miracledb/miracledb/processors/schedule"
 
-// visit is work that each view does in the state that it has at a frame. A task that is awake does it in its step to that frame. An idle
-// task has that state already, and is not woken, because its readers would then wait for its turn. Its next owner does
-// the work: visitIdle, or a step that comes first.
+// visit is a function that each view runs, with the state that it has at one frame. A checkpoint uses visits to save all views at one
+// Position. A task that is awake runs the function in its step to that frame. An idle task has that state already, and is not woken, because
+// its readers would then have to wait for it. Its next owner runs the function instead: visitIdle, or a step if that comes first.
 type visit struct {
 	tick schedule.Tick
 	do   func(*task)
@@ -46,6 +46,7 @@ func (s *scheduler) beginVisit(do func(*task)) *visit {
 	return v
 }
 
+// visitIdle claims each of the idle tasks in turn and runs the visit for it, unless a step of the task has taken the visit over.
 func (s *scheduler) visitIdle(v *visit, idle []*task) {
 	for _, k := range idle {
 		claimed := false
@@ -74,7 +75,8 @@ func (k *task) doVisit(v *visit) {
 	v.countDown()
 }
 
-// passVisit follows a step to a tick. The caller holds the mutex.
+// passVisit counts the task's pending visit as done if its step to the tick at has reached the visit, or if the task has become idle. The
+// caller holds the mutex.
 func (k *task) passVisit(at schedule.Tick) {
 	if v := k.visitAhead; v != nil && (v.tick <= at || !k.place.Awake()) {
 		k.visitAhead = nil
