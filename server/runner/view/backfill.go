@@ -28,12 +28,13 @@ type Backfill struct {
 	replaces bool
 	// donor is the view whose state the backfill may reuse, or nil.
 	donor *Task
-	// from is the version of the first step, until that step has ended, and since its Position.
+	// from holds the version that the first step reads, until that step has ended. since is that version's Position.
 	from  *views.Held[*version.Version]
 	since log.Position
-	// outdated is set when rows have left its inputs without a change since it began.
+	// outdated is set when an input has lost rows without a retraction since the backfill began, because they expired or the input was
+	// restarted. The result is then not adopted.
 	outdated bool
-	// staged has the rows, unless the backfill replaces a view.
+	// staged has the computed rows, which queries do not see until they are adopted. It is nil if replaces is set.
 	staged viewstore.Rows
 	steps  int
 	// ended is set once the view has been adopted or discarded.
@@ -62,7 +63,8 @@ func (o *Env) NewBackfill(rel *catalog.Relation, snap *catalog.Snapshot) (*Backf
 	return &Backfill{view: v, Rel: rel, Ready: make(chan error, 1)}, nil
 }
 
-// Begin gives the backfill a new task, whose first step reads the version from. It takes over that hold. donor may be nil.
+// Begin starts the backfill in the new task k. Its first step reads the version from, and Begin takes over that hold. donor is the view whose
+// state may be reused, or nil. replaces says that a running view has the same id.
 func (b *Backfill) Begin(ctx context.Context, k, donor *Task, from *views.Held[*version.Version], replaces bool) {
 	b.ctx, b.Cancel = context.WithCancel(ctx)
 	b.task, b.donor, b.replaces = k, donor, replaces
@@ -98,8 +100,8 @@ func (b *Backfill) end() {
 	b.ended, b.from, b.task.v = true, nil, nil
 }
 
-// adopt returns the view of the backfill of the step's definition, or nil when there is none with the same rows that computing the definition
-// now would produce.
+// adopt takes over the view that the backfill of the step's definition has computed. It returns nil, and discards the backfill, unless the
+// backfill has exactly the rows that computing the definition now would produce.
 func (k *Task) adopt(ctx context.Context, t *Step, b *viewstore.Batch) (*view, error) {
 	fill, rel := t.Definition.Fill, t.Definition.After
 	if fill == nil || fill.err != nil || fill.steps == 0 || fill.outdated || b == nil ||
@@ -115,7 +117,7 @@ func (k *Task) adopt(ctx context.Context, t *Step, b *viewstore.Batch) (*view, e
 	return fill.view, k.rows.Adopt(ctx, b)
 }
 
-// take takes a step. An error ends the backfill alone.
+// take runs one step of the backfill. An error ends only the backfill, and is sent to b.Ready.
 func (b *Backfill) take(t *Step) {
 	if b.err != nil || b.ended {
 		return
@@ -143,7 +145,7 @@ func (b *Backfill) take(t *Step) {
 	}
 }
 
-// fill is the first step.
+// fill is the backfill's first step, which computes the view from the version b.from.
 func (b *Backfill) fill(t *Step) error {
 	from, v := b.from, b.view
 	b.from = nil
@@ -179,7 +181,8 @@ func (b *Backfill) inheritState() error {
 	return b.view.program.Inherit(old.program)
 }
 
-// step applies later ticks.
+// step applies the ticks that came after the first step. For a replacement it also subtracts the changes of the replaced view, so that
+// view.pending stays the difference from the stored rows.
 func (b *Backfill) step(t *Step) error {
 	v := b.view
 	for _, in := range t.Inputs {
@@ -211,7 +214,7 @@ func (b *Backfill) step(t *Step) error {
 	return nil
 }
 
-// keepResult follows a step of the circuit.
+// keepResult stores the output of the circuit's last step, and evicts the state if it does not fit into memory.
 func (b *Backfill) keepResult() error {
 	v := b.view
 	if v.failed != nil {
@@ -234,7 +237,7 @@ func (b *Backfill) keepResult() error {
 	return nil
 }
 
-// keepChange is keep for the result of a step, together with what has overflowed during that step.
+// keepChange passes the output d of a step to keep, together with the output that has overflowed into view.pending during that step.
 func (b *Backfill) keepChange(d delta.Delta) error {
 	v := b.view
 	if b.replaces || v.pending == nil {

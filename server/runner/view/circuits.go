@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 )
 
-// stepCircuit steps a running circuit with the changes of a step. b is nil when the heap already contains the step.
+// stepCircuit steps a running circuit with the changes of a step, and emits its output. b is nil when the heap already contains the step.
 func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	if !v.isDue(t.To) {
@@ -37,7 +37,7 @@ func (k *Task) runQuery(ctx context.Context, t *Step, b *viewstore.Batch) error 
 		}
 		return nil
 	}
-	// The circuit asks only whether an input has changed.
+	// The circuit only needs to know whether an input has changed, so the first chunk with rows is enough.
 	deltas := changes.Deltas{}
 	for _, in := range t.findChanged(v) {
 		for i := 0; i < len(in.chunks) && deltas[in.rel.ID].Len() == 0; i++ {
@@ -84,7 +84,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	return k.emit(ctx, d, t, b)
 }
 
-// addOutput takes over a delta for the view's readers.
+// addOutput takes over a delta and queues it for the view's readers. It ignores the delta if no task reads the view.
 func (t *Step) addOutput(d delta.Delta) {
 	if d.Len() == 0 || !t.IsRead {
 		return
@@ -95,7 +95,7 @@ func (t *Step) addOutput(d delta.Delta) {
 	t.output[d.Relation] = d
 }
 
-// flushOutput makes the output so far a chunk of the view's change.
+// flushOutput passes the queued output to the changes.Buffer, as one chunk of the view's change.
 func (k *Task) flushOutput(t *Step) error {
 	output := t.output
 	t.output = nil
@@ -139,7 +139,8 @@ func (k *Task) emit(ctx context.Context, d delta.Delta, t *Step, b *viewstore.Ba
 	return nil
 }
 
-// compute fills a circuit that has no state, if the relations can be read at the end of the step. It then emits the change that is pending.
+// compute fills the circuit if it has no state and the relations can be read at the end of the step. It then emits v.pending, which has the
+// difference from the stored rows, or the output that has overflowed during the step.
 func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err error) {
 	v := k.v
 	if t.Version != nil {
@@ -162,7 +163,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 	return pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
 }
 
-// makeRoom precedes a fill, which can evict only its own state.
+// makeRoom frees memory before a fill, because a fill can evict only its own state.
 func (k *Task) makeRoom() {
 	k.Describe()
 	k.fitState(true)
@@ -194,7 +195,8 @@ func (k *Task) fillCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 	return nil
 }
 
-// emitPiece emits a piece of the change that was too large for memory, with its watermarks. The rest of the output goes with the last.
+// emitPiece emits one piece of a change that was too large for memory, together with the watermarks of its rows. Any other queued output is
+// passed on with the last piece.
 func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *Step, b *viewstore.Batch) error {
 	count := int64(0)
 	for i := range piece.Len() {
@@ -206,7 +208,7 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 		return k.emit(ctx, piece, t, b)
 	}
 	rest := t.output
-	if rest[k.v.rel.ID].Len() > 0 { // those rows came first
+	if rest[k.v.rel.ID].Len() > 0 { // The queued rows precede the piece, so emit must flush them first.
 		rest = nil
 	} else {
 		t.output = nil

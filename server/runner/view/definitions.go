@@ -49,8 +49,9 @@ func findCandidates(earlier []*catalog.Relation, view delta.RelationID) (lists [
 	return lists
 }
 
-// vacate renames the relation of snap that has taken the name of the earlier definition r, if there is one.
-func vacate(snap *catalog.Snapshot, r *catalog.Relation) (*catalog.Snapshot, error) {
+// freeName frees the name of the earlier definition r in snap: if another relation has taken that name, freeName returns a catalog in which that
+// relation is renamed.
+func freeName(snap *catalog.Snapshot, r *catalog.Relation) (*catalog.Snapshot, error) {
 	other, taken := snap.In(max(r.Database, catalog.DatabaseID)).Lookup(r.Schema, r.Name)
 	if !taken || other.ID == r.ID {
 		return snap, nil
@@ -70,7 +71,7 @@ func (k *Task) openWith(earlier []*catalog.Relation) (err error) {
 			source.Query, source.Canonical = r.Query, r.Canonical
 			continue
 		}
-		if snap, err = vacate(snap, r); err != nil {
+		if snap, err = freeName(snap, r); err != nil {
 			return err
 		}
 		version := r.Version

@@ -10,10 +10,13 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 )
 
+// This file chooses the sizes at which a circuit divides its work: into pieces, so that a large change fits into memory, and into partitions
+// by key, so that a large state can be stepped in parallel.
+
 const (
 	// A circuit takes a large change in pieces of 1/pieceShare of the views' memory.
 	pieceShare = 64
-	// A step keeps its result in memory up to 1/heldShare of what is free, since consolidating and writing it take several copies.
+	// A step keeps its result in memory up to 1/heldShare of the free memory, because consolidating and writing the result take several copies.
 	heldShare = 16
 	// partitionFrom is the size of state from which an operator is partitioned. A smaller state is quick to save, and its steps gain less
 	// from workers than the exchange of rows costs. Each partition has spare room, so the views' memory must be partitionShare times as large.
@@ -35,7 +38,8 @@ func (o *Env) circuitSizes() circuit.Sizes {
 	return cmp.Or(o.Sizes, s)
 }
 
-// withOverflow lets a step move a change that is too large for memory to v.pending. That is emitted at the end of the tick, in pieces.
+// withOverflow returns a context under which a step moves output that is too large for memory to v.pending, which can spill to disk. That
+// output is emitted in pieces at the end of the step.
 func (v *view) withOverflow(ctx context.Context) context.Context {
 	size, held := limit.Bytes(0), 2*v.o.circuitPiece()
 	if pool := v.o.Memory; pool != nil && v.o.Sizes.Piece == 0 {
@@ -53,8 +57,8 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 	}})
 }
 
-// ordinaryChange bounds the footprint of a change that is in proportion to the view, such as one that replaces all its rows, or gives a
-// partner to each row of its state.
+// ordinaryChange returns an upper bound on the size of a change that is in proportion to the view, such as a change that replaces all its
+// rows, or that gives each row of a join's state one more match.
 func (v *view) ordinaryChange() limit.Bytes {
 	const proportion, rowBytes = 4, 64
 	stored := v.o.Views.Stats(v.rel.ID)
@@ -65,7 +69,8 @@ func (v *view) ordinaryChange() limit.Bytes {
 	return proportion * size
 }
 
-// needsSmallTicks reports whether a rise in fan-out within a merged tick could stop the view, or a reader, for good.
+// needsSmallTicks reports whether few appends should be merged into a step of this view. That is so if a sudden rise in the rows that it
+// produces per input row could exhaust its memory, and so stop the view or a reader permanently.
 func (v *view) needsSmallTicks() bool {
 	return v.phase != stopped && (v.hasOrderedReader || v.isIrreplaceable()) && v.program.HoldsFanOut()
 }

@@ -48,17 +48,17 @@ func (o *Env) SharedMemory() limit.Bytes { return o.storeCache.size() }
 
 // Place is what the scheduler does for one task, during its steps.
 type Place interface {
-	// NoteCompiled says which kind of circuit a Definition has got.
+	// NoteCompiled reports that the task has compiled a Definition, and whether the view has no incremental form.
 	NoteCompiled(isRecomputed bool)
-	// LetGo lets the inputs that wait for the task go on.
+	// LetGo releases the input views that the task holds, so that they no longer wait for it.
 	LetGo()
-	// IsNewest reports whether no tick has come after a tick.
+	// IsNewest reports whether a tick is the newest.
 	IsNewest(schedule.Tick) bool
 	// FitState evicts state of any view, this one included, until all fits into memory. If that is impossible, it stops a view.
 	FitState(isHeavy bool)
 }
 
-// Neighbours are all tasks, as one of them sees them.
+// Neighbours is a task's access to the tasks of all views.
 type Neighbours interface {
 	// Find returns the task of a view in the newest catalog, or nil. List returns all tasks, each after those that it reads.
 	Find(delta.RelationID) *Task

@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// A fault is a row on which a view's query fails. The circuit reports faults and their retractions during a step, and this file stores them
+// in the heap with the view's rows. A view that skips faults stays readable without the failing rows. Otherwise queries of the view and of
+// its readers fail while it has a fault, which the relation version.Failures records.
+
 // newFaults holds the changes to a view's faults that are not in the heap yet. settleFaults writes them at the end of
 // the step.
 type newFaults struct {
@@ -78,14 +82,15 @@ func (v *view) writeFaults(b *viewstore.Batch) (unknown bool, err error) {
 	return negative > 0, err
 }
 
-// readsExpiring reports whether a stream behind the view has, or had, a retention.
+// readsExpiring reports whether a stream that the view reads, directly or not, has or had a retention.
 func (v *view) readsExpiring() bool {
 	expires := func(in *catalog.Relation) bool { return in.Kind == catalog.Stream && in.Expires() }
 	return slices.ContainsFunc(v.task.catalog.WithSources(v.rel), expires)
 }
 
-// expireFaults carries out tick.Orders.Faults. A fault ages from the first order that finds it, because the steps in which the members of a
-// cluster meet it end at different times. The fault of a result stays for as long as the view would have had its row.
+// expireFaults removes the skipped faults that tick.Orders.Faults says have expired. A fault's age counts from the first such order that
+// finds it, because the members of a cluster meet the fault in steps that end at different times. A fault in a result, such as a group, stays
+// for as long as the view would have had that result's row.
 func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 	id := k.v.rel.ID
 	until, ordered := t.Frame.Orders.Faults[id]
@@ -114,7 +119,7 @@ func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 	})
 }
 
-// hasResults reports whether an input has current rows, as opposed to events.
+// hasResults reports whether an input has rows that can change, as opposed to events that are only appended.
 func (k *Task) hasResults(id delta.RelationID) bool {
 	in, ok := k.catalog.ByID(id)
 	return ok && !in.OnlyAdds()
@@ -136,7 +141,8 @@ func (k *Task) settleFaults(t *Step, b *viewstore.Batch) (again bool, err error)
 	b.ChangesFaults = true
 	wasComputed := v.faults.all
 	unknown, err := v.writeFaults(b)
-	// An earlier release computed a result from a row that now fails. That result is still stored.
+	// The circuit has retracted a fault that the heap never had: an earlier release computed a result from a row that now fails. That result is
+	// still stored, so the view is computed again.
 	if err != nil || !unknown || wasComputed || k.preservesHistory(v) {
 		return false, err
 	}
@@ -145,7 +151,7 @@ func (k *Task) settleFaults(t *Step, b *viewstore.Batch) (again bool, err error)
 	return t.isReadable(), nil
 }
 
-// mayChangeFailure reports whether a view that the view reads may have got or lost its faults in a step.
+// mayChangeFailure reports whether an input view may have begun or ceased to fail during a step.
 func (k *Task) mayChangeFailure(t *Step) bool {
 	return slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Outcome != nil }) && k.o.Views.ChangedSince(version.Failures, t.From)
 }
@@ -185,7 +191,8 @@ func (k *Task) noteFailing(t *Step, b *viewstore.Batch) error {
 	return err
 }
 
-// findFailingInput returns the Failing.Origin of the first input that has one at the end of a step. The inputs may be further by now.
+// findFailingInput returns the Failing.Origin of the first input that is failing at the end of a step, or 0. It reads the heap as of that
+// Position, because the inputs may have advanced since.
 func (k *Task) findFailingInput(t *Step) (delta.RelationID, error) {
 	now, err := k.o.Views.Snapshot()
 	if err != nil {

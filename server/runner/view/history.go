@@ -14,19 +14,23 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// When rows expire from a view's inputs, the view keeps the results that it has computed from them. Such a view preserves history, and a fill
+// from the remaining input would lose rows. This file decides, when a circuit is empty, which stored rows must be kept, and fills the circuit
+// so that it continues from them.
+
 // origin is the reason why a view has no state.
 type origin uint8
 
 const (
-	// stateLost: the view has stopped, or the server has started without a checkpoint of it. It may have missed ticks.
+	// stateLost means that the view has stopped, or that the server has started without a checkpoint of it. It may have missed ticks.
 	stateLost origin = iota
-	// created: the view is new and has no rows yet.
+	// created means that the view is new and has no rows yet.
 	created
-	// replaced: the view's query, or the query of a finer tier that it reads, changed while the view was running.
+	// replaced means that the view's query, or the query of a finer tier that it reads, changed while the view was running.
 	replaced
-	// replacedStopped: the view's query changed while the view was stopped.
+	// replacedStopped means that the view's query changed while the view was stopped.
 	replacedStopped
-	// rebased: the finer tier that the view reads was just computed again.
+	// rebased means that the finer tier which the view reads was just computed again.
 	rebased
 )
 
@@ -106,7 +110,7 @@ func (v *view) beginContinuing(t *Step, from *viewstore.Reading) error {
 	return v.program.Continue(from.Expiry, gap)
 }
 
-// computeRest is compute for a view that goes on from stored rows.
+// computeRest fills the circuit after beginContinuing, and yields the rows that the kept rows do not cover.
 func (v *view) computeRest(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
 	v.program.Kept(from.Expiry, v.hadFaults)
 	// A fault would make the stored rows unreadable, although they can be read now. So a failing row is an error here,

@@ -13,8 +13,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A circuit usually takes all changes of a step at once. A change that is too large for that is given in parts, and the step ends with the
-// last.
+// This file feeds a step's changes to the circuit. The changes.Buffer has them as chunks, and a circuit usually takes all chunks of a step at
+// once. A change that is too large for that is fed in parts. Only the last part advances the circuit's Position.
 
 // changedInput is an input of a view with its chunks in one step.
 type changedInput struct {
@@ -39,14 +39,14 @@ func (t *Step) findChanged(v *view) (list []changedInput) {
 		for _, c := range chunks {
 			size, parts = size+c.Bytes, parts || c.Part
 		}
-		// The source bounds the ticks that may be merged, but not what a view makes of them.
+		// The source bounds the size of the ticks that one step merges, but not the size of the output that an input view produces from them.
 		grown := rel.Kind == catalog.MaterializedView && len(chunks) > 1 && size > v.o.QueueBytes() && !v.program.DependsOnOrder()
 		list = append(list, changedInput{rel, chunks, parts || grown})
 	}
 	return list
 }
 
-// HasRows reports whether an input of a view has rows in the step.
+// hasRows reports whether an input of a view has rows in the step.
 func (t *Step) hasRows(v *view) bool {
 	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return t.task.o.Changes.CountRows(id, t.Ticks.From, t.Ticks.To) > 0 })
 }
@@ -69,7 +69,7 @@ func (k *Task) hasNoInput(t *Step, v *view) (bool, error) {
 	return true, nil
 }
 
-// moment returns the moment of a circuit's step to a Position, which is the end of the step or, for a part of it, its start.
+// moment returns the time and the related context for one step of the circuit. to is t.To, or t.From for any part but the last.
 func (t *Step) moment(to delta.Position) ivm.Moment {
 	m := t.Frame.Moment
 	if to != t.To {
@@ -87,7 +87,8 @@ func (t *Step) moment(to delta.Position) ivm.Moment {
 	return m
 }
 
-// heldProgram is an ivm.Running for the views that wait for the step.
+// heldProgram returns the program of a running input view that this step holds, or nil. A held view waits for the step, so its state may be
+// inspected. heldProgram is an ivm.Running.
 func (t *Step) heldProgram(id delta.RelationID) *ivm.Program {
 	for _, in := range t.Inputs {
 		if in.Relation == id && in.Held && in.Outcome.Running {
@@ -100,8 +101,8 @@ func (t *Step) heldProgram(id delta.RelationID) *ivm.Program {
 // errNotRunning ends the parts of a step in which the view has stopped or lost its state.
 var errNotRunning = errors.New("the view is no longer running")
 
-// feed steps a view's circuit with the changes of its inputs. After each part, and after the last, it calls took, which finds the result in
-// v.stepping.
+// feed steps a view's circuit with the changes of its inputs, in several parts if they are large. After each part it calls took, which finds
+// the result in v.stepping.
 func (t *Step) feed(ctx context.Context, v *view, took func(last bool) error) error {
 	inputs := t.findChanged(v)
 	appends := 0
@@ -144,7 +145,7 @@ func unlessStopped(err error) error {
 	return err
 }
 
-// feedExpiry takes the parts in which a tier hides the expired groups that it has on disk.
+// feedExpiry steps a tier without input until it has hidden the expired groups that are in its evicted state.
 func (t *Step) feedExpiry(v *view, run func(changes.Deltas, delta.Position, ivm.Moment) error) error {
 	if v.store == nil {
 		return nil
@@ -160,7 +161,8 @@ func (t *Step) feedExpiry(v *view, run func(changes.Deltas, delta.Position, ivm.
 	return nil
 }
 
-// addInput adds consecutive chunks of one relation to deltas, without the rows that its route keeps from the view.
+// addInput adds consecutive chunks of one relation to deltas. It leaves out the rows that the view's filter would drop, where routes knows
+// them.
 func (t *Step) addInput(deltas changes.Deltas, v *view, chunks []*changes.Chunk) error {
 	j, err := t.task.o.Changes.Join(chunks)
 	if err != nil {
@@ -177,8 +179,9 @@ func (t *Step) addInput(deltas changes.Deltas, v *view, chunks []*changes.Chunk)
 	return nil
 }
 
-// feedParts passes on the chunks of the large inputs in their order, and returns what is left for the end of the step. That is the last
-// chunk of each, unless a temporal join must see its whole table before the first event.
+// feedParts feeds the chunks of the large inputs one at a time, those of append-only inputs last, and returns the chunks that are left for the
+// last part. That is the last chunk of each large input and all of each small one, unless a temporal join must see its whole table before the
+// first event.
 func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Deltas) error) (rest []changedInput, _ error) {
 	eventsInParts := slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge && in.rel.OnlyAdds() })
 	for _, events := range []bool{false, true} {
@@ -209,7 +212,8 @@ func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Delta
 	return rest, nil
 }
 
-// describeChange returns what an input may do in a step with parts. A view's chunks may have rows that existed only within its own step.
+// describeChange returns what kind of change an input has in a step with several parts. The chunks of an input view may have rows that
+// existed only within that view's own step.
 func describeChange(inputs []changedInput, id delta.RelationID) circuit.Change {
 	i := slices.IndexFunc(inputs, func(in changedInput) bool { return in.rel.ID == id })
 	switch {

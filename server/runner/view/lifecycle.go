@@ -17,7 +17,7 @@ type lifePhase uint8
 const (
 	// empty says that the circuit has no state. The next step that can read the inputs computes it.
 	empty lifePhase = iota
-	// awaitingParts is empty for a second stage that must wait for the partial results of the shards.
+	// awaitingParts is like empty, for a staged view that must wait for the partial results of the shards.
 	awaitingParts
 	// running says that the circuit has its state, and takes each step.
 	running
@@ -31,13 +31,13 @@ type role uint8
 const (
 	// serving is the role of the view that statements read.
 	serving role = iota
-	// backfilling is that of a view whose definition is not in the log yet.
+	// backfilling is the role of a view whose definition is not in the log yet.
 	backfilling
-	// verifying is that of a view which is computed only to be compared or tried.
+	// verifying is the role of a view that is computed only to be compared with the stored rows, or as a trial.
 	verifying
 )
 
-// start follows the filling or the restoring of an empty circuit.
+// start marks the view as running, once its empty circuit has been filled or restored.
 func (v *view) start() { v.phase = running }
 
 // stop ends the maintenance of the view.

@@ -27,10 +27,13 @@ func (v *view) releaseMemory() {
 	v.account.Close()
 }
 
-// memoryUse is what other goroutines know of a task's memory, as of its last step.
+// memoryUse is what other goroutines know of a task's memory, as of its last step. The sizes are in bytes.
 type memoryUse struct {
+	// State is the state in memory, Evictable the part that Evict would free, and Releasable what Suspend would free. Worked and Loaded are
+	// view.worked and view.loaded.
 	State, Evictable, Releasable, Worked, Loaded atomic.Int64
-	Evicted, Spared, Partitioned                 atomic.Bool
+	// Evicted says that some state is on disk. Spared is the result of isSpared. Partitioned says that the circuit has partitioned operators.
+	Evicted, Spared, Partitioned atomic.Bool
 	// needsSmallTicks belongs to the task's owner.
 	needsSmallTicks bool
 }
@@ -75,9 +78,9 @@ func (v *view) relieve(ctx context.Context) (again bool) {
 	return v.overdraw(isLast) || !isLast && ctx.Err() == nil
 }
 
-// overdraw lets a step exceed the pool if the step would fit when it ran alone, and reports whether it has done so. It refuses if the
-// step is already exempt. Once the pool is exceeded by a quarter, only the last step that could still run may do so, since the others
-// would otherwise get their memory only by its failure.
+// overdraw lets a step exceed the pool if the step would fit when it ran alone, and reports whether it has done so. It refuses if the step
+// may exceed the pool already. Once the pool is exceeded by a quarter, it allows only the last step that could still run (isLast), because
+// the other steps would otherwise get their memory only when that step fails.
 func (v *view) overdraw(isLast bool) bool {
 	a := &v.account
 	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0)

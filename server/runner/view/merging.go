@@ -47,7 +47,7 @@ func (m *merging) Limit() int64 {
 
 func (m *merging) Grow() { m.records.Store(min(m.Limit()+m.Limit()/8, math.MaxInt32)) }
 
-// countSmall says that one more view needs small steps, or one less.
+// countSmall counts one more view that needs small steps, or one fewer.
 func (m *merging) countSmall(more bool) {
 	if more {
 		m.small.Add(1)

@@ -14,20 +14,21 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Outcome is what the readers of a view know of it, from the end of a step on.
+// Outcome describes a view to the tasks that read it. It is valid from the end of the step to Tick until the view's next Outcome, so a reader
+// that is behind sees the view as it was at the reader's own tick.
 type Outcome struct {
 	Tick schedule.Tick
 	Rel  *catalog.Relation
-	// Program is nil if the view has stopped, and compiled only if its query does not compile. Only a task that holds this one may look at
-	// their state.
+	// Program is nil if the view has stopped. compiled is the same program even then, and is nil only if the query does not compile. Only a
+	// task that holds this view (schedule.Input.Held) may inspect the program's state.
 	Program, compiled *ivm.Program
 	// Running says that the circuit has its state.
 	Running bool
-	// gap is 0 if the stored rows are up to date.
+	// gap says why the stored rows are out of date, and is 0 if they are up to date.
 	gap heap.Cause
 	// unrecorded says that the changes which a replay reads from the heap do not suffice for the readers.
 	unrecorded bool
-	// Broken and readable are those of version.State.
+	// Broken and readable have the meaning of the fields of version.State.
 	Broken   error
 	readable bool
 	// filled is set if the step has computed the view in a way that concerns its readers.
@@ -43,7 +44,7 @@ func (k *Task) SetLatest(o *Outcome) { k.newest.Store(o) }
 // ConcernsReaders reports whether the view's readers may have to be computed again at the end of the step.
 func (o *Outcome) ConcernsReaders() bool { return o.filled != nil }
 
-// conclude describes the view after a step, and adds it to the step's version.
+// conclude sets the step's Result, and adds the view to the step's version. An Outcome that equals the previous one is left out.
 func (k *Task) conclude(t *Step) error {
 	o, err := k.describeOutcome(t)
 	if err != nil {
@@ -110,7 +111,7 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	return o, err
 }
 
-// showsSeenTimes reports whether other shards read how far the view's time has come.
+// showsSeenTimes reports whether other shards read how far the view's event time has advanced.
 func (v *view) showsSeenTimes() bool { return v.rel.SharedTime || v.rel.Final && v.rel.Spread != nil }
 
 // describeState returns the view's State, which is the same object for as long as it does not change.

@@ -17,7 +17,7 @@ func (o *Env) NewTask(place Place) *Task {
 	return k
 }
 
-// Open compiles a view that exists at the start. Restore and SettleStart follow, each for all views in turn.
+// Open compiles a view that exists when the server starts. The caller then calls Restore for all views, and then SettleStart for all views.
 func (k *Task) Open(rel *catalog.Relation, snap *catalog.Snapshot) error {
 	k.v, k.catalog = &view{task: k}, snap
 	if err := k.takeStored(rel); err != nil {
@@ -28,7 +28,7 @@ func (k *Task) Open(rel *catalog.Relation, snap *catalog.Snapshot) error {
 	return nil
 }
 
-// SettleStart gives a Result to a step that goes nowhere, after the view was loaded or divided.
+// SettleStart sets the Result of t, an empty step, so that the view is known to others after it was loaded or divided among shards.
 func (k *Task) SettleStart(t *Step) (err error) {
 	t.task = k
 	k.classify(t.Frame.Catalog, t.Frame.Ordered)
@@ -90,8 +90,9 @@ func (k *Task) Release() bool {
 // Close deletes the evicted state of a released view.
 func (k *Task) Close() { k.v.closeStore() }
 
-// A query fills a mirror in turns, between which the view takes its steps. A turn lasts as long as the last step did, between leastFillTurn
-// and mostFillTurn, so that a busy view gives steps and filling about equal time.
+// A mirror is a copy of a view by column, for the analytical engine. A query fills it in turns, between which the view takes its steps. A
+// turn lasts as long as the last step did, between leastFillTurn and mostFillTurn, so that a busy view gives steps and filling about equal
+// time.
 const (
 	leastFillTurn = 5 * time.Millisecond
 	mostFillTurn  = 100 * time.Millisecond

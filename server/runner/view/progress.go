@@ -11,12 +11,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A view that only adds rows stores its progress with them, and an empty circuit goes on from there: see sql/ivm/DESIGN.md.
+// A view that only adds rows must neither repeat nor skip a row when it loses its circuit or its query is replaced. It therefore stores its
+// progress with its rows: its watermarks, and the events on which it has failed. An empty circuit resumes from that progress. See "Going on
+// from stored progress" in sql/ivm/DESIGN.md.
 
-// newest selects the progress that belongs to the newest rows.
+// newest is the zero Position, under which the heap has the progress that belongs to the view's newest rows.
 var newest log.Position
 
-// saveProgress ends a step. b is nil when the heap already contains the step.
+// saveProgress writes the view's progress at the end of a step. b is nil when the heap already contains the step.
 func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 	v, id := k.v, k.v.rel.ID
 	if !v.isRunning() {
@@ -46,7 +48,7 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 	return p.WriteTimes(b, id, newest)
 }
 
-// saveStop notes the first step that the view has not completed.
+// saveStop marks the stored progress as interrupted, in the first step that the view has not completed.
 func (k *Task) saveStop(t *Step, b *viewstore.Batch) error {
 	if b == nil {
 		return nil
@@ -60,15 +62,15 @@ func (k *Task) saveStop(t *Step, b *viewstore.Batch) error {
 	return p.WriteTimes(b, k.v.rel.ID, newest)
 }
 
-// stopAt ends the progress of the view rel before a step, unless it has ended earlier.
+// stopAt records in p that the view rel has taken its input only up to the start of a step, unless p has an earlier end already.
 func (k *Task) stopAt(p *viewstore.Progress, t *Step, rel *catalog.Relation) {
 	if p.At.IsZero() {
 		p.At, p.Failing = t.From, !rel.SkipsFaults() && k.o.hasFaults(rel.ID)
 	}
 }
 
-// handOver gives the task's new view the progress of the view that it replaces. A definition of an earlier release gets it only where
-// that release lost no event either.
+// handOver gives the task's new view the progress of the view that it replaces. A definition that an earlier release has written gets the
+// progress only in the cases in which that release lost no event either.
 func (k *Task) handOver(t *Step, old *view, b *viewstore.Batch) error {
 	v := k.v
 	p, err := viewstore.ReadTimes(k.o.Views, old.rel.ID, newest)
@@ -95,7 +97,7 @@ func (k *Task) handOver(t *Step, old *view, b *viewstore.Batch) error {
 	return p.WriteTimes(b, v.rel.ID, newest)
 }
 
-// findProgress returns what the view's empty circuit can go on from in a step, or nil.
+// findProgress returns the stored progress from which the view's empty circuit can resume in a step, or nil.
 func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Reading) (*resumption, error) {
 	v := k.v
 	if !v.program.Resumable() || v.rel.Staged() || v.origin != stateLost && t.Definition == nil && v.rel.Semantics < catalog.WatermarkSemantics {
@@ -124,8 +126,9 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 	return r, p.ReadEvents(source, v.rel.ID)
 }
 
-// countMissed is Reading.CountAfter for a progress. The rows with which a new input view begins stand for earlier events, although only a
-// backfill dates them before the definition. A follower and a replay have no backfill.
+// countMissed counts the rows that the input in has received after the progress p, and reports whether some are lost. The first rows of a new
+// input view do not count, because they stand for earlier events. They must be excluded here because only a backfill dates them before the
+// view's definition, and a follower and a replay have no backfill.
 func countMissed(ctx context.Context, from *viewstore.Reading, in *catalog.Relation, p *viewstore.Progress) (count int, lost bool, _ error) {
 	after := p.At
 	if in.AppendOnly && !p.Interrupted {
@@ -140,16 +143,17 @@ func countMissed(ctx context.Context, from *viewstore.Reading, in *catalog.Relat
 	return from.CountAfter(ctx, in, after)
 }
 
-// resumption is a progress with what the inputs have got since. missed, lost and empty are those of ivm.Resumption.
+// resumption is a stored progress, together with what the inputs have received since. missed, lost and empty become the fields of
+// ivm.Resumption with those names.
 type resumption struct {
 	*viewstore.Progress
 	missed      map[delta.RelationID]int
 	lost, empty bool
 }
 
-// prefers reports whether a view that could be computed again resumes instead, because only its progress has its watermarks. It does not
-// if that would make it forget a fault.
-func (k *Task) prefers(t *Step, r *resumption) bool {
+// prefersResuming reports whether a view that could be computed again should resume from r instead, because only its progress has its
+// watermarks. It does not resume if that would make it forget a fault.
+func (k *Task) prefersResuming(t *Step, r *resumption) bool {
 	v := k.v
 	if v.origin != stateLost || r.Redefined || r.lost || t.lostState {
 		return false

@@ -89,14 +89,14 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	return k.handOver(t, old, b)
 }
 
-// takeStored reads what the heap has of a view whose id is new to the task.
+// takeStored opens the stored rows of a view whose id is new to the task, and reads the interval in which they are out of date, if any.
 func (k *Task) takeStored(rel *catalog.Relation) (err error) {
 	k.rows = k.o.Store.Rows(rel)
 	k.unknown, err = k.o.Views.LastingUnknown(rel.ID)
 	return err
 }
 
-// noteCompiled follows the compilation of each definition.
+// noteCompiled tells the scheduler that a definition has been compiled. It must be called once for each definition.
 func (k *Task) noteCompiled() { k.place.NoteCompiled(k.v.broken == nil && k.v.isRecomputed()) }
 
 // open gives the view an empty circuit for the definition rel, or stops it if the query cannot be compiled. compute fills the circuit in the
@@ -114,7 +114,8 @@ func (k *Task) open(rel *catalog.Relation) {
 	}
 }
 
-// adapt prepares the view for a step: it follows what has happened to the views around it.
+// adapt prepares the view for a step. It empties the circuit if a retry is due, or if the changes of an input are not enough to update it,
+// and it updates what depends on other relations.
 func (k *Task) adapt(t *Step, b *viewstore.Batch) {
 	v := k.v
 	readable := b != nil && t.isReadable()
@@ -141,7 +142,7 @@ func (k *Task) isReopenedBy(t *Step) bool {
 	return k.mustRetry(t) || t.readsUnrecorded(k.v) || slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.filledAt(t) != nil })
 }
 
-// classify updates what depends on the other relations of a catalog.
+// classify updates the view's properties that depend on other relations, whenever the catalog has changed.
 func (k *Task) classify(snap *catalog.Snapshot, ordered map[delta.RelationID]bool) {
 	v := k.v
 	if v.classified == snap {

@@ -10,19 +10,24 @@ import (
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 )
 
-// readsUnrecorded reports whether a view reads one without a running circuit, whose changes recall cannot supply. The heap lacks the expired
-// buckets of a tier.
+// After a crash the stores are at different Positions, so a view's stored rows may be ahead of the step that is replayed. This file handles
+// such steps: it supplies the view's changes from its store (emitStoredChanges), and fills its circuit without writing rows again (refill).
+
+// readsUnrecorded reports whether v reads a view that has no running circuit, and whose changes emitStoredChanges cannot supply. That
+// concerns a tier, because the heap lacks its expired buckets.
 func (t *Step) readsUnrecorded(v *view) bool {
 	return slices.ContainsFunc(t.Inputs, func(in Input) bool {
 		return in.Outcome != nil && in.Outcome.unrecorded && slices.Contains(v.inputs, in.Relation)
 	})
 }
 
-// recall gives the readers of a view without a running circuit the changes that its stored rows have in a replayed step.
-func (k *Task) recall(t *Step) error {
+// emitStoredChanges passes a view's changes to its readers in a replayed step in which its circuit is not running. It reads the changes from
+// the view's stored rows, which already include the step.
+func (k *Task) emitStoredChanges(t *Step) error {
 	t.output = nil
 	k.o.Changes.Revoke(k.v.rel.ID, t.Ticks.To)
-	// Only the last restart is known, and this definition may have caused an earlier one.
+	// A restart replaces all rows of an append-only view. Only the last restart is recorded, so a definition before it is assumed to have
+	// caused a restart too.
 	if restarted := k.rows.Restarted(); restarted == t.To || t.Definition != nil && t.To.Less(restarted) {
 		t.noteFilled(k.v, true)
 	}
@@ -45,14 +50,15 @@ func (k *Task) recall(t *Step) error {
 //
 // Streams and append-only views do not expire between such a definition and the checkpoint that follows it.
 
-// isDefinedIn reports whether a step has emptied the circuit of the view, and can fill it again even if the step is not readable.
+// isDefinedIn reports whether a definition in this step has emptied the view's circuit, and the circuit can be filled again even if the step
+// is not readable.
 func (k *Task) isDefinedIn(t *Step) bool {
 	v := k.v
 	return v.isEmpty() && !v.isRecomputed() && v.agreed == t.To && t.Version != nil
 }
 
-// refill fills the circuit of a view whose rows the heap has for the step. If they are not the rows that the circuit gives, as after a
-// computation that has failed, or if the view has stopped later, the view has lost its state.
+// refill fills the circuit of a view whose rows the heap already has for the step. The circuit is emptied again, so that the view has lost
+// its state, if it computes other rows than those stored, as after a failed computation, or if the view has stopped later.
 func (k *Task) refill(ctx context.Context, t *Step) error {
 	v := k.v
 	lost, err := k.o.Views.WasLost(v.rel.ID, t.To)
@@ -94,7 +100,8 @@ func (k *Task) refill(ctx context.Context, t *Step) error {
 	return nil
 }
 
-// failFill is fail for the computation of a view. One that a replay cannot compute in the past is computed at the next readable step.
+// failFill handles the error of a fill as fail does, with one exception: if a replay can no longer read the inputs as of the step, the view
+// is computed at the next readable step instead.
 func (k *Task) failFill(ctx context.Context, err error) error {
 	if !errors.Is(err, viewstore.ErrPastLost) {
 		return k.fail(ctx, err)

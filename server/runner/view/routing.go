@@ -74,7 +74,7 @@ func (r *routes) remove(p *ivm.Program) {
 	}
 }
 
-// find returns the route of a selection, or nil. A lone view applies its filter as fast itself.
+// find returns the route for a selection's column, or nil if fewer than two views select by it. A single view is as fast with its own filter.
 func (r *routes) find(s *ivm.Selection) *route {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -99,7 +99,7 @@ func (r *routes) find(s *ivm.Selection) *route {
 	return g.route
 }
 
-// selectRows returns the rows of a change that a program must see. routed is false if it should take all.
+// selectRows returns the indexes of the rows of a change that a program must see. routed is false if the program should take all rows.
 func (r *routes) selectRows(j *changes.Joined, p *ivm.Program, s *ivm.Selection) (rows []int32, routed bool) {
 	route, d := r.find(s), j.Deltas[s.Relation]
 	if route == nil {
@@ -116,8 +116,8 @@ func (r *routes) selectRows(j *changes.Joined, p *ivm.Program, s *ivm.Selection)
 	return divided[index], true
 }
 
-// divide returns the rows of each program, or nil if it cannot tell. A NULL may reach the views of the value that stands in its place, whose
-// filters drop it.
+// divide returns the indexes of the rows that each program selects, or nil if it cannot tell. A NULL may be sent to the views that select the
+// value in its slot of the Arrow array, and their filters then drop it.
 func (r *route) divide(d delta.Delta, column int) [][]int32 {
 	if d.Len() == 0 || column >= int(d.Rows.NumCols()) {
 		return nil

@@ -26,16 +26,18 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A new shard may begin with the stores of a larger shard, its parent. Before its first tick it gives up what belongs to its siblings.
-// A circuit's state cannot be taken apart, so each sharded view is divided in one of these ways.
+// inheritance is the way in which a sharded view is divided when its shard is split. Each new shard, a child, begins with the stores of the
+// larger shard, its parent. Before its first tick the child removes what belongs to its siblings. A circuit's state cannot be taken apart, so
+// the state is computed again, kept whole by every child, or kept whole by one child, the heir.
 type inheritance uint8
 
 const (
-	// computeAgain: the view's rows follow from the stored rows of its inputs.
+	// computeAgain is for a view whose rows follow from the stored rows of its inputs.
 	computeAgain inheritance = iota
-	// byKey: every child keeps the state, and emits only the rows of its own keys.
+	// byKey means that every child keeps the state, and emits only the rows of its own keys.
 	byKey
-	// toHeir: the view is right for any division of the events. One child keeps the state, and the others begin without events.
+	// toHeir is for a view that is correct however the events are divided. The heir keeps the state, and the other children begin without
+	// events.
 	toHeir
 )
 
@@ -81,7 +83,8 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 	return ways, nil
 }
 
-// lacksEvents is ivm.Program.Lacks for a running view, whose plan may be older than the retention of its inputs.
+// lacksEvents reports whether rows that a running view has read have expired from its inputs. ivm.Program.Lacks alone is not enough, because
+// the view's plan may be older than the retention of its inputs.
 func lacksEvents(v *view, from *viewstore.Reading) bool {
 	return v.program.Lacks(from.Expiry) || slices.ContainsFunc(v.inputs, func(id delta.RelationID) (some bool) {
 		if in, ok := from.Catalog.ByID(id); ok && in.Expires() && in.OnlyAdds() {
@@ -91,7 +94,8 @@ func lacksEvents(v *view, from *viewstore.Reading) bool {
 	})
 }
 
-// findHeirObstacle says why the heir cannot give up the rows of a view's inputs that move to its siblings, which may retract them later.
+// findHeirObstacle returns the reason why the heir cannot keep a view's state, or "". The heir must be able to retract the input rows that
+// move to its siblings, because the siblings may retract those rows later.
 func (o *Env) findHeirObstacle(v *view, ways map[delta.RelationID]inheritance) string {
 	for _, id := range v.inputs {
 		k := o.Neighbours.Find(id)
@@ -119,7 +123,8 @@ func (o *Env) withColumns(from viewstore.Reading, fn func(viewstore.Reading) err
 	return errors.Join(fn(from), columns.Close())
 }
 
-// CheckSplit fails if the idle views could not be divided among smaller shards. uneven is that of log.Split. Errors: 0A000.
+// CheckSplit fails if the views, which must be idle, could not be divided among smaller shards. uneven reports that one child would inherit
+// the whole state of some view. Errors: 0A000.
 func (o *Env) CheckSplit(snap *catalog.Snapshot, now time.Time) (uneven bool, err error) {
 	err = o.withColumns(viewstore.Reading{Catalog: snap, Now: now}, func(from viewstore.Reading) error {
 		ways, err := o.planSplit(&from)
@@ -161,7 +166,7 @@ func (o *Env) BeginDivision(ctx context.Context, from viewstore.Reading, to log.
 	})
 }
 
-// Divide divides one sharded view, after the views that it reads. t is a step that goes nowhere.
+// Divide divides one sharded view. The views that it reads must have been divided before. t is an empty step.
 func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
 	v := k.v
 	t.task = k
@@ -189,7 +194,7 @@ func (d *Division) keepsAll(v *view) bool {
 	return d.ways[v.rel.ID] == toHeir && d.o.Split.Heir(d.o.Shard)
 }
 
-// divideRows may leave a change of the stored rows in view.pending.
+// divideRows reduces the view to this shard's rows. It may leave a change of the stored rows in view.pending.
 func (d *Division) divideRows(ctx context.Context, k *Task, t *Step) error {
 	v := k.v
 	how := d.ways[v.rel.ID]
@@ -199,7 +204,7 @@ func (d *Division) divideRows(ctx context.Context, k *Task, t *Step) error {
 	case how != byKey && !v.rel.AppendOnly:
 		return d.compute(ctx, k, t, func(from *viewstore.Reading) error { return v.compare(ctx, from) })
 	}
-	// Rows that show the shard key follow it. An append-only view gets its other rows again.
+	// If the rows have the shard key as a column, each stays in the shard of its key. Any other append-only view is computed again.
 	var keep func(arrow.Record, int) bool
 	store := func(change delta.Delta) error { return k.rows.Write(ctx, k.batch, change) }
 	if v.rel.Spread.Partitions > 0 && v.isRunning() {
@@ -256,7 +261,8 @@ func (d *Division) writePending(ctx context.Context, k *Task) error {
 	})
 }
 
-// passToReaders makes the views that keep all their state give up the rows that their input loses.
+// passToReaders passes a change of a divided view to the readers that keep all their state, so that they retract the rows which their input
+// loses.
 func (d *Division) passToReaders(ctx context.Context, change delta.Delta) error {
 	for _, k := range d.o.Neighbours.List() {
 		reader := k.v
@@ -280,7 +286,7 @@ func (d *Division) passToReaders(ctx context.Context, change delta.Delta) error 
 	return nil
 }
 
-// ownsRow is owns for whole rows of a view that shows the shard key.
+// ownsRow returns a function that reports whether a row belongs to this shard, for a view that has the shard key as a column.
 func (o *Env) ownsRow(rel *catalog.Relation) func(rec arrow.Record, i int) bool {
 	owns, key := o.owns(rel), rel.Spread.Key
 	return func(rec arrow.Record, i int) bool {
@@ -288,7 +294,7 @@ func (o *Env) ownsRow(rel *catalog.Relation) func(rec arrow.Record, i int) bool 
 	}
 }
 
-// owns returns the test whether a row is this shard's, by the value of its relation's shard key.
+// owns returns a function that reports whether a value of the relation's shard key belongs to this shard.
 func (o *Env) owns(rel *catalog.Relation) func(key row.Value) bool {
 	column, placement := rel.Placement()
 	return func(key row.Value) bool {

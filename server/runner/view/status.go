@@ -22,7 +22,8 @@ type flow struct {
 	// goroutine may load them.
 	read, total atomic.Int64
 	changes     int64
-	// usage is the time of all steps, and last the duration of the last. workingSince is the start of a running step, or nil. Any goroutine may load workingSince.
+	// usage is the time taken by all steps, and last the duration of the last step. workingSince is the start of the running step, or nil. Any
+	// goroutine may load workingSince.
 	usage        circuit.Usage
 	steps        int64
 	last         time.Duration
@@ -143,7 +144,7 @@ func (d *described) measure(now time.Time) []ivm.Activity {
 // IsStale reports whether the view has changed since Describe. Any goroutine may call it, and likewise Status and Explain.
 func (k *Task) IsStale() bool { return k.status.stale.Load() }
 
-// Status returns the view as of the last Describe. ok is false if the task had none.
+// Status returns the view's status as of the last Describe. ok is false if the task had no view then.
 func (k *Task) Status() (_ version.Status, ok bool) {
 	last := k.status.described.Load()
 	if last == nil {
@@ -155,7 +156,7 @@ func (k *Task) Status() (_ version.Status, ok bool) {
 	return d.Status, true
 }
 
-// Explain is Status for the text of EXPLAIN.
+// Explain returns the text of EXPLAIN for the view as of the last Describe. ok is false if the task had no view then.
 func (k *Task) Explain() (text string, ok bool) {
 	last := k.status.described.Load()
 	switch {

@@ -22,20 +22,20 @@ import (
 type Frame struct {
 	At      log.Position
 	Catalog *catalog.Snapshot
-	// Moment has no Appends.
+	// Moment is the time of the tick. Its Appends are left out, because they are in the changes.Buffer under Arrivals.
 	Moment ivm.Moment
 	Orders tick.Orders
 	// Arrival is the time, in Unix microseconds, from which the rows that views append in the tick age.
 	Arrival int64
-	// Expirations are those of append-only views. No step passes a frame that has some.
+	// Expirations are the expirations of rows of append-only views. Every step ends at a frame that has some.
 	Expirations []columnar.RelationChange
 	// Ordered has the views that a final view or a temporal join reads, directly or not.
 	Ordered map[delta.RelationID]bool
-	// Erasures are those of a tick that changes no other definitions than those of materialized views.
+	// Erasures are the tick's erasures of keys. They are set only if the tick changes no definitions other than those of materialized views.
 	Erasures []*catalog.Erasure
-	// Merged is Tick.Merged.
+	// Merged says that the tick has several appends.
 	Merged bool
-	// Past says that some store is ahead of the tick.
+	// Past says that the tick is replayed and some store is already ahead of it.
 	Past bool
 }
 
@@ -62,7 +62,8 @@ type Step struct {
 	Result
 
 	task *Task
-	// reprieve is the same in all parts of the step, so that buckets of a tier expire in the first.
+	// reprieve caches ivm.Moment.Reprieve. It must be the same in all parts of the step, so that the buckets of a tier expire in the first
+	// part.
 	reprieve    time.Time
 	hasReprieve bool
 	// output is the part of the view's change that is not in the changes.Buffer yet.
@@ -82,11 +83,11 @@ type Result struct {
 	// Outcome and State are nil if they have not changed.
 	Outcome *Outcome
 	State   *version.State
-	// Wrote says that earlier snapshots lack something of the view.
+	// Wrote says that the step has changed the view's store, so that earlier snapshots of the stores are out of date for the view.
 	Wrote bool
 	// IsSaved says that a replay can compute the step's definition at any later tick, so that it needs no checkpoint.
 	IsSaved bool
-	// Timed is Task.IsTimed, and Quiet is for how long such a view needs only the ticks that concern it.
+	// Timed says that the view needs ticks that change none of its inputs. Quiet is how long it can do without such ticks, or 0.
 	Timed bool
 	Quiet time.Duration
 }
@@ -122,7 +123,8 @@ func (t *Step) outcomeOf(id delta.RelationID) *Outcome {
 // Input is a relation that a step reads.
 type Input struct {
 	Relation delta.RelationID
-	// Outcome is that of a view at the end of the step, and nil for other relations. Held is schedule.Input.Held.
+	// Outcome describes an input view at the end of the step, and is nil for other relations. Held says that the view waits for this step,
+	// which may therefore inspect its state.
 	Outcome *Outcome
 	Held    bool
 }
@@ -143,10 +145,12 @@ func (d *Definition) ID() delta.RelationID {
 	return d.After.ID
 }
 
-// Arrivals is the relation under which the changes.Buffer has the order of the appends to streams with a watermark. No object has its id.
+// Arrivals is a pseudo-relation in the changes.Buffer, which has the order of the appends to streams with a watermark. No catalog object has
+// this id.
 const Arrivals delta.RelationID = 1<<28 - 1
 
-// Announce wakes the readers that wait for the view. Those of a view that is gone must look again too.
+// Announce wakes the queries that wait for the view at the step's version. It also wakes those that wait for a view which the step has
+// dropped or replaced, so that they check again.
 func (t *Step) Announce() {
 	if d := t.Definition; d != nil && d.Before != d.ID() {
 		t.Version.Arrive(d.Before)

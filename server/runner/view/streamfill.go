@@ -48,7 +48,9 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	})
 }
 
-// computeStream computes an append-only view into result, and reports whether the result must replace the stored rows.
+// computeStream computes an append-only view into result, and reports whether the result must replace the stored rows. If the stored rows
+// must be kept, it resumes from the view's progress or continues after those rows. Otherwise it computes all rows, and matches them against
+// the stored rows so that only new rows are appended.
 func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) (replace bool, err error) {
 	v := k.v
 	h, err := from.HeadOf(v.rel.ID)
@@ -69,7 +71,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		return false, errDiverges
 	case keeps && incomplete:
 		return false, errRowsLost
-	case progress != nil && (keeps || !incomplete && k.prefers(t, progress)):
+	case progress != nil && (keeps || !incomplete && k.prefersResuming(t, progress)):
 		result.PrepareMatch()
 		if err := k.resume(ctx, t, from, progress, result.Add); err != nil || progress.Beyond == 0 {
 			return false, err

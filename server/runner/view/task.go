@@ -21,21 +21,22 @@ type Task struct {
 	// Fill is set in the task of a backfill.
 	Fill *Backfill
 
-	// v is nil before the view's definition and after its end.
+	// v is nil before the step that defines the view, and after the step that drops it. rows is the view's stored rows.
 	v    *view
 	rows viewstore.Rows
 	// dropped are the rows of the task's earlier views, until their removal is published.
 	dropped []viewstore.Rows
-	// from and catalog are those of the last step that has begun.
+	// from and catalog are the start Position and the catalog of the last step that has begun.
 	from    log.Position
 	catalog *catalog.Snapshot
-	// changed is the Position of the view's last change, and unknown the interval that the heap has open for it.
+	// changed is the Position of the view's last change. unknown is the open interval in which the heap marks the view's rows as out of date,
+	// or nil: see noteGap.
 	changed log.Position
 	unknown *heap.Unknown
-	// batch is open between the division of a shard and the first step.
+	// batch has the changes from the division of a shard, until the first step commits them. It is nil otherwise.
 	batch *viewstore.Batch
 	retry retry
-	// saved is set between Restore and the first step.
+	// saved is the view's progress from the checkpoint, for rebuild. It is set only between Restore and the first step.
 	saved savedProgress
 	// unreported says that the view has stopped since its last step.
 	unreported bool
@@ -46,7 +47,8 @@ type Task struct {
 	status status
 }
 
-// Take takes a step. An error concerns all views.
+// Take runs a step: it advances the circuit and the stored rows, and sets t.Result. A failure of the view alone stops the view and is no
+// error here. An error, such as a failed write, concerns all views.
 func (k *Task) Take(ctx context.Context, t *Step) error {
 	t.task = k
 	if k.Fill != nil {
@@ -83,7 +85,8 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	if err := k.conclude(t); err != nil {
 		return err
 	}
-	// A reader of the status may be unable to claim the task for long, and would then not find the view at all.
+	// Publish the status of a new definition now. A reader of the status may be unable to claim the task for a long time, and would otherwise
+	// not find the view at all.
 	if t.Definition != nil {
 		k.Describe()
 	}
@@ -96,7 +99,7 @@ func (k *Task) advance(ctx context.Context, t *Step) (err error) {
 	if writes && k.v != nil {
 		k.rows.Resume()
 	}
-	if skips, err := k.skips(t, writes); skips || err != nil {
+	if skips, err := k.trySkip(t, writes); skips || err != nil {
 		return err
 	}
 	var b *viewstore.Batch
@@ -120,8 +123,9 @@ func (k *Task) advance(ctx context.Context, t *Step) (err error) {
 	return b.Commit()
 }
 
-// skips passes a step that has nothing for the view, without a write.
-func (k *Task) skips(t *Step, writes bool) (bool, error) {
+// trySkip reports whether the step has nothing for the view, so that it needs no write. In that case it also moves a running circuit to the
+// step's end. writes says that the heap does not contain the step yet.
+func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 	v := k.v
 	if t.Definition != nil || k.batch != nil || t.expires(v) || k.isReopenedBy(t) || k.mayChangeFailure(t) {
 		return false, nil
@@ -160,7 +164,7 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 		return err
 	}
 	if b == nil && t.IsRead && !k.o.WithoutViews && !(wasRunning && k.v.isRunning()) {
-		if err := k.recall(t); err != nil {
+		if err := k.emitStoredChanges(t); err != nil {
 			return err
 		}
 	}
@@ -216,7 +220,8 @@ func (k *Task) openGap() heap.Cause {
 	return k.unknown.Cause
 }
 
-// noteGap records, with the rows, the Positions at which the heap does not know the view.
+// noteGap records in the batch the intervals in which the heap has no valid rows of the view, so that nobody reads the view as of a Position
+// inside them. Such a gap arises when the view is stopped or empty, when an input is out of date, and when a step merges several ticks.
 func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 	if k.findGap(t) == heap.Stale && k.o.Replicated && k.v.rel.Final && k.v.isRunning() {
 		k.stopView(errDiverges) // the other members have read other rows

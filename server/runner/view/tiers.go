@@ -16,6 +16,10 @@ import (
 var ErrStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed from have expired, and its rows are neither groups nor events that can be continued: "+
 	"restore a backup, or copy its rows with CREATE TABLE AS and create it again")
 
+// A tier is a view that aggregates into time buckets, and a coarser tier keeps the results of buckets that have expired from the finer tier
+// which it reads. Ordinary changes do not carry that history. This file therefore links the programs of such views, and has a reader computed
+// again when its input has been.
+
 // linkFinerTiers gives a view's program the programs of the inputs whose expired rows the view keeps. An input that has stopped is linked
 // as nil.
 func (k *Task) linkFinerTiers(t *Step, v *view) {
@@ -38,19 +42,19 @@ func (t *Step) prepare(ctx context.Context, v *view, at *version.Version) error 
 	return v.program.TakeHidden(ctx)
 }
 
-// filled describes how a view was computed from its inputs, for readers that the change of its stored rows does not update.
+// filled describes how a view was computed from its inputs. It is for the readers that the change of the view's stored rows cannot update.
 type filled struct {
 	at log.Position
-	// restarted says that an append-only view has lost all its rows.
+	// restarted says that all rows of an append-only view were replaced.
 	restarted bool
-	// These are the view's own fields.
+	// These are copies of the view's fields with the same names.
 	origin            origin
 	continued, missed bool
 	agreed, defined   log.Position
 }
 
-// noteFilled tells the readers that the step has computed the view, unless that is an ordinary change for them. It is not for a tier: the
-// change does not show what happened to expired buckets, and partial states that should only grow may have shrunk.
+// noteFilled tells the readers that the step has computed the view, unless the resulting change is all that they need. For a tier it is not
+// enough: the change does not show what happened to expired buckets, and partial states that should only grow may have shrunk.
 func (t *Step) noteFilled(v *view, restarted bool) {
 	f := &filled{at: t.To, restarted: restarted, origin: v.origin, continued: v.continued, missed: v.missed, agreed: v.agreed, defined: v.defined}
 	if restarted || !v.rel.AppendOnly && (v.rel.Expires() && !v.continued || f.isRedefined() && v.rel.Growing()) {
@@ -68,8 +72,8 @@ func (in Input) filledAt(t *Step) *filled {
 	return in.Outcome.filled
 }
 
-// followFill empties the circuit after an input was computed, so that the view is computed again in the same step. A circuit over an
-// append-only view cannot take retractions.
+// followFill empties the circuit, if necessary, after its input in was computed as f describes, so that the view is computed again in the
+// same step. That is always necessary after a restart, because a circuit over an append-only view cannot take retractions.
 func (k *Task) followFill(in *catalog.Relation, f *filled) {
 	v := k.v
 	if f.restarted {

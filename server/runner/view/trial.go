@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// NeedsTrial reports whether the view should be tried before it replaces old in the step of its definition. If it exceeded a bound there,
-// it would be too late to keep the old query. old may be nil.
+// NeedsTrial reports whether a view that will be computed in the step of its definition should first be computed as a trial, before it
+// replaces old. If the view exceeded a limit in that step, it would be too late to keep the old query. old may be nil.
 func (b *Backfill) NeedsTrial(old *Task) bool {
 	if old == nil || b.view.program.Stateless {
 		return false

@@ -80,13 +80,13 @@ type view struct {
 	loaded  limit.Bytes
 	// watched is the running step, or else the last one.
 	watched *watchdog.Step
-	// store has the state that the circuit has evicted; nil while all of it fits into memory.
+	// store has the state that the circuit has evicted. It is nil while all state fits into memory.
 	store *lsm.Map
-	// edition grows whenever the circuit's state may have changed.
+	// edition grows whenever the circuit's state may have changed, so that a checkpoint can reuse the file of an unchanged view.
 	edition int64
 	// state is the last result of describeState.
 	state *version.State
-	// classified is the catalog for which classify has run, and checked the program for which checkInputs has.
+	// classified is the last catalog that classify has seen, and checked is the last program that checkInputs has accepted.
 	classified *catalog.Snapshot
 	checked    *ivm.Program
 
