@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Checkpoint is a complete checkpoint. Where a method says so, nil stands for none.
+// Checkpoint is a complete checkpoint on disk. A nil Checkpoint means that there is none, and is allowed only where a method says so.
 type Checkpoint struct {
 	fs       vfs.FS
 	dir      string
@@ -82,13 +82,14 @@ func (c *Checkpoint) Progress(id delta.RelationID) []byte {
 	return c.manifest.Progress[circuitName(id)]
 }
 
-// Time returns the time of Writer.SetStreams.
+// Time returns the log's time at the checkpoint's Position, as given to Writer.SetStreams.
 func (c *Checkpoint) Time() time.Time { return time.UnixMicro(c.manifest.Time) }
 
-// Streams returns the streams of Writer.SetStreams. Earlier releases saved none.
+// Streams returns the progress of the streams, as given to Writer.SetStreams. Earlier releases saved none.
 func (c *Checkpoint) Streams() ivm.Streams { return c.manifest.Streams }
 
-// Read passes the state of a view to load, which restores it into a program. That is edition 0 of the program. Errors: Corrupt.
+// Read passes the saved state of a view to load, which must restore it into the program into. The next checkpoint reuses the file if that
+// program's Circuit.Edition is still 0. Errors: Corrupt.
 func (c *Checkpoint) Read(id delta.RelationID, into *ivm.Program, load func(State) error) error {
 	name := circuitName(id)
 	f := savedFile{path: c.fs.PathJoin(c.dir, name), sum: c.manifest.Files[name]}
@@ -118,7 +119,7 @@ func (c *Checkpoint) Link(root string) error {
 	return vfs.LinkInto(c.fs, dir, c.fs.PathJoin(c.dir, manifestName))
 }
 
-// RemoveOthers removes all that lies beside the checkpoint, except for the entry with the name kept.
+// RemoveOthers removes everything else in the folder of checkpoints, except for the entry with the name kept.
 func (c *Checkpoint) RemoveOthers(kept string) error {
 	root := c.fs.PathDir(c.dir)
 	names, err := c.fs.List(root)
@@ -130,7 +131,8 @@ func (c *Checkpoint) RemoveOthers(kept string) error {
 	return err
 }
 
-// removeCheckpoint removes a folder. Its packs go a piece at a time, because the log's syncs wait while the file system frees a large file.
+// removeCheckpoint removes a checkpoint's folder. It frees the packs gradually, because the log's syncs wait while the file system frees a
+// large file.
 func removeCheckpoint(fs vfs.FS, dir string) error {
 	folders, _ := vfs.Matching(fs, dir, "*"+packsSuffix) // RemoveAll meets each error again
 	for _, folder := range folders {

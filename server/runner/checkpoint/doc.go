@@ -1,5 +1,10 @@
-// Package checkpoint has the files in which the circuits of all views are saved at one Position. A Writer adds each circuit when its
-// view has reached that Position, and links whatever the previous Checkpoint has already. docs/internals/format/circuit.md has the format.
+// Package checkpoint writes and reads the files in which the circuits of all views are saved at one Position, so that a restart replays the
+// log only from there. A circuit is the incremental operators of one view, inside its ivm.Program.
+//
+// A checkpoint is a folder with one file for each circuit, and a manifest (manifest.go). A Writer adds each circuit when its view has reached
+// the Position, and links whatever the previous Checkpoint already has. A large state is split into pieces, which are stored in files called
+// packs, so that only changed pieces are written again (pieces.go). An image is the serialized state of a partition of an operator, which is
+// stored ahead of the checkpoint while the view keeps running. docs/internals/format/circuit.md has the format.
 //
 // The package deliberately does not know when a checkpoint is due, or which stores must be durable with it.
 package checkpoint

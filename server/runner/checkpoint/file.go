@@ -50,7 +50,7 @@ type circuitFile struct {
 	program *ivm.Program
 	edition int64
 	path    string
-	// previous is the view's file of the last checkpoint. unchanged says that this one is a link to that.
+	// previous is the view's file in the last checkpoint. unchanged says that the state is the same, so the new file is a link to previous.
 	previous  savedFile
 	unchanged bool
 	// A small state is in state, and a large state in packs. evicted says that a copy of the view's store is beside the file.
@@ -62,7 +62,7 @@ type circuitFile struct {
 	finished bool
 }
 
-// serialize takes all that the file needs from the view, between two steps.
+// serialize copies all that the file needs from the view, which must be between two steps.
 func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	f.evicted = c.Store != nil
 	if f.packs == nil && !f.evicted && c.Program.Memory() < cmp.Or(c.LargeFrom, indexFrom) {
@@ -73,7 +73,7 @@ func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	}
 	var out io.Writer = f.packs
 	if c.IsForOlderMembers {
-		out = struct{ io.Writer }{out} // This is no processors.Splicer.
+		out = struct{ io.Writer }{out} // The wrapper hides the methods of processors.Splicer.
 	}
 	if err := errs.Guard(func() error { return c.Program.Circuit.Checkpoint(out) }); err != nil || !f.evicted {
 		return err
@@ -81,7 +81,7 @@ func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	return c.Store.Checkpoint(f.path + storeSuffix)
 }
 
-// finish makes the file durable, unless it is already. It does not use the view.
+// finish makes the file durable, unless it is already. It does not access the view, which may be running again.
 func (f *circuitFile) finish(fs vfs.FS) (err error) {
 	if f.finished {
 		return nil
@@ -162,7 +162,7 @@ func describeStoreFile(fs vfs.FS, path string) (d storeFile, err error) {
 
 // State is a view's file of a checkpoint, opened.
 type State struct {
-	// Reader yields the circuit's serialized state, which has size bytes.
+	// Reader yields the circuit's serialized state, which has Size bytes.
 	io.Reader
 	Size   int64
 	pieces pieces
@@ -228,7 +228,7 @@ type savedFile struct {
 	path   string
 	sum    uint64
 	pieces pieces
-	// edition is Circuit.Edition at the cut.
+	// edition is the Circuit.Edition that was saved.
 	edition int64
 }
 

@@ -38,7 +38,8 @@ type manifest struct {
 	// Progress maps the name of a circuit's file to Circuit.Progress.
 	Progress map[string][]byte `json:"progress,omitempty"`
 
-	// isReleased says that a release up to 0.20261228 has written the checkpoint. Those remove the file of a view that stops.
+	// isReleased says that a release up to 0.20261228 has written the checkpoint. Those releases remove the file of a view that stops, so a
+	// missing file is no damage.
 	isReleased bool
 }
 
@@ -84,7 +85,7 @@ func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 		return nil, err
 	}
 	text, sum, _ := bytes.Cut(all, []byte("\n"))
-	m := &manifest{isReleased: len(sum) == 0} // They wrote no checksum.
+	m := &manifest{isReleased: len(sum) == 0} // Those releases wrote no checksum.
 	if !m.isReleased && string(sum) != sumLine(text) {
 		return nil, errs.New(errs.Corrupt, "checkpoint %s: its checksum does not match", path)
 	}

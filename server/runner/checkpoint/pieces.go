@@ -71,7 +71,8 @@ type pieceWriter struct {
 	size     int64
 	open     []byte // the bytes of the unfinished piece
 	hash     uint64
-	// syncsEarly is set while no view waits for the writer. Each sync of the log also waits for all that is in the disk's write cache.
+	// syncsEarly makes the writer sync its pack as it goes, because each sync of the log also waits for all that is in the disk's write cache.
+	// It is set only while no view waits for the writer. synced is the pack's size at the last such sync.
 	syncsEarly bool
 	synced     int64
 }
@@ -96,6 +97,7 @@ func (w *pieceWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// cut ends the unfinished piece, and writes it unless a piece with the same checksum is known.
 func (w *pieceWriter) cut() (err error) {
 	if len(w.open) == 0 {
 		return nil
@@ -157,7 +159,7 @@ func (w *pieceWriter) Store(write func(io.Writer) error) (processors.Saved, erro
 	return name, nil
 }
 
-// find returns the pieces that Store has named by their checksums, or nil if one is not known.
+// find returns the pieces that a result of Store refers to, or nil if any of them is not known. Such a result is a list of checksums.
 func (w *pieceWriter) find(name processors.Saved) (stored []piece) {
 	const sumBytes = 16
 	for ; len(name) >= sumBytes; name = name[sumBytes:] {
@@ -192,8 +194,9 @@ func (p *pieces) countLiveBytes() map[string]int64 {
 	return bytes
 }
 
-// findReusable returns the pieces in the packs that are worth linking into the next checkpoint. A pack is worth it if
-// at least half of its bytes are in use, or half of the bytes of all packs: an image that loses one piece must be stored again.
+// findReusable returns the pieces in the packs that are worth linking into the next checkpoint. A pack is worth it if at least half of its
+// bytes are in use, or if half of the bytes of all packs together are. The second rule exists because an image that loses one piece must be
+// stored again.
 func (p *pieces) findReusable(fs vfs.FS) map[[2]uint64]piece {
 	known, live := map[[2]uint64]piece{}, p.countLiveBytes()
 	var most, used, total int64

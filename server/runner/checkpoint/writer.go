@@ -28,7 +28,8 @@ type Circuit struct {
 	Definitions []*catalog.Relation
 	// Progress has the ivm.Progress.Times from which the state can be rebuilt without its file. It may be nil.
 	Progress []byte
-	// IsForOlderMembers asks for bare images, because a member of an earlier release may copy the checkpoint.
+	// IsForOlderMembers asks for the plain serialized state, without the features of a processors.Splicer, because a cluster member that runs
+	// an earlier release may copy the checkpoint.
 	IsForOlderMembers bool
 	// LargeFrom takes the place of indexFrom in tests.
 	LargeFrom limit.Bytes
@@ -44,19 +45,20 @@ type Writer struct {
 	streams  ivm.Streams
 	mu       struct {
 		sync.Mutex
-		// images has the packs that NameOperators has begun, and operators what goes into them.
+		// images has the writer of each program that NameOperators was called for. operators maps each partitioned operator to its program's
+		// writer.
 		images      map[*ivm.Program]*pieceWriter
 		operators   map[*op.Partitioned]*pieceWriter
 		files       []*circuitFile
 		definitions map[string][]*catalog.Relation
 		progress    map[string][]byte
-		// room is the memory that is left for the files that Commit writes.
+		// room is how many more bytes of small states may wait in memory for Commit.
 		room int64
 	}
 }
 
-// NewWriter begins the successor of a checkpoint, which may be nil, in a new temporary folder. It keeps up to memory bytes of small
-// states until Commit, so that their views wait for no sync.
+// NewWriter begins a checkpoint in the new temporary folder dir. previous is the last checkpoint, or nil. The Writer keeps small states in
+// memory until Commit, up to memory bytes in total, so that their views wait for no sync.
 func NewWriter(fs vfs.FS, dir string, previous *Checkpoint, memory int64) (*Writer, error) {
 	w := &Writer{fs: fs, dir: dir}
 	if previous != nil {
@@ -76,7 +78,7 @@ func (w *Writer) newFile(c Circuit) *circuitFile {
 		previous: previous, unchanged: ok && previous.edition == c.Edition}
 }
 
-// NameOperators gives SaveImages the partitioned operators of a circuit, which hold most of any large state.
+// NameOperators registers the partitioned operators of a circuit for SaveImages. They hold most of any large state.
 func (w *Writer) NameOperators(c Circuit) {
 	f := w.newFile(c)
 	if f.unchanged || c.IsForOlderMembers || len(c.Program.Partitioned()) == 0 {
@@ -94,7 +96,7 @@ func (w *Writer) NameOperators(c Circuit) {
 // SaveImages stores images of the named operators while their circuits go on. Add then serializes only what the images lack.
 func (w *Writer) SaveImages(ctx context.Context) error {
 	for p, packs := range w.mu.operators {
-		// A view whose step has panicked meanwhile is not in the checkpoint, and Add meets any other panic again.
+		// A panic is ignored here. A view whose step has panicked meanwhile is not in the checkpoint, and Add meets any other panic again.
 		packs.syncsEarly = true
 		err := errs.Guard(func() error { return p.SaveImages(ctx, packs) })
 		packs.syncsEarly = false
@@ -110,7 +112,7 @@ func (w *Writer) SetStreams(now time.Time, streams ivm.Streams) {
 	w.now, w.streams = now.UnixMicro(), streams
 }
 
-// Add takes a circuit that is at the checkpoint's Position. After an error, which may be a panic's, the checkpoint lacks that circuit.
+// Add saves a circuit that is at the checkpoint's Position. After an error, which may come from a panic, the checkpoint lacks that circuit.
 func (w *Writer) Add(c Circuit) error {
 	f := w.newFile(c)
 	if !f.unchanged {
@@ -173,7 +175,7 @@ func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
 	return c, nil
 }
 
-// Close removes what has not been committed. The next start removes what it cannot.
+// Close removes the files of a checkpoint that was not committed. If that fails, the next start removes them.
 func (w *Writer) Close() {
 	for _, packs := range w.mu.images {
 		packs.discard()
