@@ -16,9 +16,9 @@ import (
 
 // Tally sums weights by entry, on disk if they are many.
 type Tally interface {
-	// Add borrows the entry.
+	// Add adds a weight to an entry. It does not keep the slice.
 	Add(entry []byte, weight int64) error
-	// Each lends the entries whose sum is not zero, in their order.
+	// Each calls a function for each entry whose sum is not zero, in sorted order. The entry is valid only during the call.
 	Each(func(entry []byte, sum int64) error) error
 	Close()
 }
@@ -28,25 +28,27 @@ const (
 	accumulatedRows = 4096
 	// chunkRowBytes is about what a row of a chunk takes beside its values.
 	chunkRowBytes = 16
-	// regroupFactor is how many times larger than usual a piece may be, if the operator would compute a group again for each piece.
+	// regroupFactor is how many times larger than usual a piece may be, if the operator would otherwise compute a group again for each piece.
 	regroupFactor = 8
 )
 
-// accumulator adds up batches, so that only their net change is left.
+// accumulator adds up the weights of equal rows across batches, so that only their net change is left. It can spill to a Tally on disk, and
+// returns its rows in chunks. If an operator needs sorted input, each row also has a place, which is its sort key.
 type accumulator struct {
 	schema *arrow.Schema
 	codec  *state.Codec
-	// The sum is that of rows, whose ids index weights, and of spilled, which may be nil.
+	// The net change is the sum of the rows in memory and of spilled, which may be nil. The id of a row in rows is its index in weights.
 	rows    state.Table
 	weights []int64
 	spilled Tally
 	encoded state.Rows
-	// place is nil unless the rows must come out in order. An entry then has the place of its row, the row, and the place's length in 4 bytes.
+	// place computes the sort keys of rows, and is nil unless the rows must come out in order. An entry then consists of the key, the row, and
+	// the key's length in 4 bytes.
 	place func(rec arrow.Record, from, to int, into *state.Rows)
 	// sorting is the zero value unless place is set.
 	sorting op.Sorting
-	// A unit is a row, or all rows of a place if those belong together. No chunk divides a unit, unless that is very large. most bounds
-	// the units of the next chunk, unless it is 0. last is the number of units in the latest chunk.
+	// A unit is one row, or all rows of one place if sorting.Together is set. A chunk never divides a unit, unless the unit is very large. most
+	// bounds the number of units in the next chunk, and 0 means no bound. last is the number of units in the latest chunk.
 	most, last int
 	// dividesPlace says that the latest chunk has ended among the rows of one place.
 	dividesPlace bool
@@ -77,7 +79,7 @@ func (a *accumulator) add(b processors.Batch) {
 	}
 }
 
-// addPlaces makes entries of the encoded rows, which begin at a row of rec.
+// addPlaces adds its sort key to each row in a.encoded. Those are the rows of rec from the index from on.
 func (a *accumulator) addPlaces(rec arrow.Record, from int) {
 	var places, entries state.Rows
 	var entry []byte
@@ -136,8 +138,9 @@ func (a *accumulator) spill(open func() Tally) error {
 	return err
 }
 
-// each lends the rows whose weights have a sign to yield, or for the sign 0 all rows. A chunk has about size bytes, unless size is 0.
-// Without places, the rows of an accumulator that has never spilled or lost a row are in the order of their arrival.
+// each passes the net change to yield in chunks, which are valid only during the call. It selects the rows whose weight has the given sign,
+// or all rows if sign is 0. A chunk has about size bytes, or accumulatedRows rows if size is 0. Without places, the rows of an accumulator
+// that has never spilled or lost a row are in the order of their arrival.
 func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.Batch) error) error {
 	var c chunk
 	flush := func(dividesPlace bool) error {

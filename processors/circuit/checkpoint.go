@@ -19,11 +19,12 @@ import (
 const (
 	magic         = "MIRACLEC"
 	formatVersion = 1
-	// withEvicted is the version of a circuit with state on disk. A release that reads only formatVersion would overlook some of that state.
+	// withEvicted is the format version of a circuit with evicted state. A release that reads only formatVersion would overlook some of that
+	// state.
 	withEvicted = 2
 )
 
-// hash is the plan's: every label and wire, and the view's columns.
+// hash identifies the plan by its variant, labels, wires and output columns. A checkpoint is valid only for a circuit with the same hash.
 func (c *Circuit) hash() uint64 {
 	h := xxh3.New()
 	_, _ = h.WriteString(c.variant)
@@ -71,8 +72,8 @@ func (c *Circuit) Checkpoint(w io.Writer) error {
 	return nil
 }
 
-// checkpoint writes the state of a node. An operator with evicted state has no journal, because a mere read moves state between its
-// memory and its disk.
+// checkpoint writes the state of a node. An operator with evicted state bypasses op.Saver and its journal of changes, because a mere read
+// moves state between the operator's memory and its disk.
 func (n *node) checkpoint(w io.Writer) error {
 	s, ok := n.operator.(processors.Stateful)
 	switch {

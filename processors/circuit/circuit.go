@@ -27,27 +27,29 @@ type Graph struct {
 // LabelBytes is the size of the labels of all operators.
 func (g *Graph) LabelBytes() int { return g.labels }
 
+// node is an operator of the circuit, or an input that supplies the changes of a relation.
 type node struct {
-	operator  processors.Operator // nil: an input
-	relation  delta.RelationID    // of an input
-	columns   []int               // of an input: those it takes, nil for all
+	operator  processors.Operator // nil for an input
+	relation  delta.RelationID    // the relation that an input reads
+	columns   []int               // the columns that an input takes, or nil for all
 	taken     arrow.Record        // the rows of an input in the running step, with all columns
-	key       *key                // of an input whose relation has one
-	width     rowWidth            // of an input
+	key       *key                // the primary key of an input's relation, or nil
+	width     rowWidth            // the width of an input's rows after its maps
 	inputs    []Wire
 	readers   int
 	label     string
-	rows      int64       // put out in all ticks
-	usage     Usage       // in all ticks
+	rows      int64       // the number of rows emitted in all steps
+	usage     Usage       // the time taken in all steps
 	inherited bool        // its state comes from another circuit
-	memory    limit.Bytes // of its state, when that was last measured
-	attached  bool        // it may have state on disk
+	memory    limit.Bytes // the size of its state when last measured
+	attached  bool        // it has a store on disk, and may have evicted state there
 	read      int         // the bytes that it has read from disk
 	resident  limit.Bytes // what stayed in memory at the last eviction
 	saver     op.Saver
-	// firstRow is where the running step's rows begin in the batch of its input: see stepPaced.
+	// firstRow is the index, within the input's batch, of the slice that the operator is processing: see stepPaced.
 	firstRow int
-	// needsWhole says that an operator after the node must get a tick in one step, and reachesState that an operator after it has state.
+	// needsWhole says that the node's output must not be divided into pieces, because a later operator needs the whole tick at once.
+	// reachesState says that some later operator has state.
 	needsWhole, reachesState bool
 	// comesFirst says that the node computes an input which an operator takes before its others: see takesRightFirst.
 	comesFirst bool
@@ -55,11 +57,13 @@ type node struct {
 	loop Wire
 	// stepping is set during the operator's Step, when its state cannot be evicted.
 	stepping bool
-	// hasRight is set once a piece has brought the operator the right input of the running step: see takesRightFirst.
+	// hasRight is set once the operator has received its right input together with a piece of the running step, so that it does not receive
+	// that input twice: see takesRightFirst.
 	hasRight bool
 }
 
-// Input adds the changes of a relation, with the given columns of it in that order (nil: all); label names it for EXPLAIN.
+// Input adds a node that supplies the changes of a relation, with the given columns in that order, or with all columns if columns is nil.
+// label names the node for EXPLAIN.
 func (g *Graph) Input(relation delta.RelationID, columns []int, label string) Wire {
 	g.nodes = append(g.nodes, node{relation: relation, columns: columns, label: label})
 	return Wire(len(g.nodes) - 1)
@@ -75,7 +79,7 @@ func (g *Graph) Scans(relation delta.RelationID) (n int) {
 	return n
 }
 
-// Add adds an operator. The label describes it wholly (what it computes of which columns): labels make the plan's hash.
+// Add adds an operator. The label must describe completely what it computes from which columns, because the labels make up the plan's hash.
 func (g *Graph) Add(operator processors.Operator, label string, inputs ...Wire) Wire {
 	for _, w := range inputs {
 		g.nodes[w].readers++
@@ -90,7 +94,7 @@ type Circuit struct {
 	variant string
 
 	nodes       []node
-	order       []int // in which the nodes are stepped
+	order       []int // the indexes of the nodes, in the order in which they are stepped
 	output      Wire
 	view        delta.RelationID
 	schema      *arrow.Schema
@@ -99,7 +103,7 @@ type Circuit struct {
 	broken      error
 	merge       *op.Consolidator
 	step        op.Reporting
-	memory      limit.Bytes // of all nodes
+	memory      limit.Bytes // the size of the state of all nodes
 	disk        Disk
 	filling     bool
 	sizes       Sizes
@@ -108,7 +112,7 @@ type Circuit struct {
 	tail        tail
 }
 
-// New opens the circuit of a view: what stands on the output wire, whose columns are schema.
+// New returns an empty circuit for a view. The view's rows are those on the wire output, and have the given schema.
 func New(g *Graph, output Wire, view delta.RelationID, schema *arrow.Schema) (*Circuit, error) {
 	merge, err := op.NewConsolidator(schema)
 	if err != nil {
@@ -140,10 +144,10 @@ func (c *Circuit) Position() delta.Position { return c.position }
 // Skip moves the circuit to the end of a tick whose Step would change nothing.
 func (c *Circuit) Skip(to delta.Position) { c.position = to }
 
-// View is the relation of the deltas that come out.
+// View returns the relation whose deltas the circuit computes.
 func (c *Circuit) View() delta.RelationID { return c.view }
 
-// Consolidate gives the results of several steps as that of one.
+// Consolidate adds up the weights of equal rows, so that the concatenated results of several steps become the result of one step.
 func (c *Circuit) Consolidate(b processors.Batch) processors.Batch { return c.merge.Consolidate(b) }
 
 // Schema is the view's columns.
@@ -168,7 +172,7 @@ func (c *Circuit) Discard(reason error) {
 	c.nodes, c.merge, c.memory, c.broken = nil, nil, 0, reason
 }
 
-// input gives the relation's delta as a batch of the wanted columns.
+// input selects the columns that an input node takes from a change of its relation. It remembers the whole rows for describing faults.
 func (n *node) input(d processors.Batch) (processors.Batch, error) {
 	if d.Len() == 0 {
 		return processors.Batch{}, nil
@@ -189,10 +193,10 @@ func (n *node) input(d processors.Batch) (processors.Batch, error) {
 type Node struct {
 	Label     string
 	Inputs    []Wire
-	Entries   int         // of a stateful operator
+	Entries   int         // the number of entries in a stateful operator
 	Memory    limit.Bytes // 0 for an operator without state
-	Rows      int64       // put out in all ticks since the circuit was opened
-	Usage     Usage       // since then: see WithStopwatch
+	Rows      int64       // the number of rows emitted since the circuit was opened
+	Usage     Usage       // the time taken since then: see WithStopwatch
 	Inherited bool        // see Inherit
 }
 

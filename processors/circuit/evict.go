@@ -10,15 +10,19 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// A circuit whose state outgrows its memory evicts the state of its large operators to disk. An operator that is attached to the disk reads
+// the keys that it needs back into memory during its steps. The circuit's owner calls Evict between steps, and the circuit evicts by itself
+// within a step whose memory runs short.
+
 // Disk is where a circuit puts the state that its memory has no room for.
 type Disk struct {
 	// Open returns the Backing, the same one at each call. It is not called while all state fits.
 	Open func() (state.Backing, error)
-	// NewTally returns a place for the changes that wait within a step. If it is nil, they stay in memory.
+	// NewTally returns a place on disk for the changes that accumulate within a step. If it is nil, they stay in memory.
 	NewTally func() Tally
 	// Least is the smallest amount of state that is worth an eviction, and Large the size from which the state of one key is read in parts.
 	Least, Large limit.Bytes
-	// Evicting, when set, is called before an eviction, and its result after it.
+	// Evicting, if set, is called before an eviction, and the function that it returns is called afterwards.
 	Evicting func() (done func())
 	// EvictsRestored makes Restore evict each operator or partition once it is read, for a checkpoint that is larger than memory.
 	EvictsRestored bool
@@ -26,7 +30,8 @@ type Disk struct {
 	Always bool
 }
 
-// UseDisk lets the circuit evict state. With evicted, which follows a Restore, the Backing has the rest of the checkpoint's state.
+// UseDisk lets the circuit evict state. evicted says that the circuit was just restored, and that the Backing has the rest of the
+// checkpoint's state.
 func (c *Circuit) UseDisk(d Disk, evicted bool) error {
 	c.disk = d
 	return errs.Guard(func() (err error) {
@@ -97,8 +102,8 @@ func (c *Circuit) restore(i int, r *bufio.Reader) error {
 	return c.evict(i)
 }
 
-// evictable is about how much memory an eviction of a node frees. The state that stayed in memory after the last eviction would
-// only be encoded again, so the result is 0 until the node has half as much again.
+// evictable estimates how much memory evicting a node would free. The state that stayed in memory after the last eviction would only be
+// encoded again, so the result is 0 until the node's state has grown by half.
 func (c *Circuit) evictable(n *node) limit.Bytes {
 	if c.disk.Open == nil || n.evictor() == nil || n.stepping || n.inherited && c.filling || n.memory < n.resident+n.resident/2 {
 		return 0
@@ -122,8 +127,9 @@ func (c *Circuit) Evictable() limit.Bytes {
 	return 0
 }
 
-// MayExceed reports whether a new circuit may continue although other circuits have filled the pool. That is so while little of its state,
-// with other bytes, must stay in memory: the rest is evicted as soon as that is worth it, and theirs when the circuit joins them.
+// MayExceed reports whether a new circuit may continue although other circuits have filled the pool. It may while the memory that it cannot
+// evict, plus other bytes, is small. The rest of its state is evicted as soon as that is worthwhile, and the state of the other circuits is
+// evicted when the new circuit joins them.
 func (c *Circuit) MayExceed(other limit.Bytes) bool {
 	return c.memory+other-c.Movable() < 2*c.disk.Least
 }
@@ -131,7 +137,7 @@ func (c *Circuit) MayExceed(other limit.Bytes) bool {
 // Evict moves the state of the circuit's large operators to disk, between steps. An error breaks the circuit.
 func (c *Circuit) Evict() error {
 	err := errs.Guard(func() error {
-		// A small operator, such as an aggregate over a large join, is likely to be read again at once.
+		// Small operators stay in memory. Such an operator, for example an aggregate over a large join, is likely to be read again at once.
 		small := c.Evictable() / limit.Bytes(4*len(c.nodes)+1)
 		for i := range c.nodes {
 			if c.evictable(&c.nodes[i]) > small {

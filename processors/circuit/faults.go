@@ -11,16 +11,19 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
+// When an operator fails on a row, the fault should name a row that the user can find. This file traces the failing row back through maps and
+// filters, to the primary key of an input's row, or to the result row that entered the circuit's final maps and filters.
+
 // key is the primary key of an input's relation. Its columns are not passed along the wires: a failing row is traced back to the input instead.
 type key struct {
 	columns  []int
 	describe op.Describer
-	// rows is what the input has taken in the running step, and places is where the key's columns are in it.
+	// rows is the batch that the input has taken in the running step, and places has the indexes of the key's columns in that batch.
 	rows   arrow.Record
 	places []int
 }
 
-// Key declares the key of an input's relation, by which faults name its rows. describe gets those columns.
+// Key declares the primary key of an input's relation, by which faults name its rows. describe formats the values of those columns.
 func (g *Graph) Key(input Wire, columns []int, describe op.Describer) {
 	g.nodes[input].key = &key{columns: columns, describe: describe}
 }
@@ -42,7 +45,7 @@ type tail struct {
 // SelectResults makes the following steps compute their last maps and filters only for the rows that gate returns, or for all if it is nil.
 func (c *Circuit) SelectResults(gate func(processors.Batch) processors.Batch) { c.tail.gate = gate }
 
-// enter returns the results that are computed. The caller releases them.
+// enter records the batch that enters the tail, and returns the rows of it that the gate selects. The caller releases them.
 func (t *tail) enter(b processors.Batch) processors.Batch {
 	t.rows.Release()
 	if t.gate == nil {
@@ -53,6 +56,7 @@ func (t *tail) enter(b processors.Batch) processors.Batch {
 	return t.rows.Retain()
 }
 
+// connectFaults finds the circuit's tail, and gives each operator that can fail the functions that trace its rows.
 func (c *Circuit) connectFaults() {
 	c.tail.first = -1
 	for w, origin := c.output, c.findOrigin(c.output); w != origin; w = c.nodes[w].inputs[0] {
@@ -84,8 +88,8 @@ func (c *Circuit) endStep() {
 	}
 }
 
-// FindResultOperators returns the operators, as faults number them, that compute or read results. Those are groups and other rows that
-// outlast the events from which they came. hasResults says the same of an input.
+// FindResultOperators reports, for each operator by its number in faults, whether it computes or reads results. Results are groups and other
+// rows that outlast the events from which they came. hasResults reports whether an input relation has such rows.
 func (c *Circuit) FindResultOperators(hasResults func(delta.RelationID) bool) map[int]bool {
 	found := map[int]bool{}
 	for i := range c.nodes {
@@ -129,7 +133,7 @@ func (c *Circuit) followBack(w Wire, row int) (*node, int) {
 	}
 }
 
-// trace is op.Faults.Trace for the rows of a wire.
+// trace returns the key of the input row from which a row on a wire came, if that is known. It implements op.Faults.Trace.
 func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
 	n, row := c.followBack(w, row)
 	if n.key == nil {

@@ -15,13 +15,16 @@ import (
 // heldPiece bounds the pieces in which a fill passes on the rows that it has held.
 const heldPiece = 256 * limit.KiB
 
-// Source yields all rows of a relation in pieces that have the given columns (nil: all). yield borrows them.
+// Source yields all rows of a relation in pieces that have the given columns, or all columns if columns is nil. A piece is valid only during
+// the call of yield.
 type Source func(relation delta.RelationID, columns []int, yield func(processors.Batch) error) error
 
-// Fill brings a new circuit to a Position, from the rows that its inputs have there, and yields the view's rows in pieces, which yield borrows.
+// Fill computes the state of a new circuit from all rows that its inputs have at a Position. It yields the view's rows in pieces, which are
+// valid only during the call.
 //
-// Operators are filled one after the other, and each gets its last input first. A row goes on to the next operator only when no later
-// piece can retract it. So no expression sees a result of half the rows, on which it might fail, such as a sum that is still zero.
+// Operators are filled one after the other, and each gets its last input first. A row goes on to the next operator only when it is final,
+// which means that no later piece can retract it. No expression therefore sees an intermediate result on which it might fail, such as a sum
+// that is still zero.
 func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yield func(processors.Batch) error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -49,7 +52,7 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 	return c.partitionLarge()
 }
 
-// Unread lists the relations that Fill reads, once for each time. Relations that only inherited state depends on are not among them.
+// Unread lists the relations that Fill will read, once for each scan. Relations that only inherited state depends on are not among them.
 func (c *Circuit) Unread() (ids []delta.RelationID) {
 	for i, wanted := range c.wanted() {
 		if n := &c.nodes[i]; wanted && n.operator == nil {
@@ -74,27 +77,28 @@ func (c *Circuit) wanted() []bool {
 // filler is one run of Fill.
 type filler struct {
 	*Circuit
-	at           delta.Position
-	read         Source
-	yield        func(processors.Batch) error
-	meter        processors.Meter
+	at    delta.Position
+	read  Source
+	yield func(processors.Batch) error
+	meter processors.Meter
+	// wanted marks the nodes whose whole output is needed, and done those that have delivered it.
 	wanted, done []bool
 	// divided marks the operators that take even their last input in slices, so that their output is not final.
 	divided []bool
-	// held is the output of operators that is not final yet.
+	// held has the output of operators that is not final yet. waiting has the input that feed collects for an operator whose steps are costly.
 	held    map[Wire]*accumulator
 	waiting map[Wire]*pieces
-	// paces has how many rows of an input the next step takes: see stepPaced.
+	// paces has, for each input of an operator, the number of rows in its next slice: see stepPaced.
 	paces map[inputOf]int
 }
 
-// pieces is input that waits for an operator, by input.
+// pieces collects the batches that wait for an operator, with one list for each of its inputs.
 type pieces struct {
 	batches     [][]processors.Batch
 	rows, bytes int
 }
 
-// complete gives the whole output of a node to its readers.
+// complete passes the whole output of a node to its readers, after it has completed the node's inputs in the same way.
 func (f *filler) complete(ctx context.Context, w Wire) error {
 	if f.done[w] {
 		return nil
@@ -139,7 +143,7 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 	return nil
 }
 
-// feedRest gives an operator whose inputs are complete the rows that have waited for that.
+// feedRest steps an operator whose inputs are complete with the rows that have waited until then.
 func (f *filler) feedRest(ctx context.Context, w Wire) error {
 	n := &f.nodes[w]
 	if !f.sorts(n) { // Constants and aggregates without groups have an output without any input.
@@ -214,7 +218,8 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	if !stateful || loads || f.nodes[w].multiplies() || monotone != nil && monotone.Monotone(0) {
 		return f.stepPaced(ctx, w, in)
 	}
-	// A step of this operator may cost as much as its whole state. It gets no fewer rows at once than it holds, so the total stays linear.
+	// A step of this operator may cost as much as its whole state. Its input is therefore collected until there are as many rows as the state
+	// has entries, which keeps the total cost linear.
 	if f.waiting[w] == nil {
 		f.waiting[w] = &pieces{batches: make([][]processors.Batch, len(in))}
 	}
@@ -323,7 +328,7 @@ func (f *filler) between() limit.Bytes {
 	return size
 }
 
-// FitState counts the state of a circuit that is being filled, together with other bytes. It evicts what does not fit.
+// FitState charges the state of a circuit that is being filled, plus other bytes, to the meter. It evicts the state if that does not fit.
 func (c *Circuit) FitState(meter processors.Meter, other limit.Bytes) error {
 	err := meter.Keep(c.memory + other)
 	if (err != nil || c.disk.Always) && c.Evictable() > 0 {
@@ -338,7 +343,7 @@ func (c *Circuit) FitState(meter processors.Meter, other limit.Bytes) error {
 	return err
 }
 
-// final reports whether the input that an operator still awaits cannot retract its output.
+// final reports whether an operator's output is final, because no input that it has yet to receive can retract that output.
 func (f *filler) final(w Wire) bool {
 	n := &f.nodes[w]
 	for k, in := range n.inputs {

@@ -13,7 +13,8 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// Inherit copies into a new circuit the state of every sub-plan that old has too, unless it is on disk. old is not changed. Fill follows, at the Position of old.
+// Inherit copies into a new circuit the state of every sub-plan that old has too, unless that state is on disk. old is not changed. The
+// caller must then call Fill at the Position of old.
 func (c *Circuit) Inherit(old *Circuit) error {
 	if old.broken != nil {
 		return nil
@@ -34,8 +35,9 @@ func (c *Circuit) Inherit(old *Circuit) error {
 	return nil
 }
 
-// InheritGroups copies into a new circuit some groups of an aggregate of old, unless they are on disk or the circuits have different
-// operators. The caller vouches for their variants. Fill follows, as after Inherit.
+// InheritGroups copies into a new circuit the groups of an aggregate of old that keep selects. It does nothing if they are on disk or the
+// circuits have different operators. The caller must ensure that the circuits' variants are compatible, and must then call Fill, as after
+// Inherit.
 func (c *Circuit) InheritGroups(old *Circuit, aggregate Wire, keep op.GroupFilter) {
 	isSame := func(a, b node) bool {
 		return a.label == b.label && a.relation == b.relation && slices.Equal(a.columns, b.columns) && slices.Equal(a.inputs, b.inputs)

@@ -13,20 +13,22 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// A loop computes a recursive query. Its head puts out the rows of the result, its body derives further rows from each of them, and its end
-// returns those to the head until there are no more.
+// A loop computes a recursive query. Its head emits the rows of the result, its body derives further rows from each of them, and its end
+// returns the derived rows to the head until there are no more.
 //
-// A step deletes and rederives. The changes from outside the loop wait until they are complete. Their retractions then go round until nothing
-// is left that depends on them, and only then their insertions. Otherwise the rows of a cycle could keep each other alive.
+// A step uses the algorithm known as delete and rederive. The changes from outside the loop wait until they are complete. Their retractions
+// then circulate until nothing is left that depends on them, and only then do their insertions follow. Otherwise the rows of a cycle could
+// keep each other alive.
 
-// The inputs of a loop's end, and of its head.
+// These are the inputs of a loop's end, and of its head: the rows of the non-recursive term, the rows that the body has derived, and the rows
+// that the head has emitted.
 const (
 	baseRows = iota
 	derivedRows
 	resultRows
 )
 
-// loopEnd is the operator of a loop's end. The circuit does its work.
+// loopEnd marks the node at a loop's end. The circuit handles that node's input itself, in runLoop and fillLoop.
 type loopEnd struct{ op.Union }
 
 // Head adds the head of a loop: op.Union for UNION ALL, or an op.Derivations.
@@ -34,8 +36,9 @@ func (g *Graph) Head(operator processors.Operator, label string) Wire {
 	return g.Add(operator, label)
 }
 
-// EndLoop completes a loop, and returns its result. derived is computed from the head, and base is not. It reports false if the body may
-// lose a row when its inputs gain one, or if it does not derive from each row by itself.
+// EndLoop completes a loop, and returns the wire of its result. derived is computed from the head, and base is not. It reports false if the
+// loop cannot be maintained incrementally: if the body may lose a row when its inputs gain one, or if it does not derive from each row
+// independently.
 func (g *Graph) EndLoop(head, base, derived Wire, label string) (Wire, bool) {
 	end := g.Add(loopEnd{}, label, base, derived, head)
 	g.nodes[head].loop, g.nodes[end].loop = end, end
@@ -75,13 +78,14 @@ func (c *Circuit) takeWaiting(w Wire, input int) *accumulator {
 	return a
 }
 
-// The bounds on the work of a loop in one step. Hierarchies are wide and chains are thin, but a recursion that does not end is both deep and large.
+// These bound the work of a loop in one step. A hierarchy has many rows but few iterations, and a chain has many iterations but few rows. A
+// recursion that does not end has many of both, so rows and bytes count only after the first freeIterations iterations.
 const (
 	maxIterations  = 1_000_000
 	freeIterations = 20
 	maxDeepRows    = 20_000_000
 	maxDeepBytes   = 256 * limit.MiB
-	// maxWeight keeps the counts of a recursion that branches far from an overflow.
+	// maxWeight keeps the weights of a branching recursion well below the overflow of an int64.
 	maxWeight = 1 << 40
 )
 
@@ -99,8 +103,8 @@ func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch)
 		if frontier == nil {
 			return nil
 		}
-		// Under UNION ALL the next rows depend on these alone, so rows that come back will do so for ever. Comparing them with those of
-		// each power of two finds a cycle of any length (Brent, 1980).
+		// Under UNION ALL the next iteration's rows depend only on this frontier, so a frontier that repeats will repeat for ever. Comparing each
+		// with the frontier of the last iteration that was a power of two finds a cycle of any length (Brent, 1980).
 		if keepsAll && iteration > freeIterations && frontier.spilled == nil {
 			digest := frontier.digest()
 			if digest != 0 && digest == earlier {
@@ -127,7 +131,8 @@ func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch)
 	}
 }
 
-// feedLoop is feed for a node of a loop. It keeps what must wait, and leaves the rest in the inputs. It reports whether anything is left to do.
+// feedLoop handles the input of a node in a loop. It accumulates the batches that must wait, which are those from outside the loop and all
+// that reach the loop's end, and removes them from in. It reports whether rows remain for the node to step.
 func (s *stepper) feedLoop(i int, in []processors.Batch) (steps bool, err error) {
 	n, waiting := &s.nodes[i], make([]processors.Batch, len(in))
 	for k := range in {
@@ -139,7 +144,8 @@ func (s *stepper) feedLoop(i int, in []processors.Batch) (steps bool, err error)
 	return steps, s.accumulate(i, waiting)
 }
 
-// runLoop takes the changes that wait for a loop, and returns the change of its result that it has not pushed.
+// runLoop runs a loop on the changes that have accumulated for it: first the retractions, then the insertions. It returns the part of the
+// result's change that it has not pushed to the readers already.
 func (s *stepper) runLoop(ctx context.Context, end Wire) (processors.Batch, error) {
 	type outside struct {
 		node, input int
@@ -178,7 +184,7 @@ func (s *stepper) runLoop(ctx context.Context, end Wire) (processors.Batch, erro
 	return s.passResult(ctx, end)
 }
 
-// rederive shows the head of a loop the rows that it has retracted, so that it puts out again those that still have a derivation.
+// rederive passes the rows that the head of a loop has retracted back to the head, which emits again those that still have a derivation.
 func (s *stepper) rederive(end Wire, feedHead func(input int, b processors.Batch) error) error {
 	if _, counts := s.nodes[s.headOf(end)].operator.(*op.Derivations); !counts {
 		return nil
@@ -220,7 +226,8 @@ func (s *stepper) passResult(ctx context.Context, end Wire) (processors.Batch, e
 	return op.Union{}.Step(ctx, s.to, kept)
 }
 
-// feedEnd is feed for the end of a loop. A fill only inserts, so each row of the head is final.
+// feedEnd gives the end of a loop one piece of input during a fill. A fill only inserts, so each row of the head is final and is passed on at
+// once.
 func (f *filler) feedEnd(ctx context.Context, end Wire, in []processors.Batch) error {
 	if err := f.accumulate(int(end), []processors.Batch{in[baseRows], in[derivedRows], {}}); err != nil {
 		return err

@@ -16,8 +16,8 @@ import (
 // join ever has. Such an operator therefore accumulates its inputs until they are complete, and then takes their net change in chunks. Each
 // pair that it forms existed before the step, or exists after it.
 //
-// A window function or a correlated subquery accumulates its input too, and takes it in the order of its groups. A chunk in any other order
-// would touch rows all over them, and change the results around each.
+// A window function or a correlated subquery accumulates its input too, and takes it sorted by group. A chunk in any other order would touch
+// rows all over the groups, and change the results around each of those rows.
 
 // Change says what the rows on a wire may do in a step. Each kind includes the kinds before it.
 type Change uint8
@@ -27,20 +27,20 @@ const (
 	Unchanged Change = iota
 	// Inserts means that all weights are positive.
 	Inserts
-	// Retracts means that rows may leave too.
+	// Retracts means that weights may be negative too.
 	Retracts
-	// Transient means that rows may come and go which the wire has at no Position.
+	// Transient means that rows may be inserted and retracted again, which exist neither before nor after the step.
 	Transient
 )
 
-// accumulation is the inputs that wait during one change, which may span several steps.
+// accumulation has the operators' inputs that wait until a change is complete. The change may span several parts.
 type accumulation struct {
 	// waits is nil until the first piece. It says which nodes accumulate their inputs.
 	waits []bool
 	// inputs has, by node, an accumulator for each input that has had rows. bytes is their memory.
 	inputs map[int][]*accumulator
 	bytes  int
-	// incomplete is set while further steps belong to the change.
+	// incomplete is set while more parts of the change will follow.
 	incomplete bool
 }
 
@@ -112,7 +112,8 @@ func (n *node) reverses(input int) bool {
 	return stateful && (monotone == nil || !monotone.Monotone(input))
 }
 
-// accumulates reports whether the rows that reach a node must wait. A node that gets a whole step at once orders the changes itself.
+// accumulates reports whether the rows that reach node i must wait in an accumulator. whole says that they are the step's own rows and not a
+// piece. A node that gets a whole change at once orders it by itself, and need not wait.
 func (s *stepper) accumulates(i int, whole bool) bool {
 	a := &s.accumulated
 	if whole {
@@ -195,14 +196,15 @@ func (s *stepper) sortsSmallChange(n *node, in []processors.Batch) bool {
 	return false
 }
 
-// turn is the rows of one input that have a sign, or all its rows for the sign 0.
+// turn selects the accumulated rows of one input whose weights have the given sign, or all its rows if sign is 0.
 type turn struct {
 	input int
 	sign  int64
 }
 
-// drain gives a node the net change that has accumulated, and pushes its output. While the last input that changes takes its turn, the others
-// have only the rows that stay.
+// drain gives a node the net change that has accumulated, and pushes its output. The retractions of the other inputs come first and their
+// insertions last. While the last changed input is fed, the other inputs therefore have only the rows that exist both before and after the
+// step.
 func (s *stepper) drain(ctx context.Context, i int) error {
 	inputs := s.accumulated.inputs[i]
 	delete(s.accumulated.inputs, i)
@@ -217,7 +219,7 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 		switch {
 		case turns == nil && a.place != nil:
 			turns = []turn{{k, 0}}
-		case turns == nil && s.nodes[i].reverses(k): // so an update leaves no row of an outer join without a partner in between
+		case turns == nil && s.nodes[i].reverses(k): // Insertions first, so that an update never leaves a row of an outer join unmatched.
 			turns = []turn{{k, 1}, {k, -1}}
 		default:
 			turns = slices.Concat([]turn{{k, -1}}, turns, []turn{{k, 1}})
@@ -238,8 +240,8 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 	return nil
 }
 
-// drainSorted gives a node so much of a turn at a time that its reads from disk fill about one piece. The results of whole groups
-// are bounded likewise. Those of other rows overlap, so smaller chunks would only repeat them.
+// drainSorted feeds a node the sorted rows of a turn, in chunks that are sized so that its reads from disk fill about one piece. If the node
+// computes whole groups, its output is bounded in the same way. The results of other rows overlap, so smaller chunks would only repeat them.
 func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t turn) error {
 	n := &s.nodes[i]
 	running, isRunning := n.operator.(*op.Running)

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// pacedBytes is about how much one step of an operator puts out or reads from disk during a fill.
+// pacedBytes is about how much one step of an operator should emit or read from disk during a fill.
 const pacedBytes = 4 << 20
 
 // inputOf names one input of an operator.
@@ -18,8 +18,9 @@ type inputOf struct {
 	input int
 }
 
-// stepPaced feeds a piece to an operator. One that may make many rows of one, or reads from disk, takes one row first. Each further step
-// takes more, as long as it stays near pacedBytes. In a self-join both inputs have the piece.
+// stepPaced feeds a piece to an operator during a fill. An operator that may turn one row into many, or that reads from disk, takes the piece
+// in slices so that no step needs much memory. The first slice has one row, and the slices grow as long as a step stays near pacedBytes. In a
+// self-join both inputs have the piece.
 func (f *filler) stepPaced(ctx context.Context, w Wire, in []processors.Batch) error {
 	k := slices.IndexFunc(in, func(b processors.Batch) bool { return b.Len() > 0 })
 	node := &f.nodes[w]
@@ -37,7 +38,7 @@ func (f *filler) stepPaced(ctx context.Context, w Wire, in []processors.Batch) e
 			return err
 		}
 		next := node.nextSlice(n, node.read-read, output, min(pacedBytes, cmp.Or(int(f.sizes.Piece), pacedBytes)))
-		if n == f.paces[input] || next < 2*n { // the rest of a piece shows no limit
+		if n == f.paces[input] || next < 2*n { // A short slice at the end of a piece says nothing about the limit.
 			f.paces[input] = next
 		}
 		from += n
@@ -45,17 +46,19 @@ func (f *filler) stepPaced(ctx context.Context, w Wire, in []processors.Batch) e
 	return nil
 }
 
-// nextSlice returns how many rows the node should take after some rows for which it has read and put out so many bytes.
+// nextSlice returns the number of rows for the node's next slice. rows is the size of its last slice, for which read and output count the
+// bytes read from disk and emitted. wanted is the target in bytes.
 func (n *node) nextSlice(rows, read, output, wanted int) int {
 	if n.multiplies() {
 		return op.NextSlice(rows, max(read, output), wanted)
 	}
-	// The rows of other operators differ less in their cost, and the disk serves many keys at once better.
-	const boldness = 4
-	return op.NextSlice(boldness*rows, boldness*read, wanted)
+	// The rows of other operators differ less in their cost, and the disk is more efficient with many keys at once, so their slices grow
+	// faster.
+	const growthFactor = 4
+	return op.NextSlice(growthFactor*rows, growthFactor*read, wanted)
 }
 
-// stepRows is step for rows [from, to) of the inputs that have rows.
+// stepRows steps an operator with rows [from, to) of each input that has rows.
 func (f *filler) stepRows(ctx context.Context, w Wire, in []processors.Batch, from, to int) (int, error) {
 	if err := context.Cause(ctx); err != nil {
 		return 0, err

@@ -14,12 +14,12 @@ type Sizes struct {
 	Piece limit.Bytes
 	// Partition is the size of state from which an operator is partitioned by key. That changes the order of the rows within a step.
 	Partition limit.Bytes
-	// KeepsOrder lets no window function sort its input. It partitions only operators that wait for a watermark, whose order of rows
-	// depends on the division into steps anyway.
+	// KeepsOrder preserves the order of the rows: no window function sorts its input, and only operators that wait for a watermark are
+	// partitioned. The order of their rows depends on the division into steps anyway.
 	KeepsOrder bool
 }
 
-// SetSizes applies to the following steps.
+// SetSizes sets the sizes for the following steps.
 func (c *Circuit) SetSizes(s Sizes) {
 	c.sizes, c.outputPiece = s, s.Piece
 	for i := range c.nodes {
@@ -36,7 +36,7 @@ func (c *Circuit) sorts(n *node) bool {
 	return ok && !c.sizes.KeepsOrder
 }
 
-// partitionLarge partitions the operators whose state has become large, if there is memory for a second copy meanwhile.
+// partitionLarge partitions the operators whose state has become large, if the pool has room for the second copy that this needs temporarily.
 func (c *Circuit) partitionLarge() error {
 	for i := range c.nodes {
 		n, pool := &c.nodes[i], c.step.Meter.Pool()
@@ -74,7 +74,7 @@ func (n *node) kind() processors.Operator {
 	return n.operator
 }
 
-// waits reports whether the node's operator needs its Release.
+// waits reports whether the node's operator is an op.Waiting, which holds output back until its Release is called.
 func (n *node) waits() bool {
 	_, ok := n.kind().(op.Waiting)
 	return ok
@@ -96,7 +96,7 @@ func (n *node) restore(r *bufio.Reader) error {
 	return n.saver.Restore(n.operator.(processors.Stateful), r)
 }
 
-// Partitioned returns the operators whose images can be saved in the background.
+// Partitioned returns the partitioned operators, whose state a checkpoint can save in the background.
 func (c *Circuit) Partitioned() (all []*op.Partitioned) {
 	for i := range c.nodes {
 		if p, ok := c.nodes[i].operator.(*op.Partitioned); ok {

@@ -7,10 +7,11 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// planPieces chooses the order in which the nodes are stepped, and sets the fields that describe what comes after each node.
+// planPieces chooses the order in which the nodes are stepped, and decides which nodes may push their output in pieces. It sets needsWhole
+// and reachesState, which describe what comes after each node.
 func (c *Circuit) planPieces() {
 	places := c.orderNodes()
-	follows := make([]int, len(c.nodes)) // the last place that must have been stepped before the node may push a piece
+	follows := make([]int, len(c.nodes)) // for each node, the last place in the order that must be stepped before it may push a piece
 	for i := range slices.Backward(c.nodes) {
 		n := &c.nodes[i]
 		n.needsWhole = n.needsWhole || places[i] <= follows[i]
@@ -27,8 +28,8 @@ func (c *Circuit) planPieces() {
 	}
 }
 
-// orderNodes sets c.order, and returns the place of each node in it, counted from 1. The right inputs of the operators that take them first
-// come first.
+// orderNodes sets c.order, and returns the place of each node in it, counted from 1. The nodes that compute the right input of a
+// takesRightFirst operator come before all others.
 func (c *Circuit) orderNodes() []int {
 	places := make([]int, len(c.nodes))
 	var add func(w Wire)
@@ -74,7 +75,7 @@ func acceptsPieces(o processors.Operator) bool {
 	return false
 }
 
-// multiplies reports whether the node's operator can make many rows of one.
+// multiplies reports whether the node's operator can turn one input row into many output rows.
 func (n *node) multiplies() bool {
 	switch n.kind().(type) {
 	case *op.Join, *op.ExpiringJoin, *op.Lookup, *op.Expand:

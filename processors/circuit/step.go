@@ -24,7 +24,7 @@ type stepper struct {
 	inputs   map[delta.RelationID]delta.Delta
 	meter    processors.Meter
 	overflow processors.Overflow
-	// wires are those of the tick itself, as opposed to those of a piece.
+	// wires has each node's output for the tick itself. A piece that is pushed has wires of its own.
 	wires []processors.Batch
 	// outputs is the result so far, and held its footprint. compacted is the footprint that was left when it was last consolidated.
 	outputs         []processors.Batch
@@ -69,8 +69,8 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 	return delta.Delta{Relation: c.view, From: from, To: to, Rows: result.Rows, Weights: result.Weights}, nil
 }
 
-// run steps the operators in order, adds the output to s.outputs, and releases the wires. With whole it reads the tick's inputs and steps
-// every operator. Otherwise it steps only the operators that the rows on the wires reach.
+// run steps the operators in order, adds the output to s.outputs, and releases the wires. If whole is set, it reads the tick's inputs and
+// steps every operator. Otherwise wires has one piece, and run steps only the operators that the piece reaches.
 func (s *stepper) run(ctx context.Context, wires []processors.Batch, whole bool, laps *laps) (err error) {
 	defer release(wires)
 	sizes := make([]int, len(s.nodes)) // of the wires
@@ -117,7 +117,8 @@ func release(batches []processors.Batch) {
 	}
 }
 
-// takesPieces reports whether the output of a node may be pushed in pieces. A fault between two pieces must not be the step's error.
+// takesPieces reports whether the output of a node may be pushed in pieces. That needs a FaultSink, because a fault that exists only between
+// two pieces must not fail the step.
 func (s *stepper) takesPieces(n *node) bool {
 	return s.sizes.Piece > 0 && !n.needsWhole && s.step.Sink != nil
 }
@@ -145,7 +146,8 @@ func (s *stepper) pieceRows(n *node) int {
 	return min(1+all.Len()/(1+b.Footprint()/int(s.sizes.Piece)), s.mostRows(n))
 }
 
-// readInput returns the rows of an input. Of a large input it pushes all pieces but the last.
+// readInput returns the rows of an input node. If the change is large, it pushes all pieces but the last through the circuit, and returns the
+// last.
 func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.Batch, error) {
 	n := &s.nodes[i]
 	all, size := s.changeOf(n), s.pieceRows(n)
@@ -166,6 +168,7 @@ func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.
 	}
 }
 
+// stepOperator gives node i its inputs from the wires, and returns the output that it has not pushed. whole is as in run.
 func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Batch, whole bool) (processors.Batch, error) {
 	n := &s.nodes[i]
 	in := make([]processors.Batch, len(n.inputs))
@@ -199,7 +202,8 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 	return out, err
 }
 
-// awaitsParts reports whether a node computes its output only in the last part of a change. Watermarks move in each part.
+// awaitsParts reports whether a node must hold back its output because more parts of the change will follow. That concerns loops and
+// op.Folding. Other waiting operators release in each part, because watermarks move in each part.
 func (s *stepper) awaitsParts(n *node) bool {
 	_, folds := n.operator.(*op.Folding)
 	return (folds || n.loop != 0) && s.accumulated.incomplete && !n.comesFirst
@@ -257,7 +261,7 @@ func (s *stepper) stepSide(ctx context.Context, i, side int, all processors.Batc
 	return nil
 }
 
-// passOn takes over a part of a node's output, and pushes it. The node's state may be evicted first.
+// passOn takes over some of a node's output, and pushes it through the rest of the circuit. The node's state may be evicted first.
 func (s *stepper) passOn(ctx context.Context, i int, out processors.Batch) error {
 	defer out.Release()
 	taken := s.meter.Taken()
@@ -269,8 +273,8 @@ func (s *stepper) passOn(ctx context.Context, i int, out processors.Batch) error
 	return s.push(ctx, i, out, &laps{})
 }
 
-// releaseDue lets a node do the work that has waited for all its input. first is the output of its input, which it takes over. It returns the
-// output that it has not pushed.
+// releaseDue calls Release of an op.Waiting that has received all its input, until it has no more output. first is the output of the node's
+// Step, which releaseDue takes over. It returns the output that it has not pushed.
 func (s *stepper) releaseDue(ctx context.Context, i int, first processors.Batch) (processors.Batch, error) {
 	n, outputs := &s.nodes[i], []processors.Batch{first}
 	defer func() { release(outputs) }()
@@ -299,7 +303,7 @@ func (s *stepper) releaseDue(ctx context.Context, i int, first processors.Batch)
 	}
 }
 
-// kept is the working memory that outlasts a piece.
+// kept returns the working memory that outlasts a piece: the result so far, and the accumulated inputs.
 func (s *stepper) kept() int { return s.held + s.accumulated.bytes }
 
 // stepOnce calls an operator's Step, and also returns the footprint of the output that has been pushed already.
@@ -319,7 +323,8 @@ func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch) (o
 	return out, pushed, err
 }
 
-// push passes a piece of a node's output through the rest of the circuit. Afterwards only what is kept is working memory.
+// push passes a piece of a node's output through the rest of the circuit. It then frees the piece's working memory, apart from what s.kept
+// counts.
 func (s *stepper) push(ctx context.Context, i int, piece processors.Batch, laps *laps) error {
 	wires, taken := make([]processors.Batch, len(s.nodes)), s.meter.Taken()-s.kept()
 	wires[i] = piece.Retain()

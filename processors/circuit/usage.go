@@ -27,7 +27,7 @@ func WithStopwatch(ctx context.Context, s Stopwatch) context.Context {
 
 // laps divides the time of a step among the operators, with one reading of the stopwatch for each.
 type laps struct {
-	read Stopwatch // nil: nothing is timed
+	read Stopwatch // nil if nothing is timed
 	last Usage
 }
 

@@ -8,18 +8,18 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// An expression may make a row far wider than it is in its relation. So the pieces of an input also follow the width that its rows last had
-// behind its maps.
+// An expression may make a row far wider than it is in its relation. The size of an input's pieces therefore also depends on the width that
+// its rows last had after the maps that follow the input.
 const (
 	// unknownWidth is assumed until rows have reached those maps.
 	unknownWidth = 2 << 10
-	// leastWidePiece is the number of rows that are not divided for their width.
+	// leastWidePiece is the smallest number of rows to which the width can reduce a piece.
 	leastWidePiece = 128
 )
 
-// rowWidth is what an input knows of the bytes of its rows behind its maps.
+// rowWidth estimates the bytes that a row of an input has after the maps that follow the input.
 type rowWidth struct {
-	// expected is the width of the last step or piece, and seen the greatest since.
+	// expected is the width in the last step or piece, and seen is the greatest width since then.
 	expected, seen int
 }
 
@@ -29,7 +29,7 @@ func (w *rowWidth) learn() {
 	}
 }
 
-// assumeWidths prepares the inputs that have maps.
+// assumeWidths sets the initial estimate for the inputs that are followed by maps.
 func (c *Circuit) assumeWidths() {
 	for i := range c.nodes {
 		if _, ok := c.nodes[i].operator.(*op.Map); ok {
@@ -38,7 +38,7 @@ func (c *Circuit) assumeWidths() {
 	}
 }
 
-// noteWidth follows the step of a node, given the size of its output.
+// noteWidth updates the width of an input's rows from the output of a map or filter that follows the input.
 func (c *Circuit) noteWidth(w Wire, bytes, rows int) {
 	if origin := c.findOrigin(w); origin != w && rows > 0 {
 		width := &c.nodes[origin].width
@@ -46,7 +46,7 @@ func (c *Circuit) noteWidth(w Wire, bytes, rows int) {
 	}
 }
 
-// mostRows returns how many rows of an input make a piece behind its maps.
+// mostRows returns how many rows of an input fill one piece once the maps have widened them.
 func (c *Circuit) mostRows(n *node) int {
 	if c.sizes.Piece == 0 || n.width.expected == 0 {
 		return math.MaxInt32
