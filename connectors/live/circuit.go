@@ -24,7 +24,8 @@ import (
 const (
 	// pieceBytes is how much of an input a new circuit reads at a time.
 	pieceBytes = 512 << 10
-	// maxDifference bounds the changes of one input in one step. After more, the circuit is built again, which works in pieces.
+	// maxDifference bounds the bytes of one input's changes in one step. After a larger change the circuit is built again, which reads the
+	// inputs in pieces.
 	maxDifference = 8 << 20
 	// longestStep bounds one step or run of a query, for which the query's other subscribers wait.
 	longestStep = 30 * time.Second
@@ -107,7 +108,9 @@ func (g *group) readDifferences(ctx context.Context, from, to *version.Version) 
 	return all, differs, nil
 }
 
-// circuit computes the results whose arguments it has been given. After an error it must be discarded.
+// circuit computes a group's results incrementally. Its program joins the query with a relation that has one row for each result: the
+// result's id and its arguments. Inserting such a row starts a result, and the last column of each output row is the id. After an error the
+// circuit must be discarded.
 type circuit struct {
 	group   *group
 	program *ivm.Program
@@ -146,7 +149,7 @@ func buildCircuit(ctx context.Context, g *group, v *version.Version) (*circuit, 
 func (c *circuit) read(ctx context.Context, v *version.Version, id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 	i := slices.IndexFunc(c.group.plan.Relations, func(r *catalog.Relation) bool { return r.ID == id })
 	if i < 0 || c.keySets[id] != nil {
-		return nil // the arguments, or events that come with them
+		return nil // This input is the arguments, or a keyed stream whose events readKeys supplies later.
 	}
 	piece := collector{rel: c.group.plan.Relations[i]}
 	flush := func() error {
@@ -174,7 +177,8 @@ func (c *circuit) read(ctx context.Context, v *version.Version, id delta.Relatio
 	return flush()
 }
 
-// metered runs work on the program, and counts its memory and its faults. The roles of causes pay for the growth of its state.
+// metered runs work on the program, and counts its memory and its faults. Any growth of the state is charged to the roles of the results in
+// causes.
 func (c *circuit) metered(ctx context.Context, causes []*result, work func(context.Context) error) error {
 	defer c.account.SetWork(0)
 	ctx = processors.WithFaults(processors.WithAccount(ctx, &c.account), func(f processors.Fault) error {
@@ -218,6 +222,7 @@ func (c *circuit) advance(ctx context.Context, inputs deltas, to log.Position) e
 	return c.step(ctx, inputs, to, nil)
 }
 
+// stepArguments inserts the arguments of the results into the circuit if weight is 1, or retracts them if it is -1.
 func (c *circuit) stepArguments(ctx context.Context, results []*result, weight int64) error {
 	if len(results) == 0 {
 		return nil
@@ -231,7 +236,7 @@ func (c *circuit) stepArguments(ctx context.Context, results []*result, weight i
 	return c.step(ctx, deltas{d.Relation: d}, c.program.Circuit.Position(), results)
 }
 
-// add computes results from scratch, and follows them from now on. If that causes a fault, it adds none of them.
+// add computes new results in the circuit, which keeps them up to date from then on. If that causes a fault, it adds none of them.
 func (c *circuit) add(ctx context.Context, v *version.Version, results []*result) (added bool, err error) {
 	for _, r := range results {
 		c.results[r.id], c.group.touched[r] = r, true

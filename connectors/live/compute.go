@@ -24,17 +24,23 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file computes a group's results for each new version. The circuit first takes the changes of the relations (follow). The results
+// outside the circuit, which are new or have caused a failure, are then offered to it (admit). For any that remain outside and are out of
+// date, the row executor runs the whole query (runWhole).
+
 const (
 	// admitAtOnce bounds the arguments that one step adds to a circuit, and so the step's working memory.
 	admitAtOnce = 256
-	// maxRebuilds bounds the search for the arguments that exhaust a circuit, each try of which reads all inputs again.
+	// maxRebuilds bounds the search for the arguments that exhaust a circuit's memory or time. Each attempt reads all inputs again.
 	maxRebuilds = 24
 	// readmitAfter is how long a result whose arguments have caused a fault stays outside the circuit.
 	readmitAfter = 5 * time.Second
-	// newcomerWait, and newcomerWaitEach for each result, is how long the others wait for the first computation of new results.
+	// The other subscribers of a group wait for the first computation of new results for at most newcomerWait, plus newcomerWaitEach for each
+	// new result.
 	newcomerWait     = 2 * time.Second
 	newcomerWaitEach = 20 * time.Millisecond
-	// restFactor is the multiple of its duration that a group rests between two computations from scratch, within two bounds.
+	// After a group has computed results from scratch, it pauses for restFactor times as long as that took before it does so again. The pause
+	// is between shortestRest and longestRest.
 	restFactor   = 3
 	shortestRest = 20 * time.Millisecond
 	longestRest  = 10 * time.Second
@@ -47,10 +53,11 @@ type computation struct {
 	// eventKeys has the keyed streams of which the query reads single keys.
 	eventKeys map[delta.RelationID]parametric.EventKeys
 	timed     bool // the result can change while no stored row does
-	// outside are the results whose arguments are not in the circuit, and leaving the dropped ones whose arguments may still be.
+	// outside are the results whose arguments are not in the circuit. leaving are the dropped results whose arguments may still be in it.
 	outside map[*result]bool
 	leaving []*result
 
+	// computed is when the inputs or the time last changed the results. restUntil is the end of the pause: see restFactor.
 	computed, restUntil time.Time
 }
 
@@ -64,14 +71,15 @@ func (g *group) newComputation(arguments row.Row) computation {
 		query = query.With(arguments)
 	}
 	c := computation{outside: map[*result]bool{}, timed: p.Untracked || ivm.CallsNow(p.Plan)}
-	if !p.NeedsSession && !samples(p.Plan) {
+	if !p.NeedsSession && !takesArbitraryRows(p.Plan) {
 		c.joined, c.eventKeys = query.Join(), p.EventKeys()
 	}
 	return c
 }
 
-// samples reports whether a query takes any few rows of one relation. Reading those again is cheap, while a circuit would keep all rows.
-func samples(n plan.Node) (limited bool) {
+// takesArbitraryRows reports whether a query only takes a LIMIT of arbitrary rows from one relation. Running such a query again is cheap, while a
+// circuit would keep all rows.
+func takesArbitraryRows(n plan.Node) (limited bool) {
 	for ; !plan.HasSubquery(n); n = n.Inputs()[0] {
 		switch n := n.(type) {
 		case *plan.Scan:
@@ -86,9 +94,9 @@ func samples(n plan.Node) (limited bool) {
 	return false
 }
 
-// compute brings the pending changes of all results to a version. Its error ends the group.
+// compute brings all results from one version to the next, as pending changes. An error ends the group.
 func (g *group) compute(ctx context.Context, from *version.Version, to held) error {
-	// Another group may have chosen the version, and functions read further relations.
+	// Wait for all relations that are read: the version may have been chosen for another group's views, and functions read further relations.
 	needed := version.IDs(g.plan.Relations...)
 	for r := range g.outside {
 		needed = append(needed, version.IDs(r.reads.Relations...)...)
@@ -105,7 +113,7 @@ func (g *group) compute(ctx context.Context, from *version.Version, to held) err
 	if len(g.outside) == 0 {
 		return nil
 	}
-	// New results are outside too, and their first computation earns no rest.
+	// New results are outside too, but their first computation causes no pause.
 	waiting := slices.Collect(maps.Keys(g.outside))
 	outdated := g.findOutdated(ctx, from, to.Value, changed)
 	if len(outdated) > 0 {
@@ -122,7 +130,7 @@ func (g *group) compute(ctx context.Context, from *version.Version, to held) err
 		if outdated[r] || !r.computed {
 			g.hub.reruns.Add(1)
 			g.touched[r] = true
-			if err := g.impatiently(ctx, []*result{r}, func(ctx context.Context) error { return g.runWhole(ctx, r, to, log.Position{}) }); err != nil {
+			if err := g.computeWithDeadline(ctx, []*result{r}, func(ctx context.Context) error { return g.runWhole(ctx, r, to, log.Position{}) }); err != nil {
 				g.fail(err, r)
 			}
 		}
@@ -153,8 +161,9 @@ func (g *group) findOutdated(ctx context.Context, from, to *version.Version, cha
 // errExpensive makes a subscription begin again in a group of its own.
 var errExpensive = errs.SQL(codes.QueryCanceled, "the result takes too much time or memory to share a circuit")
 
-// impatiently computes results. If they are new and may hold up others, it gives up soon, with errExpensive.
-func (g *group) impatiently(ctx context.Context, results []*result, compute func(context.Context) error) error {
+// computeWithDeadline calls compute for some results. If they are all new and share the group with others, which must wait meanwhile, it gives up
+// after a short time with errExpensive.
+func (g *group) computeWithDeadline(ctx context.Context, results []*result, compute func(context.Context) error) error {
 	if !g.shares() || slices.ContainsFunc(results, func(r *result) bool { return r.published }) {
 		return compute(ctx)
 	}
@@ -166,7 +175,8 @@ func (g *group) impatiently(ctx context.Context, results []*result, compute func
 	return nil
 }
 
-// follow steps the circuit from one version to the next, and reports whether results may have changed. After a failure all results are outside.
+// follow steps the circuit from one version to the next, and reports whether results may have changed. After a failure or a fault, all
+// results are outside the circuit.
 func (g *group) follow(ctx context.Context, from, to *version.Version) (changed bool) {
 	inputs, differs, err := g.readDifferences(ctx, from, to)
 	defer release(inputs)
@@ -185,7 +195,7 @@ func (g *group) follow(ctx context.Context, from, to *version.Version) (changed 
 		err = c.advance(ctx, inputs, to.At)
 	}
 	if err == nil && c.faults > 0 {
-		err = c.remove(ctx, g.evictAll())
+		err = c.remove(ctx, g.markAllOutside())
 	}
 	if err != nil || c.wasteful() {
 		g.discard()
@@ -193,8 +203,8 @@ func (g *group) follow(ctx context.Context, from, to *version.Version) (changed 
 	return changed || err != nil
 }
 
-// evictAll marks the results of the circuit as outside it, and returns them.
-func (g *group) evictAll() (evicted []*result) {
+// markAllOutside marks the results of the circuit as outside it, and returns them.
+func (g *group) markAllOutside() (evicted []*result) {
 	for _, r := range g.results {
 		if !g.outside[r] {
 			g.outside[r], evicted = true, append(evicted, r)
@@ -210,27 +220,29 @@ func (g *group) discard() []*result {
 	}
 	g.circuit.close()
 	g.circuit = nil
-	return g.evictAll()
+	return g.markAllOutside()
 }
 
-// exhausted reports whether a circuit has failed for lack of memory or time. After any other failure the row executor has the last word.
-func exhausted(err error) bool {
+// isExhausted reports whether a circuit has failed for lack of memory or time. After any other failure, the row executor runs the query and
+// decides whether it fails.
+func isExhausted(err error) bool {
 	e, ok := errors.AsType[*errs.Error](err)
 	return ok && (e.State == codes.OutOfMemory || e.State == codes.QueryCanceled)
 }
 
-// admit adds results to the circuit, which it builds if necessary. It halves a batch that fails until the results that cause the failure are found.
+// admit adds results to the circuit, which it builds if necessary. If a batch of results fails, it is halved until the results that cause the
+// failure are found.
 func (g *group) admit(ctx context.Context, v *version.Version, waiting []*result) error {
 	now := time.Now()
 	waiting = slices.DeleteFunc(waiting, func(r *result) bool { return now.Before(r.readmit) })
-	slices.SortFunc(waiting, func(a, b *result) int { return cmp.Compare(a.id, b.id) }) // a limit refuses the newest
+	slices.SortFunc(waiting, func(a, b *result) int { return cmp.Compare(a.id, b.id) }) // Oldest first, so that a limit refuses the newest.
 	batches := slices.Collect(slices.Chunk(waiting, admitAtOnce))
 	for rebuilds := 0; len(batches) > 0 && g.joined != nil && ctx.Err() == nil; {
 		var err error
 		if g.circuit == nil {
-			if g.circuit, err = buildCircuit(ctx, g, v); exhausted(err) && g.shares() {
+			if g.circuit, err = buildCircuit(ctx, g, v); isExhausted(err) && g.shares() {
 				return errExpensive
-			} else if exhausted(err) {
+			} else if isExhausted(err) {
 				return err
 			} else if err != nil {
 				g.joined = nil
@@ -243,7 +255,7 @@ func (g *group) admit(ctx context.Context, v *version.Version, waiting []*result
 		batch := batches[0]
 		batches = batches[1:]
 		added := false
-		err = g.impatiently(ctx, batch, func(ctx context.Context) (err error) {
+		err = g.computeWithDeadline(ctx, batch, func(ctx context.Context) (err error) {
 			added, err = g.circuit.add(ctx, v, batch)
 			return err
 		})
@@ -254,7 +266,7 @@ func (g *group) admit(ctx context.Context, v *version.Version, waiting []*result
 			}
 		case len(batch) > 1 && rebuilds < maxRebuilds:
 			batches = append(batches, batch[:len(batch)/2], batch[len(batch)/2:])
-		case exhausted(err):
+		case isExhausted(err):
 			g.fail(err, batch...)
 		default:
 			for _, r := range batch {
@@ -269,7 +281,8 @@ func (g *group) admit(ctx context.Context, v *version.Version, waiting []*result
 	return ctx.Err()
 }
 
-// runWhole computes a result with the row executor, in a version or else at a Position of the past. Any goroutine may call it for a result of its own.
+// runWhole computes a result by running the whole query in the row executor. It reads the version v or, if v is nil, the database as of the
+// Position past. Any goroutine may call it for a result that it owns.
 func (g *group) runWhole(ctx context.Context, r *result, v held, past log.Position) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, longestStep, errSlow)
 	defer cancel()

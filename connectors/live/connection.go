@@ -14,7 +14,7 @@ const (
 	idleAfter = 15 * time.Second
 	// batchBytes is about how much a connection encodes before it sends.
 	batchBytes = 32 << 10
-	// maxStops bounds the versions that connections queue at a slow group. The connections that wait then ask for the same version.
+	// maxStops bounds the versions that connections may queue at a slow group. Further connections wait, and then ask for the same version.
 	maxStops = 2
 )
 
@@ -25,20 +25,21 @@ type Connection struct {
 	subscriptions []*Subscription
 	wake          chan struct{}
 	sent          time.Time
-	// postponed says that the changes up to the last common Position have not been sent, because they may have erased rows.
+	// postponed says that the changes up to the last common Position have not been sent, because they may contain rows that have since been
+	// erased.
 	postponed bool
 }
 
 // ConnectionOptions tie a Connection to its client.
 type ConnectionOptions struct {
 	Send func(...*feed.Batch) error
-	// Ended is told of a subscription that has failed and is closed. Its error ends the connection.
+	// Ended is called for a subscription that has failed and was closed. If it returns an error, the connection ends.
 	Ended func(id string, why error) error
 	// Authenticated fails when the client's credential has been revoked or has expired. It may be nil.
 	Authenticated func() error
 	// Commits ends the frames of each Position with a frame of type commit.
 	Commits bool
-	// Calls are run between two Positions, and may use Add and Remove. An error ends the connection.
+	// Calls delivers functions that Run calls between two Positions. They may use Add and Remove, and an error ends the connection.
 	Calls <-chan func() error
 }
 
@@ -99,7 +100,8 @@ func (c *Connection) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The catalog is never behind a version, so rows that were computed before a successful check are of the checked definition.
+	// The catalog is never behind a version. If the check succeeds now, the rows that were computed before it therefore belong to the checked
+	// definition.
 	for _, s := range c.subscriptions {
 		if err := s.query.Check(ctx); err != nil {
 			failed[s] = err
@@ -131,7 +133,7 @@ func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
 	batch := feed.NewBatch()
 	for _, s := range c.subscriptions {
 		s.write(at, idle, func(f *feed.Frame) {
-			if err == nil && batch.Size() >= batchBytes { // a large snapshot can outlast a privilege
+			if err == nil && batch.Size() >= batchBytes { // A privilege may be revoked while a large snapshot is sent.
 				err = context.Cause(ctx)
 				if err == nil {
 					err = s.query.Check(ctx)
@@ -155,9 +157,9 @@ func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
 	return c.o.Send(batch)
 }
 
-// align returns a Position that the groups of all subscriptions have computed, and dequeues the changes up to it. Groups skip versions as they
-// please, so it asks those that are behind to stop at the version of the one that is furthest. If those changes may have erased rows,
-// they stay queued, and cancel out when they are merged with those of the erasure.
+// align returns a Position that the groups of all subscriptions have computed, and dequeues the changes up to it. Each group may skip
+// versions, so align asks the groups that are behind to stop at the version of the group that is furthest. If the changes may contain rows
+// that have since been erased, they stay queued, and cancel out when they are merged with the changes of the erasure.
 func (c *Connection) align(ctx context.Context) (at log.Position, failed map[*Subscription]error, err error) {
 	c.hub.mu.Lock()
 	defer c.hub.mu.Unlock()
@@ -213,6 +215,7 @@ func (c *Connection) findGroup(test func(*group) bool) *group {
 	return nil
 }
 
+// requestStop asks all groups to compute the furthest version that any of them has chosen, and returns its Position.
 func (c *Connection) requestStop() (at log.Position) {
 	var furthest held
 	for g := range c.groups {
@@ -229,7 +232,7 @@ func (c *Connection) requestStop() (at log.Position) {
 	return at
 }
 
-// waitWhile releases the mutex until no group passes a test.
+// waitWhile waits for as long as any group passes a test. It releases the mutex while it waits.
 func (c *Connection) waitWhile(ctx context.Context, test func(*group) bool) error {
 	for g := c.findGroup(test); g != nil && ctx.Err() == nil; g = c.findGroup(test) {
 		moved := g.shared.moved

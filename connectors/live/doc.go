@@ -1,5 +1,11 @@
 // Package live keeps the results of arbitrary queries up to date for subscribers. connectors/feed serves the queries that need no state.
 //
+// The Hub has one group for each query. Queries that differ only in their arguments, which are the values of their parameters, share a group.
+// A result is the query's rows for one set of arguments, and a Subscription is one subscriber of a result. The group's goroutine moves from
+// one published version of the database to a later one, and computes all its results with one circuit of incremental operators. A result that
+// the circuit cannot compute is outside it, and is computed by running the whole query again. A Connection sends the changes of one client's
+// subscriptions as frames, which are the messages of package feed.
+//
 //	hub.go           finds or starts the group of a query, within the limits of the role
 //	memory.go        counts circuits and results against those limits
 //	group.go         one query: follows the published versions, and publishes what has changed
@@ -12,16 +18,17 @@
 //	unsent.go        bounds the changes that wait for slow subscribers
 //	connection.go    sends several subscriptions at the same Positions
 //
-// A subscriber never sees a circuit's data error, which might quote another subscriber's row. Faults are retracted with their rows, so the group
-// finds the arguments that cause a fault by retracting and adding arguments. It then runs the query for those arguments in the subscriber's own
-// session, which yields the rows or the error of SELECT.
+// A fault is a row on which the query fails. A subscriber never sees the error of a circuit's fault, which might quote another subscriber's
+// row. Faults are retracted with their rows, so the group finds the arguments that cause a fault by retracting and adding arguments. It then
+// runs the query for those arguments in the subscriber's own session, which yields the rows or the error that SELECT would.
 //
-// A query whose functions need a session has no circuit either. Such a run reads one version, in its functions too, and reports the relations
-// that they have read. It is repeated only when one of those, one of its own or the catalog has changed.
+// A query whose functions need a session has no circuit. A run of such a query reads one version, in its functions too, and reports the
+// relations that the functions have read. The run is repeated only when one of those relations, one of the query's own relations or the
+// catalog has changed.
 //
-// A token is a Position and the digest of the subscriber's rows. Nothing is stored for a resume: the digest is that of the present result, or of
-// the query as of the Position, or else the subscriber gets must_resnapshot. The past is read for a user of an identity provider only if the token
-// has that user's signature.
+// A subscriber resumes with a token, which is a Position and the digest (a hash) of the subscriber's rows. Nothing is stored for a resume.
+// The digest must match the present result, or the result of the query as of the Position; otherwise the subscriber gets must_resnapshot. For
+// a user of an identity provider, the past is read only if the token has that user's signature.
 //
 // The package deliberately knows no protocol.
 package live

@@ -60,7 +60,8 @@ func (c *circuit) size() limit.Bytes {
 	return c.program.Memory() + c.storeMemory + c.store.Bytes()/diskDivisor
 }
 
-// fit evicts the state if memory is short, and charges for what is left. The roles of causes pay for its growth.
+// fit evicts the state if memory is short, and charges the roles for what is left. Any growth is charged to the roles of the results in
+// causes.
 func (c *circuit) fit(causes []*result) error {
 	room, most := c.group.findRoom()
 	fitsPool := c.account.SetState(c.program.Memory() + c.storeMemory)
@@ -73,7 +74,7 @@ func (c *circuit) fit(causes []*result) error {
 	return c.group.chargeCircuit(c.size(), causes)
 }
 
-// explainDiskError reports state that the disk does not take as a lack of memory, so that the group treats both alike.
+// explainDiskError reports a failure to write state to disk as a lack of memory, so that the group treats both alike.
 func explainDiskError(err error) error {
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok || e.State != codes.Io && e.State != codes.DiskFull && e.State != codes.ConfigurationLimitExceeded {

@@ -16,15 +16,18 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// beat is how often a group looks at the clock, and a connection at its privileges, while nothing is written.
+// beat is how often a group checks the clock, and a connection checks its privileges, while nothing is written.
 const beat = time.Second
 
 type held = *views.Held[*version.Version]
 
-// groupKey identifies a group. Only a result that is too expensive to share a circuit has its binding in it, and so a group of its own.
+// groupKey identifies a group. shape is a hash of the query without its arguments. binding is a hash of the role and the arguments, and is
+// set only for a result that is too expensive to share a circuit, and so has a group of its own.
 type groupKey struct{ shape, binding [sha256.Size]byte }
 
-// group computes one query for all its subscribers. Its goroutine owns the fields outside shared.
+// group computes one query for all its subscribers. In a loop (run), it chooses the next version, takes in new subscribers, computes the
+// changes of its results and queues them at the subscriptions. Its goroutine owns the fields outside shared, and the hub's mutex guards those
+// inside.
 type group struct {
 	hub    *Hub
 	key    groupKey
@@ -36,8 +39,8 @@ type group struct {
 	renderer *renderer
 	results  map[[sha256.Size]byte]*result // by their Binding
 	lastID   int64
-	touched  map[*result]bool // in the present step
-	rows     limit.Account    // of the results
+	touched  map[*result]bool // the results that may have changed in the present step
+	rows     limit.Account    // the memory of the results
 
 	shared struct {
 		// at is the version up to which changes are published. stops are the versions that come next, in order; the first is being computed.
@@ -49,9 +52,10 @@ type group struct {
 		nudged    bool
 
 		arriving  []*Subscription
-		abandoned []*result // they may have lost their last subscription
+		abandoned []*result // results that may have lost their last subscription
 		roles     map[*usage]bool
-		// state is the size of the circuit. caused has by how much the arguments of each role have made it grow, and allCaused is the sum.
+		// state is the size of the circuit. caused has, for each role, how much its arguments have made the circuit grow, and allCaused is the
+		// total.
 		state, allCaused limit.Bytes
 		caused           map[*usage]limit.Bytes
 	}
@@ -112,7 +116,8 @@ func (g *group) run(ctx context.Context, arguments row.Row) (err error) {
 	return ctx.Err()
 }
 
-// next returns the version to compute: one that a connection has asked for, else the newest, or after a nudge or a beat the present one again.
+// next returns the version to compute next. That is a version which a connection has asked for, or else the newest. If none is newer after a
+// nudge or a beat, it is the present version again.
 func (g *group) next(ctx context.Context) (held, error) {
 	wait, cancel := context.WithTimeout(ctx, beat)
 	defer cancel()

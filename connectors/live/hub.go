@@ -18,7 +18,7 @@ import (
 const (
 	// subscriptionBytes is about what a subscription takes beside its request and its rows.
 	subscriptionBytes = 2 * limit.KiB
-	// maxResuming bounds the resumes that read the past at one time: after a failover all subscribers come at once.
+	// maxResuming bounds how many resumes read the past at the same time, because after a failover all subscribers resume at once.
 	maxResuming = 4
 )
 
@@ -36,7 +36,7 @@ type Options struct {
 	EvictAlways bool
 }
 
-// Hub has the queries that are subscribed to.
+// Hub has the groups of all live queries on a node, and enforces the limits of the roles that subscribe to them.
 type Hub struct {
 	o        Options
 	resuming chan struct{}
@@ -59,7 +59,8 @@ func New(o Options) *Hub {
 	return h
 }
 
-// enter queues a subscription at the group of its query, which it starts if necessary.
+// enter queues a subscription at the group of its query, which it starts if necessary. apart asks for a group that is not shared with other
+// arguments.
 func (h *Hub) enter(ctx context.Context, s *Subscription, p *session.StandingPlan, apart bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -14,17 +14,19 @@ import (
 // leastUnused is how many unused events and keys a circuit may keep, however few are in use.
 const leastUnused = 1000
 
-// keySet is the keys of a keyed stream whose events a circuit has. The query reads only the keys that its arguments name, so the circuit gets
-// a key's events with the first result that needs them. A circuit takes no retraction of an event, so they stay until it is built again.
+// keySet tracks the keys of a keyed stream whose events a circuit has. The query reads only the keys that its arguments name, so the circuit
+// gets a key's events together with the first result that needs them. A circuit cannot retract an event, so the events stay until it is built
+// again.
 type keySet struct {
 	stream, table *catalog.Relation
 	named         parametric.EventKeys
 	keys          map[string]*keyUse // by their encoding
-	// size counts the keys and their events, and unused those that no result needs.
+	// size counts the keys and their events, and unused counts those of them that no result needs.
 	size, unused int64
 	encoded      []byte
 }
 
+// keyUse counts the results that need a key. size is the number of the key's events, plus one for the key itself.
 type keyUse struct{ results, size int64 }
 
 func newKeySets(g *group) map[delta.RelationID]*keySet {
@@ -84,7 +86,8 @@ func (s *keySet) release(r *result) {
 	}
 }
 
-// wasteful reports whether most of the circuit's events are unused. Building it again then costs less than reading those has.
+// wasteful reports whether most of the circuit's events are unused. Building the circuit again then costs less than it has cost to read the
+// unused events.
 func (c *circuit) wasteful() bool {
 	for _, s := range c.keySets {
 		if s.unused > max(s.size/2, leastUnused) {
@@ -94,7 +97,7 @@ func (c *circuit) wasteful() bool {
 	return false
 }
 
-// readKeys steps the circuit with the events that new results need. It must be at the version.
+// readKeys steps the circuit with the events that new results need. The circuit must be at the version v.
 func (c *circuit) readKeys(ctx context.Context, v *version.Version, results []*result) error {
 	for _, s := range c.keySets {
 		piece := collector{rel: s.stream}

@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
+// Live queries count against two limits of a role: the number of different queries, and memory. A result counts against the role of its first
+// subscriber. Several roles may share a circuit, and each is charged for all of it except the growth that the other roles' arguments have
+// caused.
+
 // One user of an identity provider gets these fractions of the limits of its role, which is that of a whole application.
 const userQueriesDivisor, userMemoryDivisor = 4, 2
 
@@ -19,14 +23,14 @@ type holder struct {
 	user  string // the claim sub as JSON; "" for the role itself
 }
 
-// usage is what the subscriptions of one holder take. The hub's mutex guards it.
+// usage is the queries and the memory that the subscriptions of one holder take, with its limits. The hub's mutex guards it.
 type usage struct {
 	holder
-	role       *usage // of a user; nil for a role
+	role       *usage // the usage of a user's role, or nil if the holder is a role
 	maxQueries int
 	most       limit.Bytes
-	held       limit.Bytes    // by results and subscriptions
-	groups     map[*group]int // with the number of the holder's subscriptions
+	held       limit.Bytes    // the memory of the holder's results and subscriptions
+	groups     map[*group]int // the number of the holder's subscriptions in each group
 }
 
 // usageOf returns the usage of a subscriber, with its present limits. The caller holds the hub's mutex.
@@ -44,7 +48,7 @@ func (h *Hub) usageOf(s *Subscription) *usage {
 	return u
 }
 
-// levels yields the usage, and that of its role.
+// levels yields u and then, if u belongs to a user, the usage of that user's role.
 func (u *usage) levels(yield func(*usage) bool) {
 	if yield(u) && u.role != nil {
 		yield(u.role)
@@ -69,7 +73,7 @@ func (u *usage) room() limit.Bytes {
 	return left
 }
 
-// admits fails if one more subscription of a size exceeds a limit. g is nil for a new query.
+// admits returns an error if one more subscription of the given size would exceed a limit. g is nil for a new query.
 func (u *usage) admits(g *group, size limit.Bytes) error {
 	for level := range u.levels {
 		if level.groups[g] == 0 && len(level.groups) >= level.maxQueries {
@@ -138,7 +142,8 @@ func (g *group) findRoom() (room, most limit.Bytes) {
 	return room, most
 }
 
-// share is the part of the circuit that counts against a role: all but what other roles have caused. The caller holds the hub's mutex.
+// share returns how much of the circuit counts against a role: all but the growth that other roles have caused. The caller holds the hub's
+// mutex.
 func (g *group) share(u *usage) limit.Bytes {
 	return min(max(g.shared.state-g.shared.allCaused+g.shared.caused[u], 0), g.shared.state)
 }
@@ -149,7 +154,7 @@ func (g *group) grow(grown limit.Bytes, causes []*result) {
 	for _, r := range causes {
 		each := grown / limit.Bytes(len(causes))
 		for level := range r.usage.levels {
-			if level.role == nil || level.groups[g] > 0 { // users come and go, and leave no entry behind
+			if level.role == nil || level.groups[g] > 0 { // A user without a subscription here gets no entry, which nothing would remove.
 				g.shared.caused[level] += each
 			}
 		}

@@ -38,7 +38,7 @@ func (e entry) hash() uint64 {
 	return xxh3.HashStringSeed(e.key, xxh3.HashStringSeed(e.value, xxh3.HashString(e.sort)))
 }
 
-// numbered gives the n-th of some equal rows a key, in a result that shows none.
+// numbered returns the entry with a key. If the result has no key columns, the key is a hash of the row plus n, which tells equal rows apart.
 func (e entry) numbered(n int64) entry {
 	if e.key == "" {
 		sum := sha256.Sum256([]byte(e.value + e.sort))
@@ -66,11 +66,11 @@ func (r *renderer) render(values row.Row) entry {
 	return entry{string(r.Key(values)), string(r.Object(values[:shown])), parametric.SortText(r.plan.Order, values[shown:])}
 }
 
-// change leads from one state of a result to a later one. It is shared by the result's subscriptions.
+// change is the difference between one state of a result and a later state. It is shared by the result's subscriptions.
 type change struct {
 	at             log.Position
 	removed, added []entry
-	parts          []*change // take the place of removed and added, in a change that merges others
+	parts          []*change // the changes that this one merges, in place of removed and added
 	digest         uint64    // of the later state
 	bytes          limit.Bytes
 	holders        int // see unsent.hold
@@ -95,7 +95,7 @@ type result struct {
 	bytes               limit.Bytes
 	sorted              *change // the snapshot, if one was taken since the last change
 	computed, published bool
-	readmit             time.Time // see readmitAfter
+	readmit             time.Time // when the result may enter the circuit again: see readmitAfter
 	// reads is what the query's functions have read when it was last run whole, and ran is when that run began.
 	reads session.Reads
 	ran   time.Time
@@ -135,7 +135,7 @@ func (r *result) growth() limit.Bytes {
 	return limit.Bytes(min(sum, 1<<53))
 }
 
-// commit applies the pending changes and returns them; nil if there are none.
+// commit applies the pending changes and returns them, or nil if there are none.
 func (r *result) commit(at log.Position) *change {
 	pending := r.pending
 	r.pending = nil
@@ -174,7 +174,7 @@ func (r *result) snapshot() *change {
 				r.sorted.added = append(r.sorted.added, e.numbered(n))
 			}
 		}
-		r.sorted.bytes = pairBytes / 2 * limit.Bytes(len(r.sorted.added)) // the texts are the result's
+		r.sorted.bytes = pairBytes / 2 * limit.Bytes(len(r.sorted.added)) // Only the entries count, because the result already counts their texts.
 		slices.SortFunc(r.sorted.added, compareEntries)
 	}
 	return r.sorted

@@ -27,9 +27,10 @@ import (
 )
 
 const (
-	// maxBacklog is by how much the unsent changes of a subscription may exceed twice its result, which is one change of every row.
+	// A subscription ends when its unsent changes exceed twice the size of its result by maxBacklog. Twice the result is the size of one change
+	// of every row.
 	maxBacklog = 4 * limit.MiB
-	// resumeWithin bounds the reading of the past for a resume. A snapshot is the cheaper way then.
+	// resumeWithin bounds the time for reading the past for a resume. Beyond that, a new snapshot is cheaper.
 	resumeWithin = 5 * time.Second
 )
 
@@ -40,28 +41,29 @@ var (
 
 // Request is what a subscriber asks for.
 type Request struct {
-	// ID names the subscription in its frames; "" for the only subscription of a connection.
+	// ID names the subscription in its frames. It is empty for the only subscription of a connection.
 	ID           string
 	User, Claims string
 	Query        string
 	Params       []json.RawMessage
-	Snapshot     bool   // the rows there are, before the changes
-	From         string // a token; "": from now on
+	Snapshot     bool   // send the existing rows before the changes
+	From         string // the token to resume from, or "" to begin now
 }
 
-// Subscription is one subscriber's.
+// Subscription is one subscriber's interest in the result of a live query.
 type Subscription struct {
 	id, user  string
 	subject   string // see holder.user
 	query     *session.Standing
 	signer    *auth.Signer
-	timeline  string // the last mark of its tokens
+	timeline  string // the suffix of its tokens, which names the database's timeline
 	group     *group
 	usage     *usage
 	bytes     limit.Bytes
-	notBefore log.Position // what was committed when it began
+	notBefore log.Position // the log's end when it began, which its first rows must include
 
-	// Its connection owns these fields. unsent are the changes of the next message, and digest is that of the subscriber's rows.
+	// The subscription's connection owns these fields. unsent are the changes of the next message, and digest is the digest of the rows that
+	// the subscriber has.
 	unsent                        []*change
 	digest                        uint64
 	begun, wantsSnapshot, resumes bool
@@ -161,7 +163,8 @@ func (s *Subscription) resume(ctx context.Context, token string, at log.Position
 	if token == s.token(at, present.digest) {
 		return nil
 	}
-	if !given { // a digest can be computed from guessed rows, and the answer would confirm the guess
+	// Without a valid signature the past is not read: a digest can be computed from guessed rows, and the answer would confirm the guess.
+	if !given {
 		return errOtherRows
 	}
 	ctx, cancel := context.WithTimeout(ctx, resumeWithin)
@@ -194,7 +197,7 @@ func (s *Subscription) beginWith(changes ...*change) {
 	h.mu.unsent.hold(changes...)
 }
 
-// token names the rows with a digest, for this role only.
+// token returns the token for the rows with a digest at a Position. It is valid only for this subscription's role.
 func (s *Subscription) token(at log.Position, digest uint64) string {
 	return at.String() + feed.MarkSeparator + strconv.FormatUint(xxh3.HashStringSeed(s.user, digest), 36)
 }
@@ -220,10 +223,11 @@ func (s *Subscription) Close() {
 	}
 }
 
-// enqueue adds a change of a result that has a size. The caller holds the hub's mutex.
+// enqueue queues a change for the subscriber, or ends the subscription if it is too far behind. size is the size of the whole result. The
+// caller holds the hub's mutex.
 func (s *Subscription) enqueue(c *change, size limit.Bytes) {
 	switch {
-	case s.shared.snapshot == nil: // it will include the change
+	case s.shared.snapshot == nil: // The snapshot is not taken yet, and will include the change.
 	case s.shared.backlog > maxBacklog+2*size, s.group.hub.mu.unsent.refuses(s.shared.backlog):
 		s.end(errBehind)
 	default:
@@ -271,7 +275,7 @@ func (s *Subscription) end(why error) {
 	signal(s.shared.wake)
 }
 
-// write puts out the frames that bring the subscriber to a Position. With idle it reports the Position even if no row has changed.
+// write passes to put the frames that bring the subscriber to a Position. If idle is set, it reports the Position even if no row has changed.
 func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) {
 	first, unsent, end := !s.begun, &change{}, "transaction"
 	s.begun = true

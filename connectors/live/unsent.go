@@ -3,7 +3,7 @@ package live
 import "github.com/miracledb/miracledb/internal/limit"
 
 const (
-	// unsentDivisor is the part of the pool that the unsent changes of all subscriptions may take.
+	// The unsent changes of all subscriptions may take 1/unsentDivisor of the pool.
 	unsentDivisor = 4
 	// smallBacklog is what a subscription may have unsent even when that part is exhausted.
 	smallBacklog = 32 * limit.KiB
@@ -14,7 +14,7 @@ const (
 // unsent counts the changes that subscriptions have yet to send, and the work of merging them. The hub's mutex guards it.
 type unsent struct{ memory limit.Account }
 
-// hold counts changes. A change counts once, however many hold it.
+// hold counts the memory of changes. A change counts once, however many subscriptions hold it.
 func (u *unsent) hold(changes ...*change) {
 	for _, c := range changes {
 		c.holders++
@@ -48,7 +48,7 @@ func (s *Subscription) merge() {
 		return
 	}
 	u, last := &s.group.hub.mu.unsent, s.unsent[len(s.unsent)-1]
-	merged := &change{at: last.at, digest: last.digest, parts: s.unsent} // it holds them from now on
+	merged := &change{at: last.at, digest: last.digest, parts: s.unsent} // The merged change takes over the holds on its parts.
 	for _, c := range s.unsent {
 		merged.bytes += pairBytes * limit.Bytes(len(c.removed)+len(c.added))
 	}
