@@ -28,7 +28,7 @@ var avroTypes = map[row.OID]string{
 // avroLogicalTypes maps the logical types among avroTypes to the types that encode them.
 var avroLogicalTypes = map[string]string{"date": "int", "time-micros": "long", "local-timestamp-micros": "long", "timestamp-micros": "long", "uuid": "string"}
 
-// avroColumnProperty is the property of a field that notes its column.
+// avroColumnProperty is the property of an Avro field that names the field's column: see field.noted.
 const avroColumnProperty = "miracledb.column"
 
 var avroLanguage = &language{
@@ -117,7 +117,7 @@ func (e *avroEncoder) value(dst []byte, c *feed.Change, _ int64) ([]byte, error)
 	dst = schema.AppendFrame(dst, e.valueID)
 	for i, v := range c.After {
 		t := e.values.Columns[i].Type
-		if e.valueFields[i].typ == "double" { // the other wider types have the encodings of the narrower ones
+		if e.valueFields[i].typ == "double" { // The other widened types have the same encoding as the narrower types.
 			if !v.IsNull() && (t.OID == row.Int2 || t.OID == row.Int4) {
 				v = row.NewFloat(float64(v.Int()))
 			}

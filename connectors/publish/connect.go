@@ -15,9 +15,12 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
+// This file writes SQL values and their schemas as Kafka Connect does, for publications with Debezium's types. Consumers that were built for
+// Debezium's PostgreSQL connector can then read the records.
+
 // connectType is how Debezium's PostgreSQL connector and Kafka Connect's JsonConverter write a SQL type.
 type connectType struct {
-	// schema is the members of the type's schema, without "optional" and "field".
+	// schema is the JSON members of the type's schema, without "optional" and "field".
 	schema string
 	// value appends a value that is not NULL.
 	value func(dst []byte, v row.Value) []byte
@@ -70,7 +73,7 @@ func connectTypeOf(t row.Type, decimals string) connectType {
 	return connectType{`"type":"string"`, text}
 }
 
-// connectArray writes the elements of all dimensions as one list, because a schema has a fixed number of them.
+// connectArray writes the elements of all dimensions as one list, because a schema has a fixed number of dimensions and a SQL array does not.
 func connectArray(element connectType) connectType {
 	var elements func(dst []byte, v row.Value) []byte
 	elements = func(dst []byte, v row.Value) []byte {
@@ -153,7 +156,8 @@ func appendUnscaled(dst []byte, v row.Value, scale int32) []byte {
 	return appendBase64(dst, b)
 }
 
-// connectTime is time.precision.mode = adaptive and interval.handling.mode = numeric.
+// connectTime returns the type for a date, time or interval, as with Debezium's time.precision.mode = adaptive and interval.handling.mode =
+// numeric.
 func connectTime(t row.Type) connectType {
 	digits := 6
 	if t.TypMod() >= 0 && t.OID != row.Interval {
@@ -211,7 +215,7 @@ func appendDuration(dst []byte, v row.Value) []byte {
 type connectRows struct {
 	schema *row.Schema
 	types  []connectType
-	// names have each column's name in JSON, and all the indexes of all columns.
+	// names has each column's name as a JSON string. all lists the indexes of all columns.
 	names []string
 	all   []int
 }
@@ -247,7 +251,7 @@ func (c *connectRows) fields(columns []int) string {
 	return strings.Join(list, ",")
 }
 
-// schemaName makes a name that Avro accepts too, for converters that a pipeline uses later.
+// schemaName returns a schema's name. It is a valid Avro name too, because a pipeline may convert the records to Avro later.
 func schemaName(topic, last string) string {
 	parts := strings.Split(topic, ".")
 	for i := range parts {

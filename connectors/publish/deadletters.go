@@ -17,8 +17,8 @@ import (
 // replayBytes is about how much of the dead letters one append takes.
 const replayBytes = 1 << 20
 
-// SettleDeadLetters puts the waiting dead letters of a webhook at the end of its queue, or without replay only marks them as settled.
-// It returns their number.
+// SettleDeadLetters handles the waiting dead letters of a webhook, which are the records that it has failed to deliver. If replay is set, it
+// appends them to the webhook's topic again. Otherwise it only marks them as settled. It returns their number.
 func (p *Publisher) SettleDeadLetters(ctx context.Context, pub *catalog.Publication, replay bool) (n int64, err error) {
 	if pub.Endpoint == "" {
 		return 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q has no webhook", pub.Name)

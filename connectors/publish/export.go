@@ -25,7 +25,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// sourceProperty is the property of the log with iceberg.Source.Database.
+// sourceProperty is the name of the log's property that stores iceberg.Source.Database, the id of this database in Iceberg tables.
 const sourceProperty = "iceberg/source"
 
 // CheckExport checks the options of a publication to Iceberg. starts is true if the statement sets that format.
@@ -87,8 +87,8 @@ func (j *job) export(ctx context.Context) error {
 	}
 }
 
-// retryAfter returns how long to wait after a round that took so long and failed. A costly round rests longer, but
-// within a bound: it may only have waited for a node or a store.
+// retryAfter returns how long to wait after a failed round that lasted for took. The wait is longer after a costly round, but it is bounded,
+// because the round may only have been waiting for a node or a store.
 func retryAfter(backoff *clock.Backoff, took, every time.Duration) time.Duration {
 	backoff.Longest = max(longestPause, every)
 	return min(backoff.Next()+took, backoff.Longest)
@@ -130,7 +130,7 @@ func (e *exporter) round(ctx context.Context) (defined bool, err error) {
 		err := guarded(ctx, func(ctx context.Context) error { return e.exportMember(ctx, v, i, shards[m.ID]) })
 		if err != nil && failed == nil && ctx.Err() == nil {
 			failed = err
-			e.report(&e.writeFault, err) // the other members may take as long to fail
+			e.report(&e.writeFault, err) // Report it at once, because the other members may take as long to fail.
 		} else if err == nil && (all || e.unsaved[i] > 0 || stored.Place.Snapshot) {
 			made[m.ID] = &progress{Place: feed.Place{After: v.At}, Changes: stored.Changes + e.unsaved[i]}
 			e.unsaved[i] = 0
@@ -150,14 +150,15 @@ func (e *exporter) round(ctx context.Context) (defined bool, err error) {
 	return true, failed
 }
 
-// uploads is what each node of a sharded cluster does for the writer's exports.
+// uploads returns the service by which the exporting node asks each node of a sharded cluster to upload its own rows.
 func (p *Publisher) uploads() dist.Service {
 	return dist.Service{Method: "publish.Upload", Answer: func(ctx context.Context, v *version.Version, request []byte) ([]byte, error) {
 		return iceberg.Upload(ctx, p.o.Iceberg, p.o.Bus.Feed, v, request)
 	}}
 }
 
-// holdShards lists the members whose rows are not all on this node. If there are any, the other nodes keep the version until release is called.
+// holdShards returns, for each member whose rows are spread over several shards, a function that calls all shards. If there are such members,
+// the other nodes keep their version at v.At until release is called.
 func (e *exporter) holdShards(v *version.Version) (byMember map[delta.RelationID]iceberg.Shards, release func()) {
 	var cut *dist.Cut
 	byMember, release = map[delta.RelationID]iceberg.Shards{}, func() {}

@@ -10,9 +10,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file chooses the names, numbers and types of the fields in a published Avro or Protobuf schema. Old records stay in the topic, so a
+// field must keep its meaning when columns are added, dropped, renamed or given another type. The choice therefore depends on all earlier
+// versions of the schema's subject in the registry. A note is an annotation in a schema that names a field's column.
+
 // field is a field of a published Avro record or Protobuf message.
 type field struct {
-	// column is the name of the column whose values the field has. noted says that the schema states it, as it must if it differs from name.
+	// column is the name of the column whose values the field has. noted says that the schema has a note with that name, which it must if
+	// column differs from name.
 	column, name string
 	noted        bool
 	// number is 0 in Avro, whose readers match fields by name.
@@ -21,7 +26,7 @@ type field struct {
 	typ string
 }
 
-// matches reports whether a reader takes one field for the other.
+// matches reports whether a reader treats two fields as the same: by number in Protobuf, and by name in Avro.
 func (f field) matches(other field) bool {
 	return f.number == other.number && (f.number != 0 || f.name == other.name)
 }
@@ -33,9 +38,9 @@ type language struct {
 	schemaType schema.Type
 	// typeOf returns field.typ for a SQL type.
 	typeOf func(row.OID) string
-	// widens lists for a type the other types as which its values can be read without changing their meaning.
+	// widens lists, for each type, the other types as which its values can be read without changing their meaning.
 	widens map[string][]string
-	// holds lists for a type the narrower types whose values it holds exactly.
+	// holds lists, for each type, the narrower types whose values it represents exactly.
 	holds map[string][]string
 	// write returns the schema of a topic's Key or Value, and read returns the fields of one.
 	write func(topic, name string, fields []field) string
@@ -68,7 +73,7 @@ func (h *history) newest() (fields []field) {
 	return fields
 }
 
-// matching returns the past fields that a reader takes for f, the newest first.
+// matching returns the past fields that a reader treats as the same field as f, the newest first.
 func (h *history) matching(f field) (all []pastField) {
 	for _, past := range h.fields {
 		if past.matches(f) {
@@ -78,8 +83,8 @@ func (h *history) matching(f field) (all []pastField) {
 	return all
 }
 
-// misread returns the past fields whose values would get another meaning from the type of f. The registry cannot find these: it checks
-// only that records can be decoded, and by default only those of the newest version.
+// misread returns the past fields whose values would get another meaning from the type of f. The registry cannot find these: it checks only
+// that records can be decoded, and by default only the records of the newest version.
 func (h *history) misread(f field) []pastField {
 	all := h.matching(f)
 	if len(all) > 0 && all[0].typ == f.typ {
@@ -91,7 +96,8 @@ func (h *history) misread(f field) []pastField {
 	})
 }
 
-// refusal returns a past field that forbids f. The level NONE and the deletion of a version are the operator's ways to permit f.
+// refusal returns a past field whose values f would misread, and which therefore forbids f. An operator can permit f by setting the
+// compatibility level NONE, or by deleting the version.
 func (h *history) refusal(f field) (_ pastField, refused bool) {
 	for _, past := range h.misread(f) {
 		if !past.deleted && h.level != schema.None {
@@ -106,7 +112,7 @@ func (h *history) refuses(f field) bool {
 	return refused
 }
 
-// keepWiderTypes gives each field that may not become narrower the type that it has had, if that type holds all its values.
+// keepWiderTypes gives each field whose new type would be refused its previous type, if that type can hold all the column's values.
 func (h *history) keepWiderTypes(fields []field) {
 	for i, f := range fields {
 		if !h.refuses(f) {
@@ -147,10 +153,11 @@ func assignFields(h history, rel *catalog.Relation, columns []int) []field {
 	return a.fields
 }
 
-// place is the number that the field of the nth column prefers: the column's place in the relation.
+// place returns the preferred field number of the nth column, which is the column's position in the relation, counted from 1.
 func (a *assignment) place(n int) int { return a.columns[n] + 1 }
 
-// inherit gives the nth column the number of a past field and a name, unless the column or that field is taken.
+// inherit gives the nth column the number of a past field, and the given name. It does nothing if the column has inherited a field already,
+// or if another column has that field.
 func (a *assignment) inherit(n int, past field, name string) {
 	if a.inherited[n] || slices.ContainsFunc(a.fields, past.matches) {
 		return
@@ -163,9 +170,9 @@ func (a *assignment) inherit(n int, past field, name string) {
 	a.fields[n], a.inherited[n] = f, true
 }
 
-// inheritUnnoted recognizes the columns of a newest version that notes none, although their fields have other names. Earlier releases wrote such
-// versions, with the names and numbers that an empty history gives. If columns with colliding names have come or gone since, their names
-// prove nothing, and they get new fields.
+// inheritUnnoted matches columns with the fields of the newest version, if that version has no notes although its fields may be named
+// differently from their columns. Earlier releases wrote such versions, with the names and numbers that an empty history gives. If columns
+// with colliding names have been added or dropped since, their names prove nothing, and they get new fields.
 func (a *assignment) inheritUnnoted() {
 	newest := a.newest()
 	if len(newest) == 0 || slices.ContainsFunc(newest, field.isNoted) {
@@ -187,10 +194,10 @@ func (a *assignment) inheritUnnoted() {
 	}
 }
 
-// stem is a field's name without the number that ended a collision.
+// stem returns a field's name without the suffix of its number, which is added to resolve a collision of names.
 func (f field) stem() string { return strings.TrimSuffix(f.name, fmt.Sprint("_", f.number)) }
 
-// fold removes what the JSON name of a Protobuf field may lose.
+// fold removes underscores and case from a name, because the JSON name of a Protobuf field may lose them.
 func fold(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
 
 // countAlike counts the fields whose names may have collided with that of f.
@@ -203,8 +210,9 @@ func countAlike(fields []field, f field) (n int) {
 	return n
 }
 
-// inheritByColumn gives a column the newest field that it has had. With atPlace, that must be a field of its type whose number is its place:
-// where an earlier release has given a column several numbers, it has last written that one, which need not be in the newest version.
+// inheritByColumn gives each column the newest field that it has had. If atPlace is set, the field must have the column's type, and its place
+// as number. The reason is that where an earlier release has given a column several numbers, it has last written that number, which need not
+// be in the newest version.
 func (a *assignment) inheritByColumn(atPlace bool) {
 	index := map[string]int{}
 	for n, f := range a.fields {

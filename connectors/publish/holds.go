@@ -9,10 +9,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Holder is the name of the publications among the holders of history. The log stores their pin under it.
+// Holder is the name under which publications register with views.Holders, the registry of who still needs history. The log stores their pin
+// under the same name.
 const Holder = "publications"
 
-// RegisterHolds makes known what the publications have yet to read.
+// RegisterHolds registers what the publications have yet to read, so that those log records, undo records and rows of streams are kept.
 func (p *Publisher) RegisterHolds(holders *views.Holders) {
 	for _, keeps := range []views.History{views.LogRecords, views.UndoRecords, views.ExpiringRows} {
 		holders.Register(Holder, keeps, func(id delta.RelationID) []views.HistoryHold { return p.listHolds(keeps, id) })
@@ -20,7 +21,7 @@ func (p *Publisher) RegisterHolds(holders *views.Holders) {
 }
 
 func (p *Publisher) listHolds(keeps views.History, id delta.RelationID) (holds []views.HistoryHold) {
-	if keeps != views.ExpiringRows { // the column store asks for those while it applies a tick
+	if keeps != views.ExpiringRows { // The column store asks for these while it applies a tick.
 		p.follow()
 	}
 	snap := p.o.Catalog.Current()
@@ -46,7 +47,7 @@ func (p *Publisher) listHolds(keeps views.History, id delta.RelationID) (holds [
 // isWritten reports whether a member is written to a topic or to an Iceberg table.
 func isWritten(m *catalog.Member) bool { return m.Topic != "" || m.Table != "" }
 
-// findSent returns the Position up to which a member's rows have been written. It is zero until the rows that existed at its start are.
+// findSent returns the Position up to which a member's rows have been written. It is zero until the initial snapshot has been written.
 func (p *Publisher) findSent(m *catalog.Member) log.Position {
 	place := p.ledger.of(m).Place
 	if place.Snapshot {
@@ -55,15 +56,16 @@ func (p *Publisher) findSent(m *catalog.Member) log.Position {
 	return place.After
 }
 
-// follow reads the progress that another node has stored. After an error the places stay older, which only keeps more history.
+// follow loads the progress that the leader has stored, unless this node leads. After an error the places stay older, which only keeps more
+// history.
 func (p *Publisher) follow() {
 	if p.term.Load() == nil {
 		_ = p.ledger.load(context.Background())
 	}
 }
 
-// Awaits returns a publication that has yet to write a relation's rows of a Position; nil: there is none. snap must be the catalog at the
-// log's end, because the progress of members that were dropped since is gone.
+// Awaits returns a publication that has yet to write a relation's rows up to the Position at, or nil if there is none. snap must be the
+// catalog at the log's end, because the progress of members that were dropped since is gone.
 func (p *Publisher) Awaits(snap *catalog.Snapshot, id delta.RelationID, at log.Position) *catalog.Publication {
 	behind := func(m *catalog.Member) bool {
 		place := p.ledger.of(m).Place

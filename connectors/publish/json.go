@@ -13,9 +13,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// encoder writes the changes of one target in one format. Its errors are faults of the row.
+// encoder writes the changes of one target in one format. Its errors concern only the row: see rowFault.
 type encoder interface {
-	// key appends the key of a row of the target's keySchema, which has one.
+	// key appends the record key for a row of the target's keySchema. That schema must have key columns.
 	key(dst []byte, r row.Row) ([]byte, error)
 	// value appends a record's value for rows of the target's valueSchema; nil is a null value. now is in Unix milliseconds.
 	value(dst []byte, c *feed.Change, now int64) ([]byte, error)
@@ -33,7 +33,7 @@ func newJSON(keys, values *row.Schema) *jsonEncoder {
 
 func (e *jsonEncoder) key(dst []byte, r row.Row) ([]byte, error) {
 	if first := e.schema.Key[0]; len(e.schema.Key) == 1 && r[first].IsNull() {
-		// A view's group can be NULL. Every bare word is the key of some text, and an object is not.
+		// A view's group can be NULL. It is written as an object, because every bare word, even null, is the key of some text value.
 		return jsonrow.AppendKeyObject(dst, e.schema, r), nil
 	}
 	return jsonrow.AppendCanonicalKey(dst, e.schema, r), nil
@@ -49,11 +49,11 @@ func (e *jsonEncoder) value(dst []byte, c *feed.Change, _ int64) ([]byte, error)
 // debeziumEncoder writes Debezium's envelope as Kafka Connect's JsonConverter does.
 type debeziumEncoder struct {
 	*jsonEncoder
-	// typed and typedKey are nil when values are those of the format json.
+	// typed and typedKey write rows in Debezium's types. They are nil when values are written as in the format json.
 	typed, typedKey *connectRows
 	// keySchema and valueSchema precede the payload. They are empty with schemas.enable=false.
 	keySchema, valueSchema string
-	// former writes the old row of an update. It is another encoder only at a rewrite.
+	// former writes the old row of an update. It is this encoder itself, except during the rewrite of a table.
 	former *debeziumEncoder
 	tag    string
 	source []byte // the fields of "source" that all changes have
@@ -108,7 +108,7 @@ func (e *debeziumEncoder) end(dst []byte) []byte {
 	return append(dst, '}')
 }
 
-// maxImages bounds the two rows of an update, so that its record is one that the log takes.
+// maxImages bounds the bytes of the old and the new row of an update. Beyond it the old row is left out, so that the log accepts the record.
 const maxImages = int(30 * limit.MiB)
 
 var debeziumOps = map[feed.Op]byte{feed.Snapshot: 'r', feed.Insert: 'c', feed.Update: 'u', feed.Delete: 'd'}

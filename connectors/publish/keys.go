@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// writtenKeys remembers which keys get a row at each Position, for a relation whose key an option names. The changes of a Position are ordered by
-// the relation's stored key, so the delete of a key's old row can come after the insert of its new row. That delete must not be sent.
-// A nil writtenKeys has no keys.
+// writtenKeys remembers which record keys get a row at each Position. It is needed when an option of the publication chooses the key columns.
+// The changes of a Position are ordered by the relation's stored key, so the delete of a record key's old row can come after the insert of
+// its new row. That delete must not be sent. A nil writtenKeys has no keys.
 type writtenKeys struct {
 	seed maphash.Seed
 	// hashes take the place of the keys, because one Position can change every row of a view.
@@ -40,7 +40,7 @@ func (k *writtenKeys) has(at log.Position, a address) bool {
 	return found
 }
 
-// forget drops the Positions before one.
+// forget drops the keys of all Positions before the given Position.
 func (k *writtenKeys) forget(before log.Position) {
 	maps.DeleteFunc(k.hashes, func(at log.Position, _ map[uint64]struct{}) bool { return at.Less(before) })
 }
@@ -64,7 +64,7 @@ func (t *target) noteKey(ctx context.Context, c *feed.Change) error {
 	return nil
 }
 
-// recallKeys notes the keys of the Position in the middle of which a member resumes.
+// recallKeys restores t.written when a member resumes in the middle of a Position, by reading that Position's changes again.
 func (t *target) recallKeys(ctx context.Context, from feed.Place) error {
 	if t.written == nil || from.Snapshot || from.Skip == 0 {
 		return nil

@@ -22,6 +22,7 @@ const progressVersion = 1
 type progress struct {
 	Version int
 
+	// Place is how far a member has been written. Changes and Skipped count its rows that were sent and skipped.
 	Place            feed.Place `json:",omitzero"`
 	Changes, Skipped int64      `json:",omitzero"`
 
@@ -30,12 +31,13 @@ type progress struct {
 	Offset, BatchEnd int64  `json:",omitzero"`
 	Delivered, Dead  int64  `json:",omitzero"`
 
-	// Settled of the Dead were replayed or discarded: those before DeadOffset in the topic with the id DeadTopic.
+	// Settled counts the dead letters that were replayed or discarded. They are those before DeadOffset in the topic with the id DeadTopic.
 	DeadTopic           string `json:",omitzero"`
 	Settled, DeadOffset int64  `json:",omitzero"`
 }
 
-// ledger is the durable progress of all publications.
+// ledger is the durable progress of all publications. It is stored in catalog.ProgressTopic, and cached here by the id of the member or
+// publication.
 type ledger struct {
 	log log.Log
 	mu  struct {
@@ -47,7 +49,8 @@ type ledger struct {
 	}
 }
 
-// load takes in the records that the topic has. After a failed append, only the log knows whether it took effect.
+// load reads the records that the topic has gained since the last load. It is also needed after a failed append, because only the log knows
+// whether that append took effect.
 func (l *ledger) load(ctx context.Context) error {
 	topic, ok := l.log.Topic(catalog.ProgressTopic)
 	if !ok {
@@ -119,7 +122,7 @@ func (l *ledger) commit(ctx context.Context, through log.Log, out *output, made 
 	if err != nil {
 		return err
 	}
-	// Progress without records lets history go, which a full disk needs most.
+	// An append with progress alone may use the disk's reserve, because it lets history be removed, which a full disk needs most.
 	ticket, err := through.Submit(ctx, log.Append{Batches: batches, Reserve: len(batches) == 1})
 	if err != nil {
 		return err

@@ -67,7 +67,7 @@ func newProtobuf(ctx context.Context, t *target, topic string) (*protobufEncoder
 		return nil, err
 	}
 	r := t.records
-	// among are the columns of the rows that the message is made from.
+	// among lists the columns of the rows from which the message is encoded.
 	message := func(s registered, columns, among []int) protobufMessage {
 		m := protobufMessage{id: s.id}
 		for n, i := range columns {

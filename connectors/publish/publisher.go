@@ -25,7 +25,8 @@ import (
 )
 
 const (
-	// lookEvery bounds how often definitions are compared: sequences write to the catalog's topic too.
+	// lookEvery is the least time between two comparisons of the definitions. Not every write to the catalog's topic is a definition: sequences
+	// write there too.
 	lookEvery = 50 * time.Millisecond
 	// firstPause and longestPause bound the wait before a failed writer or sender starts again.
 	firstPause, longestPause = 100 * time.Millisecond, 10 * time.Second
@@ -52,7 +53,8 @@ type Options struct {
 	Paused bool
 	// Shards is nil outside a sharded cluster.
 	Shards *dist.Cluster
-	// Allowed fails unless a role may send the changes of a relation to a topic; "": to Iceberg.
+	// Allowed returns an error unless a role may send the changes of a relation to a topic. An empty topic stands for Iceberg, and checks only
+	// the relation.
 	Allowed func(role uint32, rel *catalog.Relation, topic string) error
 	// Route fails unless a member may write to a topic that one of its rows names, and creates the topic if it is missing.
 	Route  func(ctx context.Context, records *schemachange.Records, topic string) error
@@ -63,7 +65,7 @@ type Options struct {
 type Term struct {
 	Log     log.Log
 	Schemas *schemas.Store
-	// Confirm precedes each effect outside the log, and fails if another node has taken the lead.
+	// Confirm is called before each effect outside the log, such as a webhook's request. It fails if another node has taken the lead.
 	Confirm func(context.Context) error
 }
 
@@ -96,11 +98,11 @@ type job struct {
 	// hurry makes an export commit now.
 	hurry chan struct{}
 
-	// written is the Position up to which all changes are in the topics, sent the offset that the webhook has reached. Both also move while there is
-	// nothing to store.
+	// written is the Position up to which all changes are in the topics, and sent is the offset that the webhook has reached. Unlike the
+	// ledger, both also advance while there is nothing to store.
 	written atomic.Pointer[log.Position]
 	sent    atomic.Int64
-	// writeFault and sendFault are nil while all is well.
+	// writeFault and sendFault are the current errors of the writer and the sender, or nil.
 	writeFault, sendFault atomic.Pointer[error]
 }
 
@@ -258,7 +260,8 @@ func (j *job) repeat(ctx context.Context, work func(context.Context) error, faul
 	}
 }
 
-// guarded turns a panic of work into its error. The same change would come again after a restart, and keep the whole server down.
+// guarded returns a panic of work as its error. A crash would not help: the same change would cause the panic again after a restart, and keep
+// the whole server down.
 func guarded(ctx context.Context, work func(context.Context) error) (err error) {
 	defer func() {
 		if fault := recover(); fault != nil {
@@ -268,7 +271,7 @@ func guarded(ctx context.Context, work func(context.Context) error) (err error) 
 	return work(ctx)
 }
 
-// report keeps an outcome for the status, and logs the first of a series of failures.
+// report stores the latest error, or nil, in fault for the status. It logs only the first of a series of failures.
 func (j *job) report(fault *atomic.Pointer[error], err error) {
 	if err == nil {
 		fault.Store(nil)

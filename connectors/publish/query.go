@@ -18,14 +18,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// maxExpansion bounds the memory of the rows that a view makes of one row. Their records are written in one append.
+// maxExpansion bounds the memory of the rows that a view produces from one row, because their records are written in one append.
 const maxExpansion = 32 * limit.MiB
 
 // rowQuery evaluates a published view and a row filter on one row of a stream. The row executor runs the view's plan over an exec.Source that has
 // this one row, so the result is that of SELECT, and one row's results stay together and in order.
 type rowQuery struct {
 	source *catalog.Relation
-	// view is nil for a stream with a row filter, and filter for a view without one.
+	// view is nil if the member is a stream with a row filter. filter is nil if the member is a view without a row filter.
 	view    *exec.Prepared
 	filter  expr.Predicate
 	visible []int

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// batchBytes is where a record batch ends: well below what Kafka's consumers fetch of a partition at once.
+// batchBytes is the size at which a record batch ends. It is well below what Kafka's consumers fetch from a partition at once.
 const batchBytes = 64 << 10
 
 // output gathers the records of one append.

@@ -7,9 +7,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// shardKey places records for the sharded stream that reads a destination, which rejects a row in another partition than its key's.
+// shardKey chooses the partition of a record when a sharded stream reads the destination topic. Such a stream rejects a row that is not in
+// the partition of its shard key.
 type shardKey struct {
-	placement catalog.Placement // zero: no such stream reads the topic
+	placement catalog.Placement // zero if no such stream reads the topic
 	// column is the published column with the name of the stream's key.
 	column int
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// difference implements schemachange.Difference. A row whose record would be the same as before gets none.
+// difference writes the records for the rewrite of a published table, and implements schemachange.Difference. The rewriting transaction
+// passes it each row before and after the rewrite. A row whose record would be the same as before gets no record.
 type difference struct {
 	ctx      context.Context
 	old, new *target
@@ -54,7 +55,8 @@ func (p *Publisher) Difference(ctx context.Context, r schemachange.Rewrite) (sch
 	return d, nil
 }
 
-// compare reports whether one record can replace the old row by the new one, and whether that record would have the value that the topic has.
+// compare reports whether a single record can replace the old row with the new row, and whether that record would have the same value as the
+// topic already has.
 func (d *difference) compare(before, after row.Row) (replaces, same bool, err error) {
 	if before == nil || after == nil {
 		return false, false, nil
@@ -105,7 +107,7 @@ func (d *difference) Retract(before, after row.Row) error {
 func (d *difference) Add(before, after row.Row) error {
 	before, after = d.old.shape.Project(before), d.new.shape.Project(after)
 	replaces, _, err := d.compare(before, after)
-	// Without the delete of its old version, a row that has only been rewritten would look like a second one.
+	// If the publication has not sent the delete of the old version, a row that was only rewritten would look like a second row.
 	if err == nil && !replaces && (d.new.wanted[feed.Delete] || d.new.wanted[feed.Update] || before == nil && !d.only) {
 		return d.send(d.new, feed.Change{Op: feed.Insert, After: after})
 	}

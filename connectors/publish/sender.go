@@ -25,7 +25,7 @@ import (
 // requestBytes is the size at which a batch for a webhook ends: many servers refuse bodies over 1 MiB.
 const requestBytes = 512 << 10
 
-// Configure checks the webhook's options in pub and moves their secret parts to e. address is the new URL; "": it stays.
+// Configure checks the webhook's options in pub and moves their secret parts to e. address is the new URL, or "" to keep the URL.
 func (p *Publisher) Configure(pub *catalog.Publication, e *catalog.Endpoint, address string) error {
 	for _, name := range []string{"backoff", "timeout"} {
 		if duration(pub, name) == 0 {
@@ -53,7 +53,7 @@ func (p *Publisher) Configure(pub *catalog.Publication, e *catalog.Endpoint, add
 	return nil
 }
 
-// duration reads an option that is an interval; 0: it is out of range.
+// duration reads an option that is an interval. It returns 0 unless the interval is between 1 millisecond and 1 hour.
 func duration(pub *catalog.Publication, name string) time.Duration {
 	v, err := row.ParseText(row.T(row.Interval), pub.Option(name))
 	if err != nil {
@@ -74,11 +74,11 @@ type sender struct {
 	progress  progress
 	batch     []record.Record
 	size      int // of the batch's values
-	// epoch is that of the batch's last change.
+	// epoch is the epoch of the Position of the batch's last change.
 	epoch uint32
 }
 
-// send runs until it fails.
+// send runs the publication's sender until it fails or ctx ends.
 func (j *job) send(ctx context.Context) error {
 	pub := j.publication
 	endpoint, err := pub.ReadEndpoint(j.o.Log.Properties())
@@ -116,7 +116,7 @@ func (j *job) send(ctx context.Context) error {
 		if ctx.Err() == nil {
 			j.report(&j.sendFault, err)
 		}
-		if errors.Is(err, webhook.ErrGone) { // the changes wait in the queue for another definition
+		if errors.Is(err, webhook.ErrGone) { // The records stay in the topic until the publication is altered.
 			<-ctx.Done()
 		}
 		return err
@@ -186,7 +186,7 @@ func (s *sender) deliver(ctx context.Context) error {
 			m.Payload = append(append(m.Payload, r.Value...), ',')
 		}
 		m.Payload[len(m.Payload)-1] = ']'
-		// After a restart the same batch is sent under the same id, although the topic has grown.
+		// Store the batch's end first, so that after a restart the same batch is sent under the same id, although the topic has grown.
 		s.progress.BatchEnd = last + 1
 		if err := s.commit(ctx, newOutput()); err != nil {
 			return err
@@ -207,9 +207,11 @@ func (s *sender) deliver(ctx context.Context) error {
 	}
 	*counter += int64(len(batch))
 	s.progress.Offset, s.progress.BatchEnd = last+1, 0
-	return s.commit(context.WithoutCancel(ctx), out) // an orderly stop does not repeat what was answered
+	return s.commit(context.WithoutCancel(ctx), out) // An orderly stop must not repeat a request that was answered.
 }
 
+// commit stores the sender's progress together with the records in out. It keeps the fields that SettleDeadLetters may have changed
+// meanwhile.
 func (s *sender) commit(ctx context.Context, out *output) error {
 	s.hooks.Lock()
 	defer s.hooks.Unlock()

@@ -43,7 +43,7 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 			s.Position = at
 		}
 	}
-	if p.term.Load() == nil { // the leader does not store a place at which nothing was sent
+	if p.term.Load() == nil { // A standby cannot tell the lag, because the leader stores no place while nothing is sent.
 		s.State = "standby"
 	} else if s.Position.Less(end) {
 		s.Lag = p.ageAfter(s.Position, end)
@@ -65,7 +65,8 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 	return s
 }
 
-// Unfit returns why this node, which has become the leader, cannot continue a publication that another member could; nil if it can continue all.
+// Unfit returns the reason why this node, which has become the leader, cannot continue a publication that another node of the cluster could.
+// It returns nil if this node can continue all publications.
 func (p *Publisher) Unfit(ctx context.Context) (err error) {
 	held, err := p.o.Bus.Versions.AcquireFor(ctx, views.Need{At: p.o.Log.End()})
 	if err != nil {
@@ -106,7 +107,8 @@ func (p *Publisher) Alarms(fn func(severity, message, hint string)) {
 	}
 }
 
-// Lag is the age of the oldest commit that a publication has yet to write, also before this node has begun to run it.
+// Lag returns the age of the oldest commit that a publication has yet to write. It also works before this node has begun to run the
+// publication.
 func (p *Publisher) Lag(pub *catalog.Publication) time.Duration {
 	if at, end := p.Status(pub).Position, p.o.Log.End(); pub.Active() && at.Less(end) {
 		return p.ageAfter(at, end)
@@ -137,7 +139,8 @@ func (p *Publisher) timeOf(at log.Position) time.Time {
 	return time.Now()
 }
 
-// Drain waits until a member's topic or Iceberg table has all that is committed. It gives up on a publication that is disabled, fails or takes too long.
+// Drain waits until a member's topic or Iceberg table has all that is committed, and reports whether it has. It gives up on a publication
+// that is disabled, fails or takes too long.
 func (p *Publisher) Drain(ctx context.Context, m *catalog.Member) bool {
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()

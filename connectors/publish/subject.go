@@ -14,7 +14,7 @@ import (
 // The names of the published records and messages.
 const keyRecord, valueRecord = "Key", "Value"
 
-// subject is the subject TOPIC-key or TOPIC-value of the registry.
+// subject is the subject TOPIC-key or TOPIC-value of the schema registry, which has all versions of the schema of a topic's keys or values.
 type subject struct {
 	*language
 	registry *schemas.Store
@@ -78,7 +78,7 @@ func (s subject) register(ctx context.Context, rel *catalog.Relation, columns []
 		}
 	}
 	if slices.ContainsFunc(fields, h.refuses) {
-		// A return to an existing version, as after a rollback, adds no meaning. One of an earlier release has no notes.
+		// Returning to an existing version, as after a rollback, gives no record a new meaning. A version from an earlier release has no notes.
 		for _, existing := range [][]field{fields, withoutNotes(fields)} {
 			if r, err := s.find(ctx, existing); !errs.Is(err, errs.NotFound) {
 				return r, err
@@ -132,7 +132,8 @@ func (s subject) registerFields(ctx context.Context, fields []field) (registered
 	return registered{v.ID, fields}, nil
 }
 
-// readHistory includes the deleted versions, because their records may still be in the topic.
+// readHistory reads the fields of all versions of the subject. It includes the deleted versions, because their records may still be in the
+// topic.
 func (s subject) readHistory(ctx context.Context) (history, error) {
 	config, err := s.registry.Config(ctx, s.name(), true)
 	if err != nil {

@@ -30,13 +30,15 @@ type target struct {
 	records *schemachange.Records
 	// authority is the relation that the owner must be allowed to read.
 	authority *catalog.Relation
-	// planned is a catalog in which records holds.
+	// planned is the latest catalog for which records is known to be valid.
 	planned *catalog.Snapshot
 	// query is nil unless the member has a view or a row filter.
 	query *rowQuery
-	// source has the visible columns of the member's relation, and shape those of the published one.
+	// source has the visible columns of the relation whose changes are read, and shape those of the published relation. They differ for a plain
+	// view.
 	source, shape *feed.Shape
-	// keySchema has all columns and the record's key. valueSchema has the columns that value lists; nil: all.
+	// keySchema has all columns and the record's key. valueSchema has the columns of the record's value, whose indexes are in value. A nil
+	// value means all columns.
 	keySchema, valueSchema *row.Schema
 	value                  []int
 	// column maps a column of the published relation to its index in a row, and sourceColumns is the inverse for the source.
@@ -44,17 +46,18 @@ type target struct {
 	sourceColumns []int
 	wanted        map[feed.Op]bool
 
-	// destinations are by topic. One is checked again in each batch in which it is used.
+	// destinations has the destination of each topic, by name. batch numbers the current batch of changes. A destination is checked again in
+	// each batch that uses it.
 	destinations map[string]*destination
 	batch        int64
-	// written is nil unless one row can take the key that another gives up.
+	// written is nil unless one row can take over the record key that another row gives up.
 	written *writtenKeys
 
 	// input is the source's row, with its hidden columns NULL, from which the current record comes.
 	input row.Row
 	// conceals is set while the owner may not read all of the source, so that a view's records inherit nothing from input.
 	conceals bool
-	// own are the server's headers, and begin with that of the position at.
+	// own are the headers that the server adds, of which the first has the Position at. headers is a buffer for all headers of a record.
 	own, headers []record.Header
 	at           log.Position
 	key, buffer  []byte
@@ -72,7 +75,7 @@ type destination struct {
 	past, future int64
 }
 
-// address is where a row's record goes. key lasts until the target's next address.
+// address is where a row's record goes. key is valid until the next call of target.address.
 type address struct {
 	*destination
 	partition int32
@@ -82,7 +85,8 @@ type address struct {
 // recordWriter takes a record. It keeps none of its arguments.
 type recordWriter func(p log.Partition, timestamp int64, key, value []byte, headers ...record.Header)
 
-// rowFault is the error of one row, which on_fault = 'skip' leaves out. Any other error would hit the next row too, or may pass.
+// rowFault is an error that concerns one row, which a publication with on_fault = 'skip' then leaves out. Any other error would affect the
+// next row too, or may be temporary.
 type rowFault struct{ error }
 
 func (f rowFault) Unwrap() error { return f.error }
@@ -189,8 +193,8 @@ func (t *target) destination(ctx context.Context, name string) (*destination, er
 		err = t.o.Allowed(t.publication.OwnerID(), t.authority, name)
 	}
 	if err != nil {
-		// Without the privilege to read the relation, no row can be sent.
-		if routes && lasts(err) && t.o.Allowed(t.publication.OwnerID(), t.authority, "") == nil {
+		// A refused topic is a fault of the row that names it, unless the owner may not read the relation, in which case no row can be sent.
+		if routes && isPermanent(err) && t.o.Allowed(t.publication.OwnerID(), t.authority, "") == nil {
 			err = rowFault{err}
 		}
 		return nil, err
@@ -211,8 +215,8 @@ func (t *target) destination(ctx context.Context, name string) (*destination, er
 	return d, nil
 }
 
-// lasts reports whether an error would come again as long as nobody changes a definition or a privilege.
-func lasts(err error) bool {
+// isPermanent reports whether an error would come again as long as nobody changes a definition or a privilege.
+func isPermanent(err error) bool {
 	return slices.Contains([]errs.Kind{errs.Invalid, errs.Exists, errs.Denied, errs.Limit}, errs.KindOf(err))
 }
 
@@ -264,7 +268,7 @@ func (t *target) address(ctx context.Context, r row.Row) (a address, err error) 
 	return a, nil
 }
 
-// keyOf returns the record key of a row, which lasts until the next call; nil when it has none.
+// keyOf returns the record key of a row, or nil if it has none. The key is valid until the next call.
 func (t *target) keyOf(e encoder, r row.Row) (key []byte, err error) {
 	columns := t.keySchema.Key
 	// In a view whose rows change, NULL identifies a group like any other value.
@@ -301,7 +305,8 @@ func sameAddress(ctx context.Context, from *target, before row.Row, to *target, 
 	return err == nil && old.topic.ID == now.topic.ID && old.partition == now.partition && bytes.Equal(from.buffer, now.key), err
 }
 
-// send adds the records of a change of the member's relation. It passes each fault of a row to faulty, and stops if that returns an error.
+// send adds the records for a change of the member's relation, and returns the number of rows sent. It passes each rowFault to faulty, and
+// stops if faulty returns an error.
 func (t *target) send(ctx context.Context, add recordWriter, c *feed.Change, now int64, faulty func(error) error) (sent int64, err error) {
 	write := func(c *feed.Change, counts int64) error {
 		err := t.write(ctx, add, c, now)
@@ -351,7 +356,7 @@ func (t *target) write(ctx context.Context, add recordWriter, c *feed.Change, no
 	}
 	taken := c.Op == feed.Delete && t.written.has(c.Position, a)
 	if taken && (t.publication.Option("format") != "debezium" || !t.records.Relation.HasVisibleKey()) {
-		return nil // the change that gives the key to another row has replaced this one
+		return nil // The record that gives the key to another row has already replaced this row.
 	}
 	timestamp, err := t.timestampOf(c, a.destination, now)
 	if err != nil {
@@ -378,7 +383,7 @@ func (t *target) write(ctx context.Context, add recordWriter, c *feed.Change, no
 	return nil
 }
 
-// encodeValue returns the value of a change's record, which lasts until the next call; nil is a null value.
+// encodeValue returns the value of a change's record, or nil for a null value. The value is valid until the next call.
 func (t *target) encodeValue(e encoder, c *feed.Change, now int64) (value []byte, err error) {
 	switch {
 	case t.records.Bare < 0 && t.value == nil:

@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	// gatherFor is the pause between two readings, in which the commits of a busy server gather into one append.
+	// gatherFor is the pause between two reads of changes, during which the commits of a busy server gather into one append.
 	gatherFor = 10 * time.Millisecond
-	// flushEvery is that pause after the views' heap was flushed: each flush makes a file that has to be compacted.
+	// flushEvery replaces gatherFor after a flush of the views' heap, because each flush creates a file that has to be compacted.
 	flushEvery = 500 * time.Millisecond
 	// storeEvery is how often the positions of members without changes are stored, so that older history can be removed.
 	storeEvery = time.Minute
-	// appendBytes is the size of records from which a batch of events goes on in another append: a view can make many records of each.
+	// appendBytes is the size of records at which a batch of events continues in another append. A view can produce many records from each
+	// event.
 	appendBytes = 8 << 20
 )
 
@@ -38,7 +39,8 @@ const (
 // errRedefined makes a writer start again with the current definitions.
 var errRedefined = errs.New(errs.Conflict, "the relation was altered while its changes were read")
 
-// writer writes the events of a job's members to their topics.
+// writer writes the changes of a job's members to their topics. It reads them as batches of events from package bus, has each member's target
+// encode them, and appends the records together with the members' new places.
 type writer struct {
 	*job
 	events  *bus.Subscription
@@ -47,7 +49,8 @@ type writer struct {
 	last int64
 	// warned is when a skipped row was last logged.
 	warned time.Time
-	// stored is when the places of all members were stored last, flushed when the views' heap was flushed last.
+	// stored is when the places of all members were last stored, and storedAt is the Position at that time. flushed is when the views' heap was
+	// last flushed.
 	stored, flushed time.Time
 	storedAt        log.Position
 }
@@ -65,7 +68,7 @@ func (j *job) newWriter(ctx context.Context) (*writer, error) {
 	return &writer{job: j, events: events, targets: make([]*target, len(sources))}, nil
 }
 
-// write runs until it fails; nil: the publication has another definition.
+// write runs the publication's writer until it fails. It returns nil when the publication's definition has changed.
 func (j *job) write(ctx context.Context) error {
 	w, err := j.newWriter(ctx)
 	if err != nil {
@@ -108,7 +111,8 @@ func (w *writer) catchUp(ctx context.Context) error {
 // part is the records of consecutive events, and what they add to the progress of each member that has any.
 type part struct {
 	*output
-	// events counts the events, and made holds the place behind each member's last one and its numbers of sent and skipped rows.
+	// events counts the encoded events. made has, by the index of the member, the place after its last event and its numbers of sent and
+	// skipped rows.
 	events int
 	made   map[int]*progress
 }
@@ -120,7 +124,7 @@ func (w *writer) writeBatch(ctx context.Context, batch []bus.Event) error {
 	}
 	for {
 		p, fault := w.encode(ctx, batch)
-		if fault != nil { // the event may have added some of its records
+		if fault != nil { // The failed event may have added some of its records, so encode again without it.
 			var err error
 			if p, err = w.encode(ctx, batch[:p.events]); err != nil {
 				return err
@@ -140,20 +144,21 @@ func (w *writer) prepare(ctx context.Context, batch []bus.Event) error {
 		e, t := &batch[i], w.targets[batch[i].Source]
 		var err error
 		if t == nil || t.batch != w.last {
-			t, err = w.aim(ctx, e)
+			t, err = w.prepareTarget(ctx, e)
 		}
 		if err == nil && t.written != nil {
 			err = t.noteKey(ctx, &e.Change)
 		}
 		if err != nil {
-			return w.named(e, err)
+			return w.annotateError(e, err)
 		}
 	}
 	return nil
 }
 
-// aim returns the target for the first event of a member in a batch.
-func (w *writer) aim(ctx context.Context, e *bus.Event) (t *target, err error) {
+// prepareTarget returns the target for the first event of a member in a batch. It plans the target again if the relation has been redefined,
+// and checks the owner's privileges for a member with a query.
+func (w *writer) prepareTarget(ctx context.Context, e *bus.Event) (t *target, err error) {
 	m, snap := w.members[e.Source], w.events.Catalog()
 	t = w.targets[e.Source]
 	fresh := t == nil || t.planned != snap && schemachange.Redefined(t.planned, snap, m.Published())
@@ -178,8 +183,8 @@ func (w *writer) aim(ctx context.Context, e *bus.Event) (t *target, err error) {
 	return t, err
 }
 
-// named says which relation, and for the fault of a row which commit, an error is about.
-func (w *writer) named(e *bus.Event, err error) error {
+// annotateError adds the relation's name to an error, and for a rowFault also the Position of the commit.
+func (w *writer) annotateError(e *bus.Event, err error) error {
 	rel, ok := w.events.Catalog().ByID(w.members[e.Source].Published())
 	if !ok {
 		rel = e.Shape.Relation
@@ -202,7 +207,7 @@ func (w *writer) encode(ctx context.Context, batch []bus.Event) (part, error) {
 		p.made[e.Source].Skipped++
 		if time.Since(w.warned) >= storeEvery {
 			w.warned = time.Now()
-			w.o.Logger.Warn("a publication skips rows that it cannot send", "publication", w.publication.Name, "error", w.named(e, err))
+			w.o.Logger.Warn("a publication skips rows that it cannot send", "publication", w.publication.Name, "error", w.annotateError(e, err))
 		}
 		return nil
 	}
@@ -221,14 +226,14 @@ func (w *writer) encode(ctx context.Context, batch []bus.Event) (part, error) {
 		}
 		sent, err := t.send(ctx, add, &e.Change, p.now, faulty)
 		if err != nil {
-			return p, w.named(e, err)
+			return p, w.annotateError(e, err)
 		}
 		made.Changes += sent
 	}
 	return p, nil
 }
 
-// commit appends the records together with the places of the members that they are of. whole says that they end the batch that was read last.
+// commit appends the records of p together with the new places of their members. whole says that p ends the batch that was read last.
 func (w *writer) commit(ctx context.Context, p part, whole bool) error {
 	var erased log.Position // the purge of an erasure waits until the stored places have passed it
 	if list := w.o.Catalog.Erasures(); len(list) > 0 {
