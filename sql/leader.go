@@ -8,10 +8,11 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// ErrNeedsLeader is in the error of a request that a follower has refused before it had any effect.
+// ErrNeedsLeader is wrapped by the error of a request that a follower has refused before the request had any effect.
 var ErrNeedsLeader = errors.New("this request needs the leader")
 
-// NeedsLeader returns such an error. address is the leader's in the client's protocol; "": it is not known.
+// NeedsLeader returns an error that wraps ErrNeedsLeader. address is the leader's address for the client's protocol, or "" if it is not
+// known.
 func NeedsLeader(state codes.Code, message, address string) *errs.Error {
 	e := errs.New(errs.Invalid, "%w", ErrNeedsLeader)
 	e.State, e.Message, e.Detail = state, message, "This node is a follower."

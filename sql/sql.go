@@ -14,32 +14,32 @@ import (
 type Database interface {
 	// Open starts a session. Errors: 3D000 (no such database), 28000 (no such user), 53300 (too many), 57P03 (not ready).
 	Open(ctx context.Context, o Options) (Session, error)
-	// Cancel asks the statement that the session with this key is running to end with 57014; a wrong key does nothing.
+	// Cancel asks the session with this process id and secret to end its running statement with SQLSTATE 57014. A wrong key does nothing.
 	Cancel(pid int32, secret uint32)
 }
 
-// Options are what a client says when it connects.
+// Options are the parameters with which a client connects.
 type Options struct {
-	// User is an authenticated role, whose defaults (ALTER ROLE … SET) the session gets; "": the first role.
+	// User is an authenticated role, whose defaults (ALTER ROLE … SET) the session gets. The empty string means the first role.
 	User     string
 	Database string
 	Remote   string
-	// Claims are those of the user's verified JWT, as JSON; "" for a user who has logged in as the role itself.
+	// Claims are the claims of the user's verified JWT, as JSON. They are empty for a user who has logged in as the role itself.
 	Claims string
-	// TLS is nil for a connection in clear.
+	// TLS is nil for an unencrypted connection.
 	TLS *tls.ConnectionState
 	// Settings are the startup parameters by their PostgreSQL names (application_name, TimeZone, options...).
 	Settings map[string]string
-	// Mode is what the session's statements may do, whatever they say themselves.
+	// Mode limits what the session's statements may do.
 	Mode Mode
-	// End ends the client's connection with a last message. Any goroutine may call it; nil: there is none to end.
+	// End closes the client's connection with a last error message. Any goroutine may call it. It is nil if the session has no connection.
 	End func(reason error)
 	// Waiting is called within Result.Next before a statement waits for further changes, so that the protocol handler can flush its buffered rows.
 	// It may be nil.
 	Waiting func() error
 }
 
-// Caller is what the defaults of a user's role make of a request that opens no session.
+// Caller has the settings that apply to a request which opens no session. They come from the defaults of the user's role.
 type Caller struct {
 	// Role is current_user.
 	Role string
@@ -71,16 +71,16 @@ const (
 	FailedTx TxStatus = 'E'
 )
 
-// Session is one client's conversation. Its methods are called by one goroutine, except Cancel of the Database.
+// Session is the state of one client's connection. Only one goroutine calls its methods; other goroutines interrupt it with Database.Cancel.
 type Session interface {
-	// Key is what CancelRequest needs.
+	// Key returns the process id and the secret with which a CancelRequest names this session.
 	Key() (pid int32, secret uint32)
 
-	// Parse splits a text into its statements. A syntax error is 42601 with its position in text; an empty text gives
-	// none. Each Statement remembers its own part of the text.
+	// Parse splits a text into its statements, each of which remembers its own part of the text. An empty text has no statements. A syntax
+	// error is 42601, with its position in text.
 	Parse(text string) ([]Statement, error)
 
-	// Prepare checks and plans a statement; types are those the client declared (zero OID: infer).
+	// Prepare checks and plans a statement. types are the parameter types that the client has declared, and a zero OID is inferred.
 	Prepare(ctx context.Context, s Statement, types []row.Type) (Prepared, error)
 
 	// Execute runs a prepared statement. Outside a transaction block it runs in an implicit one that ends at Sync: the
@@ -89,14 +89,16 @@ type Session interface {
 
 	// OnlyReads reports whether a statement changes nothing, in the database or in the session.
 	OnlyReads(s Statement) bool
-	// Wait calls wait before a statement. Cancel ends its context, and Wait then fails as the statement would; no timeout does.
+	// Wait calls wait before statement s runs. Database.Cancel ends the context of wait, and Wait then returns the error of a canceled
+	// statement. Timeouts do not end that context.
 	Wait(ctx context.Context, s Statement, wait func(context.Context)) error
 
 	// Group says that the statements up to the next Sync came as one text: they are a transaction block of their own, unless they
 	// say otherwise by BEGIN, COMMIT or ROLLBACK.
 	Group()
 
-	// Pipeline says that further statements may follow the next one before Sync. They share an implicit transaction, which is no block.
+	// Pipeline says that further statements may follow the next one before Sync. They share an implicit transaction, which does not count as a
+	// transaction block.
 	Pipeline()
 
 	// Sync ends the implicit transaction, if there is one: commits it, or rolls it back when a statement failed.
@@ -105,36 +107,37 @@ type Session interface {
 	// Fail says that the client has been sent an error, whose cause may lie in the protocol. The transaction fails as after a failed statement.
 	Fail()
 
-	// Status is the state to report.
+	// Status returns the transaction state for ReadyForQuery.
 	Status() TxStatus
 	// Savepoints counts the savepoints of the open transaction.
 	Savepoints() int
 
-	// Named returns the prepared statement of a name, whether the protocol or PREPARE made it; nil is the empty statement. Keep gives one
-	// a name (42P05: it is taken) and Forget takes it back. DEALLOCATE and DISCARD ALL forget too.
+	// Named returns the prepared statement with a name, whether the protocol or PREPARE created it. A nil Prepared is the empty statement.
+	// Keep stores a statement under a name, and fails with 42P05 if the name is taken. Forget removes it, as DEALLOCATE and DISCARD ALL do.
 	Named(name string) (p Prepared, ok bool)
 	Keep(name string, p Prepared) error
 	Forget(name string)
 
-	// Patience is how long the session lets its client say nothing between statements, and the error with which its connection ends
-	// then; 0: for ever.
+	// Patience returns the idle timeout, which is how long the client may be silent between statements, and the error with which the
+	// connection then ends. Zero means no timeout.
 	Patience() (time.Duration, error)
 
 	// Setting reads a run-time setting (SHOW).
 	Setting(name string) (string, bool)
-	// Reports returns the settings to be reported (ParameterStatus) that changed since the last call; at first all.
+	// Reports returns the settings for ParameterStatus messages that have changed since the last call. The first call returns all of them.
 	Reports() []Setting
 	// Notices returns the notices raised since the last call.
 	Notices() []Notice
-	// Bind returns a type with the version of its enum that the next statement sees.
+	// Bind returns t with the definition of its enum that the next statement sees.
 	Bind(t row.Type) row.Type
-	// Format is what the session's settings and its catalog change in text forms.
+	// Format returns the options for the text form of values, which depend on the session's settings and its catalog.
 	Format() row.Format
-	// Notifications returns those of LISTEN that came since the last call. There are none in a transaction block.
+	// Notifications returns the notifications for LISTEN that have arrived since the last call. It returns none in a transaction block.
 	Notifications() []Notification
-	// Notified has a token when notifications came; nil as long as the session has not listened. Any goroutine may wait for it.
+	// Notified returns a channel that receives a value when notifications have arrived. It is nil until the session has run LISTEN. Any
+	// goroutine may wait on the channel.
 	Notified() <-chan struct{}
-	// Cursor returns the columns of a cursor that SQL's DECLARE opened: it is a portal of that name.
+	// Cursor returns the columns of a cursor that DECLARE has opened, which the protocol treats as a portal of that name.
 	Cursor(name string) ([]Column, bool)
 	// Close rolls back what is open.
 	Close() error
@@ -193,8 +196,8 @@ type Result interface {
 	Next(ctx context.Context) ([]row.Row, error)
 	// Tag is the command tag, complete once Next has given io.EOF: "SELECT 5", "INSERT 0 1", "CREATE TABLE".
 	Tag() string
-	// Answered returns the engine that produces the rows, as EXPLAIN names it ("" if none was used), and the version that it reads (zero for the
-	// newest rows).
+	// Answered returns the engine that produces the rows, as EXPLAIN names it ("" if none was used), and the Position of the version that it
+	// reads. The Position is zero if the statement reads the newest rows.
 	Answered() (engine string, at delta.Position)
 	// Copy is not nil when the statement is a COPY: the protocol handler sends (Out) or feeds (In) its rows in the requested format.
 	Copy() *Copy
@@ -218,10 +221,12 @@ type CopyFormat struct {
 
 // Copy is a COPY in progress. For COPY TO the rows come from Result.Next.
 type Copy struct {
+	// In is true for COPY FROM.
 	In      bool
 	Format  CopyFormat
 	Columns []Column
-	// Write takes rows of Columns (COPY FROM), and may change them; Done ends it well and makes the Result's Tag; Fail abandons it.
+	// The protocol handler drives a COPY FROM with these functions. Write takes rows of Columns, and may modify them. Done completes the COPY
+	// and sets the Result's Tag, and Fail abandons it.
 	Write func(ctx context.Context, rows []row.Row) error
 	Done  func(ctx context.Context) error
 	Fail  func(err error)
