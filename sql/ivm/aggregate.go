@@ -16,15 +16,15 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// grouping compiles one Aggregate: columns for its operator, calls of it, and the expressions that make the plan's columns
-// of its results.
+// grouping compiles one Aggregate in three parts: the columns that compute the arguments, the calls of the op.Aggregate, and the expressions
+// that turn the results of those calls into the plan's columns. For example, avg becomes a sum, a count and a division.
 type grouping struct {
 	c    *compiler
 	in   *stream
 	node *plan.Aggregate
 	// ofTier says that the groups are the buckets of the view's tier.
 	ofTier bool
-	// groups are the group expressions over the input; shown and keys their places.
+	// shown and keys have the index on the input wire of each group expression and of its normal form.
 	shown, keys []int
 	calls       []op.Call
 	names       map[string]int // calls by what they compute
@@ -32,7 +32,7 @@ type grouping struct {
 	results     []result
 }
 
-// result makes a plan call's value of the operator's calls: build gets their columns.
+// result computes one aggregate of the plan from some of the operator's calls. build gets the result columns of those calls.
 type result struct {
 	calls []int
 	build func(cols []expr.Expr) (expr.Expr, error)
@@ -116,7 +116,7 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 	return g.finish(s, set, mask)
 }
 
-// wire adds the operator to the graph: as it is, as that of a tier, or waiting for its windows to close.
+// wire adds the aggregate to the graph, wrapped if necessary so that a tier's buckets can expire or that groups wait for the watermark.
 func (g *grouping) wire(a *op.Aggregate, set []int, label string) (s *stream, err error) {
 	s = &stream{schema: a.Schema()}
 	var operator processors.Operator = a
@@ -131,7 +131,8 @@ func (g *grouping) wire(a *op.Aggregate, set []int, label string) (s *stream, er
 		if len(set) == 0 {
 			g.c.readsAll = "an aggregate without groups that is computed from all its values"
 		}
-	case t.closer != nil && !g.c.derived.streams && hasReleasedWindow(g.node): // its streams are in the checkpoint, although it closes nothing
+	// The view's checkpoint has this stream's watermark, although it closes nothing here.
+	case t.closer != nil && !g.c.derived.streams && hasReleasedWindow(g.node):
 		_, line := windowKey(g.node, isWatermarked)
 		t.closer.follow(line)
 	}
@@ -184,7 +185,7 @@ func (g *grouping) finish(s *stream, set []int, mask bool) (*stream, error) {
 	return g.c.project(s, exprs, names)
 }
 
-// add gives the operator's call of a kind over columns, one per computation.
+// add adds a call to the operator and returns its index. Equal calls are computed once.
 func (g *grouping) add(c op.Call) int {
 	c.Result.Name = fmt.Sprintf("c%d", len(g.calls))
 	key := c.String()
@@ -199,7 +200,7 @@ func (g *grouping) add(c op.Call) int {
 	return len(g.calls) - 1
 }
 
-// columns computes expressions over the input's own columns; it gives their places.
+// columns adds expressions over the plan's input columns to the input stream, and returns their indexes on its wire.
 func (g *grouping) columns(es ...expr.Expr) ([]int, error) {
 	local := make([]expr.Expr, len(es))
 	for i, e := range es {
@@ -290,7 +291,7 @@ func (g *grouping) simple(c *plan.AggregateCall, call op.Call) error {
 	return nil
 }
 
-// additive gives the aggregate's sum, if it is one of a value.
+// additive returns the accumulator of an aggregate with one argument if its state is a sum, from which rows can be subtracted again.
 func additive(c *plan.AggregateCall, arg row.Type) (expr.Additive, bool) {
 	if len(c.Args) != 1 || c.Func.NullsToo() {
 		return nil, false
@@ -299,7 +300,7 @@ func additive(c *plan.AggregateCall, arg row.Type) (expr.Additive, bool) {
 	return a, ok
 }
 
-// sumOf lets the operator keep an aggregate's sum.
+// sumOf adapts an additive accumulator to the operator's op.Sum.
 func sumOf(c *plan.AggregateCall, a expr.Additive, arg row.Type) *op.Sum {
 	return &op.Sum{
 		Name: c.Func.Name, Words: a.Words(),
@@ -316,7 +317,7 @@ func sumOf(c *plan.AggregateCall, a expr.Additive, arg row.Type) *op.Sum {
 	}
 }
 
-// summable types are added in 128 bits: integers, and decimals with room for 10^10 rows.
+// summable reports whether values of t can be summed in 128 bits: integers, and decimals that leave room for 10^10 rows.
 func summable(t row.Type) bool {
 	switch t.OID {
 	case row.Int2, row.Int4, row.Int8:
@@ -330,7 +331,7 @@ func summable(t row.Type) bool {
 
 var extremes = map[string]op.CallKind{"min": op.Min, "max": op.Max}
 
-// castTo makes the aggregate's own type of a result column.
+// castTo returns a result.build that casts the operator's result to the aggregate's type t.
 func castTo(t row.Type) func([]expr.Expr) (expr.Expr, error) {
 	return func(cols []expr.Expr) (expr.Expr, error) {
 		if cols[0].Type() == t {
@@ -340,7 +341,7 @@ func castTo(t row.Type) func([]expr.Expr) (expr.Expr, error) {
 	}
 }
 
-// quotient is sum / count in a type.
+// quotient returns a result.build that divides a sum by a count in the given type.
 func quotient(oid row.OID) func([]expr.Expr) (expr.Expr, error) {
 	return func(cols []expr.Expr) (expr.Expr, error) {
 		div := expr.Lookup("/", oid, oid)

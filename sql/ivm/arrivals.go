@@ -12,8 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The second stage of a final view over shards is an ordinary final view over its append-only parts. Their rows and watermarks reach it as
-// inserts into the table of partial results. A delete from that table only frees its space.
+// A final view over sharded streams runs in two stages. Each shard computes append-only parts of the query, and the second stage is an
+// ordinary final view over those parts. The rows and watermarks of the parts reach it as inserts into one table of partial results, and this
+// file unpacks them. A delete from that table only frees its space, and is ignored here.
 
 // Arrivals names the table of partial results, and the relations that a plan reads from it.
 type Arrivals struct {

@@ -27,7 +27,7 @@ const (
 	maxConstant = 16 * limit.MiB
 )
 
-// enter counts one more operator, until leave is called.
+// enter counts one more operator and one more level of nesting, and checks the bounds. leave ends that level.
 func (c *compiler) enter() error {
 	c.depth, c.operators = c.depth+1, c.operators+1
 	switch {
@@ -45,7 +45,7 @@ func (c *compiler) enter() error {
 
 func (c *compiler) leave() { c.depth-- }
 
-// vector compiles expressions that are computed under the meter of the running step.
+// vector compiles expressions over the columns of a stream. They use the view's time zone, and charge their memory to the running step.
 func (c *compiler) vector(exprs []expr.Expr, names []string, s *stream) (*vector.Program, error) {
 	p, err := vector.Compile(exprs, names, s.types)
 	if err == nil {
@@ -55,7 +55,7 @@ func (c *compiler) vector(exprs []expr.Expr, names []string, s *stream) (*vector
 	return p, err
 }
 
-// RunOptions bound the row executor where it works for a view, under the context of a step.
+// RunOptions returns the limits of the row executor when it runs a part of a view. ctx is the context of the step.
 func RunOptions(ctx context.Context) exec.Options {
 	return exec.Options{Pool: processors.MeterOf(ctx).Pool(), Finite: true}
 }

@@ -54,15 +54,15 @@ func (d *deriver) foldsInOrder(n *plan.Aggregate, c *plan.AggregateCall) bool {
 	return grouped != nil && stream != nil && column == stream.Events.Revision
 }
 
-// keyedAggregate is such an aggregate in a circuit.
+// keyedAggregate is an aggregate of the circuit that groups a keyed stream by its key. group is the index of the key among its groups.
 type keyedAggregate struct {
 	wire   circuit.Wire
 	stream *catalog.Relation
 	group  int
 }
 
-// InheritUnerased copies into a new Program the groups of the keys that are not erased, so that Fill need not read their events. old must
-// be an earlier generation of the same view, and its inputs must have lost nothing else, and gained nothing, since.
+// InheritUnerased copies from old into a new Program the groups of the keys that are not erased, so that Fill need not read their events. old
+// must be an earlier generation of the same view, and the erasure must be the only change of its inputs since its last step.
 func (p *Program) InheritUnerased(old *Program, isErased func(stream *catalog.Relation, key row.Value) bool) {
 	if !old.hasAllGroups() {
 		return

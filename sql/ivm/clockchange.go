@@ -12,12 +12,13 @@ import (
 // A local time, and a time plus whole days, rise with their argument except where the clocks change: there they fall back. The frontier of
 // such a value must wait at the value to which it will fall.
 
-// localTime is the name that AT TIME ZONE has where its result is an event time. In a view of an earlier release it is none.
+// localTime is the name given to AT TIME ZONE where its result counts as an event time. Views of earlier releases keep the name timezone, and
+// have no event time there.
 const localTime = "at_time_zone"
 
 func isLocalTime(e expr.Expr) bool { return expr.CallOf(e, localTime) != nil }
 
-// withLocalTimes gives that name to the calls of a node.
+// withLocalTimes renames the AT TIME ZONE calls of a node to localTime.
 func withLocalTimes(n plan.Node) plan.Node {
 	return n.MapExprs(func(e expr.Expr) expr.Expr {
 		return expr.Rewrite(e, func(x expr.Expr) expr.Expr {
@@ -63,7 +64,7 @@ func acrossClockChanges(least expr.Expr) (_ expr.Expr, err error) {
 	return least, err
 }
 
-// leastFrom returns the least value of a shift from its argument on.
+// leastFrom returns a function that computes the least value which shift has for its argument or for any later time.
 func leastFrom(shift expr.Evaluator) func(*expr.Ctx, []row.Value) (row.Value, error) {
 	return func(ctx *expr.Ctx, args []row.Value) (row.Value, error) {
 		now, err := shift(ctx, args)

@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles the aggregates and session windows of final views. A group closes when the frontier (the watermark inside the plan) of
+// one of its window columns has passed it, and op.Closing then emits the group once. The deriver's methods decide which groups can close, and
+// the compiler's methods connect the operators to the view's watermarks.
+
 // onClose ends the label of an operator that waits for the watermark.
 const onClose = ", on window close"
 
@@ -39,7 +43,7 @@ func (d *deriver) closes(n *plan.Aggregate) bool {
 	return windowed
 }
 
-// inAllSets reports whether each grouping set of an Aggregate has a group.
+// inAllSets reports whether the group with the given index is in every grouping set of an Aggregate.
 func inAllSets(n *plan.Aggregate, group int) bool {
 	return !slices.ContainsFunc(n.Sets, func(set []int) bool { return !slices.Contains(set, group) })
 }
@@ -119,7 +123,7 @@ func (c *compiler) closing(n *plan.Aggregate, set []int, a *op.Aggregate) (*op.C
 
 func unchanged(time int64) int64 { return time }
 
-// sessionsOf is the call of an operator that gives rows the start of their session; nil for other operators.
+// sessionsOf returns the call of a Window node that adds the start of its session to each row. It returns nil for other nodes.
 func sessionsOf(n plan.Node) *plan.WindowCall {
 	if w, ok := n.(*plan.Window); ok && len(w.Calls) == 1 && w.Calls[0].Func == expr.SessionStart {
 		return &w.Calls[0]

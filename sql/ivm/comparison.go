@@ -13,7 +13,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// comparisonOf reads a join that only compares each left row with the one row of an uncorrelated subquery; nil for any other join.
+// comparisonOf recognizes a join that only compares each left row with the one row of an uncorrelated subquery, as in WHERE x > (SELECT
+// avg(x) ...). It returns nil for any other join.
 func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
 	width := len(n.Left.Columns())
 	call, isCall := n.Cond.(*expr.Call)
@@ -59,7 +60,8 @@ func hasFixedSize(n plan.Node) bool {
 	return hasOneRow(n)
 }
 
-// mayFail reports whether an operation can fail on ordinary values. A query computes its limit only if it has a row to compare.
+// mayFail reports whether an operation can fail on ordinary values. Such a limit is not compiled as a threshold, because a query computes its
+// limit, and fails, only if it has a row to compare.
 func mayFail(e expr.Expr) bool {
 	switch e := e.(type) {
 	case *expr.Column, *expr.Const, *expr.Coalesce:
@@ -85,7 +87,7 @@ func isNonzero(e expr.Expr) bool {
 	return isConst && strings.ContainsAny(c.Value.Text(c.Typ), "123456789")
 }
 
-// comparison compiles such a join as a filter whose limit moves.
+// comparison compiles a join that comparisonOf has recognized as an op.Threshold: a filter whose limit is the subquery's current value.
 func (c *compiler) comparison(n *plan.Join, t *threshold, need map[int]bool) (*stream, error) {
 	s, spec, err := c.thresholdInput(n, t, need)
 	if err != nil {

@@ -17,7 +17,12 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// compile compiles an operator; need are the columns of it that are wanted.
+// This file translates plan nodes into the operators of a circuit, from the top of the plan down. Each method compiles its inputs, adds its
+// own operators to the graph, and returns a stream, which describes the wire (the operator's output) that has the node's rows. The parameter
+// need is the set of the node's columns that its parent reads; other columns are not computed. Operators get labels, which describe them and
+// make up the plan's hash, so a changed label invalidates existing checkpoints.
+
+// compile adds the operators of a plan node to the graph. need is the set of the node's columns that the caller reads.
 func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error) {
 	defer c.leave()
 	defer func() {
@@ -88,7 +93,8 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 		}
 		s, err := c.over(n, need)
 		if _, calls := sidesOf(need, len(n.Input.Columns())); len(calls) == 0 && !c.derived.streams {
-			c.derived.known[n] = c.derived.of(n.Input) // the labels of released circuits say that such a node retracts nothing
+			// In circuits of earlier releases, the labels treat a window whose results nobody reads as its input.
+			c.derived.known[n] = c.derived.of(n.Input)
 		}
 		return s, err
 	case *plan.ProjectSet:
@@ -151,7 +157,7 @@ func (c *compiler) scan(n *plan.Scan, need map[int]bool) (*stream, error) {
 	return s, nil
 }
 
-// read notes an input; a relation that is scanned twice has one entry.
+// read records an input of the view. A relation that is scanned twice has one entry, with the columns of both scans.
 func (c *compiler) read(in Input) {
 	for i := range c.inputs {
 		if c.inputs[i].Relation == in.Relation {
@@ -164,7 +170,7 @@ func (c *compiler) read(in Input) {
 	c.inputs = append(c.inputs, in)
 }
 
-// values are rows known at compile time.
+// values compiles rows that are known at compile time.
 func (c *compiler) values(n *plan.Values) (*stream, error) {
 	schema := &row.Schema{}
 	s := &stream{at: map[int]int{}}
@@ -277,7 +283,7 @@ func (c *compiler) cte(n *plan.CTEScan) (*stream, error) {
 	return s, err
 }
 
-// arranged gives the node's columns in their order: what set operations and top-k compare whole rows of.
+// arranged compiles a node into a stream that has exactly the node's columns, in their order, for operators that compare whole rows.
 func (c *compiler) arranged(n plan.Node) (*stream, error) {
 	s, err := c.compile(n, allColumns(n))
 	if err != nil {
@@ -326,7 +332,8 @@ func (c *compiler) distinct(n *plan.Distinct) (*stream, error) {
 	return c.multiplicity("distinct", op.Distinct, len(n.Columns()), s)
 }
 
-// multiplicity adds a set operation over streams of the same columns.
+// multiplicity adds DISTINCT or a set operation over streams with the same cols columns. f computes how often a row is in the result from how
+// often it is in each input.
 func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, ins ...*stream) (*stream, error) {
 	var keys []int
 	var wires []circuit.Wire
@@ -340,7 +347,7 @@ func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, in
 	spec := op.MultiplicitySpec{Inputs: len(ins), Keys: keys, Show: indexes(cols), F: f, Spelling: 1}
 	if name == "union" {
 		spec.Spelling = len(ins)
-	} else if len(ins) == 1 && ins[0].appendOnly { // another spelling would retract a row
+	} else if len(ins) == 1 && ins[0].appendOnly { // Showing another of several equal values, such as 1.0 for 1.00, would retract a row.
 		spec.Spelling = 0
 	}
 	m, err := op.NewMultiplicity(ins[0].schema, spec)

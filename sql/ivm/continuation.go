@@ -10,28 +10,33 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A view may have to go on with an empty circuit, for example after CREATE OR REPLACE, although its inputs have expired and its rows cannot
+// be computed again. It then keeps its stored rows and continues them. This file decides whether a query allows that, and whether a new query
+// is compatible with the rows of an old one. history.go and resume.go do the continuing.
+
 // shape says how a circuit without state can continue the rows that a view has stored.
 type shape uint8
 
 const (
 	noShape shape = iota
-	// groupedRows are named by some columns. A group that lacks input keeps its stored row.
+	// groupedRows are identified by some columns. A group whose input has partly expired keeps its stored row.
 	groupedRows
 	// finalRows never change, and come in the order of their windows.
 	finalRows
-	// eventRows never change, and each comes of one event.
+	// eventRows never change, and each comes from one event.
 	eventRows
 )
 
-// continuation is that shape of a view, and what it needs to know of the columns.
+// continuation has the shape of a view, and the facts about its columns that are needed to continue its rows.
 type continuation struct {
 	shape shape
 	// keys name the groups of groupedRows. They are the times by which finalRows are ordered.
 	keys []int
-	// bucket is a column among the keys that rises with the time of line; -1: none.
+	// bucket is the column among keys that rises with the time of line, or -1 if there is none.
 	bucket int
 	line   *timeline
-	// columns are the view's over those of top, which makes the groups; nil when more than projections and filters follow it.
+	// columns are the view's columns as expressions over top, the node that forms the groups. They are nil if there is more than projections
+	// and filters above that node.
 	columns []expr.Expr
 	top     plan.Node
 	// merges says that each group has exactly one row.
@@ -129,7 +134,7 @@ func (c *continuation) findGroups(n plan.Node) bool {
 	return false
 }
 
-// findBuckets takes whole buckets for the groups, where the rows of a bucket depend on no other bucket.
+// findBuckets treats each whole time bucket as a group, provided that the rows of a bucket depend on no other bucket.
 func (c *continuation) findBuckets(p *Program) {
 	across := false
 	visitNodes(p.node, func(n plan.Node) {
@@ -146,8 +151,8 @@ func (c *continuation) findBuckets(p *Program) {
 	}
 }
 
-// MayRetract reports whether a view with emit = 'on_window_close' has rows that are not final, and are therefore computed again under some
-// rules. Earlier releases kept such rows.
+// MayRetract reports whether a view with emit = 'on_window_close' has rows that are not final, and are therefore computed again under the
+// given rules. Earlier releases kept such rows instead.
 func (p *Program) MayRetract(rules catalog.Semantics) bool {
 	return p.NotFinal != "" && rules >= catalog.WatermarkSemantics
 }
@@ -158,7 +163,8 @@ func (p *Program) Continuable() bool { return p.continuation().shape != noShape 
 // KeepsOldEvents reports whether a final view's state may depend on events of any age, as a running total does.
 func (p *Program) KeepsOldEvents() bool { return p.time.reach == op.Never }
 
-// Continues reports why the view cannot take over the stored rows of old, of whose columns it has the first ones; nil when it can.
+// Continues returns the reason why the view cannot take over the stored rows of old, or nil if it can. The two views have their first columns
+// in common, and the parameter columns is the number of those.
 func (p *Program) Continues(old *Program, columns int) error {
 	is, was := p.continuation(), old.continuation()
 	switch {
@@ -171,7 +177,7 @@ func (p *Program) Continues(old *Program, columns int) error {
 			return fmt.Errorf("the new query has other windows, or its rows wait for other events")
 		}
 		if !p.time.delaysAll && len(p.time.closer.waits) > 0 && !slices.Equal(p.eventIDs(), old.eventIDs()) {
-			// A pair does not wait, so the replay would take one with a new partner for emitted, and its row would never appear.
+			// Pairs of a join are emitted at once. The replay would assume that a pair with a new stream had been emitted, and drop it.
 			return fmt.Errorf("its rows wait for partners, and the new query reads other streams")
 		}
 	case was.shape == finalRows && (old.time.sequenced || p.time.sequenced):
@@ -206,7 +212,7 @@ func (c *continuation) describeKeys(p *Program) (texts []string) {
 	return texts
 }
 
-// call is the aggregate behind a column of top; nil for a group.
+// call returns the aggregate that computes a column of c.top, or nil if the column is a group.
 func (c *continuation) call(column int) *plan.AggregateCall {
 	if a, ok := c.top.(*plan.Aggregate); ok && column >= len(a.Groups) {
 		return &a.Calls[column-len(a.Groups)]
@@ -214,7 +220,7 @@ func (c *continuation) call(column int) *plan.AggregateCall {
 	return nil
 }
 
-// functions names the aggregates that a column is computed of.
+// functions returns the names of the aggregates from which a column of the view is computed.
 func (c *continuation) functions(column int) (names []string) {
 	for i := range columnsOf(nil, c.columns[column]) {
 		if call := c.call(i); call != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// describe writes an expression wholly: two expressions of one text compute the same. It is part of the plan's hash.
+// describe returns a complete text of an expression: two expressions with the same text compute the same. The text goes into the labels of
+// operators, and so into the plan's hash.
 func describe(e expr.Expr) string {
 	args := func(name string, xs ...expr.Expr) string { return name + "(" + describeAll(xs) + ")" }
 	switch e := e.(type) {
@@ -91,7 +92,7 @@ func describeAll(es []expr.Expr) string {
 	return strings.Join(texts, ", ")
 }
 
-// describeNode writes a plan wholly, for what the row executor runs.
+// describeNode returns a complete text of a plan, for the label of an operator that has the row executor run that plan.
 func describeNode(n plan.Node) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s", strings.TrimPrefix(fmt.Sprintf("%T", n), "*plan."))
@@ -148,7 +149,7 @@ func describeDirections(keys []plan.SortKey) (text string) {
 	return text
 }
 
-// inputsOf are the operators below n, the queries of its common table expressions and of its subqueries among them.
+// inputsOf returns the nodes below n, including the queries of its common table expressions and subqueries.
 func inputsOf(n plan.Node) []plan.Node {
 	in := slices.Clone(n.Inputs())
 	if w, ok := n.(*plan.With); ok {
@@ -180,7 +181,7 @@ func visitNodes(n plan.Node, f func(plan.Node)) {
 	}
 }
 
-// rewrite gives e with f applied from above: f gives a replacement, or nil to go on below.
+// rewrite applies f to e from the top down. f returns a replacement, or nil to descend into the children.
 func rewrite(e expr.Expr, f func(expr.Expr) expr.Expr) expr.Expr {
 	return expr.RewriteDown(e, func(x expr.Expr) (expr.Expr, bool) {
 		r := f(x)
@@ -199,7 +200,7 @@ var formatting = []string{"generate_series", "make_timestamptz", "timestamptz", 
 	"to_json", "to_jsonb", "row_to_json", "array_to_json", "json_build_array", "jsonb_build_array", "json_build_object", "jsonb_build_object",
 	"json_to_record", "jsonb_to_record", "json_to_recordset", "jsonb_to_recordset"}
 
-// checkFunctions finds what depends on the moment, the session or chance.
+// checkFunctions returns a notIncremental error if a plan depends on the time, the session or chance, or reads a relation that has no log.
 func checkFunctions(node plan.Node, semantics catalog.Semantics) (err error) {
 	visitNodes(node, func(n plan.Node) {
 		for _, e := range plan.Exprs(n) {

@@ -9,23 +9,25 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// eagerly returns the stages of an Aggregate over a stream that is joined with tables, so that the joins keep groups instead of events. It
-// returns nil if the Aggregate stays as it is. A final view judges each event by its time, and a released view must keep its circuit.
-// An input that only adds rows stays so, because a tier can then forget its buckets.
-func (d *deriver) eagerly(n *plan.Aggregate) *plan.Project {
+// aggregateEagerly applies eager aggregation to an Aggregate over a stream that is joined with tables: it aggregates once below the joins and once
+// above, so that the joins keep groups instead of events. It returns nil if the Aggregate must stay as it is. That holds in a final view,
+// which judges each event by its time, and in a view of an earlier release, which must keep its circuit. It also holds if the input only adds
+// rows, because a tier can then forget its expired buckets.
+func (d *deriver) aggregateEagerly(n *plan.Aggregate) *plan.Project {
 	if !d.streams || d.final {
 		return nil
 	}
 	p := optimize.AggregateBeforeJoins(n, func(n plan.Node) bool { return len(eventsIn(n)) > 0 }, exact)
-	if p == nil || newDeriver(Options{Semantics: catalog.StreamSemantics}).of(n.Input).appendOnly() { // d would warn of the joins
+	// Asking d itself would add warnings about the joins.
+	if p == nil || newDeriver(Options{Semantics: catalog.StreamSemantics}).of(n.Input).appendOnly() {
 		return nil
 	}
 	return p
 }
 
-// stagedAggregate compiles an Aggregate, in two stages if eagerly finds them.
+// stagedAggregate compiles an Aggregate, in two stages if aggregateEagerly finds them.
 func (c *compiler) stagedAggregate(n *plan.Aggregate, ofTier bool) (*stream, error) {
-	p := c.derived.eagerly(n)
+	p := c.derived.aggregateEagerly(n)
 	if p == nil {
 		return c.aggregate(n, ofTier)
 	}

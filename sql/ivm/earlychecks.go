@@ -14,10 +14,12 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A session or a match that lacks an event is final, and no correction can change it. So an event that is certain to fail behind the watermark
-// fails when it arrives, and holds the watermark.
+// Once a final view has emitted a session or a pattern match without a failing event, no correction of the query can change that row. So an
+// event that is certain to fail after the watermark has passed it is made to fail when it arrives. It then holds the watermark back until the
+// query is corrected (failedevents.go).
 
-// earlyCheck has expressions over the input of an operator that waits. A row fails if computed does, unless it meets one of the excuses.
+// earlyCheck has expressions over the input of an operator that waits for the watermark. A row fails if an expression in computed fails on
+// it, unless one of the conditions in excuses is true for it.
 type earlyCheck struct{ computed, excuses []expr.Expr }
 
 // noteSessionChecks records what a node computes of each event of the final sessions below it.

@@ -12,6 +12,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file computes how far the event time of one input has advanced, from which its watermark follows. Two clocks are involved: event times
+// come from the rows, and the log's time (now, heard) is the commit time of appends. No wall clock is read, so a replay gives the same
+// watermarks. The patience is the stream's idle_timeout: a partition without rows for that long is silent, and stops holding the watermark
+// back. A view's closer (watermark.go) and the StreamTracker (streams.go) drive each eventStream: see reads the rows of an append, commit
+// applies the append, and advance lets time pass.
+
 const (
 	// defaultMaxFuture is how far an event's time may be ahead of its commit and still move the watermark. Without a bound one wrong
 	// clock would close all windows for years. A day covers local times in a column without a time zone.
@@ -19,7 +25,8 @@ const (
 	// defaultPatience is how long a silent partition holds the watermark back. It covers the batches that one producer sends to several
 	// partitions at once, and delays a window little.
 	defaultPatience = 3 * time.Second
-	// marksPerPatience bounds the marks of a stream: a silent partition may be waited for longer by that fraction.
+	// marksPerPatience bounds the length of streamState.marks. In return, a silent partition may be waited for longer by one such fraction of
+	// the patience.
 	marksPerPatience = 16
 )
 
@@ -27,7 +34,7 @@ const (
 type streamRules struct {
 	// partitions is 0 where all partitions count as one.
 	partitions, maxFuture, patience int64
-	// idle is the silence of the whole stream after which its time goes on with the log's; 0: never.
+	// idle is how long the whole stream must be silent before its event time advances with the log's time. Zero means never.
 	idle int64
 	// semantics is the stream's catalog.Relation.Mapping if that is at least catalog.WatermarkSemantics, and otherwise 0.
 	semantics int64
@@ -45,20 +52,21 @@ func rulesOf(r *catalog.Relation) streamRules {
 	return rules
 }
 
-// released reports whether the rules are those before catalog.WatermarkSemantics. They take all time without a punctual row for silence, and
-// ignore everything in holds.go.
+// released reports whether the rules are those before catalog.WatermarkSemantics. Under them a partition counts as silent whenever it has no
+// row that is on time, and nothing in holds.go applies.
 func (r streamRules) released() bool { return r.semantics == 0 }
 
-// progress is an event time, and the log's time when it was reached or last confirmed.
+// progress has the newest event time seen, and the log's time (heard) at which it was reached or last confirmed.
 type progress struct{ newest, heard int64 }
 
 var noProgress = progress{op.Before, op.Before}
 
-// streamState is what the appends to a stream have told so far.
+// streamState is what is known from the appends to a stream so far. whole is the progress of all partitions together.
 type streamState struct {
 	whole      progress
 	partitions []progress
-	// settled is where silent partitions are, and marks are the newest times that will be once they are a patience old.
+	// settled is the event time that silent partitions count as having reached. marks are recent values of whole, each of which raises settled
+	// once it is one patience old.
 	settled int64
 	marks   []progress
 	// open are the Kafka transactions that hold their partitions.
@@ -80,7 +88,7 @@ type eventStream struct {
 	delay    int64
 	// unit is the length of one step of the column in microseconds. The watermark of a date is in days.
 	unit int64
-	// stage says that the relation is a view, which tells its own watermark. announced is the latest that it has told.
+	// stage says that the input is a view, which reports its own watermark. announced is the latest watermark that it has reported.
 	stage     bool
 	announced int64
 	// shared says that only an Announcement moves reached.
@@ -92,9 +100,9 @@ type eventStream struct {
 	sources []*eventStream
 	// recent has whole as it was before the last step, and after each append of that step.
 	recent []progress
-	// lag is how far the stream must be past a window, because its rows join with earlier ones.
+	// lag is how far this stream must be past a window before the window closes, because its rows join with earlier rows.
 	lag int64
-	// closes says that windows wait for the stream, joins that its rows are late by its own watermark and not by the view's.
+	// closes says that windows wait for this stream. joins says that its rows are judged late by its own watermark, and not by the view's.
 	closes, joins bool
 	watermark     op.Watermark
 	// floor is StreamProgress.Floor. A new view begins there if it reads late rows, so that it lists what older views drop.
@@ -103,22 +111,23 @@ type eventStream struct {
 	pinned *int64
 	// failed is the earliest time of an event that awaits a corrected query, or op.Never.
 	failed int64
-	// taken counts the rows that have been read, and crossed is the watermark at the last crossing.
+	// taken counts the rows that have been read, and crossed is the watermark at the last crossing (progress.go).
 	taken   counted
 	crossed int64
 
 	rules streamRules
 	streamState
+	// reached is the event time to which the stream has advanced. It never falls, and the watermark is delay behind it.
 	reached  int64
 	lateness lateness
 
 	// staged is the newest time in each partition of the append that is being read.
 	staged []stagedTime
-	// early are times that were too far ahead for a fill, and may not be when the view's definition commits.
+	// early are event times that were too far in the future during a fill, but may be plausible when the view's definition commits.
 	early []int64
 	// earliest has, during a fill by time, the earliest stored time from each block of rows on.
 	earliest []int64
-	// rows is the tick's delta, of which those before seen have been read and those before given are in the graph.
+	// rows is the tick's delta. The rows before index seen have been read, and those before index given have been passed to the graph.
 	rows        delta.Delta
 	seen, given int
 }
@@ -139,7 +148,7 @@ func newEventStream(rel *catalog.Relation, column int) *eventStream {
 		watermark: op.Watermark{Old: op.Before, New: op.Before}, streamState: noState, reached: op.Before, announced: op.Before}
 }
 
-// follow takes over the options of a new definition, which hold from now on. No time passes while the view is filling.
+// follow adopts the stream's options from a catalog, which apply from now on. No time passes while the view is filling.
 func (s *eventStream) follow(snap *catalog.Snapshot, now int64, filling bool) {
 	if snap == nil {
 		return
@@ -163,7 +172,7 @@ func (s *eventStream) follow(snap *catalog.Snapshot, now int64, filling bool) {
 	}
 }
 
-// settledAt is settled at a time, and the number of marks that are in it.
+// settledAt returns the value of settled at a time of the log, and the number of marks that this value includes.
 func (s *eventStream) settledAt(now int64) (settled int64, marks int) {
 	for settled = s.settled; marks < len(s.marks) && s.marks[marks].heard+s.rules.patience <= now; marks++ {
 		settled = max(settled, s.marks[marks].newest)
@@ -191,7 +200,7 @@ func (s *eventStream) partition(index int32) *progress {
 	return &s.partitions[index]
 }
 
-// partitionsAt is how far the partitions have come at a time, if no more rows arrive.
+// partitionsAt returns the event time that all partitions will have reached at a time of the log, if no more rows arrive.
 func (s *eventStream) partitionsAt(now int64) int64 {
 	if s.shared {
 		return s.reached
@@ -210,7 +219,7 @@ func (s *eventStream) partitionsAt(now int64) int64 {
 	return max(s.reached, least)
 }
 
-// reachedAt is reached at a time, if no more rows arrive.
+// reachedAt returns the value that reached will have at a time of the log, if no more rows arrive.
 func (s *eventStream) reachedAt(now int64) int64 {
 	if s.isIdle(now) && !s.shared && s.whole.newest != op.Before {
 		return max(s.reached, min(s.whole.newest+now-s.whole.heard, s.heldAt(now)))
@@ -218,13 +227,14 @@ func (s *eventStream) reachedAt(now int64) int64 {
 	return max(s.partitionsAt(now), s.borrowedAt(now))
 }
 
+// advance lets the log's time pass until now, without new rows.
 func (s *eventStream) advance(now int64) {
 	settled, marks := s.settledAt(now)
 	s.reached, s.settled, s.marks = s.reachedAt(now), settled, s.marks[marks:]
 }
 
-// behind is the watermark that belongs to a time reached.
-func (s *eventStream) behind(reached int64) int64 {
+// watermarkFor returns the watermark for a value of reached: the stream's delay earlier, and not beyond a failing event.
+func (s *eventStream) watermarkFor(reached int64) int64 {
 	if s.pinned != nil {
 		return *s.pinned
 	}
@@ -239,8 +249,8 @@ func (s *eventStream) inMicros(time int64) int64 {
 	return min(time, op.Never/s.unit) * s.unit
 }
 
-// see reads the rows of a part of an append, and counts those behind a watermark. A row that is too far ahead is no sign of life from its
-// partition, which could otherwise hold the watermark for years.
+// see reads the event times of one part of an append, and returns how many are behind watermark. A row that is more than maxFuture ahead does
+// not end the silence of its partition, which could otherwise hold the watermark for years.
 func (s *eventStream) see(a Append, watermark int64) (late int64) {
 	times, plausible, newest := s.rows.Rows.Column(s.column), a.Time.UnixMicro()+s.rules.maxFuture, op.Before
 	end := min(a.End, s.rows.Len())
@@ -268,7 +278,7 @@ func (s *eventStream) pass(a Append) {
 	}
 }
 
-// commit ends an append. A transaction of SQL speaks for all silent partitions.
+// commit applies the times that see has staged for an append. Rows that SQL has inserted advance all silent partitions.
 func (s *eventStream) commit(now int64) {
 	for _, t := range s.staged {
 		if s.isWhole(t.partition) {
@@ -299,8 +309,8 @@ func (s *eventStream) commit(now int64) {
 // maxEarlyTimes bounds early.
 const maxEarlyTimes = 1 << 16
 
-// seeOld reads the times of rows that are older than the view. None of them is late.
-func (s *eventStream) seeOld(times arrow.Array, now int64) {
+// seeStored reads the times of rows that are older than the view. None of them is late.
+func (s *eventStream) seeStored(times arrow.Array, now int64) {
 	if s.stage {
 		return
 	}
@@ -315,7 +325,7 @@ func (s *eventStream) seeOld(times arrow.Array, now int64) {
 	}
 }
 
-// reachedByOld is how far the stream will have come after begin.
+// reachedByOld returns how far the stream will have advanced after begin, without changing it.
 func (s *eventStream) reachedByOld(streams Streams, now int64) int64 {
 	begun := *s
 	begun.shared, begun.recent = false, nil
@@ -323,8 +333,9 @@ func (s *eventStream) reachedByOld(streams Streams, now int64) int64 {
 	return begun.partitionsAt(now)
 }
 
-// begin follows the last of those rows, and takes over the stream's own progress. Rows that it lacks count for each partition after its timeout. The
-// time reached is not taken over, so that a new view waits for a partition that is late for older views.
+// begin is called once seeStored has read all rows of a fill, and copies the stream's progress from the StreamTracker's result. Stored rows
+// which that progress does not reflect count for each partition after its timeout. The value of reached is not copied, so that a new view
+// waits for a partition that is already late for older views.
 func (s *eventStream) begin(streams Streams, now int64) {
 	stored := s.settled
 	for _, t := range s.early {

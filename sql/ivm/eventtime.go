@@ -10,13 +10,18 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file tracks which columns of each plan node are event times, so that the deriver knows what a watermark can close. Each such column is
+// a rising function of a base, which is usually the event time of an input. Each base has a frontier, and the functions here say how an
+// operator changes the frontiers of its input. DESIGN.md has a table of these rules.
+
 // frontier is the watermark of a value inside a plan: a row that comes later and has a smaller value is late. It is a function of the
 // watermarks of the view's inputs, and never falls.
 type frontier struct {
 	// relation is set for the watermark of an input's column.
 	relation *catalog.Relation
 	column   int
-	// Any other frontier is the least of the frontiers in of, mapped by the rising function least of column 0 unless that is nil, minus lag.
+	// Any other frontier is the minimum of the frontiers in the field of. The function least, a rising expression of column 0, is applied to
+	// that minimum unless it is nil, and then lag is subtracted.
 	of    []*frontier
 	least expr.Expr
 	lag   int64
@@ -50,7 +55,7 @@ type timeBase struct {
 	// loose says that rows fall behind the frontier also when no event is late, as when a joined table changes. Windows drop such rows.
 	// No other operator waits for a loose frontier.
 	loose bool
-	// gaps has an entry for each other base that this base cannot precede by more than so many microseconds.
+	// gaps maps the index of another base to the most microseconds by which this base can precede it in one row.
 	gaps map[int]int64
 }
 
@@ -139,7 +144,7 @@ func (t *eventTimes) loosened() eventTimes {
 	return out
 }
 
-// closedBy returns the event times of groups that are emitted when the first of some columns falls behind its frontier.
+// closedBy returns the event times of groups that are emitted as soon as one of the given columns falls behind its frontier.
 func (t *eventTimes) closedBy(columns []int) eventTimes {
 	out := eventTimes{columns: map[int]eventTime{}, bases: slices.Clone(t.bases)}
 	for _, column := range columns {

@@ -15,11 +15,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// An event cannot be corrected, so a failing view waits for a corrected query. The event holds the view's watermark until then, which keeps
-// its window open here and in all readers. Where rows do not wait for that watermark, the view remembers which events have no rows yet. So it
-// does for a result whose last expressions fail, since nothing else depends on that.
+// An event of a stream cannot be corrected, so a view that fails on one waits for a corrected query. Until then the event holds the view's
+// watermark back, which keeps the event's window open in this view and in the views that read it. Where rows do not wait for that watermark,
+// the view remembers the ids of the events that have produced no rows yet, and the corrected query computes them (resume.go). It also
+// remembers a result on which only the view's last expressions fail, since nothing else depends on that result.
 
-// EventID names an event or a result. Equal rows of a view have the same id. The zero value stands for results that no correction can bring back.
+// EventID identifies an event or a result. Equal rows of a view have the same id. The zero value counts the failures that no corrected query
+// can repair.
 type EventID [16]byte
 
 // idColumns returns the columns from which the ids of a relation's events are computed, among its first width columns.
@@ -42,7 +44,8 @@ func idOf(rel *catalog.Relation, rows arrow.Record, i int) EventID {
 	return xxh3.Hash128(text).Bytes()
 }
 
-// idOfResult returns the id of row i of the results of a graph. Another query finds it again if it computes the same values there.
+// idOfResult returns the id of row i among the results of a graph, before the last expressions. A corrected query gets the same id if it
+// computes the same values at that point.
 func idOfResult(rows arrow.Record, i int) EventID {
 	var text []byte
 	for column, values := range rows.Columns() {
@@ -85,7 +88,7 @@ func (t *timed) stepGraph(ctx context.Context, inputs map[delta.RelationID]delta
 	return out, err
 }
 
-// noteFault prepares a view with state for the correction of a fault.
+// noteFault records what a corrected query needs in order to repair a fault, in a view that has state.
 func (t *timed) noteFault(f processors.Fault) {
 	in := f.Input
 	if in.Relation == 0 && in.Rows != nil {
@@ -103,7 +106,7 @@ func (t *timed) noteFault(f processors.Fault) {
 	}
 }
 
-// hasClosed reports whether the windows of an event have their rows already, in a view that tumbles.
+// hasClosed reports whether the window of an event has been emitted already. It is for views with timed.tumbles.
 func (c *closer) hasClosed(event processors.InputRow) bool {
 	s := c.streams[0]
 	time, watermark := op.TimeAt(event.Rows.Column(s.column), event.Index), s.watermark.Old
@@ -116,7 +119,8 @@ func (c *closer) hasClosed(event processors.InputRow) bool {
 // IgnoresClosedEvents reports whether a view that keeps its rows cannot fail on an event whose window has closed.
 func (p *Program) IgnoresClosedEvents() bool { return p.time.tumbles && p.time.correctable }
 
-// findFailed notes the failing events among some rows, by computing ever smaller parts of them again. The graph keeps nothing of an event.
+// findFailed finds and records the failing events among some rows, by bisection. Computing rows again is safe here, because the graph of such
+// a view keeps no state for events.
 func (t *timed) findFailed(ctx context.Context, rel *catalog.Relation, rows processors.Batch) error {
 	if rows.Len() == 0 {
 		return nil
@@ -158,8 +162,8 @@ func (t *timed) try(ctx context.Context, id delta.RelationID, rows processors.Ba
 	return fails, emits || out.Len() > 0, err
 }
 
-// holdAt keeps the watermarks from passing an event, from the running step on, and reports whether they had not passed it. No earlier
-// watermark is beyond a punctual event, so the result does not depend on where steps end. c may be nil.
+// holdAt keeps the watermarks from passing a failing event, from the running step on, and reports whether they had not passed it yet. No
+// earlier watermark is beyond an event that is on time, so the result does not depend on where steps end. c may be nil.
 func (c *closer) holdAt(event processors.InputRow) (held bool) {
 	if c == nil || !c.follows(event.Relation) {
 		return false

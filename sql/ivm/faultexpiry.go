@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A fault that concerns a result of a view, and not an input row, is obsolete once the view's retention has removed that result. The caller
+// dates such a fault with DateResults, and asks HasOutlived whether it has become obsolete.
+
 // longestLead bounds the search for a tier's newest bucket.
 const longestLead = 100 * 365 * 24 * time.Hour
 
@@ -29,7 +32,7 @@ func (p *Program) DateResults(now time.Time) int64 {
 	return date
 }
 
-// HasOutlived reports whether the view's own retention has removed the results of a date by now.
+// HasOutlived reports whether the view's own retention has, by now, removed all results for which DateResults returned date.
 func (p *Program) HasOutlived(view *catalog.Relation, date int64, now time.Time) bool {
 	if t := p.time.tier; t != nil {
 		return t.bucketAt(date) < t.horizonAt(view.Timing, now)

@@ -15,7 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Nothing in this file changes a label, and so the hash of a plan: checkpoints of earlier releases have the same state.
+// A fault is a row on which a view's query fails. This file lets a fault name its row by some column values, and computes arguments early so
+// that a failure is blamed on one row and not on its whole partition. None of that may change an operator's label, and with it the plan's
+// hash, because the state is the same as in the checkpoints of earlier releases.
 
 // naming lists the columns of a wire by which a fault names a row.
 type naming []namedColumn
@@ -70,7 +72,7 @@ func nameOf(c plan.Column) string {
 	return cmp.Or(c.Name, "?column?")
 }
 
-// addFallible adds an operator whose faults name rows so.
+// addFallible adds an operator that can fail on a row. Its faults name the row by the columns in n.
 func (c *compiler) addFallible(operator processors.Operator, label string, n naming, inputs ...circuit.Wire) circuit.Wire {
 	w := c.graph.Add(operator, label, inputs...)
 	c.graph.Describe(w, n.describe)
@@ -92,8 +94,8 @@ func guarded(cond, e expr.Expr) expr.Expr {
 	return &expr.Case{Whens: []expr.When{{Cond: cond, Then: e}}, Typ: e.Type()}
 }
 
-// windowArguments returns what window aggregates are certain to compute of each row, because its own frame has it. Computing that
-// before the window makes a failure that of the row, and not of its partition.
+// windowArguments returns the arguments that window aggregates are certain to compute for each row, because the row is in its own frame.
+// Computing them before the window makes a failure the fault of that row, and not of its partition.
 func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 	for _, c := range calls {
 		starts := c.Frame.Start.Kind == plan.UnboundedPreceding || c.Frame.Start.Kind == plan.Preceding || c.Frame.Start.Kind == plan.CurrentRow
@@ -110,8 +112,8 @@ func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 	return list
 }
 
-// rowArguments returns all that window functions may compute of a row, for itself or for another row. Behind the watermark a row has been
-// emitted by the time that a later row reads it, so it must fail before.
+// rowArguments returns every argument that window functions may compute from a row, for the row's own result or for another row's. A final
+// view has already emitted a row when a later row reads it, so the row must fail before it enters the window.
 func rowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 	for _, c := range calls {
 		args := append([]expr.Expr{expr.Bigint(0)}, c.Args...)

@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 )
 
-// Inherit copies into a new Program the state of the sub-plans that old has too. Fill follows, at the Position of old.
+// Inherit copies from old into a new Program the state of the sub-plans that both have. The caller then calls Fill at the Position of old.
 func (p *Program) Inherit(old *Program) error {
 	if !old.hasAllGroups() {
 		return nil
@@ -16,9 +16,10 @@ func (p *Program) Inherit(old *Program) error {
 	return p.graph.Inherit(old.graph)
 }
 
+// hasAllGroups reports whether the graph's state covers all of the view's rows: no bucket has expired, and no row is only in a history.
 func (p *Program) hasAllGroups() bool { return !p.time.expiring() && p.time.history == nil }
 
-// Unread lists the relations that Fill reads, once for each time.
+// Unread lists the relations that Fill will read. A relation is listed once for each time that it is read.
 func (p *Program) Unread() []delta.RelationID {
 	if p.Class == Recompute {
 		return nil

@@ -82,7 +82,7 @@ func uniquenessOfMatches(n *plan.Match, in *properties) uniqueness {
 }
 
 // eventTimesOfMatches returns the event times of final matches. WITHIN decides a match before the watermark is that far past any of its rows,
-// unless the match reads rows behind its end.
+// unless the match reads rows after its end.
 func eventTimesOfMatches(n *plan.Match, in *properties) eventTimes {
 	if n.Within == 0 || slices.ContainsFunc(n.Reads, func(r plan.PatternRead) bool { return r.Shift > 0 }) {
 		return eventTimes{}

@@ -14,13 +14,18 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles the window functions (OVER) of a final view. An op.Sequence holds the rows until the watermark has passed them, and then
+// gives each partition a turn with its rows in time order (sequence.go). In a turn, windowMachine emits the rows whose frames are complete,
+// and drops the rows that no later frame reaches. Running functions, such as a running total, keep their state in the carry, which is a few
+// values that a partition keeps between turns. The row executor computes the other, "framed" functions.
+
 // finalWindow says how the window functions over one window are computed behind the watermark.
 type finalWindow struct {
-	// time releases the rows. It is the first key of the order. With whole it is a window that partitions the rows, and all functions are
-	// computed when that window closes.
+	// time is the expression whose frontier releases the rows, normally the first key of ORDER BY. If whole is set, it is a time window in
+	// PARTITION BY instead, and all functions are computed when that window closes.
 	time  expr.Expr
 	whole bool
-	// sessions is set if that window is a session, and is the node that makes it.
+	// sessions is the node that forms the sessions, if the window in PARTITION BY is a session.
 	sessions plan.Node
 	// closes is a window that partitions the rows, as a function of time. Its partitions are forgotten when it closes. It may be nil.
 	closes expr.Expr
@@ -68,7 +73,7 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	return w
 }
 
-// reach widens the frames by that of a call. It reports false if the call reads later rows without a bound.
+// reach widens the reach of w to include the frame of a call. It reports false if the call reads later rows without a bound.
 func (w *finalWindow) reach(call *plan.WindowCall, zoned bool) bool {
 	name, frame := call.Func.Name, call.Frame
 	bounds := []plan.Bound{frame.Start, frame.End}
@@ -344,7 +349,7 @@ func (m *windowMachine) endOfPeers(env *expr.Ctx, rows []row.Row, start int) (in
 	return len(rows), nil
 }
 
-// forget drops what the rows from next on do not need, and asks for a turn when the watermark can emit or free more.
+// forget drops the rows that the frames from row next on do not reach. It asks for another turn at the watermark that can emit or drop more.
 func (m *windowMachine) forget(p *partition, next int) {
 	count, from := len(p.rows), p.watermark
 	if next < count {

@@ -18,9 +18,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// fold keeps the arguments of each group and computes the aggregate over those of the groups that a tick touches. An
-// element is the key of the aggregate's ORDER BY, the arguments' row, and the length of the key in four bytes; without
-// ORDER BY the elements stand in the order of their bytes.
+// fold compiles an aggregate that has no incremental form. The operator stores the arguments of each row as an element, and computes the
+// aggregate again from all elements of each group that a tick changes. An element consists of the sort key for the aggregate's ORDER BY, the
+// encoded arguments, and the length of the key in four bytes. Without ORDER BY the elements are in the order of their bytes.
 func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	direct := make([]row.Value, len(c.Direct))
 	types := make([]row.Type, 0, len(c.Direct)+len(c.Args))
@@ -75,7 +75,7 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	return nil
 }
 
-// widen adds the column of elements behind the input's.
+// widen appends the column of elements to the input stream.
 func (g *grouping) widen(e *elements, label string) *stream {
 	out := *g.in
 	out.types = append(append([]row.Type(nil), g.in.types...), row.T(row.Bytea))

@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// gauge is a frontier of a running view. It has no state of its own: it is computed from the watermarks of the inputs.
+// gauge has the current value of a frontier, which is the watermark of a value inside the plan. Operators read it through the embedded
+// op.Watermark. A gauge has no state of its own: it is computed from the watermarks of the inputs before each step of the graph.
 type gauge struct {
 	op.Watermark
 	index int
@@ -21,7 +22,7 @@ type gauge struct {
 	lag    int64
 	// evaluating guards least, which the readers of the view call during their parallel steps.
 	evaluating sync.Mutex
-	// due tell whether an operator has work at a value of the gauge.
+	// due has a function for each operator that waits for the gauge, which reports whether the operator has work at a value of it.
 	due []func(watermark int64) bool
 }
 
@@ -106,7 +107,7 @@ func (c *closer) moveGauges() {
 	}
 }
 
-// wakesAt notes an operator that a gauge may give work.
+// wakesAt registers an operator that waits for g. due reports whether the operator has work at a value of g.
 func (c *closer) wakesAt(g *gauge, due func(watermark int64) bool) { g.due = append(g.due, due) }
 
 // gaugesDue reports whether an operator would have work at a time of the log, without any more rows.
@@ -126,7 +127,7 @@ func (c *closer) dueAt(values []int64) bool {
 
 // measureAt returns the value of each gauge at a time of the log, if no more rows arrive.
 func (c *closer) measureAt(now int64, running Running) []int64 {
-	return c.measure(func(s *eventStream) int64 { return s.behind(s.foresee(now, running)) })
+	return c.measure(func(s *eventStream) int64 { return s.watermarkFor(s.foresee(now, running)) })
 }
 
 // awaitSources notes the inputs whose watermarks close the windows of a gauge.

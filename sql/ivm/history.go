@@ -17,18 +17,21 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Expiry tells whether any rows of a stream have expired, and the greatest value that a column of times had in them; op.Never when that
-// is not known.
+// Expiry reports whether any rows of a stream have expired, and the greatest value of a time column among those rows. The value is op.Never
+// if it is not known.
 type Expiry func(stream *catalog.Relation, column int) (newest int64, some bool)
 
-// history is what a view had stored when it was computed again from inputs that lack a part of their past. It stands behind the graph:
-// the graph's rows for the groups that it holds are replaced by the stored ones. A nil history holds none.
+// history has the rows that a view had stored when it was computed again from inputs whose older rows have expired. The new state is
+// incomplete for those groups, so history filters the graph's output: it keeps the stored row of such a group, and merges later changes into
+// it (historymerge.go). The caller builds it with Continue, Keep for each stored row, and Kept, and then calls Fill. A nil history has no
+// rows.
 type history struct {
 	*continuation
 	schema *row.Schema
 	merger *merger
 
-	// groups are the stored rows of groupedRows, by their keys. ordered has them by the time of a tier's bucket, once sorted.
+	// groups has the stored rows of a view with groupedRows, by key. ordered has the same groups, in the order of a tier's buckets if sorted
+	// is set.
 	groups     map[string]*storedGroup
 	ordered    []*storedGroup
 	sorted     bool
@@ -36,14 +39,16 @@ type history struct {
 	bytes      int
 	// floors are the greatest stored values of the keys of finalRows. Only a view without a Progress has them, as earlier releases left it.
 	floors []int64
-	// gap is the log's time when the view resumed after a stop; 0: it has missed nothing. setAside counts the changes that stored rows lack.
+	// gap is the log's time when the view resumed after a stop, or 0 if it has missed nothing. setAside counts the changes that could not be
+	// applied to stored rows.
 	gap, setAside int64
 
-	// Until the fill, incomplete tells the groups that lack input, and first is the earliest stored bucket.
+	// These fields are used until the fill. incomplete reports whether a row's group lacks input, and first is the earliest stored bucket.
 	incomplete func(row.Row) bool
 	first      int64
-	closes     bool
-	key        []byte
+	// closes says that the view is final and has windows that wait for a stream.
+	closes bool
+	key    []byte
 }
 
 type storedGroup struct {
@@ -70,7 +75,8 @@ func newHistory(p *Program) *history {
 	return h
 }
 
-// missing tells whether the inputs lack rows, and the newest time that those have on a timeline; op.Never: any.
+// missing reports whether rows have expired from the view's inputs, and the newest time on line that those rows had. op.Never means that they
+// may have had any time.
 func (p *Program) missing(expiry Expiry, line *timeline) (newest int64, some bool) {
 	newest = op.Before
 	if p.node == nil {
@@ -120,14 +126,14 @@ func (p *Program) missingFrom(s *plan.Scan, column int, expiry Expiry) (newest i
 	return before - 1, true
 }
 
-// Lacks reports whether a Fill would miss rows that the view has been computed of. StandOn comes first.
+// Lacks reports whether a Fill would miss rows from which the view was computed. The caller must have called StandOn.
 func (p *Program) Lacks(expiry Expiry) bool {
 	_, some := p.missing(expiry, nil)
 	return some
 }
 
-// Continue makes a new Program that is Continuable take over the stored rows that a Fill cannot compute. Keep gets each stored row,
-// and Fill follows. gap is the log's time if the view has missed ticks.
+// Continue makes a new Program that is Continuable take over the stored rows that a Fill cannot compute. The caller then passes each stored
+// row to Keep, and calls Kept and Fill. gap is the log's time if the view has missed ticks, and zero otherwise.
 func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 	h := newHistory(p)
 	p.time.history, h.incomplete = h, func(row.Row) bool { return true }
@@ -231,12 +237,12 @@ func (h *history) keyOf(value func(column int) row.Value) []byte {
 	return h.key
 }
 
-// groupOf is the stored group of row i of a batch; nil: none.
+// groupOf returns the stored group to which row i of a batch belongs, or nil.
 func (h *history) groupOf(b processors.Batch, i int) *storedGroup {
 	return h.groups[string(h.keyOf(func(c int) row.Value { return row.PeekArrow(b.Rows.Column(c), i, h.schema.Columns[c].Type) }))]
 }
 
-// isNew reports whether row i of a fill is one that the stored rows do not stand for.
+// isNew reports whether row i of a batch lies outside what the stored rows cover.
 func (h *history) isNew(b processors.Batch, i int) bool {
 	if h.shape == groupedRows {
 		return h.groupOf(b, i) == nil
@@ -249,8 +255,8 @@ func (h *history) isNew(b processors.Batch, i int) bool {
 	return false
 }
 
-// beyond leaves only those rows in what a fill yields.
-func (h *history) beyond(yield func(processors.Batch) error) func(processors.Batch) error {
+// onlyNewRows wraps the yield function of a fill, so that it gets only the rows that are new.
+func (h *history) onlyNewRows(yield func(processors.Batch) error) func(processors.Batch) error {
 	return func(b processors.Batch) error {
 		rows := op.Where(b, func(i int) bool { return h.isNew(b, i) })
 		defer rows.Release()
@@ -261,7 +267,8 @@ func (h *history) beyond(yield func(processors.Batch) error) func(processors.Bat
 	}
 }
 
-// continued turns the result of a step of the graph, which it takes over, into the change of the view.
+// continued turns the result of a step of the graph into the change of the view, by merging changes of stored groups into their stored rows.
+// It takes ownership of b.
 func (h *history) continued(b processors.Batch, err error) (processors.Batch, error) {
 	if h == nil || err != nil || len(h.groups) == 0 && (!h.closes || len(h.keys) == 0) {
 		return b, err
@@ -294,10 +301,10 @@ func (h *history) continued(b processors.Batch, err error) (processors.Batch, er
 			gone, come = append(gone, was), append(come, g.rows[0])
 		}
 	}
-	return joined(h.batch(gone, -1), others, h.batch(come, 1))
+	return concatBatches(h.batch(gone, -1), others, h.batch(come, 1))
 }
 
-// merge adds a change to a stored group, and reports whether its row is another.
+// merge applies a change, given as the old and the new computed row, to a stored group. It reports whether the stored row has changed.
 func (h *history) merge(g *storedGroup, change [2]row.Row) bool {
 	if h.merger == nil {
 		h.setAside++
@@ -334,7 +341,7 @@ func (h *history) batch(rows [][]byte, weight int64) processors.Batch {
 	return processors.Batch{Rows: b.NewRecord(), Weights: slices.Repeat([]int64{weight}, len(rows))}
 }
 
-// between gives the stored groups of a tier's buckets in [from, to).
+// between returns the stored groups of a tier's buckets in [from, to).
 func (h *history) between(from, to int64) []*storedGroup {
 	if h == nil {
 		return nil
@@ -349,14 +356,15 @@ func (h *history) between(from, to int64) []*storedGroup {
 	return h.ordered[place(from):place(to)]
 }
 
-// retractions puts the stored rows of the buckets in [from, to) in the place of the graph's, which it takes over.
+// retractions returns the retractions of the buckets in [from, to). It replaces the rows of stored groups in computed, the graph's
+// retractions, with the stored rows. It takes ownership of computed.
 func (h *history) retractions(computed processors.Batch, from, to int64) (processors.Batch, error) {
 	defer computed.Release()
 	var rows [][]byte
 	for _, g := range h.between(from, to) {
 		rows = append(rows, g.rows...)
 	}
-	return joined(h.batch(rows, -1), op.Where(computed, func(i int) bool { return h.groupOf(computed, i) == nil }))
+	return concatBatches(h.batch(rows, -1), op.Where(computed, func(i int) bool { return h.groupOf(computed, i) == nil }))
 }
 
 // forget removes the buckets before a time, as the graph has.
@@ -371,7 +379,8 @@ func (h *history) forget(before int64) {
 	}
 }
 
-// oldest is the earliest stored bucket before a fill. It must not be hidden yet: coarser tiers would take that for a delete.
+// oldest returns the earliest stored bucket before a fill. The fill must not hide that bucket as expired, because coarser tiers would see
+// that as a delete.
 func (h *history) oldest() int64 {
 	if h == nil {
 		return op.Never

@@ -11,19 +11,20 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// merger adds to a stored row what has changed in its group. The circuit knows only a part of the group's input, and its result for
-// that part has gone from old to now; either is all NULL when the part is empty.
+// merger applies changes to a stored row of a history, whose group has lost a part of its input. The circuit aggregates only the remaining
+// part. When its result changes from the row old to the row now, merger applies the difference to the stored row. old or now is all NULL if
+// the remaining part is empty.
 type merger struct {
-	// rules has one for each column that is an aggregate. derived computes the other columns, except the keys, of those.
+	// rules has a rule for each column that is an aggregate. derived computes the other columns, except the keys, from those columns.
 	rules   map[int]mergeRule
 	derived map[int]func(*expr.Ctx, row.Row) (row.Value, error)
 	ctx     *expr.Ctx
 }
 
-// mergeRule gives the new value of a column that is not NULL.
+// mergeRule computes the new value of a column whose stored value is not NULL.
 type mergeRule func(m *merger, stored, old, now row.Row) (row.Value, error)
 
-// newMerger is nil when a column does not merge, as an average or a count of distinct values.
+// newMerger returns nil if a column cannot be merged, such as an average or a count of distinct values.
 func newMerger(c *continuation, p *Program) *merger {
 	if !c.merges || c.columns == nil {
 		return nil
@@ -57,7 +58,7 @@ func newMerger(c *continuation, p *Program) *merger {
 	return m
 }
 
-// plainCall is the aggregate that an expression shows as it is, in another type of number, or with zero for NULL.
+// plainCall returns the aggregate whose value an expression shows: unchanged, cast to another numeric type, or with zero for NULL.
 func (c *continuation) plainCall(e expr.Expr) *plan.AggregateCall {
 	switch e := e.(type) {
 	case *expr.Column:
@@ -123,7 +124,7 @@ func summed(column int, t row.Type) mergeRule {
 	}
 }
 
-// extreme takes the value of the row that is greater (sign 1) or less (-1) in some columns.
+// extreme returns a rule that takes the column from the row which is greater (sign 1) or less (sign -1) in the columns by.
 func extreme(column, sign int, by []int, types []row.Type) mergeRule {
 	beats := func(a, b row.Row) bool {
 		order := 0
@@ -180,8 +181,8 @@ func binned(column int) mergeRule {
 	}
 }
 
-// merge gives the stored row after the change. whole is false when a part of the change is left out: a NULL stays, since it may stand
-// for a column that the view did not have then, and so does a row whose new values cannot be computed.
+// merge returns the stored row after the change. whole is false if a part of the change is left out. A stored NULL stays NULL, since the view
+// may not have had that column when the row was stored. The whole row stays as it is if its new values cannot be computed.
 func (m *merger) merge(stored, old, now row.Row) (merged row.Row, whole bool) {
 	merged, whole = slices.Clone(stored), true
 	var err error

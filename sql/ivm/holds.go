@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// An event that is in order within its partition is late only if that partition has really been silent. This file has what the log tells
-// beside the rows: that a transaction has yet to commit its records, and that the server has taken none. Flink's FLIP-471 has the second rule.
+// An event that is in order within its partition should be late only if that partition has really been silent. This file handles two cases in
+// which a partition only looks silent: an open Kafka transaction has yet to commit its records, or the server has not accepted records for a
+// while. The log records both. Flink's FLIP-471 has the second rule.
 
 const (
 	// longestHold ends the hold of a transaction that writes no more, in case the log has lost its end.
@@ -37,7 +38,7 @@ func (s *eventStream) heldAt(now int64) int64 {
 	return least
 }
 
-// noteTxn takes an Append with a TxnEvent.
+// noteTxn applies an Append that has a TxnEvent.
 func (s *eventStream) noteTxn(a Append) {
 	now := a.Time.UnixMicro()
 	s.advance(now)
@@ -66,7 +67,7 @@ func (s *eventStream) endExpiredTxns(now int64) {
 	s.open = slices.DeleteFunc(s.open, func(t openTxn) bool { return t.heard+longestHold <= now })
 }
 
-// endTxns follows the rows of an append.
+// endTxns removes the transactions that an append has ended, after its rows have been read.
 func (s *eventStream) endTxns() {
 	s.open = slices.DeleteFunc(s.open, func(t openTxn) bool { return t.ends })
 }
@@ -76,8 +77,8 @@ func (s *eventStream) endsTxn() bool {
 	return slices.ContainsFunc(s.open, func(t openTxn) bool { return t.ends })
 }
 
-// excuse takes the time between two appends for no silence. A timeout that had not run out begins again, because producers need time to
-// find out that the server is back.
+// excuse keeps the log's time between from and to from counting as silence. A timeout that had not run out starts again, because producers
+// need time to find out that the server is back.
 func (s *eventStream) excuse(from, to int64) {
 	for i, p := range s.partitions {
 		if !s.isSilent(p, from) {
@@ -98,8 +99,8 @@ func (s *eventStream) excuse(from, to int64) {
 	s.recent = append(s.recent[:0], s.whole)
 }
 
-// forgetWrongClock takes back a partition's progress that is ahead of the log's clock, once the partition goes on with a time that is not.
-// That progress would otherwise become the watermark when the other partitions pause.
+// forgetWrongClock discards a partition's newest event time if it is ahead of the log's clock, once the partition continues with a time that
+// is not. The wrong time would otherwise become the watermark when the other partitions pause.
 func (s *eventStream) forgetWrongClock(t stagedTime, now int64) {
 	p, present := s.partition(t.partition), now+clockTolerance
 	if s.rules.released() || t.newest == op.Before || t.newest > present || p.newest <= present+s.delay {

@@ -54,13 +54,13 @@ func (d *deriver) joinBounds(n *plan.Join) (bounds [2]*joinBound) {
 	return bounds
 }
 
-// timeComparison reads a condition that implies low <= high + slack, of two columns of timestamps; low is nil for any other.
+// timeComparison recognizes a condition on two timestamp columns that implies low <= high + slack. low is nil for any other condition.
 func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 	call, ok := cond.(*expr.Call)
 	if !ok || mirrored[call.Func.Name] == "" {
 		return nil, nil, 0
 	}
-	// add takes a term of the difference of the lesser and the greater side.
+	// add processes one term of the lesser side minus the greater side. positive is the term's sign in that difference.
 	var add func(e expr.Expr, positive bool) bool
 	add = func(e expr.Expr, positive bool) bool {
 		switch e := e.(type) {
@@ -98,7 +98,7 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 	return low, high, slack
 }
 
-// expiring lets the watermarks of a view with final rows free the state of a join. keys are the places of the sides' keys.
+// expiring wraps a join of a final view so that watermarks free its state. keys has the indexes of each side's keys on its wire.
 func (c *compiler) expiring(n *plan.Join, j *op.Join, sides [2]*stream, keys [2][]int) (processors.Operator, error) {
 	w, bounds := c.time.closer, c.derived.joinBounds(n)
 	if w == nil || !sides[0].appendOnly || !sides[1].appendOnly || bounds == [2]*joinBound{} {
@@ -149,8 +149,9 @@ func (d *deriver) waitsForPartners(n *plan.Join) bool {
 	return !slices.ContainsFunc(sides, func(side int) bool { return bounds[side] == nil })
 }
 
-// waitingJoin compiles such a join. An ordinary join emits each row without a partner at once, and retracts it when a partner comes.
-// Those rows wait behind it until no retraction can follow. Pairs do not wait, and neither do rows without a time, which have no partner.
+// waitingJoin compiles a join for which waitsForPartners holds. An ordinary join emits each row without a partner at once, and retracts it
+// when a partner comes. Here those rows pass through an op.Sequence, which holds them until no retraction can follow. Pairs do not wait, and
+// neither do rows without a time, which can have no partner.
 func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*stream, error) {
 	bounds, shifts := c.derived.joinBounds(n), [2]int{0, len(n.Left.Columns())}
 	var times, alone []expr.Expr // by preserved side: its time, and the test for its rows that have no partner

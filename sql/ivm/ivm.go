@@ -38,36 +38,36 @@ func (c Class) String() string {
 	return [...]string{"incremental", "recompute", "recompute by group"}[c]
 }
 
-// Query runs a plan over the state of its relations at exactly a Position and calls yield with each row, which yield does
-// not keep. The caller of Compile wires it to an executor.
+// Query runs a plan over the state of its relations at exactly a Position, and calls yield with each row. yield does not keep the row. The
+// caller of Compile implements Query with an executor.
 type Query func(ctx context.Context, node plan.Node, at delta.Position, yield func(row.Row) error) error
 
-// Options are Compile's.
+// Options configure Compile.
 type Options struct {
 	// View is the id of the view: the Relation of the deltas that come out.
 	View delta.RelationID
-	// Recompute runs the whole query for what has no incremental form; nil makes such a query errs.Unsupported.
+	// Recompute runs the whole query of a plan that has no incremental form. If it is nil, such a plan fails with errs.Unsupported.
 	Recompute Query
-	// ForceRecompute does so for any query, for comparison.
+	// ForceRecompute uses Recompute for every query, so that its results can be compared with the incremental ones.
 	ForceRecompute bool
-	// Final is emit = 'on_window_close'.
+	// Final says that the view has emit = 'on_window_close': it shows each row once, when the watermark has closed the row's window.
 	Final bool
-	// Zone is the time zone of the view's expressions; nil: UTC.
+	// Zone is the time zone of the view's expressions. Nil means UTC.
 	Zone *time.Location
-	// Generation is catalog.Relation.Generation.
+	// Generation is catalog.Relation.Generation. It is part of the plan's hash, so a checkpoint of another generation does not load.
 	Generation uint64
-	// Semantics is catalog.Relation.Semantics.
+	// Semantics is the version of the rules under which the view was defined (catalog.Relation.Semantics).
 	Semantics catalog.Semantics
-	// SharedTime is catalog.Relation.SharedTime.
+	// SharedTime says that the view is over sharded streams, whose watermarks move only by an Announcement (catalog.Relation.SharedTime).
 	SharedTime bool
-	// Arrivals is set for the second stage of a Final view with catalog.Stage.Streams.
+	// Arrivals is set for the second stage of a Final view with catalog.Stage.Streams, which merges the results of shards. See arrivals.go.
 	Arrivals *Arrivals
 
 	// released leaves out the corrections that change the hash of a plan: see Program.Released.
 	released bool
 }
 
-// variant is the circuit.Graph.Variant of a view.
+// variant returns the circuit.Graph.Variant of a view: the options that belong in the plan's hash although no label shows them.
 func (o Options) variant() string {
 	if o.Zone == nil && o.Generation == 0 {
 		return ""
@@ -87,7 +87,7 @@ type Input struct {
 type Program struct {
 	Circuit processors.Circuit
 	Inputs  []Input
-	// Selections has at most one entry for each input.
+	// Selections tell which input rows the view is certain to ignore. There is at most one entry for each input.
 	Selections []Selection
 	// Output are the view's columns, Schema the same in Arrow (row.ArrowField).
 	Output []plan.Column
@@ -95,10 +95,10 @@ type Program struct {
 	Class  Class
 	// Reason says what has no incremental form; empty when Incremental.
 	Reason string
-	// ReadsAll names a part that may read all rows for one change, whatever the Class; "": there is none.
+	// ReadsAll names a part of the query that may read all rows for one change, whatever the Class. It is empty if there is none.
 	ReadsAll string
-	// Key are output columns whose values name a row: at most one row of the view has given values, nulls being equal.
-	// nil: none is known, and equal rows count.
+	// Key lists output columns that are a unique key of the view, with NULLs counting as equal. It is nil if no key is known, and the view may
+	// then have duplicate rows.
 	Key []int
 	// AppendOnly says that the view never retracts a row.
 	AppendOnly bool
@@ -117,16 +117,16 @@ type Program struct {
 	// Restless says that each move of the clock may change any row: the query uses now() other than in a temporal filter.
 	Restless bool
 
-	node              plan.Node // as it was compiled; nil with class Recompute
+	node              plan.Node // node is the plan after rewriting, or nil with class Recompute
 	graph             *circuit.Circuit
 	time              *timed
-	unboundedRetained []string
-	source            plan.Node
+	unboundedRetained []string  // replaces Unbounded while the view has a retention
+	source            plan.Node // source and options are the arguments of Compile
 	options           Options
 }
 
-// Released compiles the view again into the circuit that earlier releases made of it. That is for a view whose input has
-// expired, and whose checkpoint is of that plan.
+// Released compiles the view again, into the circuit that earlier releases built for it. That is needed for a view whose checkpoint has the
+// old plan, and which cannot be computed again because its input has expired.
 func (p *Program) Released(ctx context.Context) (*Program, error) {
 	o := p.options
 	o.released = true
@@ -136,10 +136,10 @@ func (p *Program) Released(ctx context.Context) (*Program, error) {
 // Zone returns the time zone of the view's expressions.
 func (p *Program) Zone() *time.Location { return cmp.Or(p.time.zone, time.UTC) }
 
-// Windowed reports whether the view groups by buckets or has final rows: what it says of a past window is meant to stay.
+// Windowed reports whether the view groups by time buckets or is final. The rows of its past windows are then meant to stay.
 func (p *Program) Windowed() bool { return len(p.time.kept) > 0 || p.time.closer != nil }
 
-// notIncremental is why a plan has no incremental form.
+// notIncremental is the error of a plan that has no incremental form. compileAs then falls back to class Recompute.
 type notIncremental struct{ reason string }
 
 func (e *notIncremental) Error() string { return e.reason }
@@ -148,8 +148,8 @@ func unsupported(format string, args ...any) error {
 	return &notIncremental{fmt.Sprintf(format, args...)}
 }
 
-// Compile makes the Program of a plan. Errors are of plans with parameters, of columns that circuits cannot hold, the cause of ctx, and, when
-// Options have no Recompute, of what needs it.
+// Compile builds the Program of a plan. It fails if the plan has parameters or columns that circuits cannot hold, if ctx ends, or if the plan
+// must be recomputed and Options.Recompute is nil.
 func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 	p, err := compileAs(ctx, node, o)
 	if err == nil {
@@ -158,7 +158,7 @@ func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 	return p, err
 }
 
-// compileAs gives the plan the strongest class that fits.
+// compileAs compiles the plan incrementally if it can, and with class Recompute otherwise.
 func compileAs(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 	if !o.released {
 		node = optimize.ExplicitOrder(optimize.BreakTies(node))
@@ -186,6 +186,8 @@ func compileAs(ctx context.Context, node plan.Node, o Options) (*Program, error)
 	return compileRecompute(node, o, no.reason)
 }
 
+// compileIncremental rewrites the plan, builds its graph of operators, and derives the Program's properties. It returns a notIncremental
+// error if a part of the plan has no incremental form.
 func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 	if o.ForceRecompute {
 		return nil, unsupported("asked for")
@@ -251,7 +253,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	return p, nil
 }
 
-// completeWatermarks follows the compilation of a plan. It returns the columns whose watermarks the view passes on.
+// completeWatermarks finishes the view's closer once all operators are compiled. It returns the columns whose watermarks the view passes on
+// to its readers.
 func (c *compiler) completeWatermarks(node plan.Node, top *properties) (columns []int, err error) {
 	w := c.time.watermarks
 	if c.derived.final && len(w.gauges) == 0 && (c.derived.streams || len(w.streams) == 0) {

@@ -13,7 +13,8 @@ import (
 var joinKinds = map[plan.JoinKind]op.JoinKind{plan.Inner: op.Inner, plan.Left: op.Left, plan.Right: op.Right, plan.Full: op.Full,
 	plan.Semi: op.Semi, plan.Anti: op.Anti}
 
-// keyType is the type in which the two sides of an equality meet; false: they are compared as a condition instead.
+// keyType returns the type in which the two sides of an equality are compared as hash keys. If it reports false, they cannot be keys, and the
+// equality becomes a condition of the join.
 func keyType(l, r row.Type) (row.Type, bool) {
 	lk, rk := row.KindOf(l.OID), row.KindOf(r.OID)
 	switch {
@@ -33,7 +34,7 @@ func keyType(l, r row.Type) (row.Type, bool) {
 	return l, true
 }
 
-// widened casts a key to the type in which the sides meet, where that changes its Arrow form.
+// widened casts a key to the common type that keyType has chosen, if that changes its Arrow form.
 func widened(e expr.Expr, to row.Type) expr.Expr {
 	if k := row.KindOf(to.OID); (k == row.KindInt || k == row.KindFloat) && e.Type().OID != to.OID {
 		if e.Type().OID == row.Int2 || e.Type().OID == row.Int4 || e.Type().OID == row.Float4 {
@@ -46,7 +47,7 @@ func widened(e expr.Expr, to row.Type) expr.Expr {
 // joinParts are a join's keys and condition as operators take them.
 type joinParts struct {
 	left, right []expr.Expr // equal pairs, each over its own input
-	normal      []bool      // by pair: through row.AppendKey
+	normal      []bool      // whether each pair needs the normal form of row.AppendKey
 	cond        expr.Expr   // over the left columns, then the right ones
 }
 

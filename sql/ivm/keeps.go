@@ -13,8 +13,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ExpiredOf names the changes to the rows of a tier that its retention hides. A coarser tier adds them to the tier's own changes.
-// It therefore loses nothing when a bucket expires, and gets the late rows of expired buckets.
+// When rows expire from a relation, a view that groups them into time buckets keeps their contribution. This file handles the case in which
+// that relation is itself a tier, the "finer" one. The finer tier hides its expired buckets from queries, but still reports their changes as
+// a second delta (ExpiredOf), which cancels the deletes for the coarser tier.
+
+// ExpiredOf returns the id of the delta that has the changes to a tier's hidden rows, which are those that its retention has removed. A
+// coarser tier adds this delta to the tier's own changes. It therefore loses nothing when a bucket expires, and gets the late rows of expired
+// buckets.
 func ExpiredOf(view delta.RelationID) delta.RelationID { return view | clock.ID }
 
 // keptInput is a relation that a view reads only to put its time into buckets. What expires from it stays in the view.
@@ -22,15 +27,15 @@ type keptInput struct {
 	relation *catalog.Relation
 	// finer is the relation's own circuit, if it is a tier that is running.
 	finer *timed
-	// The buckets of finer before floor left the view as deletes, under a release that did not know its spelling of a bucket.
-	// findsFloor says that the checkpoint is of such a release.
+	// The buckets of finer before floor reached this view as deletes, under an earlier release that did not recognize the view's bucket
+	// expression. findsFloor says that the checkpoint was written by such a release.
 	floor      int64
 	findsFloor bool
 	// unseen are the hidden rows of finer, for a fill.
 	unseen processors.Batch
 }
 
-// keptInputs finds those relations. The one whose time a tier follows is always among them.
+// keptInputs returns the keptInputs of a plan. If the view is a tier, the relation whose time it follows is always among them.
 func keptInputs(node plan.Node, of *tier) (kept []*keptInput) {
 	var scans, bucketed []*plan.Scan
 	visitNodes(node, func(n plan.Node) {
@@ -93,7 +98,7 @@ func (k *keptInput) withExpired(inputs map[delta.RelationID]delta.Delta) (proces
 		buckets := hidden.Rows.Column(k.finer.tier.column)
 		hidden = op.Where(hidden, func(i int) bool { return op.TimeAt(buckets, i) >= k.floor })
 	}
-	all, err := joined(hidden, batchOf(inputs[id]).Retain())
+	all, err := concatBatches(hidden, batchOf(inputs[id]).Retain())
 	inputs[id] = delta.Delta{Relation: id, Rows: all.Rows, Weights: all.Weights}
 	return all, err
 }
@@ -117,8 +122,8 @@ func (t *timed) withUnseen(read circuit.Source) circuit.Source {
 // Keeps reports whether the rows that expire from a relation stay in the view's buckets. A view with the class Recompute keeps none.
 func (p *Program) Keeps(id delta.RelationID) bool { return p.time.keptInput(id) != nil }
 
-// StandOn tells a view the Program of a view that it Keeps; nil when that is not running. That one must take each tick first, and never
-// at the same time.
+// StandOn connects the view to finer, the Program of a view that it Keeps. finer is nil if that view is not running. finer must take each
+// tick before this view does, and the two must never step concurrently.
 func (p *Program) StandOn(id delta.RelationID, finer *Program) {
 	k := p.time.keptInput(id)
 	k.finer = nil
@@ -131,7 +136,7 @@ func (p *Program) StandOn(id delta.RelationID, finer *Program) {
 	k.findsFloor = false
 }
 
-// TakeHidden gives a view, before its Fill, the expired rows that the tiers which it stands on still hold and may yet retract.
+// TakeHidden is called before Fill. It fetches the expired rows that the finer tiers (see StandOn) still hold and may yet retract.
 func (p *Program) TakeHidden(ctx context.Context) error {
 	for _, k := range p.time.kept {
 		if finer := k.finer; finer != nil && finer.expiring() {
@@ -147,8 +152,9 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 	return nil
 }
 
-// Preserves gives a relation whose expired or earlier rows live on in a view, or in the windows or partial states of the views over it.
-// Such a view cannot be computed again from its inputs alone. It gives nil for other views. programOf gives nil for a relation without a Program.
+// Preserves returns an input whose expired or earlier rows live on in a view, or in the windows or partial states of the views over it. Such
+// a view cannot be computed again from its inputs alone. The result is nil for other views. programOf returns nil for a relation without a
+// Program.
 func Preserves(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*catalog.Relation) *Program) *catalog.Relation {
 	for _, id := range view.DependsOn {
 		in, ok := snap.ByID(id)

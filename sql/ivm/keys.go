@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// uniqueness tells which columns of a node name a row.
+// uniqueness has the unique keys of a plan node.
 type uniqueness struct {
 	// keys are lists of columns in which no two rows are equal, the preferred key first. NULLs count as equal.
 	keys [][]int

@@ -17,9 +17,9 @@ const (
 	lateShare, leastLate = 100, 10
 )
 
-// lateness is what the warnings about a stream's watermark are made from. It decides no row, and is in no checkpoint.
+// lateness has the statistics for the warnings about a stream's watermark. It affects no row, and is not saved in checkpoints.
 type lateness struct {
-	// tallies are by partition, for the period with the number period and for the one before it.
+	// tallies count rows by partition: index 0 for the current period, whose number is period, and index 1 for the period before it.
 	tallies [2]map[int32]tally
 	period  int64
 	// reached has not moved since the time since, although there were newer events.
@@ -34,7 +34,7 @@ func (l *lateness) count(a Append, rows, late int64) {
 	l.tallies[0][a.Partition] = tally{t.rows + rows, t.late + late}
 }
 
-// turn begins the period of a time.
+// turn starts a new period if now lies outside the current one.
 func (l *lateness) turn(now int64) {
 	period := now / latenessPeriod
 	if period == l.period && l.tallies[0] != nil {

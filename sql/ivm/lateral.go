@@ -87,8 +87,8 @@ func (c *compiler) expandRows(out *stream, p *subplan, input plan.Node, read map
 	return nil
 }
 
-// lateral compiles a join whose right side depends on the left row. The parts of the right side that do not are circuits of their
-// own; the rest is run again for the keys that a tick touches. A right side that reads no relation needs no state.
+// lateral compiles a join whose right side depends on the left row. The parts of the right side that do not depend on it become ordinary
+// operators. The row executor runs the rest again for the keys that a tick changes. A right side that reads no relation needs no state.
 func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 	if plan.HasSubquery(n) {
 		return nil, unsupported("a subquery in the condition of a lateral join")
@@ -128,7 +128,8 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 	return out, c.regroup(out, spec, "a subquery", p, wires...)
 }
 
-// commonKeys finds the values of the left row by which all parts are read. It gives them over the left row, then over each part.
+// commonKeys finds the values of the left row with which every part is looked up. It returns these keys as expressions over the left row, and
+// then over each part.
 func commonKeys(parts []optimize.Independent) ([][]expr.Expr, error) {
 	keys := make([][]expr.Expr, 1+len(parts))
 	for _, left := range parts[0].LeftKeys {
@@ -188,8 +189,8 @@ func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *sub
 	return nil
 }
 
-// nearest compiles an as-of join. Both sides are ordered by time and then by a constant, which puts a left row before the right
-// rows of its time, or behind them when those do not match.
+// nearest compiles an as-of join. Both sides are sorted by time and then by a constant. The constant puts a left row before the right rows of
+// the same time, or after them if the comparison is strict and they must not match.
 func (c *compiler) nearest(n *optimize.NearestJoin, need map[int]bool) (*stream, error) {
 	p := partsOf(&n.Join)
 	if p.cond != nil {
@@ -225,7 +226,7 @@ func (c *compiler) nearest(n *optimize.NearestJoin, need map[int]bool) (*stream,
 	return out, nil
 }
 
-// carry appends columns of an input's plan operator, which stand shift places further in this one.
+// carry appends to s the columns cols of an input's plan node. Column i of the input is column i+shift of the node that s describes.
 func (s *stream) carry(in *stream, cols []int, shift int) {
 	for _, col := range cols {
 		s.at[col+shift], s.types = len(s.types), append(s.types, in.types[in.at[col]])

@@ -19,7 +19,8 @@ func misplacedLookup(detail string) error {
 		WithHint("Write FROM stream JOIN lookup(table) ON ..., before other joins and aggregates.")
 }
 
-// temporal reports whether a join looks events up. A join of two looked-up tables is an ordinary part of a right side.
+// temporal reports whether a join is a temporal join, in which each event is joined once with the rows that a lookup() table has at that
+// time. A join of two lookup() tables is an ordinary join within the right side of such a join.
 func temporal(n *plan.Join) bool {
 	if !n.Temporal() {
 		return false
@@ -28,7 +29,7 @@ func temporal(n *plan.Join) bool {
 	return events
 }
 
-// checkLookups refuses a lookup() outside the right side of a temporal join. seen are the WITH queries that have passed.
+// checkLookups refuses a lookup() outside the right side of a temporal join. seen has the WITH queries that have been checked.
 func checkLookups(n plan.Node, seen map[*plan.Binding]bool) error {
 	inputs := n.Inputs()
 	switch n := n.(type) {
@@ -85,7 +86,8 @@ func eventsIn(n plan.Node) (streams []delta.RelationID) {
 	return streams
 }
 
-// withoutJoinedEvents hides the events of temporal joins from the fill of a view that continues its stored rows. They have met their tables.
+// withoutJoinedEvents hides the events of temporal joins from the fill of a view that continues its stored rows. Those events have already
+// been joined with the tables as they were at the time.
 func (t *timed) withoutJoinedEvents(read circuit.Source) circuit.Source {
 	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if t.history != nil && slices.Contains(t.lookingUp, id) {
@@ -95,7 +97,7 @@ func (t *timed) withoutJoinedEvents(read circuit.Source) circuit.Source {
 	}
 }
 
-// joinOperator gives the operator of a join that time concerns, and completes its label.
+// joinOperator wraps a join as a lookup, or so that watermarks free its state, where either applies. It adds that to the label.
 func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*stream, keys [2][]int, label *string) (processors.Operator, error) {
 	if (!temporal(n) || c.derived.isolates) && c.derived.looksUp(n) {
 		*label = "lookup: " + *label

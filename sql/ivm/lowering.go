@@ -14,7 +14,7 @@ func (d *deriver) lower(n plan.Node) plan.Node {
 	if d.lowered[n] != nil {
 		return d.lowered[n]
 	}
-	if s, ok := n.(*plan.Secured); ok { // it only keeps rewrites out
+	if s, ok := n.(*plan.Secured); ok { // Secured only stops the optimizer's rewrites.
 		return d.lower(s.Input)
 	}
 	low := optimize.Unnest(n)

@@ -9,8 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A pattern computes a condition only for the rows that its search reaches, so few rows can be checked in advance. The attempts and their errors
-// are the same however the rows are divided into turns. So the failing row is found after an error, among the rows that the attempt has read.
+// A row pattern computes a condition only for the rows that its search reaches, so few rows can be checked in advance. But the search makes
+// the same attempts to match, with the same errors, however the rows are divided into steps. So the failing row is identified after an error,
+// among the rows that the failed attempt has read.
 
 // suspects finds the row on which an attempt of a pattern has failed.
 type suspects struct {

@@ -34,12 +34,14 @@ func (g *grouping) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeab
 	g.results = append(g.results, result{[]int{g.add(call)}, only})
 }
 
-// endpoints maps first and last to the extreme that they are of the bytes (time, value).
+// endpoints maps first and last to the minimum and the maximum of a byte string that encodes (time, value). See grouping.endpoint.
 var endpoints = map[string]op.CallKind{"first": op.Min, "last": op.Max}
 
+// endpoint compiles first(value, time) or last(value, time) as the extreme of the packed arguments, from which unpack takes the value.
 func (g *grouping) endpoint(c *plan.AggregateCall, kind op.CallKind, call op.Call) error {
 	types := typesOf(c.Args)
-	// The key orders the rows. The value follows it whole, since a key loses what does not order, and then the key's length.
+	// The packed form is a sort key, then the encoded value, then the key's length. The value is repeated because a sort key drops whatever
+	// does not affect the order.
 	pack := &expr.Func{Name: "by_time", Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 		if args[1].IsNull() {
 			return row.Null, nil

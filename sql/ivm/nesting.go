@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Whether buckets nest is tried on the calendar, not derived from their spelling: so one rule covers widths, origins, offsets and zones.
+// Whether one kind of bucket nests in another is tested on sample dates, and not derived from the expressions. One rule thus covers all
+// widths, origins, offsets and time zones.
 const (
 	// The samples are every other Wednesday of two years, each at another time of day. Clocks change on weekends.
 	nestingSamples = 53
@@ -23,8 +24,8 @@ const (
 
 var firstSample = time.Date(2024, 1, 3, 1, 7, 0, 0, time.UTC)
 
-// Splits reports whether the view groups the buckets of a finer view into buckets whose bounds lie inside some of those, as months
-// split weeks.
+// Splits reports whether the view groups the buckets of a finer view into coarser buckets whose bounds fall inside some of the finer ones, as
+// months split weeks.
 func (p *Program) Splits(id delta.RelationID, finer *Program) (splits bool) {
 	if p.node == nil || finer.node == nil {
 		return false
@@ -92,7 +93,7 @@ func leastStep(far func(int64) bool) int64 {
 	return low + 1 + int64(sort.Search(int(high-low-1), func(d int) bool { return far(low + 1 + int64(d)) }))
 }
 
-// at gives the function from a time, in the unit of the relation's column, to its bucket; NULL where that fails.
+// at returns a function that maps a time, in the unit of the relation's column, to its bucket. The function returns NULL on an error.
 func (t *timeline) at(zone *time.Location) (func(int64) row.Value, error) {
 	least, err := expr.Compile(t.least)
 	return func(time int64) row.Value {

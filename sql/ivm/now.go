@@ -15,10 +15,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file makes now() incremental. The log's time is the one row of a pseudo-relation, clock, and each use of now() becomes a join with it.
+// A condition such as ts > now() - interval '1 hour' is a temporal filter: it compiles to an op.Threshold, which keeps the rows in order and
+// emits only those that the moving limit passes.
+
 // clock is a relation of one row with the log's time. It is in no catalog: a Program makes its deltas itself.
 var clock = &catalog.Relation{ID: 1 << 31, Name: "clock", Kind: catalog.Table, Columns: []catalog.Column{{Name: "now", Type: row.T(row.TimestampTZ)}}}
 
-// clockDelta moves the clock; op.Before is the time of a clock without a row.
+// clockDelta returns the delta that moves the clock from one time to another. from is op.Before if the clock has no row yet.
 func clockDelta(from, to int64) delta.Delta {
 	b := row.NewBuilder(nil, clock.RowSchema())
 	defer b.Release()
@@ -70,7 +74,7 @@ func withClock(n plan.Node, zoned bool) plan.Node {
 	switch n := n.(type) {
 	case *plan.Filter:
 		in := n.Input
-		for _, timed := range []bool{false, true} { // the rows that other conditions refuse are not kept
+		for _, timed := range []bool{false, true} { // Conditions without now() come first, so that the Threshold does not store rows that they reject.
 			for _, cond := range expr.Conjuncts(n.Cond) {
 				switch {
 				case hasNow(cond) != timed:
@@ -98,7 +102,7 @@ func joinClock(kind plan.JoinKind, in plan.Node, cond expr.Expr) plan.Node {
 	return j
 }
 
-// readClock puts the column behind those of in where e calls now().
+// readClock replaces each call of now() in e with the clock's column, which follows the columns of in.
 func readClock(in plan.Node, e expr.Expr) expr.Expr {
 	return rewrite(e, func(x expr.Expr) expr.Expr {
 		if isNow(x) {
@@ -122,7 +126,7 @@ func byTime(cond expr.Expr, zoned bool) expr.Expr {
 	if !isCall || !isConst || age.Func != expr.Lookup("-", row.TimestampTZ, row.TimestampTZ) || hasMonths(limit.Value) {
 		return cond
 	}
-	if length, ok := plan.Duration(limit.Value); zoned && ok { // the days of an age do
+	if length, ok := plan.Duration(limit.Value); zoned && ok { // The days of an age always have 24 hours.
 		limit = &expr.Const{Value: row.NewInterval(0, 0, length.Microseconds()), Typ: limit.Typ}
 	}
 	then := &expr.Call{Func: expr.Lookup("-", row.TimestampTZ, row.Interval), Args: []expr.Expr{age.Args[0], limit}, Typ: row.T(row.TimestampTZ)}
@@ -135,7 +139,7 @@ type threshold struct {
 	test         string
 }
 
-// thresholdOf reads a semi join with the clock; nil when n is another join, or has another condition.
+// thresholdOf recognizes a semi join with the clock that compares a value of each row with the time. It returns nil for any other join.
 func thresholdOf(n *plan.Join) *threshold {
 	scan, isScan := n.Right.(*plan.Scan)
 	call, isCall := n.Cond.(*expr.Call)
@@ -210,7 +214,7 @@ func constantText(e expr.Expr) string {
 	return ""
 }
 
-// cut gives the function from the time to the place of the limit among the keys of keyColumn.
+// cut returns a function that maps the log's time to the limit's place among the sort keys of the rows (see cutAt).
 func (t *threshold) cut(zone *time.Location) (func(int64) ([]byte, error), error) {
 	limit, err := expr.Compile(t.limit)
 	return func(now int64) ([]byte, error) {
@@ -222,7 +226,7 @@ func (t *threshold) cut(zone *time.Location) (func(int64) ([]byte, error), error
 	}, err
 }
 
-// cutAt returns the place of a limit among the keys of keyColumn.
+// cutAt returns the byte string that divides the rows' sort keys, as keyColumn encodes them, into those below and above a limit.
 func (t *threshold) cutAt(limit row.Value) []byte {
 	switch {
 	case limit.IsNull() && t.test[0] == '<': // no row passes a NULL limit

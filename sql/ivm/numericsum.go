@@ -12,9 +12,10 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// A sum of numerics of any size is kept as counted terms of three bytes: a kind and a number. A value adds 1 to the term of its
-// scale, and each of its limbs to the term of that sign and place. So a group's state does not grow with its rows, a retraction
-// is exact, and the sum has the largest scale among the values that are there now, as in PostgreSQL.
+// A sum of numerics of any size is stored as terms with counts. A term has three bytes: a kind and a number. Each value adds 1 to the count
+// of the term for its scale. Its digits are split into limbs of limbDigits digits, and each limb is added to the count of the term for that
+// sign and place. So a group's state does not grow with its rows, a retraction is exact, and the sum has the largest scale among the current
+// values, as in PostgreSQL.
 const (
 	scaleTerm = iota
 	positiveTerm
@@ -27,7 +28,7 @@ const (
 	unitsPlace = 1 << 12
 )
 
-// numericSum adds sum or avg of numerics that do not fit 128 bits for certain, such as any product.
+// numericSum compiles sum or avg of numerics that may not fit into 128 bits, such as any product.
 func (g *grouping) numericSum(call op.Call, arg row.Type, average bool) {
 	sum := call
 	sum.Kind, sum.Elements, sum.Fold, sum.Result = op.Fold, numericTerms(arg), addTerms, row.ArrowField(row.Column{Type: row.T(row.Numeric)})

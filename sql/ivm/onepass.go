@@ -44,7 +44,8 @@ func inOnePass(n plan.Node) plan.Node {
 	return n
 }
 
-// soleStream returns a scan of the relation from whose single rows a plan computes all its rows; nil: there is no such relation.
+// soleStream returns a scan of the one relation from which a plan computes all its rows, each from a single input row. It returns nil if
+// there is no such relation.
 func soleStream(n plan.Node) *plan.Scan {
 	if plan.HasSubquery(n) {
 		return nil

@@ -25,7 +25,8 @@ func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 		return c.compile(n.Input, need)
 	}
 	last := &n.Calls[slices.Max(sortedColumns(wanted))]
-	// The part reads a row of n's shape, in which its own calls are still missing, and adds those behind it.
+	// part is the plan that the row executor runs. It reads rows with n's columns, in which the results of its own calls are still missing,
+	// and appends those results.
 	part, read := &plan.Window{Output: plan.Output{Cols: slices.Clone(n.Cols)}}, columnsOf(need)
 	shown, places := columnsOf(need), map[int]int{}
 	var names []string
@@ -79,7 +80,7 @@ func describeWindow(call *plan.WindowCall) string {
 	return describeAll(call.PartitionBy) + "; " + describeAll(orderExprs(call.OrderBy)) + describeDirections(call.OrderBy)
 }
 
-// margin is how many rows before a row plus how many after it the calls read, or op.WholeGroup.
+// margin returns how many rows before the current row plus how many after it the calls read, or op.WholeGroup if that has no bound.
 func margin(calls []plan.WindowCall) int64 {
 	var first, last int64
 	for i := range calls {
@@ -94,7 +95,7 @@ func margin(calls []plan.WindowCall) int64 {
 	return last - first
 }
 
-// reach gives the ends, in rows, of what a call reads.
+// reach returns the bounds, in rows, of what a call reads.
 func reach(call *plan.WindowCall) []plan.Bound {
 	switch name := call.Func.Name; {
 	case (name == "lag" || name == "lead") && !call.IgnoreNulls:
@@ -138,14 +139,15 @@ func distance(b plan.Bound) (rows int64, ok bool) {
 
 var rankings = map[string]op.Ranking{"row_number": op.RowNumber, "rank": op.Rank, "dense_rank": op.DenseRank}
 
-// rankBound is a filter that bounds the rank of the window below it; rest are the conditions that the bound does not answer.
+// rankBound describes a filter that bounds a rank computed by the Window below it, as in WHERE rn <= 10. rest has the filter's conditions
+// that a top-k with spec does not enforce.
 type rankBound struct {
 	window *plan.Window
 	spec   op.TopKSpec
 	rest   []expr.Expr
 }
 
-// rankBoundOf gives nil for any other operator.
+// rankBoundOf returns the rankBound of a node, or nil if the node is not such a filter.
 func rankBoundOf(n plan.Node) *rankBound {
 	f, ok := n.(*plan.Filter)
 	if !ok {

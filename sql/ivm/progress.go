@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file has what a view stores with its rows, so that an empty circuit can go on from there: see resume.go. None of it depends on the
-// view's query. docs/internals/format/heap.md has the encoding.
+// An append-only view stores its Progress with its rows, so that an empty circuit can resume from there (resume.go). The Progress describes
+// the input and not the query, so a replacement of the query can use it too. docs/internals/format/heap.md has the encoding.
 
 // Progress says how far a view has got.
 type Progress struct {
@@ -21,11 +21,12 @@ type Progress struct {
 	Failed map[EventID]int64
 }
 
-// keptCrossings is the number of slots. A new crossing takes that of the oldest.
+// keptCrossings is the number of slots for crossings. A new crossing overwrites the oldest one.
 const keptCrossings = 1 << 14
 
-// crossing is a point in a view's input at which late rows follow. The stored events do not tell which of them were late, but the
-// crossings do, because any other row gives the same result under every watermark that it is not behind.
+// crossing records a point in a view's input at which late rows follow, with the watermarks at that point. The stored events do not show
+// which of them were late, so a replay needs the crossings. It needs no other watermarks, because a row that is on time gives the same result
+// under every watermark that it is not behind.
 type crossing struct {
 	number int64
 	places []place
@@ -42,7 +43,8 @@ func (p place) isOf(s *eventStream) bool {
 	return p.relation == int64(s.id) && p.column == int64(s.column)
 }
 
-// counted is the number of rows that a view has read of an input, from any beginning, and the event time of the last of them.
+// counted has the number of rows that a view has read from an input, and the event time of the last one. The count starts at an arbitrary
+// point, so only differences have a meaning.
 type counted struct{ rows, last int64 }
 
 func (x *crossing) fields(f fields) {
@@ -88,7 +90,7 @@ func (x *crossing) watermarksFor(streams []*eventStream) func(*eventStream) int6
 	}
 }
 
-// here returns the view's present point.
+// here returns a crossing for the view's current point in its input.
 func (c *closer) here() crossing {
 	x := crossing{number: c.crossings}
 	for _, s := range c.streams {
@@ -167,8 +169,9 @@ func (p *Progress) decode() (st storedTimes, list []crossing, err error) {
 	return st, list, nil
 }
 
-// Resumable reports whether the view has a Progress. A view that may retract rows is computed again instead. The rows that a second stage
-// has read are gone, and the one watermark of a released join says too little about its streams.
+// Resumable reports whether the view has a Progress. A view that may retract rows has none, and is computed again instead. Neither has the
+// second stage of a sharded view, whose input rows are deleted once read, nor a join of an earlier release, whose single watermark says too
+// little about its streams.
 func (p *Program) Resumable() bool {
 	c := p.time.watermarks
 	return p.AppendOnly && p.time.arrivals == nil && (p.options.Semantics >= catalog.StreamSemantics || p.time.closer != nil && len(c.streams) == 1)

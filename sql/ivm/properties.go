@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// properties are what holds for the rows of a plan node in a view. The compiler chooses operators by them, and a view's key, its event times
-// and its warnings are those of its top node. They do not change once they are derived.
+// properties are the facts that hold for the rows of a plan node in a view. The compiler chooses operators by them, and a view's key, event
+// times and warnings come from its top node. They do not change once they are derived.
 type properties struct {
 	// retracts names the part of the plan that can retract rows. It is empty if the node only adds rows.
 	retracts string
@@ -25,9 +25,9 @@ type properties struct {
 	held bool
 	// delaysAll says that each event affects the rows only once the watermark of its own stream has passed it.
 	delaysAll bool
-	// bySession is set for window functions whose partitions lie within closed sessions. It has no meaning for other nodes.
+	// bySession is set for window functions whose partitions each lie within one closed session. It has no meaning for other nodes.
 	bySession bool
-	// endless is a stream with which the number of rows grows without bound; nil if there is none.
+	// endless is a stream with which the node's number of rows grows without bound, or nil if there is none.
 	endless *catalog.Relation
 	uniqueness
 	eventTimes
@@ -35,9 +35,10 @@ type properties struct {
 
 func (p *properties) appendOnly() bool { return p.retracts == "" }
 
-// deriver derives the properties of the nodes of one plan.
+// deriver derives the properties of the nodes of one plan, bottom up, and caches them. The compiler asks it which operator a node needs. It
+// also collects the warnings about unbounded state (unbounded.go).
 type deriver struct {
-	// final is Options.Final, and streams says that the view has catalog.StreamSemantics.
+	// final is Options.Final. streams says that the view has at least catalog.StreamSemantics, so that event times pass through its operators.
 	final, streams bool
 	// zoned says that a day may not have 24 hours.
 	zoned bool
@@ -47,11 +48,11 @@ type deriver struct {
 	known    map[plan.Node]*properties
 	lowered  map[plan.Node]plan.Node
 	warnings []string
-	// isolates is set from catalog.WatermarkSemantics on. A row that fails behind the watermark then costs no other row, an as-of join
-	// waits at most for its tolerance, and grouping sets, DISTINCT, ORDER BY and the rows of sessions can be final.
+	// isolates is set from catalog.WatermarkSemantics on. A row that fails after waiting for the watermark then affects no other row, an as-of
+	// join waits at most for its tolerance, and grouping sets, DISTINCT, ORDER BY and the rows of sessions can be final.
 	isolates bool
-	// keepsOrder is set from that version on too. Running window functions, percentiles, comparisons with a subquery and recursions are then
-	// incremental. The plan of an older view stays, because its checkpoint may have rows that have expired.
+	// keepsOrder is also set from catalog.WatermarkSemantics on. Running window functions, percentiles, comparisons with a subquery and
+	// recursions are then incremental. An older view keeps its plan, because its checkpoint may have rows that have expired from its inputs.
 	keepsOrder bool
 	// onlyWarns is set when nothing but the warnings is used.
 	onlyWarns bool
@@ -63,7 +64,7 @@ func newDeriver(o Options) *deriver {
 		known: map[plan.Node]*properties{}, lowered: map[plan.Node]plan.Node{}}
 }
 
-// waits reports whether operators may wait for the frontiers of their inputs.
+// waits reports whether operators may hold rows back until the watermarks of their inputs have passed them.
 func (d *deriver) waits() bool { return d.final && d.streams }
 
 // of returns the properties of a node.
@@ -166,7 +167,8 @@ func (d *deriver) top(input plan.Node, groups []expr.Expr, order []plan.SortKey,
 	if d.streams {
 		p.uniqueness = in.withRanks(groups, b)
 	}
-	// The latest or greatest row of each key is bounded by the keys, as a GROUP BY is. The earliest row marks events as seen.
+	// State for the latest or greatest row of each key is bounded by the number of keys, as for GROUP BY. A choice of the earliest row is a
+	// deduplication, whose keys grow with the stream.
 	if len(groups) > 0 && (len(order) == 0 || !order[0].Desc || risesWithTime(input, groups)) {
 		p.endless = in.endless
 		d.warnOfRows("a choice of the first rows of each key", in.endless)
@@ -205,7 +207,7 @@ func (d *deriver) setOperation(n *plan.SetOperation) properties {
 
 func (d *deriver) aggregate(n *plan.Aggregate) properties {
 	if d.onlyWarns && !risesWithTime(n.Input, n.Groups) { // groups by time do grow with the stream
-		if p := d.eagerly(n); p != nil {
+		if p := d.aggregateEagerly(n); p != nil {
 			n = p.Input.(*plan.Aggregate)
 		}
 	}
@@ -303,12 +305,14 @@ func (d *deriver) join(n *plan.Join) properties {
 	return p
 }
 
-// looksUp reports whether a join gives final rows the values of a relation that changes. It must not revise the rows afterwards.
+// looksUp reports whether a join adds the current values of a changing relation to final rows. Such a join must not revise its rows when that
+// relation changes later.
 func (d *deriver) looksUp(n *plan.Join) bool {
 	return n.Kind != plan.Right && n.Kind != plan.Full && d.fixes(n.Left, n.Right)
 }
 
-// fixes reports whether events are final rows, and table is a relation that changes by itself.
+// fixes reports whether the rows of events are final and those of table change independently of any watermark. A join of the two then fixes
+// the table's values at the time when each final row is emitted.
 func (d *deriver) fixes(events, table plan.Node) bool {
 	return d.waits() && d.of(events).appendOnly() && d.of(events).held && !d.of(table).appendOnly() && !d.of(table).held
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// pushed are functions that are computed below a join when they see one side only: strict, cheap, never failing on a
-// fixed first argument, and with fewer different values than their argument.
+// pushed lists the functions that are computed below a join if they read only one of its sides. They are strict and cheap, never fail if
+// their first argument is constant, and have fewer distinct values than their argument.
 var pushed = map[string]bool{"date_trunc": true, "time_bucket": true, "date_bin": true, "date_part": true, "extract": true}
 
 // pushFunctions rewrites aggregates over joins so that such functions in them are computed below the join, which then keeps
@@ -116,7 +116,7 @@ func pushBelow(a *plan.Aggregate, j *plan.Join) plan.Node {
 		}
 		return -1
 	}
-	find := func(e expr.Expr) expr.Expr { // notes what moves
+	find := func(e expr.Expr) expr.Expr { // find collects the calls that move below the join.
 		return rewrite(e, func(x expr.Expr) expr.Expr {
 			c, ok := x.(*expr.Call)
 			if !ok || !pushed[c.Func.Name] || side(c) < 0 {
@@ -144,7 +144,7 @@ func pushBelow(a *plan.Aggregate, j *plan.Join) plan.Node {
 	}
 	k := *j
 	k.Left, k.Right = widen(j.Left, left), widen(j.Right, right)
-	move := func(i int) int { // a column of j in k
+	move := func(i int) int { // move maps a column index of j to its index in k.
 		if i < width {
 			return i
 		}

@@ -87,7 +87,8 @@ func approximate(v row.Value) float64 {
 	return float64(v.Int())
 }
 
-// near is the op.RegroupSpec.Near of the span. An order is one byte, which is all that NULL has, and then the key: see keyMaker.
+// near is the op.RegroupSpec.Near of the span: it reports whether two sort keys may be within the span of each other. A sort key is one byte
+// for NULL, and otherwise one byte followed by the encoded value (see keyMaker).
 func (s *rangeSpan) near(a, b []byte) bool {
 	if len(a) == 1 || len(b) == 1 {
 		return len(a) == len(b)

@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A record is on a wire as its stored text, and is read back by the fields of its type.
+// A value of a record type (a SQL row value, not an Arrow record) passes between operators as its stored text, and is parsed again by the
+// fields of its type.
 
 // checkRecords refuses records that could not be read back, because their type does not have their fields.
 func checkRecords(n plan.Node, need map[int]bool) error {
@@ -31,7 +32,7 @@ func keyedByText(t row.Type) bool {
 	return known && !slices.ContainsFunc(fields, func(f row.Field) bool { return !exact(f.Type) && !keyedByText(f.Type) })
 }
 
-// keyInput is the type as which a key column reads a value of type t. Earlier releases made every key of a record of its text.
+// keyInput returns the type as which a key column reads a value of type t. Earlier releases keyed every record by its text.
 func (c *compiler) keyInput(k *keyColumn, t row.Type) row.Type {
 	if t.HoldsRecords() && (c.released || k.normal && keyedByText(t)) {
 		return row.T(row.Text)

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// checkRecursion refuses a recursive query that a loop must not compute. A loop computes all its rows, whereas a query can stop reading one
-// that has no end.
+// checkRecursion refuses a recursive query that must not be computed by a loop in the circuit. A loop computes all rows, whereas the row
+// executor can stop reading a recursion that has no end.
 func (c *compiler) checkRecursion(b *plan.Binding) error {
 	joins := false
 	visitNodes(b.Recursive, func(n plan.Node) {

@@ -12,7 +12,7 @@ import (
 // This file wires the final views that have catalog.ReleasedSemantics. All windows of such a view follow one watermark, the least of
 // those of its streams. Their checkpoints and their closed rows depend on that, so the file must stay for as long as such views must open.
 
-// hold says that a join may pair a row of the streams own with one of other that is up to lag later.
+// hold says that a join may pair a row of the streams in own with a row of the stream other that is up to lag later.
 type hold struct {
 	own   []delta.RelationID
 	other *eventStream
@@ -32,7 +32,7 @@ func (c *closer) follow(t *timeline) *op.Watermark {
 	return &c.watermark
 }
 
-// wakes notes an operator that the view's watermark may give work.
+// wakes registers an operator that waits for the view's watermark. due reports whether the operator has work at a watermark.
 func (c *closer) wakes(due func(watermark int64) bool) {
 	c.waiting = append(c.waiting, func(now int64) bool { return due(c.watermarkAt(now)) })
 }
@@ -88,7 +88,7 @@ func (c *closer) releasedExpiry(n *plan.Join, side int, b *joinBound, j *op.Expi
 		s := c.add(line.relation, line.column)
 		s.joins, x.Watermark = true, &s.watermark
 		c.holds = append(c.holds, hold{own: eventsIn(n.Inputs()[side]), other: s, lag: max(b.slack, 0)})
-		watermarkAt = func(now int64) int64 { return s.behind(s.reachedAt(now)) }
+		watermarkAt = func(now int64) int64 { return s.watermarkFor(s.reachedAt(now)) }
 	}
 	c.waiting = append(c.waiting, func(now int64) bool { return j.Due(side, watermarkAt(now)) })
 	x.Open, err = risingFunction(line.least, c.zone)

@@ -12,8 +12,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// replay is the first phase of a view with state. Of its results it emits only those that have failed. It leaves out the events that have
-// failed, as the old query did, and computes them at its end. They have held the watermark, so they are not late there.
+// This file has the first phase of resuming a view that has state (resume.go). The stored events are fed to the empty graph again, in
+// stretches between the crossings of the Progress. A crossing has the watermarks that were in force where late rows arrived, so the same rows
+// are late as the first time, and the graph ends with the state that it had.
+
+// replay rebuilds the state of the graph. Of the results it emits only those on which the old query failed. It withholds the events on which
+// the old query failed, and computes them at its end. Those events have held the watermark back, so they are not late at that point.
 func (r *resumer) replay(ctx context.Context, crossings []crossing, yield func(processors.Batch) error) error {
 	if r.t.correctable && r.t.moment.AwaitsCorrection {
 		r.t.SelectResults(r.claimResults)
@@ -36,7 +40,7 @@ func (r *resumer) replay(ctx context.Context, crossings []crossing, yield func(p
 	return err
 }
 
-// withhold returns some events without the failing ones, of which it appends a copy to withheld.
+// withhold returns b without the events that had failed, and appends a copy of those events to withheld.
 func (r *resumer) withhold(rel *catalog.Relation, b processors.Batch, withheld *[]arrow.Record) processors.Batch {
 	var failed []int32
 	others := op.Where(b, func(i int) bool {
@@ -52,7 +56,7 @@ func (r *resumer) withhold(rel *catalog.Relation, b processors.Batch, withheld *
 	return others
 }
 
-// claimResults returns the results that have failed.
+// claimResults returns the rows of b on which the old query had failed, and removes them from r.unfound.
 func (r *resumer) claimResults(b processors.Batch) processors.Batch {
 	var failed []int32
 	for i := 0; i < b.Len() && len(r.unfound) > 0; i++ {
@@ -119,7 +123,8 @@ func (r *resumer) indexAt(x *crossing, in *storedRows) int {
 	return r.covered(in) - int(max(s.taken.rows-x.places[x.find(s)].rows, 0))
 }
 
-// keepValid returns the crossings that still follow the same rows. An erasure or the division of a shard takes rows from the middle of a stream.
+// keepValid returns the crossings that still follow the same row as when they were recorded. An erasure or the division of a shard removes
+// rows from the middle of a stream, which invalidates the counts.
 func (r *resumer) keepValid(crossings []crossing) ([]crossing, error) {
 	for _, s := range r.c.streams {
 		crossings = slices.DeleteFunc(crossings, func(x crossing) bool { return x.find(s) < 0 || r.stored.end.find(s) < 0 })
@@ -194,7 +199,7 @@ func (r *resumer) rewind(ctx context.Context, jump stretch) error {
 	}
 	from, until := op.Never, op.Before
 	for s, earliest := range r.wrong {
-		from, until = min(from, s.behind(s.reached)), max(until, earliest)
+		from, until = min(from, s.watermarkFor(s.reached)), max(until, earliest)
 	}
 	if err := r.t.feedStored(ctx, r.at, r.inputs, stretch{jump.rows, upTo(from)}, r.replayed); err != nil {
 		return err

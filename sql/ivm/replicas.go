@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// local reports whether other replicas may not end a tick at the moment. What cannot be undone then waits, unless rows cause it.
+// local reports whether other members of a cluster may have no tick that ends at this moment. Changes that cannot be undone then wait for a
+// shared cut, unless rows cause them.
 func (m *Moment) local() bool { return m.Replicated && !m.Shared }
 
 // Replicable fails if the query calls a function whose result the log does not decide.
@@ -34,8 +35,8 @@ func (p *Program) Replicable() error {
 		WithDetail("Each member would compute other rows.").WithHint("Store the function's result in a table, or use a plain view.")
 }
 
-// Triggers returns the streams whose events fix rows of the view for ever, with what its other inputs or the clock have at the end of the tick.
-// Replicas have the same rows only if they end a tick at each append to those.
+// Triggers returns the streams whose events make the view emit rows that depend on its other inputs or on the clock at the end of the tick,
+// and that are never revised. Replicas compute the same rows only if they end a tick at each append to these streams.
 func (p *Program) Triggers() (streams []delta.RelationID) {
 	t := p.time
 	if t.clocked {

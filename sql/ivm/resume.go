@@ -15,13 +15,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A view resumes in two phases. It first replays the events that its Progress covers, under the watermarks that they have met, and
-// discards the result: the stored rows stand for it. It then takes the remaining events, and emits what follows from them.
+// An append-only view whose circuit is empty, for example after CREATE OR REPLACE, resumes from its stored Progress in two phases. It first
+// replays the events that the Progress covers, under the watermarks that they met the first time, and discards the result, which the view has
+// stored already (replay.go). It then takes the remaining events, and emits their result.
 
-// Resumption is what an empty circuit goes on from.
+// Resumption has what an empty circuit needs in order to resume.
 type Resumption struct {
 	Progress
-	// Missed has the number of rows at the end of each of Program.Events that the Progress does not cover.
+	// Missed has, for each relation of Program.Events, the number of its last rows that the Progress does not cover.
 	Missed map[delta.RelationID]int
 	// Interrupted says that the view has missed more than the tick of a definition, and Lost that some missed rows have expired.
 	Interrupted, Lost bool
@@ -54,7 +55,7 @@ func (p *Program) eventIDs() (ids []delta.RelationID) {
 // Resume makes the Fill of a new Program that is Resumable yield only the rows that follow a Progress, which may be that of another query.
 func (p *Program) Resume(r Resumption) { p.time.resumption = &r }
 
-// resumer is one such Fill.
+// resumer has the state of one Fill that resumes from a Progress.
 type resumer struct {
 	Resumption
 	t *timed
@@ -69,7 +70,7 @@ type resumer struct {
 	watermarkOf func(*eventStream) int64
 	// wrong has the streams whose watermark comes from a wrong clock, each with the earliest time that this clock has given.
 	wrong map[*eventStream]int64
-	// unfound are the failing events that the inputs have not shown yet.
+	// unfound counts the events and results that had failed, and that the first phase has not met yet.
 	unfound map[EventID]int64
 	// hasEmittedLate says that a result which had failed has been emitted, behind the watermark.
 	hasEmittedLate bool
@@ -236,7 +237,8 @@ func (r *resumer) claim(id EventID) bool {
 	return count > 0
 }
 
-// catchUp is the second phase. The log's appends are not known, so only the rows behind the stored watermark are late.
+// catchUp is the second phase: it feeds the graph the rows that the Progress does not cover. How those rows were divided into appends is not
+// known, so only the rows behind the stored watermark are late.
 func (r *resumer) catchUp(ctx context.Context, yield func(processors.Batch) error) error {
 	if r.hasMissed() || len(r.wrong) > 0 {
 		r.c.noteCrossing()
@@ -247,7 +249,7 @@ func (r *resumer) catchUp(ctx context.Context, yield func(processors.Batch) erro
 		}
 	}
 	r.c.watermark.New = r.c.least(func(s *eventStream) int64 { return later(s.watermark.New, s.delay) })
-	all := stretch{rows: func(in *storedRows) int { return in.rows }, limit: func(s *eventStream) int64 { return s.behind(s.reached) }}
+	all := stretch{rows: func(in *storedRows) int { return in.rows }, limit: func(s *eventStream) int64 { return s.watermarkFor(s.reached) }}
 	if err := r.t.feedStored(ctx, r.at, r.inputs, all, yield); err != nil {
 		return err
 	}

@@ -12,15 +12,16 @@ import (
 // running is a window function over all earlier rows of a partition that needs only a few values of state, such as a running total.
 type running struct {
 	call plan.WindowCall
-	// steps update the values of the state with one row. result computes the function from the state.
+	// steps has one function for each value of the state, which updates that value with a row. result computes the function from the state.
 	steps  []step
 	result func(env *expr.Ctx, state row.Row) (row.Value, error)
 	// byPeers says that rows which are equal in the order get the result of the last of them.
 	byPeers bool
-	// span is how long after its value in the state a deduplication forgets an id; 0 for other functions.
+	// span is the time for which a deduplication remembers an id, counted from the time in its state. It is 0 for other functions.
 	span int64
 
-	// column is where the result goes, and place is where the state begins in the carry.
+	// column is the index of the result in the output row. place is the index at which this function's state begins in the carry, which is the
+	// row of values that a partition keeps for all its running functions.
 	column, place int
 	arg, filter   expr.Evaluator
 }
@@ -31,7 +32,7 @@ type step func(env *expr.Ctx, state row.Row, arg row.Value, first bool) (row.Val
 // selfCombining are the aggregates whose result can be given to them in the place of the values that it came from.
 var selfCombining = []string{"min", "max", "bool_and", "bool_or", "every", "bit_and", "bit_or", "bit_xor"}
 
-// runningOf returns nil for a call that is no running function.
+// runningOf returns the running function for a call, or nil if the call cannot be computed as one.
 func runningOf(call *plan.WindowCall) *running {
 	r := &running{call: *call, result: func(_ *expr.Ctx, state row.Row) (row.Value, error) { return state[0], nil }}
 	switch call.Func.Name {

@@ -15,7 +15,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// runningWindow is the op.RunningFunc of the calls over one window, if each needs only a few values of the rows before it.
+// runningWindow computes running functions, such as running totals, in a view that is not final. It implements op.RunningFunc for the calls
+// over one window. The operator passes it blocks of sorted rows, each with a carry: the functions' state before the block.
 type runningWindow struct {
 	functions []*running
 	// in has the columns of the plan's input, and room for the results.
@@ -32,7 +33,8 @@ type peerReader struct {
 	values []row.Value
 }
 
-// runningFunctions returns nil unless all calls are running functions, and reading a few rows around a change does not suffice for them.
+// runningFunctions returns the running functions for the calls. It returns nil if one call is not a running function, or if recomputing a few
+// rows around each change is enough for all calls.
 func (d *deriver) runningFunctions(calls []plan.WindowCall) (functions []*running) {
 	if !d.keepsOrder || len(calls[0].OrderBy) == 0 && calls[0].Func.Name != "row_number" || margin(calls) != op.WholeGroup {
 		return nil

@@ -82,7 +82,7 @@ func equalities(list *expr.AnyAll) *expr.Or {
 	return or
 }
 
-// comparison takes apart a built-in comparison of an integer or text column with a constant, which cannot fail.
+// comparison recognizes a built-in comparison of an integer or text column with a constant. Such a comparison cannot fail.
 func comparison(cond expr.Expr, operators ...string) (column int, value row.Value, ok bool) {
 	call, ok := cond.(*expr.Call)
 	if !ok || len(call.Args) != 2 || !slices.Contains(operators, call.Func.Name) {

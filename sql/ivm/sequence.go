@@ -14,14 +14,18 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// sequencing describes a state machine behind the watermark. Window functions, deduplication, as-of joins and patterns are such machines.
-// All expressions are over the columns of input, which must only add rows.
+// A final view computes window functions, deduplication, as-of joins and row patterns in the same way. An op.Sequence keeps rows by partition
+// until the watermark has passed them, and then releases them in time order. Each partition with released rows or a due timer gets a turn, in
+// which a state machine emits rows and says which rows it still needs. This file adapts such machines, which work on row.Row, to the
+// operator.
+
+// sequencing describes one such state machine. All expressions are over the columns of input, which must only add rows.
 type sequencing struct {
 	// label describes what the machine computes. It is a part of the plan's hash.
 	label       string
 	input       plan.Node
 	partitionBy []expr.Expr
-	// time must have an exact frontier. order sorts the rows of one time.
+	// time must have an exact frontier, behind which only late events fall. order sorts the rows of one time.
 	time  expr.Expr
 	order []plan.SortKey
 	// read are the columns that the machine reads; the other columns of its rows are NULL. Rows on which checks fail are faults.
@@ -89,7 +93,7 @@ func (p *partition) reject(i int, cause error) {
 	p.pass(1)
 }
 
-// pass drops the first n rows at once.
+// pass removes the first n rows from the turn, so that they are dropped.
 func (p *partition) pass(n int) {
 	p.notePlaces()
 	p.rows, p.Times, p.places = p.rows[n:], p.Times[n:], p.places[n:]

@@ -57,8 +57,8 @@ func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
 // clockStep is the least advance that is announced of a time that goes on by the clock alone.
 const clockStep = int64(time.Second / time.Microsecond)
 
-// Announce merges the SeenTimes of all shards for a view. A partition that isAwaited is not silent. waits reports that the passing of time
-// may bring more announcements.
+// Announce merges the SeenTimes of all shards for a view, and returns the announcements that are due. A partition for which isAwaited is true
+// does not count as silent. waits reports that the passing of time may bring more announcements.
 func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time,
 	isAwaited func(stream *catalog.Relation, partition int32) bool) (list []Announcement, waits bool) {
 	c, now := newCloser(nil), at.UnixMicro()
@@ -140,7 +140,7 @@ func (p *Program) TakeWatermarks(from *Program) {
 	}
 }
 
-// ForgetLate resets the count of late rows, which another shard has inherited too.
+// ForgetLate resets the count of late rows. When a shard is divided, its siblings inherit the same count.
 func (p *Program) ForgetLate() {
 	if c := p.time.watermarks; c != nil {
 		c.late = 0
@@ -151,7 +151,7 @@ func (p *Program) ForgetLate() {
 // the keys of its siblings.
 func (p *Program) Restrict(own func(rows arrow.Record, i int) bool) { p.time.own = own }
 
-// owned takes over a batch of the view's rows, and returns those that Restrict leaves.
+// owned takes ownership of a batch of the view's rows, and returns the rows that Restrict accepts.
 func (t *timed) owned(b processors.Batch) processors.Batch {
 	if t.own == nil {
 		return b

@@ -62,7 +62,7 @@ func (s *eventStream) borrowedAt(now int64) int64 {
 func (c *closer) lend(s *eventStream, now int64) int64 {
 	if s.stage {
 		return s.askView(c.running, func(view *closer) []int64 {
-			return view.measure(func(in *eventStream) int64 { return in.behind(c.lend(in, now)) })
+			return view.measure(func(in *eventStream) int64 { return in.watermarkFor(c.lend(in, now)) })
 		})
 	}
 	reached := op.Before

@@ -36,7 +36,8 @@ func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned()
 // HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make.
 func (p *Program) HoldsFanOut() bool { return p.time.holdsOutput() && p.graph.FansOut() }
 
-// holdsOutput reports whether the output of the graph must not overflow, because the view's output follows only from all of it.
+// holdsOutput reports whether the graph's output for a step must be kept whole, because the view's change is computed from all of it.
+// Otherwise a large output may overflow: it is handed on in pieces during the step.
 func (t *timed) holdsOutput() bool {
 	return t.tier != nil || t.history != nil && t.history.shape != finalRows || t.watermarks != nil && t.watermarks.shared
 }
@@ -57,7 +58,7 @@ func (t *timed) graphOverflow(view processors.Overflow) processors.Overflow {
 	}}
 }
 
-// gatheredOutput holds the results of the graph's steps in one tick, and lets them overflow in their order.
+// gatheredOutput collects the results of the graph's steps in one tick. When they grow too large, it hands them to the Overflow in order.
 type gatheredOutput struct {
 	overflow processors.Overflow
 	batches  []processors.Batch
@@ -85,7 +86,7 @@ func (g *gatheredOutput) takeEarly() (rows int) {
 	return rows
 }
 
-// add takes over a result.
+// add takes ownership of the result of a step.
 func (g *gatheredOutput) add(b processors.Batch) (err error) {
 	g.batches, g.bytes = append(g.batches, b), g.bytes+b.Footprint()
 	if g.overflow.Take == nil || g.bytes < g.overflow.Bytes {
@@ -102,5 +103,5 @@ func (g *gatheredOutput) add(b processors.Batch) (err error) {
 // finish returns what has not overflowed, followed by the last result.
 func (g *gatheredOutput) finish(last processors.Batch) (processors.Batch, error) {
 	defer func() { *g = gatheredOutput{} }()
-	return joined(append(g.batches, last)...)
+	return concatBatches(append(g.batches, last)...)
 }

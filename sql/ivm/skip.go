@@ -8,8 +8,12 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// Skip takes a tick without rows for the view, unless the tick needs a Step, and reports whether it has. The tick ends at a Position and
-// a moment. The first tick after a fill, a restore, a part of a tick or a change of the catalog needs a Step.
+// Most ticks have no rows for a given view, but a view that depends on time may still change in them. This file tells the caller cheaply
+// whether such a tick needs a Step.
+
+// Skip moves the view past a tick that has no rows for it, and reports whether it could. If it could not, the tick needs a Step. The tick
+// ends at the Position to and the moment m. The first tick after a fill, a restore, a partial tick or a change of the catalog always needs a
+// Step.
 func (p *Program) Skip(m *Moment, to delta.Position) bool {
 	t := p.time
 	last := &t.moment
@@ -52,7 +56,7 @@ const (
 	longestQuiet  = 20 * time.Second
 )
 
-// Quiet returns for how long after its last tick, which was at a time, a Timed view needs no Skip. It still needs each tick that has
+// Quiet returns for how long after its last tick, whose time was now, a Timed view needs no Skip. The view still needs each tick that has
 // Moment.Waited or a TxnEvent of its streams.
 func (p *Program) Quiet(now time.Time) (quiet time.Duration) {
 	c := p.time.watermarks

@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// risingLoosely is rising for the other ways to write a bucket: through local times, numbers and text. A local time may go back by
-// an hour. That is close enough for a retention, but not for a watermark.
+// risingLoosely is like rising, but recognizes the other ways to write a bucket: through local times, numbers and text. Such a value may fall
+// a little, as a local time does by an hour. That is close enough for a retention, but not for a watermark.
 func risingLoosely(e expr.Expr) (arg expr.Expr, buckets bool) {
 	switch e := e.(type) {
 	case *expr.Cast:
@@ -35,7 +35,7 @@ func risingLoosely(e expr.Expr) (arg expr.Expr, buckets bool) {
 	return nil, false
 }
 
-// varies is false of constants, also of those that the view's time zone completes.
+// varies reports whether an expression reads a column or a subquery. A constant that depends on the view's time zone does not vary.
 func varies(e expr.Expr) bool {
 	return has(e, func(x expr.Expr) bool { _, column := x.(*expr.Column); return column || isSubquery(x) })
 }

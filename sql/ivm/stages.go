@@ -21,10 +21,10 @@ const (
 	arrivedBit    = 1 << 28
 )
 
-// watermarksOf names the watermarks of a view.
+// watermarksOf returns the id of the pseudo-relation whose rows are the runs of a view.
 func watermarksOf(view delta.RelationID) delta.RelationID { return view | watermarksBit }
 
-// lateOf names the rows that arrive behind the watermark of a relation.
+// lateOf returns the id of the pseudo-relation that has the rows which arrive behind the watermark of a relation.
 func lateOf(stream delta.RelationID) delta.RelationID { return stream | lateBit }
 
 // Running returns the Program of a view that is running and up to date; nil for any other relation.
@@ -70,7 +70,8 @@ func (p *Program) TakeRuns() (runs Runs) {
 	return runs
 }
 
-// Cut removes the runs of the next rows of a view, and returns them as the delta that goes with those rows. With all it removes every run.
+// Cut removes the runs that describe the view's next rows, of which there are rows, and returns them as the delta that accompanies those
+// rows. It divides a run if necessary. If all is set, it removes every run.
 func (r *Runs) Cut(view delta.RelationID, rows int64, all bool) delta.Delta {
 	n := 0
 	for ; n < len(*r) && (all || (*r)[n][0].Int() <= rows); n++ {
@@ -89,7 +90,8 @@ func (r *Runs) Cut(view delta.RelationID, rows int64, all bool) delta.Delta {
 	return runsDelta(view, cut)
 }
 
-// ResumedWatermarks returns the runs of the Fill of a Resumption that has yielded some rows. Those precede the new watermarks.
+// ResumedWatermarks returns the runs for a Fill that has resumed and yielded the given number of rows. Readers get those rows before the new
+// watermarks.
 func (p *Program) ResumedWatermarks(rows int) delta.Delta {
 	if c := p.time.watermarks; c != nil {
 		c.runs = nil
@@ -109,7 +111,7 @@ func runsDelta(view delta.RelationID, runs []row.Row) delta.Delta {
 	return delta.Delta{Relation: watermarksOf(view), Rows: b.NewRecord()}
 }
 
-// stageAppends returns the runs of the rows of a view that is an input.
+// stageAppends converts the runs of a view that is an input into Appends, each with the watermarks under which its rows arrived.
 func stageAppends(m *Moment, view delta.RelationID, runs delta.Delta) (appends []Append) {
 	value := func(run, field int) int64 { return runs.Rows.Column(field).(*array.Int64).Value(run) }
 	end := 0

@@ -17,13 +17,13 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// stream is a compiled operator: a wire and what stands on it. Its columns are not the plan operator's: those that nobody
-// wants are left out, and computed ones may follow.
+// stream describes the output of a compiled plan node: a wire of the graph, and the columns of the records on it. It is unrelated to a stream
+// of the catalog. The wire's columns differ from the node's: unneeded columns are left out, and computed ones may be added.
 type stream struct {
 	wire   circuit.Wire
 	types  []row.Type
 	schema *arrow.Schema
-	// at maps the plan operator's columns to the wire's.
+	// at maps a column of the plan node to its place, which is its index on the wire.
 	at map[int]int
 	// appendOnly and key are the properties of the plan operator.
 	appendOnly bool
@@ -43,7 +43,7 @@ type compiler struct {
 	inputs     []Input
 	selections []Selection
 	bindings   map[*plan.Binding]*stream
-	// regrouped names what is recomputed by whole groups.
+	// regrouped names the parts of the query that are recomputed by whole groups. They make the view's class ByGroup.
 	regrouped []string
 	// readsAll is Program.ReadsAll.
 	readsAll string
@@ -54,7 +54,7 @@ type compiler struct {
 	ranked *rankBound
 	// released is Options.released.
 	released bool
-	// sessionChecks are the earlyCheck.computed of final sessions, by their input.
+	// sessionChecks has, by the input node of final sessions, the expressions to check when an event arrives. See earlychecks.go.
 	sessionChecks map[plan.Node][]expr.Expr
 }
 
@@ -80,7 +80,8 @@ func (s *stream) column(i int) *expr.Column { return &expr.Column{Index: i, Typ:
 // keyColumn is a computed binary column whose bytes are those of row.AppendKey over expressions.
 type keyColumn struct {
 	exprs []expr.Expr // over the stream's columns
-	// normal: the normal form of one expression, null for its null. Else an order by all of them, with desc and first.
+	// With normal, the column is the normal form of one expression, and is NULL where the expression is. Otherwise the column is a sort key
+	// over all expressions, and desc and first give DESC and NULLS FIRST for each.
 	normal      bool
 	desc, first []bool
 	// checks are computed too, for their errors alone.
@@ -95,8 +96,8 @@ func (k *keyColumn) String() string {
 	return fmt.Sprintf("%s(%s) %v %v", s, describeAll(k.exprs), k.desc, k.first)
 }
 
-// extend adds computed columns behind the stream's own: expressions over its columns (a plain column is used where it
-// stands), then key columns. It gives where they are.
+// extend appends computed columns to a stream: first exprs, which are over the stream's columns, and then keys. An expression that is a plain
+// column is not copied. It returns the new stream, and the indexes of exprs and of keys on its wire.
 func (c *compiler) extend(s *stream, exprs []expr.Expr, keys []keyColumn) (*stream, []int, []int, error) {
 	out := *s
 	var list []expr.Expr
@@ -175,7 +176,7 @@ func typesOf(es []expr.Expr) []row.Type {
 	return ts
 }
 
-// keyMaker makes a key column of the record's columns sources.
+// keyMaker computes a keyColumn from the columns of a record at the indexes sources.
 type keyMaker struct {
 	*keyColumn
 	sources []int
@@ -251,13 +252,14 @@ func (m *keyMaker) estimateBytes(rec arrow.Record) (n int) {
 	return n
 }
 
-// exact reports whether equal values of t have equal Arrow bytes, floats aside, which key codecs make equal.
+// exact reports whether equal values of t have equal bytes in Arrow, and so need no normal form. Floats count as exact, because the key
+// codecs normalize them.
 func exact(t row.Type) bool {
 	return t.Has(row.ArrowEquality) || row.ArrowType(t).ID() == arrow.DECIMAL128
 }
 
-// normal adds, for expressions over the stream's columns, columns in normal form; it gives the places of the expressions
-// themselves and of their normal forms.
+// normal adds the values of exprs to a stream, with their normal forms, in which equal values have equal bytes. It returns the indexes on the
+// wire of the values (shown) and of their normal forms (keys).
 func (c *compiler) normal(s *stream, exprs []expr.Expr) (out *stream, shown, keys []int, err error) {
 	var computed []keyColumn
 	for _, e := range exprs {
@@ -298,7 +300,7 @@ func (c *compiler) project(s *stream, exprs []expr.Expr, names []string) (*strea
 	return &out, nil
 }
 
-// finish gives exactly the view's columns under their names.
+// finish projects a stream to exactly the view's columns, with their names and types.
 func (c *compiler) finish(s *stream, cols []plan.Column) (*stream, error) {
 	exprs, names := make([]expr.Expr, len(cols)), make([]string, len(cols))
 	for i, col := range cols {

@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Stored events do not tell when they were written, or which transactions are open. So the progress of each stream is followed whether or not
-// a view reads it, and an empty circuit begins with a copy.
+// Stored events do not tell when they were written, or which transactions are open, and a watermark depends on both. So a StreamTracker
+// follows the progress of each stream whether or not a view reads it, and an empty circuit begins with a copy of that progress.
 
 // StreamProgress is how far the partitions of a stream have come. docs/internals/format/circuit.md has the encoding of State.
 type StreamProgress struct {
@@ -20,7 +20,8 @@ type StreamProgress struct {
 	// Incomplete says that the stream may have events which State does not reflect, such as those from before it had a watermark.
 	Incomplete bool   `json:"incomplete,omitempty"`
 	State      []byte `json:"state"`
-	// Floor is the watermark at which the stream's option was last raised, or nil. Older views stay there until the stream has caught up.
+	// Floor is the stream's watermark at the time when its watermark delay was last raised, or nil. The watermarks of older views stay there
+	// until the stream has caught up.
 	Floor *int64 `json:"floor,omitempty"`
 }
 
@@ -63,7 +64,8 @@ type trackedStream struct {
 	incomplete, isChanged bool
 }
 
-// NewStreamTracker returns a tracker that follows the tick with a catalog and a time. saved is the result of that tick, or nil.
+// NewStreamTracker returns a tracker that continues after a tick with the catalog snap and the time now. saved is the result of Streams for
+// that tick, or nil.
 func NewStreamTracker(snap *catalog.Snapshot, now time.Time, saved Streams) *StreamTracker {
 	t := &StreamTracker{now: now.UnixMicro()}
 	t.follow(snap, t.now)
@@ -74,7 +76,7 @@ func NewStreamTracker(snap *catalog.Snapshot, now time.Time, saved Streams) *Str
 	return t
 }
 
-// follow takes over the streams of a catalog, and their options.
+// follow updates the tracked streams and their options from a catalog.
 func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
 	if snap == t.catalog {
 		return
@@ -94,7 +96,7 @@ func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
 		}
 		if delay, _ := plan.Watermark(rel); delay.Microseconds() > s.delay {
 			s.reached = op.Before // A checkpoint does not have it.
-			s.floor = max(s.floor, s.behind(s.reachedAt(now)))
+			s.floor = max(s.floor, s.watermarkFor(s.reachedAt(now)))
 		}
 		maxFuture := s.rules.maxFuture
 		s.follow(snap, now, false)

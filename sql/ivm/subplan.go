@@ -24,8 +24,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// subplan is a part of a view's plan that the row executor runs over rows which an operator hands it. Scans of made-up
-// relations stand for the operator's inputs.
+// subplan is a part of a view's plan that the row executor runs over rows which an operator hands it. It serves plan nodes that have no
+// incremental operator. Scans of placeholder relations represent the operator's inputs.
 type subplan struct {
 	inputs   []*subplanInput
 	prepared *exec.Prepared
@@ -43,7 +43,7 @@ type subplanInput struct {
 
 func sortedColumns(set map[int]bool) []int { return slices.Sorted(maps.Keys(set)) }
 
-// input adds an input with the given columns and gives the scan that stands for it.
+// input adds an input with the given columns, and returns the scan that represents it.
 func (p *subplan) input(cols []plan.Column, read map[int]bool) plan.Node {
 	rel := &catalog.Relation{ID: delta.RelationID(len(p.inputs)), Name: "input", Kind: catalog.Stream}
 	for _, c := range cols {
@@ -54,7 +54,7 @@ func (p *subplan) input(cols []plan.Column, read map[int]bool) plan.Node {
 	return scan
 }
 
-// prepare compiles the plan over the inputs. It gives the stream of the needed columns, which has no wire yet.
+// prepare compiles the plan n, whose scans are results of input. It returns the stream of the needed columns, whose wire the caller sets.
 func (p *subplan) prepare(n plan.Node, need map[int]bool) (_ *stream, err error) {
 	if err := checkFunctions(n, catalog.StreamSemantics); err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Build
 
 // each runs the plan over one group, and yields its rows in batches.
 func (p *subplan) each(ctx context.Context, group *groupSource, yield func([]row.Row) error) (err error) {
-	// The step's Meter makes room when the pool is short. With an account of its own, the executor would give up at once.
+	// The executor charges the step's Meter, which frees memory when the pool is short. With an account of its own it would fail at once.
 	options, memory := RunOptions(ctx), &processors.Portion{Meter: processors.MeterOf(ctx)}
 	options.Account = memory
 	defer func() {
@@ -168,7 +168,7 @@ func (p *subplan) each(ctx context.Context, group *groupSource, yield func([]row
 	}
 }
 
-// rowsOf gives a record's rows; their texts refer to the record's memory.
+// rowsOf converts a record into rows. Their texts refer to the record's memory.
 func (in *subplanInput) rowsOf(rec arrow.Record) []row.Row {
 	width := len(in.types)
 	rows := make([]row.Row, rec.NumRows())
@@ -205,8 +205,9 @@ func (g *groupRows) Next() (rows []row.Row, _ error) {
 
 func (*groupRows) Close() error { return nil }
 
-// sorted describes a stream as the input of an operator that keeps the plan's columns kept, by the wire's columns keys and in an
-// order over the plan's columns. The stream that it gives has the order's column, and lacks the rows on which checks fail.
+// sorted prepares a stream as the input of an operator that stores rows in order. The operator groups by the wire columns keys, sorts by
+// order, and stores the plan columns kept. The returned stream has an added column with the sort key, and lacks the rows on which one of
+// checks fails.
 func (c *compiler) sorted(s *stream, keys []int, order []plan.SortKey, kept []int, checks ...expr.Expr) (*stream, op.SortedInput, error) {
 	by := orderColumn(s, order)
 	for _, e := range checks {
@@ -226,7 +227,7 @@ func orderColumn(s *stream, order []plan.SortKey) (by keyColumn) {
 	return by
 }
 
-// places gives where columns of the plan operator stand on the wire.
+// places returns the indexes on the wire of some columns of the plan node.
 func (s *stream) places(cols []int) []int {
 	out := make([]int, len(cols))
 	for i, col := range cols {
@@ -235,7 +236,7 @@ func (s *stream) places(cols []int) []int {
 	return out
 }
 
-// groupedBy adds the normal forms of expressions over the plan's columns, and gives their places.
+// groupedBy adds the normal forms of expressions over the plan's columns, and returns their indexes on the wire.
 func (c *compiler) groupedBy(s *stream, groups []expr.Expr) (*stream, []int, error) {
 	local := make([]expr.Expr, len(groups))
 	for i, g := range groups {

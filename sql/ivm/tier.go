@@ -13,17 +13,18 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// tier is the retention of a view that groups by a bucket and shows it. The retention is no part of the graph, so ALTER changes it
-// without touching the state.
+// tier implements the retention of a view that groups by a time bucket and has that bucket as a column. Expired buckets are first hidden:
+// they are retracted from the view, but their groups stay in the state. They are forgotten once the input can no longer retract one of their
+// rows. The retention is not part of the graph, so ALTER changes it without touching the state.
 type tier struct {
 	node *plan.Aggregate
 	// key is the bucket's place among the groups, column its place in the view.
 	key, column int
 	line        *timeline
-	open        func(int64) int64
+	open        func(int64) int64 // maps a time to the earliest bucket that has not ended then
 	buckets     *op.Buckets
-	// forgets says that the groups of expired buckets can be removed, once the input retracts none of their rows. appendOnly says
-	// that it never does; otherwise the input tells, if it is a tier.
+	// forgets says that the groups of expired buckets can be removed, once the input retracts none of their rows. appendOnly says that the
+	// input never retracts a row. Otherwise the groups are removed only if the input is a tier that has forgotten those rows itself.
 	forgets, appendOnly bool
 
 	// The buckets before horizon are hidden, and the groups of those before forgotten are gone.
@@ -33,7 +34,8 @@ type tier struct {
 	expired processors.Batch
 }
 
-// tierOf finds the Aggregate that a view shows through stateless operators alone; nil when the view is no tier.
+// tierOf returns the tier of a view whose rows come from an Aggregate by time bucket, through stateless operators alone. It returns nil for
+// any other view.
 func tierOf(n plan.Node) *tier {
 	shown := indexes(len(n.Columns()))
 	for !plan.HasSubquery(n) {
@@ -42,7 +44,7 @@ func tierOf(n plan.Node) *tier {
 			fits := func(group int, t *timeline) bool {
 				return slices.Contains(shown, group) && t.relation != clock && !t.unordered && isTime(n.Groups[group].Type())
 			}
-			// A checkpoint's horizon is of the first bucket that is not loose.
+			// Buckets that are not loose are preferred, because existing checkpoints have the horizon of the first such bucket.
 			key, line := windowKey(n, func(group int, t *timeline) bool { return fits(group, t) && !t.loose })
 			if line == nil {
 				key, line = windowKey(n, fits)
@@ -92,7 +94,7 @@ func (t *timed) expires(now time.Time) bool {
 	return to > from && (t.tier.buckets.Has(from, to) || len(t.history.between(from, to)) > 0)
 }
 
-// retractions gives a tier's rows of the buckets in [from, to), with weight -1.
+// retractions returns a tier's rows of the buckets in [from, to), with weight -1.
 func (t *timed) retractions(from, to int64, step stepper) (processors.Batch, error) {
 	if from >= to {
 		return processors.Batch{}, nil
@@ -105,7 +107,7 @@ func (t *timed) retractions(from, to int64, step stepper) (processors.Batch, err
 	return t.history.retractions(computed, from, to)
 }
 
-// negated gives retractions as insertions.
+// negated returns the rows of b with their weights negated.
 func negated(b processors.Batch) processors.Batch {
 	out := processors.Batch{Rows: b.Rows}.Retain()
 	for i := range b.Len() {
@@ -114,7 +116,7 @@ func negated(b processors.Batch) processors.Batch {
 	return out
 }
 
-// part gives the hidden rows of a change, or the others.
+// part returns the rows of b whose buckets are hidden, or, if hidden is false, the other rows.
 func (t *tier) part(b processors.Batch, hidden bool) processors.Batch {
 	return op.Where(b, func(i int) bool { return op.TimeAt(b.Rows.Column(t.column), i) < t.horizon == hidden })
 }
@@ -160,28 +162,29 @@ func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) 
 		return changes, err
 	}
 	defer changes.Release()
-	// A late row begins a forgotten group again, and a later part may retract a row of the finer tier.
+	// Groups are forgotten only at a shared cut, because a late row starts a forgotten group again and members must agree. They are not
+	// forgotten in a partial tick, because a later part may retract a row of the finer tier.
 	if !t.moment.local() && !t.moment.Partial {
 		tier.forget(t.keptInput(tier.line.relation.ID))
 		t.history.forget(tier.forgotten)
 	}
 	tier.expired.Release()
-	if tier.expired, err = joined(negated(gone), tier.part(changes, true)); err != nil {
+	if tier.expired, err = concatBatches(negated(gone), tier.part(changes, true)); err != nil {
 		return gone, err
 	}
-	return joined(gone, tier.part(changes, false))
+	return concatBatches(gone, tier.part(changes, false))
 }
 
 // forget removes the hidden groups that no retraction can reach.
 func (t *tier) forget(in *keptInput) {
-	// A coarser tier may read the field of a tier without a retention at any time.
+	// The field is written only when it changes, because a coarser tier may read it concurrently if this tier has no retention.
 	if before := t.forgettable(in); before != t.forgotten {
 		t.forgotten = before
 	}
 	t.buckets.Forget(t.forgotten)
 }
 
-// forgettable is the bucket before which those groups are.
+// forgettable returns the bucket before which no retraction can reach a hidden group.
 func (t *tier) forgettable(in *keptInput) int64 {
 	switch {
 	case !t.forgets:
@@ -193,7 +196,7 @@ func (t *tier) forgettable(in *keptInput) int64 {
 	return t.forgotten
 }
 
-// shown takes the hidden rows from what a fill yields.
+// shown wraps the yield function of a fill, so that it gets no hidden rows.
 func (t *tier) shown(yield func(processors.Batch) error) func(processors.Batch) error {
 	return func(b processors.Batch) error {
 		shown := t.part(b, false)
@@ -205,7 +208,7 @@ func (t *tier) shown(yield func(processors.Batch) error) func(processors.Batch) 
 	}
 }
 
-// Tier gives the relation whose time the view puts into buckets; ok is false when the view is no tier, and so has no retention.
+// Tier returns the relation whose time the view puts into buckets. ok is false if the view is not a tier, and so has no retention.
 func (p *Program) Tier() (of delta.RelationID, ok bool) {
 	if p.time.tier == nil {
 		return 0, false
@@ -213,7 +216,7 @@ func (p *Program) Tier() (of delta.RelationID, ok bool) {
 	return p.time.tier.line.relation.ID, true
 }
 
-// Expired hands over what the last Step changed in the rows that ExpiredOf names.
+// Expired returns the changes that the last Step made to the hidden rows, as the delta that ExpiredOf names. The caller owns it.
 func (p *Program) Expired() (d delta.Delta) {
 	if t := p.time.tier; t != nil {
 		t.expired = p.time.owned(t.expired)

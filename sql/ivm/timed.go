@@ -16,7 +16,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Moment is what a tick knows of time. All of it comes from the log, so a replay gives the same view.
+// Moment has the time of a tick, and the other facts about it that watermarks and retention depend on. All of it comes from the log, so a
+// replay gives the same view.
 type Moment struct {
 	// Now is the commit time of the tick's last append. It is now() in a view.
 	Now time.Time
@@ -28,7 +29,7 @@ type Moment struct {
 	Expiring bool
 	// Reprieve is when the server resumed after a restore to the past: see catalog.Timing.Reprieved.
 	Reprieve time.Time
-	// Catalog has the options and partitions of the streams; nil: they are as the view was compiled.
+	// Catalog has the options and partitions of the streams. If it is nil, they are as they were when the view was compiled.
 	Catalog *catalog.Snapshot
 	// Streams is the progress of the streams at the end of the tick.
 	Streams Streams
@@ -36,10 +37,11 @@ type Moment struct {
 	Running Running
 	// Ahead says that the view's definition is not in the log yet, so all rows count as older than the view.
 	Ahead bool
-	// Replicated says that other members compute the view with other ticks, and Shared that all of them end one here.
+	// Replicated says that other members of a cluster compute the view too, and may divide the log into other ticks. Shared says that this
+	// tick ends at a shared cut, where all members end one.
 	Replicated, Shared bool
-	// Waited says that the server has taken no records, or has kept a producer waiting, since the append before this one. Such an append is
-	// a tick of its own. Previous is then the time of the append before, unless that is unknown.
+	// Waited says that the server has accepted no records, or has kept a producer waiting, since the previous append. That time does not count
+	// as silence of a partition. Such an append is a tick of its own, and Previous is the time of the previous append if that is known.
 	Waited   bool
 	Previous time.Time
 	// Announcements are those of the shared cut at which the tick ends.
@@ -80,7 +82,9 @@ const (
 // Everywhere is the Partition of rows that SQL has inserted.
 const Everywhere = -1
 
-// timed is the processors.Circuit of a Program. It gives the graph the clock and the watermark, and applies a tier's retention.
+// timed is the processors.Circuit of a Program. It wraps the graph of operators, which reads no clock, with everything that depends on time.
+// Before a step it gives the graph the clock's row and the watermarks, and afterwards it applies a tier's retention and the view's history to
+// the output. The caller sets the time of each step with Program.At.
 type timed struct {
 	*circuit.Circuit
 	moment Moment
@@ -100,14 +104,14 @@ type timed struct {
 
 	// sequenced says that the graph has an op.Sequence.
 	sequenced bool
-	// reach is for how long an event may affect other rows after the watermark has closed its window; op.Never: for ever.
+	// reach is how long an event may affect other rows after the watermark has closed its window. op.Never means without a bound.
 	reach int64
 
 	// events are the inputs that only add rows. byEvent says that each row of the view comes from one of their rows, of which the graph
 	// keeps nothing, and delaysAll that each row waits for the watermark.
 	events             []*catalog.Relation
 	byEvent, delaysAll bool
-	// tumbles says that each event affects one window, and nothing else. scans counts the ways from each input to the result.
+	// tumbles says that each event affects one window, and nothing else. scans counts the paths in the plan from each input to the result.
 	tumbles bool
 	scans   map[delta.RelationID]int
 	// correctable says that the view notes its failing events. failed has those that Program.TakeProgress has yet to return.
@@ -151,7 +155,7 @@ func (t *timed) over(graph *circuit.Circuit) *timed {
 	return t
 }
 
-// At gives the moment of the next Step or Fill, and the view's options then.
+// At sets the moment of the next Step or Fill, and the view's options at that moment.
 func (p *Program) At(m Moment, timing catalog.Timing) {
 	p.time.moment, p.time.timing = m, timing
 	if p.time.tier != nil {
@@ -217,7 +221,7 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 	switch {
 	case t.watermarks != nil && t.tier != nil:
 		b, err = t.stepTier(inputs, func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
-			if inputs == nil { // the step retracts expired buckets, and is no tick
+			if inputs == nil { // This step only retracts expired buckets, and is not a tick.
 				return step(nil)
 			}
 			all, err := t.watermarks.step(t.moment, inputs, step)
@@ -252,8 +256,8 @@ func batchOf(d delta.Delta) processors.Batch {
 	return processors.Batch{Rows: d.Rows, Weights: d.Weights}
 }
 
-// joined puts batches one behind the other, and releases them.
-func joined(batches ...processors.Batch) (processors.Batch, error) {
+// concatBatches concatenates batches, and releases them.
+func concatBatches(batches ...processors.Batch) (processors.Batch, error) {
 	for _, b := range batches {
 		defer b.Release()
 	}
@@ -269,7 +273,7 @@ func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source
 		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.shown(yield)
 	}
 	if t.history != nil {
-		yield = t.history.beyond(yield)
+		yield = t.history.onlyNewRows(yield)
 	}
 	byTime := t.canFillByTime()
 	err := t.fillWithout(ctx, at, read, func(id delta.RelationID) bool { return byTime && t.watermarks.follows(id) }, yield)
@@ -287,7 +291,7 @@ func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source
 	return t.endFill(ctx, at, yield)
 }
 
-// fillWithout fills the graph from the clock, and from all inputs but those that follow in steps.
+// fillWithout fills the graph from the clock and from all inputs, except those for which follows is true. The caller feeds those in steps.
 func (t *timed) fillWithout(ctx context.Context, at delta.Position, read circuit.Source, follows func(delta.RelationID) bool, yield func(processors.Batch) error) error {
 	return t.Fill(ctx, at, func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if id&lateBit != 0 || follows(id) {
@@ -318,7 +322,7 @@ func (t *timed) endFill(ctx context.Context, at delta.Position, yield func(proce
 	return yield(batchOf(closed))
 }
 
-// yieldColumns yields some columns of a batch; nil: all.
+// yieldColumns yields some columns of a batch, or all of them if columns is nil.
 func yieldColumns(b processors.Batch, columns []int, yield func(processors.Batch) error) error {
 	b = op.Columns(b, columns)
 	defer b.Release()

@@ -21,7 +21,8 @@ import (
 // watermark then keep the whole history, most of it on disk. A fill by time gives the graph its streams piece by piece instead, and moves each watermark
 // up to the earliest time among the rows that are still to come.
 
-// FillsByTime reports whether the view keeps far fewer rows if it is filled at the Position of its definition, and not ahead of it.
+// FillsByTime reports whether the view needs far less state if it is filled at the Position of its definition. A fill that starts before the
+// definition is in the log (Moment.Ahead) cannot move the watermarks.
 func (p *Program) FillsByTime() bool { return p.time.sequenced && p.AppendOnly }
 
 // canFillByTime reports whether the watermarks may move during the fill. They must follow from the stored rows alone.
@@ -70,7 +71,7 @@ func (t *timed) openStored(id delta.RelationID, columns []int, read circuit.Sour
 		}
 		in.streams, in.columns, in.rows = append(in.streams, s), slices.Concat(in.columns, s.relation.Key, []int{s.column}), 0
 		err := read(id, []int{s.column}, func(b processors.Batch) error {
-			s.seeOld(b.Rows.Column(0), t.now)
+			s.seeStored(b.Rows.Column(0), t.now)
 			s.noteStored(b.Rows.Column(0), in.rows)
 			in.rows += b.Len()
 			return nil
@@ -136,7 +137,7 @@ func (in *storedRows) take(end int) (processors.Batch, error) {
 
 var errFewerRows error = errs.New(errs.Internal, "an input of the view has lost rows while it was read")
 
-// watermark orders the inputs. One without a watermark comes first.
+// watermark returns the value by which feedStored chooses the next input. An input without a watermark comes first.
 func (in *storedRows) watermark() int64 {
 	if len(in.streams) == 0 {
 		return op.Before
@@ -179,7 +180,7 @@ func (t *timed) fillByTime(ctx context.Context, at delta.Position, read circuit.
 	}
 	return t.feedStored(ctx, at, inputs, stretch{
 		rows:  func(in *storedRows) int { return in.rows },
-		limit: func(s *eventStream) int64 { return max(s.behind(s.reachedByOld(c.start, t.now)), s.announced) },
+		limit: func(s *eventStream) int64 { return max(s.watermarkFor(s.reachedByOld(c.start, t.now)), s.announced) },
 	}, yield)
 }
 
@@ -192,7 +193,8 @@ type stretch struct {
 // stay leaves a watermark where it is.
 func stay(s *eventStream) int64 { return s.watermark.New }
 
-// feedStored gives the graph the rows of a stretch. No watermark moves while a late row may be left, because several may judge that row.
+// feedStored steps the graph with the rows of a stretch. No watermark moves while a late row may remain, because several watermarks may
+// decide whether that row is late.
 func (t *timed) feedStored(ctx context.Context, at delta.Position, inputs []*storedRows, part stretch, yield func(processors.Batch) error) error {
 	isDone := func(in *storedRows) bool { return in.given >= part.rows(in) }
 	mayBeLate := func(in *storedRows) bool {

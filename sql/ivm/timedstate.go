@@ -15,6 +15,10 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// This file saves and restores the state of timed: the clock, the watermarks, a tier's horizon and the history. They form a section that
+// precedes the graph's own checkpoint. Each type has one fields method that serves both for writing and for reading, so the two cannot
+// differ. The stored Progress uses the same methods with varints.
+
 // timedMagic and a version begin the section that precedes the graph's checkpoint in a view that keeps times:
 // docs/internals/format/circuit.md.
 const (
@@ -30,11 +34,11 @@ const (
 
 func (t *timed) expiring() bool { return t.tier != nil && t.tier.horizon != op.Before }
 
-// fields writes or reads the section, so that one function describes both.
+// fields is an encoder or a decoder, so that one function describes both directions. Exactly one of its members is set.
 type fields struct {
 	w *state.Writer
 	r *state.Reader
-	// encoded and decoder take their places where the words are varints.
+	// encoded and decoder are used instead of w and r where the words are varints.
 	encoded *[]byte
 	decoder *varint.Decoder
 }
@@ -71,7 +75,7 @@ func (f fields) words(all ...*int64) {
 	}
 }
 
-// count passes the length of a list.
+// count writes n, the length of a list, or reads a length. It returns the length in either case.
 func (f fields) count(n, most int) int {
 	switch {
 	case f.decoder != nil:
@@ -95,7 +99,7 @@ func (f fields) progress(list *[]progress) {
 	}
 }
 
-// outline is what the section's fields follow from, beside the plan.
+// outline returns the numbers that determine the layout of the section: whether the view is a tier, its kept inputs, and its streams.
 func (t *timed) outline() [3]int64 {
 	outline := [3]int64{0, int64(len(t.kept)), -1}
 	if t.tier != nil {
@@ -107,7 +111,7 @@ func (t *timed) outline() [3]int64 {
 	return outline
 }
 
-// fields passes what a closer has from version 3 on.
+// fields writes or reads the fields of a closer that the section has from version 3 on.
 func (c *closer) fields(f fields) {
 	f.words(&c.now, &c.firstCrossing, &c.crossings)
 	for _, s := range c.streams {
@@ -265,7 +269,8 @@ func (t *timed) Restore(in io.Reader) error {
 	return t.Circuit.Restore(buffered)
 }
 
-// restoreFirstVersion reads a section that has one newest time for each stream, and no words of a tier whose spelling is newer.
+// restoreFirstVersion reads version 1 of the section. It has a single newest time for each stream, and no fields for a tier whose bucket
+// expression that release did not recognize.
 func (t *timed) restoreFirstVersion(f fields, ahead *bufio.Reader) {
 	const clockAndSum = 16
 	next, _ := ahead.Peek(clockAndSum + len(graphMagic))
@@ -278,7 +283,7 @@ func (t *timed) restoreFirstVersion(f fields, ahead *bufio.Reader) {
 		f.words(&c.watermark.New, &c.late)
 		for _, s := range c.awaited {
 			f.words(&s.settled)
-			s.reached, s.watermark.New = s.settled, s.behind(s.settled)
+			s.reached, s.watermark.New = s.settled, s.watermarkFor(s.settled)
 		}
 	}
 }

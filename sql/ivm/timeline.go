@@ -12,19 +12,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// timeline says that a column rises with a time column of a relation. A window or bucket b of that column is over at a time T
-// exactly when b < least(T), whatever its width, origin or time zone.
+// timeline says that a column of a plan node is a rising function of a time column of a relation, as time_bucket('1 hour', ts) is of ts. A
+// window or bucket b of that column has ended at a time T exactly when b < least(T), whatever its width, origin or time zone.
 type timeline struct {
 	relation *catalog.Relation
 	column   int
-	// least is the least value that a row with at least a given time has, as an expression of that time, which is column 0.
+	// least is an expression of a time, which is column 0. It computes the least value that the column has in rows of that time or later.
 	least expr.Expr
-	// bucketed says that many times have one value. direct says that only filters and projections stand between.
+	// bucketed says that many times map to one value. direct says that only filters and projections lie between the scan and the column.
 	bucketed, direct bool
 	// grouped says that an operator below has made one row of each bucket.
 	grouped bool
-	// loose says that the value may fall a little, or is no time: see risingLoosely. An unordered one only names its bucket, and a
-	// mixed one comes from several scans.
+	// loose says that the value may fall a little, or is not of a time type (see risingLoosely). unordered says that it only names its bucket,
+	// and does not sort by time. mixed says that it comes from several scans.
 	loose, unordered, mixed bool
 	scans                   []*plan.Scan
 	wait                    waiting
@@ -39,7 +39,8 @@ const (
 	waitsUnknown
 )
 
-// rising gives the argument with which e rises or stays, and whether e makes buckets of it; nil when there is none.
+// rising returns the argument of which e is a non-decreasing function, or nil if there is none. buckets reports that e maps many times to one
+// value.
 func rising(e expr.Expr) (arg expr.Expr, buckets bool) {
 	switch e := e.(type) {
 	case *expr.Cast:

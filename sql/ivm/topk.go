@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// limit is a top-k of one group; without an order the rows stand in that of their bytes.
+// limit compiles LIMIT as a top-k with one group. Without ORDER BY the rows are in the order of their bytes.
 func (c *compiler) limit(n *plan.Limit) (*stream, error) {
 	if n.WithTies && n.Offset != nil {
 		return nil, unsupported("FETCH FIRST WITH TIES after an OFFSET")
@@ -43,7 +43,7 @@ func (c *compiler) limit(n *plan.Limit) (*stream, error) {
 	return c.top(input, allColumns(input), nil, keys, spec)
 }
 
-// bound is the value of LIMIT or OFFSET; null and none are otherwise.
+// bound returns the value of a LIMIT or OFFSET clause, or otherwise if the clause is missing or NULL.
 func bound(e expr.Expr, otherwise int64) (int64, error) {
 	if e == nil {
 		return otherwise, nil
@@ -64,7 +64,7 @@ func (c *compiler) distinctOn(n *plan.Distinct) (*stream, error) {
 	return c.top(input, allColumns(input), n.On, keys, op.TopKSpec{Limit: 1})
 }
 
-// top gives the needed columns of the first rows of each group. A rank that is put out follows the input's columns.
+// top compiles a top-k, which emits the needed columns of the first rows of each group. A rank, if one is needed, follows those columns.
 func (c *compiler) top(input plan.Node, need map[int]bool, groups []expr.Expr, keys []plan.SortKey, spec op.TopKSpec) (*stream, error) {
 	in, err := c.compile(input, columnsOf(columnsOf(need, groups...), orderExprs(keys)...))
 	if err != nil {

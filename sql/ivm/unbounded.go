@@ -21,8 +21,8 @@ func warningsOf(n plan.Node, o Options, expiring plan.Node) []string {
 	return d.warnings
 }
 
-// Under gives the Program as a view with these options describes it: a retention answers the warning about its buckets, and a gap in its
-// history adds one, as does NotFinal.
+// Under returns a copy of the Program whose warnings are those of a view with the given options. A retention removes the warning about
+// unbounded buckets. A gap in the view's history adds a warning, and so does NotFinal.
 func (p *Program) Under(timing catalog.Timing) *Program {
 	if p == nil {
 		return p

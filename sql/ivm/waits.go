@@ -12,15 +12,16 @@ import (
 // wait says when an operator emits its rows. Two queries with the same waits have emitted the same windows at any watermark, so one can go
 // on where the other has stopped.
 type wait struct {
-	// kind has what decides that beside the gauge, such as the gap of sessions.
+	// kind describes what else decides when the rows are emitted, such as the partitioning of sessions.
 	kind  string
 	gauge *gauge
 	// shift is the constant that the gauge adds to its window, as window_end does. A row waits for span beyond its own time.
 	shift, span int64
 }
 
-// hasWaitsOf reports whether the view, if it goes on from the watermarks of old, has closed just what old has. It compares gauges by their
-// values at times that are spread over many years, because one window has many spellings. Each input in turn is far behind the others.
+// hasWaitsOf reports whether the view, if it resumes from the watermarks of old, has closed exactly the windows that old has. One window can
+// be written in many ways, so the gauges are compared by their values at sample times that are spread over many years. In the samples, each
+// input in turn is far behind the others.
 func (c *closer) hasWaitsOf(old *closer) bool {
 	const samples, stride = 256, 3_141_592_653_589
 	points := make([]crossing, samples+len(old.streams))

@@ -12,8 +12,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// closer keeps the watermarks of a view that has final rows, passes event times on, or reads late rows. A watermark moves between appends,
-// so the way ticks are cut leaves no trace.
+// closer keeps the watermarks of a view that is final, passes event times on to its readers, or reads late rows. It has an eventStream for
+// each event-time column of the inputs, and computes from them the gauges by which operators close their windows.
+//
+// For each tick, step reads the appends in the log's order. see counts an append's late rows, commit moves the streams' times, and advance
+// steps the graph with the rows seen so far and the new watermarks. A watermark moves only between appends, and each late row meets the exact
+// watermark of its append, so the result does not depend on how the log is divided into ticks.
 type closer struct {
 	zone *time.Location
 	// view and shared are Options.View and Options.SharedTime.
@@ -25,23 +29,23 @@ type closer struct {
 	now int64
 	// streams has an entry for each event-time column of an input that the view follows.
 	streams []*eventStream
-	// awaited are those that windows wait for.
+	// awaited are the streams that windows wait for.
 	awaited []*eventStream
 	// watermark is the least watermark of the awaited streams, or of all streams if none is awaited.
 	watermark op.Watermark
 	// late counts the rows that came behind the watermark.
 	late int64
-	// filling says that the rows still count as older than the view.
+	// filling is set until the fill ends. Rows count as older than the view meanwhile, so none is late.
 	filling bool
 
-	// keepsProgress is set from catalog.WatermarkSemantics on, and notesCrossings if such a view is final. Its crossings have the numbers from
-	// firstCrossing up to crossings, and unsaved are those that Program.TakeProgress has yet to return.
+	// keepsProgress is set for a view with timed.correctable, and notesCrossings if such a view is final. The view's crossings (progress.go)
+	// have the numbers from firstCrossing up to crossings. unsaved has those that Program.TakeProgress has yet to return.
 	keepsProgress, notesCrossings bool
 	firstCrossing, crossings      int64
 	unsaved                       map[uint16][]byte
 	// replayEnd is set while the watermarks repeat those of a Progress, and returns where they will end at least.
 	replayEnd func(*eventStream) int64
-	waits     []wait
+	waits     []wait // when each operator emits its rows
 
 	// gauges are in an order in which each follows those that it is computed from.
 	gauges           []*gauge
@@ -50,15 +54,16 @@ type closer struct {
 	exported []exportedTime
 	runs     []row.Row
 	output   gatheredOutput
-	// dropsLate says that late rows never reach the graph. The rows of a view carry no order among those of another input, so such a
-	// row could not be judged by the other input's watermark in the same way in every replay.
+	// dropsLate says that late rows are removed before they reach the graph. It is set in a final view that reads a view and another input.
+	// The rows of the two have no order among each other, so replays could not agree on the other input's watermark for a late row.
 	dropsLate bool
 	// several says that a view with catalog.StreamSemantics follows more than one relation. sources are then the streams behind them.
 	several bool
 	sources []*eventStream
 	running Running
 
-	// waiting and holds belong to releasedfinal.go. waiting tell whether an operator has work at a time of the log, without any more rows.
+	// waiting and holds belong to releasedfinal.go. Each function in waiting reports whether an operator has work at a time of the log,
+	// without any more rows.
 	waiting []func(now int64) bool
 	holds   []hold
 }
@@ -67,7 +72,7 @@ func newCloser(zone *time.Location) *closer {
 	return &closer{zone: zone, watermark: op.Watermark{Old: op.Before, New: op.Before}, gaugesByFrontier: map[*frontier]*gauge{}}
 }
 
-// add returns the stream of an event-time column.
+// add returns the eventStream of an event-time column, and creates it if necessary.
 func (c *closer) add(rel *catalog.Relation, column int) *eventStream {
 	i := slices.IndexFunc(c.streams, func(s *eventStream) bool { return s.id == rel.ID && s.column == column })
 	if i < 0 {
@@ -78,7 +83,7 @@ func (c *closer) add(rel *catalog.Relation, column int) *eventStream {
 	return c.streams[i]
 }
 
-// complete follows the last add of a view with catalog.StreamSemantics.
+// complete is called after the last add, in a view with catalog.StreamSemantics.
 func (c *closer) complete(final bool) {
 	staged := false
 	for _, s := range c.streams {
@@ -88,6 +93,7 @@ func (c *closer) complete(final bool) {
 	c.dropsLate = final && staged && c.several
 }
 
+// await makes the view's windows wait until s is lag past them.
 func (c *closer) await(s *eventStream, lag int64) {
 	s.lag = max(s.lag, lag)
 	if !s.closes {
@@ -116,7 +122,7 @@ func (c *closer) least(reached func(*eventStream) int64) int64 {
 	least := op.Never
 	for _, s := range c.streams {
 		if s.closes || len(c.awaited) == 0 {
-			least = min(least, earlier(s.inMicros(s.behind(reached(s))), s.lag))
+			least = min(least, earlier(s.inMicros(s.watermarkFor(reached(s))), s.lag))
 		}
 	}
 	return least
@@ -139,7 +145,7 @@ func (c *closer) fill(now time.Time, read circuit.Source) error {
 			continue
 		}
 		err := read(s.id, []int{s.column}, func(b processors.Batch) error {
-			s.seeOld(b.Rows.Column(0), now.UnixMicro())
+			s.seeStored(b.Rows.Column(0), now.UnixMicro())
 			return nil
 		})
 		if err != nil {
@@ -149,8 +155,8 @@ func (c *closer) fill(now time.Time, read circuit.Source) error {
 	return nil
 }
 
-// step takes a tick in as few steps of the graph as give the result of one step for each append: a new step begins before an
-// append that has late rows, if a watermark has moved.
+// step processes a tick. The result is that of one step of the graph for each append, but it uses as few steps as possible: a new step begins
+// only before an append that has late rows, and only if a watermark has moved.
 func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	c.runs = nil
 	appends := c.begin(&m, inputs)
@@ -206,7 +212,7 @@ func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []App
 		m.Running = nil
 	}
 	c.link(m.Running)
-	if m.Catalog != nil { // The moment of a fill has neither.
+	if m.Catalog != nil { // The moment of a fill has neither Catalog nor Streams.
 		c.start = m.Streams
 	}
 	for _, s := range c.streams {
@@ -217,7 +223,7 @@ func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []App
 		}
 		s.rows, s.seen, s.given = inputs[s.id], 0, 0
 		if c.filling && s.rows.Len() > 0 {
-			s.seeOld(s.rows.Rows.Column(s.column), now)
+			s.seeStored(s.rows.Rows.Column(s.column), now)
 			s.seen = s.rows.Len()
 		}
 		appends = append(appends, stageAppends(m, s.id, inputs[watermarksOf(s.id)])...)
@@ -253,7 +259,7 @@ func (c *closer) see(a Append) (late int64) {
 		s.reached = max(s.reached, s.borrowedAt(a.Time.UnixMicro()))
 		watermark, given := c.current(), c.watermark.New
 		if s.joins {
-			watermark, given = s.behind(s.reached), s.watermark.New
+			watermark, given = s.watermarkFor(s.reached), s.watermark.New
 		}
 		if !s.rules.released() || c.keepsProgress { // the graph's watermark is ahead after the stream's delay has been raised
 			watermark = max(watermark, given)
@@ -264,8 +270,8 @@ func (c *closer) see(a Append) (late int64) {
 	return late
 }
 
-// staged reports whether the append that is being read has rows, or ends a transaction, that may move a watermark. In a replicated database only those and
-// shared cuts let time pass: windows close at the end of a tick, and every member must end one there.
+// staged reports whether the append that is being read has rows, or ends a transaction, that may move a watermark. In a cluster, time passes
+// only at such appends and at shared cuts, because windows close at the end of a tick and every member must end one at the same place.
 func (c *closer) staged() bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return len(s.staged) > 0 || s.endsTxn() })
 }
@@ -278,14 +284,14 @@ func (c *closer) commit(now int64) {
 
 // moved reports whether a watermark is ahead of the one that the graph has.
 func (c *closer) moved() bool {
-	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.behind(s.reached) > s.watermark.New })
+	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.watermarkFor(s.reached) > s.watermark.New })
 }
 
-// advance gives the graph the rows that were seen, and any other inputs, and then the watermarks.
+// advance steps the graph with the rows that have been seen since the last step, any other inputs, and the new watermarks.
 func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	defer clear(inputs)
 	for _, s := range c.streams {
-		s.watermark = op.Watermark{Old: s.watermark.New, New: max(s.watermark.New, s.floor, s.behind(s.reached))}
+		s.watermark = op.Watermark{Old: s.watermark.New, New: max(s.watermark.New, s.floor, s.watermarkFor(s.reached))}
 	}
 	for _, s := range c.streams {
 		delete(inputs, s.id)
@@ -334,8 +340,8 @@ func (c *closer) isLate(id delta.RelationID, rows processors.Batch, i int) bool 
 	})
 }
 
-// Watermark gives the watermark of a view with final rows in Unix microseconds, and how many rows came behind it. ok is false
-// when the view has none yet.
+// Watermark returns the watermark of a final view in Unix microseconds, and the number of late rows. ok is false if the view has no watermark
+// yet.
 func (p *Program) Watermark() (at, late int64, ok bool) {
 	if c := p.time.closer; c != nil {
 		return c.watermark.New, c.late, c.watermark.New != op.Before
