@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// borrowing are strict functions that keep neither their list of arguments nor a text of it, so nothing is copied for a call.
+// borrowing lists strict functions that retain neither their slice of arguments nor the texts in it, so a call needs no copies.
 var borrowing = map[string]bool{"split_part": true, "replace": true, "length": true, "char_length": true, "lower": true, "upper": true,
 	"substr": true, "left": true, "right": true, "strpos": true, "btrim": true, "starts_with": true}
 
@@ -36,7 +36,7 @@ func (p *Program) bind(e *expr.Call) (*boundCall, error) {
 	return c, nil
 }
 
-// arguments computes the arguments. The result has only its NULLs so far.
+// arguments computes the vectors of the arguments. It also returns the vector for the result, in which only the NULLs are set.
 func (c *boundCall) arguments(b *batch, active []bool) (args []*vec, result *vec, err error) {
 	args, result = make([]*vec, len(c.nodes)), newVec(c.result, b.n)
 	for k, n := range c.nodes {
@@ -85,7 +85,7 @@ func (p *Program) compileBorrowing(e *expr.Call) (node, error) {
 // rowFunc computes an expression for row i of a batch.
 type rowFunc func(b *batch, i int) (row.Value, error)
 
-// remembering spares f the values that it has just seen, for an expression of one column.
+// remembering adds a cache to f, which computes the expression e of the one column col, if values of that column are likely to repeat.
 func remembering(f rowFunc, e expr.Expr, col int, t row.Type) rowFunc {
 	volatile, matches := false, false
 	expr.Walk(e, func(x expr.Expr) bool {
@@ -113,7 +113,7 @@ func matchesRegexp(c *expr.Call) bool {
 // fractions are to_char's patterns for parts of a second.
 var fractions = regexp.MustCompile(`(?i)MS|US|FF`)
 
-// fieldSpans are the times for which fields of a timestamp stay the same, at least.
+// fieldSpans has, for each field of a timestamp, a span in microseconds within which the field does not change.
 var fieldSpans = map[string]int64{"minute": truncations["minute"], "hour": truncations["hour"], "day": microsPerDay, "dow": microsPerDay,
 	"isodow": microsPerDay, "doy": microsPerDay, "week": microsPerDay, "month": microsPerDay, "quarter": microsPerDay, "year": microsPerDay}
 
@@ -141,7 +141,7 @@ func resolution(e expr.Expr, t row.Type) int64 {
 	return 1
 }
 
-// rememberingLast keeps the last result: the times of a stream come nearly in order.
+// rememberingLast caches the last result for its span of time, because the times of a stream arrive nearly in order.
 func rememberingLast(f rowFunc, col int, t row.Type, span int64) rowFunc {
 	var from, to int64
 	var last row.Value
@@ -166,7 +166,7 @@ func rememberingLast(f rowFunc, col int, t row.Type, span int64) rowFunc {
 // rememberedBytes bound the results that one expression keeps; an entry counts as its texts and entryBytes.
 const rememberedBytes, entryBytes = 4 << 20, 128
 
-// rememberingTexts keeps results by text: URLs and user agents repeat, and a regular expression costs twenty lookups.
+// rememberingTexts caches results by the input text. URLs and user agents repeat, and a regular expression costs as much as twenty lookups.
 func rememberingTexts(f rowFunc, col int, t row.Type) rowFunc {
 	results, size := map[string]row.Value{}, 0
 	return func(b *batch, i int) (row.Value, error) {

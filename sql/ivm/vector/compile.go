@@ -8,7 +8,11 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// compile gives the fastest node for e.
+// This file compiles an expression into a tree of nodes, each of which computes a vector for a whole batch. A node gets a mask of the active
+// rows. AND, OR, CASE and COALESCE narrow that mask for their later arguments, so that an expression cannot fail on a row for which SQL would
+// not evaluate it.
+
+// compile returns the fastest node for e.
 func (p *Program) compile(e expr.Expr) (node, error) {
 	switch e := e.(type) {
 	case *expr.Column:
@@ -169,7 +173,8 @@ func (p *Program) compileRows(e expr.Expr) (node, error) {
 	}, nil
 }
 
-// compileLogic is AND (decisive false) and OR (decisive true): an argument is computed where none before it decided.
+// compileLogic compiles AND, for which decisive is false, and OR, for which it is true. Each argument is computed only for the rows where no
+// earlier argument had the decisive value.
 func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 	nodes := make([]node, len(args))
 	for i, a := range args {
@@ -331,7 +336,7 @@ func (p *Program) compileCase(e *expr.Case) (node, error) {
 	}, nil
 }
 
-// fill sets the entries where is true from a node.
+// fill computes node n for the rows that are true in where, and copies those entries into v.
 func (v *vec) fill(b *batch, n node, where []bool, t row.Type) error {
 	if !slices.Contains(where, true) {
 		return nil
@@ -350,7 +355,7 @@ func (v *vec) fill(b *batch, n node, where []bool, t row.Type) error {
 
 // compileNullIf is NULLIF of an integer and a constant, the usual guard of a division.
 func (p *Program) compileNullIf(e expr.Expr, excluded int64) (node, error) {
-	p.fast = false // as in the hash of released plans
+	p.fast = false // Earlier releases computed NULLIF row by row, and the plan's hash must not change. See Fast.
 	arg, err := p.compile(e)
 	if err != nil {
 		return nil, err

@@ -7,7 +7,10 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// compileFast gives a node with a loop of its own; nil when e has none.
+// This file has the specialized loops for comparison, arithmetic, casts, time truncation and IN. A loop creates no errors. It returns the
+// index of the first row that fails, and batch.fault gets the error for that row from the row-by-row evaluator.
+
+// compileFast returns a node with a specialized loop, or nil if there is none for e.
 func (p *Program) compileFast(e expr.Expr) (node, error) {
 	switch e := e.(type) {
 	case *expr.Call:
@@ -39,7 +42,8 @@ func (p *Program) compileFast(e expr.Expr) (node, error) {
 	return nil, nil
 }
 
-// binaryLoop fills out from a and b for the rows that are not skipped; it gives the first row that fails, else -1.
+// binaryLoop is the loop of an operator with two arguments. run fills out from a and b for the rows that are not skipped, and returns the
+// first row that fails, or -1.
 type binaryLoop struct {
 	form form
 	run  func(out, a, b *vec, skip func(i int) bool, n int) int
@@ -90,7 +94,7 @@ func bothNulls(x, y *vec, n int) []bool {
 	return null
 }
 
-// comparisons are the operators as what they accept of a three-way comparison: less, equal, greater.
+// comparisons maps each operator to its result when the left side is less than, equal to, and greater than the right side.
 var comparisons = map[string][3]bool{"=": {false, true, false}, "<>": {true, false, true}, "<": {true, false, false},
 	"<=": {true, true, false}, ">": {false, false, true}, ">=": {false, true, true}}
 
@@ -149,7 +153,7 @@ func compareLoop(f form, accept [3]bool) binaryLoop {
 	return l
 }
 
-// bit is compiled without a branch.
+// bit converts b to 0 or 1. The Go compiler generates no branch for it.
 func bit(b bool) (n uint8) {
 	if b {
 		n = 1
@@ -171,7 +175,7 @@ func compareTexts(out []bool, a, b []string, am, bm int, accept [3]bool) {
 	}
 }
 
-// arithmeticLoop gives the loop of +, -, *, /, % on integers and of the first four on floats.
+// arithmeticLoop returns the loop for +, -, *, / and % on integers, and for the first four on floats.
 func arithmeticLoop(e *expr.Call, l, r row.Type) (loop binaryLoop, ok bool) {
 	if bits := width(e.Func.Ret); bits > 0 && width(l.OID) > 0 && width(r.OID) > 0 {
 		f, ok := intOperators[e.Func.Name]
@@ -200,7 +204,7 @@ func width(t row.OID) uint {
 	return 0
 }
 
-// intOperators give the result in 64 bits and whether it is right.
+// intOperators return the result in 64 bits, and false on overflow or division by zero.
 var intOperators = map[string]func(x, y int64) (int64, bool){
 	"+": func(x, y int64) (int64, bool) { s := x + y; return s, (x^s)&(y^s) >= 0 },
 	"-": func(x, y int64) (int64, bool) { d := x - y; return d, (x^y)&(x^d) >= 0 },
@@ -241,7 +245,8 @@ func intLoop(f func(x, y int64) (int64, bool), bits uint) func(out, a, b *vec, s
 	}
 }
 
-// floatOperators give the result and whether an infinity or zero in it has its reason in the arguments.
+// floatOperators return the result, and whether the arguments justify an infinite result and a zero result. Without that justification the
+// result is an overflow or an underflow.
 var floatOperators = map[string]func(x, y float64) (z float64, inf, zero bool){
 	"+": func(x, y float64) (float64, bool, bool) { return x + y, isInf(x, y), true },
 	"-": func(x, y float64) (float64, bool, bool) { return x - y, isInf(x, y), true },
@@ -275,7 +280,7 @@ func floatLoop(f func(x, y float64) (float64, bool, bool), single bool) func(out
 	}
 }
 
-// unary makes a node of a loop over one argument; run gives the first row that fails, else -1.
+// unary returns a node for a loop over one argument. run returns the first row that fails, or -1.
 func (p *Program) unary(e, arg expr.Expr, f form, run func(out, a *vec, skip func(i int) bool, n int) int) (node, error) {
 	n, err := p.compile(arg)
 	if err != nil {

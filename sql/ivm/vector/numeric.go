@@ -13,8 +13,8 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// decimal is the numeric coef * 10^-scale, or with the scale wide one that is in its vector's values: NaN, an infinity, or a
-// coefficient beyond 64 bits.
+// decimal is the numeric coef * 10^-scale. If scale is the constant wide, the number is in the vector's values instead: it is NaN, an
+// infinity, or has a coefficient beyond 64 bits.
 type decimal struct {
 	coef  int64
 	scale int32
@@ -38,7 +38,7 @@ func (v *vec) setNumeric(i int, x row.Value) {
 	v.decimals[i], v.values[i] = decimal{scale: wide}, x
 }
 
-// numeric is entry i, which is masked and not NULL.
+// numeric returns entry i, which must not be NULL. The caller has applied the mask to i.
 func (v *vec) numeric(i int) row.Value {
 	if d := v.decimals[i]; d.scale != wide {
 		return row.NewNumeric(d.coef, d.scale)

@@ -70,7 +70,7 @@ func constantText(e expr.Expr) (string, bool) {
 	return "", false
 }
 
-// characters passes over ASCII eight bytes at a time.
+// characters counts the characters of s. It skips over leading ASCII eight bytes at a time.
 func characters(s string) int64 {
 	rest := s
 	for len(rest) >= 8 && rest[0]|rest[1]|rest[2]|rest[3]|rest[4]|rest[5]|rest[6]|rest[7] < utf8.RuneSelf {

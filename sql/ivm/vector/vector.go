@@ -42,7 +42,8 @@ func formOf(t row.Type) form {
 	return values
 }
 
-// vec is a column of values; entry i is at i&mask, so a constant is one entry with mask 0.
+// vec is a column of values, in the slice that form selects. Entry i is at index i&mask. A full column has mask -1, and a constant has one
+// entry and mask 0.
 type vec struct {
 	form     form
 	mask     int
@@ -52,7 +53,7 @@ type vec struct {
 	texts    []string // they refer to the batch's memory
 	decimals []decimal
 	values   []row.Value
-	null     []bool // nil: none is null
+	null     []bool // nil if no entry is NULL
 }
 
 func (v *vec) isNull(i int) bool { return v.null != nil && v.null[i&v.mask] }
@@ -90,7 +91,7 @@ func intValue(n int64, t row.Type) row.Value {
 	return row.NewInt(n)
 }
 
-// batch is the record in work. Its column vectors are made once.
+// batch is the record that is being evaluated. cols caches the vectors of its columns.
 type batch struct {
 	rec   arrow.Record
 	n     int
@@ -102,19 +103,20 @@ type batch struct {
 	made int
 }
 
-// node computes a vector. active, when not nil, says for which rows; the others' entries are undefined.
+// node computes the vector of an expression. If active is not nil, only the rows that are true in it are computed, and the other entries are
+// undefined.
 type node func(b *batch, active []bool) (*vec, error)
 
 // Program computes expressions over records whose columns have the types given to Compile.
 type Program struct {
-	// Meter points to the meter of the running step; nil: there are no bounds.
+	// Meter points to the meter of the running step, which bounds the memory of the results. Nil means no bound.
 	Meter *processors.Meter
 
 	types   []row.Type
 	exprs   []expr.Expr
 	nodes   []node
 	where   node  // the first expression as a condition; nil until Where needs it
-	columns []int // of an expression that is just a column; else -1
+	columns []int // for each expression, its column index if it is a plain column, or -1
 	schema  *arrow.Schema
 	ctx     expr.Ctx
 	fast    bool
@@ -142,14 +144,14 @@ func Compile(exprs []expr.Expr, names []string, types []row.Type) (*Program, err
 	return p, nil
 }
 
-// InZone sets the time zone of the expressions; nil: UTC.
+// InZone sets the time zone of the expressions. Nil means UTC.
 func (p *Program) InZone(zone *time.Location) { p.ctx.Location = zone }
 
 // Schema is the result's columns: all nullable, of row.ArrowField.
 func (p *Program) Schema() *arrow.Schema { return p.schema }
 
-// Fast reports whether no part may be computed row by row. It is in the labels of operators and so in the hash of a plan: it must not
-// change for an expression that gets a loop, or checkpoints would not load.
+// Fast reports whether no part may be computed row by row. The result appears in the labels of operators, and so in the hash of a plan. It
+// must therefore stay false for an expression that gets a loop in a later release, or existing checkpoints would not load.
 func (p *Program) Fast() bool { return p.fast }
 
 func (p *Program) batch(rec arrow.Record) *batch {
@@ -291,7 +293,7 @@ func toArrow(v *vec, n int, t row.Type) arrow.Array {
 	return b.NewArray()
 }
 
-// buffers gives Arrow's buffers of the commonest vectors without nulls, faster than a builder does; nil for others.
+// buffers returns the Arrow buffers of the most common vectors without NULLs, which is faster than a builder. It returns nil for others.
 func (v *vec) buffers(t row.Type) []*memory.Buffer {
 	switch {
 	case v.mask == 0 || slices.Contains(v.null, true):
@@ -330,7 +332,7 @@ func appendAll(b array.Builder, v *vec, n int, one func(i int)) {
 	}
 }
 
-// column gives the vector of a column.
+// column returns the vector of column i, which it converts from Arrow at the first call.
 func (b *batch) column(i int, t row.Type) *vec {
 	if b.cols[i] == nil {
 		b.cols[i] = fromArrow(b.rec.Column(i), b.n, t)
@@ -387,7 +389,7 @@ func fromArrow(a arrow.Array, n int, t row.Type) *vec {
 	return v
 }
 
-// peek holds a column as Values.
+// peek fills v with the values of an Arrow column, as row.Values.
 func (v *vec) peek(a arrow.Array, n int, t row.Type) {
 	v.values = make([]row.Value, n)
 	for i := range n {
@@ -415,7 +417,7 @@ func widen[T ~int16 | ~int32 | ~int64](s []T) []int64 {
 	return out
 }
 
-// fault gives the error of e on row i of the batch: a loop has failed there.
+// fault returns the error of e for row i, on which a loop has failed. It gets the error by evaluating that row with the row executor's code.
 func (b *batch) fault(e expr.Expr, types []row.Type, i int) error {
 	slow, err := expr.Compile(e)
 	if err != nil {
@@ -427,7 +429,7 @@ func (b *batch) fault(e expr.Expr, types []row.Type, i int) error {
 	return err
 }
 
-// rowAt fills the wanted columns (nil: all) of row i.
+// rowAt returns row i with the columns cols set, or all columns if cols is nil. The next call overwrites the row.
 func (b *batch) rowAt(types []row.Type, cols []int, i int) row.Row {
 	if b.row == nil {
 		b.row = make(row.Row, len(types))
