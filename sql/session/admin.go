@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// administering is the session as its admin.Procedures see it.
+// administering adapts a Session to the interface that admin.Procedures needs.
 type administering struct{ defining }
 
 func (s administering) Who() *auth.Who              { return s.who() }

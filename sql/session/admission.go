@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// changing are the names of the functions that may change something.
+// changing returns the names of the built-in functions that may have side effects.
 var changing = sync.OnceValue(func() map[string]bool {
 	names := map[string]bool{}
 	for _, f := range expr.Functions() {
@@ -48,7 +48,7 @@ func (s *Session) Wait(ctx context.Context, st sql.Statement, wait func(context.
 	s.waitsFor("Timeout", "RateLimit")
 	defer s.waitsFor("", "")
 	wait(ctx)
-	err := s.reason(ctx, ctx.Err())
+	err := s.clientError(ctx, ctx.Err())
 	if err != nil {
 		s.fail()
 	}

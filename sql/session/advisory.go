@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// advisoryKey is what an advisory lock is on: one 64-bit number, or two of 32 bits, which are another space.
+// advisoryKey identifies an advisory lock by one 64-bit number or by two 32-bit numbers. As in PostgreSQL, the two forms never conflict.
 type advisoryKey struct {
 	n    int64
 	pair bool
@@ -26,11 +26,11 @@ func (k advisoryKey) resource() txn.Resource {
 	return txn.Resource{ID: txn.AdvisorySpace, Key: string(b)}
 }
 
-// advisoryLocks are a session's advisory locks of one life: its own, or its transaction's. They are held apart from the transaction's
-// rows, because those are let go before what was changed can be seen by whoever waited.
+// advisoryLocks are a session's advisory locks of one lifetime: session-level or transaction-level. A txn.Tx of their own holds them. The
+// session's transaction cannot, because it releases its locks before a waiting session could see its changes.
 type advisoryLocks struct {
-	holder *txn.Tx // nil: none is held
-	// held counts how often each is held, by strength (PostgreSQL 13.3.5): each must be given back.
+	holder *txn.Tx // nil until the first lock
+	// held counts how often each lock is held in each mode. It must be unlocked as often (PostgreSQL 13.3.5).
 	held map[advisoryHold]int
 	// inSavepoints are the transaction's locks that a rollback to a savepoint would release, in the order in which they were taken.
 	inSavepoints []savepointHold
@@ -38,7 +38,7 @@ type advisoryLocks struct {
 
 type savepointHold struct {
 	advisoryHold
-	savepoints int // how many there were
+	savepoints int // the number of savepoints when the lock was taken
 }
 
 type advisoryHold struct {
@@ -46,7 +46,7 @@ type advisoryHold struct {
 	mode txn.Mode
 }
 
-// take takes a lock as often as it is called. Errors: 40P01, 55P03, and what ended the statement.
+// take acquires a lock, or counts it once more if it is held. It fails with 40P01, 55P03, or the error that has ended the statement.
 func (l *advisoryLocks) take(ctx context.Context, s *Session, h advisoryHold, timeout time.Duration) error {
 	if l.holder == nil {
 		l.holder, l.held = s.db.o.Sequencer.Begin(txn.ReadCommitted).Of(s.party), map[advisoryHold]int{}
@@ -63,8 +63,8 @@ func (l *advisoryLocks) take(ctx context.Context, s *Session, h advisoryHold, ti
 	return nil
 }
 
-// give gives a lock back once; false: it was not held.
-func (l *advisoryLocks) give(h advisoryHold) bool {
+// unlock releases a lock once, and reports false if it was not held.
+func (l *advisoryLocks) unlock(h advisoryHold) bool {
 	if l.held[h] == 0 {
 		return false
 	}
@@ -76,10 +76,10 @@ func (l *advisoryLocks) give(h advisoryHold) bool {
 	return true
 }
 
-// rollbackTo gives back what was taken after the nth savepoint.
+// rollbackTo releases the locks that were taken after the nth savepoint.
 func (l *advisoryLocks) rollbackTo(n int) {
 	for last := len(l.inSavepoints) - 1; last >= 0 && l.inSavepoints[last].savepoints >= n; last-- {
-		l.give(l.inSavepoints[last].advisoryHold)
+		l.unlock(l.inSavepoints[last].advisoryHold)
 		l.inSavepoints = l.inSavepoints[:last]
 	}
 }
@@ -88,7 +88,7 @@ func (l *advisoryLocks) rollbackTo(n int) {
 func (l *advisoryLocks) restore(ctx context.Context, s *Session, earlier map[advisoryHold]int) {
 	for h, count := range l.held {
 		for range count - earlier[h] {
-			l.give(h)
+			l.unlock(h)
 		}
 	}
 	for h, count := range earlier {
@@ -105,7 +105,7 @@ func (l *advisoryLocks) keepSavepoints(n int) {
 	}
 }
 
-// release gives all back.
+// release releases all locks.
 func (l *advisoryLocks) release() {
 	if l.holder != nil {
 		l.holder.Rollback()
@@ -113,7 +113,7 @@ func (l *advisoryLocks) release() {
 	}
 }
 
-// advisory answers pg_advisory_lock and its kin, by name.
+// advisory implements pg_advisory_lock and the related functions, chosen by name.
 func (s *Session) advisory(function string, args []row.Value) (row.Value, error) {
 	if function == "pg_advisory_unlock_all" {
 		s.advisoryOwn.release()
@@ -132,7 +132,7 @@ func (s *Session) advisory(function string, args []row.Value) (row.Value, error)
 	}
 	switch {
 	case strings.HasPrefix(function, "pg_advisory_unlock"):
-		ok := locks.give(h)
+		ok := locks.unlock(h)
 		if !ok {
 			s.warn(codes.Warning, "you don't own a lock of type %s", h.mode)
 		}

@@ -6,7 +6,8 @@ import "strings"
 var audited = map[string]string{"CREATE": "definition", "ALTER": "definition", "DROP": "definition", "COMMENT": "definition", "REASSIGN": "definition",
 	"GRANT": "grant", "REVOKE": "grant"}
 
-// audit tells of a statement that has changed what others meet. One in a transaction block is told of when it runs.
+// audit reports a statement that has changed a definition, a privilege or a shared setting. A statement in a transaction block is reported
+// when it runs, and not at the commit.
 func (s *Session) audit(tag, text string) {
 	if s.db.o.Audit == nil {
 		return

@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// This file has the two writes that applications run most, without a query beneath them: an UPDATE or DELETE by primary key, and an INSERT of
-// one row of values. Both only replace the way in which the row is found or computed, and leave every unusual case to the general way before
-// they have had any effect. SET miracledb.route = row turns them off.
+// This file has fast paths for the two writes that applications run most: an UPDATE or DELETE by primary key, and an INSERT of one row of
+// values. They find or compute the row without running a query, and share the rest with the general path. In any unusual case they fall back
+// to the general path before they have had an effect. SET miracledb.route = row turns them off.
 
 // lockByKey locks the one row that an UPDATE or DELETE names by its primary key, and returns its newest version. The row is nil if the
 // statement is of another kind, would have to wait, or finds no row.
@@ -70,7 +70,7 @@ func compileValues(source plan.Node) []expr.Evaluator {
 // eachInserted calls fn with the rows of an INSERT's source.
 func (s *frame) eachInserted(ctx context.Context, p *prepared, c *compiledWrite, ectx *expr.Ctx, fn func(row.Row, txn.Sight) error) error {
 	if c.values == nil || len(p.calls.Routines) > 0 || !s.reads.Direct() {
-		return s.before(ctx, p, c, ectx.Params, fn)
+		return s.eachSourceRow(ctx, p, c, ectx.Params, fn)
 	}
 	r := make(row.Row, len(c.values))
 	err := s.reads.Evaluate(ctx, ectx, func() (err error) {

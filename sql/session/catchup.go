@@ -9,8 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// catchUp waits for the records that a Kafka cluster has acknowledged: all of them with miracledb.read = latest, and otherwise those of
-// the tables that a statement changes and of those that foreign keys connect with them.
+// catchUp matters only when the log is an external Kafka cluster, which may have acknowledged records that this node has not read yet. With
+// miracledb.read = latest it waits for all such records. Otherwise it waits for those of the tables that the statement changes, and of the
+// tables that foreign keys connect with them.
 func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 	if _, shared := s.db.o.Log.(log.SharedLog); !shared || !p.TakesSnapshot() {
 		return nil
@@ -52,7 +53,8 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 	return err
 }
 
-// LargestBatch is the size in bytes of the largest batch that a table's topic takes; 0: only the embedded log's own limit applies.
+// LargestBatch returns the size in bytes of the largest batch that a table's topic accepts. Zero means that only the embedded log's own limit
+// applies.
 func (r *Replica) LargestBatch(table *catalog.Relation) int {
 	if shared, ok := r.s.db.o.Log.(log.SharedLog); ok {
 		return shared.LargestBatch(table.Topic)

@@ -23,9 +23,10 @@ import (
 
 // Changes are the rows of one call of changes().
 type Changes interface {
-	// Next gives the next rows of what was committed before the last Advance, or before the call began; none when all are given.
+	// Next returns the next rows that were committed before the last Advance, or before changes() was called. It returns no rows once it has
+	// returned them all.
 	Next(ctx context.Context) ([]row.Row, error)
-	// Advance takes in what was committed meanwhile. With wait it returns only after a further commit.
+	// Advance extends the range of Next to what has been committed since. If wait is set, it returns only after a further commit.
 	Advance(ctx context.Context, wait bool) error
 	// Position is the one up to which Next gives the changes.
 	Position() log.Position
@@ -40,7 +41,7 @@ func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
 		rel = now
 	}
 	database, _ := snap.DatabaseByID(id)
-	who := d.everybody.current().Who(role, database)
+	who := d.roleCache.current().Who(role, database)
 	if who == nil {
 		return bind.Denied(rel)
 	}
@@ -92,11 +93,12 @@ type changeRows struct {
 	rel     *catalog.Relation
 	role    uint32
 	follow  bool
-	// advanced is the context of the statement that called Advance last. Each statement takes in what is committed before it waits.
+	// advanced is the context of the statement that last called Advance. The first Advance of each statement does not wait, so the statement
+	// gets what is already committed before it blocks.
 	advanced context.Context
 }
 
-// context is the statement's. A cursor outlives its statements, so the running FETCH lends its own.
+// context returns the context of the running statement. A cursor outlives the statement that declared it, so it uses that of the FETCH.
 func (c *changeRows) context() context.Context {
 	if c.s.fetching || c.ctx.Done() == nil {
 		return c.s.statementContext()
@@ -113,7 +115,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 		case len(rows) > 0:
 			c.s.reader.Saw(c.changes.Position())
 			c.sign(rows)
-			return rows, c.s.db.MayFollow(c.role, c.rel) // a right can be revoked while the statement runs
+			return rows, c.s.db.MayFollow(c.role, c.rel) // A privilege can be revoked while the statement runs.
 		case !c.follow:
 			return nil, nil
 		case c.advanced == c.context() && c.s.waiting != nil:
@@ -121,7 +123,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 				return nil, err
 			}
 		}
-		ctx := c.context() // that of the next FETCH, if waiting has ended one
+		ctx := c.context() // If waiting has suspended a FETCH, this is the context of the next one.
 		if err := c.changes.Advance(ctx, c.advanced == ctx); err != nil {
 			return nil, err
 		}
@@ -146,7 +148,7 @@ func (c *changeRows) Close() error {
 	return nil
 }
 
-// errCaughtUp is what endlessRows gives before it waits for further commits. Next may be called again.
+// errCaughtUp is the error that endlessRows returns before it waits for further commits. Next may be called again.
 var errCaughtUp = errors.New("no further changes yet")
 
 // endlessRows are the rows of a cursor over changes(). The query runs as a coroutine, so that a FETCH can return from the middle of the executor's

@@ -12,8 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The users of an identity provider share one role. PostgreSQL lets the sessions of a role see and cancel each other, and change the role's
-// password and defaults. A session with claims may do none of that.
+// A session with claims belongs to a user who has logged in with a JWT of an identity provider. All such users share one role. PostgreSQL
+// lets the sessions of a role see and cancel each other, and change the role's password and defaults. A session with claims may do none of
+// that.
 
 // allowedWithClaims refuses every statement but those that read or write rows, or concern the session alone.
 func (s *Session) allowedWithClaims(st plan.Statement) error {
@@ -31,7 +32,8 @@ func (s *Session) allowedWithClaims(st plan.Statement) error {
 	return denied("a user of an identity provider can only read and write rows, and cannot run this %s", st.Tag())
 }
 
-// mayReadPast fails for a session with claims. The past has rows that were withdrawn, and its policies restore access that the user has lost.
+// mayReadPast fails for a session with claims. An earlier state has rows that were deleted since, and its policies may grant access that the
+// user has lost.
 func (s *Session) mayReadPast() error {
 	if s.hasClaims {
 		return denied("a user of an identity provider cannot read the past")

@@ -13,21 +13,21 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A counter gives the values of a sequence. The log knows of a block of values before the first of them is given out, so a
-// value costs no append, and none is given out twice: after a crash the rest of the block is skipped.
+// A counter hands out the values of a sequence from memory. It reserves a block of values in the log before it hands out the first of them.
+// Most values therefore cost no append, and none is handed out twice: after a crash the rest of the block is skipped.
 
 const (
-	// leastBlock is what PostgreSQL writes ahead (SEQ_LOG_VALS): the gap after a crash of a quiet sequence.
+	// leastBlock is the number of values that PostgreSQL logs ahead (SEQ_LOG_VALS). A rarely used sequence skips at most this many at a crash.
 	leastBlock = 32
 	// mostBlock keeps a load of a million rows at a few dozen appends.
 	mostBlock = 1 << 16
 	// busy is how soon a block must be used up for the next one to be larger.
 	busy = 10 * time.Second
-	// blockShare bounds a block to a part of the sequence's range: a crash costs a smallint little.
+	// blockShare limits a block to this fraction of the sequence's range, so that a crash costs a smallint sequence few values.
 	blockShare = 1024
 )
 
-// counters are those that were used since the start.
+// counters has the counters that have been used since the Database was created, by id.
 type counters struct {
 	mu struct {
 		sync.Mutex
@@ -38,18 +38,19 @@ type counters struct {
 type counter struct {
 	mu struct {
 		sync.Mutex
-		// last is the newest value; unless called it is the next one.
+		// last is the newest value if called is set, and otherwise the next value.
 		last   int64
 		called bool
-		// left is how many values after last the log knows of, with the increment and bounds of info.
+		// left is the number of reserved values that remain. They were reserved with the increment and bounds of info.
 		left     int64
 		info     catalog.SequenceInfo
-		block    int64
-		reserved time.Time
+		block    int64     // the size of the last block
+		reserved time.Time // when the last block was reserved
 	}
 }
 
-// counter finds the counter of a sequence. At its first use in the term it goes on where the log says. A follower asks the log each time.
+// counter returns the counter of a sequence. At its first use in a leadership term, it continues after the last record in the log. A follower
+// caches no counters, and reads that record each time.
 func (d *Database) counter(ctx context.Context, rel *catalog.Relation) (*counter, error) {
 	id := rel.Sequence.Counter
 	d.counters.mu.Lock()
@@ -88,7 +89,7 @@ func (c *counters) forget(rel *catalog.Relation) {
 	delete(c.mu.by, rel.Sequence.Counter)
 }
 
-// next gives out a value. Error: 2200H when there is none left.
+// next returns the next value of the sequence. It fails with 2200H if there is none left.
 func (c *counter) next(ctx context.Context, d *Database, rel *catalog.Relation) (int64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,7 +122,7 @@ func (c *counter) reserve(ctx context.Context, d *Database, rel *catalog.Relatio
 				}
 				return errs.SQL(codes.SequenceGeneratorLimitExceeded, "nextval: reached %s value of sequence %q (%d)", word, rel.Name, bound)
 			}
-			// The turn is written as a value that is yet to come, so that it holds whatever ends the server.
+			// The wrap-around makes the bound the next value. The record below makes that durable, however the server ends.
 			first = info.Min
 			if info.Increment < 0 {
 				first = info.Max
@@ -159,7 +160,7 @@ func room(info *catalog.SequenceInfo, n int64) uint64 {
 	return 0
 }
 
-// set is setval: the next value is last, or with called the one after it.
+// set implements setval. The next value is last or, if called is set, the value after last.
 func (c *counter) set(ctx context.Context, d *Database, rel *catalog.Relation, last int64, called bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -170,7 +171,7 @@ func (c *counter) set(ctx context.Context, d *Database, rel *catalog.Relation, l
 	return nil
 }
 
-// save writes where the counter is in place of the end of its block.
+// save writes the counter's actual value to the log, which gives up the rest of its block.
 func (c *counter) save(ctx context.Context, d *Database, rel *catalog.Relation) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,8 +208,8 @@ func (d *Database) count(ctx context.Context, rel *catalog.Relation, n catalog.C
 	return t.Wait(ctx)
 }
 
-// SaveCounters gives back what is left of the blocks, so that sequences go on without a gap after an orderly stop or a
-// planned change of leader. Sessions may be open.
+// SaveCounters gives up the unused values of all blocks, so that sequences continue without a gap after a clean shutdown or a planned change
+// of leader. Sessions may still be open.
 func (d *Database) SaveCounters(ctx context.Context) error {
 	for _, rel := range d.o.Catalog.Current().Relations() {
 		if rel.Kind != catalog.Sequence {

@@ -25,17 +25,17 @@ type cursor struct {
 	buffered limit.Bytes
 	st       *plan.DeclareCursor
 	columns  []sql.Column
-	// rows is what is still to come; nil: nothing.
+	// rows has the rows that have not been read yet. It is nil after the last.
 	rows batches
-	rest []row.Row // of the last batch
-	// kept are the rows read so far, from number first+1 on, for who goes back; nil: this cursor goes forward only.
+	rest []row.Row // the unread rows of the latest batch
+	// kept has the rows read so far, from number first+1 on, so that the cursor can move back. It is nil if the cursor only moves forward.
 	kept  *exec.Spool
 	first int64
 	bytes limit.Bytes // of kept
-	// read is how many rows were read, at the number of the row on which the cursor stands: 0 before the first one, read+1 after the last.
+	// read is the number of rows read. at is the number of the current row: 0 before the first row, and read+1 after the last.
 	read, at int64
-	now      row.Row // the row on which it stands
-	// level is how many savepoints there were when it was declared: going back to one of them closes it.
+	now      row.Row // the current row
+	// level is the number of savepoints when the cursor was declared. A rollback to one of them closes the cursor.
 	level int
 	// changes is how many changes the transaction had made when it was declared.
 	changes int
@@ -46,8 +46,8 @@ type cursor struct {
 	created time.Time
 }
 
-// implicitScroll bounds the rows that are kept of a cursor declared neither SCROLL nor NO SCROLL: PostgreSQL lets most of them go
-// back too. One that has read more goes forward only, in no memory.
+// implicitScroll bounds the rows that are kept for a cursor declared with neither SCROLL nor NO SCROLL, since PostgreSQL lets most such
+// cursors move back too. A cursor that has read more drops its rows, and only moves forward from then on.
 const implicitScroll = 4 * limit.MiB
 
 // cursorMemory is how much of its rows a cursor keeps in memory. The others are in a temporary file.
@@ -119,7 +119,7 @@ func cancelWith(ctx context.Context, cancel context.CancelCauseFunc) (stop func(
 	return context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
 }
 
-// Cursor gives the columns of a cursor.
+// Cursor returns the columns of a cursor.
 func (s *Session) Cursor(name string) ([]sql.Column, bool) {
 	c, ok := s.cursors[name]
 	if !ok {
@@ -163,8 +163,8 @@ func (c *cursor) next(ctx context.Context) (row.Row, error) {
 	return r, nil
 }
 
-// move puts the cursor on row n, reading as far as needed; nil when there is no such row: it stands before the first one, or after
-// the last.
+// move positions the cursor on row n, and reads as far as needed. It returns nil if there is no such row, and the cursor is then before the
+// first row or after the last.
 func (c *cursor) move(ctx context.Context, n int64) (row.Row, error) {
 	c.now = nil
 	if n <= 0 {
@@ -192,10 +192,10 @@ func (c *cursor) move(ctx context.Context, n int64) (row.Row, error) {
 	return c.now, nil
 }
 
-// fetching are the rows that a FETCH goes over, one after the other.
+// fetching iterates over the rows of one FETCH or MOVE.
 type fetching struct {
 	c *cursor
-	// step is 1 or -1, left how many steps there are to go, first the row to begin with.
+	// step is 1 or -1, and left is the number of steps that remain. first is the row to begin with, or 0 to step from the current row.
 	step, left, first int64
 	out               []row.Row
 	done, gave        bool
@@ -235,7 +235,7 @@ func (f *fetching) Next(ctx context.Context) ([]row.Row, error) {
 
 func (f *fetching) Close() error { return nil }
 
-// start finds what a FETCH goes over. Its forms are PostgreSQL's: counts below zero go the other way, 0 gives the current row again.
+// start returns the iterator of a FETCH. As in PostgreSQL, a negative count moves the other way, and a count of 0 returns the current row.
 func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetching, error) {
 	f := &fetching{c: c, step: 1, left: st.Count}
 	back := false
@@ -325,7 +325,7 @@ func (s *Session) cursor(name string) (*cursor, error) {
 	return nil, errs.SQL(codes.InvalidCursorName, "cursor %q does not exist", name)
 }
 
-// current gives the row of a table on which a cursor stands, for WHERE CURRENT OF.
+// current returns the row of a table on which a cursor is positioned, for WHERE CURRENT OF.
 func (s *frame) current(ctx context.Context, name string, rel *catalog.Relation) ([]row.Row, error) {
 	c, err := s.cursor(name)
 	if err != nil {
@@ -388,7 +388,7 @@ func (s *Session) closeCursor(st *plan.CloseCursor) error {
 	return c.close()
 }
 
-// closeCursors closes the cursors that are meant.
+// closeCursors closes the cursors for which meant returns true.
 func (s *Session) closeCursors(meant func(*cursor) bool) {
 	for name, c := range s.cursors {
 		if meant(c) {
@@ -398,7 +398,7 @@ func (s *Session) closeCursors(meant func(*cursor) bool) {
 	}
 }
 
-// holdCursors reads the cursors WITH HOLD to their ends: what they read goes with the transaction.
+// holdCursors reads the cursors WITH HOLD to their ends before a commit, because the snapshots that they read end with the transaction.
 func (s *Session) holdCursors(ctx context.Context) error {
 	for _, c := range s.cursors {
 		if c.held || !c.st.Hold {

@@ -38,7 +38,7 @@ import (
 
 // Options are the parts that sessions work with.
 type Options struct {
-	// Purges follows the erasures.
+	// Purges tracks the removal of erased data from disk.
 	Purges admin.Purges
 
 	Log       log.Log
@@ -48,10 +48,10 @@ type Options struct {
 	Views     *heap.Store      // rows of materialized views
 	Versions  *views.Latest[*version.Version]
 	Sequencer *txn.Sequencer
-	// Engine is the analytical engine; nil: every query goes to the row executor.
+	// Engine is the analytical engine. If it is nil, every query goes to the row executor.
 	Engine *duck.Engine
 	Clock  clock.Clock
-	// Codec gives a record codec of a stream, for the caller alone.
+	// Codec returns a record codec of a stream, which the caller need not share.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// WaitApplied waits until the tables' heap has applied p.
 	WaitApplied func(ctx context.Context, p log.Position) error
@@ -59,9 +59,9 @@ type Options struct {
 	Circuits Circuits
 	// Storage lists what uses the disk. It may be nil.
 	Storage func() []pgcatalog.Stored
-	// HistoryHolds lists who still needs history. It may be nil.
+	// HistoryHolds lists the holders that keep old data from being removed. It may be nil.
 	HistoryHolds func() []pgcatalog.HistoryHold
-	// HistoryStart returns the oldest moment that miracledb.as_of may name; zero: any that the stores have. It may be nil.
+	// HistoryStart returns the oldest time that miracledb.as_of may name. The zero time allows any that the stores have. It may be nil.
 	HistoryStart func() time.Time
 	// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 	Filling func() (relation, index delta.RelationID, rows, done int64, ok bool)
@@ -69,23 +69,23 @@ type Options struct {
 	StageIndex func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex
 	// Publisher runs the publications.
 	Publisher Publisher
-	// Changes opens a call of changes() whose rows have these columns. since is a token; "": from now on, with snapshot after the rows that exist.
+	// Changes opens a call of changes() whose rows have the given columns. since is the token at which to resume. If it is empty, the changes
+	// start now, and with snapshot they are preceded by the rows that exist.
 	Changes func(ctx context.Context, rel *catalog.Relation, since string, snapshot bool, columns []row.Type) (Changes, error)
-	// MaxTransaction bounds the rows that a transaction changes, in bytes of keys and values; 0: an eighth of the
-	// machine's memory.
+	// MaxTransaction bounds the rows that a transaction changes, in bytes of keys and values. Zero means an eighth of the machine's memory.
 	MaxTransaction limit.Bytes
 	// QueryMemory is what the row executor holds for one statement before it uses Spill: see exec.Options.
 	QueryMemory limit.Bytes
 	Spill       *spill.Space
-	// Memory is what all statements share; nil: there is no such limit.
+	// Memory is the pool that all statements share. Nil means no limit.
 	Memory *limit.Pool
-	// Settings are values of fixed settings, in lower case, that the server was started with.
+	// Settings has the values of fixed settings with which the server was started, by their names in lower case.
 	Settings map[string]string
-	// MaxSessions bounds open sessions; 0: 1000. The last ReservedSessions of them are for superusers.
+	// MaxSessions bounds the open sessions. Zero means 1000. The last ReservedSessions of them are for superusers.
 	MaxSessions int
 	// Meter may be nil.
 	Meter Meter
-	// Audit hears of definitions, grants and settings that were changed, and by whom; nil: nobody does.
+	// Audit is called for each change of a definition, a grant or a setting, with the user who made it. It may be nil.
 	Audit func(kind, user, remote, statement string)
 	// Slow is called for each statement that reaches log_min_duration_statement; it may be nil.
 	Slow func(SlowStatement)
@@ -93,9 +93,9 @@ type Options struct {
 	Features string
 	// Disk lets DROP and TRUNCATE work on a full disk; it may be nil.
 	Disk Disk
-	// Recovered is closed when the log is replayed. Until then no session opens. nil: from the start.
+	// Recovered is closed when the log has been replayed. No session opens before that. If it is nil, sessions open at once.
 	Recovered <-chan struct{}
-	// RecoveryPatience is how long Start waits for the views; 0: until they have recovered.
+	// RecoveryPatience is how long Start waits for the views. Zero means until they have recovered.
 	RecoveryPatience time.Duration
 	// Replication is nil on a node that is alone.
 	Replication Replication
@@ -119,7 +119,7 @@ type Database struct {
 	definitions *schemachange.Database
 	nextPID     atomic.Int32
 	lastTxID    atomic.Int64 // see transactionID
-	everybody   everybody
+	roleCache   roleCache
 	started     time.Time
 	exchange    exchange
 	counters    counters
@@ -155,9 +155,9 @@ func New(o Options) *Database {
 		MergedQuery: schemachange.MergedQuery, Frozen: o.Frozen, AwaitStores: d.awaitStores, HistoryStart: o.HistoryStart})
 	d.statistics.reset(pgcatalog.StatementKey{}, d.started)
 	d.mu.sessions = map[int32]*Session{}
-	d.everybody.store = access.NewStore(o.Log)
+	d.roleCache.store = access.NewStore(o.Log)
 	d.definitions = schemachange.New(schemachange.Options{Log: o.Log, Catalog: o.Catalog, Temporary: o.Temporary, Versions: o.Versions, Sequencer: o.Sequencer,
-		Clock: o.Clock, Circuits: o.Circuits, Publisher: o.Publisher, Access: d.everybody.store, Roles: d.everybody.current, Guard: d.Guard(),
+		Clock: o.Clock, Circuits: o.Circuits, Publisher: o.Publisher, Access: d.roleCache.store, Roles: d.roleCache.current, Guard: d.Guard(),
 		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction, StageIndex: o.StageIndex, Room: d.room})
 	return d
 }

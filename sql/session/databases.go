@@ -13,7 +13,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// defaultDatabase is what programs connect to that want any database at all. It is another name of the first one, unless somebody makes it.
+// defaultDatabase is the name that PostgreSQL tools connect to by default. It is an alias of the first database, unless a database of that
+// name is created.
 const defaultDatabase = "postgres"
 
 // findDatabase finds the database that a client names.
@@ -31,7 +32,7 @@ func (d *Database) findDatabase(name string) (*catalog.Database, error) {
 		WithHint("Connect to %q, and create it with CREATE DATABASE.", catalog.DatabaseName)
 }
 
-// database is the name of the session's database.
+// databaseName returns the name of the session's database.
 func (s *Session) databaseName() string {
 	if d, ok := s.db.o.Catalog.Current().DatabaseByID(s.database); ok {
 		return d.Name
@@ -39,10 +40,11 @@ func (s *Session) databaseName() string {
 	return ""
 }
 
-// leaveWithin is how long sessions get that WITH (FORCE) ends, and those that are ending by themselves.
+// leaveWithin is how long AwaitUnused waits for the sessions that WITH (FORCE) has terminated. Without FORCE it waits a tenth of that.
 const leaveWithin = 5 * time.Second
 
-// AwaitUnused fails while others use a database; with force they are ended. A client that has just closed its connection gets a moment.
+// AwaitUnused fails if other sessions use a database, and terminates them first if force is set. It waits briefly, because a client may just
+// have closed its connection.
 func (s defining) AwaitUnused(ctx context.Context, old *catalog.Database, force bool) error {
 	patience := leaveWithin
 	if !force {

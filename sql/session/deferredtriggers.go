@@ -39,7 +39,7 @@ func (d *deferredTriggers) savepoint(depth int, timing write.Timing) {
 	d.saved[depth] = savedDeferrals{d.events, timing}
 }
 
-// rewindWrites follows a rollback to a moment at which some triggers were deferred.
+// rewindWrites is called after a rollback to a savepoint. deferred has the triggers that were deferred at that savepoint.
 func (s *Session) rewindWrites(deferred []deferredTrigger) {
 	s.deferred.events = deferred
 	if s.writes != nil {

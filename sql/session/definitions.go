@@ -25,7 +25,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// defining is the session as its schemachange.Changer sees it.
+// defining adapts a Session to the interface that schemachange.Changer needs.
 type defining struct{ reading }
 
 func (s defining) Database() delta.RelationID       { return s.database }
@@ -121,9 +121,9 @@ func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos lo
 		held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{At: pos, Views: version.IDs(append(s.db.o.Catalog.Current().PartsOf(r.Relation), r.Relation)...)})
 		cause, interrupted := errors.AsType[*errs.Error](context.Cause(ctx))
 		if err != nil && interrupted && cause.State == codes.AdminShutdown {
-			return nil // the session ends, and its last answer is that it has committed
+			return nil // The session is ending, and its last answer must be that it has committed.
 		}
-		if err != nil && interrupted && cause.State == codes.QueryCanceled { // An error would deny the commit.
+		if err != nil && interrupted && cause.State == codes.QueryCanceled { // An error would suggest that the commit failed.
 			s.warn(codes.Warning, "canceling the wait for %s %q: the transaction has committed", r.Relation.Kind.Word(), r.Relation.Name)
 			return nil
 		}
@@ -137,7 +137,7 @@ func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos lo
 	return nil
 }
 
-// internal is a session of the server's own.
+// internal returns a session for the server's own work, with the privileges of the first role.
 func (d *Database) internal() *Session {
 	s := d.blankSession(catalog.DatabaseID)
 	s.identity.login = access.BootstrapOID
@@ -154,7 +154,7 @@ func (d *Database) MayPublish(role uint32, rel *catalog.Relation, topic string) 
 	if err := d.MayFollow(role, rel); err != nil {
 		return err
 	}
-	return d.Guard().May(d.everybody.current().Name(role), access.Write, topic)
+	return d.Guard().May(d.roleCache.current().Name(role), access.Write, topic)
 }
 
 // RouteTopic checks a topic that a column of a published row names, and creates it if it is missing: see schemachange.Changer.RouteTopic.

@@ -20,10 +20,15 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file runs INSERT, UPDATE and DELETE. Each has a source, which is a query that computes the new rows or finds the rows to change. The
+// source runs without locks. UPDATE and DELETE then lock each row that it has found, and change the row's newest version. If that version
+// differs from the one found, READ COMMITTED checks the condition again, or restarts the statement if it cannot (restart.go). sql/write
+// applies the changes, and checks the constraints.
+
 // compiledWrite holds the compiled expressions of a writing statement.
 type compiledWrite struct {
 	source    plan.Node        // finds the rows
-	defaults  []expr.Evaluator // per column; nil: NULL or given
+	defaults  []expr.Evaluator // by column; nil where the value is given or NULL
 	values    []expr.Evaluator // see compileValues
 	conflict  *onConflict
 	set       []expr.Evaluator
@@ -43,9 +48,10 @@ type compiledWrite struct {
 	checks     []viewCheck
 	// policies are what row security demands of new rows.
 	policies []rowPolicy
-	cursor   string // WHERE CURRENT OF it; "": the source finds the rows
+	cursor   string // the cursor of WHERE CURRENT OF; "" if the source finds the rows
 }
 
+// compiled returns the statement's compiledWrite, and builds it with make at the first call.
 func (p *prepared) compiled(make func() (*compiledWrite, error)) (*compiledWrite, error) {
 	p.once.Lock()
 	defer p.once.Unlock()
@@ -105,7 +111,7 @@ func drain(ctx context.Context, rs batches, fn func(row.Row) error) error {
 }
 
 func (s *Session) compileInsert(st *plan.Insert) (*compiledWrite, error) {
-	c := &compiledWrite{source: bound(st.With, st.Source)}
+	c := &compiledWrite{source: withBindings(st.With, st.Source)}
 	c.values = compileValues(c.source)
 	var err1, err2, err3, err4 error
 	c.defaults, err1 = compileDefaults(st.Defaults)
@@ -135,7 +141,7 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 	if err != nil {
 		return nil, err
 	}
-	if err := s.judge(ctx, w); err != nil {
+	if err := s.concludeWrites(ctx, w); err != nil {
 		return nil, err
 	}
 	return ret.result(p, "INSERT 0 "+strconv.FormatInt(n, 10)), nil
@@ -148,7 +154,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	if err := s.announce(w, st); err != nil {
 		return 0, err
 	}
-	complete := late(st.Table)
+	complete := changesOnWrite(st.Table)
 	plain := conflict == nil && c.returning == nil && len(c.checks)+len(c.policies) == 0 && len(p.calls.Routines) == 0 && !c.callsRoutines
 	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
 	err = s.eachInserted(ctx, p, c, ectx, func(in row.Row, _ txn.Sight) error {
@@ -161,7 +167,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 			return err
 		}
 		if !complete {
-			if err := s.permits(ctx, st.Table, c.policies, ectx, r, false); err != nil {
+			if err := s.checkPolicies(ctx, st.Table, c.policies, ectx, r, false); err != nil {
 				return err
 			}
 		}
@@ -173,11 +179,11 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 			if updated && w.Fires() {
 				policies = c.conflict.policies
 			}
-			if err := s.permits(ctx, st.Table, policies, ectx, r, false); err != nil {
+			if err := s.checkPolicies(ctx, st.Table, policies, ectx, r, false); err != nil {
 				return err
 			}
 		}
-		if err := w.seen(c.checks, r); err != nil {
+		if err := w.checkViewOptions(c.checks, r); err != nil {
 			return err
 		}
 		n++
@@ -192,10 +198,10 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	return n - l.skipped, err
 }
 
-// before runs the source of a statement and calls fn with each row. The source does not see what fn changes, so an INSERT ... SELECT
-// from the same table ends. If the source has no side effects, and is small or has a data-modifying WITH, all rows are read first.
-// Otherwise they are streamed from a pinned snapshot.
-func (s *frame) before(ctx context.Context, p *prepared, c *compiledWrite, args []row.Value, fn func(row.Row, txn.Sight) error) error {
+// eachSourceRow runs the source of a statement, and calls fn with each row. The source sees the state from before the statement, and not what fn
+// changes, so an INSERT ... SELECT from the same table ends. If the source has no side effects, and is small or has a data-modifying WITH,
+// all rows are read first. Otherwise they are streamed from a pinned snapshot.
+func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite, args []row.Value, fn func(row.Row, txn.Sight) error) error {
 	r, err := p.route(ctx, c.source)
 	if err == nil {
 		r, err = s.reads.Plan(ctx, r, args)
@@ -296,8 +302,8 @@ func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args [
 		if s.tx.Count() > w.changesAtRow && s.tx.Touched(st.Table.ID, key, w.changesAtRow) { // by a function in SET
 			return nil, write.ErrTriggeredChange
 		}
-		if !late(st.Table) {
-			if err := s.permits(ctx, st.Table, c.policies, w.ectx, next, false); err != nil {
+		if !changesOnWrite(st.Table) {
+			if err := s.checkPolicies(ctx, st.Table, c.policies, w.ectx, next, false); err != nil {
 				return nil, err
 			}
 		}
@@ -305,12 +311,12 @@ func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args [
 		if err := w.Update(ctx, key, now, next); err != nil || w.Skipped > skipped {
 			return nil, err
 		}
-		if late(st.Table) {
-			if err := s.permits(ctx, st.Table, c.policies, w.ectx, next, false); err != nil {
+		if changesOnWrite(st.Table) {
+			if err := s.checkPolicies(ctx, st.Table, c.policies, w.ectx, next, false); err != nil {
 				return nil, err
 			}
 		}
-		return next, w.seen(c.checks, next)
+		return next, w.checkViewOptions(c.checks, next)
 	})
 }
 
@@ -362,21 +368,21 @@ func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table
 			if err := s.announce(w, p.plan); err != nil {
 				return err
 			}
-			n, err = s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.found(ctx, p, w, c, args, each) })
+			n, err = s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.eachLockedRow(ctx, p, w, c, args, each) })
 			return err
 		})
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := s.judge(ctx, w); err != nil {
+	if err := s.concludeWrites(ctx, w); err != nil {
 		return nil, err
 	}
 	return ret.result(p, p.plan.Tag()+" "+strconv.FormatInt(n-w.Skipped, 10)), nil
 }
 
-// bound puts WITH in front of a statement's source.
-func bound(with []*plan.Binding, source plan.Node) plan.Node {
+// withBindings wraps the source of a statement in the statement's WITH clause.
+func withBindings(with []*plan.Binding, source plan.Node) plan.Node {
 	if len(with) == 0 {
 		return source
 	}
@@ -426,7 +432,7 @@ func computed(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
 
 // compileFound compiles what UPDATE and DELETE share.
 func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, returning []expr.Expr) error {
-	c.source = bound(with, source)
+	c.source = withBindings(with, source)
 	var conds []expr.Expr
 	n := source
 	for {
@@ -458,9 +464,9 @@ func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, ret
 	return c.subqueries.prepare(with)
 }
 
-// found locks each row that the source yields, once, and calls fn with its newest version. A row that changed since the
-// source saw it is checked again (READ COMMITTED) or ends the transaction (40001).
-func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value,
+// eachLockedRow locks each row that the source yields, once, and calls fn with its newest version. If a row has changed since the source read it,
+// READ COMMITTED checks it again, and the other isolation levels fail with 40001.
+func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value,
 	fn func(key []byte, now, source row.Row) error) (n int64, err error) {
 	before, done, nestedWrites := s.tx.Count(), map[string]bool{}, s.routines.writes
 	change := func(r row.Row, sight txn.Sight) error {
@@ -484,13 +490,13 @@ func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWr
 			return s.tx.AwaitSeen(ctx)
 		}
 		if now.Changed && now.Own && s.tx.Touched(w.Relation.ID, now.Key, before) {
-			return nil // it has moved to where the statement has found it already
+			return nil // Its key has changed to that of a row which this statement has changed already.
 		}
 		n++
 		return fn(now.Key, now.Row, r)
 	}
 	if c.cursor == "" {
-		err = s.before(ctx, p, c, args, change)
+		err = s.eachSourceRow(ctx, p, c, args, change)
 		return n, err
 	}
 	found, err := s.current(ctx, p.cursorName(c.cursor, args), w.Relation)
@@ -500,7 +506,8 @@ func (s *frame) found(ctx context.Context, p *prepared, w *writer, c *compiledWr
 	return n, err
 }
 
-// maxDone bounds the keys that found remembers in order to skip repeated rows. Beyond it, found asks the transaction whether it has changed the row.
+// maxDone bounds the keys that eachLockedRow remembers in order to skip repeated rows. Beyond that, it asks the transaction whether it has
+// changed the row.
 const maxDone = 100_000
 
 // relock locks a row that the source has found, and returns its newest version. Row is nil if the row was deleted, does not match

@@ -22,9 +22,10 @@
 //
 // # Sequences move without the catalog
 //
-// A sequence is a relation; its values come from a counter in memory (counter.go). Before the first value of a block is used, a record of
-// __catalog says that the block is in use. It is not a new version of a definition, so plans stay valid. RESTART names another counter: a
-// rollback finds the old one where it was. With --table-log-retention, compaction keeps only the newest old record of each counter.
+// A sequence is a relation, but its values come from a counter in memory (counter.go). Values are reserved in blocks: before the first value
+// of a block is used, a record in __catalog says that the block is in use. That record is not a new version of a definition, so plans stay
+// valid. RESTART gives the sequence a new counter, so a rollback finds the old counter unchanged. With --table-log-retention, compaction
+// keeps only the newest old record of each counter.
 //
 // # A write by primary key reads its row once
 //
@@ -39,8 +40,8 @@
 //
 // # One function opens sessions
 //
-// newSession (open.go) logs a role in and applies its defaults for every protocol; a route that needs no session asks it for a sql.Caller.
-// SET, set_config, startup parameters and role defaults pass the same check before they change who a session is. TestPrivileges in
-// server/node/tests/access takes routes, MCP tools, Kafka requests and functions from their registries, fails on one without a rule, and
+// newSession (open.go) logs a role in and applies its defaults for every protocol. An HTTP route that needs no session gets a sql.Caller from
+// it. SET, set_config, startup parameters and role defaults pass the same check before they change a session's role. TestPrivileges in
+// server/node/tests/access takes routes, MCP tools, Kafka requests and functions from their registries, fails for any that has no rule, and
 // calls each as a role without privileges.
 package session

@@ -19,14 +19,14 @@ import (
 // environment is the session as functions (expr.Env) and the system catalogs (pgcatalog.Session) see it.
 type environment struct {
 	s *Session
-	// held is the version that the running statement reads; nil: the newest rows of tables.
+	// held is the version that the running statement reads. It is nil if the statement reads the newest rows of tables.
 	held route.Version
 	// nested is set in the query of a function.
 	nested bool
-	// moment is what stable functions read, or nil. commits says that a procedure may end the transaction.
+	// moment is the fixed state that stable functions read, or nil. commits says that a procedure may end the transaction.
 	moment  *route.Moment
 	commits bool
-	// noShards is why the shards have not answered an earlier question of the same scan.
+	// noShards is the error with which the shards failed to answer earlier in the same scan. They are not asked again.
 	noShards error
 }
 
@@ -109,7 +109,7 @@ func (e *environment) Filling() (relation, index delta.RelationID, rows, done in
 	return 0, 0, 0, 0, false
 }
 
-// Stats are a relation's rows and bytes, about.
+// Stats returns the approximate number of rows and bytes of a relation.
 func (e *environment) Stats(id delta.RelationID) (rows, bytes int64) {
 	rel, ok := e.s.snapshot().ByID(id)
 	if !ok {

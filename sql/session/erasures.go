@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ReconcileErasures makes the catalog and the log's list of erasures agree. The list has more after a restore to an earlier moment: those
-// keys are erased again. It has fewer after a crash right behind an erasure's commit.
+// ReconcileErasures makes the catalog and the log's list of erasures agree. After a restore to an earlier time the list has erasures that the
+// catalog lacks, and those keys are erased again. After a crash right after an erasure's commit, the list lacks that erasure.
 func (d *Database) ReconcileErasures(ctx context.Context) error {
 	unlisted, missing := map[log.Erased]bool{}, map[*catalog.Relation][]*catalog.Erasure{}
 	for _, e := range slices.Concat(d.o.Catalog.Erasures(), d.o.Catalog.SkippedErasures()) {

@@ -20,6 +20,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file runs one prepared statement. Execute registers it for cancellation, checks that this node may answer it, and plans it again if
+// the catalog has changed. A frame, which has the state of one running statement, then dispatches on the kind of plan. A statement that
+// returns rows ends only when its result is read to the end or closed.
+
 // Execute runs a prepared statement: see sql.Session.
 func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value) (sql.Result, error) {
 	pr, ok := p.(*prepared)
@@ -41,7 +45,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 		r, err = s.runReplanning(ctx, run, args)
 	}
 	if err != nil {
-		err = s.reason(ctx, err)
+		err = s.clientError(ctx, err)
 		done()
 		s.measure(pr, role, began, nil, err)
 		s.fail()
@@ -67,7 +71,8 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	return r, nil
 }
 
-// runReplanning runs a statement again when a definition has overtaken its plan before it changed anything.
+// runReplanning runs a statement. It plans and runs it again if a concurrent change of the catalog has invalidated its plan before the
+// statement has changed anything.
 func (s *Session) runReplanning(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
 	for {
 		catalog, changes := s.db.o.Catalog.Current(), s.changeCount()
@@ -146,7 +151,7 @@ func (s *Session) replan(ctx context.Context, p *prepared) (*prepared, error) {
 	return fresh, err
 }
 
-// watched gives a statement's rows under the statement's own context, so that Cancel and statement_timeout reach it.
+// watched reads a statement's rows under the statement's own context, so that Cancel and statement_timeout reach the query.
 type watched struct {
 	rows batches
 	s    *Session
@@ -158,7 +163,7 @@ func (w *watched) Next(context.Context) ([]row.Row, error) {
 		return nil, errs.New(errs.Internal, "a COPY has no rows to read")
 	}
 	b, err := w.rows.Next(w.ctx)
-	return b, w.s.reason(w.ctx, err)
+	return b, w.s.clientError(w.ctx, err)
 }
 
 func (w *watched) Close() error {
@@ -168,12 +173,13 @@ func (w *watched) Close() error {
 	return w.rows.Close()
 }
 
-// reason converts a statement's error into the one for the client. If the context has ended, it returns the cause, such as a timeout.
-func (s *Session) reason(ctx context.Context, err error) error {
+// clientError converts a statement's error into the error that the client gets. If the context has ended, it returns the cause, such as a timeout.
+func (s *Session) clientError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	if e, ok := errors.AsType[*errs.Error](err); ok && s.db.o.Standby && errors.Is(err, log.ErrNotLeader) { // of a feature's function
+	// The error comes from a feature's function.
+	if e, ok := errors.AsType[*errs.Error](err); ok && s.db.o.Standby && errors.Is(err, log.ErrNotLeader) {
 		return s.db.needsLeader(codes.ReadOnlySQLTransaction, e.Message)
 	}
 	if changed := leaderChanged(err); changed != nil {

@@ -17,11 +17,11 @@ type frame struct {
 	reads route.Frame
 	// nested is set for the query of a function.
 	nested bool
-	// modifies is set once a data-modifying WITH of the statement has run. changesBefore is how many changes the transaction
-	// had until then: constraints are checked for all parts together.
+	// modifies is set once a data-modifying WITH of the statement has run. changesBefore is the number of changes that the transaction had
+	// before that, so that constraints can be checked for all parts of the statement together.
 	modifies      bool
 	changesBefore int
-	// restarts is set while attempts runs the statement.
+	// restarts is set while attempts runs the statement, so that a part of the statement does not restart by itself.
 	restarts bool
 	// firing runs the statement's triggers, and is nil if the catalog has no routines. moment is what its stable functions read, or nil.
 	firing *firing

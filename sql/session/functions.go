@@ -23,7 +23,7 @@ func (s *Session) statementContext() context.Context {
 	return s.running.ctx
 }
 
-// call answers the functions that are about sessions; ok is false for others.
+// call implements the built-in functions that need the session, by name. ok is false for any other function.
 func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool, err error) {
 	switch function {
 	case "pg_trigger_depth":
@@ -98,7 +98,8 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 	return row.Null, false, nil
 }
 
-// maySignal fails for who has no power over another session's role. what, whose and done are PostgreSQL's words for it.
+// maySignal fails unless the session's role may cancel or terminate the session pid. what, whose and done complete PostgreSQL's error
+// messages.
 func (s *Session) maySignal(pid int64, what, whose, done string) error {
 	other := s.backend(pid)
 	if s.who().Super || other == nil {
@@ -120,8 +121,8 @@ func (s *Session) backend(pid int64) *Session {
 	return s.db.mu.sessions[int32(pid)]
 }
 
-// terminate is pg_terminate_backend: the session ends, with its transaction and locks. With a time in milliseconds it waits so long for
-// that.
+// terminate implements pg_terminate_backend, which ends a session with its transaction and locks. The optional second argument is how many
+// milliseconds to wait for that.
 func (s *Session) terminate(args []row.Value) (row.Value, error) {
 	reason := errs.SQL(codes.AdminShutdown, "terminating connection due to administrator command")
 	pid := args[0].Int()
@@ -145,7 +146,7 @@ func (s *Session) terminate(args []row.Value) (row.Value, error) {
 	return row.NewBool(false), nil
 }
 
-// signal ends another session's running statement with err; false, with a warning, when there is no such session.
+// signal ends the running statement of the session pid with err. If there is no such session, it warns and returns false.
 func (s *Session) signal(pid int64, err error) row.Value {
 	other := s.backend(pid)
 	if other == nil {

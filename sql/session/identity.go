@@ -16,8 +16,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// everybody are the roles of the log, made anew when its properties change.
-type everybody struct {
+// roleCache caches the committed roles. They are stored in the log's properties, and are built again when those change.
+type roleCache struct {
 	store  *access.Store
 	newest atomic.Pointer[rolesOf]
 }
@@ -25,7 +25,7 @@ type everybody struct {
 type rolesOf struct {
 	snapshot *access.Snapshot
 	roles    *auth.Roles
-	// digest changes with what decides the privileges of any role, but not with a password, a token or a login.
+	// digest changes whenever the privileges of any role may change. A password, a token or the right to log in does not affect it.
 	digest func() [sha256.Size]byte
 }
 
@@ -37,9 +37,9 @@ func digestOf(roles *auth.Roles) [sha256.Size]byte {
 	return sha256.Sum256(text)
 }
 
-func (e *everybody) current() *auth.Roles { return e.load().roles }
+func (e *roleCache) current() *auth.Roles { return e.load().roles }
 
-func (e *everybody) load() *rolesOf {
+func (e *roleCache) load() *rolesOf {
 	now := e.store.Current()
 	if have := e.newest.Load(); have != nil && have.snapshot == now {
 		return have
@@ -50,33 +50,33 @@ func (e *everybody) load() *rolesOf {
 	return loaded
 }
 
-// Guard answers what a role may do where there is no statement.
+// Guard returns the privilege checker for requests that are not SQL statements, such as those of Kafka clients.
 func (d *Database) Guard() *auth.Guard {
-	return &auth.Guard{Roles: d.everybody.current, Catalog: d.o.Catalog.Current, Topics: d.o.Log}
+	return &auth.Guard{Roles: d.roleCache.current, Catalog: d.o.Catalog.Current, Topics: d.o.Log}
 }
 
-// identity is who a session acts as, found out once for as long as nothing changes that it depends on.
+// identity caches the roles as which a session acts. Session.identify computes it again when the roles, the catalog or the settings change.
 type identity struct {
-	login uint32 // the role that came in
-	// assumed has the roles that the session has been allowed to become, by the names that they had then. The settings role and session_authorization
-	// mean these and no others, so neither a rename nor a new role of an old name changes who the session is.
+	login uint32 // the role that authenticated
+	// assumed has the roles that the session has been allowed to become, by the names that they had at that time. The settings role and
+	// session_authorization are resolved through this map, so neither a rename nor a new role with an old name changes the session's role.
 	assumed map[string]uint32
 
 	roles    *auth.Roles
 	catalog  *catalog.Snapshot
 	settings int
-	// session is what SET SESSION AUTHORIZATION has made of the login, now what SET ROLE has made of that.
+	// session is session_user, which SET SESSION AUTHORIZATION changes. now is current_user, which SET ROLE changes.
 	session, now *auth.Who
-	// path is search_path without quotes and with $user replaced; pathText tells two of them apart.
+	// path is search_path without quotes and with $user replaced. pathText is the same as one string, for comparisons and cache keys.
 	path     []string
 	pathText string
 	// strict is row_security = off.
 	strict bool
 }
 
-// logIn makes a role the session user; "" is the first role.
+// logIn makes a role the session user. An empty name means the first role.
 func (s *Session) logIn(name string) (*access.Role, error) {
-	roles := s.db.everybody.current()
+	roles := s.db.roleCache.current()
 	role := roles.ByName(name)
 	if name == "" {
 		role = roles.ByOID(access.BootstrapOID)
@@ -92,8 +92,8 @@ func (s *Session) logIn(name string) (*access.Role, error) {
 	return role, nil
 }
 
-// crowdedBy fails when a role has as many sessions as it may. The caller holds the database's mutex.
-func (d *Database) crowdedBy(role *access.Role) error {
+// checkConnectionLimit fails if a role has reached its connection limit. The caller holds d.mu.
+func (d *Database) checkConnectionLimit(role *access.Role) error {
 	if role.ConnectionLimit < 0 || role.Superuser {
 		return nil
 	}
@@ -109,15 +109,15 @@ func (d *Database) crowdedBy(role *access.Role) error {
 	return nil
 }
 
-// roles are those that the session's next statement sees.
+// roles returns the roles that the session's next statement sees, with the transaction's own changes.
 func (s *Session) roles() *auth.Roles {
 	if changed := s.changer.Roles(); changed != nil {
 		return changed
 	}
-	return s.db.everybody.current()
+	return s.db.roleCache.current()
 }
 
-// who is the role in whose name the next statement runs.
+// who returns the role as which the next statement runs.
 func (s *Session) who() *auth.Who { return s.identify().now }
 
 func (s *Session) identify() *identity {
@@ -156,7 +156,7 @@ func (id *identity) planner() *auth.Who {
 	return id.now
 }
 
-// namesRole reports whether a setting says who the session is.
+// namesRole reports whether a setting changes the session's role.
 func namesRole(setting string) bool {
 	key := settings.Key(setting)
 	return key == "role" || key == "session_authorization"

@@ -11,19 +11,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// maxInlinedSets bounds the bodies in one query, and so ends a recursion.
+// maxInlinedSets bounds the function bodies that are inlined into one query, and so ends the inlining of a recursive function.
 const maxInlinedSets = 32
 
 // setInliner puts the bodies of set-returning SQL functions in the place of their calls in FROM, so that a query's conditions reach the
 // indexes of their tables. It works on the bound plan, and only for a session's own run of it: stored definitions and live queries keep the calls.
 type setInliner struct {
-	// o has bound the query. A body is bound by the same role and search path, as it would be in a call.
+	// o has the options with which the query was bound. A body is bound with the same role and search path, as it would be in a call.
 	o bind.Options
 	// tried counts the bodies that were bound, and inlined those that have replaced a call.
 	tried, inlined int
 }
 
-// inlineSets returns a query with the bodies of its functions, or nil if it has none that fits.
+// inlineSets returns a query in which calls of set-returning functions are replaced by their bodies, or nil if no call can be inlined.
 func inlineSets(st plan.Statement, o bind.Options) plan.Statement {
 	if explain, ok := st.(*plan.Explain); ok {
 		inlined := *explain

@@ -23,17 +23,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Live is a query whose result follows from each row of one relation by itself, so that a change of a row is a change of the result.
-// It may be used by one goroutine at a time.
+// Live is a query to which a client subscribes, and which only filters and projects the rows of one relation. Each changed row can then be
+// turned into a change of the result by itself, without state. Other queries need a Standing (standing.go). A Live may be used by one
+// goroutine at a time.
 type Live struct {
 	relation *catalog.Relation
 	columns  []sql.Column
 	ctx      *expr.Ctx
-	steps    []liveStep // from the relation's rows on
-	// ofEvent replaces steps for a follower whose query needs the row executor. computedView is parametric.Following.View.
+	steps    []liveStep // applied in order to a row of the relation
+	// ofEvent replaces steps for a follower of events whose query needs the row executor (livefollower.go). computedView is
+	// parametric.Following.View.
 	ofEvent      *route.Route
 	computedView *catalog.Relation
-	// named are the relations whose definitions it depends on, found along path.
+	// named are the relations whose definitions the query depends on. Their names were resolved with the search path in path.
 	named []*catalog.Relation
 	path  []string
 	key   []int
@@ -54,10 +56,10 @@ type liveStep struct {
 	copies []int
 }
 
-// Relation is the one that the query reads.
+// Relation returns the relation that the query reads.
 func (l *Live) Relation() *catalog.Relation { return l.relation }
 
-// Columns are the result's.
+// Columns returns the columns of the result.
 func (l *Live) Columns() []sql.Column { return l.columns }
 
 // Named returns the relation, the plain views through which the query reads it, and the search path along which their names were found.
@@ -66,10 +68,10 @@ func (l *Live) Named() (relations []*catalog.Relation, path []string) { return l
 // Key returns the result's columns that show the relation's key; nil when some part of the key is not shown.
 func (l *Live) Key() []int { return l.key }
 
-// EventKey returns the only key of a keyed stream whose events can be in the result; NULL: there may be several.
+// EventKey returns the only key of a keyed stream whose events can be in the result, or NULL if there may be several keys.
 func (l *Live) EventKey() row.Value { return l.eventKey }
 
-// Row gives what the query makes of a row; ok is false when the row is not in its result.
+// Row computes the result's row for a row of the relation. ok is false if the query filters the row out.
 func (l *Live) Row(r row.Row) (_ row.Row, ok bool, err error) {
 	for i := range l.steps {
 		if s := &l.steps[i]; s.cond != nil {
@@ -116,8 +118,9 @@ func (d *Database) Live(ctx context.Context, user, text string) (*Live, error) {
 	return d.LiveWith(ctx, StandingRequest{User: user, Text: text})
 }
 
-// LiveWith is Live for a request that may have claims and parameters; Params is nil without parameters. They count only for the events of a
-// keyed stream, whose subscribers must be able to begin at any position. Other such queries are cheaper in a shared circuit.
+// LiveWith is Live for a request that may have claims and parameters. r.Params is nil if there are no parameters. A query with parameters is
+// accepted only over the events of a keyed stream, whose subscribers must be able to begin at any position. Other such queries get
+// ErrNeedsState, because they are cheaper in a shared circuit.
 func (d *Database) LiveWith(ctx context.Context, r StandingRequest) (*Live, error) {
 	if r.Params != nil {
 		return d.live(ctx, r, d.openUnlisted)
@@ -125,10 +128,10 @@ func (d *Database) LiveWith(ctx context.Context, r StandingRequest) (*Live, erro
 	return d.live(ctx, r, func(o sql.Options) (sql.Session, error) { return d.Open(ctx, o) })
 }
 
-func (d *Database) openUnlisted(o sql.Options) (sql.Session, error) { return d.unlisted(o) }
+func (d *Database) openUnlisted(o sql.Options) (sql.Session, error) { return d.newUnlistedSession(o) }
 
 func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Options) (sql.Session, error)) (_ *Live, err error) {
-	roles, snap := d.everybody.current(), d.o.Catalog.Current()
+	roles, snap := d.roleCache.current(), d.o.Catalog.Current()
 	opened, err := open(r.sessionOptions())
 	if err != nil {
 		return nil, err
@@ -146,7 +149,7 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	if r.Follows {
 		ctx, done := s.watch(ctx, r.Text)
 		defer done()
-		return l, s.reason(ctx, errs.Guard(func() error { return l.planFollower(ctx, s, p) }))
+		return l, s.clientError(ctx, errs.Guard(func() error { return l.planFollower(ctx, s, p) }))
 	}
 	query, binding, fingerprint, err := s.bindLive(ctx, p, r)
 	if err != nil {
@@ -176,7 +179,8 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 }
 
 // bindLive returns the plan of a query, with the subscriber's arguments as constants. binding describes the arguments and the policies, and
-// is "" if the query has neither. It is part of the mark of tokens, and so must stay the same across releases. fingerprint completes it.
+// is "" if the query has neither. Resume tokens are tied to it through Owner, so it must stay the same across releases. fingerprint is a
+// digest of the plan, which completes binding in the Meaning.
 func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) (query plan.Node, binding string, fingerprint [sha256.Size]byte, err error) {
 	query = p.plan.Input()
 	var params []row.Value
@@ -205,7 +209,7 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 		}
 		return err
 	})
-	return query, binding, fingerprint, s.reason(ctx, err)
+	return query, binding, fingerprint, s.clientError(ctx, err)
 }
 
 // prepareLive prepares a text that must be one query.
@@ -237,7 +241,8 @@ func (l *Live) dependsOnRole(query plan.Node) bool {
 		slices.ContainsFunc(l.named, func(r *catalog.Relation) bool { return r.Schema != "public" && slices.Contains(l.path, r.Schema) })
 }
 
-// compile adds the steps from the query's end to its relation. withPolicies says that the Meaning covers policies.
+// compile appends the steps of a plan from its top down to its scan, so the caller must reverse them. It fails with ErrNeedsState for any
+// other node than a filter, a projection or a sort. withPolicies allows row security, and says that the Meaning covers the policies.
 func (l *Live) compile(n plan.Node, withPolicies bool) error {
 	var conds []expr.Expr // those on the rows of n
 	for {
@@ -258,7 +263,7 @@ func (l *Live) compile(n plan.Node, withPolicies bool) error {
 		case *plan.Sort:
 			n = at.Input
 		case *plan.Filter:
-			if err := lasting(at.Cond); err != nil {
+			if err := checkRowOnly(at.Cond); err != nil {
 				return err
 			}
 			cond, err := expr.CompilePredicate(at.Cond)
@@ -267,7 +272,7 @@ func (l *Live) compile(n plan.Node, withPolicies bool) error {
 			}
 			l.steps, n, conds = append(l.steps, liveStep{cond: cond}), at.Input, append(conds, expr.Conjuncts(at.Cond)...)
 		case *plan.Project:
-			if err := lasting(at.Exprs...); err != nil {
+			if err := checkRowOnly(at.Exprs...); err != nil {
 				return err
 			}
 			exprs, err := expr.CompileAll(at.Exprs)
@@ -311,13 +316,14 @@ func (l *Live) shownKey() []int {
 // ErrNeedsState refuses a query whose rows do not each follow from one stored row. Database.Standing plans such a query.
 var ErrNeedsState = errs.SQL(codes.FeatureNotSupported, "the query cannot be followed row by row")
 
-// settled are functions that are stable for PostgreSQL, as they depend on settings, and whose answer lasts as long as the live query does.
+// settled lists functions that PostgreSQL marks stable because they depend on settings. Their results do not change during a live query.
 var settled = map[string]bool{"date_trunc": true, "date_part": true, "extract": true, "to_char": true, "to_timestamp": true, "to_date": true, "timezone": true,
 	"concat": true, "concat_ws": true, "format": true, "array_to_string": true, "to_json": true, "to_jsonb": true, "row_to_json": true, "json_build_object": true,
 	"jsonb_build_object": true, "json_build_array": true, "jsonb_build_array": true, "current_user": true, "session_user": true}
 
-// lasting fails when an expression's value is not the row's alone: it could change without the row, and nobody would be told.
-func lasting(list ...expr.Expr) (err error) {
+// checkRowOnly fails with ErrNeedsState if an expression depends on more than its row. Its value could then change while the row does not, and no
+// subscriber would be told.
+func checkRowOnly(list ...expr.Expr) (err error) {
 	for _, e := range list {
 		expr.Walk(e, func(e expr.Expr) bool {
 			switch e := e.(type) {

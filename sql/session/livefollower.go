@@ -22,10 +22,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A follower of events holds no rows, so nothing has to be taken back when a table changes. Its query may therefore read tables and call any
-// function without a circuit: it runs once for each event, in the version from which the event is read.
+// A follower of events is a subscriber that gets the result of a query for each new event of a stream, and keeps no rows. Nothing has to be
+// retracted when a table changes. Its query may therefore read tables and call any function without a circuit: it runs once for each event,
+// in the version from which the event is read.
 
-// longestEvent bounds the query of one event, which holds a version.
+// longestEvent is the timeout of the query for one event, which keeps a version open while it runs.
 const longestEvent = 30 * time.Second
 
 // planFollower completes a Live for a follower of events.
@@ -64,7 +65,8 @@ func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingReque
 	return parametric.Follow(q.With(arguments).Plan, func(view *catalog.Relation) plan.Node { return s.lastingDefinition(p.catalog, view) })
 }
 
-// lastingDefinition implements parametric.Definitions.
+// lastingDefinition implements parametric.Definitions. It returns the query of a materialized view if running it for each event in this
+// session gives exactly the view's rows, and otherwise nil.
 func (s *Session) lastingDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
 	if !view.AppendOnly || view.Temporal || view.KeepsRows || view.Final || view.Expires() || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.Location()) {
 		return nil
@@ -106,7 +108,7 @@ func (l *Live) prepareOfEvent(ctx context.Context, s *Session, snap *catalog.Sna
 	if err := reads.add(query, snap); err != nil {
 		return err
 	}
-	meaning := fmt.Appendf(nil, "%x", s.db.everybody.load().digest()) // A function must not see new roles together with earlier rows.
+	meaning := fmt.Appendf(nil, "%x", s.db.roleCache.load().digest()) // A function must not see new roles together with earlier rows.
 	for _, rel := range reads.Relations {
 		meaning = fmt.Appendln(meaning, rel.ID, snap.Version(rel.ID))
 	}
@@ -122,7 +124,7 @@ func (l *Live) ReadsState() bool { return l.ofEvent != nil }
 // RowsOf passes the result's rows for one row of the relation to yield.
 type RowsOf = func(r row.Row, yield func(row.Row) error) error
 
-// Evaluate lends read a function that computes rows in a version.
+// Evaluate calls read with a function that computes the result's rows in the version held. That function is valid only during the call.
 func (l *Live) Evaluate(ctx context.Context, held route.Version, read func(RowsOf) error) error {
 	e := &evaluation{Live: l, held: held}
 	err := read(func(r row.Row, yield func(row.Row) error) error { return l.concealed(e.rowsOf(ctx, r, yield)) })
@@ -160,7 +162,7 @@ const maxEventRows = 32 * limit.MiB
 func (e *evaluation) run(ctx context.Context, event row.Row) (all []row.Row, err error) {
 	request := &e.grant.request
 	if e.session == nil {
-		if e.session, err = e.grant.db.unlisted(request.sessionOptions()); err != nil {
+		if e.session, err = e.grant.db.newUnlistedSession(request.sessionOptions()); err != nil {
 			return nil, err
 		}
 		e.session.reader.Fix(e.held)
@@ -179,7 +181,7 @@ func (e *evaluation) run(ctx context.Context, event row.Row) (all []row.Row, err
 			return nil
 		})
 	})
-	return all, s.reason(ctx, err)
+	return all, s.clientError(ctx, err)
 }
 
 // concealed replaces an error that may quote the input of a materialized view, unless the user may read that input.

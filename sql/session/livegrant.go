@@ -14,7 +14,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// liveGrant is a user's permission to follow a query.
+// liveGrant remembers how the query of a Live was authorized, so that Check can repeat the check when roles or definitions change.
 type liveGrant struct {
 	db      *Database
 	request StandingRequest
@@ -49,18 +49,18 @@ func (d *Database) readsAll(role uint32) version.ReadsAll {
 	return func(rel *catalog.Relation) bool {
 		snap := d.o.Catalog.Current().In(auth.DatabaseOf(rel))
 		database, _ := snap.DatabaseByID(auth.DatabaseOf(rel))
-		who := d.everybody.current().Who(role, database)
+		who := d.roleCache.current().Who(role, database)
 		return who != nil && who.ReadsAll(snap)(rel)
 	}
 }
 
-// Check fails when the user could not subscribe to the query now, and with NotFound when it would get another Meaning. It
-// plans the query again after each change of the roles or the catalog, so a subscription has no privilege rule of its own. It is safe for concurrent use.
+// Check fails if the user could not subscribe to the query now, and with NotFound if the query would get another Meaning. It plans the query
+// again after each change of the roles or the catalog, so subscriptions need no privilege rules of their own. It is safe for concurrent use.
 func (l *Live) Check(ctx context.Context) error {
 	g := &l.grant
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	roles, snap := g.db.everybody.current(), g.db.o.Catalog.Current()
+	roles, snap := g.db.roleCache.current(), g.db.o.Catalog.Current()
 	if roles == g.mu.roles && snap == g.mu.catalog {
 		return nil
 	}

@@ -30,8 +30,8 @@ type Circuits interface {
 	Follows() bool
 	// Status tells what each view is doing.
 	Status() []version.Status
-	// Backfill computes a view of the catalog snap before its definition is committed, with what it can reuse of the view old. release is
-	// called after the commit, and after an error too.
+	// Backfill computes a view of the catalog snap before its definition is committed, and reuses state of the view old where it can. The
+	// caller calls release after the commit, and also after an error.
 	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
 }
 
@@ -85,11 +85,11 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 				return err
 			})
 		}
-		// The backfill does not see the transaction's own rows, which may mend what the query fails on.
+		// The backfill does not see the transaction's own rows, which may correct the rows that the query fails on.
 		if watched.Err() == nil && slices.ContainsFunc(rel.DependsOn, s.tx.Changed) {
 			err = nil
 		}
-		err = s.reason(watched, err)
+		err = s.clientError(watched, err)
 		done()
 		if err != nil {
 			return started, err
@@ -103,7 +103,7 @@ func (s *Session) stageIndexes(ctx context.Context, defined []*catalog.Record) (
 	watched, done := s.watch(ctx, s.activity().Query)
 	defer done()
 	indexes, err := s.changer.StageIndexes(watched, defined)
-	return indexes, s.reason(watched, err)
+	return indexes, s.clientError(watched, err)
 }
 
 // onlyGrantsOrComments reports whether an uncommitted record changes the privileges or the comment of a relation, and nothing else. Its
@@ -122,7 +122,7 @@ func (s *Session) onlyGrantsOrComments(r *catalog.Record) bool {
 func (e *environment) LiveViews() (list []version.Status) {
 	o := &e.s.db.o
 	list = o.Circuits.Status()
-	// A view that is idle lacks only what the column store lacks.
+	// A view lags at least as far as the newest version does, even if it has no work of its own.
 	waiting := time.Duration(0)
 	if newest, ok := o.Versions.Newest(); ok {
 		if at := newest.Value.At; at.Less(o.Log.End()) {
@@ -173,7 +173,7 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 	if rel.Kind != catalog.MaterializedView {
 		return row.Null, errs.SQL(codes.WrongObjectType, "%q is not a materialized view", rel.Name)
 	}
-	// Planning checks the rights to read the view.
+	// Planning checks the privileges to read the view.
 	if _, _, err := s.prepareNested("TABLE "+sql.Quote(rel.Schema)+"."+sql.Quote(rel.Name), nil); err != nil {
 		return row.Null, err
 	}

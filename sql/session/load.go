@@ -23,7 +23,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// truncate is TRUNCATE. It only hides the committed rows: the commit deletes them.
+// truncate implements TRUNCATE. It only hides the committed rows, and the commit deletes them (deleteTruncated).
 func (s *Session) truncate(ctx context.Context, st *plan.Truncate) error {
 	var locks []txn.TableLock
 	for _, rel := range st.Tables {
@@ -59,14 +59,14 @@ func (s *Session) truncate(ctx context.Context, st *plan.Truncate) error {
 	return s.changer.RestartSequences(ctx, st)
 }
 
-// deleteTruncated comes before a commit. It takes its time, so the client may still cancel it.
+// deleteTruncated deletes the rows of truncated tables before a commit. That can take long, so the client may cancel it.
 func (s *Session) deleteTruncated(ctx context.Context) error {
 	if !s.tx.Truncates() {
 		return nil
 	}
 	ctx, done := s.watch(ctx, "COMMIT")
 	defer done()
-	return s.reason(ctx, s.written().DeleteTruncated(ctx))
+	return s.clientError(ctx, s.written().DeleteTruncated(ctx))
 }
 
 func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row.Value) (*result, error) {
@@ -106,7 +106,7 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 	r.copy = &sql.Copy{In: true, Format: format, Columns: columns, Bytes: &c.bytes,
 		Write: func(ctx context.Context, rows []row.Row) error {
 			if err := statement.Err(); err != nil {
-				return s.reason(statement, err)
+				return s.clientError(statement, err)
 			}
 			if err := bind.RefuseSerialized(st.Table); err != nil && len(rows) > 0 {
 				return err
@@ -158,7 +158,7 @@ func (s *frame) copyIntoTable(st *plan.Copy, defaults []expr.Evaluator, ectx *ex
 			}
 			return l.atLine(l.flush(ctx), header)
 		},
-		end: func(ctx context.Context) (int64, error) { return w.Skipped, s.judge(ctx, w) },
+		end: func(ctx context.Context) (int64, error) { return w.Skipped, s.concludeWrites(ctx, w) },
 	}, nil
 }
 
@@ -210,7 +210,7 @@ type loader struct {
 	w        *writer
 	columns  []int
 	defaults []expr.Evaluator
-	rows     []row.Row // those behind its length are used again
+	rows     []row.Row // a buffer whose rows beyond its length are reused
 	bytes    int64
 	inserted int
 	// skipped counts the rows that triggers have left out.
@@ -308,7 +308,7 @@ type Disk interface {
 	Room() limit.Bytes
 	// RefusesAppends reports whether this disk is full, or those of too many other members are.
 	RefusesAppends() bool
-	// Release comes before a commit that frees space. It finds the little space that this takes, also when nothing is free.
+	// Release is called before a commit that frees space. It makes available the little space that such a commit needs, even on a full disk.
 	Release()
 	// AwaitStores calls wait, which waits for the stores to write. If they have no space, it cancels wait after a few seconds and returns 53100.
 	AwaitStores(ctx context.Context, wait func(context.Context) error) error
@@ -333,8 +333,8 @@ func (d *Database) room() limit.Bytes {
 // truncateCost is about how many times its own size a table takes to delete row by row: undo records, tombstones, the transaction's file.
 const truncateCost = 2
 
-// tooLargeToDelete reports whether TRUNCATE must replace tables, because the disk has no room to delete their rows. A published table is never
-// replaced: nothing would delete its rows downstream. Nor is one that is to keep its topic.
+// tooLargeToDelete reports whether TRUNCATE must replace the tables with empty ones, because the disk has no room to delete their rows one by
+// one. A published table is never replaced, since nothing would delete its rows downstream. Neither is a table that must keep its topic.
 func (s *Session) tooLargeToDelete(tables []*catalog.Relation) bool {
 	if s.db.o.Disk == nil {
 		return false

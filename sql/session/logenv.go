@@ -13,7 +13,7 @@ import (
 
 var _ expr.LogEnv = (*environment)(nil)
 
-// Log is the log, of which a function sees the topics alone that the role may read.
+// Log returns the log for a feature's function, restricted to the topics that the role may read.
 func (e *environment) Log() log.Log {
 	if e.s.who().Super {
 		return e.s.db.o.Log
@@ -28,7 +28,7 @@ type readable struct {
 
 func (r readable) may(topic string) bool {
 	if r.s.mayReadPast() != nil {
-		if rel := r.s.db.Guard().RelationOf(topic); rel != nil && rel.Kind == catalog.Table { // its records are its past
+		if rel := r.s.db.Guard().RelationOf(topic); rel != nil && rel.Kind == catalog.Table { // The records of a table's topic are its past.
 			return false
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A loop over a query computes so many rows before its first round, and so many at a time after those. Volatile functions in the query
-// can tell, so the numbers are PostgreSQL's.
+// A PL/pgSQL loop over a query fetches firstPrefetch rows before its first iteration, and laterPrefetch rows at a time after those. Volatile
+// functions in the query can observe that, so the numbers are PostgreSQL's.
 const (
 	firstPrefetch = 10
 	laterPrefetch = 50
@@ -44,7 +44,7 @@ func (p *prefetching) Next(ctx context.Context) (rows []row.Row, _ error) {
 	return rows, nil
 }
 
-// loopRows are the rows of a loop whose body may end the transaction. They are computed as they are needed, until hold keeps the rest.
+// loopRows are the rows of a PL/pgSQL loop whose body may end the transaction. They are computed on demand, until hold spools the rest.
 type loopRows struct {
 	query batches
 	batch []row.Row
@@ -53,7 +53,8 @@ type loopRows struct {
 	count, read int64
 }
 
-// loopAcrossCommits is drain for such a loop. A query without effects ends before the first round, so the body may redefine its tables.
+// loopAcrossCommits is drain for a loop whose body may end the transaction. A query without side effects is read to its end before the first
+// iteration, so that the body may redefine its tables.
 func (h *host) loopAcrossCommits(ctx context.Context, query plan.Node, rows batches, each func(row.Row) error) error {
 	r, loop := &h.s.routines, &loopRows{query: rows}
 	if query == nil || !exec.HasEffects(query) {

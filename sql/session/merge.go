@@ -28,7 +28,7 @@ type mergeAction struct {
 
 // compileMerge compiles the WHEN clauses.
 func compileMerge(st *plan.Merge) (*compiledWrite, error) {
-	c := &compiledWrite{source: bound(st.With, st.Source)}
+	c := &compiledWrite{source: withBindings(st.With, st.Source)}
 	for _, action := range st.Actions {
 		m := mergeAction{MergeAction: action}
 		var err error
@@ -68,7 +68,7 @@ func (s *frame) merge(ctx context.Context, p *prepared, st *plan.Merge, args []r
 	if err != nil {
 		return nil, err
 	}
-	return command("MERGE " + strconv.FormatInt(n, 10)), s.judge(ctx, w)
+	return command("MERGE " + strconv.FormatInt(n, 10)), s.concludeWrites(ctx, w)
 }
 
 func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value) (n int64, err error) {
@@ -76,7 +76,7 @@ func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compil
 		return 0, err
 	}
 	done := map[string]bool{}
-	err = s.before(ctx, p, c, args, func(r row.Row, sight txn.Sight) error {
+	err = s.eachSourceRow(ctx, p, c, args, func(r row.Row, sight txn.Sight) error {
 		for {
 			m, err := c.chooseAction(w, r)
 			if err != nil || m == nil || m.Do == plan.MergeNothing {
@@ -114,7 +114,7 @@ func (c *compiledWrite) chooseAction(w *writer, r row.Row) (*mergeAction, error)
 	return nil, nil
 }
 
-// mergeRow does what one WHEN clause says; done has the rows that others have changed.
+// mergeRow applies one WHEN clause to a row of the join. done has the keys of the target rows that this statement has changed already.
 func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.Row, sight txn.Sight, done map[string]bool) error {
 	given := make(row.Row, len(m.values))
 	for i, f := range m.values {

@@ -2,7 +2,7 @@ package session
 
 import "time"
 
-// Meter hears of the statements of all sessions. Its methods are quick, and any goroutine calls them.
+// Meter collects the metrics of the statements of all sessions. Its methods must be fast and safe for concurrent use.
 type Meter interface {
 	// Ran is told how long a statement took, until its last row was taken.
 	Ran(time.Duration)

@@ -16,7 +16,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// nestedBytes bounds the rows that a function's query gives: they are held whole, beside what the statement itself holds.
+// nestedBytes bounds the result of a function's query, which is held in memory in addition to what the calling statement holds.
 const nestedBytes = 64 * limit.MiB
 
 // Query runs a read-only query for a function of the running statement: see expr.Env.
@@ -38,7 +38,7 @@ func (e *environment) Query(text string, params []string) ([]row.Column, []row.R
 	defer release()
 	r, err := s.execute(ctx, p, args)
 	if err != nil {
-		return nil, nil, s.reason(ctx, err)
+		return nil, nil, s.clientError(ctx, err)
 	}
 	columns := make([]row.Column, len(r.columns))
 	for i, c := range r.columns {
@@ -59,7 +59,7 @@ func (e *environment) Query(text string, params []string) ([]row.Column, []row.R
 			err = errs.SQL(codes.ProgramLimitExceeded, "the query returns more than %s of rows", nestedBytes)
 		}
 		if err != nil {
-			return nil, nil, errors.Join(s.reason(ctx, err), r.Close())
+			return nil, nil, errors.Join(s.clientError(ctx, err), r.Close())
 		}
 	}
 }
@@ -132,8 +132,8 @@ func (s *Session) allowed(st plan.Statement) error {
 	return onlyReads(st)
 }
 
-// onlyReads refuses a statement that may do more than read rows: any but SELECT, row locks, writes in WITH, and volatile
-// functions that are not harmless: some change settings, sequences or other sessions.
+// onlyReads refuses a statement that may do more than read rows. That is any statement but SELECT, and a SELECT with row locks, writes in
+// WITH, or volatile functions that are not harmless. Some volatile functions change settings, sequences or other sessions.
 func onlyReads(st plan.Statement) error {
 	if e, ok := st.(*plan.Explain); ok && !e.Analyze {
 		st = e.Statement
@@ -153,6 +153,7 @@ func readOnlyError(format string, args ...any) error {
 	return errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute "+format+" in a read-only query", args...)
 }
 
+// readsNode is onlyReads for the plan of a query.
 func readsNode(n plan.Node) (err error) {
 	check := func(n plan.Node) bool {
 		switch n := n.(type) {

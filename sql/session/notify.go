@@ -13,11 +13,14 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
+// This file implements LISTEN and NOTIFY. A transaction collects its LISTEN, UNLISTEN and NOTIFY commands, called signals, and they take
+// effect when it commits. Notifications then pass in memory to the mailbox of each listening session. They are never written to the log.
+
 const (
 	// maxChannel and maxPayload are PostgreSQL's (NAMEDATALEN, NOTIFY_PAYLOAD_MAX_LENGTH): lengths must be below them.
 	maxChannel = 64
 	maxPayload = 8000
-	// maxWaiting bounds what waits for one listener, which may be in a long transaction.
+	// maxWaiting bounds the undelivered notifications of one listener, which may be in a long transaction.
 	maxWaiting = 64 * limit.MiB
 )
 
@@ -29,11 +32,11 @@ type exchange struct {
 	}
 }
 
-// mailbox is what waits for one listening session.
+// mailbox has the undelivered notifications of one listening session.
 type mailbox struct {
 	waiting []sql.Notification // guarded by the exchange
 	size    int
-	wake    chan struct{} // has a token when something came
+	wake    chan struct{} // receives a value when a notification arrives
 }
 
 // signals are a session's part in LISTEN and NOTIFY.
@@ -50,7 +53,7 @@ type signals struct {
 	bytes limit.Bytes
 }
 
-// signal is a step of a transaction.
+// signal is one LISTEN, UNLISTEN or NOTIFY of a transaction.
 type signal struct {
 	kind          signalKind
 	channel, text string
@@ -71,7 +74,7 @@ type signalMark struct {
 	pending int
 }
 
-// notify is NOTIFY and pg_notify(): equal notifications of one transaction are one.
+// notify implements NOTIFY and pg_notify(). Equal notifications of one transaction are sent once.
 func (s *Session) notify(channel, payload string) error {
 	switch {
 	case s.db.o.Standby:
@@ -85,12 +88,12 @@ func (s *Session) notify(channel, payload string) error {
 	case s.signals.bytes > maxWaiting && len(s.signals.pending) > 0:
 		return errs.SQL(codes.ProgramLimitExceeded, "the notifications of the transaction need more than %v", maxWaiting).WithHint("Commit in parts.")
 	}
-	s.ask(signal{notify, channel, payload})
+	s.queueSignal(signal{notify, channel, payload})
 	return nil
 }
 
-// ask notes what is to happen at the commit.
-func (s *Session) ask(x signal) {
+// queueSignal queues a signal until the commit.
+func (s *Session) queueSignal(x signal) {
 	s.begin()
 	g := &s.signals
 	if x.kind == notify {
@@ -108,7 +111,7 @@ func (s *Session) ask(x signal) {
 	g.pending, g.bytes = append(g.pending, x), g.bytes+x.bytes()
 }
 
-// savepoint, release and rollbackTo keep a place in what is pending.
+// savepoint, release and rollbackTo apply the savepoints of the transaction to the pending signals.
 func (g *signals) savepoint(name string) {
 	g.marks = append(g.marks, signalMark{name, len(g.pending)})
 }
@@ -139,7 +142,7 @@ func (g *signals) marked(name string) int {
 	return -1
 }
 
-// admitSignals fails before the commit when a listener has not read for long.
+// admitSignals is called before the commit. It fails if the mailbox of a listener that would be notified is full.
 func (s *Session) admitSignals() error {
 	if len(s.signals.pending) == 0 {
 		return nil
@@ -220,7 +223,7 @@ func (s *Session) stopListening() {
 	s.db.exchange.leave(&s.signals, "")
 }
 
-// Notifications gives those that came since the last call; none in a transaction block.
+// Notifications returns the notifications that have arrived since the last call. It returns none in a transaction block.
 func (s *Session) Notifications() []sql.Notification {
 	if s.signals.box == nil || s.block {
 		return nil
@@ -233,7 +236,7 @@ func (s *Session) Notifications() []sql.Notification {
 	return list
 }
 
-// Notified has a token when notifications came; nil when the session never listened.
+// Notified returns a channel that receives a value when notifications have arrived, or nil if the session has never listened.
 func (s *Session) Notified() <-chan struct{} {
 	if s.signals.box == nil {
 		return nil
@@ -258,6 +261,6 @@ func (s *Session) listenTo(_ context.Context, channel string, stop bool) error {
 	} else if err := s.db.refuseOnStandby("LISTEN"); err != nil {
 		return err
 	}
-	s.ask(signal{kind: kind, channel: channel})
+	s.queueSignal(signal{kind: kind, channel: channel})
 	return nil
 }

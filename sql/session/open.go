@@ -31,7 +31,7 @@ func (d *Database) Open(ctx context.Context, o sql.Options) (sql.Session, error)
 			return nil, err
 		}
 	}
-	s, err := d.unlisted(o)
+	s, err := d.newUnlistedSession(o)
 	if err != nil {
 		return nil, err
 	}
@@ -44,15 +44,15 @@ func (d *Database) Open(ctx context.Context, o sql.Options) (sql.Session, error)
 	if !role.Superuser && len(d.mu.sessions) >= d.o.MaxSessions-ReservedSessions {
 		return nil, errs.SQL(codes.TooManyConnections, "remaining connection slots are reserved for superusers")
 	}
-	if err := d.crowdedBy(role); err != nil {
+	if err := d.checkConnectionLimit(role); err != nil {
 		return nil, err
 	}
 	d.mu.sessions[s.pid] = s
 	return s, nil
 }
 
-// unlisted starts a session that takes no connection's place.
-func (d *Database) unlisted(o sql.Options) (*Session, error) {
+// newUnlistedSession starts a session that is not registered in the Database, and so does not count against the connection limits.
+func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 	if err := log.Recovering(d.o.Recovered); err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (d *Database) unlisted(o sql.Options) (*Session, error) {
 	s.running.seen.State, s.running.seen.User = "idle", role.Role.Name
 	s.running.seen.TLS = o.TLS
 	s.running.seen.Application = s.settings.Value("application_name")
-	// What was acknowledged to anyone before this session began is seen by it in views too.
+	// The session must see every write that was acknowledged before it began, in materialized views too.
 	s.reader.Saw(d.o.Log.End())
 	return s, nil
 }

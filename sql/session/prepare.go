@@ -24,7 +24,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// prepared is a checked statement. It is shared by sessions and not changed once made, but for what is filled in once.
+// prepared is a checked and planned statement. Sessions share it through the planCache, so it is immutable except for the fields in once.
 type prepared struct {
 	statement *parse.Statement
 	queryID   int64
@@ -33,11 +33,12 @@ type prepared struct {
 	columns   []sql.Column
 	catalog   *catalog.Snapshot // what it was planned against
 	path      string
-	who       *auth.Who // who it was planned for
+	who       *auth.Who // the role for which it was planned
 	strict    bool      // with row_security = off
-	// literals are the settings by which it has read literals; "": it has read none by them.
+	// literals is cachedSettings.literals if those settings have affected a literal of the statement, and "" otherwise.
 	literals string
-	// until is the start of the one transaction that the plan holds for, in which it was made with so many refreshed views; zero: any.
+	// until is zero, or the start time of the only transaction for which the plan is valid, as when it has a literal such as 'now'. refreshed
+	// is the number of views that this transaction had refreshed when the plan was made.
 	until     time.Time
 	refreshed int
 	// modifiesInWith says that it has a data-modifying WITH.
@@ -46,9 +47,10 @@ type prepared struct {
 	// variables are those of the routine that the statement is part of, or nil. calls are the routines that it calls.
 	variables *routine.Variables
 	calls     bind.Calls
-	// inlined is what the session runs in its place, or nil: see setInliner.
+	// inlined is the same statement with set-returning functions inlined, which the session runs instead. It may be nil. See setInliner.
 	inlined *prepared
-	// shared is the plan of the statement's shape, which runs in its place with args; nil: the statement has its own.
+	// shared is the plan of the statement's shape, which runs instead, with args as its parameters (shaped.go). It is nil if the statement has
+	// its own plan.
 	shared *prepared
 	args   []row.Value
 
@@ -72,7 +74,7 @@ func (p *prepared) stale(s *Session) bool {
 	return p.catalog != id.catalog || p.path != id.pathText || p.who != id.planner() || p.strict != id.strict || !p.suits(s)
 }
 
-// suits reports whether the plan has read literals and views as the session would now.
+// suits reports whether the plan has parsed its literals, and resolved refreshed views, as the session would now.
 func (p *prepared) suits(s *Session) bool {
 	return (p.literals == "" || p.literals == s.ready().literals) && p.refreshed == len(s.refreshed) && (p.until.IsZero() || p.until.Equal(s.txStart))
 }
@@ -124,7 +126,7 @@ func (s *Session) prepare(ctx context.Context, st *parse.Statement, types []row.
 	return s.prepareWith(ctx, st, types, nil)
 }
 
-// prepareWith plans a statement. A plan with variables is kept by its routine, and not by its text.
+// prepareWith plans a statement, or returns its cached plan. A plan with the variables of a routine is cached by that routine instead.
 func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []row.Type, variables *routine.Variables) (*prepared, error) {
 	id := s.identify()
 	key := planKey{database: s.database, text: st.Text(), path: id.pathText, types: typesKey(types), who: id.planner(), strict: id.strict}
@@ -170,7 +172,7 @@ func (s *Session) newPrepared(st *parse.Statement, checked plan.Statement, param
 	return p
 }
 
-// resultColumns describes what a statement returns; nil: no rows.
+// resultColumns describes the columns that a statement returns. It returns nil for a statement without rows.
 func (s *Session) resultColumns(st plan.Statement) []sql.Column {
 	switch st := st.(type) {
 	case *plan.Show:
@@ -222,7 +224,7 @@ type planKey struct {
 	strict            bool
 }
 
-// planCacheSize bounds the cache: about what an application of a few hundred statements uses, several times over.
+// planCacheSize bounds the cache. It is several times what an application with a few hundred statements needs.
 const planCacheSize = 4096
 
 func newPlanCache() *planCache {
@@ -255,20 +257,20 @@ func (c *planCache) put(key planKey, p *prepared) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.mu.plans) >= planCacheSize {
-		clear(c.mu.plans) // rare: statements with literals in their text; the next ones fill it again
+		clear(c.mu.plans) // This is rare, and caused by statements with literals in their text.
 	}
 	c.mu.plans[key] = p
 }
 
 // named is a prepared statement under its name.
 type named struct {
-	*prepared // nil: the empty statement
+	*prepared // nil for the empty statement
 	created   time.Time
 	// source is the text with the PREPARE that created it; "" if the protocol did.
 	source string
 }
 
-// prepareNamed is SQL's PREPARE, which is part of the text source.
+// prepareNamed implements SQL's PREPARE. source is the query text that contains the statement.
 func (s *Session) prepareNamed(ctx context.Context, st *plan.Prepare, source string) error {
 	if _, taken := s.statements[st.Name]; taken {
 		return duplicateStatement(st.Name)
@@ -294,7 +296,7 @@ func duplicateStatement(name string) error {
 	return errs.SQL(codes.DuplicatePreparedStatement, "prepared statement %q already exists", name)
 }
 
-// Named gives a prepared statement: see sql.Session.
+// Named returns the prepared statement with a name. See sql.Session.
 func (s *Session) Named(name string) (sql.Prepared, bool) {
 	p, ok := s.statements[name]
 	if p.prepared == nil {
@@ -321,7 +323,7 @@ func (s *Session) keep(name string, p *prepared, source string) error {
 	return nil
 }
 
-// Forget takes the name back.
+// Forget removes the prepared statement with a name.
 func (s *Session) Forget(name string) { delete(s.statements, name) }
 
 func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.Value) (*result, error) {

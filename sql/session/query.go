@@ -43,7 +43,7 @@ func (p *prepared) route(ctx context.Context, n plan.Node) (*route.Route, error)
 	if r != nil && r.Query() == n {
 		return r, nil
 	}
-	r, err := route.Prepare(ctx, n) // outside the mutex, for which another session could not be canceled
+	r, err := route.Prepare(ctx, n) // This runs outside the mutex, because a wait for it cannot be canceled.
 	if err == nil {
 		p.once.Lock()
 		p.once.route = r
@@ -52,7 +52,7 @@ func (p *prepared) route(ctx context.Context, n plan.Node) (*route.Route, error)
 	return r, err
 }
 
-// reading is the session as its route.Reader sees it.
+// reading adapts a Session to the interface that route.Reader needs.
 type reading struct{ *Session }
 
 func (s reading) Tx() *txn.Tx                { return s.tx }

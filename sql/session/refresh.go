@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// refresh waits until the views have everything that was acknowledged so far. If the transaction has changed what the view reads, its later
-// statements run the view's query instead of reading its rows.
+// refresh implements REFRESH MATERIALIZED VIEW: it waits until the view reflects every write acknowledged so far. If the transaction has
+// changed what the view reads, its later statements run the view's query instead of reading the stored rows.
 func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 	behind := s.behindOwnWrites(view, nil)
 	if i := slices.IndexFunc(behind, func(v *catalog.Relation) bool { return !s.canRun(v) }); i >= 0 {
@@ -38,7 +38,7 @@ func (s *Session) behindOwnWrites(view *catalog.Relation, list []*catalog.Relati
 		return list
 	}
 	behind := false
-	for _, id := range view.DependsOn { // which has the relations under its plain views, too
+	for _, id := range view.DependsOn { // DependsOn includes the relations under plain views.
 		if in, ok := s.snapshot().ByID(id); ok && in.Kind == catalog.MaterializedView {
 			list = s.behindOwnWrites(in, list)
 			behind = behind || slices.Contains(list, in)

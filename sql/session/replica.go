@@ -11,8 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Replica is the session of a subscription: a series of transactions that change definitions by SQL text and rows without it.
-// A transaction begins with its first change. As in PostgreSQL's replica role, foreign keys are not checked. One goroutine calls the methods.
+// Replica is the session through which a subscription (CREATE SUBSCRIPTION) writes what it replicates from PostgreSQL. It runs a series of
+// transactions, which change definitions by SQL text and write rows directly. A transaction begins with its first change. As in PostgreSQL's
+// replica role, foreign keys are not checked. Only one goroutine may call the methods.
 type Replica struct {
 	s *Session
 	// table is the one that was opened last.
@@ -27,10 +28,10 @@ func (d *Database) Replica(database delta.RelationID, role uint32) *Replica {
 	return &Replica{s: s}
 }
 
-// Superuser reports whether the role is a superuser. Table checks no rights, so no other role may write through a Replica.
+// Superuser reports whether the role is a superuser. Table checks no privileges, so no other role may write through a Replica.
 func (r *Replica) Superuser() bool { return r.s.who().Super }
 
-// Catalog gives the definitions that the transaction sees.
+// Catalog returns the definitions that the transaction sees.
 func (r *Replica) Catalog() *catalog.Snapshot { return r.s.snapshot() }
 
 // Define runs DDL. When it fails, the transaction stays as it was.

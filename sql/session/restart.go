@@ -15,8 +15,9 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// A statement starts again, with the locks of rows and tables that it has got, when it has waited for something that its plan or its rows are
-// older than. All its other effects are undone, except that sequences stay advanced.
+// A statement restarts if it has waited, usually for a lock, and its plan or the rows that it has found are out of date afterwards. It keeps
+// the row and table locks that it has acquired. Its other effects are undone by a rollback to a hidden savepoint, except that sequences stay
+// advanced.
 
 // lastingState is the state of a session that no rollback restores. A statement that has changed it fails instead of starting again.
 type lastingState struct {
@@ -39,14 +40,15 @@ func (l lastingState) equal(other lastingState) bool {
 	return l.preparations == other.preparations && maps.Equal(l.positions, other.positions)
 }
 
-// statementStart names the savepoint of a statement. SQL cannot spell it.
+// statementStart is the name of the hidden savepoint before a statement. No SQL identifier can contain its zero byte.
 const statementStart = "\x00statement"
 
 // maxAttempts bounds how often a statement starts again for changed rows. Each attempt holds the lock of one more row.
 const maxAttempts = 1000
 
-// attempts runs a statement that changes rows. Without a snapshot, it starts again when a row that it found was changed meanwhile, and its
-// condition cannot be checked on that row alone. A part of a WITH leaves that to the whole statement, because all parts read one state.
+// attempts runs a statement that changes rows, by calling once. In a transaction without a snapshot (READ COMMITTED), it restarts the
+// statement if a row that it found was changed concurrently and the condition cannot be checked on that row alone. A part of a WITH does not
+// restart by itself, because all parts of a statement must read the same state.
 func (s *frame) attempts(ctx context.Context, once func() error) error {
 	if s.restarts {
 		return once()
@@ -55,7 +57,7 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 	tx.SavepointKeepingLocks(statementStart)
 	s.restarts = true
 	s.markEffects(statementStart)
-	// A rollback keeps these, but a statement that starts again would repeat them.
+	// A rollback does not undo session-level advisory locks or notices, but a restarted statement would repeat them.
 	locks, notices := maps.Clone(s.advisoryOwn.held), len(s.notices)
 	before := s.lastingState()
 	defer func() {
@@ -94,7 +96,7 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 	}
 }
 
-// executeWhole is execute for a statement that is no part of another one.
+// executeWhole is execute for a top-level statement. If it has a data-modifying WITH, all its parts restart together.
 func (s *frame) executeWhole(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	if !p.modifiesInWith {
 		return s.execute(ctx, p, args)
@@ -117,7 +119,7 @@ func modifiesInWith(st plan.Statement) bool {
 	return st.Input() != nil && plan.Modifies(st.Input())
 }
 
-// runDefinition runs a statement that may change the catalog, again for as long as it finds its plan out of date.
+// runDefinition runs a statement that may change the catalog. It plans and runs it again for as long as its plan turns out to be stale.
 func (s *Session) runDefinition(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
 	tx, notices := s.begin(), len(s.notices)
 	tx.SavepointKeepingLocks(statementStart)

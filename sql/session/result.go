@@ -21,12 +21,12 @@ type result struct {
 	columns []sql.Column
 	rows    batches
 	count   int64
-	word    string // SELECT: the tag has the number of rows
+	word    string // such as SELECT; the tag is then this word and the number of rows
 	tag     string
 	copy    *sql.Copy
 	// answered is nil unless the statement is a SELECT.
 	answered func() (engine string, at log.Position)
-	// finish runs once at the end of rows, or at Close: errors of it are the statement's.
+	// finish is called once with the statement's error, when the rows end or at Close.
 	finish func(err error)
 }
 
@@ -34,7 +34,7 @@ var _ sql.Result = (*result)(nil)
 
 func (r *result) Columns() []sql.Column { return r.columns }
 
-// Next gives the next rows.
+// Next returns the next rows.
 func (r *result) Next(ctx context.Context) ([]row.Row, error) {
 	if r.rows == nil {
 		r.end(nil)
@@ -98,7 +98,7 @@ func (r *result) Close() error {
 	return err
 }
 
-// list is rows that are there already.
+// list is the batches of rows that are already in memory.
 type list struct{ batch []row.Row }
 
 func (l *list) Next(context.Context) ([]row.Row, error) {

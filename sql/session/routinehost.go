@@ -29,9 +29,9 @@ type host struct {
 	environment
 	// readOnly is set for a function that is not volatile, and mayCommit where COMMIT and ROLLBACK are allowed.
 	readOnly, mayCommit bool
-	// restore undoes what Enter has done to the session.
+	// restore has the functions that undo what Enter has done to the session.
 	restore []func()
-	// pinned are the cursors of loops.
+	// pinned are the cursors of running loops, which stay open across a COMMIT in the loop's body.
 	pinned []*cursor
 }
 
@@ -111,7 +111,7 @@ func (h *host) Refresh(ctx *expr.Ctx) *routine.Scope {
 
 func (s *Session) checkCanceled() error {
 	ctx := s.statementContext()
-	return s.reason(ctx, ctx.Err())
+	return s.clientError(ctx, ctx.Err())
 }
 
 func (h *host) Type(name *routine.TypeName) (routine.Type, error) {
@@ -154,7 +154,7 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 	ctx := h.s.statementContext()
 	r, err := h.start(ctx, st.(*prepared), args)
 	if err != nil {
-		return 0, h.s.reason(ctx, err)
+		return 0, h.s.clientError(ctx, err)
 	}
 	counting := func(r row.Row) error {
 		n++
@@ -173,7 +173,7 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 		err = drain(ctx, r, counting)
 	}
 	if err != nil && err != routine.ErrEnough {
-		return n, h.s.reason(ctx, err)
+		return n, h.s.clientError(ctx, err)
 	}
 	if r.tag != "" {
 		n, _ = strconv.ParseInt(r.tag[strings.LastIndexByte(r.tag, ' ')+1:], 10, 64)
@@ -212,7 +212,7 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	return r, nil
 }
 
-// fixMoment gives all queries of a function that is not volatile one state, if its caller has none.
+// fixMoment fixes one state of the database for all queries of a function that is not volatile, unless its caller has fixed one.
 func (h *host) fixMoment(ctx context.Context) (err error) {
 	if !h.readOnly || h.moment.Open() {
 		return nil
@@ -224,8 +224,8 @@ func (h *host) fixMoment(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkUndisturbed fails if a statement has redefined or truncated a relation that a statement around it is changing.
-// defined counts the definitions from before.
+// checkUndisturbed fails if a statement has redefined or truncated a relation that an enclosing statement is changing. defined is the number
+// of catalog records that the transaction had before the statement.
 func (h *host) checkUndisturbed(st plan.Statement, defined int) error {
 	truncate, _ := st.(*plan.Truncate)
 	for _, rel := range h.s.routines.writing {
@@ -237,7 +237,7 @@ func (h *host) checkUndisturbed(st plan.Statement, defined int) error {
 	return nil
 }
 
-// exceptionBlock names the savepoint of a block with handlers. SQL cannot spell it.
+// exceptionBlock is the name of the hidden savepoint of a block with EXCEPTION. No SQL identifier can contain its zero byte.
 const exceptionBlock = "\x00exception"
 
 func (h *host) Try(body func() error) (undone bool, _ error) {

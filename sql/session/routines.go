@@ -19,13 +19,13 @@ import (
 // routines is the session's state for users' functions, procedures and triggers.
 type routines struct {
 	stack routine.Stack
-	// scopes have what was planned against catalog. last is the scope that was used last.
+	// scopes caches the plans of routines that were made for catalog. last is the most recently used scope.
 	catalog *catalog.Snapshot
 	scopes  map[scopeKey]*routineScope
 	last    *routineScope
 	// caller is the routine whose statement is starting, or nil.
 	caller *host
-	// prepared, unless nil, is told of each statement that a routine prepares, and may refuse it: see Reads.
+	// prepared, unless it is nil, is called with each statement that a routine prepares, and may refuse it. See Reads.
 	prepared func(*prepared) error
 	// definer is the owner of the innermost running SECURITY DEFINER function, or 0.
 	definer uint32

@@ -40,8 +40,9 @@ func (s *Session) compilePolicies(rel *catalog.Relation, list []plan.RowPolicy) 
 	return out, nil
 }
 
-// permits fails when a policy does not let a row be written (42501); existing asks those about the row that ON CONFLICT has met.
-func (s *frame) permits(ctx context.Context, rel *catalog.Relation, list []rowPolicy, ectx *expr.Ctx, r row.Row, existing bool) error {
+// checkPolicies fails with 42501 if a row security policy forbids writing r. If existing is set, it checks only the policies for the existing row
+// that ON CONFLICT has found, and otherwise only those for new rows.
+func (s *frame) checkPolicies(ctx context.Context, rel *catalog.Relation, list []rowPolicy, ectx *expr.Ctx, r row.Row, existing bool) error {
 	for i := range list {
 		p := &list[i]
 		if p.Existing != existing {
@@ -49,7 +50,7 @@ func (s *frame) permits(ctx context.Context, rel *catalog.Relation, list []rowPo
 		}
 		ok, err := false, error(nil)
 		if p.query != nil {
-			ok, err = s.found1(ctx, p.query, r)
+			ok, err = s.returnsRow(ctx, p.query, r)
 		} else {
 			ok, err = p.holds(ectx, r)
 		}
@@ -74,8 +75,8 @@ func (s *frame) permits(ctx context.Context, rel *catalog.Relation, list []rowPo
 	return nil
 }
 
-// found1 reports whether a query gives a row.
-func (s *frame) found1(ctx context.Context, r *route.Route, args row.Row) (bool, error) {
+// returnsRow reports whether a query returns at least one row.
+func (s *frame) returnsRow(ctx context.Context, r *route.Route, args row.Row) (bool, error) {
 	rs, err := s.reads.OpenByRow(ctx, r, args)
 	if err != nil {
 		return false, err
@@ -87,12 +88,12 @@ func (s *frame) found1(ctx context.Context, r *route.Route, args row.Row) (bool,
 	return len(batch) > 0, errors.Join(err, rs.Close())
 }
 
-// late reports whether a row is complete only once it is written.
-func late(rel *catalog.Relation) bool {
+// changesOnWrite reports whether generated columns or BEFORE triggers may still change a row while it is written. Policies are then checked afterwards.
+func changesOnWrite(rel *catalog.Relation) bool {
 	return slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Generated != "" }) || rel.HasTrigger(catalog.Before, catalog.OnInsert|catalog.OnUpdate)
 }
 
-// conceal takes from an error of a constraint the values of rows that the role may not see.
+// conceal removes the detail from a constraint violation, unless the role may see all rows of the table. The detail quotes row values.
 func (s *Session) conceal(err error) error {
 	var e *errs.Error
 	who := s.who()

@@ -50,14 +50,14 @@ func (s *Session) sequenceFunction(function string, args []row.Value) (v row.Val
 var sequenceRights = map[string]catalog.Right{"nextval": catalog.Usage | catalog.Update, "setval": catalog.Update,
 	"currval": catalog.Usage | catalog.Select, "pg_sequence_last_value": catalog.Usage | catalog.Select}
 
-// mayCount checks the rights on a sequence: USAGE or UPDATE for its next value, UPDATE to set it, USAGE or SELECT to look at it.
+// mayCount checks the privileges on a sequence: USAGE or UPDATE for its next value, UPDATE to set it, USAGE or SELECT to read it.
 func (s *Session) mayCount(rel *catalog.Relation, function string) error {
 	who := s.who()
 	if who.Super || who.Held(&rel.Access, catalog.ClassSequence, sequenceRights[function]) != 0 {
 		return nil
 	}
 	if t, column, ok := s.snapshot().OwnerOf(rel.ID); ok && function == "nextval" && t.Columns[column].Identity != "" {
-		return nil // who may insert a row may number it
+		return nil // An identity column needs no privilege beyond INSERT on its table.
 	}
 	return denied("permission denied for sequence %s", rel.Name)
 }
@@ -74,7 +74,7 @@ func (s *Session) lockSequence(ctx context.Context, rel *catalog.Relation) (*cat
 	return now, nil
 }
 
-// count answers the functions that look at a sequence's counter.
+// count implements nextval, setval and pg_sequence_last_value, which use the sequence's counter.
 func (s *Session) count(ctx context.Context, function string, rel *catalog.Relation, args []row.Value) (_ row.Value, err error) {
 	if function != "pg_sequence_last_value" {
 		if s.inReadOnly() {

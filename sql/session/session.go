@@ -28,7 +28,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Session is one client's conversation. It implements sql.Session.
+// Session is the state of one client's connection, and implements sql.Session. Its fields belong to the goroutine that runs its statements.
+// Other goroutines cancel a statement and read pg_stat_activity through running, which has a mutex.
 type Session struct {
 	// replicates is set for the session of a Replica.
 	replicates bool
@@ -37,26 +38,26 @@ type Session struct {
 	// hasClaims is set for the session of an identity provider's user: see claims.go.
 	hasClaims bool
 
-	db       *Database
-	database delta.RelationID
-	pid      int32
-	secret   uint32
-	identity identity
-	remote   string
-	may      sql.Mode // what statements may do at all
-	started  time.Time
-	settings *settings.Session
-	readied  readied
-	notices  []sql.Notice
-	end      func(error)  // ends the client's connection; nil: there is none
-	waiting  func() error // see sql.Options.Waiting
+	db             *Database
+	database       delta.RelationID
+	pid            int32
+	secret         uint32
+	identity       identity
+	remote         string
+	may            sql.Mode // limits what any statement of the session may do
+	started        time.Time
+	settings       *settings.Session
+	cachedSettings cachedSettings
+	notices        []sql.Notice
+	end            func(error)  // closes the client's connection; nil if there is none
+	waiting        func() error // see sql.Options.Waiting
 	// fetching is set while a FETCH reads a cursor over changes().
 	fetching bool
 
 	// reader runs the session's queries, and changer its definitions.
 	reader  *route.Reader
 	changer *schemachange.Changer
-	// writeSettings are made once, for all its transactions.
+	// writeSettings are built at the first write, and shared by all transactions of the session.
 	writeSettings write.Settings
 
 	transaction
@@ -67,7 +68,7 @@ type Session struct {
 
 	// advisoryOwn and advisoryTx are the advisory locks of the session and of its transaction.
 	advisoryOwn, advisoryTx advisoryLocks
-	// party is who waits for locks, whichever of the three holds them.
+	// party represents the session in lock waits. The transaction and both sets of advisory locks hold their locks for this party.
 	party *txn.Party
 
 	statements   map[string]named
@@ -75,19 +76,19 @@ type Session struct {
 	cursors      map[string]*cursor
 	drawn        drawn
 
-	copying atomic.Pointer[copying] // the COPY FROM that runs; nil: none
+	copying atomic.Pointer[copying] // the running COPY FROM, or nil
 	running struct {
 		sync.Mutex
 		cancel context.CancelCauseFunc
-		ctx    context.Context // nil: no statement runs
-		// seen is what others may know of the session (pg_stat_activity): its fields belong to its own goroutine.
+		ctx    context.Context // nil while no statement runs
+		// seen is the session's row in pg_stat_activity. It is a copy, because other goroutines must not read the session's own fields.
 		seen pgcatalog.Activity
 	}
 }
 
 var _ sql.Session = (*Session)(nil)
 
-// Key is what a cancel request needs.
+// Key returns the process id and the secret with which a cancel request names this session.
 func (s *Session) Key() (int32, uint32) { return s.pid, s.secret }
 
 // Parse splits a text into its statements.
@@ -104,7 +105,7 @@ func (s *Session) Parse(text string) ([]sql.Statement, error) {
 	return out, nil
 }
 
-// Status is the state to report.
+// Status returns the transaction state for ReadyForQuery.
 func (s *Session) Status() sql.TxStatus {
 	switch {
 	case !s.block:
@@ -115,7 +116,7 @@ func (s *Session) Status() sql.TxStatus {
 	return sql.InTx
 }
 
-// Notices gives the notices raised since the last call.
+// Notices returns the notices raised since the last call.
 func (s *Session) Notices() []sql.Notice {
 	n := s.notices
 	s.notices, s.routines.noticeBytes = nil, 0
@@ -138,42 +139,42 @@ func (s *Session) warn(state codes.Code, format string, args ...any) {
 // Location is the session's time zone.
 func (s *Session) Location() *time.Location { return s.ready().Location }
 
-// readied are settings in the form that each statement needs.
-type readied struct {
+// cachedSettings caches the settings that every statement needs, in parsed form. generation is that of the settings from which it was computed.
+type cachedSettings struct {
 	generation int
 	route.Modes
 	// readOnly and deferrable are the default modes of transactions.
 	readOnly, deferrable bool
-	// literals are the settings by which literals are read.
+	// literals is a text of the settings that affect how literals are parsed. A cached plan is checked against it.
 	literals string
-	// slow is log_min_duration_statement; negative: nothing is logged.
+	// slow is log_min_duration_statement. If it is negative, nothing is logged.
 	slow time.Duration
 	// The timeouts are 0 for none.
 	statementTimeout, lockTimeout, idleTimeout, idleInTxTimeout time.Duration
 	application, isolation                                      string
 }
 
-// ready returns them. They are computed again when a setting has changed.
-func (s *Session) ready() *readied {
-	if g := s.settings.Generation(); s.readied.Location == nil || s.readied.generation != g {
+// ready returns the cached settings, and computes them again if a setting has changed.
+func (s *Session) ready() *cachedSettings {
+	if g := s.settings.Generation(); s.cachedSettings.Location == nil || s.cachedSettings.generation != g {
 		loc, err := expr.Zone(s.settings.Value("timezone"))
 		if err != nil {
 			loc = time.UTC
 		}
-		s.readied = readied{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
+		s.cachedSettings = cachedSettings{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
 			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"),
 			Latest: s.settings.Value("miracledb.read") != "session"}}
-		s.readied.slow = s.settings.Milliseconds("log_min_duration_statement")
-		s.readied.statementTimeout, s.readied.lockTimeout = s.settings.Milliseconds("statement_timeout"), s.settings.Milliseconds("lock_timeout")
-		s.readied.idleTimeout, s.readied.idleInTxTimeout = s.settings.Milliseconds("idle_session_timeout"), s.settings.Milliseconds("idle_in_transaction_session_timeout")
-		s.readied.application, s.readied.isolation = s.settings.Value("application_name"), s.settings.Value("default_transaction_isolation")
-		s.readied.deferrable = s.settings.Value("default_transaction_deferrable") == "on"
-		s.readied.literals = loc.String() + "," + s.settings.Value("datestyle") + "," + s.settings.Value("intervalstyle")
+		s.cachedSettings.slow = s.settings.Milliseconds("log_min_duration_statement")
+		s.cachedSettings.statementTimeout, s.cachedSettings.lockTimeout = s.settings.Milliseconds("statement_timeout"), s.settings.Milliseconds("lock_timeout")
+		s.cachedSettings.idleTimeout, s.cachedSettings.idleInTxTimeout = s.settings.Milliseconds("idle_session_timeout"), s.settings.Milliseconds("idle_in_transaction_session_timeout")
+		s.cachedSettings.application, s.cachedSettings.isolation = s.settings.Value("application_name"), s.settings.Value("default_transaction_isolation")
+		s.cachedSettings.deferrable = s.settings.Value("default_transaction_deferrable") == "on"
+		s.cachedSettings.literals = loc.String() + "," + s.settings.Value("datestyle") + "," + s.settings.Value("intervalstyle")
 		if kB, err := strconv.ParseInt(s.settings.Value("temp_file_limit"), 10, 64); err == nil && kB >= 0 {
-			s.readied.TempFileLimit = max(limit.Bytes(kB)*limit.KiB, 1)
+			s.cachedSettings.TempFileLimit = max(limit.Bytes(kB)*limit.KiB, 1)
 		}
 	}
-	return &s.readied
+	return &s.cachedSettings
 }
 
 // Close rolls back what is open.
@@ -196,12 +197,13 @@ func (s *Session) interrupt(err error) {
 	}
 }
 
-// watch makes the context of one statement: Cancel and statement_timeout end it. done must be called.
+// watch registers a running statement, and returns its context, which Cancel and statement_timeout end. It also shows the statement in
+// pg_stat_activity. The caller must call the returned function when the statement ends.
 func (s *Session) watch(ctx context.Context, query string) (context.Context, func()) {
 	return s.watchFor(ctx, query, s.ready().statementTimeout)
 }
 
-// watchFor is watch with a timeout of its own; 0: none.
+// watchFor is watch with an explicit timeout. Zero means no timeout.
 func (s *Session) watchFor(ctx context.Context, query string, timeout time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := func() bool { return true }
@@ -283,7 +285,11 @@ func (s *Session) Sync(ctx context.Context) error {
 	return err
 }
 
-// commit ends the transaction; what it wrote is durable, and visible to every later statement, afterwards.
+// commit ends the transaction. When it returns nil, the writes are durable, and visible to every later statement.
+//
+// It runs the deferred triggers and constraint checks, computes new materialized views and indexes, commits changes of roles, and appends the
+// transaction to the log. Temporary tables and notifications take effect only after that append. Finally it waits until the new relations can
+// be used. A session whose mode is not ReadsWrites rolls back after the checks.
 func (s *Session) commit(ctx context.Context) error {
 	tx := s.tx
 	if tx == nil || s.failed {
@@ -331,7 +337,7 @@ func (s *Session) commit(ctx context.Context) error {
 		s.endTx(false)
 		return err
 	}
-	// An implicit commit runs after its statement's watch has ended. The client may cancel its wait too.
+	// An implicit commit runs after its statement has ended. If it may wait, it is watched again, so that the client can cancel it.
 	watched := ctx
 	if tx.Large() || (tx.MayWait() || s.changer.Roles() != nil) && s.statementContext().Done() == nil {
 		var done func()
@@ -347,8 +353,8 @@ func (s *Session) commit(ctx context.Context) error {
 	if s.changer.Roles() != nil && leaderChanged(err) != nil {
 		err = halfCommitted()
 	}
-	err = s.reason(watched, err)
-	if err != nil && !errs.Is(err, errs.Unknown) { // a commit that may take effect needs its roles
+	err = s.clientError(watched, err)
+	if err != nil && !errs.Is(err, errs.Unknown) { // If the outcome is unknown, the commit may take effect, and its roles must stay.
 		undo()
 	}
 	if err == nil {
@@ -361,7 +367,7 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	s.reader.Saw(pos)
 	if len(indexes) > 0 {
-		_ = s.db.o.WaitApplied(ctx, pos) // else the applier fills the indexes itself
+		_ = s.db.o.WaitApplied(ctx, pos) // If the wait fails, the applier fills the indexes itself.
 	}
 	if len(awaited) > 0 && s.statementContext().Done() == nil {
 		var done func()
@@ -382,7 +388,7 @@ func (s *Session) completeChanges(ctx context.Context) error {
 	if err := s.deleteTruncated(ctx); err != nil {
 		return err
 	}
-	s.party.SetWorking(true) // watch has ended that
+	s.party.SetWorking(true) // The end of a watch above has reset this.
 	if err := s.admitSignals(); err != nil {
 		return err
 	}
@@ -419,8 +425,8 @@ func (s *Session) endTx(committed bool) {
 	s.advisoryTx.release()
 }
 
-// fail notes that a statement failed: an explicit block stays open and refuses what follows. It keeps only the locks from before its
-// last savepoint.
+// fail records that a statement has failed. An implicit transaction is rolled back. An explicit block stays open and refuses further
+// statements, and keeps only the locks from before its last savepoint.
 func (s *Session) fail() {
 	if !s.block {
 		s.endTx(false)

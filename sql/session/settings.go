@@ -110,7 +110,7 @@ func (s *Session) Setting(name string) (string, bool) {
 	return s.settings.Get(name)
 }
 
-// Reports gives the reported settings that changed.
+// Reports returns the settings for ParameterStatus messages that have changed since the last call.
 func (s *Session) Reports() []sql.Setting {
 	if !s.settings.Untold() {
 		return nil
@@ -126,7 +126,7 @@ func (s *Session) Reports() []sql.Setting {
 	return out
 }
 
-// Format is the session's part in text forms.
+// Format returns the session's options for the text form of values.
 func (s *Session) Format() row.Format {
 	dates, style := s.settings.Style()
 	return row.Format{Location: s.Location(), Objects: s, Dates: dates, Style: style}

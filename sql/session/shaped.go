@@ -10,8 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// prepareShaped gives a statement of a known shape the cached plan of that shape, if no value could lead to a better one.
-// Otherwise, and for any error, the statement is planned from its own text.
+// prepareShaped plans a statement that has a shape: its text with the integer literals replaced by parameters (parse.Shape). Statements that
+// differ only in those literals share the cached plan of the shape, provided that no value could lead to a better plan. Otherwise, and after
+// any error, the statement is planned from its own text.
 func (s *Session) prepareShaped(ctx context.Context, st *parse.Statement, types []row.Type) (*prepared, error) {
 	if len(types) == 0 {
 		shared, err := s.prepare(ctx, st.Shape.Statement, slices.Repeat([]row.Type{row.T(row.Int4)}, len(st.Args)))

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// statusPatience is how long a status table waits for the other shards.
+	// statusPatience is how long a query of the views' status waits for the other shards.
 	statusPatience = 5 * time.Second
-	// statusLag is the lag from which it shows a view's earlier state instead of waiting for the view.
+	// statusLag is the lag from which such a query shows a view's earlier state instead of waiting for the view.
 	statusLag = 2 * time.Second
 )
 
@@ -105,7 +105,8 @@ func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at
 	}
 }
 
-// awaitExchanged waits until the stored rows of some relations have all input that this node knows of. Merged views get theirs by a later commit.
+// awaitExchanged waits until the stored rows of some relations reflect all input that this node knows of. A view that merges the results of
+// shards gets its input only by a later commit.
 func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Relation) error {
 	o := &s.db.o
 	if o.Frozen || o.Catalog.Current().ExchangedSources(relations...) == nil {

@@ -18,18 +18,22 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file has the rules for sessions in a replicated cluster. A follower, or standby in PostgreSQL's terms, refuses writes with the
+// leader's address. It answers queries from its own copy, which may lag: miracledb.max_age bounds that lag, and with miracledb.read = latest
+// a statement first waits for every write that has been acknowledged.
+
 // Replication connects the sessions of a node with the other copies of its log.
 type Replication interface {
 	// Leader is the member that takes writes; its id is 0 while none is known.
 	Leader() log.Member
-	// Confirm waits until the tables' heap has every append that was acknowledged anywhere before the call. Errors: Unavailable.
+	// Confirm waits until the tables' heap has every append that any member acknowledged before the call. It may fail with errs.Unavailable.
 	Confirm(context.Context) error
-	// Age is the time since the heap last had everything.
+	// Age returns the time since the heap was last known to have every append.
 	Age() time.Duration
 	// MayQuery fails while the node's roles and passwords may be out of date, unless the user is a superuser and the cluster has lost its
 	// majority. Errors: Unavailable.
 	MayQuery(user string) error
-	// Replayed returns the Position of the tables' heap, and when that was committed; zero: the time is not known.
+	// Replayed returns the Position of the tables' heap, and the time of its commit, which is zero if it is not known.
 	Replayed() (log.Position, time.Time)
 	// Standbys lists the other members that are reachable.
 	Standbys() []pgcatalog.Standby
@@ -82,7 +86,7 @@ func (s *Session) prepareConfirmed(ctx context.Context, prepare func() (*prepare
 	ctx, done := s.watch(ctx, s.activity().Query)
 	defer done()
 	if err := s.confirm(ctx); err != nil {
-		return nil, s.reason(ctx, err)
+		return nil, s.clientError(ctx, err)
 	}
 	return prepare()
 }
@@ -141,8 +145,8 @@ func (s *Session) noteUsed(rel *catalog.Relation) {
 	}
 }
 
-// checkUsed ends a transaction whose lock would have delayed the leader's DROP or rewrite. The table that now has the name would look empty in
-// the transaction's snapshot.
+// checkUsed fails if the leader has dropped or rewritten a table that this follower's transaction has locked, which the lock would have
+// prevented on the leader. The table that now has the name would look empty in the transaction's snapshot.
 func (s *Session) checkUsed() error {
 	for _, rel := range s.used {
 		if _, ok := s.snapshot().ByID(rel.ID); !ok {
@@ -153,7 +157,7 @@ func (s *Session) checkUsed() error {
 	return nil
 }
 
-// withRemedy gives an error that reports damage the hint that fits this node. The stores know only of backups.
+// withRemedy gives an error about damaged data the hint that fits a cluster member. The hints of the stores only mention backups.
 func (d *Database) withRemedy(err error) error {
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok || e.Kind != errs.Corrupt || d.o.Replication == nil {
@@ -167,7 +171,7 @@ func (d *Database) withRemedy(err error) error {
 	return &told
 }
 
-// commitRoles is Changer.CommitRoles, whose wait for the log ends as that of a commit does.
+// commitRoles calls Changer.CommitRoles. If the statement is canceled, it still waits for the log for a grace period, as a commit does.
 func (s *Session) commitRoles(ctx context.Context) (undo func(), err error) {
 	if s.changer.Roles() == nil {
 		return func() {}, nil
@@ -180,7 +184,7 @@ func (s *Session) commitRoles(ctx context.Context) (undo func(), err error) {
 	return undo, err
 }
 
-// leaderChanged gives the error of a write that the log has refused for a change of leader its SQLSTATE; nil: err is another error.
+// leaderChanged returns a serialization failure if the log has refused a write because the leader changed, and nil for any other error.
 func leaderChanged(err error) error {
 	if !errors.Is(err, log.ErrNotLeader) || errs.Is(err, errs.Unknown) {
 		return nil

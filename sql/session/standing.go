@@ -25,6 +25,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file plans the live queries that need state, such as joins and aggregates. The query is split into a plan with parameters and the
+// subscriber's arguments, which include values such as claims. Subscribers with the same Shape share the plan, and connectors/live maintains
+// it for all of them. Privileges are checked by planning the query again as the subscriber, in a temporary session.
+
 // StandingRequest is a query whose result a subscriber wants to follow.
 type StandingRequest struct {
 	User, Claims, Text string
@@ -40,7 +44,8 @@ func (r *StandingRequest) sessionOptions() sql.Options {
 
 // Standing is one subscriber's use of a query. It keeps no plan, because there may be very many. It is safe for concurrent use.
 type Standing struct {
-	// Shape is equal for subscribers that have the same StandingPlan, and Binding for those of one role that also have the same result.
+	// Shape is equal for subscribers that have the same StandingPlan. Binding is equal for those among them that also have the same role and
+	// the same result.
 	Shape, Binding [sha256.Size]byte
 	Arguments      row.Row
 	// Login is the role that has logged in, and MaxQueries, MaxMemory and Timeout are its limits.
@@ -83,14 +88,14 @@ func (d *Database) Standing(ctx context.Context, r StandingRequest) (q *Standing
 	return q, p, err
 }
 
-// planStanding plans a request in a session that takes no connection's place, and calls use while that session is open.
-// Unless held is nil, the session sees the definitions and the rows of that version alone.
+// planStanding plans a request in a session that does not count against the connection limits, and calls use while that session is open. If
+// held is not nil, the session sees only the definitions and the rows of that version.
 func (d *Database) planStanding(ctx context.Context, r StandingRequest, held route.Version, use func(context.Context, *Session, *Standing, *StandingPlan) error) (err error) {
 	q := &Standing{db: d, request: r}
 	if held == nil {
 		q.checked.Store(new(d.planningInputs()))
 	}
-	s, err := d.unlisted(r.sessionOptions())
+	s, err := d.newUnlistedSession(r.sessionOptions())
 	if err != nil {
 		return err
 	}
@@ -106,7 +111,7 @@ func (d *Database) planStanding(ctx context.Context, r StandingRequest, held rou
 	}
 	ctx, done := s.watch(ctx, r.Text)
 	defer done()
-	return s.reason(ctx, errs.Guard(func() (err error) {
+	return s.clientError(ctx, errs.Guard(func() (err error) {
 		p := &StandingPlan{Columns: prep.columns, Zone: s.Location()}
 		if p.Query, q.Arguments, err = s.extractArguments(ctx, prep, params); err != nil {
 			return err
@@ -144,7 +149,7 @@ func isOrdered(p *prepared) bool { return len(p.statement.Tree.GetSelectStmt().G
 const maxArgument = limit.MiB
 
 func (d *Database) planningInputs() planningInputs {
-	return planningInputs{d.everybody.current(), d.o.Catalog.Current()}
+	return planningInputs{d.roleCache.current(), d.o.Catalog.Current()}
 }
 
 // inspect finds what the plan reads, and refuses what cannot be followed.
@@ -183,7 +188,7 @@ func appendRoutineVersions(b []byte, snap *catalog.Snapshot) []byte {
 	return b
 }
 
-// identify fills in who the subscriber is, and what it may share with others.
+// identify sets the subscriber's login and limits, and computes its Shape and Binding.
 func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	q.Login, q.role = s.identity.login, s.who().Role.OID
 	q.MaxQueries, _ = strconv.Atoi(s.settings.Value("miracledb.max_live_queries"))
@@ -215,7 +220,7 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	if p.NeedsSession {
 		binding = strconv.AppendQuote(binding, q.request.Claims)
 		// Versions have no roles, so a function must not see new roles together with the rows of an earlier version.
-		shape = fmt.Appendf(shape, "%x", s.db.everybody.load().digest())
+		shape = fmt.Appendf(shape, "%x", s.db.roleCache.load().digest())
 	}
 	q.Shape, q.Binding = sha256.Sum256(shape), sha256.Sum256(row.EncodeRow(binding, q.Arguments))
 }

@@ -64,7 +64,7 @@ func (r *Reads) addStatement(p *prepared) error {
 	return r.add(query, p.catalog)
 }
 
-// errNoArgument ends the call of a function that reads more than its subscriber. WHEN OTHERS does not catch its code.
+// errNoArgument aborts tryCall for a function that depends on more than the subscriber. Its SQLSTATE is one that WHEN OTHERS does not catch.
 var errNoArgument = errs.SQL(codes.QueryCanceled, "the function reads more than the subscriber's settings")
 
 // callsAsParameters replaces each call of a routine whose value depends on the subscriber alone, such as one that reads a claim, by a further
@@ -91,7 +91,8 @@ func (s *Session) callsAsParameters(query plan.Node, ctx *expr.Ctx) plan.Node {
 	})
 }
 
-// tryCall computes a call, unless it has Reads. A call that fails stays in its query, which may never reach it.
+// tryCall computes a call, and reports false if the call reads any relation or anything untracked (see Reads). It also reports false if the
+// call fails. The call then stays in its query, which may never reach it.
 func (s *Session) tryCall(call *expr.Call, ctx *expr.Ctx) (v row.Value, ok bool) {
 	alone := true
 	s.routines.prepared = func(p *prepared) error {

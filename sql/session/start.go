@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Start waits until recovery has reached the log's end, and marks the start in the log: from then on there is a version
-// to read, even of an empty database. A follower that is promoted has a version already, and waits for its tables alone.
-// So does a server whose views take longer than Options.RecoveryPatience.
+// Start waits until recovery has reached the end of the log, and appends an event that marks the start. From then on there is a version to
+// read, even of an empty database. A follower that is promoted has a version already, and waits only for its tables. A server whose views
+// take longer than Options.RecoveryPatience also waits only for its tables.
 func (d *Database) Start(ctx context.Context) error {
 	began := time.Now()
 	if err := d.o.WaitApplied(ctx, d.o.Log.End()); err != nil {
@@ -34,7 +34,7 @@ func (d *Database) Start(ctx context.Context) error {
 	if err := s.changer.UpgradeIndexes(ctx); err != nil {
 		return err
 	}
-	ticket, err := d.MarkTimeInReserve(ctx, "start") // a server on a full disk must start, for a DROP
+	ticket, err := d.MarkTimeInReserve(ctx, "start") // A server with a full disk must start, so that a DROP can free space.
 	if err == nil {
 		err = ticket.Wait(ctx)
 	}

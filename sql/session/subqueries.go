@@ -13,7 +13,7 @@ import (
 // subqueries compiles the expressions of RETURNING, ON CONFLICT and MERGE. Their subqueries read the tables as the statement found them.
 type subqueries struct {
 	exprs    []expr.Expr
-	deferred *route.Deferred // nil: there are none
+	deferred *route.Deferred // nil if no expression has a subquery
 }
 
 // compile returns an evaluator that can be used after prepare, inside withSubqueries.
@@ -37,7 +37,7 @@ func (q *subqueries) compileAll(list []expr.Expr) (out []expr.Evaluator, err err
 	return out, nil
 }
 
-// predicate compiles a condition; nil for none.
+// predicate compiles a condition. It returns nil if e is nil.
 func (q *subqueries) predicate(e expr.Expr) (expr.Predicate, error) {
 	if e == nil {
 		return nil, nil

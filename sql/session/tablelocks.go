@@ -28,7 +28,7 @@ func (s *Session) lockTables(ctx context.Context, st *plan.Lock) error {
 	return s.lockAll(ctx, st.Tables, mode, timeout, map[*catalog.Relation]bool{})
 }
 
-// lockAll locks relations, and what views among them read; seen are those that are locked.
+// lockAll locks relations, and for each plain view among them the relations that it reads. seen has the relations that are locked already.
 func (s *Session) lockAll(ctx context.Context, list []*catalog.Relation, mode txn.Mode, timeout time.Duration, seen map[*catalog.Relation]bool) error {
 	for _, rel := range list {
 		if seen[rel] {
@@ -62,7 +62,7 @@ func (s *Session) lockAll(ctx context.Context, list []*catalog.Relation, mode tx
 	return nil
 }
 
-// use takes the lock that a statement needs on a relation. Outside a transaction it only waits until no conflicting lock is held.
+// use takes the table lock that a statement needs on a relation. Outside a transaction it only waits until no conflicting lock is held.
 func (s *Session) use(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error {
 	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream && rel.Kind != catalog.Sequence {
 		return nil

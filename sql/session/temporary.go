@@ -10,14 +10,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// temporaries are the session's own objects: the newest record of each, over the catalog that everybody sees.
+// temporaries are the session's temporary objects. records has the newest catalog record of each, and they overlay the shared catalog.
 type temporaries struct {
 	records []*catalog.Record
-	// over is the catalog that merged was made of.
+	// over is the shared snapshot, and merged is that snapshot with the records applied.
 	over, merged *catalog.Snapshot
 }
 
-// in gives a snapshot with the session's own objects. It is the same one until something changes, for plans are kept by it.
+// in returns current with the session's temporary objects added. It returns the same snapshot until something changes, because plans are
+// valid for one snapshot.
 func (t *temporaries) in(current *catalog.Snapshot) *catalog.Snapshot {
 	if len(t.records) == 0 {
 		return current
@@ -26,7 +27,7 @@ func (t *temporaries) in(current *catalog.Snapshot) *catalog.Snapshot {
 		t.over, t.merged = current, current
 		for _, r := range t.records {
 			next, err := t.merged.With(r)
-			if err != nil { // they have no topics, which alone can be wrong
+			if err != nil { // Only a record with a topic can fail here, and these have none.
 				panic(err)
 			}
 			t.merged = next
@@ -44,7 +45,7 @@ func (t *temporaries) relation(id delta.RelationID) *catalog.Relation {
 	return nil
 }
 
-// temporaryPart is what a transaction does to the session's own objects.
+// temporaryPart is the part of a transaction that changes temporary objects.
 type temporaryPart struct {
 	defined []*catalog.Record
 	changed []txn.Change
@@ -63,7 +64,8 @@ func (s *Session) checkTemporaryRoom(p temporaryPart) error {
 	return nil
 }
 
-// takeTemporary takes the session's own part out of the transaction, right before its commit, and applies ON COMMIT to it.
+// takeTemporary removes the changes of temporary objects from the transaction right before its commit, since they bypass the log. It applies
+// the ON COMMIT options to them.
 func (s *Session) takeTemporary() temporaryPart {
 	var p temporaryPart
 	if _, ok := s.snapshot().Namespace(catalog.TemporarySchema); !ok {
@@ -87,7 +89,7 @@ func (s *Session) takeTemporary() temporaryPart {
 	return p
 }
 
-// keepTemporary makes the session's part of a committed transaction last.
+// keepTemporary applies the temporary part of a transaction once the transaction has committed.
 func (s *Session) keepTemporary(p temporaryPart) error {
 	t, store := &s.temporaries, s.db.o.Temporary
 	t.over = nil

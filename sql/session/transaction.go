@@ -27,12 +27,12 @@ type transaction struct {
 	readOnly bool
 	// readOnlyAt is the number of savepoints when the transaction became read-only. The mode ends with the last of them.
 	readOnlyAt int
-	// deferrable is only shown: a read-only transaction never fails to serialize, so it has nothing to wait for.
+	// deferrable is only reported, and has no effect. A read-only transaction never fails to serialize, so it has nothing to wait for.
 	deferrable bool
 	level      string // the isolation level, as SHOW returns it
 	queried    bool   // a statement has taken a snapshot, so the modes are fixed
 	txStart    time.Time
-	txID       int64 // see transactionID; 0: none yet
+	txID       int64 // see transactionID; 0 until it is asked for
 	// refreshed is bind.Options.Refreshed. toldOfOldViews is set after the notice of noteOldViews.
 	refreshed      []delta.RelationID
 	toldOfOldViews bool
@@ -72,7 +72,8 @@ func (s *Session) transactionID() int64 {
 	return s.txID
 }
 
-// startStatement opens the transaction that a statement shares with others, and notes when its modes stand.
+// startStatement opens the transaction if the statement shares it with others. Once a statement takes a snapshot, the isolation level and the
+// read-write mode can no longer be set.
 func (s *Session) startStatement(st plan.Statement) {
 	if s.grouped {
 		s.begin()
@@ -128,8 +129,8 @@ func (s *Session) savepoint(st *plan.Transaction) (*result, error) {
 	return command(st.Tag()), nil
 }
 
-// markEffects, keepEffects and undoEffects follow the creation and release of a savepoint of the transaction, and a rollback to it. They
-// cover what the session has changed beside rows and definitions.
+// markEffects, keepEffects and undoEffects are called when a savepoint is created, released and rolled back to. They handle the session's
+// state other than rows and definitions: settings, notifications, deferred triggers, advisory locks and cursors.
 func (s *Session) markEffects(savepoint string) {
 	s.deferred.savepoint(s.tx.Savepoints(), s.written().Timing)
 	s.settings.Savepoint(savepoint)
@@ -177,8 +178,8 @@ func (s *Session) beginBlock(st *plan.Transaction) error {
 	return nil
 }
 
-// endBlock is COMMIT and ROLLBACK. Outside a block they still end the transaction that the statements before them in the same message
-// share: whoever reads COMMIT may rely on those. AND CHAIN begins another transaction with the same modes.
+// endBlock implements COMMIT and ROLLBACK. Outside a block they still end the implicit transaction of the earlier statements in the same
+// message, because a client that sees COMMIT may rely on those statements. AND CHAIN begins another transaction with the same modes.
 func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, error) {
 	if !s.block {
 		if st.Chain {
@@ -203,7 +204,7 @@ func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, 
 	return command(tag), nil
 }
 
-// mode gives a setting that is a mode of the transaction.
+// mode returns the value of a setting that is a mode of the transaction. It reports false for any other setting.
 func (s *Session) mode(name string) (string, bool) {
 	switch lower(name) {
 	case "transaction_isolation":
@@ -241,7 +242,7 @@ func (s *Session) setMode(st *plan.Set) (err error) {
 	case name == "transaction_deferrable":
 		s.deferrable = value == "on"
 		return nil
-	case st.Default && s.db.o.Standby: // RESET is no request to write.
+	case st.Default && s.db.o.Standby: // RESET does not ask for read-write mode.
 		return nil
 	}
 	return s.setReadOnly(value == "on")
@@ -317,7 +318,7 @@ var (
 	errIdle     = errs.SQL("57P05", "terminating connection due to idle-session timeout")
 )
 
-// Patience is how long the client may say nothing: see sql.Session.
+// Patience returns the idle timeout and its error. See sql.Session.
 func (s *Session) Patience() (time.Duration, error) {
 	if s.block {
 		return s.ready().idleInTxTimeout, errIdleInTx

@@ -46,7 +46,7 @@ func eventsOf(st plan.Statement) (events catalog.Event, assigned []int) {
 	return catalog.OnInsert, nil
 }
 
-// announce begins an attempt of a statement to change rows, with the triggers that come before it.
+// announce runs the statement-level BEFORE triggers, at the start of each attempt of a statement that changes rows.
 func (s *frame) announce(w *writer, st plan.Statement) (err error) {
 	if s.firing == nil {
 		return nil
@@ -131,7 +131,7 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	ret, width, tag := &returned{s: s, fs: c.returning, w: w}, len(view.Columns), m.Tag()
 	defer ret.discard()
 	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (n int64, err error) {
-		err = s.before(ctx, p, c, args, func(in row.Row, _ txn.Sight) (err error) {
+		err = s.eachSourceRow(ctx, p, c, args, func(in row.Row, _ txn.Sight) (err error) {
 			var old, next row.Row
 			out := slices.Clone(in)
 			if st, inserts := m.(*plan.Insert); inserts {

@@ -14,7 +14,7 @@ const foreignKeyTrigger = "RI_ConstraintTrigger"
 
 // triggerQueue has the AFTER triggers of a statement that are due, for all relations and in the order in which they run.
 type triggerQueue struct {
-	// head is the first, if there is one. The others are in rest, which may be on disk.
+	// head is the first trigger, unless the queue is empty. The others are in rest, which may spill to disk.
 	head          queuedTrigger
 	rest          *exec.Spool
 	queued, taken int64
@@ -24,7 +24,7 @@ type triggerQueue struct {
 
 // queuedTrigger is one run of a trigger.
 type queuedTrigger struct {
-	// before is the number of the change before whose foreign keys it runs.
+	// before is the number of a change in the transaction. The trigger runs before the foreign keys of that change are processed.
 	before int
 	// event and trigger are indexes in firing.events, and in the triggers of that event's relation.
 	event, trigger int

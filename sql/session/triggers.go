@@ -28,7 +28,7 @@ type relationTriggers struct {
 type trigger struct {
 	*catalog.TriggerDef
 	function *routine.Function
-	when     expr.Predicate // nil: always
+	when     expr.Predicate // nil if there is no WHEN condition
 	// columns are those of UPDATE OF, and those that its generated columns are computed from.
 	columns []int
 }
@@ -103,7 +103,9 @@ func (r *relationTriggers) record(stored row.Row) row.Value {
 	return row.NewRecord(fields)
 }
 
-// firing runs the triggers of one statement, with its WITH and the actions of its foreign keys. It implements write.Triggers.
+// firing runs the triggers of one statement, including those caused by its WITH and by the actions of its foreign keys. It implements
+// write.Triggers. Announce runs the statement-level BEFORE triggers and Before the row-level ones. After and Conclude queue the row-level and
+// statement-level AFTER triggers, which run at the end of the statement (triggerqueue.go).
 type firing struct {
 	s    *Session
 	ectx *expr.Ctx
@@ -166,7 +168,7 @@ func rowChange(assigned []int, old, next row.Row) change {
 	return c
 }
 
-// eachDue calls fn with the index of each trigger that a change fires at some time.
+// eachDue calls fn with the index of each trigger with the given timing that a change fires.
 func (f *firing) eachDue(on *triggerEvent, timing catalog.TriggerTiming, c change, fn func(i int) error) (err error) {
 	for i := 0; i < len(on.list) && err == nil; i++ {
 		t := &on.list[i]

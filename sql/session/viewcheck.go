@@ -28,8 +28,8 @@ func compileChecks(list []plan.ViewCheck) ([]viewCheck, error) {
 	return out, nil
 }
 
-// seen fails when a view would not show a row that was written through it.
-func (w *writer) seen(checks []viewCheck, r row.Row) error {
+// checkViewOptions checks WITH CHECK OPTION: it fails if a view would not show a row that was written through it.
+func (w *writer) checkViewOptions(checks []viewCheck, r row.Row) error {
 	for _, c := range checks {
 		ok, err := c.cond(w.ectx, r)
 		if err != nil {

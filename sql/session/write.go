@@ -23,7 +23,7 @@ type writer struct {
 	changesAtRow int
 }
 
-// written is what the session's transaction writes.
+// written returns the write side of the session's transaction, and begins both if necessary.
 func (s *Session) written() *write.Transaction {
 	tx := s.begin()
 	if s.writes == nil {
@@ -57,8 +57,9 @@ func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error)
 	return &writer{Table: t, ectx: ectx}, err
 }
 
-// judge holds what a statement wrote against the constraints, but of one with a data-modifying WITH: that is judged together.
-func (s *frame) judge(ctx context.Context, w *writer) error {
+// concludeWrites ends the writes of a statement: it checks the constraints and runs the AFTER triggers. In a statement with a data-modifying WITH,
+// frame.run does that later, for all parts together.
+func (s *frame) concludeWrites(ctx context.Context, w *writer) error {
 	if err := w.Conclude(); err != nil || s.modifies {
 		return err
 	}
@@ -91,7 +92,7 @@ type onConflict struct {
 	st    *plan.OnConflict
 	set   []expr.Evaluator
 	where expr.Predicate
-	// policies are what row security demands of the row that is there, and of what it becomes.
+	// policies are the row security checks for the existing row and for its updated version.
 	policies []rowPolicy
 }
 
@@ -112,7 +113,7 @@ func compileConflict(st *plan.OnConflict, q *subqueries) (*onConflict, error) {
 	return c, err
 }
 
-// with gives the clause as Insert takes it; nil for none. It sets updated when it changes a row.
+// with returns the clause in the form that write.Table.Insert takes, or nil if c is nil. The result sets *updated when it changes a row.
 func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, ectx *expr.Ctx, updated *bool) *write.Conflict {
 	if c == nil {
 		return nil
@@ -121,7 +122,7 @@ func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, 
 		return &write.Conflict{Columns: c.st.Columns}
 	}
 	return &write.Conflict{Columns: c.st.Columns, Resolve: func(old, excluded row.Row) (row.Row, error) {
-		if err := s.permits(ctx, rel, c.policies, ectx, old, true); err != nil {
+		if err := s.checkPolicies(ctx, rel, c.policies, ectx, old, true); err != nil {
 			return nil, err
 		}
 		both := append(append(row.Row{}, old...), excluded...)
@@ -143,6 +144,6 @@ func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, 
 		if rel.HasTrigger(catalog.Before, catalog.OnUpdate) {
 			return next, nil
 		} // insertRows checks what the trigger makes of it
-		return next, s.permits(ctx, rel, c.policies, ectx, next, false)
+		return next, s.checkPolicies(ctx, rel, c.policies, ectx, next, false)
 	}}
 }
