@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// source says what one relation of a version consists of. It may leave out rows that are outside the bounds.
+// source describes the rows of one relation in a version to the analytical engine. It may leave out rows that are outside the bounds.
 func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Relation, bounds []duck.Bound) (*duck.Source, error) {
 	src := &duck.Source{ID: uint64(rel.ID), Name: rel.Name, Columns: rel.RowSchema().Columns}
 	if rel.Temporary() {
@@ -30,7 +30,7 @@ func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Re
 		}
 		return columns(src, r, bounds)
 	case rel.Kind == catalog.MaterializedView:
-		if r, ok := v.Mirror(rel.ID); ok && r.Damage() == nil { // the next version drops a damaged one
+		if r, ok := v.Mirror(rel.ID); ok && r.Damage() == nil { // The next version drops a damaged mirror.
 			return columns(src, r, bounds)
 		}
 		if d.Estimate(rel) > maxImage {
@@ -55,7 +55,7 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 	for _, seg := range r.Segments {
 		if r.SegmentMayHold(seg, ranges) {
 			kept, src.NaNColumns = append(kept, seg), append(src.NaNColumns, r.NaNColumns(seg)...)
-			src.Segments = append(src.Segments, duck.Segment{Path: seg.Path, Rows: seg.Rows, Deleted: dead(seg.Deleted), Columns: fileColumns(src, seg)})
+			src.Segments = append(src.Segments, duck.Segment{Path: seg.Path, Rows: seg.Rows, Deleted: deletedRows(seg.Deleted), Columns: fileColumns(src, seg)})
 		}
 	}
 	for _, t := range r.Tails {
@@ -67,7 +67,7 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 				return nil, err
 			}
 			src.NaNColumns = append(src.NaNColumns, t.NaNColumns...)
-			src.Tails = append(src.Tails, duck.Tail{Path: path, Bytes: size, Rows: t.Rows, Deleted: dead(t.Deleted)})
+			src.Tails = append(src.Tails, duck.Tail{Path: path, Bytes: size, Rows: t.Rows, Deleted: deletedRows(t.Deleted)})
 		}
 	}
 	open, err := r.Open()
@@ -81,15 +81,15 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 	return src, nil
 }
 
-// dead names a file's set of dead rows: it only grows, so its size is its version.
-func dead(rows *roaring.Bitmap) duck.Deleted {
+// deletedRows describes the deleted rows of a file to the engine. The set only grows, so its size serves as its version.
+func deletedRows(rows *roaring.Bitmap) duck.Deleted {
 	if rows == nil {
 		return duck.Deleted{}
 	}
 	return duck.Deleted{Rows: rows, Version: rows.GetCardinality()}
 }
 
-// fileColumns are a segment's own names of the relation's columns: an older file lacks those added since.
+// fileColumns returns the names that a segment's file has for the relation's columns. An older file lacks the columns added since.
 func fileColumns(src *duck.Source, seg columnar.Segment) []string {
 	names := make([]string, len(src.Columns))
 	for i := range min(len(names), seg.Schema.NumFields()) {

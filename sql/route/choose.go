@@ -16,6 +16,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file chooses between the row executor and the analytical engine (DuckDB) for each run of a query. The engine is much faster for large
+// scans, but has a fixed cost to start and supports only some plans. If it cannot run a whole plan, it may still get parts of it
+// (delegate.go). Every choice has a reason, which EXPLAIN shows.
+
 // fewRows is the size of relations below which the row executor always answers.
 const fewRows = 5000
 
@@ -26,14 +30,15 @@ const engineStart, engineRow = 1500, 0.005
 // are hashed, so they cost nothing per row. engineStart and engineRow cover the first ordinaryTerms.
 const engineTerm, engineTermRow, ordinaryTerms = 15, 0.001, 100
 
-// indexedAllowance is how many times the engine's cost a plan may have that reads no large relation whole. The engine has to wait for
-// a version, and the cost of such a plan does not grow with the relations.
+// indexedAllowance is how many times the engine's cost the row executor's plan may cost and still be chosen, if it scans no large relation
+// whole. The engine has to wait for a version, and the cost of such a plan does not grow with the relations.
 const indexedAllowance = 4
 
-// maxImage is how many rows a relation may have for the analytical engine to get an image of it.
+// maxImage is the most rows that a relation may have for the analytical engine to get an image of it, which is a copy in memory (image.go).
 const maxImage = 1_000_000
 
-// findListed returns the relation for each of whose rows a plan returns a row, or nil. Columns would save such a plan no work.
+// findListed returns the relation whose rows a plan merely lists, through projections and limits, or nil. Reading by column would save such a
+// plan no work.
 func findListed(n plan.Node) *catalog.Relation {
 	switch n := n.(type) {
 	case *plan.Project, *plan.Limit:
@@ -44,11 +49,11 @@ func findListed(n plan.Node) *catalog.Relation {
 	return nil
 }
 
-// choice is a route at one moment: which executor, and why.
+// choice says which executor runs a Route this time, and why.
 type choice struct {
 	analytic   bool // the analytical engine answers the whole plan
 	reason     string
-	delegation *delegation // nil: the row executor answers alone
+	delegation *delegation // nil if the row executor answers alone
 	// spread says that parts run in the shards. The plan is split once its version is known.
 	spread bool
 }
@@ -88,7 +93,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	if total < fewRows && forced != "analytic" {
 		return choice{reason: fmt.Sprintf("about %d rows to look at", total)}, nil
 	}
-	if !slices.ContainsFunc(r.paths, func(p *physical.Path) bool { return p.Whole() && s.large(p) }) && r.row.Plan().Cost < indexedAllowance*r.engineCost(total, args) && forced != "analytic" {
+	if !slices.ContainsFunc(r.paths, func(p *physical.Path) bool { return p.Whole() && s.isLargeScan(p) }) && r.row.Plan().Cost < indexedAllowance*r.engineCost(total, args) && forced != "analytic" {
 		return choice{reason: "keys and indexes lead to few rows"}, nil
 	}
 	switch rel := findListed(r.optimized); {
@@ -119,7 +124,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	return choice{analytic: true, reason: fmt.Sprintf("about %d rows to look at", total), delegation: d}, nil
 }
 
-// engineCost estimates what the analytical engine takes to scan the route's relations, which have some rows in all, and to filter them.
+// engineCost estimates the cost for the analytical engine to scan and filter the route's relations. rows is their total number of rows.
 func (r *Route) engineCost(rows int64, args []row.Value) float64 {
 	terms, elements := 0, 0
 	plan.EachNode(r.optimized, func(n plan.Node) {

@@ -13,11 +13,11 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A plan and the rows that it reads must be of one definition. The catalog shows an append before the stores have it, and a statement
-// may wait for a lock or a version after it was planned. So a query first waits until the heap has its definitions, then fixes the state
-// that it reads, and then checks that the catalog has not moved on.
+// A plan and the rows that it reads must have the same definitions. The catalog shows an append before the stores have it, and a statement
+// may wait for a lock or a version after it was planned. So a query first waits until the heap has applied its definitions, then fixes the
+// state that it reads, and then checks that the catalog has no newer definitions.
 
-// ErrRedefined is in the error of a statement whose plan was overtaken by a committed definition. A new plan succeeds.
+// ErrRedefined is wrapped by the error of a statement whose relations were redefined after it was planned. A new plan succeeds.
 var ErrRedefined = errors.New("the plan is out of date")
 
 // CheckDefinitions fails with 40001 and ErrRedefined when a relation has a newer committed definition.
@@ -48,8 +48,8 @@ func (d *Stores) awaitDefinitions(ctx context.Context, relations []*catalog.Rela
 	return nil
 }
 
-// checkPinned fails when a name means another relation or column than in a transaction's version. The transaction would read rows that were
-// never there under that name, or none. What the transaction has defined itself does not count.
+// checkPinned fails if a name now means another relation or column than it does in the transaction's snapshot v. The transaction would read
+// rows that never existed under that name, or no rows. Relations that the transaction has defined itself are not checked.
 func (d *Stores) checkPinned(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
 		if v.Catalog.Version(rel.ID) == rel.Version || d.o.Catalog.Current().Version(rel.ID) != rel.Version {

@@ -18,7 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// delegation is one run of a plan whose parts, or all of it, the analytical engine answers. Both executors read one version.
+// delegation is one run of a plan that the analytical engine answers in part or whole. The row executor always runs the plan, in which each
+// delegated part is an exec.Delegated leaf. If the engine declines a part at run time, the row executor computes that part instead. Both
+// executors read the same version.
 type delegation struct {
 	s       *Frame
 	r       *Route
@@ -39,7 +41,7 @@ func (s *Frame) newDelegation(r *Route, n plan.Node, args []row.Value) *delegati
 		context: duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates, Partly: r.pinned}}
 }
 
-// chooseCut is the choice for a plan that the engine cannot take whole, for the given reason.
+// chooseCut chooses for a plan that the engine cannot run whole, for the given reason. It delegates the parts that scan large relations.
 func (s *Frame) chooseCut(r *Route, args []row.Value, reason string) choice {
 	if !s.cuttable(r) {
 		return choice{reason: reason}
@@ -56,11 +58,11 @@ func (s *Frame) chooseCut(r *Route, args []row.Value, reason string) choice {
 // ones, which a version does not have.
 func (s *Frame) cuttable(r *Route) bool {
 	return s.o.Engine != nil && s.around == nil && !r.queries && !r.locks && !plan.Modifies(r.node) &&
-		slices.ContainsFunc(r.paths, s.large)
+		slices.ContainsFunc(r.paths, s.isLargeScan)
 }
 
-// large reports whether the row executor may read much of a large relation here, and the engine could do that instead.
-func (s *Reader) large(path *physical.Path) bool {
+// isLargeScan reports whether the row executor may read much of a large relation here, and the engine could do that instead.
+func (s *Reader) isLargeScan(path *physical.Path) bool {
 	rel := path.Of.Relation
 	return (path.Whole() || path.Cost > indexedAllowance*engineStart) && s.inVersion(rel) && s.Estimate(rel) >= fewRows
 }
@@ -71,11 +73,12 @@ func (s *Reader) inVersion(rel *catalog.Relation) bool {
 	return stored && !rel.Temporary() && (s.session.Tx() == nil || !s.session.Tx().Changed(rel.ID))
 }
 
-// cut replaces sub-plans by leaves. With cautious, the engine gets only those that no value can make it give back.
+// cut replaces sub-plans by leaves that the engine runs. If cautious is set, the engine gets only sub-plans that it cannot decline at run
+// time because of a value.
 func (d *delegation) cut(n plan.Node, cautious bool) plan.Node {
 	cutter := duck.Cutter{Context: d.context}
 	cutter.Worth = func(scan *plan.Scan) bool {
-		return slices.ContainsFunc(d.r.paths, func(path *physical.Path) bool { return path.Of == scan && d.s.large(path) })
+		return slices.ContainsFunc(d.r.paths, func(path *physical.Path) bool { return path.Of == scan && d.s.isLargeScan(path) })
 	}
 	cutter.Delegate = func(part plan.Node, t *duck.Translated) plan.Node {
 		if t.Fallible && cautious || t.FailsLate && projectsScan(part) || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.s.inVersion(rel) }) {
@@ -101,7 +104,7 @@ func projectsScan(n plan.Node) bool {
 	return ok
 }
 
-// leaf makes the leaf for a translated part. If the engine gives it back, byRows runs instead.
+// leaf returns the leaf for a translated part. If the engine declines the part at run time, the row executor runs byRows instead.
 func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
 	d.parts, d.relations = append(d.parts, part), append(d.relations, t.Relations...)
 	return &exec.Delegated{Node: part, Executor: analyticalEngine, MayDeclineLate: t.FailsLate,
@@ -115,7 +118,8 @@ func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) 
 		}}
 }
 
-// mirror has the large views that the engine will read kept as columns. It runs before the statement takes its version.
+// mirror requests a mirror, which is a copy by column, of each large view that the engine will read. It runs before the statement acquires
+// its version.
 func (d *delegation) mirror(ctx context.Context) error {
 	for _, rel := range d.relations {
 		if rel.Kind != catalog.MaterializedView || rel.AppendOnly || d.s.Estimate(rel) < fewRows {
@@ -167,7 +171,7 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 	}
 	rows, err := d.s.o.Engine.Query(ctx, t, sources)
 	if (exec.OutOfMemory(err) || errs.Is(err, errs.Unavailable)) && ctx.Err() == nil {
-		err = &duck.Unsupported{Reason: err.Error()} // no row has been returned, and the row executor can spill nearly anything
+		err = &duck.Unsupported{Reason: err.Error()} // No row has been returned yet, and the row executor can spill nearly anything.
 	}
 	if err != nil {
 		return nil, declined(unconfirmed(err))
@@ -175,8 +179,8 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 	return engineRows{rows, t.FailsLate}, nil
 }
 
-// unconfirmed turns a data error into a refusal. The engine may have met it in a deleted row, or in one that the row executor's order of
-// evaluation leaves out.
+// unconfirmed turns a data error of the engine into a refusal, so that the row executor decides. The engine may have failed on a deleted row,
+// or on a row that the row executor's order of evaluation never reaches.
 func unconfirmed(err error) error {
 	if e, ok := errors.AsType[*errs.Error](err); ok && strings.HasPrefix(string(e.State), "22") {
 		return &duck.Unsupported{Reason: e.Message}

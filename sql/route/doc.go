@@ -1,5 +1,6 @@
-// Package route runs queries: it chooses the executor, takes the version that the session must see, and gives the executors
-// their rows from the stores, with the transaction's own changes over them.
+// Package route runs queries. It chooses the executor, acquires the version that the session must see, and gives the executors their rows
+// from the stores, overlaid with the transaction's own changes. A version is the state of all stores at one Position of the log. A query that
+// reads only tables usually needs none, and reads the newest rows of their heap.
 //
 // There are four lifetimes. Stores belongs to the server, a Route to a prepared query, a Reader to a session, and a Frame to
 // one running statement. choose.go decides between the row executor and DuckDB, and delegate.go passes parts of a plan to
@@ -9,16 +10,17 @@
 //
 // # Subqueries of a write share its snapshot
 //
-// Those in RETURNING, ON CONFLICT and MERGE form a plan that stays open beside the statement's source (deferred.go), and are evaluated for
-// each row that needs them.
+// The subqueries in RETURNING, ON CONFLICT and MERGE form a plan that stays open beside the statement's source (deferred.go). They are
+// evaluated for each row that needs them.
 //
-// # Time of a statement
+// # What a statement sees
 //
-// Tables alone through the row executor: every commit that SQL has acknowledged, and the produced records that are applied. Through DuckDB:
-// a version at or after the durable end when the statement began. With a view: one version at or after the session's Position. With
-// miracledb.read = latest all of them wait for the durable end. EXPLAIN prints route and reason.
+// A query of tables alone in the row executor sees every commit that SQL has acknowledged, and the produced records that have been applied. A
+// query in DuckDB reads a version at or after the durable end of the log when the statement began. A query with a materialized view reads one
+// version at or after the session's Position. With miracledb.read = latest all of them wait for the durable end. EXPLAIN prints the route and
+// the reason for it.
 //
-// # A plan and its rows are of one definition
+// # A plan and its rows have the same definitions
 //
 // The catalog shows the definitions of an append all at once, before the stores have it. So a query waits until the heap has its relations'
 // definitions, fixes the state that it reads, and then checks that none has changed (definitions.go). If one has, and the statement has

@@ -26,9 +26,10 @@ type Explanation struct {
 	frame   *Frame
 	options ExplainOptions
 	st      plan.Statement
-	// runs are the query of the statement, under nil, and those of its data-modifying WITH clauses.
+	// runs has the statement's own query under the key nil, and the query of each data-modifying WITH under its statement.
 	runs map[plan.Statement]*explainedRun
-	// reads says which state the query reads, parts are the sections on other executors, and views those on materialized views.
+	// reads, parts and views are sections of the output. reads says which state the query reads, parts describes what other executors run, and
+	// views describes the circuits of materialized views.
 	reads  string
 	parts  []string
 	views  []viewCircuit
@@ -43,7 +44,7 @@ type ExplainOptions struct{ Analyze, Costs, Timing, Summary bool }
 // Outcome is the result of a statement that EXPLAIN ANALYZE has run.
 type Outcome struct {
 	Tag string
-	// Rows are those that it returned.
+	// Rows is the number of rows that the statement returned.
 	Rows                int64
 	Planning, Execution time.Duration
 }

@@ -114,7 +114,7 @@ func (s *step) fallbacks(list []string) []string {
 	return list
 }
 
-// folded merges the steps that are no nodes in PostgreSQL into their input. It keeps their subplans and their times.
+// folded merges a step for which PostgreSQL has no plan node into its input. It keeps the step's subplans and times.
 func (s *step) folded() *step {
 	switch s.Node.(type) {
 	case *plan.Project, *plan.With, *plan.Secured:

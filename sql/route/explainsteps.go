@@ -25,7 +25,7 @@ type explainedRun struct {
 	route    *Route
 	choice   choice
 	estimate func(plan.Node) float64
-	// plans are the one that runs, with the leaves of other executors, and then the fallbacks of those.
+	// plans begins with the plan that runs, whose leaves may stand for other executors. The fallback plans of those leaves follow.
 	plans   []*physical.Plan
 	profile *exec.Profile
 }
@@ -42,7 +42,7 @@ func (e *Explanation) observe(ctx context.Context, part plan.Statement, r *Route
 	return program, err
 }
 
-// decided returns the planner's step for an operator. One in a part of another executor has an estimate alone.
+// decided returns the planner's step for an operator. An operator inside a part that another executor runs has only an estimate of its rows.
 func (run *explainedRun) decided(n plan.Node) physical.Step {
 	for _, p := range run.plans {
 		if s := p.Step(n); s.Rows > 0 {
@@ -101,7 +101,8 @@ func (e *Explanation) steps(run *explainedRun) *step {
 	return e.annotate(run, plan.Describe(run.plans[0].Root, d), d, rowExecutor)
 }
 
-// otherMethod describes the right side of a join in the form that the plan does not show, if that has run. Otherwise it returns nil.
+// otherMethod handles an adaptive join, which may switch between index lookups and a hash table. It describes the join's right side under the
+// method that the plan does not show, if that method has run. Otherwise it returns nil.
 func otherMethod(run *explainedRun, n plan.Node, d plan.Display) *plan.Step {
 	a := run.decided(n).Adaptive
 	if a == nil {

@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file starts a query. Frame.Open locks the relations, waits for their definitions, picks a physical plan and chooses the executor.
+// runChoice then acquires the version if the query needs one, builds the source from which the row executor reads, and returns the Rows.
+
 // Statement is what a query needs from the statement that it is part of.
 type Statement interface {
 	// Expression returns the context of expressions. held is the version that the query reads, or nil.
@@ -27,17 +30,18 @@ type Statement interface {
 type Frame struct {
 	*Reader
 	statement Statement
-	// Finite gives the query the bounds of a materialized view.
+	// Finite applies the bounds of a materialized view to the query (exec.Options.Finite).
 	Finite bool
-	// outer is the version of the statement whose function runs this query, that of Fix, or nil.
+	// outer is the version that the query must read: that of the statement whose function runs it, or that of Reader.Fix. It may be nil.
 	outer Version
-	// around is what the statement reads whose WITH this is, or nil. All parts of one statement read the same (PostgreSQL 7.8.4).
+	// around is the source of the enclosing statement, as when this frame runs a part of its WITH, or nil. All parts of one statement read the
+	// same state (PostgreSQL 7.8.4).
 	around *source
 	// moment is what the queries of a stable function and its caller read, or nil.
 	moment *Moment
 	// given are the rows of the earlier data-modifying parts of that WITH.
 	given exec.Given
-	// effort is set in a worker, which reads its own shard for a coordinator.
+	// effort is set in a worker, which reads its own shard for a coordinator. It counts the rows that are read.
 	effort *dist.Effort
 	// analysis collects what the statement does, for EXPLAIN ANALYZE; it may be nil. part is the data-modifying WITH that the frame runs, or nil.
 	analysis *Explanation
@@ -189,8 +193,9 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 	return err
 }
 
-// version gives the version that a statement must read; nil when the newest rows of tables will do: with miracledb.read = latest
-// once they have everything that was durable when the statement began.
+// version acquires the version that a statement must read, and fails if one of its views cannot be read (see Following). It returns nil if
+// the newest rows of tables are enough. With miracledb.read = latest it then waits until they have everything that was durable when the
+// statement began.
 func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
 	h, err := s.exchangedVersion(ctx, r)
 	if h != nil && r.views {
@@ -211,7 +216,7 @@ func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
 	return h, nil
 }
 
-// anyVersion is version without a look at the state of the views.
+// anyVersion chooses and acquires the version, without checking the state of the views in it.
 func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
 	if s.outer != nil {
 		return s.outer.Retain(), nil

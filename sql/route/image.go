@@ -31,7 +31,8 @@ const (
 // imageSerial numbers images for the engine's cache.
 var imageSerial atomic.Uint64
 
-// images are the rows of temporary tables, and of views without a mirror, as Arrow records, for the analytical engine.
+// images caches the images of relations. An image is a copy of a relation's rows as Arrow records in memory. The analytical engine reads
+// temporary tables that way, and views that have no mirror in the column store.
 type images struct {
 	mu struct {
 		sync.Mutex
@@ -39,7 +40,7 @@ type images struct {
 	}
 }
 
-// image is a relation's rows since its last change.
+// image has a relation's rows as of its last change, which was at the Position changed.
 type image struct {
 	duck.Inline
 	nan     []int // see duck.Source.NaNColumns
@@ -47,7 +48,8 @@ type image struct {
 	used    time.Time // guarded by images.mu
 }
 
-// fill gives src the rows that r has of a relation, which changed last at a Position. The records live as long as somebody holds them.
+// fill gives src an image of the rows that r has of a relation. changed is the Position of the relation's last change, and a cached image of
+// that Position is reused. The records are freed when nothing refers to them.
 func (im *images) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel *catalog.Relation, changed log.Position) error {
 	im.mu.Lock()
 	have := im.mu.byID[rel.ID]

@@ -7,14 +7,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Moment is the rows of tables, with the transaction's own changes, as a statement has found them. The queries of a stable function read it.
+// Moment is a snapshot of the tables, with the transaction's own changes, as a statement found them when it began. All queries of a stable
+// function read it, so that they see the same state as the calling statement.
 type Moment struct {
 	src source
 	// sharers counts the calls of Share that no Close has followed.
 	sharers int
 }
 
-// FixMoment fixes the present state. The caller must close it.
+// FixMoment returns a Moment with the present state. The caller must close it.
 func (s *Reader) FixMoment(ctx context.Context) (m *Moment, err error) {
 	if err := s.o.Sequencer.AwaitAcknowledged(ctx); err != nil {
 		return nil, err

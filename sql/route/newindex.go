@@ -10,8 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// The heap gets the entries of an index after the commit that creates it. Until then, the first scan that needs the index builds its entries
-// in the store of temporary tables, from the committed rows. The transaction's own rows are laid over them as over any index.
+// The heap gets the entries of an index only after the commit that creates it, but the creating transaction may use the index at once. The
+// first scan that needs such an index therefore builds its entries from the committed rows, in the store of temporary tables. The
+// transaction's own rows overlay those entries, as they do for any index.
 
 // newIndex names the entries of an index that the transaction has created.
 type newIndex struct {

@@ -24,13 +24,13 @@ func (s *source) withOwn(ctx context.Context, h *exec.HeapSource, q *exec.ScanRe
 	if q.Ordered || !q.Whole() || !s.own.Dense(rel.ID) {
 		return h.Scan(ctx, q)
 	}
-	// All rows in any order: those on disk are read as the file has them, which needs no sort.
+	// The scan wants all rows in any order, so own rows that have spilled to disk are read in the order of their file, without a sort.
 	h.Own = hiding{h.Own}
 	it, err := h.Scan(ctx, q)
 	return &chained{first: &ownRows{s.own.Read(rel.ID)}, second: it}, err
 }
 
-// hiding takes the changed rows out of a scan, and adds none.
+// hiding removes the rows that the transaction has changed from a scan, and does not add their new versions.
 type hiding struct{ exec.OwnRows }
 
 func (hiding) Entries(*catalog.Index, []byte, []byte, bool, int) ([]rows.Pair, error) {
@@ -130,7 +130,7 @@ func (o *ownRows) Next() ([]row.Row, error) {
 type chained struct {
 	first  *ownRows
 	second exec.Iterator
-	over   bool // the first ones are
+	over   bool // first has no more rows
 }
 
 func (c *chained) Next() ([]row.Row, error) {

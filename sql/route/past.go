@@ -21,8 +21,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// The past is read where miracledb.as_of is set: tables and views from the heap's undo records, topics from the log, streams from the
-// column store without what was appended since. Definitions are those of the present, as far as they fit.
+// This file reads an earlier state, for a session that has set miracledb.as_of. Tables and views are rebuilt from the heap's undo records,
+// and raw topics are read from the log. Streams are read from the column store, without the rows that were appended since. The present
+// definitions are used, and a query fails where they do not fit the earlier rows. A view's rows are known only at a mark, which is the
+// recorded end of a tick.
 
 // snapshotTooOld is PostgreSQL's snapshot_too_old.
 const snapshotTooOld codes.Code = "72000"
@@ -33,7 +35,8 @@ const maxSince = 4_000_000
 // longestTick is how much older than asked the state of a view may be.
 const longestTick = time.Second
 
-// Moment reads a time in the session's zone, or a Position. name is the setting or function that was given it.
+// Moment parses text as a Position, or as a time in the session's zone, and returns the Position. name is the setting or function that was
+// given the text, for error messages.
 func (s *Reader) Moment(ctx context.Context, name, text string) (log.Position, error) {
 	return s.momentSince(ctx, name, text, time.Time{})
 }
@@ -83,7 +86,7 @@ func (s *Reader) momentSince(ctx context.Context, name, text string, start time.
 	return p, err
 }
 
-// past gives the version that a statement reads in the past.
+// past returns the version that a statement reads under miracledb.as_of.
 func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 	var start time.Time
 	if s.o.HistoryStart != nil {
@@ -102,7 +105,7 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 			err = errors.Join(err, base.Release())
 		}
 	}()
-	if r.views { // they know the ends of ticks
+	if r.views { // The rows of views are known only at the ends of ticks.
 		if at, err = s.endOfTick(base.Value, r, at); err != nil {
 			return nil, err
 		}
@@ -156,8 +159,8 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 	return at, nil
 }
 
-// isPassedCommit reports whether a Position, which a view has passed, is that of a commit that the user has named and that other views have.
-// An earlier state would look like a lost commit.
+// isPassedCommit reports whether the user has named the exact Position of a commit that a view has passed within a step, and at which other
+// views have a state. Showing an earlier state of that view would look like a lost commit.
 func (s *Reader) isPassedCommit(v *version.Version, at log.Position) bool {
 	if _, err := version.ParseToken(s.session.Modes().AsOf); err != nil {
 		return false
@@ -191,7 +194,7 @@ func findKnown(v *version.Version, relations []*catalog.Relation, asked log.Posi
 	return at, stopped, err
 }
 
-// tooEarly says how far back the past is kept.
+// tooEarly turns a NotFound error into one that says how far back the past is kept. It returns other errors unchanged.
 func (s *Reader) tooEarly(at log.Position, cause error) error {
 	if !errs.Is(cause, errs.NotFound) {
 		return cause
@@ -217,7 +220,7 @@ func (s *Reader) beforeHistory(earliest time.Time) error {
 	return e.WithDetail("The earliest is %s.", earliest.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
 }
 
-// TimeOf is when the first append after a Position was made.
+// TimeOf returns the time of the first append after a Position.
 func (s *Reader) TimeOf(p log.Position) (time.Time, bool) {
 	if !p.Less(s.o.Log.End()) {
 		return time.Time{}, false
@@ -255,7 +258,7 @@ func (s *Reader) existed(ctx context.Context, rel *catalog.Relation, at log.Posi
 	return nil
 }
 
-// before gives a Position such that the append at p is the first one after it.
+// before returns a Position such that the append at p is the first one after it.
 func before(p log.Position) log.Position {
 	if p.Sequence > 0 {
 		p.Sequence--
@@ -302,7 +305,8 @@ func (s *source) pastRecords(ctx context.Context, rel *catalog.Relation) (exec.I
 	return it, nil
 }
 
-// pastStream leaves out of a stream's rows what was appended after the moment that is read. Rows that are equal are not told apart.
+// pastStream returns the rows of all without those that were appended after the Position that is read. Rows are matched by their hash, so
+// equal rows are not told apart.
 func (s *source) pastStream(ctx context.Context, rel *catalog.Relation, all exec.Iterator) (exec.Iterator, error) {
 	it := &withoutIterator{Iterator: all, since: map[xxh3.Uint128]int{}}
 	n := 0
@@ -346,7 +350,7 @@ func (s *source) appendedSince(ctx context.Context, rel *catalog.Relation, fn fu
 	})
 }
 
-// withoutIterator yields the rows that are not among others.
+// withoutIterator drops rows by their hash. since counts how many rows with each hash remain to be dropped.
 type withoutIterator struct {
 	exec.Iterator
 	since map[xxh3.Uint128]int

@@ -15,10 +15,11 @@ import (
 // keptPlans is how many plans a statement keeps for different parameters.
 const keptPlans = 8
 
-// plans are those of one statement, newest first.
+// plans has the physical plans that are cached for one Route, newest first.
 type plans = atomic.Pointer[[]*Route]
 
-// Plan returns a route whose plan suits the parameters and the present statistics: an earlier one, or a new one.
+// Plan returns a copy of the route with a physical plan that suits the parameters and the current statistics. It reuses a cached plan if one
+// still fits.
 func (s *Frame) Plan(ctx context.Context, r *Route, args []row.Value) (_ *Route, err error) {
 	if r.row != nil {
 		return r, nil
@@ -64,7 +65,7 @@ type environment struct {
 	route *Route
 	args  []row.Value
 	ectx  *expr.Ctx
-	// planning says that a new plan is being made, which is worth a wait for the heap.
+	// planning says that a new plan is being made, which is worth a wait for the heap to apply the acknowledged commits.
 	planning, caughtUp bool
 }
 

@@ -13,12 +13,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// rawIterator reads the records of a topic without a schema straight from the log: nothing is stored twice. It reads up to
-// where each partition ended when the statement began.
+// rawIterator reads the records of a topic without a schema straight from the log, since no store has a copy of them. It reads each partition
+// up to where it ended when the statement began.
 type rawIterator struct {
 	ctx     context.Context
-	readers []*record.Reader // of the partitions to come, by number
-	index   int32            // of the first one's
+	readers []*record.Reader // for the partitions that remain, in order
+	index   int32            // the partition of readers[0]
 	it      record.Iterator
 }
 
@@ -38,7 +38,7 @@ func newRawIterator(ctx context.Context, l log.Log, rel *catalog.Relation) (*raw
 	return r, nil
 }
 
-// Next gives the rows of the next batch of records.
+// Next returns the rows of the next batch of records.
 func (r *rawIterator) Next() ([]row.Row, error) {
 	for len(r.readers) > 0 {
 		reader := r.readers[0]

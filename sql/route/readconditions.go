@@ -12,8 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// readConditions says which rows of tables and streams can affect the result of a plan: those that pass the filter over one of its scans.
-// A materialized view counts as its query, into which the optimizer pushes the filter.
+// readConditions says which rows of tables and streams can affect the result of a plan: those that pass the filter over one of its scans. A
+// SERIALIZABLE transaction records them as its reads, so that it conflicts only with commits that change such rows. A materialized view
+// counts as its query, into which the optimizer pushes the filter.
 type readConditions struct {
 	catalog   *catalog.Snapshot
 	viewQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
@@ -110,7 +111,7 @@ func dependsOnArrival(rel *catalog.Relation) bool {
 	return hasWatermark || rel.Final || rel.Temporal
 }
 
-// cheapFunctions may be evaluated while other commits wait.
+// cheapFunctions lists the functions that a condition may call. Conditions are evaluated at commit, while other commits wait.
 var cheapFunctions = []string{"=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "@>", "<@", "&&", "?", "?|", "?&", "->", "->>", "@@",
 	"lower", "upper", "to_tsvector", "to_tsquery", "plainto_tsquery"}
 

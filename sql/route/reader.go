@@ -51,7 +51,7 @@ type Modes struct {
 	Route         string // miracledb.route
 	Latest        bool   // miracledb.read = latest or independent
 	Location      *time.Location
-	TempFileLimit limit.Bytes // 0: none
+	TempFileLimit limit.Bytes // 0 means no limit
 }
 
 // Reader chooses the versions that one session reads.
@@ -60,13 +60,13 @@ type Reader struct {
 	session Session
 	// seen is the newest Position that the session has written or read. Views are read at or after it.
 	seen log.Position
-	// exchanged is what the last read of a view with two stages has needed, and seen after that read.
+	// exchanged remembers the last read of a view with two stages (stages.go): the input Position that it needed, and seen after it.
 	exchanged struct{ needed, seen log.Position }
 	// pinned is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
 	pinned Version
 	// fixed is the version that all queries of the session read, or nil.
 	fixed Version
-	// exports name the versions that the transaction lets others read.
+	// exports has the ids of the snapshots that the transaction has exported.
 	exports []string
 	// cuts keep the transaction's versions on the other shards.
 	cuts []*dist.Cut
@@ -84,7 +84,8 @@ func (d *Stores) Reader(s Session) *Reader {
 	return r
 }
 
-// Fix makes all later queries read one version, those of functions too. The caller holds it meanwhile, and plans against its catalog.
+// Fix makes all later queries read one version, including the queries of functions. The caller must keep holding the version, and plan
+// against its catalog.
 func (s *Reader) Fix(v Version) { s.fixed = v }
 
 // Fixed returns the version that Fix has set, or nil.
@@ -111,7 +112,7 @@ func (s *Reader) EndTransaction() {
 	s.endExports()
 }
 
-// Durable waits for a version that has everything that is durable now, in the tables, the streams and some views.
+// Durable waits for a version that has everything that is durable now: in the tables, the streams, and the views among relations.
 func (s *Reader) Durable(ctx context.Context, relations ...*catalog.Relation) (Version, error) {
 	return s.acquire(ctx, false, relations...)
 }
@@ -121,8 +122,9 @@ func (s *Reader) Spill() exec.Spill {
 	return exec.Spill{Space: s.o.Spill, Limit: s.session.Modes().TempFileLimit}
 }
 
-// wanted is the Position that a version must have: with views in it what this session has written or read, else everything that was
-// durable when the statement began. What the statement was planned against may be newer than either.
+// wanted returns the least Position of the version that a statement may read. With views that is normally what this session has written or
+// read, and otherwise everything that was durable when the statement began. It is never before the current catalog, against which the
+// statement may have been planned.
 func (s *Reader) wanted(withViews bool) log.Position {
 	at := s.seen
 	// A transaction must not find an earlier state of the rows that it has locked.
@@ -136,7 +138,7 @@ func (s *Reader) wanted(withViews bool) log.Position {
 	return at
 }
 
-// awaitVersion waits for a version at or after a Position that has some relations.
+// awaitVersion waits for a version at or after a Position that includes the views among relations.
 func (d *Stores) awaitVersion(ctx context.Context, at log.Position, relations ...*catalog.Relation) (h Version, err error) {
 	err = d.o.AwaitStores(ctx, func(ctx context.Context) (err error) {
 		h, err = d.o.Versions.AcquireFor(ctx, views.Need{At: at, Views: version.IDs(relations...)})
@@ -145,7 +147,8 @@ func (d *Stores) awaitVersion(ctx context.Context, at log.Position, relations ..
 	return h, err
 }
 
-// awaitViewsIn waits until a version has some relations. A transaction, or the caller of a function, has chosen it without knowing them.
+// awaitViewsIn waits until the version h includes the views among relations. It is needed where a transaction, or the caller of a function,
+// has acquired the version without knowing which views would be read.
 func (d *Stores) awaitViewsIn(ctx context.Context, h Version, relations []*catalog.Relation) error {
 	if h.Value.Of != nil {
 		h = h.Value.Of
@@ -171,10 +174,11 @@ func (s *Reader) acquire(ctx context.Context, withViews bool, relations ...*cata
 	return h, err
 }
 
-// Following fails when a view that is read has stopped or has faults: its rows are old or incomplete, and nobody would see that.
+// Following fails if one of the relations is a view that has stopped following its query or has faults. Its rows are then stale or
+// incomplete, and the client could not tell.
 func Following(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
-		if v.View(rel.ID).Readable { // with a warning
+		if v.View(rel.ID).Readable { // warnOfStopped warns of it instead.
 			continue
 		}
 		if err := v.View(rel.ID).Broken; err != nil {

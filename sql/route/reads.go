@@ -12,9 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file tells a SERIALIZABLE transaction what its queries read.
+// This file records what the queries of a SERIALIZABLE transaction read: single keys, ranges of keys, rows that meet a condition, or whole
+// relations. sql/txn checks those reads against concurrent commits.
 
-// tracking returns the transaction if it must be told, or else nil.
+// tracking returns the transaction if it tracks its reads, and otherwise nil.
 func (s *Reader) tracking() *txn.Tx {
 	if tx := s.session.Tx(); tx != nil && tx.TracksReads() {
 		return tx
@@ -100,7 +101,7 @@ func (r *rangeRead) covers(other row.Row) bool {
 	return order == 0 || order > 0 == r.q.Reverse
 }
 
-// narrowing limits a rangeRead to the rows that were fetched, so that a query with LIMIT does not conflict with the rows behind them.
+// narrowing limits a rangeRead to the rows that were fetched, so that a query with LIMIT does not conflict with the rows after them.
 type narrowing struct {
 	exec.Iterator
 	read *rangeRead

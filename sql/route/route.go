@@ -14,9 +14,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Route is how a plan is run, as far as it does not depend on the moment.
+// Route is an optimized query, with the facts about it that the choice of an executor and a version depends on. It does not depend on the
+// current data, so sessions can share it. Frame.Plan returns a copy that also has a physical plan.
 type Route struct {
-	node      plan.Node // what it was asked for
+	node      plan.Node // the plan before optimization
 	optimized plan.Node
 	// correlated is the form that the analytical engine prefers: see optimize.OptimizeBoth.
 	correlated plan.Node
@@ -32,18 +33,19 @@ type Route struct {
 	point bool
 	// single says that one relation is read, once.
 	single bool
-	// locks says that rows are locked, and generates that a series or a recursion may give any number of rows without reading one.
+	// locks says that the plan locks rows. generates says that a series or a recursion may return any number of rows without reading one.
 	locks, generates bool
-	// views, columns and rowOnly say whether materialized views, streams, and relations that only the row executor
-	// reads are among the relations.
+	// views, columns and rowOnly say what is among the relations: a materialized view, a stream that is read from the column store, and a
+	// relation that only the row executor can read, respectively.
 	views, columns, rowOnly bool
-	// lock is what the plan takes of the relations.
+	// lock is the table lock that the plan takes on each relation.
 	lock txn.Mode
-	// pinned says that the plan reads while rows change, by its own WITH or by statements beside it (a cursor).
+	// pinned says that rows may change while the plan runs, by its own WITH or, for a cursor, by other statements. It must then read a
+	// snapshot.
 	pinned bool
 	// queries says that a function runs queries of its own, whose relations are not known yet.
 	queries bool
-	// secured says that policies hide rows: they are taken out before anything else looks at them.
+	// secured says that row security policies apply. Hidden rows must be filtered out before any other expression sees them.
 	secured bool
 }
 

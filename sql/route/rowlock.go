@@ -22,7 +22,7 @@ func (s *source) lock(ctx context.Context, rel *catalog.Relation, key []byte, st
 	return true, s.s.o.Sequencer.AwaitReadable(ctx, rel.ID, key)
 }
 
-// sight returns the state that the source has read.
+// sight returns the state in which the source has read its rows, by which a write detects that a row has changed since.
 func (s *source) sight() txn.Sight {
 	sight := txn.Sight{At: s.readAt, Changes: s.own.Count()}
 	if s.held != nil {
@@ -33,7 +33,8 @@ func (s *source) sight() txn.Sight {
 	return sight
 }
 
-// noteUnpinned follows a read of the heap as it is now, which has nothing that is not durable.
+// noteUnpinned is called after each read of a source without a snapshot. The heap has only durable appends, so the end of the log bounds what
+// was read.
 func (s *source) noteUnpinned() {
 	if s.unpinned() && s.s.session.Tx() != nil {
 		s.readAt = s.s.o.Log.End()
@@ -43,7 +44,7 @@ func (s *source) noteUnpinned() {
 // Sight returns the state in which the rows so far were read. The Rows must be open.
 func (r *Rows) Sight() txn.Sight { return r.src.sight() }
 
-// patience is the timeout of a row lock.
+// patience returns the timeout of a row lock. It is negative for NOWAIT and SKIP LOCKED.
 func (s *source) patience(wait plan.WaitPolicy) time.Duration {
 	if wait != plan.Wait {
 		return -1
@@ -51,7 +52,7 @@ func (s *source) patience(wait plan.WaitPolicy) time.Duration {
 	return s.s.session.LockTimeout()
 }
 
-// refusedLock is the error of a query that has not got a row lock; nil: it skips the row.
+// refusedLock returns the error of a query that could not lock a row, or nil if the query skips that row.
 func refusedLock(err error, rel *catalog.Relation, wait plan.WaitPolicy) error {
 	switch {
 	case err != txn.ErrLocked:
@@ -72,8 +73,8 @@ func (s *source) LockRow(ctx context.Context, rel *catalog.Relation, seen row.Ro
 	case err != nil:
 		return nil, false, false, refusedLock(err, rel, wait)
 	case l.Changed && l.Own:
-		return nil, true, false, nil // changed by this transaction after the query began, which does not see that
-	case !l.Own: // what is not durable yet is shown to nobody, not even by a missing row
+		return nil, true, false, nil // This transaction changed it after the query began, which the query must not see.
+	case !l.Own: // A change that is not durable yet must not be visible, not even as a missing row.
 		if err = s.s.session.Tx().AwaitSeen(ctx); err == nil && l.Row != nil {
 			err = s.s.o.Sequencer.AwaitReadable(ctx, rel.ID, l.Key)
 		}

@@ -18,7 +18,7 @@ type Rows struct {
 	engine  string
 	at      log.Position
 	profile *exec.Profile // nil unless the query runs for EXPLAIN ANALYZE
-	// ahead says that first and firstErr are the result of the next call of Next.
+	// ahead says that the first batch has been read in advance. The next call of Next returns first and firstErr.
 	ahead    bool
 	first    []row.Row
 	firstErr error
@@ -67,8 +67,8 @@ func (r *Rows) Close() error {
 	return errors.Join(r.src.s.results.resize(&r.held, 0), r.rows.Close(), r.src.close())
 }
 
-// sparedResults returns what a session's results may hold although memory is short, so that an ordinary statement is not refused. Many
-// sessions with that much would take any memory, so it shrinks to two ordinary batches once they have taken the pool twice.
+// sparedResults returns how much a session's open results may hold even when memory is short, so that an ordinary statement is not refused.
+// Enough sessions could exhaust any memory that way, so the allowance shrinks to two ordinary batches once twice the pool's size is in use.
 func sparedResults(pool *limit.Pool) limit.Bytes {
 	if pool != nil && pool.Used() > 2*pool.Size {
 		return 256 * limit.KiB
@@ -76,7 +76,8 @@ func sparedResults(pool *limit.Pool) limit.Bytes {
 	return limit.MiB
 }
 
-// overdrawn reports whether others than the holder of some memory have taken well more than a pool. Holders that can spill never do that.
+// overdrawn reports whether the pool is overdrawn by more than a quarter, not counting the caller's own memory. Users of the pool that can
+// spill never overdraw it that far.
 func overdrawn(pool *limit.Pool, own limit.Bytes) bool {
 	return pool != nil && pool.Used()-own > pool.Size+pool.Size/4
 }

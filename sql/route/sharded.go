@@ -21,10 +21,12 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A node with one of several shards reads a sharded relation only as a worker. As a coordinator it replaces each scan by a part that
-// sql/dist gathers, and a scan that is left fails in Frame.mayScan.
+// In a sharded cluster each node stores only a part of a sharded relation. The node that receives a query is its coordinator: it replaces
+// each scan of such a relation by a part, which sql/dist runs on workers in the shards (worker.go). All nodes read the same shared cut, which
+// is a Position at which every node has a version. A scan that was not replaced fails in Frame.mayScan.
 
-// cutPatience is how long a follower waits for a shared cut that covers all it has. No cut comes while a new writer is elected.
+// cutPatience is how long a follower waits for a shared cut that covers all appends that it has. No cut comes during the election of a
+// writer.
 const cutPatience = time.Second
 
 // partial reports whether this node has only some of a relation's rows.
@@ -57,8 +59,8 @@ func (s *Frame) spreads(r *Route) bool {
 	return s.effort == nil && s.o.Shards.Partial() && slices.ContainsFunc(r.relations, s.partial)
 }
 
-// checkLosses refuses a statement that reads a relation of which this node has lost rows. Workers check the shards that they read.
-// It comes after the version is acquired, which may be nil, and releases that if it fails.
+// checkLosses refuses a statement that reads a relation of which this node has lost rows. Workers check their own shards. held is the
+// statement's version or nil, and is released if the check fails.
 func (s *Frame) checkLosses(r *Route, held Version) error {
 	for _, rel := range r.relations {
 		if err := s.o.Catalog.Incomplete(rel); err != nil && !(s.spreads(r) && s.partial(rel)) {
@@ -131,7 +133,8 @@ func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*c
 	return h, nil
 }
 
-// checkSpread refuses what cannot be answered from several nodes, or from views that rely on a placement which has ended.
+// checkSpread refuses a query that cannot be answered from several nodes, or that reads a view which relies on a placement of rows in shards
+// that no longer holds.
 func (s *Frame) checkSpread(r *Route) error {
 	for _, rel := range r.relations {
 		var what string
@@ -180,7 +183,7 @@ type gathering struct {
 	scattered []*dist.Part
 }
 
-// split makes the plan of a coordinator. src is read when the plan runs.
+// split divides a query into the coordinator's plan and the parts for the shards. The rows of src are not read until the plan runs.
 func (s *Frame) split(r *Route, args []row.Value, src *source) *gathering {
 	g, ectx := &gathering{delegation: s.newDelegation(r, r.optimized, args)}, s.statement.Expression(args, src.held)
 	g.task = dist.NewTask(ectx)
@@ -238,7 +241,8 @@ func (s *Frame) fetch(ctx context.Context, n plan.Node, args []row.Value, src *s
 	}
 }
 
-// distribute splits a plan and waits for its workers. A statement that may choose its version moves on to a later one that they have.
+// distribute splits a plan and waits for its workers. If a worker has already passed the statement's version, and the statement is free to
+// choose, it tries again with a later version.
 func (s *Frame) distribute(ctx context.Context, r *Route, args []row.Value, src *source) (*delegation, error) {
 	for attempt := 0; ; attempt++ {
 		if err := s.checkSpread(r); err != nil {

@@ -88,7 +88,7 @@ func (s *Reader) ImportSnapshot(id string) error {
 	return nil
 }
 
-// endExports gives back what the transaction exported.
+// endExports releases the snapshots that the transaction has exported.
 func (s *Reader) endExports() {
 	if len(s.exports) == 0 {
 		return

@@ -21,15 +21,15 @@ import (
 // transaction's own changes over both.
 type source struct {
 	s *Frame
-	// held is the version that the statement reads; nil: the newest rows of tables.
+	// held is the version that the statement reads. It is nil if the statement reads the newest rows of tables.
 	held Version
-	// cut keeps that version on the other shards; nil: they are not read.
+	// cut keeps that version open on the other shards. It is nil if they are not read.
 	cut *dist.Cut
-	// newest pins the tables' rows once something was scanned, so that one statement sees one state.
+	// newest is a snapshot of the tables' heap, used when there is no version, so that one statement sees one state.
 	newest *heap.Snapshot
-	// single says that the statement reads one relation once, by key or under locks: it needs no pin.
+	// single says that the statement reads one relation once, by key or under row locks, and so needs no snapshot.
 	single bool
-	// unchecked says that the definition is still to be checked, after the one read.
+	// unchecked says that CheckDefinitions has yet to run, which it does after that one read.
 	unchecked bool
 	// own are the transaction's changes when the statement began.
 	own txn.Frozen
@@ -46,8 +46,8 @@ type source struct {
 // past reports whether the statement reads an earlier moment or a preview, neither of which has indexes.
 func (s *source) past() bool { return s.held != nil && s.held.Value.Of != nil }
 
-// fix makes the source read what is there now, however late its rows are fetched. A read by key goes without that, for speed.
-// With check, the route's definitions are checked once the state is fixed.
+// fix takes a snapshot, so that the source reads the present state however late its rows are fetched. A single read by key skips the
+// snapshot, for speed. If check is set, the route's definitions are checked once the state is fixed.
 func (s *source) fix(r *Route, check bool) (err error) {
 	switch {
 	case s.held != nil || s.newest != nil:
@@ -62,7 +62,7 @@ func (s *source) fix(r *Route, check bool) (err error) {
 	return s.s.CheckDefinitions(r.relations...)
 }
 
-// check follows the read of a source that has no fixed state.
+// check runs the deferred CheckDefinitions after the read of a source that has no snapshot.
 func (s *source) check(rel *catalog.Relation) error {
 	if !s.unchecked {
 		return nil
@@ -97,7 +97,7 @@ func (s *source) close() error {
 	return err
 }
 
-// reader gives the heap that holds a relation's rows.
+// reader returns the heap that holds a relation's rows, in the state that the source reads.
 func (s *source) reader(rel *catalog.Relation) (heap.Reader, error) {
 	switch {
 	case rel.Kind == catalog.MaterializedView:
@@ -119,8 +119,8 @@ func (s *source) reader(rel *catalog.Relation) (heap.Reader, error) {
 	return s.newest, err
 }
 
-// heap is the row executor's source over the heap that holds a relation's rows. With a lock it reads the newest rows: what
-// was there before the lock was granted does not count.
+// heap returns the row executor's source over the heap that holds a relation's rows. A locking read uses the newest rows and not the
+// snapshot, because it must see the rows as they are once the lock is granted.
 func (s *source) heap(rel *catalog.Relation, lock plan.LockStrength) (*exec.HeapSource, error) {
 	if lock != plan.NoLock {
 		return &exec.HeapSource{Reader: s.s.o.Tables, Lock: s.lock}, s.awaitTable(s.s.o.Tables, rel)

@@ -18,16 +18,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The stored rows of a view with two stages follow its inputs by a later commit. A statement that could notice this merges the view's
-// parts at its own version instead. Where that is impossible or costly, it waits for the commit.
+// A view over sharded streams may have two stages: each shard maintains partial results, the "parts", and the writer's exchange commits those
+// to a table from which the view is computed. The view's stored rows therefore follow its inputs by a later commit. A statement that could
+// notice this merges the view's parts at its own version instead. Where that is impossible or costly, it waits for the commit.
 
 // readsExchanged reports whether a statement reads a view that depends on the writer's exchange.
 func (s *Frame) readsExchanged(r *Route) bool {
 	return r.views && s.effort == nil && s.o.Catalog.Current().ExchangedSources(r.relations...) != nil
 }
 
-// neededInput returns the Position up to which such a view must have its input. Having read the view does not raise it, or a session
-// would wait for another exchange in each statement.
+// neededInput returns the Position up to which a view with two stages must reflect its input. Reading the view does not raise that Position,
+// since a session would otherwise wait for another exchange in each statement.
 func (s *Reader) neededInput() log.Position {
 	needed := s.wanted(true)
 	if s.o.Frozen {
@@ -102,7 +103,8 @@ func compares(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
 	return false
 }
 
-// equalQuery returns a query that gives this session the rows of a view with two stages, or of a view over one; nil: there is none.
+// equalQuery returns a query that gives this session the same rows as a view with two stages, or as a view over one. It returns nil if there
+// is no such query.
 func (s *Frame) equalQuery(snap *catalog.Snapshot, view *catalog.Relation) (query plan.Node) {
 	var err error
 	switch {

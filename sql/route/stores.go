@@ -50,7 +50,7 @@ type Options struct {
 	ViewQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
 	// MergedQuery returns the query of a view with two stages over the scans of its parts.
 	MergedQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
-	// HistoryStart returns the oldest moment that miracledb.as_of may name; zero: any that the stores have. It may be nil.
+	// HistoryStart returns the oldest time that miracledb.as_of may name. The zero time allows any that the stores have. It may be nil.
 	HistoryStart func() time.Time
 	// Frozen says that the log never grows.
 	Frozen bool
@@ -68,7 +68,7 @@ type Options struct {
 type Circuits interface {
 	// Explain describes how a view is maintained; ok is false when it is not running.
 	Explain(id delta.RelationID) (text string, ok bool)
-	// Mirror has a view kept as columns, from the newest version on.
+	// Mirror requests that a copy of the view is kept in the column store, from the newest version on.
 	Mirror(ctx context.Context, id delta.RelationID) error
 }
 
@@ -80,7 +80,8 @@ type Stores struct {
 	o          Options
 	images     images
 	statistics *statistics.Cache
-	// filling has an entry for each scan that is copying a row group to a file. More of them than cores would only take more memory.
+	// filling is a semaphore for the scans that copy a row group to a file. Running more of them than there are cores would only take more
+	// memory.
 	filling chan struct{}
 	// applied is a Position that the tables' heap is known to have. It spares queries the runner's mutex.
 	applied atomic.Pointer[log.Position]

@@ -69,8 +69,8 @@ const (
 )
 
 // columnIterator turns the column store's records into rows. The store decodes a whole row group at a time, and a client may leave a scan
-// open for as long as it likes. So the group counts towards the memory of all queries. A scan that begins while that memory is busy keeps
-// the group's rows in a temporary file instead.
+// open for as long as it likes, so the decoded group is charged to the memory pool of all queries. A scan that begins while that pool is busy
+// keeps the group's rows in a temporary file instead. The scan runs as a coroutine, which next resumes.
 type columnIterator struct {
 	reader  *Reader
 	held    Version // nil after the end
@@ -127,7 +127,8 @@ func (c *columnIterator) scan(ctx context.Context) error {
 	for _, g := range c.stored.Segments {
 		largest = max(largest, g.Bytes)
 	}
-	c.memory.SetWork(min(limit.Bytes(decodedFactor*largest), pool.Limit()/16)) // Scans that begin together must see each other.
+	// An estimate is charged at once, so that scans which begin together see each other's memory.
+	c.memory.SetWork(min(limit.Bytes(decodedFactor*largest), pool.Limit()/16))
 	if c.stored.InOrder() {
 		return c.stored.Read(ctx, c.columns, func(rec arrow.Record) error {
 			err := c.hold(rec)
@@ -149,7 +150,8 @@ func (c *columnIterator) scan(ctx context.Context) error {
 	})
 }
 
-// hold counts the record that the scan reads. It fails only when scans have taken far more than they seemed to need when they began.
+// hold charges the record that the scan reads to the memory pool. It fails only if scans have taken far more than was estimated when they
+// began.
 func (c *columnIterator) hold(rec arrow.Record) error {
 	size := limit.Bytes(0)
 	for _, column := range rec.Columns() {

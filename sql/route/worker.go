@@ -47,7 +47,7 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 	return w, nil
 }
 
-// work is a running task. It replaces the Session and the Statement, which are on the coordinator.
+// work is a task that runs on a worker. It implements Session and Statement in place of the real ones, which are on the coordinator.
 type work struct {
 	ctx       context.Context
 	ectx      *expr.Ctx
