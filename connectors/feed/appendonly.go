@@ -39,8 +39,9 @@ func (o *Options) isViewOfEvents(rel *catalog.Relation) bool {
 	return rel.AppendOnly && parametric.CarriesEvents(o.Catalog.Current(), rel)
 }
 
-// viewEvents visits the new rows of a view for a follower of its events. The rows that have replaced earlier rows are new only to a follower
-// that has had none. One that had not got all of the replaced rows cannot continue, because their successors do not have their Positions.
+// viewEvents visits the new rows of an append-only view for a follower of its events. If the view has been computed again, the rows that
+// replaced the old ones are sent only to a follower that has received nothing. A follower that had not received all of the old rows cannot
+// continue, because the new rows do not have their Positions.
 func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
 	of, ok := v.Columns(r.rel.ID)
 	restarted := restartedAt(v, r.rel)
@@ -60,7 +61,8 @@ func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to lo
 	return r.appended(ctx, v, from, to, fn)
 }
 
-// viewHistory is history for an append-only view. The rows that have replaced earlier rows are no new events, so it leaves them out.
+// viewHistory is history for an append-only view. Rows that have replaced earlier rows, when the view was computed again, are not new events,
+// so it leaves them out.
 func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place, fn visitor) error {
 	of, ok := v.Columns(r.rel.ID)
 	if !ok {
@@ -94,6 +96,7 @@ func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place
 	return nil
 }
 
+// errFound ends a scan early, once it has found the row that it looks for.
 var errFound = errs.New(errs.Internal, "the scan has found a row")
 
 // inSharedOrder visits the rows of read in an order that is the same on all members of a cluster, so that a place among them stays valid

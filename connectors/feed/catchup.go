@@ -12,13 +12,15 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A subscriber reads its snapshot and its backlog by itself. Such a pass holds a turn and a version, and a slow client must not keep those
-// from other subscribers or from an erasure. So the pass ends early, and the next one continues from the last token, as after a reconnection.
+// A subscriber reads its snapshot and its backlog from the stores by itself, in passes. A pass holds a version, and one of the limited turns
+// to read (memory.go). A slow client must not keep other subscribers waiting for a turn, or an erasure waiting for the version. So a pass
+// that has waited too long for its client gives way: it ends early, and the next pass continues from the last token, as after a reconnection.
 
 const (
-	// patience is how long a pass may wait for its client at least, before it gives way.
+	// patience is the least time that a pass may wait for its client before it gives way.
 	patience = 100 * time.Millisecond
-	// waitFactor is the multiple of its own work that a pass may wait. The next pass repeats that work up to the token, so the passes must get longer.
+	// waitFactor is how many times its own working time a pass may wait. The next pass repeats that work up to the token, so the passes must
+	// get longer for the subscriber to make progress.
 	waitFactor = 4
 )
 

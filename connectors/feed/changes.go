@@ -26,9 +26,9 @@ const (
 	Snapshot Op = "snapshot"
 )
 
-// Place is a point between two changes of one relation.
+// Place is a point between two changes of one relation, from which Feed.Changes can continue.
 type Place struct {
-	// After is the Position up to which all changes lie before the place.
+	// After is a Position such that all changes up to it precede the place.
 	After log.Position
 	// Snapshot says that the rows which existed at After are still to be read.
 	Snapshot bool
@@ -38,7 +38,7 @@ type Place struct {
 	// Last is the last row that was read of a stream's snapshot. It takes the place of Skip there, because older rows may have
 	// expired on one node and not on another.
 	Last columnar.Origin `json:",omitzero"`
-	// Reread has the changes at Within read from their beginning.
+	// Reread makes Feed.Changes read the changes at Within from their beginning, whatever Skip says.
 	Reread bool `json:"-"`
 }
 
@@ -106,8 +106,8 @@ func (s *Shape) Project(r row.Row) row.Row {
 	return out
 }
 
-// Resume returns the place that a client's token stands for; that of a subscription's message inside a transaction stands for the transaction's start.
-// Errors: Invalid, and NotFound when the relation's state there is not known or its name meant another relation.
+// Resume returns the place that a client's token stands for. A token inside a transaction stands for the start of that transaction. Resume
+// fails with Invalid for a bad token, and with NotFound if the relation's state there is not known or its name meant another relation.
 func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (Place, error) {
 	t, err := f.token(ctx, text)
 	switch {
@@ -174,7 +174,8 @@ func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, fr
 	return n.endPosition()
 }
 
-// numbering gives changes their places. It holds one change back, because the last one at a Position has a place of another form.
+// numbering gives each change its Resume place. It holds one change back, because the place of the last change at a Position has another
+// form, and a change is known to be the last only when the next arrives.
 type numbering struct {
 	shape *Shape
 	place Place

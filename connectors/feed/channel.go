@@ -17,7 +17,8 @@ import (
 const (
 	// keptBytes is how much a channel keeps for subscribers that are behind; the newest change stays however large it is.
 	keptBytes = 8 << 20
-	// largeBytes is what a version may change at most to be written once for all: more, and each subscriber reads it in pieces.
+	// largeBytes is the largest change of one version that a channel reads for all subscribers. Each subscriber reads a larger change by
+	// itself, in pieces.
 	largeBytes = 4 << 20
 	// checkEvery is how often an idle channel checks its user's privileges: a change of roles publishes no version.
 	checkEvery = time.Second
@@ -27,36 +28,43 @@ const (
 	readPatience    = time.Second
 )
 
-// channel follows the published versions for all subscribers of one subject. Its goroutine runs while there are any.
+// channel reads the changes of one subject once, for all its subscribers. Its goroutine runs while there are any. It waits for each new
+// version, turns the changes into batches, and appends them to ring, which keeps the newest batches under consecutive numbers.
+//
+// A subscriber asks place for the channel's head and the next number, catches up to that head by itself, and then calls take for the batches
+// from that number on. The channel never waits for a subscriber. If the wanted batch has left the ring, take reports that, and the subscriber
+// catches up by itself again. The ring and each subscriber hold their batches in the share until they are done with them.
 type channel struct {
 	share  *share
 	result *result
 	cancel context.CancelFunc
 	done   chan struct{}
-	// reads has an entry for each running read. The channels of a relation share it.
+	// reads is a semaphore that bounds the concurrent reads. All channels of a relation share it.
 	reads    chan struct{}
 	relation delta.RelationID
 
 	mu struct {
 		sync.Mutex
 		users int
-		// head is where the channel stands, ring what has changed up to there: the batches first, first+1...
+		// head is the Position up to which the channel has read. ring has the newest batches up to there, and ring[0] has the number first.
 		head    log.Position
 		first   uint64
 		ring    []*Batch
 		size    int
-		awaited int           // subscribers that wait for head to move
-		news    chan struct{} // closed, and replaced, when there is a batch, head has moved and is awaited, or the end has come
-		err     error         // why it has ended
+		awaited int // subscribers that wait for head to move
+		// news is closed and replaced when a batch arrives, or when head moves while it is awaited. It is closed for good when the channel
+		// ends.
+		news chan struct{}
+		err  error // why it has ended
 	}
 }
 
-// enter returns the channel of a definition; leave must be called.
+// enter returns the channel of a definition, and starts it if necessary. The caller must call leave.
 func (f *Feed) enter(ctx context.Context, of *definition) (*channel, error) {
 	if c := f.join(of.subject, nil); c != nil {
 		return c, nil
 	}
-	result, at, err := f.plan(ctx, of.request) // a query is for one goroutine
+	result, at, err := f.plan(ctx, of.request) // The channel needs its own Query, because a Query is for one goroutine.
 	if err == nil && result.subject != of.subject {
 		err = redefined(result.rel)
 	}
@@ -240,7 +248,7 @@ func (c *channel) read(ctx context.Context, from log.Position, held *views.Held[
 	return nil, false, err
 }
 
-// advance tells the subscribers.
+// advance moves the channel's head, adds batches to the ring, and wakes the subscribers. If large is set, the change was too large to keep.
 func (c *channel) advance(to delta.Position, batches []*Batch, large bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -269,7 +277,7 @@ func (c *channel) advance(to delta.Position, batches []*Batch, large bool) {
 	c.mu.news = make(chan struct{})
 }
 
-// place returns where the channel stands, at or after a Position, and the number of the batch after that.
+// place waits until the channel's head is at or after a Position. It returns the head, and the number that the next batch will have.
 func (c *channel) place(ctx context.Context, after log.Position) (head log.Position, next uint64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -291,8 +299,8 @@ func (c *channel) place(ctx context.Context, after log.Position) (head log.Posit
 	return c.mu.head, c.mu.first + uint64(len(c.mu.ring)), c.mu.err
 }
 
-// take waits for the batches from a number on, and appends some of them to into. The caller releases them in the share. ok is false when the channel
-// does not hold them. After idle without any it returns none, and where the channel stands.
+// take waits for the batches from the number next on, and appends some of them to into. The caller releases them in the share. ok is false if
+// the ring no longer has them. If idle fires before a batch arrives, take returns no batches, and the channel's head.
 func (c *channel) take(ctx context.Context, into []*Batch, next uint64, idle <-chan time.Time) (_ []*Batch, head log.Position, ok bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,8 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// The members of a replicated database know a view's rows at the same Positions only where those are shared cuts. So its changes go from one
-// cut to another, and its tokens and places are cuts. Tables and streams are known at every Position.
+// Each member of a cluster divides the log into ticks in its own way, so members agree on a view's rows only at shared cuts: Positions at
+// which all of them compute all views. For a subscriber to resume on any member, a view's changes therefore go from one cut to another, and
+// its tokens and places are cuts. Tables and streams are known at every Position.
 
 // acquire returns a version at or after a Position, up to which the changes of a relation may be sent.
 func (o *Options) acquire(ctx context.Context, rel *catalog.Relation, at log.Position) (*views.Held[*version.Version], error) {
@@ -20,7 +21,8 @@ func (o *Options) acquire(ctx context.Context, rel *catalog.Relation, at log.Pos
 	return o.Versions.AcquireFor(ctx, views.Need{At: at, Views: version.IDs(rel), Shared: shared})
 }
 
-// findUnknown reports whether a Position is the end of a tick, and whether a view was stopped there or has passed it within a step.
+// findUnknown reports whether a Position is the end of a tick (marked), and whether the view's rows there are unknown, because the view was
+// stopped or has passed the Position within a step.
 func (o *Options) findUnknown(view *catalog.Relation, at log.Position) (marked, unknown bool, err error) {
 	m, marked, err := o.Views.Marked(at)
 	if err != nil {

@@ -11,17 +11,18 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// subject is equal for subscriptions that get the same frames.
+// subject identifies a channel. It is equal for subscriptions that get the same frames.
 type subject struct {
 	user, text string
 	meaning    string
-	// since is the Position from which on the text has had this meaning. An earlier token is one of other rows.
+	// since is the Position from which the text has had this meaning. A token from before it describes the rows of another definition.
 	since log.Position
 	// mirror is set if the subscribers keep a copy of a view of events. Unlike its followers, they must be told when its rows are replaced.
 	mirror bool
 }
 
-// definition is one meaning of a user's query. It is safe for concurrent use.
+// definition is a user's query with the meaning that it had when it was planned. It stops being valid when a change of the catalog or of the
+// user's settings gives the text another meaning. It is safe for concurrent use.
 type definition struct {
 	subject
 	catalog *catalog.Catalog

@@ -18,7 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A reader's place in a keyed stream must outlast the erasure of other keys' events, so it must not count the rows before it.
+// This file serves the subscribers of events. Their tokens name the last event that was sent, by its append and its index or digest within
+// that append (see token). Counting rows would not do, because a place in a keyed stream must stay valid when the events of other keys are
+// erased.
 
 // addChange is add for a change after the snapshot. An event keeps its number within its append, whichever others are erased.
 func (n *numbering) addChange(o origin, before, after row.Row) error {
@@ -33,7 +35,8 @@ func (n *numbering) addChange(o origin, before, after row.Row) error {
 	return n.add(o.at, before, after)
 }
 
-// byAppend makes each append of events a span of its own while a subscriber catches up. next passes rows to the unused writer.
+// byAppend wraps next so that each append of events becomes a span of its own while a subscriber catches up. next must pass its rows to w,
+// which must not have been used yet.
 func (r *result) byAppend(w *writer, next visitor) visitor {
 	if !r.namesEvents || w.span.sent > 0 {
 		return next
@@ -57,7 +60,7 @@ func (r *result) byAppend(w *writer, next visitor) visitor {
 	}
 }
 
-// named tells a writer which event the next rows belong to.
+// named wraps next so that the writer knows which event each row belongs to, and can name that event in the row's token.
 func (r *result) named(w *writer, by naming, next visitor) visitor {
 	if !r.namesEvents || !w.span.outlastsChanges() { // The token of an earlier release counts rows.
 		return next
@@ -99,8 +102,9 @@ func (r *result) selectable(next visitor) visitor {
 
 var errLong = errors.New("the events have been read from one version for long enough")
 
-// briefly ends a reading with errLong after an event, though never after the first, which may be one that the subscriber has. The next
-// reading sees what has changed in the tables of a policy. In between, a subscriber whose query selects nothing gets a newer token.
+// briefly wraps next so that a read ends with errLong, after an event, once it has run for checkEvery. It never ends after the first event,
+// which the subscriber may have already. The next read uses a newer version, and so sees changes in the tables that a policy reads. Between
+// the reads, a subscriber whose query selects nothing gets a newer token.
 func briefly(next visitor) visitor {
 	var began time.Time
 	return func(o origin, _, event row.Row) error {
@@ -158,7 +162,7 @@ func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer
 	return errs.New(errs.NotFound, "the token is among the rows of one event, which have changed (from=%v%s repeats that event)", again, r.mark)
 }
 
-// keptEvents visits a stream's events for a follower that has had none, and so misses nothing if the first have expired.
+// keptEvents visits a stream's events for a follower that has received none. For such a follower it is no error that the oldest have expired.
 func (r *reader) keptEvents(ctx context.Context, v *version.Version, through log.Position, fn visitor) error {
 	if of, ok := v.Columns(r.rel.ID); ok && of.History.Unplaced.IsZero() {
 		return of.Living(ctx, log.Position{}, through, r.inserted(fn))
@@ -228,8 +232,8 @@ func (r *reader) scanKey(ctx context.Context, v *version.Version, key row.Value,
 	return errors.Join(err, it.Err(), it.Close())
 }
 
-// findEpochs returns a Position in the epoch of after, and the stream's first append in each later epoch. An event has only the sequence of
-// its Position.
+// findEpochs returns a Position in the epoch of after, and then the stream's first append in each later epoch. They are needed because a
+// stored event has only the sequence of its Position.
 func (r *reader) findEpochs(ctx context.Context, v *version.Version, after, through log.Position) ([]log.Position, error) {
 	epochs := []log.Position{{Epoch: max(after.Epoch, 1)}}
 	for last := epochs[0]; last.Epoch < through.Epoch; epochs = append(epochs, last) {

@@ -12,17 +12,18 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// While a view has faults its stored rows lack the failing ones, and are not the result of its query. Nobody is sent those states: the
-// changes of such a time count as one transaction, which is the one that ends it. So do the changes that a reader still lacks at an erasure,
-// because the states before that have the erased rows.
+// While a view has faults, its stored rows lack the failing ones, and are not the result of its query. No subscriber is sent those states.
+// All changes during such an outage are sent as one transaction, at the Position that ends it. The changes that a reader still lacks at an
+// erasure are merged in the same way, because the states before the erasure have the erased rows.
 
-// outage is a time in which a view could not be read: it could at from, or the reader starts there, and it can again at to.
+// outage is an interval in which a view could not be read. from is the last Position at which it could, or the reader's start, and to is the
+// first at which it can again.
 type outage struct{ from, to log.Position }
 
 func (o outage) covers(at log.Position) bool { return o.from.Less(at) && at.Less(o.to) }
 
-// findErasure returns the last Position between another and a version at which an erasure has computed the view again. It returns the
-// other Position if there is none, or if the view was stopped there.
+// findErasure returns the last Position between after and the version at which an erasure has computed the view again. It ignores erasures at
+// which the view was stopped, and returns after if there is no other.
 func (r *reader) findErasure(v *version.Version, after log.Position) (log.Position, error) {
 	if r.rel.Kind != catalog.MaterializedView || r.rel.AppendOnly {
 		return after, nil
@@ -39,7 +40,7 @@ func (r *reader) findErasure(v *version.Version, after log.Position) (log.Positi
 	return after, nil
 }
 
-// outages returns those of the relation that end after a Position. The view can be read at the version.
+// outages returns the relation's outages that end after a Position. The view must be readable in the version v.
 func (r *reader) outages(v *version.Version, after log.Position) (list []outage, err error) {
 	if r.rel.Kind != catalog.MaterializedView {
 		return nil, nil
@@ -58,7 +59,8 @@ func (r *reader) outages(v *version.Version, after log.Position) (list []outage,
 	return list, err
 }
 
-// snapshotAt returns where the rows of a snapshot that was asked for at a Position are read: there, or at the end of the outage that it is in.
+// snapshotAt returns the Position at which to read a snapshot that was requested for at. That is at itself, or a later Position whose state
+// may be sent, such as the end of an outage.
 func (r *reader) snapshotAt(v *version.Version, at log.Position) (log.Position, error) {
 	at, err := r.findErasure(v, later(at, restartedAt(v, r.rel)))
 	if err != nil {

@@ -23,19 +23,20 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Query makes rows of a relation's rows, each by itself. One goroutine at a time uses it.
+// Query is a planned query that computes its result from each row of one relation separately. One goroutine at a time may use it.
 type Query interface {
 	Relation() *catalog.Relation
 	Columns() []sql.Column
-	// Evaluate lends read a function that computes rows in a version. Only a follower's query makes several rows of one.
+	// Evaluate calls read with a function that computes the result's rows in the version v, and is valid only during the call. Only a
+	// follower's query produces several rows from one.
 	Evaluate(ctx context.Context, v *views.Held[*version.Version], read func(rowsOf) error) error
-	// ReadsState reports whether those rows may depend on the version. That too is for followers only.
+	// ReadsState reports whether the result's rows may depend on the version, as when the query reads tables. Only a follower's query may.
 	ReadsState() bool
-	// Sort returns a text by which the result's row is ordered; "" if the query has no ORDER BY.
+	// Sort returns a text by which the result's row is ordered, or "" if the query has no ORDER BY.
 	Sort(row.Row) (string, error)
 	// Key returns the result's columns that show the relation's key; nil when some part of the key is not shown.
 	Key() []int
-	// EventKey returns the only key of a keyed stream whose events can be in the result; NULL: there may be several.
+	// EventKey returns the only key of a keyed stream whose events can be in the result, or NULL if there may be several keys.
 	EventKey() row.Value
 	// Named returns the relations whose definitions the query depends on, and the search path along which their names were found.
 	Named() (relations []*catalog.Relation, path []string)
@@ -60,11 +61,11 @@ type Options struct {
 	Tables   *heap.Store
 	Views    *heap.Store
 	Versions *views.Latest[*version.Version]
-	// Codec gives a record codec of a stream, for the caller alone: see released.go.
+	// Codec returns a record codec of a stream, which the caller need not share. Only released.go uses it.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// Query plans the Query of a request. Its errors say why it cannot be followed, or that the user may not read it.
 	Query func(context.Context, Request) (Query, error)
-	// Caller gives the search path of a user; nil: it is public.
+	// Caller returns the search path of a user. If it is nil, the path is public.
 	Caller func(user string) (sql.Caller, error)
 	// Tally returns an empty tally, with which a replicated database sorts rows: see inSharedOrder.
 	Tally func() *spill.Tally
@@ -79,7 +80,7 @@ type Options struct {
 	Idle time.Duration
 }
 
-// Feed has the channels that are listened to.
+// Feed opens subscriptions. It has one channel for each query that has subscribers.
 type Feed struct {
 	o     Options
 	share *share
@@ -104,12 +105,12 @@ func New(o Options) *Feed {
 // Request is what a subscriber asks for.
 type Request struct {
 	User     string
-	Relation string // [schema.]name, or
+	Relation string // [schema.]name; set either Relation or Query
 	Query    string // over one relation
 	Params   []json.RawMessage
 	Claims   string // of the user's JWT
-	Snapshot bool   // the rows there are, before the changes
-	From     string // a token; "": from now on
+	Snapshot bool   // send the existing rows before the changes
+	From     string // the token to resume from; "" starts now
 	// Follow says that the subscriber follows events and keeps no rows. It gets only inserts, and its query never has a circuit.
 	Follow bool
 	// Authenticated fails when the subscriber's credential has been revoked or has expired. It may be nil.
@@ -132,7 +133,8 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 		return nil, err
 	}
 	s := &Subscription{feed: f, request: q, result: result, checked: result.definition, opened: at, at: token{from: at}}
-	if rel := result.rel; !rel.OnlyAdds() && rel.Kind != catalog.Raw { // the past of those has no rows that SELECT lacks
+	// Tokens are signed only where the past may have rows that SELECT lacks, which is not so if rows are only added.
+	if rel := result.rel; !rel.OnlyAdds() && rel.Kind != catalog.Raw {
 		if s.signer, err = auth.NewSigner(ctx, f.o.Log, q.User, q.Claims, text, q.Params...); err != nil {
 			return nil, err
 		}
@@ -188,6 +190,7 @@ func find(snap *catalog.Snapshot, searchPath []string, name string) (*catalog.Re
 	return nil, errs.New(errs.NotFound, "relation %q does not exist", name)
 }
 
+// follow returns rel, or an error if relations of its kind have no changes to follow.
 func follow(rel *catalog.Relation) (*catalog.Relation, error) {
 	switch rel.Kind {
 	case catalog.System, catalog.View, catalog.Sequence:

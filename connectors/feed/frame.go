@@ -74,21 +74,22 @@ func (f *Frame) AppendJSON(b []byte) []byte {
 
 // Format is how an endpoint frames messages on its connections. Each endpoint has one Format, which is identified by its address.
 type Format struct {
-	// Append appends a frame's text; id is its token where a client may come back with it, and again is set when it must not.
+	// Append appends the text of a frame to dst. id is the frame's token, if a client may resume from it. again is set for must_resnapshot,
+	// after which the client must not resume from its last token.
 	Append func(dst, text []byte, id string, again bool) []byte
 }
 
-// Batch is frames that belong together. It does not change, and may be used by several goroutines.
+// Batch is a list of frames that are sent together. It is immutable once complete, and may be used by several goroutines.
 type Batch struct {
 	texts  []byte
 	frames []piece
-	// after is where a subscriber stands that has seen it; zero: where it stood before.
+	// after is the place of a subscriber that has received the batch. It is zero if the batch does not move the subscriber.
 	after   token
 	holders atomic.Int32 // see share.hold
 
 	mu      sync.Mutex
 	encoded map[*Format]*encoding
-	newest  bool // of a channel: see Shared
+	newest  bool // it has a channel's newest change; see Shared
 }
 
 type piece struct {
@@ -115,7 +116,8 @@ func NewBatch(frames ...*Frame) *Batch {
 	return b
 }
 
-// signed yields a copy of the batch for one subscriber, with a signature after each token. The pieces are small, because they are not counted.
+// signed yields a copy of the batch for one subscriber, with a signature after each token. It yields the copy in small pieces, because they
+// are not counted in the share.
 func (b *Batch) signed(signer *auth.Signer) iter.Seq[*Batch] {
 	const afterToken = `"}` // the token is the last field of a frame
 	return func(yield func(*Batch) bool) {
@@ -141,7 +143,7 @@ func (b *Batch) signed(signer *auth.Signer) iter.Seq[*Batch] {
 	}
 }
 
-// Idle reports whether the batch says only that the subscription lives.
+// Idle reports whether the batch is only a heartbeat.
 func (b *Batch) Idle() bool { return len(b.frames) == 0 }
 
 // Encoded returns the frames in an endpoint's format. They are encoded once for all callers.

@@ -14,13 +14,15 @@ const (
 	smallBytes = 8 << 10
 	// frameBytes is about what a frame takes beside its text.
 	frameBytes = 64
-	// turnBytes is how much of the share allows one more subscriber to read by itself, and leastTurns is how many always may.
+	// The share allows one turn for each turnBytes of its size, and at least leastTurns. A subscriber needs a turn to read the stores by
+	// itself.
 	turnBytes  = 16 * limit.MiB
 	leastTurns = 4
 )
 
-// share bounds the memory of all subscribers, whose number and speed the clients choose. They hold batches, which are counted until the
-// last holder has sent them, and the buffers of a read of the stores, for which they take turns.
+// share bounds the memory of all subscribers, whose number and speed the clients decide. That memory has two parts. A batch is counted in
+// used until its last holder has sent it. The buffers for reading the stores are not counted, but a subscriber's read needs one of a fixed
+// number of turns.
 type share struct {
 	size    int64
 	used    atomic.Int64

@@ -20,7 +20,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// reader reads the stored rows of one relation, and their changes. Each reading of the same Positions has the same order.
+// reader reads the stored rows of one relation, and their changes. Reading the same Positions again gives the same rows in the same order,
+// which tokens rely on.
 type reader struct {
 	o   *Options
 	rel *catalog.Relation
@@ -30,8 +31,8 @@ type reader struct {
 	followsView bool
 }
 
-// origin identifies a stored row: in a heap by its key and, in a view without a key, as the n-th of its equal rows; in a stream or raw topic as the
-// n-th row of the append at; in an append-only view as its n-th row.
+// origin identifies a stored row. In a heap, key is the row's key, and n numbers the equal rows of a view without a key. In a stream or raw
+// topic, the row is the n-th of the append at. In an append-only view it is the view's n-th row.
 type origin struct {
 	at  log.Position
 	key []byte
@@ -74,9 +75,9 @@ func (r *reader) running(v *version.Version) error {
 	return v.Failure(r.rel)
 }
 
-// known fails when it is not known what the relation held at the Position that a client comes back with.
+// known fails if this node does not know which rows the relation had at the Position from which a client resumes.
 func (r *reader) known(ctx context.Context, at log.Position) error {
-	if !at.IsZero() && at.Epoch != r.o.Log.End().Epoch { // there was a restore since, which may have taken it away
+	if !at.IsZero() && at.Epoch != r.o.Log.End().Epoch { // A restore since then may have removed that Position.
 		if _, err := r.o.Log.ReadFrom(ctx, at, 1); errors.Is(err, log.ErrHistoryThinned) {
 			return err
 		}

@@ -24,10 +24,10 @@ type result struct {
 	reader
 	*definition
 	*Encoding
-	// secret makes the keys of a result that does not show the relation's key.
+	// secret is hashed into the keys that identify rows where the result does not show the relation's key.
 	secret []byte
-	mark   string // of its tokens
-	// namesEvents says that those tokens name an event, and do not count the rows before it.
+	mark   string // the suffix of this result's tokens; see MarkSeparator
+	// namesEvents says that the tokens name an event instead of counting the rows before it.
 	namesEvents bool
 }
 
@@ -50,9 +50,11 @@ func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err e
 	r.mark += o.timelineMark()
 	r.namesEvents = r.rel.Events != nil || d.request.Follow && r.rel.Kind == catalog.Stream && !sharded
 	r.followsView = !d.mirror && o.isViewOfEvents(r.rel)
-	if len(d.query.Key()) == 0 && (r.store() != nil || r.rel.Events != nil) && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) { // a _rowid says nothing about its row
+	// A hidden _rowid reveals nothing about its row, and needs no secret.
+	if len(d.query.Key()) == 0 && (r.store() != nil || r.rel.Events != nil) && (r.rel.Kind != catalog.Table || r.rel.HasVisibleKey()) {
 		r.secret, err = Secret(ctx, o.Log)
-		r.secret = binary.BigEndian.AppendUint64(slices.Clip(r.secret), uint64(r.rel.ID)) // else guesses could be tried in another table
+		// Otherwise a subscriber could test guesses in another table.
+		r.secret = binary.BigEndian.AppendUint64(slices.Clip(r.secret), uint64(r.rel.ID))
 	}
 	return r, err
 }
@@ -63,10 +65,12 @@ func CreateSecret(ctx context.Context, l log.Log) error {
 	return err
 }
 
-// Secret keeps a subscriber from guessing the columns that a string key was made of. It also signs tokens and the cookies of logins.
+// Secret returns the server's secret. It is hashed into the keys of rows, so that a subscriber cannot guess the column values behind a key.
+// It also signs tokens and the cookies of logins.
 func Secret(ctx context.Context, l log.Log) ([]byte, error) { return auth.Secret(ctx, l) }
 
-// emit takes the change of one row of a result: JSON, nil where there was or is no row. sort is that of after.
+// emit receives the change of one row of a result. key, before and after are JSON, and before or after is nil where there is no row. sort is
+// the sort text of after.
 type emit func(key, before, after []byte, sort string) error
 
 // resultRow is a row of a result as JSON. The zero value is no row.
@@ -75,7 +79,7 @@ type resultRow struct {
 	sort        string
 }
 
-// rendered passes on the changes that are changes of the result.
+// rendered returns a visitor that computes the result's rows for each change of the relation, and passes them to fn if they differ.
 func (r *result) rendered(compute rowsOf, fn emit) visitor {
 	return func(o origin, before, after row.Row) error {
 		if before == nil {
@@ -138,6 +142,8 @@ func (r *result) render(compute rowsOf, o origin, of row.Row, fn func(resultRow)
 // keyBytes is how much of a hash a string key has: no two of 2³² rows are likely to share one.
 const keyBytes = 12
 
+// key returns the JSON that identifies a row of the result: its key columns if the result shows them, and otherwise a string derived from the
+// row's origin.
 func (r *result) key(o origin, out row.Row) []byte {
 	if key := r.Key(out); key != nil {
 		return key

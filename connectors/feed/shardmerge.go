@@ -23,7 +23,8 @@ import (
 
 // A sharded relation is read by asking one replica of each shard (shardread.go), and merging the answers by Position and key.
 
-// gathers reports whether the reader needs all shards. A relation's rows have the same order on a node that holds all of them.
+// gathers reports whether the reader must collect the relation's rows from all shards. A node that holds all rows of a sharded relation
+// gathers too, so that they have the same order.
 func (r *reader) gathers(v *version.Version) bool { return !r.ownShard && v.Catalog.Sharded(r.rel) }
 
 // numberedByShard reports whether equal rows of a relation may be in several shards. Their identities then depend on the number of shards.
@@ -34,7 +35,8 @@ func numberedByShard(rel *catalog.Relation) bool {
 	return rel.Spread != nil && rel.Spread.Partitions == 0 && !rel.Keyed() && !rel.AppendOnly
 }
 
-// gather visits the merged answers of all shards. It asks other replicas if one is lost, and leaves out what it has visited.
+// gather visits the merged answers of all shards. If a replica is lost, it starts again with other replicas, and skips the changes that it
+// has visited already.
 func (r *reader) gather(ctx context.Context, q shardRequest, fn visitor) (err error) {
 	q.Relation, q.Columns = r.rel.ID, len(r.rel.Columns)
 	visited := 0
@@ -58,7 +60,7 @@ func (r *reader) gather(ctx context.Context, q shardRequest, fn visitor) (err er
 	return err
 }
 
-// shardAnswer is the rest of one shard's changes.
+// shardAnswer iterates over the changes of one shard. head is the next change.
 type shardAnswer struct {
 	shard int
 	head  ShardChange
@@ -128,8 +130,9 @@ func (o *Options) convene(ctx context.Context, at log.Position, relation delta.R
 	return o.Shards.Convene(ctx, o.Versions, at, relation)
 }
 
-// countSameRow returns how many of the first answers begin with a change of one row. A row whose key stays while its shard key changes is
-// deleted in one shard and inserted in another, and a reader that got the delete last would lose it.
+// countSameRow returns how many of the first answers have a change of the same row at their head, which is 1 or 2. A row whose key stays
+// while its shard key changes is deleted in one shard and inserted in another. The two must become one change, because a subscriber that got
+// the delete last would lose the row.
 func (r *reader) countSameRow(open []*shardAnswer) int {
 	if len(open) < 2 || r.rel.Kind != catalog.MaterializedView || !r.rel.Keyed() || r.rel.AppendOnly {
 		return 1
@@ -140,7 +143,7 @@ func (r *reader) countSameRow(open []*shardAnswer) int {
 	return 2
 }
 
-// visit passes on the first changes of some answers as one change.
+// visit combines the heads of some answers into one change, and passes it to fn.
 func (r *reader) visit(answers []*shardAnswer, shards int, fn visitor) (err error) {
 	a := answers[0]
 	o := origin{a.head.At, a.head.Key, a.head.N}
@@ -172,8 +175,8 @@ func (o *Options) ask(ctx context.Context, team *dist.Team, shard int, q *shardR
 	return team.Ask(ctx, shard, o.shardStream(), body, func(message []byte) error { return eachChange(message, fn) })
 }
 
-// ShardChanges calls fn with one shard's net changes of a view, from a shared cut up to the Team's version; from the zero Position, with
-// its rows. fn borrows the change. Errors: NotFound when the shard does not know its rows at that cut.
+// ShardChanges calls fn with one shard's net changes of a view, from a shared cut up to the Team's version. If from is zero, it passes the
+// shard's rows instead. A change is valid until fn returns. It fails with NotFound if the shard does not know its rows at that cut.
 func (f *Feed) ShardChanges(ctx context.Context, team *dist.Team, shard int, view *catalog.Relation, from log.Position, fn func(ShardChange) error) error {
 	q := &shardRequest{Relation: view.ID, Columns: len(view.Columns), Kind: readDifference, From: Place{After: from}, To: team.Version.At}
 	if from.IsZero() {

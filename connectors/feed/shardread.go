@@ -42,7 +42,7 @@ const (
 // messageBytes is the size at which a shard sends the changes that it has encoded.
 const messageBytes = 256 << 10
 
-// shardStream is what each shard does for the readers of a sharded relation.
+// shardStream returns the handler with which each shard answers a shardRequest. shardmerge.go sends the requests and merges the answers.
 func (o *Options) shardStream() dist.Stream {
 	return dist.Stream{Method: "feed.Read", Answer: func(ctx context.Context, held dist.Version, body []byte, send func([]byte) error) error {
 		var q shardRequest
@@ -111,8 +111,8 @@ func (q *shardRequest) first() log.Position {
 	return q.From.After
 }
 
-// readsParent reports whether a request reaches back to when the stored rows were those of a larger shard. The closed windows of
-// a part keep their Positions in whichever shard inherits them.
+// readsParent reports whether a request reaches back to before this shard was split off, when the stored rows were those of the larger parent
+// shard. It is false for the closed windows of a view's part, which keep their Positions in whichever shard inherits them.
 func (r *reader) readsParent(q *shardRequest) bool {
 	until := r.o.Split.Until
 	return r.rel.Kind != catalog.Stream && !(r.rel.AppendOnly && r.rel.PartOf != 0) &&

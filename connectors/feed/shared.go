@@ -2,7 +2,7 @@ package feed
 
 import "os"
 
-// A batch is worth a file from sharedBytes on, once sharedAfter subscribers have asked for it.
+// A batch gets a file in memory (see Batch.Shared) if it has at least sharedBytes, once sharedAfter subscribers have asked for it.
 const (
 	sharedBytes = 16 << 10
 	sharedAfter = 8
@@ -15,8 +15,9 @@ type encoding struct {
 	file  *os.File
 }
 
-// Shared returns a file in memory with the bytes of Encoded; nil: there is none. Sockets take its pages without a copy, which is most of the
-// cost of a message to many subscribers. Only the batches of a channel's newest change have one, so it may be closed at any time.
+// Shared returns a file in memory with the bytes of Encoded, or nil if there is none. A socket can send the file's pages without copying
+// them, and copying is most of the cost of a message to many subscribers. Only the batches of a channel's newest change have a file, so it
+// may be closed at any time.
 func (b *Batch) Shared(f *Format) *os.File {
 	b.mu.Lock()
 	defer b.mu.Unlock()

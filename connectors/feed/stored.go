@@ -33,7 +33,8 @@ func (s Stored) Events(ctx context.Context, v *version.Version, key row.Value, y
 	return s.r.scanKey(ctx, v, key, 0, false, yield)
 }
 
-// Difference yields the weighted rows by which two versions differ. It fails with NotFound when those are not all known, as after rows have expired.
+// Difference yields the weighted rows by which two versions differ. It fails with NotFound if those rows are not all known, as after rows
+// have expired.
 func (s Stored) Difference(ctx context.Context, from, to *version.Version, yield func(row.Row, int64) error) error {
 	added := int64(0)
 	err := s.r.difference(ctx, to, from.At, to.At, func(_ origin, before, after row.Row) (err error) {

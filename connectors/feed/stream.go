@@ -10,8 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// StreamRows calls fn with the stored rows that a stream or append-only view got after a Position and up to a version; after the zero Position, with all that it has.
-// A row lasts until fn returns. Rows up to needed may have expired. Errors: NotFound when later ones have, and what fn returns.
+// StreamRows calls fn with the stored rows that a stream or append-only view received after the Position after, up to the version v. If after
+// is zero, it passes all rows. A row is valid until fn returns. Rows up to the Position needed may have expired, and StreamRows fails with
+// NotFound if later rows have. It also returns the error of fn.
 func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.Relation, after, needed log.Position, fn func(row.Row) error) error {
 	if err := f.o.Catalog.Incomplete(rel); err != nil {
 		return err

@@ -16,18 +16,20 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Subscription is one subscriber's.
+// Subscription is the state of one subscriber. Run sends the first frame and the snapshot, if one was requested. It then alternates between
+// reading the stores by itself until it has caught up (catchup.go), and relaying the batches of the shared channel (channel.go).
 type Subscription struct {
 	feed    *Feed
 	request Request
 	result  *result
-	// checked is the result's definition, and then the channel's equal one: all its subscribers share one check.
+	// checked is the definition that is checked before each write. It is the result's own at first, and then the channel's equal one, so that
+	// all subscribers of a channel share one check.
 	checked       *definition
 	authenticated time.Time    // when the credential was last checked
-	opened        log.Position // what was committed when it subscribed
+	opened        log.Position // a Position that covers all commits before the subscription
 	at            token        // what the subscriber has seen
 	sent          string       // the last token that it was sent
-	caughtUp      bool         // it has been told so
+	caughtUp      bool         // the caught_up frame has been sent
 	signer        *auth.Signer
 	send          func(...*Batch) error
 }
@@ -98,7 +100,8 @@ func (s *Subscription) write(ctx context.Context, batches ...*Batch) error {
 	return s.deliver(batches)
 }
 
-// admit notes batches as sent, unless the subscriber's access or the definition has ended: a snapshot or a backlog can outlast both.
+// admit checks that the subscriber's credential, privileges and definition still hold, and records the batches as sent. A snapshot or a
+// backlog can take long enough for any of them to end.
 func (s *Subscription) admit(ctx context.Context, batches []*Batch) error {
 	if check := s.request.Authenticated; check != nil && time.Since(s.authenticated) >= checkEvery {
 		if err := check(); err != nil {
@@ -131,7 +134,7 @@ func (s *Subscription) deliver(batches []*Batch) error {
 	return nil
 }
 
-// progress reports where the subscriber stands.
+// progress returns a frame with the subscriber's current token.
 func (s *Subscription) progress() *Frame {
 	return &Frame{Type: "progress", Relation: s.result.rel.Name, Token: s.at.String() + s.result.mark}
 }
@@ -255,7 +258,7 @@ func (s *Subscription) relay(ctx context.Context, c *channel, next uint64) error
 			s.at = batches[len(batches)-1].after
 			err = s.write(ctx, batches...)
 			s.feed.share.release(batches...)
-		case s.at.from.Less(head): // others have written: a token that stays young can be resumed
+		case s.at.from.Less(head): // Only other rows have changed. A newer token can be resumed for longer.
 			s.at.from = head
 			err = s.write(ctx, NewBatch(s.progress()))
 		default:

@@ -11,21 +11,22 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// token is a subscriber's place. Between transactions it is the Position from, so SQL and the other routes accept it too. Inside a span it is
+// token is a subscriber's place in the changes. Between transactions it is just the Position from, so SQL and the other HTTP routes accept it
+// too. Inside a span its text is
 //
 //	FROM.TO.SENT.SUM
 //
-// A span is the difference between two Positions, or the snapshot at from (TO is "s"); it has the same rows in the same order whenever it is read.
-// TO is the distance from FROM, or a Position in another epoch. SENT counts the rows that the subscriber has of the span. SUM is a checksum of
-// those, so a span that does come out differently is noticed.
+// A span is the difference between two Positions, or the snapshot at from (TO is then "s"). It has the same rows in the same order whenever
+// it is read. TO is the distance from FROM, or a Position in another epoch. SENT counts the rows of the span that the subscriber has. SUM is
+// a checksum of those rows, which detects a span that comes out differently after all.
 //
-// The rows of events do come out differently, after an erasure or under another definition. So there TO is the append of the last event,
-// and SUM is replaced by the event's name, after the letter of a naming. Such a token is after the whole event, however many rows that has now.
-// Only before an event's last row does "-SUM" follow the name. SENT and SUM are then those of that event's rows.
+// The rows of events can come out differently, after an erasure or under another definition. For events, TO is therefore the append of the
+// last event, and SUM is replaced by the letter of a naming and the event's name. Such a token lies after the whole event, however many rows
+// the event has now. Only a token before an event's last row has "-SUM" after the name, and SENT and SUM then describe that event's rows.
 type token struct {
 	from, to log.Position
 	snapshot bool
-	sent     int64 // 0: between spans
+	sent     int64 // 0 between spans
 	sum      uint64
 	naming   naming
 	event    uint64
@@ -86,7 +87,8 @@ func (t token) String() string {
 // InSnapshot reports whether a token is that of a snapshot's row other than the last.
 func InSnapshot(token string) bool { return strings.Contains(token, ".s.") }
 
-// MarkSeparator begins the mark that ends a token if its rows are those of one role. Only that role can resume from the token.
+// MarkSeparator begins a mark, which is a suffix that restricts where a token can be used. For example, if a token's rows are those of one
+// role, its mark lets only that role resume from it.
 const MarkSeparator = version.MarkSeparator
 
 // mirrorMark ends the tokens of a subscriber that has begun with the snapshot of a view of events.

@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// writer puts the frames of one span into batches. It holds the last frame back until it is known whether another follows: the last one marks
-// the span's end.
+// writer puts the frames of one span into batches, and gives each frame its token. It holds the latest frame back until it knows whether
+// another follows, because the last frame must mark the end of the span.
 type writer struct {
 	// span is what is written. Its first span.sent rows are left out, because the subscriber has them.
 	span     token
@@ -17,7 +17,7 @@ type writer struct {
 	mark     string // follows each token
 	// resumed says that the subscriber has got the beginning of a snapshot on another connection.
 	resumed bool
-	// full takes a batch that has grown to most bytes.
+	// When a batch has grown to most() bytes, it is passed to full.
 	most func() int
 	full func(*Batch) error
 
@@ -27,7 +27,7 @@ type writer struct {
 	sum     uint64
 	batch   *Batch
 	pending Frame // Type is "" when there is none
-	place   token // that of pending
+	place   token // the token of pending
 }
 
 var errDiverged = errs.New(errs.NotFound, "the rows before the token are not the ones that were sent")
@@ -99,7 +99,8 @@ func (w *writer) put(f Frame, at token) error {
 	}
 	w.addPending(w.batch)
 	w.pending, w.place = f, at
-	if len(w.batch.texts) < w.most() || w.batch.after.inEvent { // A pass may end after any batch, and the next may find other rows for the event.
+	// A batch never ends inside an event: a pass may end after any batch, and the next pass may find other rows for that event.
+	if len(w.batch.texts) < w.most() || w.batch.after.inEvent {
 		return nil
 	}
 	b := w.batch
@@ -115,7 +116,7 @@ func (w *writer) addPending(b *Batch) {
 	}
 }
 
-// interrupt returns what is left of a span that is given up after a whole event.
+// interrupt returns the last batch of a span whose read has stopped early, after a whole event.
 func (w *writer) interrupt() *Batch {
 	b := cmp.Or(w.batch, &Batch{})
 	w.addPending(b)
