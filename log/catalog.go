@@ -13,10 +13,10 @@ type TopicRecord struct {
 	Dropped    bool              `json:"dropped,omitempty"`
 	// Becomes is the name that a later record will give the topic: a Kafka cluster cannot rename one.
 	Becomes string `json:"becomes,omitempty"`
-	// Vacant says that a Kafka cluster had no topic of another program under the name when the declaration was checked. One that has appeared
-	// since is not taken over.
+	// Vacant says that the Kafka cluster had no other program's topic of this name when the declaration was checked. If such a topic has
+	// appeared since, it is not taken over.
 	Vacant bool `json:"vacant,omitempty"`
-	// Sharded creates a Topic that is Sharded. Later records cannot change that.
+	// Sharded sets Topic.Sharded when the topic is created. Later records cannot change it.
 	Sharded bool `json:"sharded,omitempty"`
 }
 

@@ -28,7 +28,7 @@ const (
 type ConfigDef struct {
 	Default string
 	Kind    ConfigKind
-	// Node is the name by which Kafka's brokers know the default; "": they have none.
+	// Node is the name of the Kafka broker setting that supplies the default, or "" if there is none.
 	Node  string
 	check func(string) bool
 	Class ConfigClass
@@ -44,7 +44,7 @@ const (
 	ConfigConditional = "miracle.conditional.append"
 )
 
-// The settings of Confluent's brokers by which a topic wants records that name a registered schema, and under which subject.
+// These settings of Confluent's brokers make a topic require records that name a registered schema, and choose the schema's subject.
 const (
 	ConfigKeyValidation   = "confluent.key.schema.validation"
 	ConfigKeySubject      = "confluent.key.subject.name.strategy"
@@ -59,13 +59,12 @@ const (
 	SubjectOfTopicAndRecord = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy"
 )
 
-// Headers by which a record of a topic with ConfigConditional says what it expects, as decimal numbers. A batch with a
-// record whose condition does not hold is refused whole. Each is checked as if the records before it in the batch had been
-// appended.
+// These headers carry a record's conditions, as decimal numbers, in a topic with ConfigConditional. If one condition does not hold, the whole
+// batch is refused. Each record is checked as if the records before it in the batch had been appended.
 const (
 	// HeaderNextOffset is the offset that the record must get.
 	HeaderNextOffset = "miracle-expected-offset"
-	// HeaderKeyOffset is the offset of the last record with the record's key, in any partition or as PARTITION/OFFSET; -1: there is none.
+	// HeaderKeyOffset is the offset of the last record with the record's key: OFFSET in any partition, PARTITION/OFFSET, or -1 for a new key.
 	HeaderKeyOffset = "miracle-expected-key-offset"
 )
 
@@ -78,7 +77,7 @@ func Config(name string) (ConfigDef, bool) {
 	return def, ok
 }
 
-// CheckConfig gives an ErrInvalidConfig that names the first setting that a topic cannot have.
+// CheckConfig returns an ErrInvalidConfig that names the first setting that a topic cannot have.
 func CheckConfig(config map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(config)) {
 		known, ok := configs[name]
@@ -107,7 +106,7 @@ func (d *ConfigDef) Check(name, value string) error {
 	return errs.New(errs.Invalid, "%w: invalid value %q for %s", ErrInvalidConfig, value, name)
 }
 
-// plain is a value as Kafka's ConfigDef reads it: numbers and booleans may stand between spaces, booleans in capitals.
+// plain normalizes a value as Kafka's ConfigDef does: it trims spaces around numbers and booleans, and lowercases booleans.
 func (d *ConfigDef) plain(value string) string {
 	switch d.Kind {
 	case ConfigString, ConfigList:
@@ -137,10 +136,10 @@ func (t *Topic) IsSet(name string) bool {
 	return own || inherited
 }
 
-// Enabled is Setting of a boolean.
+// Enabled returns the value of a boolean setting.
 func (t *Topic) Enabled(name string) bool { return t.Setting(name) == "true" }
 
-// Number is Setting of a number; a value that is none counts as the default.
+// Number returns the value of a numeric setting, or its default if the value is not a number.
 func (t *Topic) Number(name string) int64 {
 	n, err := strconv.ParseInt(t.Setting(name), 10, 64)
 	if err != nil {
@@ -149,8 +148,8 @@ func (t *Topic) Number(name string) int64 {
 	return n
 }
 
-// Cleanup reports what cleanup.policy asks: to cut by time and size, to compact. Both are false for a topic that keeps
-// everything (KIP-1161).
+// Cleanup reports whether cleanup.policy asks to delete old segments by time and size (cut), and whether it asks to compact. Both are false
+// for a topic that keeps everything (KIP-1161).
 func (t *Topic) Cleanup() (cut, compact bool) {
 	for p := range strings.SplitSeq(t.Setting("cleanup.policy"), ",") {
 		switch strings.TrimSpace(p) {

@@ -14,7 +14,8 @@ func Inheritable(name string) bool {
 	return configs[name].Node != "" && name != "cleanup.policy" && name != "message.timestamp.type"
 }
 
-// TopicDefaults returns the defaults that broker settings give to topics, by the topics' names for them. It is nil if there are none.
+// TopicDefaults returns the defaults that broker settings give to topics, keyed by the name of the topic setting. It is nil if there are
+// none.
 func (p *Properties) TopicDefaults() (defaults map[string]string) {
 	for name, def := range configs {
 		if value, set := p.Values[BrokerProperty(def.Node)]; set && Inheritable(name) {
@@ -30,7 +31,7 @@ func (p *Properties) TopicDefaults() (defaults map[string]string) {
 const (
 	// ConfigTxnTimeout is the broker setting that replaces MaxTxnTimeout.
 	ConfigTxnTimeout = "transaction.max.timeout.ms"
-	// LongestTxnProperty has the highest value that ConfigTxnTimeout has ever had. Lowering the setting ends no transaction.
+	// LongestTxnProperty stores the highest value that ConfigTxnTimeout has ever had, because lowering the setting ends no open transaction.
 	LongestTxnProperty = "kafka/longest-transaction-ms"
 )
 

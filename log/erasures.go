@@ -12,8 +12,10 @@ import (
 	"time"
 )
 
-// Erased identifies the erasure of one key without revealing the key. The log lists all erasures among its properties. A restore to an earlier
-// moment does not take that list back, so the restored server can erase the keys again.
+// An erasure removes all data of one key, from the log too. The log's Properties list every erasure by a digest of its key, and a restore to
+// an earlier moment keeps that list, so the restored server can erase the keys again. This file encodes and reads the list.
+
+// Erased identifies the erasure of one key without revealing the key.
 type Erased struct {
 	Topic  TopicID   `json:"topic"`
 	Digest KeyDigest `json:"digest"`
@@ -21,7 +23,7 @@ type Erased struct {
 	Time int64 `json:"time"`
 }
 
-// Effect is what decides, beside a record's bytes, which row the record changes.
+// Effect describes where a record took effect. Together with the record's bytes it determines which row the record changes.
 type Effect struct {
 	Partition Partition
 	// Position is that of the record's append, or of the end of its Kafka transaction. BySQL says that this append has a Txn.
@@ -37,7 +39,7 @@ func DigestOf(topic TopicID, key []byte) KeyDigest {
 	return sha256.Sum256(append(append(make([]byte, 0, 128), topic[:]...), key...))
 }
 
-// erasuresPrefix begins the names of the properties that list erasures. The first byte of their digests follows.
+// erasuresPrefix begins the names of the properties that list erasures. The rest of a name is the first byte of the digests, in hex.
 const erasuresPrefix = "erasures/"
 
 // MaxErasures is how many erasures those properties can list, with room for an uneven spread.
@@ -55,7 +57,7 @@ func Erasures(properties map[string][]byte) (list []Erased) {
 	return list
 }
 
-// ListErasures returns the changes after which properties list some erasures too.
+// ListErasures returns the property changes that add list to the erasures in properties. It skips the erasures that are listed already.
 func ListErasures(properties map[string][]byte, list []Erased) map[string][]byte {
 	changes := map[string][]byte{}
 	for _, e := range list {
@@ -71,7 +73,7 @@ func ListErasures(properties map[string][]byte, list []Erased) map[string][]byte
 	return changes
 }
 
-// RecordErasures adds erasures to the list of a log. committed is the time of their one append, or zero if that is not known.
+// RecordErasures adds erasures to the list of a log. committed is the time of the append that committed them, or zero if that is not known.
 func RecordErasures(ctx context.Context, l PropertyStore, list []Erased, committed time.Time) error {
 	if len(list) == 0 {
 		return nil
@@ -88,17 +90,17 @@ func RecordErasures(ctx context.Context, l PropertyStore, list []Erased, committ
 	})
 }
 
-// erasing is the time from a transaction's first erasure until its commit, in Unix nanoseconds. Such transactions exclude each other.
+// erasing is the interval from a transaction's first erasure to its commit, in Unix nanoseconds. Such transactions never overlap.
 type erasing struct{ Began, Committed int64 }
 
 const (
-	// erasingProperty lists the newest of those transactions, because an Erased has only the time of its call.
+	// erasingProperty lists the newest erasing intervals, because Erased.Time says when an erasure was requested and not when it committed.
 	erasingProperty = "erasing"
-	// maxErasing bounds that property, which each erasure writes whole.
+	// maxErasing bounds the intervals in erasingProperty, because each erasure rewrites the whole property.
 	maxErasing = 1000
 )
 
-// FirstUncommittedErasure returns the least Time of the erasures that were not committed at a moment.
+// FirstUncommittedErasure returns the lowest Erased.Time among the erasures that were not yet committed at the given time.
 func FirstUncommittedErasure(properties map[string][]byte, at time.Time) int64 {
 	value := properties[erasingProperty]
 	list := make([]erasing, len(value)/binary.Size(erasing{}))
@@ -112,7 +114,7 @@ func FirstUncommittedErasure(properties map[string][]byte, at time.Time) int64 {
 	return first
 }
 
-// isOfErasures reports whether a property describes erasures, which no restore takes back.
+// isOfErasures reports whether a property describes erasures. A restore never rolls such a property back.
 func isOfErasures(name string) bool {
 	return strings.HasPrefix(name, erasuresPrefix) || name == erasingProperty
 }

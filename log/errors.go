@@ -23,13 +23,13 @@ type ExpectationError struct{ Unmet []Unmet }
 // Unmet is a condition that does not hold.
 type Unmet struct {
 	Expect Expect
-	// Record is the index of the record, in its batch, whose header carried the condition; -1: Append.Expect did.
+	// Record is the index in its batch of the record whose header carried the condition, or -1 if the condition is in Append.Expect.
 	Record int
 	// Index is the condition's place in Append.Expect, or the batch's in Append.Batches.
 	Index int
-	// Actual is the next offset, or the last one of the key.
+	// Actual is the partition's next offset or, for a condition on a key, the offset of the key's last record.
 	Actual int64
-	// ActualPartition has the key's last record.
+	// ActualPartition is the partition that has the key's last record.
 	ActualPartition int32
 	// Ambiguous is set when an earlier record of the key may have the same offset in another partition, and the condition named none.
 	Ambiguous bool
@@ -73,10 +73,10 @@ func (e RecordErrors) Error() string {
 	return e[0].Error()
 }
 
-// Unwrap gives the first one.
+// Unwrap returns the first error.
 func (e RecordErrors) Unwrap() error { return &e[0] }
 
-// Why a batch of an idempotent producer is refused; find them with errors.Is. A batch that was appended before is no
+// These errors say why a batch of an idempotent producer is refused; find them with errors.Is. A batch that was appended before is not an
 // error (Appended.Duplicate).
 var (
 	// ErrOutOfOrderSequence: there is a gap between the producer's last sequence and this batch's.
@@ -87,8 +87,8 @@ var (
 	ErrProducerFenced = errs.New(errs.Conflict, "the producer's epoch is older than one that has written")
 )
 
-// The other errors that an edge tells apart by errors.Is, because Kafka's clients program against the difference. Each
-// comes wrapped with the object it is about; its kind says what a caller without a protocol may do.
+// Protocol handlers distinguish these errors with errors.Is, because Kafka's clients react differently to each. Each error is wrapped with
+// the name of the object concerned. Other callers can go by its errs.Kind.
 var (
 	// ErrCorruptBatch: the bytes are not a complete record batch, or their CRC does not match (Kafka CORRUPT_MESSAGE).
 	ErrCorruptBatch = errs.New(errs.Invalid, "corrupt record batch")
@@ -104,13 +104,13 @@ var (
 	ErrOffsetOutOfRange = errs.New(errs.NotFound, "offset out of range")
 	// ErrHistoryThinned: a Position that is below what is kept, or not in this log's history.
 	ErrHistoryThinned = errs.New(errs.NotFound, "history thinned")
-	// ErrExpectation: a condition of the append does not hold. An ExpectationError beside it says which.
+	// ErrExpectation: a condition of the append does not hold. The same error also wraps an ExpectationError, which says which.
 	ErrExpectation = errs.New(errs.Conflict, "expectation does not hold")
 	// ErrTopicExists: a topic of that name is there under another id (Kafka TOPIC_ALREADY_EXISTS).
 	ErrTopicExists = errs.New(errs.Exists, "topic exists")
 	// ErrInvalidTopic: a name, partition count or id that no topic can have (Kafka INVALID_TOPIC_EXCEPTION).
 	ErrInvalidTopic = errs.New(errs.Invalid, "invalid topic")
-	// ErrTxnState: the transaction is not in a state for this (Kafka INVALID_TXN_STATE).
+	// ErrTxnState: the state of the transaction does not allow the request (Kafka INVALID_TXN_STATE).
 	ErrTxnState = errs.New(errs.Conflict, "invalid transaction state")
 	// ErrTxnTimeout: a transaction that would take too long (Kafka INVALID_TRANSACTION_TIMEOUT).
 	ErrTxnTimeout = errs.New(errs.Invalid, "invalid transaction timeout")

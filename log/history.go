@@ -7,21 +7,22 @@ import (
 	"time"
 )
 
-// History records what has changed beside the appends, so that a restore can give the properties and partition starts of an earlier
+// History records the changes that are not appends, so that a restore can recover the properties and partition start offsets of an earlier
 // moment. A copy shares its lists with the original, and only the log that owns it may add to them.
 type History struct {
-	// Properties are the current values. Changes lead back from them, and are ordered oldest first.
+	// Properties are the current values. Changes, oldest first, have the values that were replaced.
 	Properties map[string][]byte `json:"properties,omitempty"`
 	Changes    []PropertyChange  `json:"changes,omitempty"`
 	Moves      []StartMove       `json:"moves,omitempty"`
-	// ChangesCut and MovesCut are the newest entries that were discarded to bound the lists; zero: none.
+	// ChangesCut and MovesCut are the stamps of the newest entries that were discarded to bound the lists, or zero if none were.
 	ChangesCut Stamp `json:"changes_cut,omitzero"`
 	MovesCut   Stamp `json:"moves_cut,omitzero"`
-	// Unrecorded is the last moment at which a release that kept no history wrote the log; zero: never.
+	// Unrecorded is the last moment at which the log was written by a release that kept no history, or zero if it never was.
 	Unrecorded Stamp `json:"unrecorded,omitzero"`
 	// Forks are the restores that this log descends from, oldest first.
 	Forks []Fork `json:"forks,omitempty"`
-	// Jumped is the time right after a large jump of a lone node's clock, while that holds retention. It is not stored with the rest.
+	// Jumped is the time right after a large forward jump of a single node's clock. It is set only while that jump suspends retention (see
+	// Reprieve), and is not stored with the other fields.
 	Jumped time.Time `json:"-"`
 }
 
@@ -36,7 +37,7 @@ func (s Stamp) Later(t Stamp) bool {
 	return s.After > t.After || s.After == t.After && s.Time.After(t.Time)
 }
 
-// PropertyChange holds the values that one change replaced; nil: the property did not exist.
+// PropertyChange holds the values that one change replaced. A nil value means that the property did not exist.
 type PropertyChange struct {
 	Stamp
 	Before map[string][]byte `json:"before"`
@@ -55,13 +56,13 @@ type Fork struct {
 	Timeline string `json:"timeline"`
 	// At is the moment that was restored.
 	At Stamp `json:"at"`
-	// Past is set when the target was not the newest position.
+	// Past is set when the restore went to an earlier moment than the newest position.
 	Past bool `json:"past,omitempty"`
-	// Resumed is the commit time of the timeline's first append; zero: it has none yet.
+	// Resumed is the commit time of the timeline's first append, or zero if it has none yet.
 	Resumed time.Time `json:"resumed,omitzero"`
 }
 
-// Bounds of a History, which every checkpoint writes whole.
+// These limits bound a History, because every checkpoint writes all of it.
 const (
 	maxChanges     = 20_000
 	maxChangeBytes = 8 << 20
@@ -98,7 +99,7 @@ func (h *History) NoteChange(at Stamp, p *Properties, changes map[string][]byte)
 	}
 }
 
-// NoteMove records a new start.
+// NoteMove records a new start offset of a partition.
 func (h *History) NoteMove(m StartMove) {
 	if h.Moves = append(h.Moves, m); len(h.Moves) > maxMoves {
 		h.MovesCut, h.Moves = h.Moves[0].Stamp, h.Moves[1:]
@@ -124,8 +125,8 @@ func (h History) Until(at Stamp) History {
 	return h
 }
 
-// Reprieve returns when the log was resumed after a restore to the past, or its clock jumped; zero: neither has happened. Nothing expires by
-// age until one whole retention after that: what was there before would otherwise be gone at once.
+// Reprieve returns when the log was resumed after a restore to the past, or when its clock jumped. It is zero if neither has happened.
+// Nothing expires by age until a whole retention period after that time, because the existing records would otherwise expire at once.
 func (h History) Reprieve() time.Time {
 	for _, f := range slices.Backward(h.Forks) {
 		if f.Past && f.Resumed.After(h.Jumped) {

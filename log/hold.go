@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// HoldPrefix begins the holder of a pin that keeps what the next backup into a repository needs; the repository's URL follows. Such a
-// pin keeps files only: retention still moves the starts of partitions.
+// HoldPrefix, followed by a repository's URL, is the holder name of a pin (Log.Pin) that keeps what the next backup into that repository
+// needs. Such a pin only keeps files: retention still advances the start offsets of partitions.
 const HoldPrefix = "backup "
 
-// TransientPrefix begins the holder of a pin that ends with the process.
+// TransientPrefix begins the holder name of a pin that does not survive a restart.
 const TransientPrefix = "running "
 
 // Hold is the pin by which the log keeps everything after a backup for the next one.
 type Hold struct {
 	Repo  string
 	After Position
-	// Since is the commit time of the first append that it keeps; zero: there is none yet.
+	// Since is the commit time of the first append that the hold keeps, or zero if there is none yet.
 	Since time.Time
-	// Bytes are the segments that it keeps although their records have expired or their topic was dropped.
+	// Bytes is the size of the segments that the hold keeps although their records have expired or their topic was dropped.
 	Bytes int64
 }
 

@@ -12,8 +12,8 @@ import (
 // Position is the place of one append: see delta.Position. State at p has seen every append up to and including p.
 type Position = delta.Position
 
-// TopicID is the stable 16-byte id of one incarnation of a topic: deleted and created again it has another (Kafka's
-// topic id). It is also the key of the topic's partitions on disk.
+// TopicID is the stable 16-byte id of one incarnation of a topic, like Kafka's topic id: a topic that is deleted and created again gets a new
+// id. It is also the key of the topic's partitions on disk.
 type TopicID [16]byte
 
 func (id TopicID) String() string { return hex.EncodeToString(id[:]) }
@@ -21,7 +21,7 @@ func (id TopicID) String() string { return hex.EncodeToString(id[:]) }
 // IsZero reports whether id names no topic.
 func (id TopicID) IsZero() bool { return id == TopicID{} }
 
-// Topic is a named set of partitions. Topics are made and dropped by records of CatalogTopic (see TopicRecord).
+// Topic is a named set of partitions. Topics are created and dropped by records of CatalogTopic (see TopicRecord).
 type Topic struct {
 	ID         TopicID
 	Name       string
@@ -30,9 +30,9 @@ type Topic struct {
 	Config map[string]string
 	// Defaults are the values that broker settings give to what Config lacks. They are not stored with the topic.
 	Defaults map[string]string `json:"-"`
-	// Internal is IsInternalTopic of the name: Kafka clients may read them and never write them.
+	// Internal is IsInternalTopic(Name). Kafka clients may read an internal topic, but never write it.
 	Internal bool
-	// Sharded says that a SharedLog's entries have only the partitions of the node's Shard.
+	// Sharded says that a node reads only the partitions of its own Shard from a SharedLog.
 	Sharded bool
 }
 
@@ -47,11 +47,11 @@ const (
 	// CatalogTopic holds every version of every catalog object that is not pruned, keyed by (object id, version). Its
 	// records create and drop topics: one append may make a topic and fill it.
 	CatalogTopic = "__catalog"
-	// TimeTopic holds the events that carry time into the log.
+	// TimeTopic holds records of the current time, so that views follow the clock through the log and can be replayed.
 	TimeTopic = "__time"
 	// OffsetsTopic holds the committed offsets of consumer groups in Kafka's own record format.
 	OffsetsTopic = "__consumer_offsets"
-	// ShareTopic holds the places of share groups in partitions in Kafka's own record format.
+	// ShareTopic holds the progress of share groups in each partition, in Kafka's own record format.
 	ShareTopic = "__share_group_state"
 	// MembersTopic holds the members, generations and assignments of consumer groups.
 	MembersTopic = "__group_members"
@@ -89,14 +89,15 @@ type PartitionBatch struct {
 // whose condition does not hold fails with errs.Conflict (an ExpectationError inside) and writes nothing.
 type Expect struct {
 	Partition Partition
-	// NextOffset is the offset that the append's first record of this partition must get; -1: any.
+	// NextOffset is the offset that the append's first record in this partition must get, or -1 for any offset.
 	NextOffset int64
-	// Key, when not nil, asks that the topic's last record with this key is at LastOffset of Partition (-1: it never had one). A record
-	// that has expired counts. Records of aborted transactions do not; one of another transaction that has not ended never fits. Only on
-	// topics with a key index (ConfigKeyIndex).
+	// Key, when not nil, requires that the topic's last record with this key is at LastOffset of Partition. A LastOffset of -1 requires that
+	// the key never had a record. Expired records count, and records of aborted transactions do not. The condition fails if the last record
+	// belongs to another open transaction. The topic must have a key index (ConfigKeyIndex).
 	Key        []byte
 	LastOffset int64
-	// AnyPartition says that the client does not know which partition LastOffset is of. It fits unless two records of the key may have it.
+	// AnyPartition says that the client does not know the partition of LastOffset. The condition then fails if two records of the key may
+	// have that offset.
 	AnyPartition bool
 }
 
@@ -109,8 +110,8 @@ type Append struct {
 	Check func(pending []Entry) error
 	// After are earlier appends that this one builds on. If one of them has failed, this one fails with the same error.
 	After []*Ticket
-	// Txn is the id of the SQL transaction that this append commits, 0: none. Readers trust the records of such an append, so
-	// Produce refuses it.
+	// Txn is the id of the SQL transaction that this append commits, or 0. Readers trust the records of such an append, so Produce refuses
+	// it.
 	Txn uint64
 	// JoinTxn lets the batches of a transactional producer join its transaction, or begin it, without their partitions
 	// having been announced (KIP-890).
@@ -126,19 +127,19 @@ type Append struct {
 	Arrived time.Time
 	// Turn is for a SharedLog; others ignore it.
 	Turn Turn
-	// Attachment travels in memory with the entry to readers at the tail and is never stored: the typed delta that SQL
-	// made of the rows, so that nobody decodes them again. After a restart it is nil.
+	// Attachment is passed in memory to the readers of recent entries, and is never stored. SQL attaches the typed rows, so that readers need
+	// not decode the records. After a restart it is nil.
 	Attachment any
 }
 
-// Appended says where an append went. It is known at Submit; it is durable only when the Ticket is done.
+// Appended says where an append was placed. It is known at Submit, but the append is durable only when the Ticket is done.
 type Appended struct {
 	Position Position
 	// Time is the log's own commit time: monotone over positions.
 	Time time.Time
 	// Offsets holds the first offset of each batch of the Append, in its order.
 	Offsets []int64
-	// Duplicate is set when the batch of an idempotent producer had been appended before: Offsets are the first ones.
+	// Duplicate is set when the batch of an idempotent producer had been appended before. Offsets are then those of the original write.
 	Duplicate bool
 }
 
@@ -169,7 +170,7 @@ type ActiveProducer struct {
 	LastSequence int32
 	// Time is when it wrote last.
 	Time time.Time
-	// TxnStart is the first offset of its open transaction, -1: none.
+	// TxnStart is the first offset of its open transaction, or -1 if it has none.
 	TxnStart int64
 }
 
@@ -177,7 +178,7 @@ type ActiveProducer struct {
 type Bounds struct {
 	// Start is the first offset kept, End the one after the last durable record (Kafka's high watermark).
 	Start, End int64
-	// Clean is the first offset from which history is whole: below it compaction has removed records.
+	// Clean is the first offset from which the partition has every record. Below it, compaction has removed some.
 	Clean int64
 	// Stable is the first offset of a transaction that has not ended, no lower than Start, End when there is none (Kafka's last
 	// stable offset).
@@ -186,12 +187,12 @@ type Bounds struct {
 
 // ReadLimit bounds one Read.
 type ReadLimit struct {
-	// MaxBytes is the size wanted; the first batch is returned even when it is larger (KIP-74). 0: 1 MiB.
+	// MaxBytes is the size wanted, and 0 means 1 MiB. The first batch is returned even when it is larger (KIP-74).
 	MaxBytes int
-	// Memory gives the bytes, n or more of them, that what is read is put in; nil: they are made.
+	// Memory returns a buffer of at least n bytes to read into. If Memory is nil, the buffer is allocated.
 	Memory func(n int) []byte
-	// GivenUp also asks for records below the partition's start, and those of a dropped topic, as long as they are stored. A replay
-	// needs them: they took effect before they were given up.
+	// GivenUp also asks for records below the partition's start offset, and for records of a dropped topic, as long as their files exist. A
+	// replay needs them, because they took effect before they were deleted.
 	GivenUp bool
 }
 
@@ -203,7 +204,7 @@ type Log interface {
 	// large), Unavailable (closing, disk full).
 	Submit(ctx context.Context, a Append) (*Ticket, error)
 
-	// Produce is Submit through the admission hooks of the topics that a names: what foreign writers call.
+	// Produce is Submit through the admission hooks of the topics that a names. Writes from outside SQL, such as Kafka's, use it.
 	Produce(ctx context.Context, a Append) (*Ticket, error)
 
 	// Admit sets the hook of a topic; nil removes it.
@@ -249,17 +250,17 @@ type Log interface {
 	Topic(name string) (Topic, bool)
 	TopicByID(id TopicID) (Topic, bool)
 
-	// Pin keeps everything after p for the named holder; Unpin lets go.
+	// Pin keeps everything after p from retention and compaction, on behalf of the named holder. Unpin releases the pin.
 	Pin(holder string, p Position) error
 	Unpin(holder string)
 
-	// History returns what has changed beside the appends, up to the durable end.
+	// History returns the changes that are not appends, up to the durable end.
 	History() History
 
 	PropertyStore
 }
 
-// GivenUpLog is a Log that keeps records below a partition's start for a while: see ReadLimit.
+// GivenUpLog is a Log that keeps records below a partition's start offset for a while: see ReadLimit.GivenUp.
 type GivenUpLog interface {
 	// PositionOfGivenUp is PositionOf for any record that is still stored.
 	PositionOfGivenUp(p Partition, offset int64) (Position, error)
@@ -276,15 +277,15 @@ type KeyReader interface {
 	KeyPartition(ctx context.Context, topic TopicID, key []byte) (int32, error)
 }
 
-// AdmissionHook intercepts a foreign writer's append to a topic. It may refuse a, or hold a lock around submit so that the write takes its
-// place in an order of the hook's own. It must call submit at most once and return its ticket.
+// AdmissionHook intercepts an append that Produce makes to a topic. It may refuse a, or hold a lock around submit to order the append among
+// the hook's own writes. It must call submit at most once and return its ticket.
 type AdmissionHook func(ctx context.Context, a Append, submit func(Append) (*Ticket, error)) (*Ticket, error)
 
 // TxnHook runs before a producer's Kafka transaction commits, as an AdmissionHook runs before an append. batches are the transaction's batches
 // for the topics that have admission hooks.
 type TxnHook func(ctx context.Context, batches []PartitionBatch, submit func() (*Ticket, error)) (*Ticket, error)
 
-// Ticket is an append on its way to the disk.
+// Ticket is the future outcome of an append that is ordered and may not be durable yet.
 type Ticket struct {
 	Appended
 	done chan struct{}
@@ -306,7 +307,7 @@ func (t *Ticket) Done() <-chan struct{} { return t.done }
 // Err is the outcome; valid once Done is closed.
 func (t *Ticket) Err() error { return t.err }
 
-// Failed gives the error of the first of the appends that is known to have failed; nil when none is.
+// Failed returns the error of the first ticket that is known to have failed, or nil. It does not wait.
 func Failed(tickets ...*Ticket) error {
 	for _, t := range tickets {
 		select {

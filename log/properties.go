@@ -15,7 +15,7 @@ type Properties struct {
 	Values map[string][]byte
 }
 
-// With returns the Properties that changes make of p; nil removes.
+// With returns a copy of p with the changes applied. A nil value removes its property.
 func (p *Properties) With(changes map[string][]byte) *Properties {
 	values := make(map[string][]byte, len(p.Values)+len(changes))
 	maps.Copy(values, p.Values)
@@ -29,7 +29,7 @@ func (p *Properties) With(changes map[string][]byte) *Properties {
 	return &Properties{Values: values}
 }
 
-// Bounds of the properties: they are in memory several times over, and whole in snapshots.
+// These limits bound the properties, because memory holds several copies of them and every snapshot holds them all.
 const (
 	maxProperties    = 20_000
 	maxPropertyName  = 1024
@@ -37,7 +37,7 @@ const (
 	maxPropertyBytes = int(64 * limit.MiB)
 )
 
-// Check refuses changes that are too large, or make too much of p. Errors: Limit.
+// Check refuses changes that are too large, or that would make p exceed its limits. Errors: Limit.
 func (p *Properties) Check(changes map[string][]byte) error {
 	count, size := len(p.Values), 0
 	for name, value := range p.Values {
@@ -73,8 +73,8 @@ func (p *Properties) Check(changes map[string][]byte) error {
 type PropertyStore interface {
 	// Properties are those at the durable end.
 	Properties() *Properties
-	// ChangeProperties sets what decide makes of the newest ones, durable or not; nil removes. All of it takes effect
-	// together and is durable when this returns. decide must be quick, for every append waits for it. Errors: decide's,
-	// Limit (too many or too large), Unavailable.
+	// ChangeProperties calls decide with the newest properties, durable or not, and applies the changes that it returns. A nil value removes
+	// its property. The changes take effect together and are durable when the call returns. decide must be quick, because every append waits
+	// for it. Errors: decide's, Limit (too many or too large), Unavailable.
 	ChangeProperties(ctx context.Context, decide func(p *Properties) (map[string][]byte, error)) error
 }

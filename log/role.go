@@ -26,20 +26,20 @@ type Member struct {
 	Voter bool `json:"voter"`
 	// Follow is set for a member that never leads.
 	Follow bool `json:"follow,omitempty"`
-	// Version is the release that the member runs, and Level the newest kind of entries and definitions that this release reads.
+	// Version is the release that the member runs, and Level is the format level that this release reads (see the constant Level).
 	Version string `json:"version,omitempty"`
 	Level   int    `json:"level,omitempty"`
 }
 
-// Levels say which kinds of entries, records and properties a release reads. A release that adds a kind raises Level, and writes that kind only
-// once ClusterLevel has followed.
+// A level numbers the kinds of entries, records and properties that a release can read, so that a cluster can be upgraded one member at a
+// time. A release that adds a kind raises Level, and writes that kind only once ClusterLevel has reached it.
 const (
 	// LevelChecked releases check the timestamps of produced batches, evict transactional ids, obey broker settings, and store groups.
 	LevelChecked = 2
 	// LevelOwnSettings releases report a broker's own settings apart from the defaults, obey the stream option on_reused_id, repartition
 	// merged views, and read definitions with version 6 of the rules.
 	LevelOwnSettings = 3
-	// Level is this release's.
+	// Level is the level of this release.
 	Level = LevelOwnSettings
 )
 
@@ -63,7 +63,7 @@ func LevelOf(l Log) int {
 // HasOlderMembers reports whether a member of a log's cluster runs a release before LevelChecked. It is false for a log without members.
 func HasOlderMembers(l Log) bool { return LevelOf(l) < LevelChecked }
 
-// Role is a node's part in one term.
+// Role is a node's role in one Raft term.
 type Role struct {
 	// Term is Kafka's leader epoch.
 	Term uint64
@@ -71,15 +71,15 @@ type Role struct {
 	Self uint64
 	// Leader has the id 0 while it is unknown.
 	Leader Member
-	// Leads is set once this node is the leader and has every append of earlier terms. It never returns within a term that it has left.
+	// Leads is set once this node is the leader and has every append of earlier terms. Once cleared, it is not set again in the same term.
 	Leads bool
 	// Log is this term's handle, with all the methods of the log that returned it. Reads go to that log. Writes, which include properties,
 	// bulks and Kafka transactions, fail with ErrNotLeader unless Leads is set, and for ever once that leadership has ended.
 	Log Log
 }
 
-// Replicated is a Log of which other nodes may have copies. A single node always leads, and its handle is the log itself. In a cluster
-// the log itself only reads.
+// Replicated is a Log of which other nodes may have copies. A single node always leads, and its Role.Log is the log itself. In a cluster the
+// log itself is read-only, and writes go through Role.Log.
 type Replicated interface {
 	// Role returns the present role, and a channel that is closed when it or Members change.
 	Role() (Role, <-chan struct{})

@@ -4,6 +4,6 @@ package log
 type Section struct {
 	File     uintptr // its descriptor, open until Close
 	At, Size int64   // bytes
-	End      int64   // the offset behind the last record
+	End      int64   // the offset after the last record
 	Close    func()
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// ConfigClass says what becomes of a setting here.
+// ConfigClass says how this log treats a Kafka topic setting.
 type ConfigClass string
 
 // The classes of settings.

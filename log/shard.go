@@ -13,7 +13,7 @@ import (
 // MaxShards bounds the shards of one set.
 const MaxShards = 1024
 
-// Shard is a node's part of each sharded topic: the Index-th of Count, from 1. The zero Shard is that of a node outside a sharded
+// Shard is a node's part of each sharded topic: number Index out of Count, counted from 1. The zero Shard is that of a node outside a sharded
 // cluster, and holds everything.
 type Shard struct{ Index, Count int32 }
 
@@ -84,9 +84,9 @@ type Split struct {
 	// At is the Position of the parent's checkpoint. The stores have the rows of the shard's siblings too until they have passed Until.
 	At    Position `json:"at"`
 	Until Position `json:"until"`
-	// Uneven says that the heir has got state of its siblings' partitions. All children then need this very Split.
+	// Uneven says that the heir (see Heir) has inherited state of its siblings' partitions. All children must then come from this same Split.
 	Uneven bool `json:"uneven,omitempty"`
 }
 
-// Heir reports whether a child gets the parent's state that belongs to no single partition.
+// Heir reports whether a child shard inherits the part of the parent's state that belongs to no single partition.
 func (s Split) Heir(child Shard) bool { return child.Index == s.Parent.Index }

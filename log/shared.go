@@ -5,47 +5,47 @@ import "context"
 // RejectedHeader marks a record that no relation may take. The header's value is the reason.
 const RejectedHeader = "miracledb.rejected"
 
-// SharedLog is a Log whose partitions other programs write too, without asking it: a Kafka cluster. An append gets its Position only
-// when its offsets are known, so Submit waits for the cluster, and the caller must not hold a lock that an admission hook takes.
+// SharedLog is a Log whose partitions other programs also write directly, which is the case for a Kafka cluster. An append gets its Position
+// only when its offsets are known, so Submit waits for the cluster, and the caller must not hold a lock that an admission hook takes.
 type SharedLog interface {
 	Log
 	// CatchUp waits until every record that the topics had acknowledged before the call has a durable Position. Without topics it
 	// waits for all. Errors: why one of the named topics cannot be read, or the cause of ctx.
 	CatchUp(ctx context.Context, topics ...TopicID) error
-	// Describe looks for a topic that the log does not have.
+	// Describe looks in the cluster for a topic that the log does not have.
 	Describe(ctx context.Context, name string) (ClusterTopic, error)
 	// Undeclared lists the topics of the cluster that the log does not have, with their names and sizes only.
 	Undeclared(ctx context.Context) ([]ClusterTopic, error)
 	// Peek returns a topic of the cluster, and a Log from which its committed records can be read. They have no Positions. Errors: NotFound, Denied.
 	Peek(ctx context.Context, name string) (Log, Topic, error)
-	// Holds reports whether entries have a partition's records: not if its topic is Sharded and it belongs to another Shard.
+	// Holds reports whether the log's entries include a partition's records. They do not if its topic is Sharded and another Shard owns it.
 	Holds(Partition) bool
 	// LargestBatch is the size in bytes of the largest batch that a topic takes.
 	LargestBatch(TopicID) int
 }
 
-// ClusterTopic is what a SharedLog's cluster has under a name.
+// ClusterTopic describes a topic of a SharedLog's Kafka cluster.
 type ClusterTopic struct {
 	Name       string
 	Partitions int32 // 0: there is no such topic
-	Records    int64 // about
-	// Own says that this database created the topic; Database names another one that did.
+	Records    int64 // an estimate
+	// Own says that this database created the topic. If another database created it, Database names that one.
 	Own      bool
 	Database string
 }
 
-// Turn is how the writer of an append takes part when a SharedLog orders it. The log calls both functions while Submit waits, after
-// every record with a lower offset has passed its admission hook.
+// Turn holds the callbacks by which the writer of an append takes part when a SharedLog orders it. The log calls both functions while Submit
+// waits, after every record with a lower offset has passed its admission hook.
 type Turn struct {
 	// Check may refuse the append. It may be called several times.
 	Check func() error
 	// Take orders the append, as an admission hook does.
 	Take AdmissionHook
-	// First says that an append ordered between Check and Take could make Take fail.
+	// First makes the append the first of its group, because an append ordered between Check and Take could make Take fail.
 	First bool
 }
 
-// Need is what must happen before a SharedLog orders a produced batch. The zero Need is nothing.
+// Need is what must happen before a SharedLog orders a produced batch. The zero Need requires nothing.
 type Need struct {
 	// Topics are read to their current ends first.
 	Topics []TopicID
@@ -55,7 +55,7 @@ type Need struct {
 	Marks Marks
 }
 
-// Marks say something lasting about a topic's records, by name. A mark that was given two values has MixedMark.
+// Marks are named, lasting facts about a topic's records. A mark that was given two different values has the value MixedMark.
 type Marks map[string]string
 
 // Values of marks.

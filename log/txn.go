@@ -2,7 +2,7 @@ package log
 
 import "time"
 
-// TxnProducer is the producer that a Kafka transactional id stands for at present. Whoever shows an older epoch is fenced.
+// TxnProducer is the producer that currently owns a Kafka transactional id. A client that presents an older epoch is fenced.
 type TxnProducer struct {
 	ID    int64
 	Epoch int16
@@ -11,7 +11,7 @@ type TxnProducer struct {
 // NoProducer stands for a client that has no producer id yet.
 var NoProducer = TxnProducer{-1, -1}
 
-// TxnOffset is a record that a transaction writes to OffsetsTopic when it commits; its bytes are log/kafka's.
+// TxnOffset is a record that a transaction writes to OffsetsTopic when it commits. log/kafka encodes its key and value.
 type TxnOffset struct {
 	Group      string
 	Key, Value []byte
@@ -27,8 +27,8 @@ type TxnRange struct {
 	First, Marker int64
 }
 
-// AbortedTxn is an aborted transaction in one partition: its producer's transactional records from First to Last, its
-// marker, are not to be read.
+// AbortedTxn is an aborted transaction in one partition. Readers of committed records skip its producer's transactional records from the
+// offset First to Last, which is the offset of its marker.
 type AbortedTxn struct {
 	Producer    int64
 	First, Last int64
@@ -54,7 +54,7 @@ type Txn struct {
 	Producer   TxnProducer
 	Status     TxnStatus
 	Timeout    time.Duration
-	Started    time.Time // of the one that is ongoing
+	Started    time.Time // of the ongoing transaction
 	Partitions []Partition
 }
 
@@ -65,8 +65,8 @@ const (
 	controlBit       = 0x20
 )
 
-// Effective are the batches whose records take effect with this append: not those of a Kafka transaction, which do so
-// when it commits (see Commits), and not the markers.
+// Effective returns the batches whose records take effect with this append. It leaves out transaction markers, and the batches of a Kafka
+// transaction, which take effect when it commits (see Commits).
 func (e *Entry) Effective() []PartitionBatch {
 	ordinary := func(b *PartitionBatch) bool {
 		return len(b.Batch) <= atAttributesLow || b.Batch[atAttributesLow]&(transactionalBit|controlBit) == 0
