@@ -10,6 +10,11 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
+// Readers of committed records need the list of a partition's aborted transactions. The recent ones are in memory, in partitionState.aborted.
+// Once the flusher has written an abort marker to a segment, it moves the transaction to the partition's aborted index (log/aborted), a set
+// of files next to the segments. This file merges both sources for readers, and has the flusher's side of the move. repair.go rebuilds a
+// damaged aborted index, and forget.go decides when transactions leave the list.
+
 // abortedRoom is about how many aborted transactions are listed at once.
 const abortedRoom = 2048
 
@@ -18,8 +23,7 @@ func (b *Broker) Aborted(p log.Partition, from, to int64) (txns []log.AbortedTxn
 	return b.abortedIn(p, from, to, abortedRoom)
 }
 
-// abortedIn lists aborted transactions with records from one offset to before another: those beside segments, then those in the
-// state.
+// abortedIn lists about room aborted transactions with records in [from, to): first from the aborted index, then from the state.
 func (d *durable) abortedIn(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	for {
 		repairs := d.repairs.Load()
@@ -27,7 +31,7 @@ func (d *durable) abortedIn(p log.Partition, from, to int64, room int) (txns []l
 		if d.repairs.Load() == repairs {
 			return txns, upTo, err
 		}
-		// The state may have been asked before it held all, and the files when they were given up.
+		// A repair ran meanwhile. The query may have read the state before the repair filled it, and the files after they were discarded.
 	}
 }
 
@@ -38,7 +42,7 @@ func (d *durable) abortedNow(p log.Partition, from, to int64, room int) (txns []
 		d.mu.RUnlock()
 		return nil, to, nil
 	}
-	// The state's first: what leaves it meanwhile is beside segments already.
+	// The state is read first, because a transaction that leaves it meanwhile is already in the aborted index.
 	recent, q := ps.aborted, aborted.NewQuery(max(from, ps.forgotten), to, room)
 	var store *segment.Store
 	if v := d.mu.partitions[p]; v != nil && !ps.allAborted {
@@ -66,8 +70,8 @@ func (d *durable) abortedNow(p log.Partition, from, to int64, room int) (txns []
 	return txns, upTo, nil
 }
 
-// hasAborted reports whether a record of a producer is of a transaction that was aborted. It repairs what is damaged, which
-// takes as long as reading the partition: under a lock, use entryAborted.
+// hasAborted reports whether a producer's record belongs to an aborted transaction. It repairs a damaged aborted index, which takes as long
+// as reading the partition, so a caller that holds a lock must use entryAborted.
 func (b *Broker) hasAborted(p log.Partition, producer, offset int64) (bool, error) {
 	if producer < 0 {
 		return false, nil
@@ -76,7 +80,7 @@ func (b *Broker) hasAborted(p log.Partition, producer, offset int64) (bool, erro
 	return slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == producer }), err
 }
 
-// forgotten is the offset below which the aborted transactions of a partition that ended have been forgotten in this run.
+// forgotten returns partitionState.forgotten: transactions that were aborted below this offset have been forgotten since the last start.
 func (d *durable) forgotten(p log.Partition) int64 {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -86,15 +90,15 @@ func (d *durable) forgotten(p log.Partition) int64 {
 	return 0
 }
 
-// keepAborted moves the aborted transactions that ended in what segments have from the state to stand beside those: in new files
-// when the state holds all of them.
+// keepAborted moves the aborted transactions whose markers are in segments from the state to the aborted index. After a repair, the state
+// holds all of them (allAborted), and they go into new files.
 func (f *flusher) keepAborted(p log.Partition, store *segment.Store) error {
 	end := store.End()
 	var txns []aborted.Txn
-	anew := false
+	rebuilt := false
 	f.durable.mu.RLock()
 	if ps := f.durable.mu.state.partitions[p]; ps != nil {
-		anew = ps.allAborted
+		rebuilt = ps.allAborted
 		for i := range ps.aborted {
 			if ps.aborted[i].Last < end {
 				txns = append(txns, ps.aborted[i].Txn)
@@ -102,30 +106,30 @@ func (f *flusher) keepAborted(p log.Partition, store *segment.Store) error {
 		}
 	}
 	f.durable.mu.RUnlock()
-	if anew {
-		f.given = append(f.given, store.Aborted().Renew().Remove)
+	if rebuilt {
+		f.obsolete = append(f.obsolete, store.Aborted().Renew().Remove)
 	}
 	n, err := store.Aborted().Append(txns)
 	if n > 0 {
-		f.durable.dropAborted(p, txns[n-1].Last, anew)
-	} else if anew && err == nil {
-		f.durable.dropAborted(p, -1, anew)
+		f.durable.dropAborted(p, txns[n-1].Last, rebuilt)
+	} else if rebuilt && err == nil {
+		f.durable.dropAborted(p, -1, rebuilt)
 	}
 	return err
 }
 
-// dropAborted lets the state go of the aborted transactions that ended at or below an offset: they are beside segments. When it has
-// come to hold all meanwhile, that is in files that are damaged, and it keeps them.
-func (d *durable) dropAborted(p log.Partition, through int64, anew bool) {
+// dropAborted removes from the state the aborted transactions that ended at or below an offset, because the aborted index now has them.
+// rebuilt is the value of allAborted that the caller saw. If a repair has set it since, the files are damaged and the state keeps its list.
+func (d *durable) dropAborted(p log.Partition, through int64, rebuilt bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if ps := d.mu.state.partitions[p]; ps != nil && ps.allAborted == anew {
+	if ps := d.mu.state.partitions[p]; ps != nil && ps.allAborted == rebuilt {
 		ps.dropAborted(sort.Search(len(ps.aborted), func(i int) bool { return ps.aborted[i].Last > through }))
 		ps.allAborted = false
 	}
 }
 
-// touchAborted has the next flush look at all partitions with aborted transactions in the state.
+// touchAborted makes the next flush visit every partition that has aborted transactions in the state.
 func (f *flusher) touchAborted() {
 	for p, ps := range f.durable.mu.state.partitions {
 		if store := f.stores[p]; store != nil && len(ps.aborted) > 0 {
@@ -134,8 +138,8 @@ func (f *flusher) touchAborted() {
 	}
 }
 
-// forgetAborted lets the aborted transactions beside segments go that the state has forgotten. Replay forgets them again when
-// the process ends before the snapshot.
+// forgetAborted removes from the aborted indexes the transactions that the state has forgotten. If the process ends before the snapshot,
+// replay forgets them again.
 func (f *flusher) forgetAborted() error {
 	for p, store := range f.stores {
 		if f.durable.allAborted(p) {
@@ -144,7 +148,7 @@ func (f *flusher) forgetAborted() error {
 			}
 		}
 		if gone := store.Aborted().Forget(f.durable.forgotten(p)); len(gone) > 0 {
-			f.given = append(f.given, gone.Remove)
+			f.obsolete = append(f.obsolete, gone.Remove)
 		}
 	}
 	return nil

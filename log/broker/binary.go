@@ -23,7 +23,7 @@ func (e *encoder) partition(p log.Partition) {
 	e.uint(uint64(p.Index))
 }
 
-// decoder reads them back.
+// decoder reads the fields that encoder writes.
 type decoder struct{ varint.Decoder }
 
 func newDecoder(p []byte) *decoder { return &decoder{varint.NewDecoder(p)} }

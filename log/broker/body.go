@@ -9,13 +9,17 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file encodes and decodes the payload of a journal entry. A payload holds several items, each an append or an event (see item). An
+// append that is larger than an entry is cut into pieces, one per entry. The decoder hides those pieces until it has the last one, so the
+// append stays atomic across a crash or a change of leader.
+
 // A journal entry's payload is a version byte and items. docs/internals/format/journal.md draws them.
 const bodyVersion = 1
 
 // Kinds of items.
 const (
 	kindAppend      = 1 // a whole append
-	kindFirstPart   = 2 // the pieces of one that is larger than an entry: hidden until the last
+	kindFirstPart   = 2 // the pieces of an append that is larger than an entry
 	kindPart        = 3
 	kindLastPart    = 4
 	kindProducerIDs = 5
@@ -75,7 +79,7 @@ func encodeBatchFields(p []byte, b *log.PartitionBatch) []byte {
 	return be.AppendUint32(p, uint32(len(b.Batch)))
 }
 
-// decodeBody reads the items of one payload: appends (ev is nil) and events. Batches alias p.
+// decodeBody calls visit for each item of one payload: an append (ev is nil) or an event. Batches alias p.
 func decodeBody(p []byte, visit func(kind byte, e log.Entry, ev event) error) error {
 	if len(p) == 0 || p[0] != bodyVersion {
 		return errs.New(errs.Unsupported, "journal entry of an unknown version: written by a newer program")
@@ -119,7 +123,7 @@ func decodeAppend(p []byte) (e log.Entry, rest []byte, err error) {
 	return e, rest, err
 }
 
-// DecodeBatches reads a count of four bytes, which p must have, and then what AppendBatches has written. The batches refer to p.
+// DecodeBatches reads a four-byte count, which p must have, and then that many batches as AppendBatches writes them. The batches alias p.
 func DecodeBatches(p []byte) (batches []log.PartitionBatch, rest []byte, err error) {
 	be := binary.BigEndian
 	n := be.Uint32(p)
@@ -150,8 +154,8 @@ func DecodeBatches(p []byte) (batches []log.PartitionBatch, rest []byte, err err
 // batchRoom is the largest record batch that fits an entry.
 func batchRoom(maxPayload int) int { return maxPayload - 1 - appendFields - batchFields }
 
-// split cuts the batches of an append that is larger than an entry into pieces that each fit one, at the borders of
-// record batches. The append's own list becomes the pieces, so that readers see the same before and after a restart.
+// split cuts an append that is larger than an entry into groups of batches that each fit one entry. It cuts only between record batches. It
+// also replaces the append's own list of batches by the pieces, so that readers see the same list before and after a restart.
 func split(it *item, room int) ([][]log.PartitionBatch, error) {
 	var all []log.PartitionBatch
 	var parts []part
@@ -204,7 +208,7 @@ func (d *entryDecoder) decode(term, index uint64, payload []byte, visit func(*it
 		*d = entryDecoder{term: term}
 	}
 	if len(payload) == 0 {
-		return nil // Raft's own
+		return nil // an entry that Raft wrote for itself
 	}
 	err := decodeBody(payload, func(kind byte, e log.Entry, ev event) error {
 		if ev != nil {
@@ -227,14 +231,14 @@ func (d *entryDecoder) decode(term, index uint64, payload []byte, visit func(*it
 	return nil
 }
 
-// pieces collects the hidden parts of one append.
+// pieces collects the pieces of one large append until the last one arrives.
 type pieces struct {
 	entry log.Entry
 	begun bool
 }
 
-// add takes one item of the journal and gives the append that it completes, if it does. Parts that were never completed
-// (a crash between two entries) are forgotten when another append comes.
+// add takes one item of the journal, and returns the append and true if the item completes one. After a crash between two entries an append
+// stays incomplete, and the next append discards its pieces.
 func (c *pieces) add(kind byte, e log.Entry) (log.Entry, bool) {
 	if kind == kindAppend {
 		*c = pieces{}
@@ -256,8 +260,8 @@ func (c *pieces) add(kind byte, e log.Entry) (log.Entry, bool) {
 	return e, true
 }
 
-// fitting returns how many of the items one entry takes, and the size of its payload. It returns 0 when the first is an append that is larger than
-// an entry. Events are never cut: an entry with more of them than fit is larger than others.
+// fitting returns how many of the items fit one entry of at most most bytes, and the size of its payload. It returns 0 when the first item is
+// an append that is larger than an entry. Events are never cut, so an item with many events may exceed the limit.
 func fitting(items []*item, most int) (n, size int) {
 	size = 1
 	if items[0].isAppend() && size+encodedSize(items[0]) > most {
@@ -273,13 +277,13 @@ func fitting(items []*item, most int) (n, size int) {
 	return n, size
 }
 
-// encodeLarge encodes the entries of an append that is larger than one. Each is appended to what begin returns, and passed to write.
+// encodeLarge encodes an append that needs several entries. It appends each payload to the buffer that begin returns, and passes it to write.
 func encodeLarge(it *item, most int, begin func() []byte, write func([]byte) error) error {
 	groups, err := split(it, batchRoom(most))
 	if err != nil {
 		return err
 	}
-	groups = append(groups, nil) // what completes the append brings its events, which may fit beside no batch
+	groups = append(groups, nil) // the last piece has no batches, so that the append's events fit
 	for i, batches := range groups {
 		p, kind := begin(), byte(kindPart)
 		switch i {

@@ -17,8 +17,11 @@ import (
 	"github.com/miracledb/miracledb/log/journal"
 )
 
-// Broker is the embedded log. Open recovers, Run makes appends durable until its context ends, Close lets go of the
-// files. Appends that are submitted before Run wait for it. The handle of a term (log.Role) is a Broker with another leadership.
+// Broker is the embedded log. Open recovers it, Run makes appends durable until its context ends, and Close releases the files. Appends that
+// are submitted before Run wait for it.
+//
+// In a cluster, writes go through a handle that is valid for one Raft term (log.Role). A handle is a Broker with the same shared state and
+// that term's leadership.
 type Broker struct {
 	*shared
 	leadership *leadership
@@ -30,7 +33,7 @@ type shared struct {
 	dirs      directories
 	lock      io.Closer
 	journal   *journal.Journal // of a single node
-	member    *member          // nil: a single node
+	member    *member          // nil on a single node
 	commits   *commits.Index
 	sequence  *sequencer
 	durable   *durable
@@ -44,20 +47,21 @@ type shared struct {
 	keys      *keyIndex
 	space     space
 	clock     *watchedClock // nil without Options.WatchClock
-	decoder   entryDecoder  // of recovery, and then of a follower
+	decoder   entryDecoder  // used by recovery, and then by a follower
 	replayed  int64         // bytes that recovery has not flushed
 	running   atomic.Bool
-	wanted    atomic.Bool   // a checkpoint
+	wanted    atomic.Bool   // a checkpoint was requested
 	ended     chan struct{} // closed when Run returns
-	due       chan struct{} // capacity 1: it is to be prepared
-	prepared  atomic.Bool   // it is: the committer begins it
-	unsaved   atomic.Int64  // replayWork since the last one
+	due       chan struct{} // capacity 1: asks writeOutLoop to prepare that checkpoint
+	prepared  atomic.Bool   // the checkpoint is prepared, and the committer may cut it
+	unsaved   atomic.Int64  // replayWork since the last checkpoint
 	written   atomic.Int64  // bytes of appends since shrinkJournal last looked
 	repairing sync.Mutex    // held while aborted transactions are rebuilt from the records
 	rewriting iolock.Mutex  // held while compaction or a purge rewrites segments
 	// rollWanted makes the next checkpoint begin a journal file, and so release the current one.
 	rollWanted atomic.Bool
-	// publishing is held while the durable state moves, and while a checkpoint is cut and queued: see invariant 5.
+	// publishing is held while the durable state advances, and while a checkpoint is cut and queued. It keeps later appends out of the
+	// checkpoint's files (invariant 5 of log/DESIGN.md).
 	publishing sync.Mutex
 	closing    sync.Once
 }
@@ -72,7 +76,7 @@ func (o Options) directories() directories {
 	return directories{o.Dir, join(o.Dir, "journal"), join(o.Dir, "partitions"), join(o.Dir, "commits"), join(o.Dir, "state"), join(o.Dir, "keys")}
 }
 
-// Submit: see log.Log. It waits, as long as ctx lasts, when the disk cannot follow (Options.TailBytes).
+// Submit: see log.Log. It blocks, until ctx ends, while the appends that are not yet in segments exceed Options.TailBytes.
 func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) {
 	it, err := inspect(a)
 	if err != nil {
@@ -81,7 +85,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	if room := batchRoom(b.opts.maxPayload()); it.largest > room {
 		return nil, errs.New(errs.Limit, "%w: a record batch of %d bytes, over the limit of %v", log.ErrTooLarge, it.largest, limit.Bytes(room))
 	}
-	if b.member != nil { // a follower's refusal comes before all waits
+	if b.member != nil { // a follower refuses at once, before any wait
 		if err := b.sequence.accepts(b.leadership); err != nil {
 			return nil, err
 		}
@@ -122,7 +126,7 @@ func (b *Broker) Produce(ctx context.Context, a log.Append) (*log.Ticket, error)
 // Admit: see log.Log.
 func (b *Broker) Admit(topic log.TopicID, hook log.AdmissionHook) { b.hooks.Set(topic, hook) }
 
-// Throttle sets a hook that may delay every Produce; nil: none. It must precede Run.
+// Throttle sets a hook that may delay every Produce, or nil for none. It must be called before Run.
 func (b *Broker) Throttle(hook log.AdmissionHook) { b.hooks.Throttle = hook }
 
 // RefuseUntil makes Produce fail until ready is closed.
@@ -178,8 +182,8 @@ func (b *Broker) Pin(holder string, p log.Position) error {
 // Unpin: see log.Log.
 func (b *Broker) Unpin(holder string) { b.pins.remove(holder) }
 
-// Run makes appends durable until ctx ends, and then what was submitted before; it returns nil after a clean end, and
-// the cause when the disk failed: then the process must start again and recover. It may be called once.
+// Run makes appends durable until ctx ends, and then finishes the appends that were already submitted. It returns nil after a clean stop. If
+// the disk fails it returns the cause, and the process must restart and recover. Run may be called once.
 func (b *Broker) Run(ctx context.Context) error {
 	if b.running.Swap(true) {
 		return errs.New(errs.Internal, "the log is already running")
@@ -236,7 +240,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	return err
 }
 
-// fail refuses everything from now on and lets everybody go who waits.
+// fail refuses all further appends, and wakes every waiting writer and reader with cause.
 func (b *Broker) fail(cause error) {
 	if !errs.Is(cause, errs.Unavailable) {
 		cause = errs.New(errs.Unavailable, "the log has stopped: %w", cause)
@@ -246,7 +250,7 @@ func (b *Broker) fail(cause error) {
 	b.durable.stop(cause)
 }
 
-// Close lets go of the files and the lock. Run must have returned.
+// Close releases the files and the directory's lock. Run must have returned.
 func (b *Broker) Close() error {
 	var err error
 	b.closing.Do(func() {
@@ -260,7 +264,7 @@ func (b *Broker) Close() error {
 
 func (b *Broker) closeFiles() error {
 	if b.commits == nil {
-		return nil // it is opened first
+		return nil // the commit index is opened first, so nothing is open
 	}
 	closeJournalErr := b.closeJournal()
 	commitsErr := b.commits.Close()

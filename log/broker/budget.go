@@ -8,18 +8,18 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// budget bounds the bytes of appends that are not yet in segments.
+// budget is a semaphore that bounds the bytes of appends that are not yet in segments. Submit acquires them, and the flusher releases them.
 type budget struct {
 	limit int64
-	line  chan struct{} // capacity 1: taken by the one who gets the next room
+	line  chan struct{} // capacity 1: held by the waiter that is served next
 
 	mu struct {
 		sync.Mutex
 		used    int64
 		waiting int
 		changed chan struct{}
-		full    error // why waiting is of no use now
-		stopped error // or ever
+		full    error // set while the disk is full: waiters fail with it
+		stopped error // set once the log has stopped: waiters fail with it
 	}
 }
 
@@ -29,7 +29,7 @@ func newBudget(limit int64) *budget {
 	return b
 }
 
-// acquire waits for room; an append larger than the whole budget goes when nothing else is on its way. A waiting append holds up
+// acquire waits until n bytes are free. An append larger than the whole budget proceeds when no other is in flight. A waiting append holds up
 // later ones, so that a stream of small appends cannot starve a large one.
 func (b *budget) acquire(ctx context.Context, n int64) error {
 	b.mu.Lock()
@@ -77,7 +77,7 @@ func (b *budget) takeLocked(n int64) bool {
 	return fits
 }
 
-// force takes n whether there is room or not: for what must not wait, and is small.
+// force takes n bytes even if they exceed the limit. It is for small appends that must not wait.
 func (b *budget) force(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -91,14 +91,14 @@ func (b *budget) release(n int64) {
 	b.signalLocked()
 }
 
-// taken is the bytes on their way to segments.
+// taken returns the bytes of the appends that are not yet in segments.
 func (b *budget) taken() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.used
 }
 
-// full makes waiting fail with err while the disk is full; nil ends that. fail does so permanently.
+// full makes waiters fail with err while the disk is full. A nil err lets them wait again, unless fail was called.
 func (b *budget) full(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -12,20 +12,23 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// A bulk is an append that is too large for memory (log.Bulk). It is written as a Kafka transaction under a reserved transactional id, so its
+// records take effect together with the commit marker. It has no timeout: the next run or leader aborts a bulk that was left open.
+
 var _ log.BulkLog = (*Broker)(nil)
 
-// bulkPrefix begins the transactional ids of bulks: there is one for each that runs at a time.
+// bulkPrefix begins the transactional ids of bulks. Concurrent bulks get different numbers after it.
 const bulkPrefix = "__bulk-"
 
-// reserved refuses a client the transactional id of a bulk: readers trust the records of its transactions.
-func reserved(id string) error {
+// checkNotReserved keeps clients from using the transactional id of a bulk, because readers trust the records of its transactions.
+func checkNotReserved(id string) error {
 	if strings.HasPrefix(id, bulkPrefix) {
 		return errs.New(errs.Invalid, "transactional ids that begin with %q are reserved", bulkPrefix)
 	}
 	return nil
 }
 
-// bulkIDs are the numbers of bulks that run.
+// bulkIDs tracks which numbers the running bulks use.
 type bulkIDs struct {
 	mu struct {
 		sync.Mutex
@@ -59,7 +62,8 @@ type bulk struct {
 	producer log.TxnProducer
 	next     map[log.Partition]int32 // sequence numbers
 	ended    bool
-	// written are what may not be durable yet: a full disk refuses some of it, and takes what comes later.
+	// written are the tickets of the pieces that may not be durable yet. Each must be checked, because a full disk may refuse one piece and
+	// accept later ones.
 	written []*log.Ticket
 }
 
@@ -75,7 +79,7 @@ func (b *Broker) BeginBulk(ctx context.Context) (log.Bulk, error) {
 	return k, nil
 }
 
-// Piece implements log.Bulk. A batch has more bytes than its records.
+// Piece implements log.Bulk. It leaves a margin, because a batch has more bytes than its records.
 func (k *bulk) Piece() int { return min(1<<20, batchRoom(k.broker.opts.maxPayload())/2) }
 
 // Write implements log.Bulk.
@@ -98,7 +102,7 @@ func (k *bulk) Write(ctx context.Context, batches []log.PartitionBatch) error {
 		select {
 		case <-k.written[0].Done():
 			if err := k.written[0].Err(); err != nil {
-				return err // it stays: Flush fails too
+				return err // the ticket stays in written, so that Flush fails too
 			}
 			if k.written = k.written[1:]; len(k.written) > 0 {
 				continue
@@ -147,7 +151,7 @@ func (k *bulk) end() {
 	k.broker.leadership.bulks.free(k.number)
 }
 
-// abandoned are the bulks that the last run of the program, or the last leader, left open.
+// abandoned returns the bulks that the previous run of the program, or the previous leader, left open.
 func (b *Broker) abandoned() (left []log.Txn) {
 	for _, t := range b.txns(true) {
 		if strings.HasPrefix(t.ID, bulkPrefix) {

@@ -21,7 +21,7 @@ import (
 type Report struct {
 	// End is the newest append.
 	End log.Position
-	// Appends, Partitions and Bytes say how much was read: in the commit index, and the segments.
+	// Appends is how many appends were read from the commit index. Partitions and Bytes say how much was read from segments.
 	Appends    uint64
 	Partitions int
 	Bytes      int64
@@ -33,21 +33,21 @@ type Report struct {
 	Faults []error
 }
 
-// unwritten gives files to be read where they are usually opened to be written too: a read-only volume has no others.
-type unwritten struct{ vfs.FS }
+// readOnlyFS opens every file read-only, even for callers that ask to write, so that Check works on a read-only volume.
+type readOnlyFS struct{ vfs.FS }
 
-func (u unwritten) OpenReadWrite(name string, _ vfs.DiskWriteCategory, options ...vfs.OpenOption) (vfs.File, error) {
+func (u readOnlyFS) OpenReadWrite(name string, _ vfs.DiskWriteCategory, options ...vfs.OpenOption) (vfs.File, error) {
 	return u.Open(name, options...)
 }
 
-// Check reads every file of the log in opts.Dir and reports all damage with its exact place. It changes nothing; no
-// process may have the log open. The error says that it could not be done.
+// Check reads every file of the log in opts.Dir and reports all damage with its exact place. It changes nothing, and no process may have the
+// log open. It returns an error only if the check could not run.
 func Check(opts Options) (Report, error) {
 	if err := opts.Validate(); err != nil {
 		return Report{}, err
 	}
 	opts = opts.withDefaults()
-	opts.FS = unwritten{opts.FS}
+	opts.FS = readOnlyFS{opts.FS}
 	dirs := opts.directories()
 	if err := Exists(opts); err != nil {
 		return Report{}, err
@@ -67,7 +67,7 @@ func (r *Report) fault(err error) { r.Faults = append(r.Faults, err) }
 
 func (r *Report) check(opts Options, dirs directories) {
 	snap, err := loadSnapshot(opts.FS, dirs.state)
-	if err != nil && !errors.Is(err, iofs.ErrNotExist) { // without the directory the journal tells whether it has all
+	if err != nil && !errors.Is(err, iofs.ErrNotExist) { // without the state directory, checkJournal finds out whether the journal is complete
 		r.fault(err)
 		return
 	}
@@ -104,8 +104,8 @@ func (r *Report) checkSegments(opts Options, dirs directories, snap *snapshot) m
 	return stores
 }
 
-// checkStore reads all of a partition, and looks for each marker that aborts a transaction among the aborted transactions. Those
-// before the oldest of these may have been forgotten.
+// checkStore reads a whole partition, and checks that the aborted index lists the transaction of each abort marker. It skips markers before
+// the oldest listed transaction, because their transactions may have been forgotten.
 func (r *Report) checkStore(store *segment.Store, p log.Partition) {
 	var ends []int64
 	store.Aborted().Check(r.fault, func(t aborted.Txn) {
@@ -135,7 +135,7 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 	}
 	defer index.Close()
 	next := map[log.Partition]int64{}
-	through := map[log.Partition]uint64{} // the sequence up to which next holds
+	through := map[log.Partition]uint64{} // the sequence of the append that last set next
 	thinned := uint64(0)                  // sequence of the newest append that has left the index
 	var last commits.Commit
 	index.Check(r.fault, func(c commits.Commit) {

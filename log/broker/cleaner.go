@@ -15,19 +15,22 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// cleaner gives up what topics no longer keep. It has goroutines of its own, so that producers never wait for it: it
-// decides, the journal makes the decision durable, and files go at the next checkpoint. One is for retention alone: compaction may
-// take hours, in which the disk would fill.
+// This file has retention and DeleteRecords. Both advance a partition's start offset with a startMoved event, and the flusher removes the
+// segments below it at a later checkpoint. Retention and the removal of files respect pins: a pin (log.Log.Pin) is a Position after which its
+// holder has yet to read the log. The functions named kept turn the pins into the newest append whose records may be removed.
+
+// cleaner removes the records that topics no longer keep. It has its own goroutines, so producers never wait for it. Retention has a
+// goroutine apart from compaction, because compaction may take hours, in which the disk would fill.
 type cleaner struct {
 	broker *Broker
 	every  time.Duration
 	clock  clock.Clock
-	// damaged are partitions whose compaction has met damage: they are left as they are until the next start. What else fails
-	// is tried again.
+	// damaged are the partitions in which compaction has found damage. They are not compacted again until the next start, whereas other
+	// failures are retried.
 	damaged map[log.Partition]bool
-	// told are the partitions that Options.Uncompacted has been told of, and what it was told.
-	told map[log.Partition]string
-	// fences are the markers, met in the rounds before, that began the present epoch of their producer.
+	// reported has the last error that Options.Uncompacted was given for each partition.
+	reported map[log.Partition]string
+	// fences has, by partition and producer id, the marker that began the producer's current epoch, as found by earlier compactions.
 	fences  map[log.Partition]map[int64]lastWrite
 	thinner thinner
 	seen    log.Position // the log's end at the last pass of retention
@@ -37,7 +40,7 @@ type cleaner struct {
 // run makes a pass at each interval.
 func (c *cleaner) run(ctx context.Context, pass func(context.Context) error) {
 	for clock.Sleep(ctx, c.every) {
-		// What ends it now (a full disk, the log's end) is tried again or reported elsewhere.
+		// A pass that fails, as on a full disk or at shutdown, is retried, or its error is reported elsewhere.
 		_ = pass(ctx)
 	}
 }
@@ -49,14 +52,14 @@ func (c *cleaner) retention(ctx context.Context) error {
 	if c.broker.member != nil {
 		c.forgetPassed()
 	}
-	if c.crowded() || c.quiet() {
+	if c.hasManyOpenFiles() || c.quiet() {
 		c.broker.requestCheckpoint()
 	}
 	return c.retain(ctx, false)
 }
 
-// compaction looks once at every partition that is. What retention takes of them goes between two rounds, as in Kafka: it would cut
-// short one that goes on.
+// compaction looks once at every compacted partition. As in Kafka, retention of these partitions runs between two compactions, because it
+// would invalidate a compaction in progress.
 func (c *cleaner) compaction(ctx context.Context) error {
 	if err := c.retain(ctx, true); err != nil {
 		return err
@@ -70,16 +73,17 @@ func (c *cleaner) compaction(ctx context.Context) error {
 	return c.thin(ctx)
 }
 
-// quiet reports whether nothing has come since the last pass, and a restart would have work that can be done now.
+// quiet reports whether nothing was appended since the last pass, while a restart would replay at least one journal file's worth of work.
 func (c *cleaner) quiet() bool {
 	last := c.seen
 	c.seen = c.broker.durable.end()
 	return c.seen == last && c.broker.unsaved.Load() >= int64(c.broker.opts.JournalFileSize)
 }
 
-// retain moves the starts of the partitions, compacted or not, whose oldest segments are too old or too many.
+// retain advances the start offsets of partitions past the segments that exceed retention. It handles either the compacted topics or the
+// others.
 func (c *cleaner) retain(ctx context.Context, compacted bool) error {
-	defer func() { // whatever could not be done: a full disk needs it most
+	defer func() { // also after an error, because a full disk needs the checkpoint most
 		if c.retirable() {
 			c.broker.requestCheckpoint()
 		}
@@ -135,7 +139,8 @@ func (c *cleaner) sealForRetention(ctx context.Context) {
 	}
 }
 
-// newStart returns the offset below which a partition's segments have expired by their records' own times; -1: none has.
+// newStart returns the offset below which a partition's segments have expired, or -1 if none has. It judges by the timestamps of the records,
+// because a batch header may claim a wrong maximum (see surveySegments).
 func (b *Broker) newStart(ctx context.Context, p log.Partition, expired func([]segment.Info) int64) int64 {
 	store := b.durable.store(p)
 	bounds, err := b.Bounds(p)
@@ -145,7 +150,7 @@ func (b *Broker) newStart(ctx context.Context, p log.Partition, expired func([]s
 	stable := func() []segment.Info {
 		infos, _ := store.Segments()
 		if i := slices.IndexFunc(infos, func(s segment.Info) bool { return s.Next > bounds.Stable }); i >= 0 {
-			return infos[:i] // a transaction that has not ended
+			return infos[:i] // segment i may have records of an open transaction
 		}
 		return infos
 	}
@@ -170,7 +175,7 @@ func (b *Broker) beforeRemoval(ctx context.Context, p log.Partition, below int64
 // RetentionMS is the retention.ms in force for a topic: see Options.Keeps.
 func (b *Broker) RetentionMS(t *log.Topic) int64 { return b.retention(t, "retention.ms") }
 
-// Keeps reports whether the defaults of retention.ms and retention.bytes pass a topic over: see Options.Keeps.
+// Keeps reports whether a topic is exempt from the defaults of retention.ms and retention.bytes: see Options.Keeps.
 func (b *Broker) Keeps(id log.TopicID) bool { return b.opts.Keeps != nil && b.opts.Keeps(id) }
 
 // retention returns retention.ms or retention.bytes. No default applies to a topic that keeps its records.
@@ -181,8 +186,8 @@ func (b *Broker) retention(t *log.Topic, name string) int64 {
 	return t.Number(name)
 }
 
-// retained returns the offset from which on a partition keeps its segments by retention.ms and retention.bytes (Kafka's
-// UnifiedLog.deleteOldSegments); -1: all of them.
+// retained returns the first offset that a partition keeps under the limits age (retention.ms) and size (retention.bytes), or -1 if it keeps
+// all segments. A segment with an append after the sequence kept always stays. It follows Kafka's UnifiedLog.deleteOldSegments.
 func (b *Broker) retained(age, size int64, infos []segment.Info, now time.Time, kept uint64) int64 {
 	excess := int64(0)
 	if size >= 0 {
@@ -203,7 +208,7 @@ func (b *Broker) retained(age, size int64, infos []segment.Info, now time.Time, 
 	return start
 }
 
-// retirable reports whether there are files of dropped topics, or segments whose records have all been given up.
+// retirable reports whether a checkpoint could remove files: those of a dropped topic, or segments wholly below their partition's start.
 func (c *cleaner) retirable() bool {
 	d, kept, pinned, starts := c.broker.durable, c.broker.kept(), c.broker.pins.kept(), c.broker.removableBelow()
 	d.mu.RLock()
@@ -222,16 +227,16 @@ func (c *cleaner) retirable() bool {
 	return false
 }
 
-// crowded reports whether segments have so many files open that others may soon get none.
-func (c *cleaner) crowded() bool {
+// hasManyOpenFiles reports whether segments use so many file descriptors that the process may soon run out.
+func (c *cleaner) hasManyOpenFiles() bool {
 	open := 0
-	for _, s := range c.broker.durable.stores() { // without the lock that everybody needs: a file that is being synced keeps who asks waiting
+	for _, s := range c.broker.durable.stores() { // outside durable.mu, because Open blocks while a file is being synced
 		open += s.Open()
 	}
 	return open > c.broker.opts.openFiles
 }
 
-// kept is the sequence of the newest append that nobody holds a pin before.
+// kept returns the sequence of the lowest pin, or the maximum if there is no pin.
 func (p *pins) kept() uint64 {
 	if lowest, pinned := p.lowest(); pinned {
 		return lowest.Sequence
@@ -239,8 +244,8 @@ func (p *pins) kept() uint64 {
 	return math.MaxUint64
 }
 
-// kept is the sequence of the newest append whose records nobody who holds a pin has still to see. A Kafka transaction's
-// records take effect when it commits: those of transactions that were open at the pin are kept too.
+// kept returns the sequence of the newest append whose records no holder of a pin still needs. That may lie before the lowest pin: a Kafka
+// transaction's records take effect when it commits, so the holder needs the transactions that were open at its pin.
 func (b *Broker) kept() uint64 { return b.keptFor(b.pins.lowest()) }
 
 // keptFor is kept for one pin.
@@ -257,7 +262,7 @@ func (b *Broker) keptFor(pin log.Position, pinned bool) uint64 {
 		return kept
 	}
 	open, known := b.openTxns.at(kept)
-	if !known { // the pin is from before this start
+	if !known { // the pin is older than this process
 		e, err := b.headerOf(kept)
 		if err != nil {
 			return 0
@@ -274,19 +279,19 @@ func (b *Broker) keptFor(pin log.Position, pinned bool) uint64 {
 	return min(before.Sequence, open.sequence)
 }
 
-// openTxns says when the oldest transaction began that was open behind an append; the zero time: there was none.
+// openTxns records when the oldest transaction began that was open after the append with this sequence. oldest is zero if none was open.
 type openTxns struct {
 	sequence uint64
 	oldest   time.Time
 }
 
-// openTxnLog remembers them at each pass of the cleaner, from the lowest pin on.
+// openTxnLog keeps one openTxns for each pass of the cleaner, back to the lowest pin.
 type openTxnLog struct {
 	mu    sync.Mutex
 	noted []openTxns
 }
 
-// at returns the last note that is not after an append: what was open at that is in it, or began later.
+// at returns the last note at or before an append. A transaction that was open at that append is covered by the note, or began after it.
 func (l *openTxnLog) at(sequence uint64) (_ openTxns, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -297,7 +302,7 @@ func (l *openTxnLog) at(sequence uint64) (_ openTxns, known bool) {
 	return l.noted[i], true
 }
 
-// before returns the index of that note, -1 when there is none.
+// before returns the index of the last note at or before an append, or -1 if there is none.
 func (l *openTxnLog) before(sequence uint64) int {
 	return sort.Search(len(l.noted), func(i int) bool { return l.noted[i].sequence > sequence }) - 1
 }
@@ -312,13 +317,13 @@ func (l *openTxnLog) note(now openTxns, pinned uint64) {
 	l.noted = slices.Delete(l.noted, 0, max(0, l.before(pinned)))
 }
 
-// openTxnsNow looks at what is durable.
+// openTxnsNow returns the openTxns of the durable end.
 func (d *durable) openTxnsNow() openTxns {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	now := openTxns{sequence: d.mu.state.sequence}
 	for _, t := range d.mu.state.txns {
-		// Starts differ by a nanosecond at least, where the log's time stands still: a second has room for them.
+		// txn.begin may put a start a few nanoseconds ahead of the log's time, to keep starts distinct. One second covers that.
 		if began := unixNano(t.started).Add(-time.Second); t.status == log.TxnOngoing && (now.oldest.IsZero() || began.Before(now.oldest)) {
 			now.oldest = began
 		}
@@ -342,7 +347,7 @@ func (b *Broker) headerOf(sequence uint64) (log.Entry, error) {
 	return log.Entry{Time: got[0].Time, Txn: got[0].Txn}, nil
 }
 
-// change makes events durable that decide makes of the newest state.
+// change calls decide with the sequencer's state, orders the events that it returns, and waits until they are durable.
 func (b *Broker) change(ctx context.Context, decide func(s *state) ([]event, error)) error {
 	ticket, err := b.sequence.change(b.leadership, decide)
 	if err != nil {
@@ -351,8 +356,8 @@ func (b *Broker) change(ctx context.Context, decide func(s *state) ([]event, err
 	return ticket.Wait(ctx)
 }
 
-// DeleteRecords removes the records of a partition before an offset (-1: all that are durable) and returns the partition's
-// start. Their bytes go when whole segments are given up that no pin holds. Errors: ErrUnknownPartition,
+// DeleteRecords removes the records of a partition before an offset, or all durable records if before is -1. It returns the partition's start
+// offset. A segment leaves the disk once it lies wholly below the start and no pin keeps it. Errors: ErrUnknownPartition,
 // ErrOffsetOutOfRange, Denied (the catalog).
 func (b *Broker) DeleteRecords(ctx context.Context, p log.Partition, before int64) (start int64, err error) {
 	bounds, err := b.Bounds(p)

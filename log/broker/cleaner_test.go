@@ -48,7 +48,7 @@ func settle(t *testing.T, b *Broker) {
 		return still > 3
 	})
 	gone := make(chan struct{})
-	b.flusher.later(func() error {
+	b.flusher.removeLater(func() error {
 		close(gone)
 		return nil
 	})

@@ -12,20 +12,23 @@ import (
 	"github.com/miracledb/miracledb/log/raft"
 )
 
+// A system clock that jumps forward would make retention delete records early. This file detects jumps by comparing the wall clock with the
+// machine's uptime. It saves the last reading in a file, so it also detects a jump while the server was stopped.
+
 const (
 	// clockName is the file that has the last reading of the clock, and its last jump.
 	clockName = "clock"
-	// largeJump is how far a lone node's clock must be set forward to hold retention.
+	// largeJump is the forward jump from which a single node suspends retention.
 	largeJump = 10 * time.Minute
-	// largeGap is the same across a reboot, where a wrong clock cannot be told from the time that the machine was off.
+	// largeGap replaces largeJump across a reboot, where a wrong clock looks the same as the time that the machine was off.
 	largeGap = 24 * time.Hour
 	// saveClockEvery is how old the saved reading may be.
 	saveClockEvery = 10 * time.Minute
-	// confirmAfter is how long after a jump a member trusts Raft to have compared the new time with the others'.
+	// confirmAfter is how long a member waits after a jump, so that Raft has compared the new time with the other members' clocks.
 	confirmAfter = 2 * time.Second
 )
 
-// reading is the wall clock beside a clock that nobody can set.
+// reading pairs the wall clock with the machine's uptime, which nobody can set.
 type reading struct {
 	Wall time.Time `json:"wall"`
 	// Uptime counts from the start that Boot names. It includes the time in which the machine was suspended.
@@ -33,7 +36,7 @@ type reading struct {
 	Uptime time.Duration `json:"uptime"`
 }
 
-// ClockJump is a large step forward of a lone node's clock. The zero ClockJump is none.
+// ClockJump is a large forward step of a single node's clock. The zero value means that there was none.
 type ClockJump struct {
 	// At is the clock's time right after the step, and By the step's size.
 	At time.Time     `json:"at,omitzero"`
@@ -48,8 +51,8 @@ type savedClock struct {
 	Jump ClockJump `json:"jump,omitzero"`
 }
 
-// watchedClock is the machine's clock, watched so that it cannot expire data by itself. After a jump, a lone node follows the clock and
-// holds retention. A member does not follow it until a majority has the same time.
+// watchedClock is the machine's clock, watched so that a jump cannot expire data. After a jump, a single node follows the clock and suspends
+// retention. A member of a cluster ignores the jump until a majority has the same time.
 type watchedClock struct {
 	fs   vfs.FS
 	path string
@@ -61,7 +64,7 @@ type watchedClock struct {
 		savedClock
 		// shared is set while the cluster has other members.
 		shared bool
-		// skipped is how far a member's clock has jumped, unconfirmed, and skippedAt when it last did.
+		// skipped is the size of a member's unconfirmed jumps, which Now subtracts. skippedAt is when the last one was noticed.
 		skipped   time.Duration
 		skippedAt time.Time
 	}
@@ -132,7 +135,7 @@ func (w *watchedClock) run(ctx context.Context) {
 	}
 }
 
-// share says whether the cluster has other members, whose clocks Raft compares. w may be nil.
+// share records whether the cluster has other members, whose clocks Raft compares. w may be nil.
 func (w *watchedClock) share(shared bool) {
 	if w == nil {
 		return
@@ -163,10 +166,10 @@ func (w *watchedClock) confirm(confirmed func() bool) {
 	}
 }
 
-// Now implements clock.Clock with the log's own, which on a member follows no jump before a majority has.
+// Now implements clock.Clock with the log's clock. On a member, that clock ignores a jump until a majority has confirmed it.
 func (b *Broker) Now() time.Time { return b.opts.Clock.Now() }
 
-// clockIsLate is raft.Report.Late.
+// clockIsLate reports whether this node's clock is at least raft.MaxSkew behind the log's last commit time. It supplies raft.Report.Late.
 func (b *Broker) clockIsLate() bool {
 	now := b.Now()
 	b.durable.mu.RLock()
@@ -174,8 +177,8 @@ func (b *Broker) clockIsLate() bool {
 	return time.Unix(0, b.durable.mu.state.time).Sub(now) >= raft.MaxSkew
 }
 
-// ClockJump returns the jump of a lone node's clock that holds retention; zero: there is none. The hold lasts as long as the jump was large.
-// If the clock is set back, the log's time stays at the jump until the clock has reached it again.
+// ClockJump returns the jump of a single node's clock that currently suspends retention, or zero. The suspension lasts as long as the jump
+// was large. If the clock is set back, the log's time stays at the jump until the clock has reached it again.
 func (b *Broker) ClockJump() ClockJump {
 	w := b.clock
 	if w == nil {

@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/log/raft"
 )
 
+// This file opens the log as a member of a Raft cluster, and converts a data directory between the two forms: foundCluster and Enlist make it
+// a member's, and Reset makes it a single node's. member.go has the running member.
+
 // ErrMember is in the error of opening a member's log without Options.Cluster.
 var ErrMember = errs.New(errs.Invalid, "the log belongs to a member of a cluster")
 
@@ -34,7 +37,7 @@ func (b *Broker) openMember(from *membership) (err error) {
 	m := &member{broker: b, whole: from.Index, settled: make(chan struct{}, 1)}
 	m.applied.Store(from.Index)
 	m.mu.role.Log, m.mu.changed = b, make(chan struct{})
-	b.member, b.durable.mu.state.lingers = m, true
+	b.member, b.durable.mu.state.keepsAborted = m, true
 	b.flusher.applied = m.applied.Load
 	b.flusher.release = func(c *checkpoint) []func() error { return m.node.Release(c.member.Checkpoint) }
 	o := *b.opts.Cluster
@@ -74,8 +77,8 @@ func (b *Broker) Prove(p log.Position) error {
 	return b.endReplay()
 }
 
-// found makes a single node's log, which has just been recovered, the first member of a new cluster, and closes its files.
-func (b *Broker) found() error {
+// foundCluster makes a single node's log, which has just been recovered, the first member of a new cluster, and closes its files.
+func (b *Broker) foundCluster() error {
 	c := b.cut()
 	c.member = &membership{Checkpoint: raft.Found(c.place, uint64(b.LeaderEpoch()), b.opts.Cluster.Self)}
 	b.flusher.applied = func() uint64 { return c.member.Index }
@@ -104,14 +107,14 @@ func ClusterID(opts Options) (id string, err error) {
 	return id, err
 }
 
-// Clone is what a member needs beside the files of another member's Link.
+// Clone is the state that a new member needs in addition to the files that another member's Link has provided.
 type Clone struct {
 	raft.Checkpoint
 	// Holds are the pins of backups.
 	Holds map[string]log.Position
 }
 
-// Enlist makes a copy of a Link's files in opts.Dir a member's log. c has the receiver's checkpoint, from raft.Admitted or Node.Adopt.
+// Enlist turns a copy of a Link's files in opts.Dir into a member's log. c has the receiver's checkpoint, from raft.Admitted or Node.Adopt.
 func Enlist(opts Options, c Clone) error {
 	opts = opts.withDefaults()
 	dirs := opts.directories()
@@ -151,7 +154,7 @@ func Reset(opts Options) (end log.Position, err error) {
 	if err := node.Close(); err != nil {
 		return end, err
 	}
-	b.member, s.lingers = nil, false
+	b.member, s.keepsAborted = nil, false
 	for holder := range b.pins.all() {
 		if !strings.HasPrefix(holder, log.HoldPrefix) { // some of these holders run on members only, and the others pin again
 			b.pins.remove(holder)

@@ -10,32 +10,39 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// idleMark is how long the committer is idle before it tells its writer.
+// The committer is the goroutine that makes ordered appends durable, by group commit: it takes everything that the sequencer has queued and
+// passes it to a writer, and the next group gathers meanwhile. Durable items are then published to readers (publish).
+//
+// A checkpoint bounds the replay after a restart. It has four steps: requestCheckpoint asks for it, writeOutLoop prepares it by starting the
+// writeback of segments, the committer cuts it by freezing the durable state between two groups, and the flusher saves it.
+
+// idleMark is how long the committer is idle before it calls writer.idle.
 const idleMark = 100 * time.Millisecond
 
 const (
-	// checkpointFiles is how many journal files' worth of work a restart may have, see replayWork, before a checkpoint is prepared. While the
-	// disk writes segments the journal's syncs take twice as long: a burst that fits between two checkpoints is not held up.
+	// checkpointFiles is the replayWork, in journal files, from which a checkpoint is requested. The journal's syncs take twice as long while
+	// the disk writes segments, so the value lets a burst of appends fit between two checkpoints.
 	checkpointFiles = 8
-	// spareFiles are kept for recycling, 1 GiB: a burst fills as many again while a checkpoint is prepared, and new files cost a fifth of the throughput.
+	// spareFiles is how many journal files are kept for recycling (1 GiB). A burst fills another checkpointFiles while a checkpoint is
+	// prepared, and creating new files costs a fifth of the throughput.
 	spareFiles = 2 * checkpointFiles
-	// batchWork is how many bytes a restart replays in the time that it takes for a batch.
+	// batchWork is the fixed cost of replaying one batch, expressed as the bytes that could be replayed in the same time.
 	batchWork = 512
 )
 
-// replayWork is what a restart has to do for an append, in bytes.
+// replayWork estimates the cost of replaying an append at a restart, in bytes.
 func replayWork(e *log.Entry, size int64) int64 { return size + batchWork*int64(1+len(e.Batches)) }
 
 // writer makes what the committer has gathered durable: in the journal of a single node, or on a majority of members.
 type writer interface {
-	// write takes over the first n items, and has them published or refused. An error stops the log.
+	// write takes over the first n items, and ensures that each is published or refused. An error stops the log.
 	write(items []*item, l *leadership) (n int, err error)
 	// idle is called once after each burst, and finish after the last write of a clean end.
 	idle() error
 	finish() error
 }
 
-// commitLoop is the committer: it gives what waits to the writer. While that works, the next group gathers.
+// commitLoop is the committer's goroutine. It returns when ctx ends, failed is closed, or the writer fails.
 func (b *Broker) commitLoop(ctx context.Context, failed <-chan struct{}, w writer) error {
 	idle := time.NewTimer(idleMark)
 	defer idle.Stop()
@@ -66,14 +73,14 @@ func (b *Broker) commitLoop(ctx context.Context, failed <-chan struct{}, w write
 	}
 }
 
-// commitQueued writes until nothing waits.
+// commitQueued writes groups until the sequencer's queue is empty.
 func (b *Broker) commitQueued(w writer, failed <-chan struct{}) (wrote bool, err error) {
 	for items, l := b.sequence.take(); len(items) > 0; wrote = true {
 		n, err := w.write(items, l)
 		if err != nil {
 			return true, err
 		}
-		b.checkpointWanted() // writes without a pause do not hold it up
+		b.checkpointWanted() // so that continuous writes do not postpone a checkpoint
 		if items = items[n:]; len(items) == 0 {
 			items, l = b.sequence.take()
 		}
@@ -114,11 +121,11 @@ func (b *Broker) requestCheckpoint() {
 	}
 }
 
-// checkpointWanted begins the checkpoint that was prepared, and asks for one when a restart would have enough to do.
+// checkpointWanted cuts the checkpoint that has been prepared, if any, and requests one when a restart would have enough to replay.
 func (b *Broker) checkpointWanted() {
 	if b.prepared.CompareAndSwap(true, false) {
-		b.wanted.Store(false)              // who asks from here on wants what the cut may not have
-		waiters := b.flusher.takeWaiters() // before the cut, which then has what they have seen
+		b.wanted.Store(false)              // a later request needs a new checkpoint, because this cut may lack its appends
+		waiters := b.flusher.takeWaiters() // before the cut, so that it includes every append that they have seen
 		if b.rollWanted.Swap(false) {
 			_ = b.journal.Roll() // the file stays in use, and the next write reports an error that is final
 		}
@@ -138,7 +145,7 @@ func (b *Broker) checkpointIfDue() {
 	}
 }
 
-// cut takes the durable state, with the place in the journal that it stands for: what a checkpoint will save.
+// cut freezes the durable state, and returns it as a checkpoint with the matching place in the journal.
 func (b *Broker) cut() *checkpoint {
 	c := &checkpoint{}
 	if b.member != nil {
@@ -154,7 +161,7 @@ func (b *Broker) cut() *checkpoint {
 	return c
 }
 
-// revert undoes what the sequencer ordered and a full disk or a new leader refused.
+// revert resets the sequencer to the durable state, after a full disk or a new leader has refused items. Everything queued fails too.
 func (b *Broker) revert(items []*item, cause error) {
 	b.durable.mu.Lock()
 	s := b.durable.mu.state.clone()
@@ -169,8 +176,8 @@ func (b *Broker) refuse(items []*item, cause error) {
 	}
 }
 
-// noRoom says that err is a full disk or the want of a file descriptor: what was begun is taken back, and may be begun again.
+// noRoom reports whether err is a full disk or a lack of file descriptors. The operation can then be undone and retried.
 func noRoom(err error) bool {
-	// A failed sync is no full disk, whatever its cause: what it left behind is not known.
+	// A failed sync (Unavailable) never counts, whatever its cause, because the state of the file is unknown afterwards.
 	return vfs.Scarce(err) && !errs.Is(err, errs.Unavailable)
 }

@@ -15,19 +15,25 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
+// This file compacts partitions as Kafka's LogCleaner does. One compaction of one partition is a round. The partition's cleaned offset
+// divides the clean part, which earlier rounds have compacted, from the dirty part. A round chooses closed segments (choose), maps each key
+// of the dirty part to its newest offset (collect), and rewrites the segments without the older records (edit). The flusher then swaps the
+// new files in. For a table's topic, compact_rows.go identifies records by their rows instead of their keys.
+
 const (
-	// compactKeys bounds the keys of one round in memory, at about 40 bytes each; what is behind the last one that fits
-	// waits for the next round. It must not grow: of transactions over more offsets no deletion is forgotten (rowRound).
+	// compactKeys bounds the keys that one round holds in memory, at about 40 bytes each. Records after the last key that fits wait for the
+	// next round. The value must never be raised: rowRound keeps the tombstones of transactions that span more offsets than this, because an
+	// earlier round may not have had room for all their keys.
 	compactKeys = 1 << 20
-	// compactFile is the size up to which small segments become one.
+	// compactFile is the size up to which small segments are merged.
 	compactFile = 256 << 20
-	// compactPiece is how long a round works before it rests as long, compactRest at most: it takes half a processor. On a busy machine
-	// Go gives who never rests 10 ms at a time, and a produce waits for that at each of its steps.
+	// A round works for compactPiece and then sleeps as long as it worked, at most compactRest, so it uses half a processor. On a busy
+	// machine, Go lets a goroutine that never blocks run for 10 ms, and a produce would wait that long at each of its steps.
 	compactPiece = 500 * time.Microsecond
 	compactRest  = 5 * time.Millisecond
 )
 
-// compact compacts the partitions of the topics that ask for it and have enough to win.
+// compact runs a round on each partition of a compacted topic that is dirty enough.
 func (c *cleaner) compact(ctx context.Context) error {
 	for _, t := range c.broker.Topics() {
 		if !c.compacted(&t) {
@@ -42,25 +48,25 @@ func (c *cleaner) compact(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			c.tell(&t, p, err)
+			c.reportUncompacted(&t, p, err)
 			if errs.Is(err, errs.Corrupt) || errors.Is(err, log.ErrCorruptBatch) || errors.Is(err, log.ErrInvalidRecord) {
-				// Reading it gives the damage to whoever asks; compacting it would lose what is left.
+				// Readers of the partition get the error. Compacting it would lose the records that are still intact.
 				c.damaged[p] = true
 			}
 		}
 	}
-	maps.DeleteFunc(c.told, func(p log.Partition, _ string) bool { return c.broker.durable.store(p) == nil })
+	maps.DeleteFunc(c.reported, func(p log.Partition, _ string) bool { return c.broker.durable.store(p) == nil })
 	maps.DeleteFunc(c.fences, func(p log.Partition, _ map[int64]lastWrite) bool { return c.broker.durable.store(p) == nil })
 	return nil
 }
 
-// tell tells why a partition that is still there was not compacted, unless that was told.
-func (c *cleaner) tell(t *log.Topic, p log.Partition, err error) {
+// reportUncompacted tells Options.Uncompacted why an existing partition was not compacted, unless the reason is the same as last time.
+func (c *cleaner) reportUncompacted(t *log.Topic, p log.Partition, err error) {
 	switch {
 	case err == nil || c.broker.durable.store(p) == nil:
-		delete(c.told, p)
-	case c.told[p] != err.Error() && c.broker.opts.Uncompacted != nil:
-		c.told[p] = err.Error()
+		delete(c.reported, p)
+	case c.reported[p] != err.Error() && c.broker.opts.Uncompacted != nil:
+		c.reported[p] = err.Error()
 		c.broker.opts.Uncompacted(t.Name, p.Index, err)
 	}
 }
@@ -135,7 +141,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		// The old files go at the next checkpoint, after the snapshot that names the new one.
 		clean := int64(0)
 		if i == len(groups)-1 {
-			clean = r.upTo // not before: a round that is cut short is begun again
+			clean = r.upTo // only with the last file, so that an interrupted round starts again
 		}
 		ok, err := c.broker.flusher.replace(ctx, store, rewritten, clean, func() bool {
 			now, known := c.broker.opts.Rows(ctx, *t)
@@ -146,7 +152,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		}
 		c.broker.requestCheckpoint()
 		if !ok {
-			return nil // retention came in between, or a table's declaration, and one of the files may be left as it was
+			return nil // retention or a table's declaration intervened, so the rest of the round is abandoned
 		}
 	}
 	return nil
@@ -163,8 +169,8 @@ func (d *durable) beforeDropped() uint64 {
 	return math.MaxUint64
 }
 
-// compacted reports whether a topic is there and still asks for compaction: between a round's beginning and its end its settings
-// may change. The catalog is compacted where the topics of tables are cut.
+// compacted reports whether a topic still exists and asks for compaction, since its settings may change during a round. The catalog is
+// compacted if Options.Cut is set.
 func (c *cleaner) compacted(t *log.Topic) bool {
 	if t.ID == log.CatalogTopicID {
 		return c.broker.opts.Cut != nil
@@ -174,7 +180,7 @@ func (c *cleaner) compacted(t *log.Topic) bool {
 	return ok && compact
 }
 
-// seal closes the last segment when it has reached an age in milliseconds: without appends nobody else would.
+// seal closes the last segment once it is longest milliseconds old. Without further appends it would otherwise stay open.
 func (c *cleaner) seal(ctx context.Context, store *segment.Store, longest int64) error {
 	infos, _ := store.Segments()
 	if len(infos) == 0 {
@@ -202,22 +208,23 @@ type round struct {
 	now       time.Time
 	rested    time.Time
 	cleaned   int64     // the clean offset before the round
-	rows      *rowRound // nil: records are told apart by their keys
+	rows      *rowRound // nil if records are identified by their keys
 
-	files     []segment.Info // to be rewritten
-	upTo      int64          // the offset up to which keys are known, the clean one after the round
+	files []segment.Info // to be rewritten
+	upTo  int64          // keys are collected below this offset, which becomes the clean offset
+	// keys maps the hash of each key in the dirty part to the offset of its last record.
 	keys      map[[2]uint64]int64
-	room      int // for keys
+	room      int // the limit of len(keys)
 	seeds     [2]maphash.Seed
-	producers map[int64]lastWrite // of each live producer
-	fences    map[int64]lastWrite // those of them that are markers
+	producers map[int64]lastWrite // the last batch of each live producer
+	fences    map[int64]lastWrite // the entries of producers that are markers: see fence
 	it        record.Iterator
 
 	aborted  *record.AbortedCursor
 	observed map[int64]bool // producers with records left of the transaction that the next marker ends
 }
 
-// rest is called before each batch. It gives the error of a context that has ended.
+// rest throttles the round (see compactPiece), and returns ctx.Err(). It is called before each batch.
 func (r *round) rest(ctx context.Context) error {
 	if worked := time.Since(r.rested); worked >= compactPiece {
 		time.Sleep(min(worked, compactRest))
@@ -226,7 +233,7 @@ func (r *round) rest(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// choose takes the closed segments that may be compacted, and tells whether there is enough to win.
+// choose selects the closed segments that may be compacted, and reports whether they are dirty or overdue enough for a round.
 func (r *round) choose(infos []segment.Info, cleaned int64, kept uint64, stable int64) bool {
 	lag, longest := r.topic.Number("min.compaction.lag.ms"), r.topic.Number("max.compaction.lag.ms")
 	now := r.now.UnixMilli()
@@ -264,7 +271,7 @@ func (r *round) collect(ctx context.Context) error {
 			if err := r.rest(ctx); err != nil {
 				return err
 			}
-			r.meet(&b)
+			r.noteMarker(&b)
 			if full || b.LastOffset() < r.cleaned || b.Control() {
 				return nil
 			}
@@ -288,21 +295,21 @@ func (r *round) collect(ctx context.Context) error {
 	return nil
 }
 
-// meet takes a marker in that began an epoch of its producer.
-func (r *round) meet(b *record.Batch) {
+// noteMarker passes a transaction marker to fence, and ignores other batches.
+func (r *round) noteMarker(b *record.Batch) {
 	if b.Control() {
 		r.fence(b.ProducerID, lastWrite{b.LastOffset(), b.ProducerEpoch})
 	}
 }
 
-// fence makes a marker what tells a producer's state, in the place of its last batch, when it began a newer epoch.
+// fence records a marker as its producer's last write if the marker began a newer epoch. edit then keeps it instead of the last batch.
 func (r *round) fence(id int64, marker lastWrite) {
 	if last, live := r.producers[id]; live && marker.epoch > last.epoch && marker.offset > last.offset {
 		r.producers[id], r.fences[id] = marker, marker
 	}
 }
 
-// fits reports whether there is room for the keys of a batch; for the first one there is.
+// fits reports whether there is room for the keys of a batch. The first batch always fits.
 func (r *round) fits(b record.Batch) bool {
 	return len(r.keys)+int(b.Count) <= r.room || len(r.keys) == 0
 }
@@ -319,12 +326,12 @@ func (r *round) note(b record.Batch) error {
 	return r.it.Err()
 }
 
-// hash names a key by 128 bits under seeds that no client knows.
+// hash returns a 128-bit hash of a key. The seeds are random, so clients cannot construct collisions.
 func (r *round) hash(key []byte) [2]uint64 {
 	return [2]uint64{maphash.Bytes(r.seeds[0], key), maphash.Bytes(r.seeds[1], key)}
 }
 
-// groups puts neighbouring segments together as long as they make no more than one segment's size.
+// groups returns the base offsets of the round's segments, grouped so that each run of neighbours fits one new segment.
 func (r *round) groups() (groups [][]int64) {
 	room := min(r.topic.Number("segment.bytes"), compactFile)
 	size, first := int64(0), int64(0)
@@ -339,12 +346,14 @@ func (r *round) groups() (groups [][]int64) {
 	return groups
 }
 
-// edit returns what is left of a batch: the records that are the newest of their key, none of an aborted transaction. A
-// tombstone stays until delete.retention.ms after the round that first met it as the newest, a marker as long after the
-// round that found nothing left of its transaction. The last batch of a producer (or the marker that began its epoch) and of the
-// round stay without records, so that sequences and the end are known from the batches alone.
+// edit returns what compaction leaves of a batch, or nil to drop it. It keeps the newest record of each key, and no record of an aborted
+// transaction. A tombstone stays until delete.retention.ms after the round that first found it to be the newest. A marker stays equally long
+// after the round that found nothing left of its transaction.
+//
+// The last batch of a producer (or the marker that began its epoch) and the last batch of the round stay even when they are empty, so that
+// producer sequences and the end offset can be derived from the batches alone.
 func (r *round) edit(b record.Batch) ([]byte, error) {
-	r.meet(&b)
+	r.noteMarker(&b)
 	horizon, stamped := b.DeleteHorizon()
 	expired := stamped && r.now.UnixMilli() >= horizon
 	tombstones := false
@@ -353,7 +362,7 @@ func (r *round) edit(b record.Batch) ([]byte, error) {
 		return nil, err
 	}
 	if b.Control() {
-		tombstones = !r.observed[b.ProducerID] // nothing is left of the transaction: its marker may go one day
+		tombstones = !r.observed[b.ProducerID] // nothing is left of the transaction, so its marker expires like a tombstone
 		expired = expired && tombstones
 		delete(r.observed, b.ProducerID)
 	} else if b.Transactional() {
@@ -402,7 +411,7 @@ func (r *round) edit(b record.Batch) ([]byte, error) {
 	return p, nil
 }
 
-// newest is the highest offset known of a key, -1: none in the dirty part.
+// newest returns the offset of a key's last record in the dirty part, or -1 if it has none there.
 func (r *round) newest(key []byte) int64 {
 	if offset, ok := r.keys[r.hash(key)]; ok {
 		return offset
@@ -439,7 +448,7 @@ func (c *cleaner) rewrite(ctx context.Context, p log.Partition, store *segment.S
 		}
 		return left, own
 	})
-	if own == nil { // a producer's batch that cannot be decoded is no damage
+	if own == nil { // only the store's errors count as damage, not a producer's batch that cannot be decoded
 		err = c.broker.durable.noteDamage(p, group[len(group)-1], err)
 	}
 	return rewritten, err

@@ -9,22 +9,25 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// rowRound is what a round over a partition of a table's topic knows beyond its keys, which are names of rows there. What it
-// leaves gives the same rows when it is applied from the start: of each row the record that took effect last, which is not
-// the one of the highest offset where there are transactions, and each record that changes no row.
+// rowRound extends a round of compaction (compact.go) to a partition of a table's topic. The round's keys are then the names of rows, which
+// log.Rows supplies. Replaying the compacted partition must give the same rows, so the round keeps each record that changes no row, and the
+// record of each row that took effect last. That need not be the record with the highest offset, because the records of a transaction take
+// effect with its commit marker.
 type rowRound struct {
 	broker *Broker
 	round  *round
 	rows   log.Rows
-	start  int64 // the partition's: where what is older took effect is not known any more, and it goes with its files
-	// timeless is set when names do not depend on where a record takes effect: nobody is asked then.
+	// start is the partition's start offset. The Positions of older records are unknown, so they stay until their files are removed.
+	start int64
+	// timeless is set when the name of a record's row does not depend on its Position, which is then not looked up.
 	timeless bool
-	// open are the transactions whose outcome stands behind the round, by producer: their records stay as they are. Of the
-	// others effects has where they took effect, of those alone that a change of names lies within, or the clean offset, or that are long.
-	open    map[int64]int64
+	// open has, by producer, the first offset of each transaction that ends after the round. Its records stay as they are.
+	open map[int64]int64
+	// effects has, by producer, the committed transactions that need special care: those that span a change of row names or the clean offset,
+	// and those that span more offsets than a round has room for keys.
 	effects map[int64][]txnEffect
 	bulks   map[int64]bool // the producers whose transactions SQL has committed
-	full    bool           // there is no room for the keys of what comes next
+	full    bool           // there is no room for more keys
 }
 
 var errFull = errors.New("a round has no room for more keys")
@@ -33,8 +36,8 @@ var errFull = errors.New("a round has no room for more keys")
 type txnEffect struct {
 	first, marker int64
 	at            log.Position
-	// keeps is set when what its deletions delete may still be there: the round is the first one that knows its outcome, or it
-	// is long, so that the one that was may not have had room for all of its keys.
+	// keeps is set when the transaction's tombstones must stay, because the records that they delete may still exist. Either this is the
+	// first round that sees its marker, or it is so long that the first such round may have lacked room for its keys.
 	keeps bool
 }
 
@@ -44,8 +47,8 @@ func newRowRound(b *Broker, r *round, rows log.Rows, start int64) *rowRound {
 		open:     map[int64]int64{}, effects: map[int64][]txnEffect{}, bulks: map[int64]bool{}}
 }
 
-// collect finds the record that took effect last for each row of the dirty part. It passes over the clean part too:
-// transactions that began there may end behind it.
+// collect finds the record that took effect last for each row of the dirty part. It scans the clean part too, because a transaction that
+// began there may end in the dirty part.
 func (w *rowRound) collect(ctx context.Context) error {
 	r := w.round
 	for i, s := range r.files {
@@ -53,7 +56,7 @@ func (w *rowRound) collect(ctx context.Context) error {
 			if err := r.rest(ctx); err != nil || w.full || b.LastOffset() < w.start {
 				return err
 			}
-			r.meet(&b)
+			r.noteMarker(&b)
 			dirty := b.LastOffset() >= r.cleaned
 			switch {
 			case b.Control():
@@ -85,9 +88,9 @@ func (w *rowRound) collect(ctx context.Context) error {
 	return nil
 }
 
-// ended takes a marker in: its transaction's records take effect there. Without room for all of their keys the transaction
-// stays as it is in this round, and the next one begins with its marker. One that is larger than a round on its own is passed
-// over instead, once as many of its records as fit have taken the place of others.
+// ended handles a marker. If it commits, the records of its transaction take effect here. If their keys do not all fit, the transaction stays
+// unchanged in this round, and the next round begins with its marker. A transaction that is too large even for a round of its own is skipped
+// instead, after the records that fit have replaced older ones.
 func (w *rowRound) ended(ctx context.Context, marker record.Batch, dirty bool) error {
 	first, begun := w.open[marker.ProducerID]
 	delete(w.open, marker.ProducerID)
@@ -132,7 +135,7 @@ func (w *rowRound) ended(ctx context.Context, marker record.Batch, dirty bool) e
 	return nil
 }
 
-// position is the append of an offset, where it matters.
+// position returns the Position of the append that wrote an offset, or zero if row names do not depend on it.
 func (w *rowRound) position(offset int64) (log.Position, error) {
 	if w.timeless {
 		return log.Position{}, nil
@@ -150,7 +153,7 @@ func (w *rowRound) bySQL(offset int64) (bool, error) {
 	return e.Txn != 0, err
 }
 
-// names asks which rows the records of a batch change. SQL has no producer id outside a bulk.
+// names returns the rows that the records of a batch change. A batch from SQL has no producer id, unless it is part of a log.Bulk.
 func (w *rowRound) names(b record.Batch, at log.Position) (_ [][]byte, err error) {
 	bySQL := b.Transactional() && w.bulks[b.ProducerID]
 	if b.ProducerID < 0 {
@@ -161,7 +164,7 @@ func (w *rowRound) names(b record.Batch, at log.Position) (_ [][]byte, err error
 	return w.rows.Names(w.round.partition, b.Bytes, at, bySQL)
 }
 
-// note makes the records of a batch that takes effect now the last of their rows. Errors: errFull.
+// note records each record of a batch as the last one of its row. The batch takes effect at the Position at. Errors: errFull.
 func (w *rowRound) note(b record.Batch, at log.Position) error {
 	if !w.round.fits(b) {
 		return errFull
@@ -182,8 +185,8 @@ func (w *rowRound) note(b record.Batch, at log.Position) error {
 	return it.Err()
 }
 
-// drops reports which records of a batch another one has taken the place of; nil: the batch stays as it is. A deletion goes with
-// a later round than the one that took away what it deletes, whatever the order of their files.
+// drops returns a function that reports whether a record of b can be removed, or nil if the batch stays as it is. A tombstone is removed only
+// in a later round than the records that it deletes. They may be in different files, and a crash between the two would revive the row.
 func (w *rowRound) drops(b record.Batch, expired bool) (func(record.Record) bool, error) {
 	if b.LastOffset() < w.start {
 		return nil, nil

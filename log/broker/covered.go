@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// Prefix is the first segments of a partition among linked files.
+// Prefix is the oldest segments of one partition in a Linked.
 type Prefix struct {
 	Partition log.Partition
 	// End is the offset after their last record.
@@ -24,7 +24,7 @@ func (b *Broker) Covered(l *Linked, at log.Position) (prefixes []Prefix) {
 			continue // a key index that is being built needs the records
 		}
 		last := settled
-		if !l.open[p] && files.Segments[len(files.Segments)-1].Last <= at.Sequence { // none of its transactions ends later
+		if !l.open[p] && files.Segments[len(files.Segments)-1].Last <= at.Sequence { // no transaction of the partition ends after at
 			last = at.Sequence
 		}
 		prefix := Prefix{Partition: p}
@@ -48,7 +48,7 @@ func endOfSegment(files segment.State, i int) int64 {
 	return files.End
 }
 
-// leaveOut removes the segments below a new start from a state, because a restore has not installed them.
+// leaveOut removes a partition's segments below a new start offset from the snapshot, because a restore has not installed their files.
 func (s *snapshot) leaveOut(m log.StartMove) {
 	files, ok := s.segments[m.Partition]
 	if !ok {

@@ -19,7 +19,7 @@ const Remedy = "Check the disk. Stop the server and run `miracledb log check` to
 const MemberRemedy = "Check the disk. If the other members have a leader, stop this one, run `miracledb cluster remove` with its id against another member, " +
 	"and start it with an empty data directory and --join. Without a leader, keep the directory and start the others first."
 
-// RepairHint goes with damage that a running member has found.
+// RepairHint is the hint of an error for damage that a running member has found.
 const RepairHint = "Try again, or use another member: this one repairs itself from the others. If its alarm stays: " + MemberRemedy
 
 // Damage is the first fault that a read has found in a partition's segments.
@@ -33,6 +33,7 @@ type Damage struct {
 	offset int64 // at which the read began
 }
 
+// damages has the first Damage of each partition.
 type damages struct {
 	sync.Mutex
 	found map[log.Partition]Damage
@@ -53,7 +54,7 @@ func (d *durable) noteDamage(p log.Partition, offset int64, err error) error {
 	if _, known := d.damages.found[p]; !known {
 		d.damages.found[p] = Damage{Partition: p.Index, Err: err, offset: offset}
 	}
-	if d.damages.replicated.Load() { // without log.ErrCorruptBatch, at which Kafka's consumers give up
+	if d.damages.replicated.Load() { // %v hides log.ErrCorruptBatch, on which Kafka's consumers would stop retrying
 		return errs.New(errs.Corrupt, "%v", err).WithHint("%s", RepairHint)
 	}
 	return withRemedy(err)

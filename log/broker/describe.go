@@ -39,7 +39,7 @@ func (b *Broker) Size(p log.Partition) (size int64) {
 	return size
 }
 
-// Volume reports where the log is, and how many bytes its volume has in all and free; -1: not known.
+// Volume returns the log's directory, and the total and free bytes of its volume. Both are -1 if they are not known.
 func (b *Broker) Volume() (dir string, total, free int64) {
 	usage, err := b.opts.FS.GetDiskUsage(b.opts.Dir)
 	if err != nil {

@@ -13,18 +13,20 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// durable is what readers see: the state at the durable end, the newest entries in memory, and the segments behind.
+// durable is the stage that readers see: the state at the last durable append, the tail, and each partition's segments. The tail is the
+// newest entries, in memory. The committer adds to it, and an entry may be evicted only after the flusher has written it to segments. Evicted
+// elements are cleared in place, so a reader must copy what it needs before it releases mu.
 type durable struct {
 	damages damages
-	keep    int64        // bytes of memory of entries that stay although segments have them
-	repairs atomic.Int64 // of the files of aborted transactions
+	keep    int64        // the size in bytes that the tail may keep for readers although segments have it
+	repairs atomic.Int64 // counts rebuilds of aborted indexes, so that abortedIn can detect one
 
 	mu struct {
 		sync.RWMutex
 		state      *state
 		tail       []tailEntry // dense sequences up to state.sequence
 		bytes      int64       // of memory that tail takes
-		flushed    uint64      // sequence up to which segments and commit index have it
+		flushed    uint64      // sequence of the last append in segments and commit index
 		partitions map[log.Partition]*partitionView
 		changed    chan struct{} // closed when the end moves
 		stopped    error         // why the end will not move again
@@ -69,7 +71,7 @@ func newDurable(s *state, keep int64) *durable {
 	return d
 }
 
-// commit takes in a durable group: from here on readers see it.
+// commit applies a group that has become durable, and makes it visible to readers.
 func (d *durable) commit(items []*item) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,7 +101,7 @@ func (d *durable) signalLocked() {
 	d.mu.changed = make(chan struct{})
 }
 
-// stop lets every waiting reader go with cause.
+// stop makes every reader that waits for a new append fail with cause.
 func (d *durable) stop(cause error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -263,8 +265,8 @@ func (v *partitionView) find(offset int64) int {
 	return sort.Search(len(v.tail), func(i int) bool { return v.tail[i].base > offset }) - 1
 }
 
-// tailForTime returns the first batch in memory from an offset on that says it has a timestamp of ms or later, and the offset to
-// go on at: behind the batch, at from itself when that has left the memory meanwhile, -1 when nothing is left.
+// tailForTime returns the first batch in the tail, from an offset on, whose header claims a timestamp of ms or later. next is where the
+// search continues: after that batch, at from if that offset has left the tail meanwhile, or -1 if there are no more batches.
 func (d *durable) tailForTime(p log.Partition, from, ms int64) (batch []byte, next int64) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()

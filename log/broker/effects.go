@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// effects finds where the batches of some closed segments of a partition took effect.
+// effects finds the append with which each batch of some closed segments took effect. That is the batch's own append or, for a batch of a
+// Kafka transaction, the append of its marker. PurgeRecords needs it to decode records as they were decoded then.
 type effects struct {
 	broker    *Broker
 	partition log.Partition
@@ -23,7 +24,7 @@ type effects struct {
 	recent []appendedRange
 }
 
-// appendedRange is the offsets from first to before end, which one append has written.
+// appendedRange is the offsets [first, end) that one append has written.
 type appendedRange struct {
 	first, end int64
 	log.Effect

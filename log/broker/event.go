@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// event is a change of the state beside the appends: durable and replayed like one, without a Position, and not seen by
-// readers. An item has events, or an append, or both: then they take effect together.
+// event is a change of the log's state other than an append, such as a new start offset or the start of a transaction. It is written to the
+// journal and replayed like an append, but it has no Position and readers do not see it. An item has events, an append, or both, in which
+// case they take effect together.
 type event interface {
 	apply(s *state)
 	kind() eventKind
@@ -37,13 +38,13 @@ func (ids producerIDsGiven) apply(s *state)    { s.producerIDs = max(s.producerI
 func (producerIDsGiven) kind() eventKind       { return 0 }
 func (ids producerIDsGiven) encode(e *encoder) {}
 
-// startMoved gives up the records of a partition below an offset.
+// startMoved advances a partition's start offset, which deletes the records below it.
 type startMoved struct {
 	partition log.Partition
 	start     int64
 }
 
-// apply is reached only by the journal of a release that kept no history: see dated.
+// apply is called only for journal entries of a release that kept no history. Newer releases wrap the event in dated.
 func (m startMoved) apply(s *state) {
 	s.history.Unrecorded = s.stamp(s.time)
 	m.move(s)
@@ -52,7 +53,7 @@ func (m startMoved) apply(s *state) {
 func (m startMoved) move(s *state) {
 	if p := s.partitions[m.partition]; p != nil {
 		p.start = min(max(p.start, m.start), p.next)
-		if !s.lingers {
+		if !s.keepsAborted {
 			p.forgetAborted(p.start)
 		}
 	}
@@ -85,7 +86,7 @@ func (f abortedForgotten) encode(e *encoder) {
 	e.int(f.below)
 }
 
-// encodeEvents returns the items of a journal payload that are the events.
+// encodeEvents encodes events as items of a journal payload.
 func encodeEvents(events []event) []byte {
 	var p []byte
 	for _, ev := range events {
@@ -103,7 +104,7 @@ func encodeEvents(events []event) []byte {
 	return p
 }
 
-// decodeEvent reads the event that begins p, and gives what follows it.
+// decodeEvent reads the event at the start of p, and returns it with the rest of p.
 func decodeEvent(p []byte) (event, []byte, error) {
 	if p[0] == kindProducerIDs {
 		if len(p) < 9 {

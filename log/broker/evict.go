@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// evictedShare is the share of the transactional ids that is forgotten at once: choosing them takes a sort of all.
+// One in evictedShare of the idle transactional ids is evicted at a time, because choosing them sorts them all.
 const evictedShare = 20
 
 // txnsEvicted forgets idle transactional ids before they expire. It names them by their producers.

@@ -15,6 +15,11 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
+// This file checks the conditions of a conditional append: the offset that a record must get, or the offset of the last record with its key.
+// They come from log.Append.Expect or from record headers. The sequencer checks them under its lock, against every append ordered so far. The
+// key index (keys.go) lags behind the sequencer, so the type pending holds the keys that are not in it yet. Submit calls prepare first, which
+// decodes the records and reads the index outside the lock.
+
 // keyRead is what was read of a part's records: their keys, and the conditions in their headers.
 type keyRead struct {
 	keys   []recordKey
@@ -30,13 +35,13 @@ type recordKey struct {
 // recordExpect is a condition in the headers of a record.
 type recordExpect struct {
 	delta int32
-	key   []byte // nil: of the next offset
+	key   []byte // nil for a condition on the next offset
 	want  int64
-	// partition is the one that want is an offset of; -1: any.
+	// partition is the partition that want refers to, or -1 for any.
 	partition int32
 }
 
-// readKeys reads the records of a part when its topic needs it.
+// readKeys sets pt.read from the part's records, if its topic has a key index or allows conditions.
 func (pt *part) readKeys(t *log.Topic, indexed bool, batches []byte) error {
 	conditional := t.Enabled(log.ConfigConditional)
 	indexed = indexed || t.Enabled(log.ConfigKeyIndex)
@@ -116,8 +121,8 @@ func parseExpected(text string) (partition int32, offset int64, err error) {
 	return partition, offset, err
 }
 
-// prepare reads the records of topics that need it, waits for the key indexes that the conditions name, and looks the keys
-// up once: what the sequencer then looks up again, under its lock, is in memory.
+// prepare does the slow work of checking conditions before the sequencer's lock is taken. It reads the records of topics that need it, waits
+// for the key indexes that the conditions name, and looks each key up once, so that the sequencer's own lookup hits the cache.
 func (b *Broker) prepare(ctx context.Context, it *item, expect []log.Expect) error {
 	warm := func(p log.Partition, key []byte) error { return b.warmKey(ctx, p.Topic, keys.NameOf(key)) }
 	for i := range it.entry.Batches {
@@ -155,7 +160,7 @@ type keyPlace struct {
 	name      keys.Name
 }
 
-// pending are the keys of the appends that are ordered and may not be in the index yet.
+// pending holds the keys of the appends that are ordered and may not be in the key index yet.
 type pending struct {
 	index   *keyIndex
 	flushed func() uint64 // sequence up to which the index has everything
@@ -186,12 +191,12 @@ func (n *pending) add(it *item) {
 				Sequence: it.entry.Position.Sequence})
 			n.order = append(n.order, pendingKey{it.entry.Position.Sequence, place})
 		}
-		it.parts[i].read = nil // the rest of the way needs it no more
+		it.parts[i].read = nil // the later stages do not need it
 	}
 	n.prune()
 }
 
-// prune forgets what the index has.
+// prune forgets the keys that the flusher has added to the index.
 func (n *pending) prune() {
 	if len(n.order) == 0 {
 		return
@@ -210,7 +215,7 @@ func (n *pending) prune() {
 	}
 }
 
-// revert forgets what was ordered behind a sequence.
+// revert forgets the keys of the appends after a sequence.
 func (n *pending) revert(sequence uint64) {
 	for i := len(n.order) - 1; i >= 0 && n.order[i].sequence > sequence; i-- {
 		place := n.order[i].place
@@ -222,7 +227,7 @@ func (n *pending) revert(sequence uint64) {
 	}
 }
 
-// transaction is the producer whose transaction the part is of, -1: none.
+// transaction returns the producer id of a transactional part, and -1 for any other part.
 func (pt *part) transaction() int64 {
 	if pt.transactional {
 		return pt.producer.id
@@ -230,8 +235,8 @@ func (pt *part) transaction() int64 {
 	return -1
 }
 
-// newestFirst returns the entries of a key that are pending, oldest first, among those of the index, newest first; some may come
-// twice. The index may have newer ones than what is pending: those of appends that came when the topic had no index for a while.
+// newestFirst merges a key's pending entries, which are oldest first, with its entries in the index, and yields them newest first. An entry
+// may come twice. The index may have newer entries than pending, from appends that came while the topic's index was turned off.
 func newestFirst(pending []keys.Entry, index iter.Seq2[keys.Entry, error]) iter.Seq2[keys.Entry, error] {
 	return func(yield func(keys.Entry, error) bool) {
 		i := len(pending)
@@ -253,7 +258,7 @@ func newestFirst(pending []keys.Entry, index iter.Seq2[keys.Entry, error]) iter.
 	}
 }
 
-// hasAborted looks among the aborted transactions that the state holds.
+// hasAborted reports whether e belongs to one of the recent aborted transactions, which the state holds in memory.
 func (p *partitionState) hasAborted(e keys.Entry) bool {
 	if e.Producer < 0 {
 		return false
@@ -297,7 +302,7 @@ func (q *sequencer) checkExpectations(o *topics.Overlay, it *item, expect []log.
 	return err
 }
 
-// transactionIn returns the producer whose transaction the append's records of a topic are of.
+// transactionIn returns the producer id of the append's transactional records in a topic, or -1 if it has none.
 func (it *item) transactionIn(topic log.TopicID) int64 {
 	for i := range it.parts {
 		if it.entry.Batches[i].Partition.Topic == topic && it.parts[i].transactional {
@@ -320,7 +325,7 @@ func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet)
 		topic log.TopicID
 		name  keys.Name
 	}
-	next, before := map[log.Partition]int64{}, map[topicKey]lastRecord{} // what the parts so far make of them
+	next, before := map[log.Partition]int64{}, map[topicKey]lastRecord{} // next offsets and last records after the parts checked so far
 	for i := range it.parts {
 		pb, read := &it.entry.Batches[i], it.parts[i].read
 		base, again := next[pb.Partition]

@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// flushBytes is how much is written to segments before readers and waiters hear of it.
+	// flushBytes is how much the flusher writes to segments in one step, before it updates the durable stage and releases the budget.
 	flushBytes = 8 << 20
-	// flushPace is how long small appends gather before they are written, so that a thousand of them to one partition
-	// are one write; they are in the journal and in memory anyway.
+	// flushPace is how long small appends gather before they are written, so that a thousand appends to one partition become one write. The
+	// delay risks nothing, because they are already in the journal and in memory.
 	flushPace = 20 * time.Millisecond
 	// fullRetry is how often a full disk is tried again.
 	fullRetry = 250 * time.Millisecond
@@ -32,12 +32,19 @@ type checkpoint struct {
 	sequence uint64
 	state    *frozen
 	place    journal.Place
-	member   *membership // nil: a single node
+	member   *membership // nil on a single node
 	dropped  []droppedTopic
 	waiters  []*waiter
 }
 
-// flusher writes durable entries behind to segments and commit index, and makes checkpoints.
+// flusher is the last stage of an append. Its goroutine (run) copies durable entries from the tail in memory to the segments, the commit
+// index and the key index, without syncing them. It also saves the checkpoints that the committer has cut:
+//
+//  1. It flushes exactly up to the checkpoint's sequence, so that the files have no later append.
+//  2. It syncs the files, and then writes a snapshot of the state with their sizes.
+//  3. It queues for removal the journal files, segments and dropped topics that the snapshot no longer needs.
+//
+// Compaction and others that replace files do so through a task (do), which runs between two steps of flushing.
 type flusher struct {
 	opts      Options
 	dirs      directories
@@ -53,26 +60,26 @@ type flusher struct {
 	// applied is the newest index that a member has applied.
 	applied func() uint64
 	wake    chan struct{}
-	// removing has capacity 1: there is something to remove.
+	// removing has capacity 1, and wakes remove when mu.toRemove has grown.
 	removing chan struct{}
 
-	// working guards the fields up to given. The committer holds it while it writes large batches.
+	// working guards the fields from here to obsolete. The committer holds it while it writes large batches (once.go).
 	working sync.Mutex
 	stores  map[log.Partition]*segment.Store
 	touched map[log.Partition]*segment.Store
 	newDirs bool
-	// wantsFence asks for snapshots of fenceVersion, and fenced says that the last snapshot is such.
+	// wantsFence asks for snapshots of fenceVersion, and fenced says that the last snapshot has that version.
 	wantsFence, fenced bool
 	number             uint64        // of the last snapshot
 	appended           uint64        // sequence up to which entries were handed to stores and index
-	refs               []commits.Ref // of the entry after it, whose batches are partly handed over
-	keyBatch           *keys.Batch   // nil: nothing to add
+	refs               []commits.Ref // the batches of the next entry that are already in stores, for a retry
+	keyBatch           *keys.Batch   // nil if there are no keys to add
 	keyIter            record.Iterator
 	rolls              map[log.TopicID]roll
 	rollsOf            uint64 // state.changes at which rolls was made
 	finishAt           func() *checkpoint
-	// given deletes the files that the next snapshot does not name any more.
-	given []func() error
+	// obsolete has the functions that delete files which the next snapshot no longer names. They run once that snapshot is durable.
+	obsolete []func() error
 	// removals counts the times that segments were removed or rewritten.
 	removals atomic.Uint64
 
@@ -97,7 +104,7 @@ func (f *flusher) poke() {
 
 func (f *flusher) checkpoint(c *checkpoint) {
 	f.mu.Lock()
-	// A newer one stands in for one that has not begun.
+	// The new checkpoint replaces a queued one that the flusher has not begun.
 	if n := len(f.mu.checkpoints); n > 1 {
 		c.waiters = append(c.waiters, f.mu.checkpoints[n-1].waiters...)
 		f.mu.checkpoints = f.mu.checkpoints[:n-1]
@@ -107,7 +114,7 @@ func (f *flusher) checkpoint(c *checkpoint) {
 	f.poke()
 }
 
-// finish lets run end once everything is flushed; clean adds a last checkpoint.
+// finish makes run return once everything is flushed. If clean is set, run saves a last checkpoint first.
 func (f *flusher) finish(clean bool) {
 	f.mu.Lock()
 	f.mu.ended, f.mu.clean = true, clean
@@ -124,7 +131,7 @@ func (f *flusher) next() (c *checkpoint, ended, clean bool) {
 	return c, f.mu.ended, f.mu.clean
 }
 
-// task is something that the cleaner has done between two pieces of flushing.
+// task is work that another goroutine asks the flusher to run between two steps of flushing.
 type task struct {
 	run  func() error
 	done chan error
@@ -161,8 +168,8 @@ func (f *flusher) runTasks() {
 	}
 }
 
-// replace puts a compacted file in the place of the ones that it was made of. ok is false when they are the Store's no more, or
-// the file is not wanted any more.
+// replace swaps a rewritten segment for the segments that it was made from. ok is false, and the new file is discarded, if the store no
+// longer has those segments or wanted returns false.
 func (f *flusher) replace(ctx context.Context, store *segment.Store, r *segment.Rewritten, cleaned int64, wanted func() bool) (ok bool, err error) {
 	replaced := false
 	err = f.do(ctx, func() error {
@@ -173,20 +180,20 @@ func (f *flusher) replace(ctx context.Context, store *segment.Store, r *segment.
 		if !replaced {
 			return r.GiveUp()
 		}
-		f.given = append(f.given, each(gone)...)
+		f.obsolete = append(f.obsolete, removeFuncs(gone)...)
 		f.removals.Add(1)
 		return nil
 	})
 	if err != nil {
-		return false, err // ctx may have ended before it was done
+		return false, err // if ctx has ended, the task may still run, so replaced must not be read
 	}
 	return replaced, nil
 }
 
-// thin puts a thinned file of the commit index in the place of the ones that it was made of.
+// thin swaps a thinned file of the commit index for the files that it was made from.
 func (f *flusher) thin(ctx context.Context, t *commits.Thinned) error {
 	return f.do(ctx, func() error {
-		f.given = append(f.given, f.commits.Replace(t).Remove)
+		f.obsolete = append(f.obsolete, f.commits.Replace(t).Remove)
 		return nil
 	})
 }
@@ -197,7 +204,7 @@ func (f *flusher) pop() {
 	f.mu.checkpoints = f.mu.checkpoints[1:]
 }
 
-// run flushes until finish. A full disk, or the want of a file descriptor, makes it wait, any other fault ends it.
+// run flushes until finish is called. It waits and retries on a full disk or a lack of file descriptors, and returns any other error.
 func (f *flusher) run() error {
 	pace := time.NewTimer(flushPace)
 	defer pace.Stop()
@@ -216,7 +223,7 @@ func (f *flusher) run() error {
 			if ended {
 				return nil // the journal has everything
 			}
-			if vfs.NoDescriptors(err) { // segments may have them all, and what is to be flushed needs one
+			if vfs.NoDescriptors(err) { // segments may hold all descriptors, and sync closes their idle files
 				if err := f.work(func() error { return f.sync(nil) }); err != nil && !noRoom(err) {
 					return err
 				}
@@ -244,16 +251,17 @@ func (f *flusher) run() error {
 	}
 }
 
-// pending reports whether there is something to flush or to save.
+// pending reports whether there are entries to flush or a checkpoint to save.
 func (f *flusher) pending() bool {
 	c, _, _ := f.next()
 	return c != nil || len(f.durable.unflushed(1)) > 0
 }
 
-// step flushes a piece, up to the next checkpoint, and saves that when it is reached.
+// step flushes up to flushBytes of entries, but none after the next checkpoint. It saves that checkpoint when it has reached it.
 func (f *flusher) step() error {
 	entries := f.durable.unflushed(flushBytes)
-	// Asked after the entries: a checkpoint that was cut before one of them is known by now, and must not hold it.
+	// The checkpoint is fetched after the entries. One that was cut before any of them is then visible, and its files will not get that
+	// entry.
 	c, _, _ := f.next()
 	if c != nil {
 		n := sort.Search(len(entries), func(i int) bool { return entries[i].entry.Position.Sequence > c.sequence })
@@ -280,7 +288,7 @@ func (f *flusher) step() error {
 	return nil
 }
 
-// write appends entries to segments, commit index and key index. After a full disk it goes on where it stopped.
+// write appends entries to segments, commit index and key index. When it is retried after a full disk, it continues where it stopped.
 func (f *flusher) write(entries []tailEntry) error {
 	if err := f.refresh(); err != nil {
 		return err
@@ -368,7 +376,7 @@ func (f *flusher) flush() error {
 	return f.commits.Flush()
 }
 
-// store returns the partition's segments, made at its first batch.
+// store returns the partition's segments. It creates the store at the partition's first batch.
 func (f *flusher) store(p log.Partition) (*segment.Store, error) {
 	if s := f.stores[p]; s != nil {
 		return s, nil
@@ -389,7 +397,7 @@ func (f *flusher) adopt(p log.Partition, s *segment.Store) {
 	f.durable.viewLocked(p).store = s
 }
 
-// sync makes what was flushed of the segments durable, but for those that are gone, and closes the files that nobody reads.
+// sync makes the flushed bytes of all segments durable, except for the topics in gone, and closes the files that nobody reads.
 func (f *flusher) sync(gone map[log.TopicID]bool) error {
 	for p, store := range f.stores {
 		if !gone[p.Topic] && store.Dirty() {
@@ -414,11 +422,11 @@ func (f *flusher) syncNewDirs() error {
 	return nil
 }
 
-// save makes the checkpoint durable: files first, then the snapshot that names their sizes, then what it makes
-// unnecessary goes.
+// save makes a checkpoint durable. It syncs the files, writes the snapshot that names their sizes, and only then queues the files for removal
+// that the snapshot has made unnecessary.
 func (f *flusher) save(c *checkpoint) error {
 	gone := f.purgeable(c)
-	f.given = append(f.given, each(f.retire())...)
+	f.obsolete = append(f.obsolete, removeFuncs(f.retire())...)
 	if err := f.forgetAborted(); err != nil {
 		return err
 	}
@@ -449,21 +457,21 @@ func (f *flusher) save(c *checkpoint) error {
 	}
 	f.number, f.fenced = f.number+1, s.fence
 	f.noteCleaned(&s, trimmed)
-	f.later(f.release(c)...)
-	f.later(f.given...)
-	f.given = nil
+	f.removeLater(f.release(c)...)
+	f.removeLater(f.obsolete...)
+	f.obsolete = nil
 	c.notify(&s)
 	return f.purge(gone)
 }
 
-// cleaned says that neither the segments of a partition nor its part of the key index, nil: it has none, have anything of an
-// aborted transaction that ended below an offset. No restart goes back behind that.
+// cleaned says that a partition has no trace of the aborted transactions that ended before the offset below, either in its segments or in its
+// key index. It is taken from a saved snapshot, so a restart cannot bring those records back. keys is nil without a key index.
 type cleaned struct {
 	below int64
 	keys  *keyed
 }
 
-// noteCleaned remembers up to where compaction has come in the snapshot that was saved.
+// noteCleaned records how far each partition is compacted according to the snapshot that was just saved.
 func (f *flusher) noteCleaned(s *snapshot, trimmed map[log.Partition]keys.Mark) {
 	all := map[log.Partition]cleaned{}
 	for p, st := range s.segments {
@@ -480,7 +488,7 @@ func (f *flusher) noteCleaned(s *snapshot, trimmed map[log.Partition]keys.Mark) 
 	f.mu.cleaned = all
 }
 
-// cleanedTo returns what the last snapshot of this run has of cleaned partitions.
+// cleanedTo returns what noteCleaned last recorded. It is empty until this process has saved a snapshot.
 func (f *flusher) cleanedTo() map[log.Partition]cleaned {
 	f.mu.Lock()
 	defer f.mu.Unlock()

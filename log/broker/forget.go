@@ -6,10 +6,14 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// forget lets the aborted transactions go of which compaction has left no record, as Kafka's cleaner drops them from the
-// transaction index. Nobody may meet those records any more: neither a reader who asks from now on (the memory tail begins
-// behind them), nor one after a restart (a snapshot names the compacted segments and the trimmed key index), nor one who is
-// reading (log.Log.Aborted is asked before).
+// A partition's list of aborted transactions (aborted.go) would grow without bound. This file drops, or "forgets", the transactions whose
+// records compaction or retention has removed, and decides below which offset a partition's files may be removed.
+
+// forget drops the aborted transactions of which compaction has left no record, as Kafka's cleaner drops them from the transaction index.
+// That is safe only if no reader can see those records again:
+//   - A new reader cannot, because the tail in memory begins after them.
+//   - A reader after a restart cannot, because a snapshot names the compacted segments and the trimmed key index.
+//   - A read in progress can, but it called log.Log.Aborted first and still has the old list.
 func (c *cleaner) forget() error {
 	b := c.broker
 	for p, one := range b.flusher.cleanedTo() {
@@ -18,16 +22,17 @@ func (c *cleaner) forget() error {
 		if err != nil {
 			return err
 		}
-		// A key index that is built since then may have their records from the tail.
+		// A key index that was created after the snapshot may have taken their records from the tail.
 		if _, present := b.keys.get(p); len(known) > 0 && known[0].Last < below && present == one.keys {
 			b.durable.forgetAborted(p, below)
-			b.requestCheckpoint() // with which they leave the disk
+			b.requestCheckpoint() // the checkpoint removes them from the disk
 		}
 	}
 	return nil
 }
 
-// forgetPassed is what a single node does when a partition's start moves. A member does it once its readers have passed the move.
+// forgetPassed forgets a member's aborted transactions below the start offsets that its readers have passed. A single node does not need it,
+// because it forgets them as soon as a start offset moves.
 func (c *cleaner) forgetPassed() {
 	b := c.broker
 	for p, start := range b.passedStarts() {
@@ -70,7 +75,8 @@ func (b *Broker) passedStarts() map[log.Partition]int64 {
 	return starts
 }
 
-// removableBelow is passedStarts, but on a member no further than the key index knows of the aborted transactions.
+// removableBelow is passedStarts, except that a member goes no further than forgetPassed has. That function first copies the aborted
+// transactions into the key index.
 func (b *Broker) removableBelow() map[log.Partition]int64 {
 	starts := b.passedStarts()
 	if b.member != nil {
@@ -87,7 +93,7 @@ func (d *durable) forgetAborted(p log.Partition, below int64) {
 	abortedForgotten{p, below}.apply(d.mu.state)
 }
 
-// tailBegin is the offset of the first record of a partition that readers get from memory; the next one when there is none.
+// tailBegin returns the first offset of a partition that readers get from memory, or its next offset if the tail has none of its records.
 func (d *durable) tailBegin(p log.Partition) int64 {
 	d.mu.RLock()
 	defer d.mu.RUnlock()

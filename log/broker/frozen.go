@@ -7,14 +7,14 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// frozen is a state as it was at one moment. It is taken under the lock that everybody needs and encoded without it: with 100,000
-// producers that takes half a second.
+// frozen is a copy-on-write snapshot of a state. It is taken under durable.mu, which all readers and writers need, and encoded without that
+// lock, because encoding takes half a second with 100,000 producers.
 type frozen struct {
-	head       []byte // what stands before the partitions, encoded
+	head       []byte // the encoded fields that precede the partitions
 	partitions []frozenPartition
-	ongoing    []byte // transactions, encoded
-	idle       []*txn // transactional ids without one
-	txns       int    // both
+	ongoing    []byte // the ongoing transactions, encoded
+	idle       []*txn // transactional ids without an ongoing transaction
+	txns       int    // the number of ongoing and idle ids
 	properties *log.Properties
 	history    log.History
 	encoded    []byte
@@ -25,7 +25,7 @@ type frozenPartition struct {
 	state partitionState
 }
 
-// freeze takes the state as it is. What changes from then on is copied first: see partitionState.own.
+// freeze takes a snapshot of the state. The partitions' maps are shared until they change: see partitionState.own.
 func (s *state) freeze() *frozen {
 	var head, ongoing encoder
 	s.encodeHead(&head)
@@ -46,14 +46,14 @@ func (s *state) freeze() *frozen {
 	return f
 }
 
-// own makes the maps of a partition its own again before they change.
+// own copies a partition's maps if a frozen state shares them. It must be called before they are changed.
 func (p *partitionState) own() {
 	if p.shared {
 		p.producers, p.open, p.shared = maps.Clone(p.producers), maps.Clone(p.open), false
 	}
 }
 
-// clone returns a state that changes on its own: at the start, and when a full disk undoes what the sequencer had ordered.
+// clone returns an independent copy of the state. The sequencer gets one at startup, and whenever it is reverted to the durable state.
 func (s *state) clone() *state {
 	f := s.freeze()
 	partitions := f.partitions

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// dated is a startMoved or a propertiesChanged with its time. It enters the history.
+// dated wraps a startMoved or a propertiesChanged with its time, so that applying it also records the change in log.History.
 type dated struct {
 	time   int64 // Unix nanoseconds
 	change event

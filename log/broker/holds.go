@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// A hold is a pin that keeps the log after a backup, so that the next backup into the same repository leaves no gap. A repository that is no
+// longer used must not fill the disk, so the cleaner bounds each hold by age and size (boundHolds). In a cluster, holds are replicated as
+// events.
+
 const (
 	defaultHoldLimit = 8 * 24 * time.Hour
 	// A hold is released when it keeps more than 1/holdShare of the volume, or more than the volume has free.
@@ -69,8 +73,8 @@ func (b *Broker) boundHolds() {
 	}
 }
 
-// holdChanged sets or releases a backup's hold on every member, so that the next backup leaves no gap on whichever it runs. Pins are no part
-// of the state: see pins.follow.
+// holdChanged sets or releases a backup's hold on every member, so that the next backup leaves no gap on whichever member it runs. Pins are
+// not part of the state, so pins.follow applies the event.
 type holdChanged struct {
 	holder   string
 	at       log.Position

@@ -10,11 +10,11 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// item is one append on its way through the stages.
+// item is the unit that passes from the sequencer through the committer to the durable stage: an append, some events, or both.
 type item struct {
 	entry log.Entry
 	parts []part // one per batch of entry
-	// topics are the changes that records of the catalog topic make.
+	// topics are the changes of topics that the append's records in the catalog topic make.
 	topics []log.TopicRecord
 	// events take effect with the append, or alone; encoded is their form in the journal.
 	events  []event
@@ -34,8 +34,8 @@ type part struct {
 	producer      producerBatch
 	transactional bool
 	marker        marker
-	read          *keyRead // nil: nobody needs the records' keys and headers
-	// checked says that maxTimestamp is the records' own: this release has admitted or built the batches.
+	read          *keyRead // nil if the records' keys and headers are not needed
+	// checked says that maxTimestamp is known to match the records, because this release has admitted or built the batches.
 	checked bool
 	// fromZero marks a restored first batch whose partition starts at offset 0.
 	fromZero bool
@@ -43,19 +43,19 @@ type part struct {
 	written *segment.Place
 }
 
-// producerBatch is the idempotent producer's view of a batch; id -1: none.
+// producerBatch has the fields of a batch that identify it to an idempotent producer. id is -1 if there is no such producer.
 type producerBatch struct {
 	id          int64
 	epoch       int16
 	first, last int32 // sequences
 }
 
-// newEvents makes an item that is no append.
+// newEvents returns an item that has only events.
 func newEvents(events ...event) *item {
 	return &item{events: events, encoded: encodeEvents(events)}
 }
 
-// complete tells the item's writer of the outcome, unless it has none or was told before.
+// complete finishes the item's ticket with err, unless the item has no ticket or it is already done.
 func (it *item) complete(err error) {
 	if it.ticket == nil {
 		return
@@ -91,7 +91,7 @@ func inspect(a log.Append) (*item, error) {
 	return it, nil
 }
 
-// recovered makes the item of an entry that was checked when it was appended.
+// recovered builds the item of an entry from the journal. It skips the checks that the entry passed when it was appended.
 func recovered(e log.Entry) (*item, error) {
 	it := &item{entry: e, parts: make([]part, len(e.Batches))}
 	for i := range e.Batches {
@@ -102,8 +102,8 @@ func recovered(e log.Entry) (*item, error) {
 	return it, nil
 }
 
-// appended and kept are what inspectBatch asks of a batch: one that is appended is whole, one that was kept may have lost
-// records.
+// appended and kept are the validations that inspectBatch can apply. A newly produced batch must have a record at every offset. A batch that
+// was stored or filtered before may have lost records, and is not validated.
 func appended(b *record.Batch) error { return b.ValidateProduced() }
 func kept(*record.Batch) error       { return nil }
 
@@ -134,7 +134,7 @@ func (it *item) inspectBatch(i int, parse func([]byte) (record.Batch, []byte, er
 				pt.marker = marker{true, commit, r.Producer, r.First}
 			}
 		} else if b.ProducerID >= 0 {
-			// Kafka's rule: what a producer numbers is one batch per partition, so that a retry is whole.
+			// As in Kafka, an idempotent producer sends one batch per partition, so that a retry is either wholly a duplicate or not at all.
 			if (!first || len(next) > 0) && !it.restored {
 				return errs.New(errs.Invalid, "%w: batch %d: an idempotent producer sends one batch per partition", log.ErrInvalidRecord, i)
 			}
@@ -151,7 +151,7 @@ func (it *item) inspectBatch(i int, parse func([]byte) (record.Batch, []byte, er
 	return nil
 }
 
-// place gives the item its offsets, Position and time: in the batches too.
+// place assigns the item its offsets, Position and time, and writes offsets, leader epoch and any LogAppendTime into its batches.
 func (it *item) place(s *state, now int64) {
 	it.entry.Position = log.Position{Epoch: s.epoch, Sequence: s.sequence + 1}
 	it.entry.Time = time.Unix(0, now).UTC()

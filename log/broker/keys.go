@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// The key index (log/keys) maps record keys to offsets, for conditional appends (expect.go) and for lookups by key. This file manages it:
+// which partitions are indexed, building the index of existing records in the background, trimming entries of removed records, and lookups.
+
 const (
 	// keyPiece is the size in bytes at which a batch of entries is committed while an index is built.
 	keyPiece = 1 << 20
@@ -33,15 +36,15 @@ type keyIndex struct {
 		index      *keys.Index
 		partitions map[log.Partition]*keyed
 		work       chan struct{} // capacity 1: there is something to build
-		failed     error         // of the last try to build
+		failed     error         // the error of the last attempt to build
 	}
 }
 
-// keyed is a partition with an index.
+// keyed is the state of one partition's key index.
 type keyed struct {
 	mark  keys.Mark
 	built chan struct{} // closed when the entries are complete
-	lost  bool          // the entries of its expired records are gone
+	lost  bool          // the index was lost after records had expired, so it lacks their keys
 }
 
 func (k *keyed) isBuilt() bool {
@@ -95,7 +98,7 @@ func (k *keyIndex) open() error {
 	return nil
 }
 
-// recover opens the index of a log that has a state. Every partition that had an index then is in the files, unless those were lost.
+// recover opens the index at startup. An indexed partition that the files do not know has lost its index, and is scheduled for a rebuild.
 func (k *keyIndex) recover(s *state) error {
 	indexed := map[log.Partition]*partitionState{}
 	for p, ps := range s.partitions {
@@ -189,7 +192,7 @@ func (k *keyIndex) unbuilt() map[log.Partition]*keyed {
 	return out
 }
 
-// sync makes the index durable, and gives the marks that it then has.
+// sync makes the index durable, and returns how far each built partition is trimmed in it.
 func (k *keyIndex) sync() (map[log.Partition]keys.Mark, error) {
 	x, _ := k.get(log.Partition{})
 	if x == nil {
@@ -243,8 +246,8 @@ func addKeys(b *keys.Batch, p log.Partition, batches []byte, sequence uint64, it
 	return nil
 }
 
-// buildKeys builds the index of partitions that have newly been asked for one, and every now and then removes entries
-// whose records are gone.
+// buildKeys runs until ctx ends. It builds the index of partitions that have newly enabled it, and periodically removes the entries of
+// records that are gone.
 func (b *Broker) buildKeys(ctx context.Context) {
 	ticker := time.NewTicker(b.opts.CleanInterval)
 	defer ticker.Stop()
@@ -276,7 +279,7 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *keyed
 	if err != nil {
 		return nil // dropped
 	}
-	// A linked index must have no entry that its snapshot's segments lack.
+	// Wait until the records are in segments, because a copy of the index (Link) must have no entry that its snapshot's segments lack.
 	for durable := b.End().Sequence; bounds.Start < bounds.End && b.durable.flushedTo() < durable; {
 		clock.Sleep(ctx, flushPace)
 		if ctx.Err() != nil {
@@ -308,7 +311,7 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *keyed
 	b.keys.mu.Lock()
 	defer b.keys.mu.Unlock()
 	if b.keys.mu.partitions[p] != one {
-		return nil // dropped meanwhile, and maybe asked for again
+		return nil // the index was dropped meanwhile, and perhaps enabled again
 	}
 	one.mark = keys.Mark{Start: bounds.Start, Clean: bounds.Start}
 	if err := x.SetBuilt(p, one.mark); err != nil {
@@ -333,7 +336,7 @@ func (b *Broker) trimKeys(ctx context.Context) {
 			continue
 		}
 		if b.durable.openBelow(p, bounds.Start) {
-			continue // its records may not stay the last of their keys
+			continue // the transaction may still abort, and earlier records would then be the last of their keys
 		}
 		topic, _ := b.TopicByID(p.Topic)
 		rows, known := b.opts.Rows(ctx, topic)
@@ -351,7 +354,7 @@ func (b *Broker) trimKeys(ctx context.Context) {
 			undone, err := b.durable.entryAborted(x, p, e)
 			return !undone, err
 		}
-		if x.Trim(p, bounds.Start, bounds.Clean, rows == nil, took, ctx.Err) == nil { // else again with the next tick
+		if x.Trim(p, bounds.Start, bounds.Clean, rows == nil, took, ctx.Err) == nil { // after an error the next tick retries
 			one.mark = keys.Mark{Start: bounds.Start, Clean: bounds.Clean}
 		}
 	}
@@ -374,7 +377,7 @@ func (k *keyIndex) await(ctx context.Context, p log.Partition) (*keys.Index, err
 		}
 		select {
 		case <-built:
-		case <-poll.C: // the flusher has not met the topic yet
+		case <-poll.C: // the flusher may not have registered the partition yet
 		case <-ctx.Done():
 			return nil, errs.New(errs.Canceled, "waiting for the key index: %w", ctx.Err())
 		case <-patience.C:

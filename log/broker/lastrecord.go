@@ -12,7 +12,8 @@ import (
 	"github.com/miracledb/miracledb/log/keys"
 )
 
-// A key's last record is the one that was appended last, to whichever partition of the topic, also when it has expired.
+// This file finds the last record of a key, for the conditions in expect.go. That is the record that was appended last, to any partition of
+// the topic, even if it has expired. Records of aborted transactions do not count.
 
 // lastRecord is the last record of a key in one partition.
 type lastRecord struct {
@@ -21,14 +22,14 @@ type lastRecord struct {
 	open      bool // its transaction has not ended
 }
 
-// fits reports whether the record is the one that u expects, and makes it u's actual one.
+// fits reports whether the record is the one that u expects, and stores its place in u.Actual and u.ActualPartition.
 func (l lastRecord) fits(u *log.Unmet) bool {
 	u.Actual, u.ActualPartition = l.Offset, l.partition
 	return l.Offset == u.Expect.LastOffset && (u.Expect.AnyPartition || l.partition == u.Expect.Partition.Index)
 }
 
-// check reports whether the condition of u on a key holds for everything ordered, and fills in what is there instead. producer is the one whose
-// transaction asks, or -1.
+// check reports whether u's condition on a key holds after every append ordered so far, and fills in u with what it found. producer is the
+// producer id of the append's own transaction, or -1.
 func (n *pending) check(s *state, u *log.Unmet, producer int64) (holds bool, err error) {
 	topic, name := u.Expect.Partition.Topic, keys.NameOf(u.Expect.Key)
 	lasts, err := n.lastRecords(s, topic, name)
@@ -61,7 +62,7 @@ func (n *pending) check(s *state, u *log.Unmet, producer int64) (holds bool, err
 func (n *pending) lastRecords(s *state, topic log.TopicID, name keys.Name) (lasts []lastRecord, err error) {
 	t := s.topics.ByID[topic]
 	if t == nil {
-		return nil, nil // made by the append that asks
+		return nil, nil // the append that is being checked creates the topic
 	}
 	x, err := n.index.built(t)
 	if err != nil {
@@ -82,7 +83,7 @@ func (n *pending) lastRecords(s *state, topic log.TopicID, name keys.Name) (last
 		}
 	}
 	for i := range lasts {
-		if l := &lasts[i]; l.Sequence == 0 && len(lasts) > 1 { // an entry of version 1; if it has expired too, it counts as the oldest
+		if l := &lasts[i]; l.Sequence == 0 && len(lasts) > 1 { // an entry of format version 1 has no sequence; if its record has expired, it counts as the oldest
 			at, err := n.broker.PositionOf(log.Partition{Topic: topic, Index: l.partition}, l.Offset)
 			if err != nil && !errors.Is(err, log.ErrOffsetOutOfRange) {
 				return nil, err
@@ -126,7 +127,7 @@ func (k *keyIndex) built(t *log.Topic) (x *keys.Index, err error) {
 	return x, nil
 }
 
-// complete fails when a key of which the index of a topic has nothing may have had records all the same.
+// complete returns an error if the topic's index was lost after records had expired, because a key without entries is then not certainly new.
 func (k *keyIndex) complete(t *log.Topic) error {
 	for i := int32(0); t != nil && i < t.Partitions; i++ {
 		if _, one := k.get(log.Partition{Topic: t.ID, Index: i}); one != nil && one.lost {
@@ -141,7 +142,7 @@ func (k *keyIndex) complete(t *log.Topic) error {
 func (b *Broker) warmKey(ctx context.Context, topic log.TopicID, name keys.Name) (err error) {
 	t, ok := b.TopicByID(topic)
 	if !ok || !t.Enabled(log.ConfigKeyIndex) {
-		return nil // the sequencer knows better: the append may make the topic
+		return nil // the sequencer decides, because the append may create the topic
 	}
 	x, err := b.keys.built(&t)
 	for i := int32(0); x == nil && i < t.Partitions; i++ {
@@ -194,12 +195,12 @@ func (b *Broker) KeyPartition(ctx context.Context, topic log.TopicID, key []byte
 	return lasts[0].partition, nil
 }
 
-// entryAborted reports whether an entry is of an aborted transaction, also below the partition's start.
+// entryAborted reports whether an entry of the key index belongs to an aborted transaction. It also works below the partition's start offset.
 func (d *durable) entryAborted(x *keys.Index, p log.Partition, e keys.Entry) (bool, error) {
 	if e.Producer < 0 {
 		return false, nil
 	}
-	// The log is asked first: what it forgets meanwhile is in the index by then.
+	// The log's list is read first, because a transaction that it forgets meanwhile has been copied to the key index by then.
 	txns, _, err := d.abortedIn(p, e.Offset, max(e.Offset, d.forgotten(p))+1, math.MaxInt)
 	if err != nil || slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == e.Producer && t.First <= e.Offset }) {
 		return err == nil, err
@@ -221,8 +222,9 @@ func (d *durable) openBelow(p log.Partition, offset int64) bool {
 	return false
 }
 
-// keepAbortedKeys tells the key index of the aborted transactions that the log forgets when a partition's start moves to an offset. A failure does not
-// hold back retention, which a full disk needs: a key's aborted record then counts as its last, and a condition on an earlier one is refused.
+// keepAbortedKeys copies into the key index the aborted transactions that the log will forget when a partition's start offset moves to start.
+// It ignores errors, because a full disk needs retention to go on. After an error, a key's aborted record counts as its last, and a condition
+// that names an earlier record is refused.
 func (b *Broker) keepAbortedKeys(p log.Partition, start int64) {
 	x, one := b.keys.get(p)
 	if one == nil {

@@ -7,15 +7,16 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// leadership is one term in which this node leads. A single node has one, which never ends. A member's log has one that never begins.
+// leadership is the state of one term in which this node leads. Every write names its leadership, and the sequencer accepts only the current
+// one. A single node has one leadership, which never ends. On a member, only the handles of terms (log.Role) have one that is ever current.
 type leadership struct {
 	term  uint64
 	ids   producerIDs
 	bulks bulkIDs
-	// abandoned are the bulks that were open when it began.
+	// abandoned are the bulks that were open when the leadership began. expireTxns aborts them.
 	abandoned []log.Txn
 
-	// The rest is a member's.
+	// Only a member of a cluster uses the remaining fields.
 	ended chan struct{} // closed when the node steps down
 	// proposed are the entries that Raft was given and that are not applied, in order. Broker.publishing guards it, and superseded.
 	proposed []proposal
@@ -99,7 +100,7 @@ func (q *sequencer) acceptsLocked(l *leadership) error {
 	return q.mu.closed
 }
 
-// lead makes l the leadership whose writes are ordered, nil for none, and returns what the one before had queued.
+// lead makes l the leadership whose writes are accepted, or none if l is nil. It returns the items that the previous leadership had queued.
 func (q *sequencer) lead(l *leadership) (queued []*item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -107,7 +108,7 @@ func (q *sequencer) lead(l *leadership) (queued []*item) {
 	return queued
 }
 
-// follow adds what another leader has ordered, so that the state is ready when this member is elected. Errors: Corrupt.
+// follow applies items that another leader has ordered, so that the sequencer's state is ready when this member is elected. Errors: Corrupt.
 func (q *sequencer) follow(term uint64, items []*item) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -140,7 +141,7 @@ func (q *sequencer) readKeysLocked(it *item) {
 	}
 }
 
-// giveUpRetries completes the tickets of retries whose first write is not durable.
+// giveUpRetries fails, with cause, the tickets of producer retries whose original write is not durable yet.
 func (q *sequencer) giveUpRetries(cause error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

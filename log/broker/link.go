@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
+// Backups and new members of a cluster need a consistent copy of a running log. Link provides one: it waits for a checkpoint, and hard-links
+// that checkpoint's files into another directory before the flusher can change them.
+
 // waiter waits for a checkpoint that is cut after it asked.
 type waiter struct {
 	// saved runs in the flusher once the checkpoint is durable, before any file changes again.
@@ -70,9 +73,9 @@ type Linked struct {
 	At log.Position
 	// Term and Index are the place of the last journal entry that the files contain.
 	Term, Index uint64
-	// Member is Raft's state at that entry, of a cluster's member only. The files lack it: see Enlist.
+	// Member is Raft's state at that entry, and is set only in a cluster. The files lack it: see Enlist.
 	Member Clone
-	// Files count up to their Size: the last ones of each partition and of the commit index keep growing.
+	// Files are valid only up to their Size, because the last files of each partition and of the commit index keep growing.
 	Files []vfs.Extent
 
 	opts     Options
@@ -99,7 +102,8 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 		return l, err
 	}
 	s := decodeState(newDecoder(state), snapshotVersion)
-	// The checkpoint may have given up segments below a start that moved after its cut. Only the journal has that move.
+	// The checkpoint may have removed segments below a start offset that moved after its cut. Only the journal records that move, and the
+	// copy has no journal, so the move is repeated here.
 	for p, files := range saved.segments {
 		first := files.End
 		if len(files.Segments) > 0 {

@@ -9,11 +9,11 @@ import (
 type localWriter struct {
 	broker *Broker
 	buffer []byte
-	// unmarked is set while nothing in the journal says that its last entry was synced.
+	// unmarked is set while no later entry shows that the journal's last entry was synced: see idle.
 	unmarked bool
 }
 
-// commit is the part of write that concerns the journal.
+// commit writes the first n items to the journal, syncs it and publishes them. The method write (once.go) calls it.
 func (w *localWriter) commit(items []*item) (n int, err error) {
 	b, term := w.broker, uint64(w.broker.LeaderEpoch())
 	w.unmarked = true
@@ -25,7 +25,7 @@ func (w *localWriter) commit(items []*item) (n int, err error) {
 		b.revert(items, roomError(b.opts.Dir, "nothing was written: %w", err))
 		return len(items), nil
 	case err != nil:
-		// The sync may have done its work: nobody knows (08007).
+		// The entry may have reached the disk despite the error, so the outcome is unknown (SQLSTATE 08007).
 		unknown := errs.New(errs.Unknown, "the outcome of the write is not known: %w", err)
 		for _, it := range items[:n] {
 			it.complete(unknown)
@@ -78,7 +78,7 @@ func (w *localWriter) writeGroup(term uint64, items []*item) (n int, err error) 
 	})
 }
 
-// begin begins a payload in the buffer, behind the room for the entry's header.
+// begin starts a payload in the buffer, after room for the entry's header.
 func (w *localWriter) begin() []byte {
 	if cap(w.buffer) < journal.EntryHeaderSize {
 		w.buffer = make([]byte, journal.EntryHeaderSize, 64<<10)
@@ -86,7 +86,8 @@ func (w *localWriter) begin() []byte {
 	return append(w.buffer[:journal.EntryHeaderSize], bodyVersion)
 }
 
-// idle writes a mark. That is not synced: it only helps to tell damage from a torn tail.
+// idle writes a mark: an empty entry which shows recovery that the entry before it was synced, so that damage there is not taken for a torn
+// write. The mark itself needs no sync.
 func (w *localWriter) idle() error {
 	if !w.unmarked {
 		return nil

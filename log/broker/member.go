@@ -18,13 +18,15 @@ import (
 const (
 	// undecidedAfter is how long the writes of a deposed leader wait for their outcome.
 	undecidedAfter = 5 * time.Second
-	// tolerableLag is how far the best follower's tables may be behind before writers are slowed: it would take as long to take over.
+	// tolerableLag is how far the best follower's tables may lag before writers are slowed down. A failover would take that long.
 	tolerableLag = 5 * time.Second
-	// longestPause bounds what one append waits for that, so a follower that is stuck cannot stop the cluster.
+	// longestPause bounds that delay for each append, so that a stuck follower cannot stop the cluster.
 	longestPause = 500 * time.Millisecond
 )
 
-// member is the log as Raft's state machine.
+// member connects the log to Raft. It is Raft's state machine (raft.Machine), and also the committer's writer (proposals.go). When this node
+// becomes the leader, Changed creates a leadership and the handle through which it writes. Apply publishes committed entries to readers. A
+// follower applies them to the sequencer too, so that it can lead as soon as it is elected.
 type member struct {
 	broker *Broker // the log itself, not a handle
 	node   *raft.Node
@@ -32,14 +34,15 @@ type member struct {
 	live bool
 	// stopping ends when the committer must not wait for Raft any more.
 	stopping context.Context
-	applied  atomic.Uint64 // index
+	applied  atomic.Uint64 // the Raft index of the last applied entry
 	pause    atomic.Int64  // nanoseconds that each append waits
-	// settled has capacity 1: a proposal was applied or refused.
+	// settled has capacity 1, and wakes awaitRounds when a proposal has been applied.
 	settled chan struct{}
 
 	// last is this node's newest leadership, until it is superseded.
 	last atomic.Pointer[leadership]
-	// whole is the index of the last applied entry that leaves no append unfinished. Broker.publishing guards it.
+	// whole is the index of the last applied entry that is not in the middle of a large append. Checkpoints are cut there. Broker.publishing
+	// guards it.
 	whole uint64
 
 	mu struct {
@@ -47,7 +50,7 @@ type member struct {
 		role    log.Role
 		members []log.Member
 		changed chan struct{}
-		// current is the leadership under way, and patience the timer of the one before.
+		// current is the leadership under way, or nil. patience is the timer that fails the undecided writes of the previous leadership.
 		current  *leadership
 		patience *time.Timer
 	}
@@ -91,7 +94,8 @@ func (m *member) run(ctx context.Context, flusherFailed <-chan struct{}) error {
 	return cmp.Or(err, nodeErr)
 }
 
-// watch keeps the pause of writers current. It returns when Raft is to stop: at the latest, stopPatience after ctx has ended.
+// watch periodically updates the delay of writers and the clock's confirmation. It returns when Raft must stop, which is at most stopPatience
+// after ctx has ended.
 func (m *member) watch(ctx, running context.Context, flusherFailed <-chan struct{}) {
 	ticker := time.NewTicker(lullPeriod)
 	defer ticker.Stop()
@@ -191,7 +195,7 @@ func (m *member) advance(e *raft.Entry, whole bool) {
 	}
 }
 
-// apply applies an entry: this node's own from its items, another leader's from its bytes.
+// apply applies a committed entry. It takes this node's own entries from the items in memory, and decodes those of another leader.
 func (m *member) apply(e *raft.Entry) error {
 	if own, err := m.applyOwn(e); own {
 		return err

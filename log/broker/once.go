@@ -14,14 +14,16 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// A single node writes the large batches of a group once: it syncs them in their segments, and the journal's entry refers to them. Meanwhile
-// the committer takes the flusher's place. It does so only while no checkpoint is pending, so every checkpoint that could remove such a
-// segment also ends the need for the entry. A member of a cluster keeps all bytes in its journal, from which Raft sends them.
+// Normally a batch is written twice: to the journal, and later to its segment. A single node writes large batches only once. It syncs them in
+// their segments first, and the journal entry then holds references instead of their bytes. The committer does the flusher's work meanwhile,
+// under flusher.working. It does so only while no checkpoint is pending, so any checkpoint that could remove such a segment also makes the
+// entry unnecessary. A member of a cluster keeps all bytes in its journal, from which Raft sends them.
 
 const (
 	// referringVersion begins a payload with references. docs/internals/format/journal.md draws it.
 	referringVersion = 2
-	// A partition's batches in a group are worth a sync of their own from 1/onceShare of a journal file: 512 KiB by default.
+	// A partition's batches in a group are written once if they fill 1/onceShare of a journal file (512 KiB by default). Less is not worth
+	// the segment's own sync.
 	onceShare = 128
 	// onceSyncs is how many segments are synced at a time.
 	onceSyncs = 8
@@ -80,7 +82,7 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 		w.broker.requestCheckpoint()
 		return w.commit(items)
 	}
-	if err := f.writeAhead(large); err != nil && !noRoom(err) { // the journal's recycled files may still have room
+	if err := f.writeAhead(large); err != nil && !noRoom(err) { // without room, the journal's recycled files may still take the batches
 		w.broker.refuse(items, errs.New(errs.Unavailable, "the log has stopped: %w", err))
 		return 0, err
 	}
@@ -133,13 +135,13 @@ func (f *flusher) writeAhead(large map[log.Partition][]batchOf) error {
 			own[i].parts[own[i].index].written = &places[i]
 		}
 		if noRoom(err) {
-			return nil // it must not hide the failed sync of another partition
+			return nil // this error must not hide the failed sync of another partition
 		}
 		return err
 	})
 }
 
-// countWritten returns the number of batches that their segments have.
+// countWritten returns how many batches of items are already durable in their segments.
 func countWritten(items []*item) (n int) {
 	for _, it := range items {
 		for i := range it.parts {
@@ -176,7 +178,7 @@ func encodeReferring(p []byte, items []*item, written int) ([]byte, error) {
 	return p, err
 }
 
-// resolving returns a visitor of a single node's journal that passes on each entry with the bytes that it refers to.
+// resolving wraps a visitor of a single node's journal, so that it sees each entry with the referenced bytes read back from the segments.
 func (o Options) resolving(visit func(journal.Entry) error) func(journal.Entry) error {
 	var whole []byte
 	return func(e journal.Entry) (err error) {

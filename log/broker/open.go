@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
+// Recovery loads the newest snapshot (snapshot.go), opens the segments and the commit index at the sizes that it names, and replays the
+// journal from the place that it names. The replay overwrites whatever the files held beyond those sizes.
+
 // Open recovers the log in opts.Dir, or makes a new one. Errors: Invalid (options), Unavailable (another process has
 // it), Corrupt (damage, with file and range: nothing was changed), Unsupported (a newer format).
 func Open(opts Options) (*Broker, error) {
@@ -40,7 +43,7 @@ func Open(opts Options) (*Broker, error) {
 	}
 	b, err := recoverLog(opts, dirs)
 	if err == nil && opts.Cluster != nil && b.member == nil {
-		if err = b.found(); err == nil {
+		if err = b.foundCluster(); err == nil {
 			b, err = recoverLog(opts, dirs)
 		}
 	}
@@ -70,11 +73,11 @@ func prepare(fs vfs.FS, dirs directories) (io.Closer, error) {
 	return takeLock(fs, dirs)
 }
 
-// takeLock keeps others out. Errors: Unavailable.
+// takeLock locks the log's directory against other processes. Errors: Unavailable.
 func takeLock(fs vfs.FS, dirs directories) (io.Closer, error) {
 	lock, err := fs.Lock(fs.PathJoin(dirs.root, "LOCK"))
 	var file *iofs.PathError
-	if vfs.Scarce(err) || errors.As(err, &file) { // it could not be opened: nobody has it for all we know
+	if vfs.Scarce(err) || errors.As(err, &file) { // the file could not be opened, which does not mean that another process holds it
 		return nil, errs.New(errs.Unavailable, "log: the lock of %s: %w", dirs.root, err)
 	}
 	if err != nil {
@@ -84,7 +87,7 @@ func takeLock(fs vfs.FS, dirs directories) (io.Closer, error) {
 	return lock, nil
 }
 
-// Exists checks that there is a log in opts.Dir, whole or in parts. Errors: NotFound.
+// Exists checks that opts.Dir has a log, or at least a part of one. Errors: NotFound.
 func Exists(opts Options) error {
 	opts = opts.withDefaults()
 	dirs := opts.directories()
@@ -104,7 +107,7 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 		return nil, err
 	}
 	if snap == nil {
-		if err := checkUnbegun(opts, dirs); err != nil {
+		if err := checkNewLog(opts, dirs); err != nil {
 			return nil, err
 		}
 		snap = &snapshot{state: newState(), pins: map[string]log.Position{}}
@@ -116,7 +119,7 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 	b := assemble(opts, dirs, snap.state, snap.pins)
 	defer func() {
 		if err != nil {
-			_ = b.closeFiles() // the first error says more
+			_ = b.closeFiles() // the first error is the one to report
 		}
 	}()
 	b.flusher.number = snap.number
@@ -144,7 +147,7 @@ func (b *Broker) endReplay() error {
 		if err != nil {
 			return err
 		}
-		b.flusher.given = append(b.flusher.given, each(gone)...)
+		b.flusher.obsolete = append(b.flusher.obsolete, removeFuncs(gone)...)
 	}
 	b.durable.mu.flushed = b.durable.mu.state.sequence
 	b.sequence = newSequencer(b.durable.mu.state.clone(), b.opts.Clock, b.keys, b.durable.flushedTo)
@@ -155,10 +158,10 @@ func (b *Broker) endReplay() error {
 	return nil
 }
 
-// checkUnbegun tells a log that has made no checkpoint yet from one that has lost its state, and from a restore that was
-// cut short: those have partitions and no journal from its first entry on (journal.Open finds the other half). A new one must
-// have room.
-func checkUnbegun(opts Options, dirs directories) error {
+// checkNewLog is called when there is no snapshot. That is normal before the first checkpoint, but not for a log that has lost its snapshot
+// or whose restore was interrupted. Such a log has partitions without a journal, which is checked here, or a journal that lacks its first
+// entry, which journal.Open reports. A new log must also have enough free space.
+func checkNewLog(opts Options, dirs directories) error {
 	journals, err := opts.FS.List(dirs.journal)
 	if err != nil {
 		return fmt.Errorf("log: %w", err)
@@ -172,7 +175,7 @@ func checkUnbegun(opts Options, dirs directories) error {
 	return (&space{opts: &opts}).forNew()
 }
 
-// checkNoPartitions refuses partitions where there is neither state nor journal.
+// checkNoPartitions returns Corrupt if there are partitions. Its callers have found neither a snapshot nor a journal.
 func checkNoPartitions(fs vfs.FS, dirs directories) error {
 	partitions, err := fs.List(dirs.partitions)
 	if err != nil {
@@ -199,7 +202,7 @@ func assemble(opts Options, dirs directories, s *state, held map[string]log.Posi
 		release: func(c *checkpoint) []func() error { return b.journal.Release(c.place) },
 	}
 	b.cleaner = &cleaner{broker: b, every: opts.CleanInterval, clock: opts.Clock, damaged: map[log.Partition]bool{},
-		told: map[log.Partition]string{}, fences: map[log.Partition]map[int64]lastWrite{}}
+		reported: map[log.Partition]string{}, fences: map[log.Partition]map[int64]lastWrite{}}
 	return b
 }
 
@@ -267,7 +270,7 @@ func (b *Broker) replay(term, index uint64, payload []byte) error {
 		return b.replayAppend(it)
 	})
 	if err == nil && b.replayed > flushBytes {
-		// The payload is gone after this call, and buffers hold copies; flush bounds them.
+		// The stores' buffers hold copies of the replayed batches, and the flush bounds their memory.
 		b.replayed = 0
 		err = b.flusher.flush()
 	}

@@ -25,12 +25,12 @@ type Options struct {
 	Clock clock.Clock
 	// WatchClock keeps a jump of the system's clock from expiring data: see Broker.ClockJump. It has no effect with another Clock.
 	WatchClock bool
-	// AfterPause returns a batch for partition 0 of a topic, or nil. That batch is the first append after the process has stood still, as in a
+	// AfterPause returns a batch for partition 0 of a topic, or nil. That batch is the first append after the process was paused, as in a
 	// suspended machine. It needs WatchClock, and must not call the log.
 	AfterPause func(now time.Time) (topic string, batch []byte) `json:"-"`
 	// SystemTime replaces time.Now as the clock that is watched, and that members compare. Tests make it jump.
 	SystemTime func() time.Time `json:"-"`
-	// Uptime names the machine's last start, and returns the time since then. Default: the kernel's.
+	// Uptime returns an id of the machine's last boot, and the time since then. Default: the kernel's.
 	Uptime func() (boot string, uptime time.Duration) `json:"-"`
 	// JournalFileSize is the size of a journal file, and so about how much is replayed after a crash. Default 64 MiB.
 	JournalFileSize limit.Bytes
@@ -38,13 +38,13 @@ type Options struct {
 	onceFrom limit.Bytes
 	// SegmentSize is the size at which a partition begins a new segment. Default 256 MiB.
 	SegmentSize limit.Bytes
-	// TailBytes bounds the entries in memory that are not yet in segments; of those that are, the newest quarter of it is
-	// kept for readers at the end. Default 128 MiB.
+	// TailBytes bounds the entries in memory that are not yet in segments. Flushed entries stay in memory for readers at the end of the log,
+	// up to a quarter of TailBytes. Default 128 MiB.
 	TailBytes limit.Bytes
 	// CleanInterval is how often partitions are looked at for records that they no longer keep. Default 15 s.
 	CleanInterval time.Duration
-	// Reserve is the free space of the disk below which appends are refused. Default a fiftieth of the disk, 64 MiB to
-	// 1 GiB; negative: none.
+	// Reserve is the free space of the disk below which appends are refused. A negative value reserves nothing. Default a fiftieth of the
+	// disk, 64 MiB to 1 GiB.
 	Reserve limit.Bytes
 
 	// Rows returns how the records of a compacted topic are identified: nil means by their keys, and false postpones compaction. Any goroutine may
@@ -58,10 +58,11 @@ type Options struct {
 	// prevents the removal. Any goroutine may call it. It may be nil.
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
 
-	// Cut returns the Position up to which a topic without compaction removes its segments, whatever its retention; zero: none. Any goroutine may
-	// call it. CutRoll bounds the age of the segments of topics without a cleanup policy and of log.TimeTopic, so that a cut finds whole ones.
-	// The catalog loses no segments. It is compacted up to its Position instead, as Rows says.
-	Cut     func(log.TopicID) log.Position
+	// Cut returns the Position up to which an uncompacted topic loses its segments regardless of its retention, or zero for none. The catalog
+	// topic loses no segments, and is instead compacted up to its Position, as Rows says. Any goroutine may call Cut.
+	Cut func(log.TopicID) log.Position
+	// CutRoll bounds the age of the segments of the catalog, of log.TimeTopic and of topics without a cleanup policy, so that Cut finds
+	// closed segments.
 	CutRoll time.Duration
 
 	// HistoryStart returns the moment from which on PositionAt must be exact, so that appends keep their times after their records have
@@ -86,11 +87,11 @@ type Options struct {
 
 	slotsPerFile int // of the commit index and of aborted transactions, for tests
 	roundKeys    int // of one round of compaction; default compactKeys
-	txnIDs       int // from which on idle transactional ids are evicted; default maxTxns
+	txnIDs       int // the count at which idle transactional ids are evicted; default maxTxns
 	openFiles    int // of segments, after which a checkpoint closes them; default a fifth of the process's descriptors
 }
 
-// ByKey are Options.Rows where no topic is a table's.
+// ByKey is the Options.Rows of a log without tables: every topic is compacted by its keys.
 func ByKey(context.Context, log.Topic) (log.Rows, bool) { return nil, true }
 
 // journal returns the options of the journal.
@@ -118,14 +119,14 @@ const (
 	defaultJournalFileSize = 64 * limit.MiB
 	defaultSegmentSize     = 256 * limit.MiB
 	defaultTailBytes       = 128 * limit.MiB
-	// keptShare of TailBytes is kept for readers once it is in segments: who is further behind reads from the page cache.
+	// The tail keeps 1/keptShare of TailBytes for readers after it is flushed. Readers that are further behind read from the page cache.
 	keptShare            = 4
 	defaultCleanInterval = 15 * time.Second
 	// minJournalFileSize leaves room for an entry of half a file.
 	minJournalFileSize = 32 * limit.KiB
 )
 
-// Validate gives every fault of the options at once.
+// Validate returns every fault of the options at once.
 func (o Options) Validate() error {
 	var faults []error
 	if o.Dir == "" {

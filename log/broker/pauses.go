@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// All writers wake at once after a pause of the process, so only the sequencer can put Options.AfterPause before their appends.
+// This file detects that the process was paused, as in a suspended machine, and then appends the batch of Options.AfterPause. All writers
+// wake at once after a pause, so only the sequencer can put that batch before their appends.
 const (
 	// pulseEvery is how often an idle log reads its clock, and shortestPause is the time between two readings that counts as a pause.
 	pulseEvery    = 250 * time.Millisecond

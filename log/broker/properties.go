@@ -11,7 +11,7 @@ import (
 // propertiesChanged sets and removes properties.
 type propertiesChanged []property
 
-// property is a name with its value, nil: there is none.
+// property is the new value of one property. A nil value removes it.
 type property struct {
 	name  string
 	value []byte
@@ -19,7 +19,7 @@ type property struct {
 
 func (c propertiesChanged) kind() eventKind { return eventProperties }
 
-// apply is reached only by the journal of a release that kept no history: see dated.
+// apply is called only for journal entries of a release that kept no history. Newer releases wrap the event in dated.
 func (c propertiesChanged) apply(s *state) {
 	s.history.Unrecorded = s.stamp(s.time)
 	s.setProperties(s.properties.With(c.values()))
@@ -95,7 +95,7 @@ func (b *Broker) ChangeProperties(ctx context.Context, decide func(*log.Properti
 		if err := s.properties.Check(set); err != nil {
 			return nil, err
 		}
-		// Without anything to set there is still something to wait for: what decide has seen may not be durable.
+		// An empty change is still written and waited for, because the properties that decide has seen may not be durable yet.
 		var change propertiesChanged
 		for _, name := range slices.Sorted(maps.Keys(set)) {
 			change = append(change, property{name, slices.Clone(set[name])})

@@ -9,6 +9,11 @@ import (
 	"github.com/miracledb/miracledb/log/raft"
 )
 
+// On the leader of a cluster, the committer proposes each group of items to Raft, as one or more entries. The items wait in
+// leadership.proposed until Raft applies their entry (applyOwn), which publishes them. When the leadership ends first, a waiting item has one
+// of three outcomes: it is still applied, an entry of a later term proves that it never will be (supersede), or its writer is told after
+// undecidedAfter that the outcome is unknown (giveUp).
+
 const (
 	// proposalSize is the size up to which items share an entry. Members write one entry while they receive the next.
 	proposalSize = 2 << 20
@@ -18,12 +23,12 @@ const (
 	stopPatience = 2 * time.Second
 )
 
-// proposal is one entry that Raft was given.
+// proposal is one entry that was proposed to Raft.
 type proposal struct {
-	// items take effect with it. The pieces of a large append before its last have none.
+	// items take effect when the entry is applied. Of the entries of a large append, only the last has an item.
 	items []*item
 	size  int  // of the payload
-	last  bool // of its group
+	last  bool // the entry is the last of its group
 }
 
 // write implements writer: it proposes all the items, and returns when another group may follow.
@@ -34,7 +39,7 @@ func (m *member) write(items []*item, l *leadership) (int, error) {
 		b.refuse(items, err)
 		return 0, err
 	}
-	// They are noted first: Raft may apply them before Propose returns.
+	// The proposals are recorded first, because Raft may apply them before Propose returns.
 	b.publishing.Lock()
 	superseded := l.superseded
 	if !superseded {
@@ -45,10 +50,10 @@ func (m *member) write(items []*item, l *leadership) (int, error) {
 		b.refuse(items, log.ErrNotLeader)
 		return len(items), nil
 	}
-	if err := m.node.Propose(m.stopping, l.term, payloads); err != nil { // none was taken
+	if err := m.node.Propose(m.stopping, l.term, payloads); err != nil { // Raft has accepted none of the payloads
 		b.publishing.Lock()
 		defer b.publishing.Unlock()
-		if !l.superseded { // which has refused them
+		if !l.superseded { // otherwise supersede has refused them already
 			l.proposed = l.proposed[:len(l.proposed)-len(proposals)]
 			b.refuse(items, log.ErrNotLeader)
 		}
@@ -89,7 +94,7 @@ func encodeProposals(items []*item, most int) (proposals []proposal, payloads []
 	return proposals, payloads, nil
 }
 
-// awaitRounds waits until no more than so many groups of a leadership are undecided, or it has ended.
+// awaitRounds waits until at most most groups of a leadership are undecided, or the leadership has ended.
 func (m *member) awaitRounds(l *leadership, most int) {
 	for {
 		rounds := 0
@@ -158,7 +163,7 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 	return true, nil
 }
 
-// supersede refuses what is left of a leadership, and puts the sequencer back to the durable state. The caller holds publishing.
+// supersede refuses the remaining writes of a leadership, and resets the sequencer to the durable state. The caller holds publishing.
 func (m *member) supersede(l *leadership) {
 	lost := m.broker.sequence.lead(nil)
 	for _, p := range l.proposed {
@@ -169,7 +174,8 @@ func (m *member) supersede(l *leadership) {
 	m.broker.revert(lost, errs.New(errs.Unavailable, "a new leader has discarded the write: %w", log.ErrNotLeader))
 }
 
-// giveUp tells the writers of a leadership that has ended that their outcome is unknown; nil is the last one. Their entries may still be applied.
+// giveUp tells the writers of a leadership that has ended that their outcome is unknown. A nil l means the last leadership. Their entries may
+// still be applied.
 func (m *member) giveUp(l *leadership) {
 	b := m.broker
 	b.publishing.Lock()

@@ -15,7 +15,10 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// purgePause lies between two checkpoints of PurgeJournal.
+// An erasure must remove a key's bytes from the disk, without waiting for retention. This file has the log's part of that: PurgeRecords
+// rewrites segments without the erased records, PurgeJournal retires the journal files that have them, and Sweep waits for the removals.
+
+// purgePause is the pause before each checkpoint of PurgeJournal.
 const purgePause = 500 * time.Millisecond
 
 // PurgeJournal removes the journal's files with everything that was written before the call. It needs a later append.
@@ -61,7 +64,7 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 		return err
 	}
 	last := infos[len(infos)-1]
-	if last.Last > b.pins.kept() { // unlike compaction it need not wait for transactions that were open at the pin: they lose no record
+	if last.Last > b.pins.kept() { // unlike compaction, this ignores transactions that were open at the pin: they lose no record
 		return errs.New(errs.Conflict, "%s has yet to read the records", b.pins.lowestHolder())
 	}
 	if err := b.beforeRemoval(ctx, p, last.Next); err != nil {
@@ -87,7 +90,7 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 	return nil
 }
 
-// errErased ends the search of a segment.
+// errErased stops the scan of a segment at the first batch that must be rewritten.
 var errErased = errors.New("the segment has an erased record")
 
 func (b *Broker) purgeSegment(ctx context.Context, store *segment.Store, base int64, edit func(record.Batch) ([]byte, error)) error {
@@ -112,14 +115,14 @@ func (b *Broker) purgeSegment(ctx context.Context, store *segment.Store, base in
 	return err
 }
 
-// Sweep waits until the segments have everything that is durable, and the files that the log has given up are removed. Errors: Conflict while
-// a pin keeps one of the topics although it was dropped.
+// Sweep waits until the segments have everything that is durable, and all obsolete files are removed. Errors: Conflict while a pin keeps one
+// of the topics although it was dropped.
 func (b *Broker) Sweep(ctx context.Context, topics ...log.TopicID) error {
 	if err := b.Checkpoint(ctx); err != nil {
 		return err
 	}
 	removed := make(chan struct{})
-	b.flusher.later(func() error { close(removed); return nil })
+	b.flusher.removeLater(func() error { close(removed); return nil })
 	select {
 	case <-removed:
 	case <-ctx.Done():

@@ -16,6 +16,10 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
+// The log is read in two ways: by partition and offset, as Kafka's Fetch does (Read), or by Position in the order of appends (ReadFrom). Both
+// use the tail, which is the newest entries in memory (see durable), and fall back to the segments. To read old appends in order, the commit
+// index (log/commits) says where their batches are. The rest of the file translates between offsets, times and Positions.
+
 const (
 	defaultReadBytes = int(limit.MiB)
 	// maxReadBytes bounds what one Read takes memory for, whatever a client asks.
@@ -46,7 +50,7 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 		return nil, nil
 	}
 	if i := v.find(offset); i >= 0 {
-		batches := slices.Clone(v.tail[i:reach(v.tail, i, maxBytes)]) // what leaves the tail is cleared there
+		batches := slices.Clone(v.tail[i:reach(v.tail, i, maxBytes)]) // a copy, because eviction clears the tail in place
 		d.mu.RUnlock()
 		return readTail(batches, offset, maxBytes, lim.Memory), nil
 	}
@@ -87,7 +91,7 @@ func readTail(batches []tailBatch, offset int64, maxBytes int, memory func(n int
 		for rest := batches[i].bytes; len(rest) > 0; {
 			h, err := record.ParseHeader(rest)
 			if err != nil {
-				return out // cannot be: checked at Submit
+				return out // unreachable: Submit has parsed the batch
 			}
 			n := len(h.Bytes)
 			if h.LastOffset() < offset {
@@ -120,7 +124,7 @@ func tailSize(batches []tailBatch) (size int) {
 	return size
 }
 
-// reach is the end of the batches from i on that fill maxBytes: at least one, and one more than fits.
+// reach returns the end index of the batches from i on that fill maxBytes. It includes the first batch that exceeds the limit.
 func reach(batches []tailBatch, i, maxBytes int) int {
 	for size := 0; i < len(batches) && size <= maxBytes; i++ {
 		size += len(batches[i].bytes)
@@ -128,9 +132,8 @@ func reach(batches []tailBatch, i, maxBytes int) int {
 	return i
 }
 
-// ReadFrom: see log.Log. Near the end it gives what is in memory, with attachments; older entries come from the
-// segments, where an append over the journal's entry size shows as the pieces it was written in, and batches of topics
-// that are gone are left out.
+// ReadFrom: see log.Log. Recent entries come from memory, with their attachments. Older entries come from the segments, without the batches
+// of topics whose files are gone. An append that was larger than a journal entry has its batches cut into the pieces that were written.
 func (b *Broker) ReadFrom(ctx context.Context, after log.Position, maxBytes int) ([]log.Entry, error) {
 	if maxBytes <= 0 {
 		maxBytes = defaultReadBytes
@@ -188,7 +191,7 @@ func commitsOf(e *log.Entry) (out []log.TxnRange) {
 	for i := range e.Batches {
 		for b, err := range record.Batches(e.Batches[i].Batch) {
 			if err != nil {
-				return out // cannot be: checked before
+				return out // unreachable: the batch was parsed when it was appended
 			}
 			if r, commit, ok := record.Marker(b, e.Batches[i].Partition); ok && commit {
 				out = append(out, r)
@@ -248,7 +251,7 @@ func (b *Broker) readHistory(sequence uint64, maxBytes int) ([]log.Entry, error)
 	return out, nil
 }
 
-// run is a stretch of one segment file that several appends wrote behind each other: read at once.
+// run is a contiguous range of one segment file that several appends wrote. It is fetched with a single read.
 type run struct {
 	base     int64
 	position uint32
@@ -257,7 +260,7 @@ type run struct {
 	used     int64
 }
 
-// runs gathers the batches of many appends into few reads: the stretches of each partition in order.
+// runs merges the batches of many appends into few reads. It has the runs of each partition in order.
 type runs map[log.Partition][]*run
 
 func (rs runs) add(r commits.Ref) {
@@ -288,8 +291,8 @@ func (rs runs) read(d *durable) error {
 	return nil
 }
 
-// next returns the bytes of r, which must be asked for in the order of add: what is left of them when records were given up
-// or cleaned away (thinned), nothing when the topic is gone.
+// next returns the bytes of r. The refs must be requested in the order in which they were added. If retention or compaction has removed
+// records of r, next returns the remaining ones and sets thinned. If the topic is gone, it returns nothing.
 func (rs runs) next(d *durable, r commits.Ref) (p []byte, thinned bool, err error) {
 	of := rs[r.Partition]
 	if of[0].used == of[0].length {
@@ -360,9 +363,9 @@ func (b *Broker) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int
 	}
 }
 
-// PositionOf: see log.Log. A partition without records at or below offset gives the zero Position. When the append that
-// wrote offset has left the commit index, with all that it wrote, it gives one before it and after the last of the
-// partition that is there.
+// PositionOf: see log.Log. It returns the zero Position for a partition without records at or below offset. The append that wrote offset may
+// have left the commit index, because all its records are gone. The result is then an earlier Position, but none before the partition's
+// previous append that is still in the index.
 func (b *Broker) PositionOf(p log.Partition, offset int64) (log.Position, error) {
 	return b.positionOfOffset(p, offset, false)
 }
@@ -405,7 +408,8 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, givenUp bool) (
 		return log.Position{}, errs.New(errs.Internal, "offset %d of %s partition %d is in no segment", offset, p.Topic, p.Index)
 	}
 	_, end := b.commits.Bounds()
-	// The index promises the append within SequenceStride; one that was made again after its file was lost does not.
+	// A segment's index names a sequence within SequenceStride of the append. An index that was rebuilt after its file was lost may name an
+	// earlier one, so the search widens.
 	for count := segment.SequenceStride; ; count *= 16 {
 		c, ok, passed, err := b.commits.LastFor(p, offset, sequence, count)
 		if err != nil {
@@ -448,7 +452,7 @@ func (b *Broker) EndAt(p log.Partition, at log.Position) (int64, error) {
 		}
 		var of log.Position
 		if of, err = b.PositionOf(p, bounds.Start+int64(i)); errors.Is(err, log.ErrOffsetOutOfRange) {
-			err = nil // given up meanwhile: it is older than what is left
+			err = nil // the record was removed meanwhile, so it is older than all that remain
 		}
 		return at.Less(of)
 	})

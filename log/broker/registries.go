@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// pins hold history for whoever must still see it.
+// pins has the Position of each holder of a pin (log.Log.Pin). The log keeps every append after the lowest one.
 type pins struct {
 	mu struct {
 		sync.Mutex
@@ -41,7 +41,7 @@ func (p *pins) all() map[string]log.Position {
 	return maps.Clone(p.mu.byHolder)
 }
 
-// lasting are the pins that a restart keeps.
+// lasting returns the pins that survive a restart.
 func (p *pins) lasting() map[string]log.Position {
 	all := p.all()
 	maps.DeleteFunc(all, func(holder string, _ log.Position) bool { return strings.HasPrefix(holder, log.TransientPrefix) })
@@ -75,8 +75,7 @@ type producerIDs struct {
 	}
 }
 
-// NextProducerID returns an id for an idempotent producer that was never given before and never will be. It is durable:
-// a restart does not give it again.
+// NextProducerID returns a new id for an idempotent producer. No id is returned twice, even across restarts.
 func (b *Broker) NextProducerID(ctx context.Context) (int64, error) {
 	if err := b.sequence.accepts(b.leadership); err != nil {
 		return 0, err

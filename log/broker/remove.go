@@ -10,8 +10,12 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// retire gives up the segments below the starts of their partitions that nobody who holds a pin has to see. Replay moves
-// the starts again when the process ends before the snapshot.
+// A file may be deleted only after a durable snapshot no longer names it, because recovery opens every file that the snapshot names. At each
+// checkpoint the flusher therefore first takes segments and dropped topics out of its state (retire, purgeable), then saves the snapshot, and
+// then queues the deletions (removeLater). A separate goroutine performs them (remove).
+
+// retire takes out of their stores the segments that are below their partition's start offset and that no pin keeps. If the process ends
+// before the snapshot, replay moves the start offsets again.
 func (f *flusher) retire() (gone segment.Retired) {
 	starts, kept := f.removable(), f.kept()
 	for p, start := range starts {
@@ -25,7 +29,7 @@ func (f *flusher) retire() (gone segment.Retired) {
 	return gone
 }
 
-// purgeable are the dropped topics that nobody who holds a pin still has to see.
+// purgeable returns the dropped topics that no pin keeps.
 func (f *flusher) purgeable(c *checkpoint) map[log.TopicID]bool {
 	gone := map[log.TopicID]bool{}
 	lowest, pinned := f.pins.lowest()
@@ -37,16 +41,16 @@ func (f *flusher) purgeable(c *checkpoint) map[log.TopicID]bool {
 	return gone
 }
 
-// each deletes segments one at a time.
-func each(files segment.Retired) (remove []func() error) {
+// removeFuncs returns one function for each file, which deletes it.
+func removeFuncs(files segment.Retired) (remove []func() error) {
 	for i := range files {
 		remove = append(remove, files[i:i+1].Remove)
 	}
 	return remove
 }
 
-// later has files deleted that no snapshot names any more.
-func (f *flusher) later(remove ...func() error) {
+// removeLater queues the deletion of files that no snapshot names any more.
+func (f *flusher) removeLater(remove ...func() error) {
 	f.mu.Lock()
 	f.mu.toRemove = append(f.mu.toRemove, remove...)
 	f.mu.Unlock()
@@ -56,8 +60,8 @@ func (f *flusher) later(remove ...func() error) {
 	}
 }
 
-// remove deletes them one after the other: a terabyte takes minutes, in which nothing would be flushed. What fails is tried again with the
-// next ones, what is left when ctx ends goes at the next start.
+// remove runs the queued deletions in order until ctx ends. It has its own goroutine, because deleting a terabyte takes minutes, in which the
+// flusher could not flush. A failed deletion is retried with the next ones. Files that remain are deleted at the next start.
 func (f *flusher) remove(ctx context.Context) {
 	for {
 		select {
@@ -100,7 +104,7 @@ func (f *flusher) removeTopic(id log.TopicID) error {
 	return nil
 }
 
-// purge gives up the files of topics that the saved snapshot no longer names. The state forgets the topics once they have gone.
+// purge queues the deletion of the dropped topics that the saved snapshot no longer names. The state forgets them once their files are gone.
 func (f *flusher) purge(gone map[log.TopicID]bool) error {
 	if len(gone) == 0 {
 		return nil
@@ -121,8 +125,8 @@ func (f *flusher) purge(gone map[log.TopicID]bool) error {
 		delete(f.stores, p)
 	}
 	f.removals.Add(1)
-	f.later(each(files)...)
-	f.later(func() error {
+	f.removeLater(removeFuncs(files)...)
+	f.removeLater(func() error {
 		for id := range gone {
 			if err := f.removeTopic(id); err != nil {
 				return err
@@ -134,7 +138,7 @@ func (f *flusher) purge(gone map[log.TopicID]bool) error {
 	return nil
 }
 
-// forgetTopics lets dropped topics go that have no files any more.
+// forgetTopics removes dropped topics from the state, once they have no files.
 func (d *durable) forgetTopics(gone map[log.TopicID]bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

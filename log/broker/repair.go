@@ -9,8 +9,10 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// abortedIn lists aborted transactions as durable's abortedIn does. Their index is derived from the records, so a damaged
-// one is rebuilt from them.
+// A partition's aborted index (see aborted.go) is derived from its records, so the reader that finds it damaged rebuilds it. The rebuilt list
+// goes into the state in memory, which answers all queries until the flusher has written it to new files.
+
+// abortedIn is durable.abortedIn, except that it repairs a damaged aborted index.
 func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	if txns, upTo, err = b.durable.abortedIn(p, from, to, room); !errs.Is(err, errs.Corrupt) {
 		return txns, upTo, err
@@ -27,7 +29,7 @@ func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []lo
 	if topic, ok := b.TopicByID(p.Topic); ok && b.opts.Mended != nil {
 		b.opts.Mended(topic.Name, p.Index, damage)
 	}
-	b.requestCheckpoint() // with which they are on the disk
+	b.requestCheckpoint() // the checkpoint writes the rebuilt list to the disk
 	return b.durable.abortedIn(p, from, to, room)
 }
 
@@ -54,7 +56,7 @@ func (b *Broker) repairAborted(p log.Partition) error {
 	}
 }
 
-// abortedRecords are what records tell of aborted transactions.
+// abortedRecords collects the aborted transactions that a scan of a partition's records finds. next is where the scan continues.
 type abortedRecords struct {
 	next  int64
 	ended []log.AbortedTxn
@@ -84,7 +86,7 @@ func (k *abortedRecords) read(l log.Log, p log.Partition, from, to int64) error 
 	return r.Err()
 }
 
-// settle gives a partition its aborted transactions: those that a marker ended, and those that a restore has abandoned, which have none.
+// settle adds the collected transactions to ps. It also adds those that have no marker and are not open, because a restore has aborted them.
 func (k *abortedRecords) settle(ps *partitionState) {
 	for _, t := range k.ended {
 		ps.abort(t.Producer, t.First, t.Last, 0)

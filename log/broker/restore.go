@@ -13,17 +13,16 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// restoredProducerGap is left free above the highest producer id that a restored record names: ids that had been given
-// out and not written with must not be given again.
+// restoredProducerGap is how many producer ids are skipped after the highest one in the restored records. Ids that had been allocated without
+// being used in a record must not be allocated again.
 const restoredProducerGap = 1 << 20
 
-// Restore builds a new log in opts.Dir out of entries in their first order, as ReadFrom gave them, with the same
-// Positions, offsets, times, terms and indexes. What is appended after it is in the next epoch, with a higher leader
-// epoch. It returns the last Position restored.
+// Restore builds a new log in opts.Dir from entries in their original order, as ReadFrom returned them, with the same Positions, offsets,
+// times, terms and indexes. Later appends are in the next epoch, with a higher leader epoch. It returns the last Position restored.
 //
-// The first entry may be any (history below it is then thinned); from there on sequences are dense. A restore that did
-// not end leaves a directory that Open refuses. Errors: Exists (there is a log), Invalid (entries that do not follow
-// each other), and whatever entries gives.
+// The first entry may have any Position, and the history before it counts as removed. From there on sequences must be dense. An interrupted
+// restore leaves a directory that Open refuses. Errors: Exists (there is a log), Invalid (entries that do not follow each other), and any
+// error that entries yields.
 func Restore(ctx context.Context, opts Options, entries iter.Seq2[log.Entry, error]) (end log.Position, err error) {
 	return RestoreOnto(ctx, opts, Base{}, entries)
 }
@@ -103,6 +102,7 @@ func (base *Base) load(opts Options, dirs directories) (*snapshot, error) {
 	return &snapshot{state: newState()}, nil
 }
 
+// restoring applies the entries of a restore directly to the durable state and the flusher, without the sequencer or the journal.
 type restoring struct {
 	broker      *Broker
 	whole       map[log.Partition]bool
@@ -125,7 +125,7 @@ func (r *restoring) add(e log.Entry) error {
 	case p.Sequence != s.sequence+1 || p.Epoch < s.epoch:
 		return errs.New(errs.Invalid, "restore: append %v follows %d/%d", p, s.epoch, s.sequence)
 	case p.Epoch > s.epoch:
-		s.abandonTxns() // as the restore did that opened this epoch
+		s.abandonTxns() // as the earlier restore that opened this epoch did
 		r.broker.flusher.touchAborted()
 		s.epoch = p.Epoch
 		s.epochs = append(s.epochs, epochStart{p.Epoch, p.Sequence})
@@ -170,7 +170,7 @@ func (r *restoring) batch(it *item, i int) error {
 	if err != nil {
 		return err
 	}
-	// Compaction may have taken records, and whole record batches, out.
+	// Compaction may have removed records, and whole record batches.
 	if end := first.BaseOffset + int64(pb.Records); first.BaseOffset < pb.BaseOffset || end > pb.BaseOffset+int64(taken) {
 		return errs.New(errs.Invalid, "batches of offsets %d to %d are declared to be at %d", first.BaseOffset, end, pb.BaseOffset)
 	}
@@ -181,7 +181,7 @@ func (r *restoring) batch(it *item, i int) error {
 	return nil
 }
 
-// topics checks that the batches fit the partitions, counting the topics that the same append makes.
+// topics checks that the batches fit their partitions, including those of topics that the same append creates.
 func (r *restoring) topics(it *item) error {
 	s := r.broker.durable.mu.state
 	o := topics.Overlay{Set: s.topics}
@@ -206,7 +206,7 @@ func (r *restoring) topics(it *item) error {
 		case ps.next == 0 && ps.start == 0 && r.whole[pb.Partition]:
 			it.parts[i].fromZero = true
 		case ps.next == 0 && ps.start == 0:
-			ps.start, ps.clean = pb.BaseOffset, pb.BaseOffset // the beginning of what was kept
+			ps.start, ps.clean = pb.BaseOffset, pb.BaseOffset // the partition starts at its first restored batch
 		case pb.BaseOffset < ps.next:
 			return errs.New(errs.Invalid, "offset %d of %s partition %d, which ends at %d", pb.BaseOffset, pb.Partition.Topic, pb.Partition.Index, ps.next)
 		}
@@ -214,7 +214,7 @@ func (r *restoring) topics(it *item) error {
 	return nil
 }
 
-// finish opens the next epoch and makes everything durable. The journal continues from a place; the zero one begins it.
+// finish opens the next epoch and makes everything durable. The journal continues at from, or is created if from is zero.
 func (r *restoring) finish(h log.History, from journal.Place) (log.Position, error) {
 	b, s := r.broker, r.broker.durable.mu.state
 	end := b.durable.end()

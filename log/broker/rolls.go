@@ -8,9 +8,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// roll is when the partitions of a topic begin new segments.
+// roll caches the settings of a topic that the flusher needs: when its partitions begin new segments, and whether their keys are indexed.
 type roll struct {
-	bytes int64 // 0: the default
+	bytes int64 // 0 for the default
 	age   time.Duration
 	keys  bool // the topic has a key index
 	of    *log.Topic
@@ -56,7 +56,7 @@ func (f *flusher) refresh() error {
 	}
 	f.durable.mu.RUnlock()
 	if err := f.keys.follow(indexed); err != nil {
-		f.rolls = nil // again with the next try
+		f.rolls = nil // so that the next call tries again
 		return err
 	}
 	return nil

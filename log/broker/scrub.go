@@ -15,13 +15,17 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
+// This file finds and repairs damage in segments. The scrubber reads all segments slowly in the background and verifies their checksums. On a
+// member of a cluster, mend then replaces the damaged batches with copies that it fetches from the other members.
+
 const (
 	// The background pass over all segments begins firstScrub after the start, and again scrubPause after it has ended. It reads scrubPiece
 	// bytes and then rests for scrubRest: 8 MiB/s, or 700 GB a day.
 	firstScrub, scrubPause = 10 * time.Minute, 24 * time.Hour
 	scrubPiece, scrubRest  = 1 << 20, 125 * time.Millisecond
 
-	// batchesMethod returns a member's batches to another that repairs a segment: one byte that is 1 for segment.Replica's original, and the batches.
+	// batchesMethod is the peer call by which a member fetches batches to repair a segment. The answer is one byte, which is 1 if compaction
+	// has not changed the batches (original in segment.Replica), followed by the batches.
 	batchesMethod = "log.Batches"
 	batchesPiece  = 1 << 20
 	batchesWithin = time.Minute
@@ -133,14 +137,15 @@ func (b *Broker) mend(ctx context.Context) {
 	}
 }
 
-// mendPartition returns nil when all segments of a partition are sound. The one that holds an offset is known to be damaged.
+// mendPartition repairs the segments of a partition, and returns nil if all are then intact. The segment that holds offset is known to be
+// damaged.
 func (b *Broker) mendPartition(ctx context.Context, p log.Partition, offset int64) (err error) {
 	store := b.durable.store(p)
 	if store == nil {
 		return nil
 	}
 	infos, _ := store.Segments()
-	for _, s := range infos { // that one first, so that a hopeless repair does not read all the others each time
+	for _, s := range infos { // the damaged segment first, so that a hopeless repair does not read all the others each time
 		if s.Base <= offset && offset < s.Next {
 			if err := b.mendSegment(ctx, p, store, s.Base); err != nil {
 				return err

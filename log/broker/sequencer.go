@@ -12,7 +12,10 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// sequencer gives appends their place before they are durable. Its state is that of everything ordered.
+// sequencer is the first stage of an append. Under one lock it checks the append, assigns its offsets and Position, applies it to its own
+// copy of the state, and queues it for the committer. That state is therefore always the durable state plus the items in flight, and each
+// append is checked against every earlier one, durable or not. If a group cannot be made durable, revert resets the state and fails the
+// queue.
 type sequencer struct {
 	clock clock.Clock
 	wake  chan struct{} // capacity 1: the committer has something to do
@@ -26,12 +29,11 @@ type sequencer struct {
 		pending pending // keys of what is queued, and of what the key index does not have yet
 		// undurable has the appends that are ordered and not known to be durable, for log.Append.Check.
 		undurable []log.Entry
-		// durable is the sequence up to which tickets are done; waiting are tickets of duplicates whose first write is
-		// ordered and not yet durable, in order.
+		// durable is the sequence up to which tickets are done. waiting has, in order, the retries whose original write is not durable yet.
 		durable uint64
 		waiting []retry
 		pauses  pauses
-		closed  error // why nothing is taken any more
+		closed  error // once set, every write fails with it
 	}
 }
 
@@ -48,8 +50,8 @@ func newSequencer(s *state, c clock.Clock, index *keyIndex, flushed func() uint6
 	return q
 }
 
-// submit checks the append against the state, gives it its place and queues it. fresh is false when nothing of it is
-// new: a retry of an idempotent producer.
+// submit checks the append against the state, assigns its offsets and Position, and queues it. fresh is false if the whole append is a retry
+// of an idempotent producer, and nothing was queued.
 func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.Ticket, fresh bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -97,7 +99,7 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 	return it.ticket, true, nil
 }
 
-// allocate queues the durable allocation of producer ids up to limit.
+// allocate queues the durable allocation of count producer ids, and returns the first of them.
 func (q *sequencer) allocate(l *leadership, count int64) (first int64, ticket *log.Ticket, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -112,7 +114,7 @@ func (q *sequencer) allocate(l *leadership, count int64) (first int64, ticket *l
 	return first, it.ticket, nil
 }
 
-// change queues the events that decide makes of the state that everything ordered leaves. No events: nothing to wait for.
+// change calls decide with the sequencer's state, and queues the events that it returns. Without events the ticket is already done.
 func (q *sequencer) change(l *leadership, decide func(s *state) ([]event, error)) (*log.Ticket, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -135,8 +137,8 @@ func (q *sequencer) change(l *leadership, decide func(s *state) ([]event, error)
 	return it.ticket, nil
 }
 
-// transact queues an append and events, either may be missing, that decide makes of the state that everything ordered leaves. What a
-// has comes before.
+// transact calls decide with the sequencer's state, and queues the batches and events that it returns as one item. Either may be empty. The
+// batches of a precede those of decide.
 func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -180,7 +182,8 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 	return it.ticket, nil
 }
 
-// applyLocked adds an item to the state. That remembers an aborted transaction until its partition's next marker finds it beside segments.
+// applyLocked applies an item to the sequencer's state. At each marker it first drops the partition's aborted transactions that the flusher
+// has moved to the aborted index, so that the state holds only recent ones.
 func (q *sequencer) applyLocked(it *item) {
 	for i := range it.parts {
 		if ps := q.mu.state.partitions[it.entry.Batches[i].Partition]; it.parts[i].marker.is && ps != nil && len(ps.aborted) > 0 {
@@ -214,7 +217,8 @@ func (q *sequencer) poke() {
 	}
 }
 
-// checkTargets checks topics and partitions, and reads the keys of topics that only the newest state says to have an index.
+// checkTargets checks that the item's topics and partitions exist. It also reads the keys that prepare skipped, because the topic has a key
+// index only in the sequencer's state.
 func (q *sequencer) checkTargets(o *topics.Overlay, it *item) error {
 	for i := range it.topics {
 		if err := o.Check(&it.topics[i]); err != nil {
@@ -234,8 +238,8 @@ func (q *sequencer) checkTargets(o *topics.Overlay, it *item) error {
 	return nil
 }
 
-// dropDuplicates takes batches out of the item that an idempotent producer had written before, and notes their first
-// offsets; -1 stands for those that remain. last is the newest of the writes they repeat.
+// dropDuplicates removes from the item the batches that an idempotent producer has written before. It sets offsets[i] to the original offset
+// of such a batch, and to -1 for any other. last is the newest of the original writes.
 func (q *sequencer) dropDuplicates(it *item, offsets []int64) (last rememberedWrite, err error) {
 	kept := 0
 	numbered := map[log.Partition]bool(nil)
@@ -275,7 +279,7 @@ func (q *sequencer) dropDuplicates(it *item, offsets []int64) (last rememberedWr
 	return last, nil
 }
 
-// retryLocked returns the ticket of a retry: done when the first write is.
+// retryLocked returns the ticket of a retry, which is done when the original write is durable.
 func (q *sequencer) retryLocked(first rememberedWrite, offsets []int64) *log.Ticket {
 	ticket := log.NewTicket(log.Appended{
 		Position: first.position, Time: unixNano(first.time), Offsets: offsets, Duplicate: true,
@@ -297,7 +301,7 @@ func (q *sequencer) take() ([]*item, *leadership) {
 	return items, q.mu.leader
 }
 
-// done says that everything up to sequence is durable, and completes the tickets of retries of it.
+// done records that every append up to sequence is durable, and completes the tickets of their retries.
 func (q *sequencer) done(sequence uint64) {
 	q.mu.Lock()
 	q.mu.durable = max(q.mu.durable, sequence)
@@ -318,14 +322,14 @@ func (q *sequencer) done(sequence uint64) {
 	}
 }
 
-// revert forgets everything ordered behind the durable state s: a full disk or a new leader has refused it. refuse gets what was queued, and
-// runs before anything else is ordered, so that Append.After sees the failure.
+// revert resets the sequencer to the durable state s, after a full disk or a new leader has refused the later items. refuse gets the queued
+// items, and runs before anything else is ordered, so that Append.After sees the failure.
 func (q *sequencer) revert(s *state, cause error, refuse func(queued []*item)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	refuse(q.mu.queue)
 	q.mu.queue, q.mu.undurable = nil, nil
-	// Ids that were given out stay given out, whatever became of their allocation.
+	// Producer ids are never allocated twice, even if their allocation was refused.
 	s.producerIDs = max(s.producerIDs, q.mu.state.producerIDs)
 	q.mu.state = s
 	q.mu.pending.revert(s.sequence)
@@ -344,7 +348,7 @@ func (q *sequencer) close(cause error) {
 	}
 }
 
-// abandon completes every queued and waiting ticket with cause: the committer has gone.
+// abandon closes the sequencer, and fails every queued and waiting ticket with cause. It is called when the log stops.
 func (q *sequencer) abandon(cause error) {
 	q.mu.Lock()
 	items, waiting := q.mu.queue, q.mu.waiting

@@ -6,14 +6,14 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// A burst grows the journal to checkpointFiles in use and spareFiles for recycling. The cleaner returns that space when the load has fallen,
-// so the journal's size follows the recent writes and not the history. A member's journal does not shrink: members that lag read it.
+// A burst of appends grows the journal to checkpointFiles files in use and spareFiles for recycling. This file returns that space when the
+// load has fallen, so the journal's size follows the recent writes. A member's journal does not shrink, because lagging members read it.
 const (
-	// shrinkPasses of the cleaner, five minutes by default, are what counts as recent. Bursts that come more often keep their files.
+	// shrinkPasses is how many passes of the cleaner count as recent: five minutes by default. More frequent bursts keep their files.
 	shrinkPasses = 20
 	// journalSlack is what the journal may take beyond twice the recent writes: two of the steps by which a new file grows.
 	journalSlack = 8 * limit.MiB
-	// calmShare of a file is so little to write in that time that filling a new file with zeros costs nothing.
+	// The load is calm if the recent writes are less than 1/calmShare of a file. Zero-filling a new file then costs next to nothing.
 	calmShare = 4
 )
 
@@ -32,7 +32,7 @@ func (c *cleaner) shrinkJournal(ctx context.Context) error {
 	if b.journal.Size() <= allowed {
 		return nil
 	}
-	trim := func() { b.flusher.later(b.journal.Trim(int(recent / file))...) }
+	trim := func() { b.flusher.removeLater(b.journal.Trim(int(recent / file))...) }
 	if isCalm {
 		trim() // so that the next file is a new one
 		b.rollWanted.Store(true)

@@ -20,8 +20,11 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// snapshot is all that recovery starts from: the state at a sequence, the sizes that the files had then, and where the
-// journal goes on.
+// Each checkpoint ends by writing a snapshot file, from which recovery starts. This file encodes, saves and loads it.
+// docs/internals/format/state.md specifies the format.
+
+// snapshot is everything that recovery starts from: the state at a sequence, the sizes that the files had then, and the place in the journal
+// from which to replay.
 type snapshot struct {
 	fence    bool // encode writes fenceVersion
 	number   uint64
@@ -30,10 +33,10 @@ type snapshot struct {
 	pins     map[string]log.Position
 	commits  commits.State
 	segments map[log.Partition]segment.State
-	member   *membership // nil: a single node
+	member   *membership // nil on a single node
 }
 
-// membership is what a member's snapshot has of Raft.
+// membership is the Raft state in a member's snapshot.
 type membership struct {
 	raft.Checkpoint
 	// committed is an index that is known to be committed. The snapshot's files and pins may show the effects of entries up to it.
@@ -43,10 +46,10 @@ type membership struct {
 const (
 	snapshotMagic   = "MDBSTAT\n"
 	snapshotVersion = 8 // older ones are read too
-	// memberVersion is a snapshot with a membership behind it. A release without replication must not open that.
+	// memberVersion marks a snapshot that includes a membership, so that a release without replication refuses to open it.
 	memberVersion = 9
-	// fenceVersion is snapshotVersion, when the journal after the snapshot may refer to segments. An earlier release must not open that: it
-	// would delete the newer segments before it finds that it cannot read the journal.
+	// fenceVersion has the format of snapshotVersion, and says that the journal after the snapshot may refer to segments (once.go). It keeps
+	// earlier releases out, which would delete the newer segments before finding that they cannot read the journal.
 	fenceVersion   = 10
 	snapshotHeader = 16
 )
@@ -380,8 +383,8 @@ func snapshotNumbers(fs vfs.FS, dir string) ([]uint64, error) {
 	return numbers, nil
 }
 
-// loadSnapshot reads the newest snapshot; nil when there is none. A snapshot that does not hold is damage: its file was
-// synced before it got its name.
+// loadSnapshot reads the newest snapshot, or returns nil if there is none. An invalid snapshot is damage and not a torn write, because its
+// file was synced before it was renamed.
 func loadSnapshot(fs vfs.FS, dir string) (*snapshot, error) {
 	numbers, err := snapshotNumbers(fs, dir)
 	if err != nil || len(numbers) == 0 {

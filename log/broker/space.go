@@ -14,11 +14,11 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// spaceEvery is how often the free space of the disk is looked at: at 500 MB/s it shrinks by 25 MB in between.
+// spaceEvery is how often the free space of the disk is measured. At 500 MB/s it shrinks by 25 MB in between.
 const spaceEvery = 50 * time.Millisecond
 
-// space refuses appends before the disk is full, so that what follows the log (partition files, views) still has room
-// for what was acknowledged.
+// space refuses appends before the disk is full. It keeps a reserve, so that the segments and the views, which are written later, have room
+// for the appends that were acknowledged.
 type space struct {
 	opts  *Options
 	short atomic.Pointer[errs.Error]
@@ -33,7 +33,7 @@ func (s *space) run(ctx context.Context) {
 	}
 }
 
-// measure reports what is free, and how much of that is kept. ok is false where the file system does not tell.
+// measure returns the free space and the size of the reserve. ok is false if the file system does not report its usage.
 func (s *space) measure() (free, reserve limit.Bytes, ok bool) {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	if err != nil {
@@ -42,7 +42,7 @@ func (s *space) measure() (free, reserve limit.Bytes, ok bool) {
 	return limit.Bytes(u.AvailBytes), s.reserve(limit.Bytes(u.TotalBytes)), true
 }
 
-// forNew gives the error of a new log on a volume where it could not take an append.
+// forNew returns an error if the volume is too full for a new log to accept any append.
 func (s *space) forNew() error {
 	free, reserve, ok := s.measure()
 	if !ok || free >= reserve {
@@ -78,7 +78,7 @@ func (b *Broker) CheckRoom() error {
 	return b.member.node.CheckRoom(false)
 }
 
-// roomError is the error for what noRoom says of err; format has one %w for it.
+// roomError returns the client's error for an err that satisfies noRoom. format has one %w for err.
 func roomError(dir, format string, err error) *errs.Error {
 	if vfs.NoDescriptors(err) {
 		return errs.New(errs.Unavailable, "out of file descriptors: "+format, err).
@@ -98,7 +98,7 @@ func (s *space) reserve(total limit.Bytes) limit.Bytes {
 	return min(max(total/50, 64*limit.MiB), limit.GiB)
 }
 
-// spares is how many journal files are kept for recycling: no DROP frees them, so they take a thirty-second of a small volume at most.
+// spares returns how many journal files are kept for recycling. No DROP frees them, so they take at most 1/32 of a small volume.
 func (s *space) spares() int {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	if err != nil {
@@ -116,7 +116,7 @@ func (s *space) keptForMembers() limit.Bytes {
 	return min(limit.Bytes(u.TotalBytes/16), limit.GiB)
 }
 
-// check gives the error of an append when there is too little room.
+// check returns the error for appends while the free space is below the reserve, and otherwise nil.
 func (s *space) check() error {
 	if e := s.short.Load(); e != nil {
 		return e

@@ -18,8 +18,8 @@ const (
 	expiryInterval = int64(600 * 1e9)
 )
 
-// state is a deterministic function of the appends up to its sequence. There are two: the sequencer's, which is ahead,
-// and the durable one.
+// state is the log's state machine: its topics, offsets, producers, transactions and properties. It is a deterministic function of the items
+// (appends and events) applied so far. There are two copies: the sequencer's, which includes the items in flight, and the durable one.
 type state struct {
 	epoch    uint32
 	epochs   []epochStart
@@ -39,8 +39,9 @@ type state struct {
 	dropped []droppedTopic
 	// changes counts the changes of topics since the program began.
 	changes uint64
-	// lingers is set on a member: a new start does not forget aborted transactions, which its own readers may still need.
-	lingers bool
+	// keepsAborted is set on a member of a cluster. Moving a start offset then does not forget aborted transactions, because the member's
+	// readers may lag and still need them (see cleaner.forgetPassed).
+	keepsAborted bool
 }
 
 // epochStart says that an epoch's first append has sequence First.
@@ -58,12 +59,13 @@ type partitionState struct {
 	start, next, clean int64
 	producers          map[int64]*producer
 	open               map[int64]int64 // first offset of the transactions that have not ended, by producer
-	shared             bool            // a frozen state has the maps too
-	// aborted are the aborted transactions, by their markers, that ended above what is in segments: the others stand beside those.
+	shared             bool            // a frozen state shares the two maps: see own
+	// aborted are the aborted transactions whose markers are not in segments yet, in marker order. The others are in the aborted index on
+	// disk.
 	aborted []abortedTxn
-	// allAborted is set when aborted has those too: their files are damaged, and will be rewritten.
+	// allAborted is set when aborted has the older transactions too, because the aborted index is damaged and will be rewritten.
 	allAborted bool
-	// forgotten is the offset below which the transactions that ended are to be forgotten: what comes after the last snapshot.
+	// forgotten is the offset below which aborted transactions are no longer listed. It covers only the time since the snapshot was loaded.
 	forgotten int64
 }
 
@@ -75,6 +77,7 @@ type producer struct {
 	batches []rememberedWrite // at most producerWindow, oldest first
 }
 
+// rememberedWrite is a batch of an idempotent producer, and where it was appended. A retry of the batch is answered from it.
 type rememberedWrite struct {
 	first, last int32 // sequences
 	offset      int64
@@ -93,14 +96,14 @@ func newState() *state {
 	return s
 }
 
-// grow makes the partitions of a topic from one index to before another.
+// grow creates the partitions of a topic with the indexes [from, to).
 func (s *state) grow(id log.TopicID, from, to int32) {
 	for i := from; i < to; i++ {
 		s.partitions[log.Partition{Topic: id, Index: i}] = &partitionState{}
 	}
 }
 
-// apply takes the append in: the same on both sides, and again at recovery.
+// apply applies an item to the state. The sequencer, the durable stage and recovery all use it, so their states agree.
 func (s *state) apply(it *item) {
 	for _, ev := range it.events {
 		ev.apply(s)
@@ -185,13 +188,13 @@ func (s *state) next(p log.Partition) int64 {
 	if ps := s.partitions[p]; ps != nil {
 		return ps.next
 	}
-	return 0 // made by the append that asks
+	return 0 // the append that is being checked creates the partition
 }
 
 // sequenceCheck is the outcome of checking a batch of an idempotent producer.
 type sequenceCheck struct {
 	duplicate bool
-	write     rememberedWrite // the first write, of a duplicate
+	write     rememberedWrite // the original write of a duplicate
 }
 
 // checkSequence follows Kafka's ProducerAppendInfo.checkSequence.
@@ -202,7 +205,7 @@ func (s *state) checkSequence(p log.Partition, b producerBatch) (sequenceCheck, 
 	}
 	switch {
 	case known == nil:
-		return sequenceCheck{}, nil // forgotten or new: any sequence begins
+		return sequenceCheck{}, nil // an unknown producer may begin with any sequence
 	case b.epoch < known.epoch:
 		return sequenceCheck{}, errs.New(errs.Conflict, "%w: producer %d has epoch %d, the newest is %d", log.ErrProducerFenced, b.id, b.epoch, known.epoch)
 	case b.epoch > known.epoch:
@@ -238,7 +241,7 @@ func (s *state) epochAt(sequence uint64) uint32 {
 	return s.epochs[0].Epoch
 }
 
-// holds reports whether p is a Position of this history: the zero one, or of an append that was not restored away.
+// holds reports whether p belongs to this log's history: it is zero, or the Position of an append that no restore has undone.
 func (s *state) holds(p log.Position) bool {
 	return p.Sequence == 0 || p.Epoch == s.epochAt(p.Sequence)
 }

@@ -8,20 +8,23 @@ import (
 	"github.com/miracledb/miracledb/log/commits"
 )
 
+// The commit index (log/commits) has a slot for every append, and would grow without bound. Thinning rewrites its files without the appends
+// whose records are all gone. One round over the whole index takes many passes of the cleaner.
+
 // thinGroups bounds the files of the commit index that one pass of the cleaner reads, at 12 MiB each.
 const thinGroups = 4
 
-// thinner is how far the cleaner has come with the commit index.
+// thinner is the progress of the current round of thinning.
 type thinner struct {
-	next uint64 // sequence where the round goes on; 0: none is under way
+	next uint64 // the sequence at which the round continues, or 0 between rounds
 	seen uint64 // flusher.removals when the round began
-	// spared is the time of the newest append that the round has kept only for Options.HistoryStart; zero: none.
+	// spared is the time of the newest append that the round has kept only because of Options.HistoryStart, or zero.
 	spared time.Time
 }
 
-// thin takes out of the commit index the appends of which no segment has anything any more: the records went by retention,
-// DeleteRecords, compaction or with their topic. Readers are told that those appends are thinned. A round begins when
-// segments have lost something since the last one, or the history has passed what that one spared, and goes on over many passes.
+// thin removes from the commit index the appends that have no record left in any segment, after retention, DeleteRecords, compaction or a
+// dropped topic. Readers see those appends as Thinned. A new round begins if segments have lost records since the last round, or if
+// Options.HistoryStart has passed the appends that it spared.
 func (c *cleaner) thin(ctx context.Context) error {
 	b, t := c.broker, &c.thinner
 	isRecent := func(time.Time) bool { return false }
@@ -50,14 +53,14 @@ func (c *cleaner) thin(ctx context.Context) error {
 		})
 		t.next = next
 		if err != nil {
-			t.next = 0 // damage: readers get it; the next round meets it again
+			t.next = 0 // readers report the damage, and the next round will find it again
 			return err
 		}
 		if thinned != nil {
 			if err := b.flusher.thin(ctx, thinned); err != nil {
 				return err
 			}
-			b.requestCheckpoint() // after which the old files go
+			b.requestCheckpoint() // the checkpoint removes the old files
 		}
 		if next == 0 {
 			break
@@ -66,15 +69,15 @@ func (c *cleaner) thin(ctx context.Context) error {
 	return nil
 }
 
-// remains tells whether anything is left of appends that are asked for in their order.
+// remains reports whether an append still has records in segments. The appends must be passed to it in order.
 type remains struct {
 	durable *durable
-	// limit is the sequence from which on all is taken to be there: pins hold it, or segments may not have it yet.
+	// limit is the sequence from which every append is kept, because a pin needs it or it may not be in segments yet.
 	limit uint64
 	known map[log.Partition]gap
 }
 
-// gap is a range of offsets of which a partition has nothing.
+// gap is a range of offsets in which a partition has no records.
 type gap struct{ from, to int64 }
 
 func (r *remains) of(c *commits.Commit) (bool, error) {

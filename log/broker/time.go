@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// TimeOf is when an append was made, by the commit index alone: nothing of what it wrote is read. Errors: NotFound.
+// TimeOf returns the commit time of an append, without reading its records. Errors: NotFound.
 func (b *Broker) TimeOf(p log.Position) (time.Time, error) {
 	d := b.durable
 	d.mu.RLock()

@@ -8,8 +8,11 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// surveySegments makes the times of a partition's segments below an offset their records' own, before a decision rests on them. It reports
-// whether any had to be read. A damaged segment keeps the times that its headers claim, so that retention can still remove it.
+// The maximum timestamp in a batch's header is the client's claim, and earlier releases stored it unchecked. A survey (segment.Survey) reads
+// a segment's records to learn their real timestamps, before retention or compaction relies on them.
+
+// surveySegments surveys the segments that begin below an offset and are not surveyed yet. It reports whether there were any. A damaged
+// segment keeps the times that its headers claim, so that retention can still remove it.
 func (b *Broker) surveySegments(ctx context.Context, p log.Partition, store *segment.Store, infos []segment.Info, below int64) (read bool, err error) {
 	for _, s := range infos {
 		if s.Base >= below || s.Surveyed {

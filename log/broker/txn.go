@@ -16,17 +16,23 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// txnTick is how often transactions are looked at that have taken longer than their timeout.
+// This file is the coordinator of Kafka transactions (KIP-98). It keeps no state of its own. Each request is a decide function, which runs
+// under the sequencer's lock against the newest state, and returns the events and markers to write (txn_state.go has the events). The end of
+// a transaction is one atomic append with all its markers and offsets, so there is no prepare phase. A retried request writes its event
+// again, so that its answer waits until the original is durable.
+
+// txnTick is how often open transactions are checked against their timeouts.
 const txnTick = time.Second
 
-// errNeedsID: a decision needs a producer id that was not allocated before the sequencer's lock was taken.
+// errNeedsID is returned by a decide function that needs a new producer id. The caller allocates one outside the sequencer's lock, and
+// retries.
 var errNeedsID = errors.New("a new producer id is needed")
 
 // InitTxn makes the caller the producer of a transactional id. The previous producer is fenced, and its transaction aborted. A current
 // producer (KIP-360) only bumps its own epoch. If the id has expired or was evicted, its producer gets a new producer id.
 // Errors: ErrProducerFenced, Invalid, Limit.
 func (b *Broker) InitTxn(ctx context.Context, id string, timeout time.Duration, current log.TxnProducer) (log.TxnProducer, error) {
-	if err := reserved(id); err != nil {
+	if err := checkNotReserved(id); err != nil {
 		return log.NoProducer, err
 	}
 	if most := b.Properties().TxnTimeoutLimit(); timeout <= 0 || timeout > most {
@@ -48,12 +54,12 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 			case t != nil && current.ID >= 0 && current != t.producer && (current != t.previous || t.status == log.TxnOngoing):
 				return nil, nil, errs.New(errs.Conflict, "%w: %d is not the producer of %q", log.ErrProducerFenced, current.ID, id)
 			case t != nil && current.ID >= 0 && current == t.previous:
-				next = t.producer // a retry: of what may not be durable yet
+				next = t.producer // a retry, whose original may not be durable yet
 				return nil, []event{txnChanged{t.txnHeader}}, nil
 			}
 			h := txnHeader{id: id, status: log.TxnEmpty, previous: current, timeout: timeout.Milliseconds(), updated: now}
 			if t != nil {
-				h.started = t.started // the next one begins later, whatever the clock says
+				h.started = t.started // so that the next transaction begins later, whatever the clock says
 			}
 			var markers []log.PartitionBatch
 			if t != nil && t.producer.Epoch < lastEpoch {
@@ -90,7 +96,7 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 
 // AddTxnPartitions adds partitions to the transaction of an id, and begins it. Errors: ErrProducerMapping, ErrProducerFenced.
 func (b *Broker) AddTxnPartitions(ctx context.Context, id string, p log.TxnProducer, partitions []log.Partition) error {
-	if err := reserved(id); err != nil {
+	if err := checkNotReserved(id); err != nil {
 		return err
 	}
 	named := make(map[log.Partition]bool) // clients may name one any number of times
@@ -107,10 +113,10 @@ func (b *Broker) AddTxnPartitions(ctx context.Context, id string, p log.TxnProdu
 	return err
 }
 
-// AddTxnOffsets adds offsets that are committed with the transaction of an id; join begins one. Errors: ErrProducerMapping,
-// ErrProducerFenced, ErrTxnState, ErrTooLarge.
+// AddTxnOffsets adds consumer offsets that are committed with the transaction of an id. If join is set, it begins a transaction when none is
+// ongoing. Errors: ErrProducerMapping, ErrProducerFenced, ErrTxnState, ErrTooLarge.
 func (b *Broker) AddTxnOffsets(ctx context.Context, id string, p log.TxnProducer, join bool, offsets []log.TxnOffset) error {
-	if err := reserved(id); err != nil {
+	if err := checkNotReserved(id); err != nil {
 		return err
 	}
 	_, err := b.transact(ctx, func(s *state, now int64) ([]log.PartitionBatch, []event, error) {
@@ -121,7 +127,7 @@ func (b *Broker) AddTxnOffsets(ctx context.Context, id string, p log.TxnProducer
 		if !join && t.status != log.TxnOngoing {
 			return nil, nil, errs.New(errs.Conflict, "%w: %q has no ongoing transaction", log.ErrTxnState, id)
 		}
-		if size := t.size + offsetSize(offsets...); size > maxTxnOffsets { // those that it replaces still count
+		if size := t.size + offsetSize(offsets...); size > maxTxnOffsets { // offsets that the new ones replace still count
 			return nil, nil, errs.New(errs.Limit, "%w: the offsets of a transaction of %q take %v, the limit is %v", log.ErrTooLarge, id, size, maxTxnOffsets)
 		}
 		return nil, append(t.begin(now), txnOffsets{id, offsets}), nil
@@ -129,12 +135,11 @@ func (b *Broker) AddTxnOffsets(ctx context.Context, id string, p log.TxnProducer
 	return err
 }
 
-// EndTxn commits or aborts the transaction of an id: one append has the markers of all its partitions and the offsets.
-// bump gives the producer its next epoch, or a new id, so that nothing late joins its next transaction (KIP-890). It
-// gives the producer from now on, and the offsets that were committed. Errors: ErrProducerMapping, ErrProducerFenced,
-// ErrTxnState.
+// EndTxn commits or aborts the transaction of an id, with one append that has the markers of all its partitions and the offsets. If bump is
+// set, the producer gets its next epoch, or a new id, so that no late request joins its next transaction (KIP-890). EndTxn returns the
+// producer to use from now on, and the offsets that were committed. Errors: ErrProducerMapping, ErrProducerFenced, ErrTxnState.
 func (b *Broker) EndTxn(ctx context.Context, id string, p log.TxnProducer, commit, bump bool) (log.TxnProducer, []log.TxnOffset, error) {
-	if err := reserved(id); err != nil {
+	if err := checkNotReserved(id); err != nil {
 		return log.NoProducer, nil, err
 	}
 	return b.endTxn(ctx, id, p, commit, bump)
@@ -164,7 +169,7 @@ func (b *Broker) endTxn(ctx context.Context, id string, p log.TxnProducer, commi
 	}
 }
 
-// ending is one EndTxn.
+// ending has the arguments and results of one EndTxn. fresh is a spare producer id for when the epochs run out, or -1.
 type ending struct {
 	id           string
 	producer     log.TxnProducer
@@ -188,7 +193,7 @@ func (e *ending) decide(s *state, now int64) (batches []log.PartitionBatch, even
 		if t.status != e.status() {
 			return nil, nil, errs.New(errs.Conflict, "%w: the transaction of %q has already ended with status %s", log.ErrTxnState, e.id, t.status)
 		}
-		e.next = t.producer // a retry: of what may not be durable yet
+		e.next = t.producer // a retry, whose original may not be durable yet
 		return nil, []event{txnChanged{t.txnHeader}}, nil
 	}
 	t, err := s.txn(e.id, e.producer)
@@ -199,7 +204,7 @@ func (e *ending) decide(s *state, now int64) (batches []log.PartitionBatch, even
 	case !e.bump && t.status != log.TxnEmpty && t.status != e.status():
 		return nil, nil, errs.New(errs.Conflict, "%w: the transaction of %q has already ended with status %s", log.ErrTxnState, e.id, t.status)
 	case !e.bump:
-		return nil, []event{txnChanged{t.txnHeader}}, nil // a retry, or a transaction without anything
+		return nil, []event{txnChanged{t.txnHeader}}, nil // a retry, or an empty transaction
 	}
 	h := t.txnHeader
 	h.status, h.updated, h.previous = e.status(), now, log.NoProducer
@@ -268,7 +273,7 @@ func (s *state) markers(t *txn, commit bool, epoch int16, now int64) (batches []
 		}
 		pb := log.PartitionBatch{Partition: p}
 		if commit {
-			first = max(first, ps.start) // what was given up before takes no effect
+			first = max(first, ps.start) // records that were deleted before the commit take no effect
 		}
 		if pb.Batch, err = record.BuildMarker(log.TxnProducer{ID: t.producer.ID, Epoch: epoch}, commit, first, now/1e6); err != nil {
 			return nil, err
@@ -293,18 +298,17 @@ func (b *Broker) transact(ctx context.Context, decide func(s *state, now int64) 
 	return ticket, ticket.Wait(ctx)
 }
 
-// order returns what decide makes of the newest state its place.
+// order queues the batches and events that decide returns for the sequencer's state. It does not wait until they are durable.
 func (b *Broker) order(decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	return b.orderAppend(log.Append{}, decide)
 }
 
-// orderAppend is order with batches of an append's own before those that decide makes.
+// orderAppend is order with the batches of a placed before those that decide returns.
 func (b *Broker) orderAppend(a log.Append, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	return b.sequence.transact(b.leadership, b.budget, a, decide)
 }
 
-// AdmitTxns sets the hook that the commits of Kafka transactions go through which have records for a topic that has an
-// admission hook.
+// AdmitTxns sets the hook that runs when a Kafka transaction commits records for a topic with an admission hook.
 func (b *Broker) AdmitTxns(hook log.TxnHook) { b.hooks.SetTxn(hook) }
 
 // admitEnd submits an EndTxn, through the hook when it commits records of topics that have one.
@@ -338,15 +342,15 @@ func (b *Broker) admitEnd(ctx context.Context, e *ending, submit func() (*log.Ti
 	return hook(ctx, batches, submit)
 }
 
-// hookedRanges are where a transaction's records stand in topics that have an admission hook, and a ticket that is done when all
-// of them are durable.
+// hookedRanges returns where a transaction's records begin in the topics that have an admission hook, and a ticket that is done when all its
+// records are durable.
 func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ticket) {
 	q := b.sequence
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	t := q.mu.state.txns[id]
 	if t == nil || q.acceptsLocked(b.leadership) != nil {
-		return nil, nil // who submits is told
+		return nil, nil // the caller's submit reports the error
 	}
 	for p := range t.partitions {
 		ps := q.mu.state.partitions[p]
@@ -363,18 +367,19 @@ func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ti
 // expireTxns aborts the transactions that take longer than their timeout, until ctx ends. Their producers are fenced.
 func (b *Broker) expireTxns(ctx context.Context) {
 	for _, t := range b.leadership.abandoned {
-		_ = b.abortLate(ctx, t) // whoever takes its id aborts it too
+		_ = b.abortTimedOut(ctx, t) // if this fails, the next bulk with the same id aborts it
 	}
 	met := map[txnBegun]time.Time{}
 	for clock.Sleep(ctx, min(txnTick, b.opts.CleanInterval)) {
-		if b.hooks.Refusal() != nil { // an abort before the server has marked its start would end the stop in the log too early
+		// No abort may precede the append that marks the server's start, or the downtime would count as silence of the producers.
+		if b.hooks.Refusal() != nil {
 			continue
 		}
 		now, before := b.opts.Clock.Now(), met
 		met = make(map[txnBegun]time.Time, len(before))
 		for _, t := range b.txns(true) {
 			if strings.HasPrefix(t.ID, bulkPrefix) {
-				continue // takes as long as it takes, and ends with the program
+				continue // a bulk has no timeout, and ends with the process
 			}
 			begun := txnBegun{t.ID, t.Started.UnixNano()}
 			at, again := before[begun]
@@ -383,20 +388,20 @@ func (b *Broker) expireTxns(ctx context.Context) {
 			}
 			met[begun] = at
 			if now.Sub(t.Started) > t.Timeout || now.Sub(at) > t.Timeout {
-				_ = b.abortLate(ctx, t) // tried again at the next tick
+				_ = b.abortTimedOut(ctx, t) // tried again at the next tick
 			}
 		}
 	}
 }
 
-// txnBegun is a transaction that is under way. When it was met first tells its age where the clock was put back: by the log's time,
-// which never goes back, it may begin in the future, and readers of committed records would wait for its end until then.
+// txnBegun identifies an ongoing transaction, so that expireTxns can also measure its age from when it first saw it. The log's time never
+// goes back, so after the clock is set back a transaction may begin in the future. Readers of committed records would wait until then.
 type txnBegun struct {
 	id      string
 	started int64
 }
 
-func (b *Broker) abortLate(ctx context.Context, late log.Txn) error {
+func (b *Broker) abortTimedOut(ctx context.Context, late log.Txn) error {
 	_, err := b.transact(ctx, func(s *state, now int64) ([]log.PartitionBatch, []event, error) {
 		t, err := s.txn(late.ID, late.Producer)
 		if err != nil || t.status != log.TxnOngoing || !unixNano(t.started).Equal(late.Started) {
@@ -448,7 +453,8 @@ func (b *Broker) txns(ongoing bool) (out []log.Txn) {
 	return out
 }
 
-// TxnGroups are the groups whose offsets an ongoing transaction may commit: what has been asked for, durable or not.
+// TxnGroups returns the consumer groups whose offsets the ongoing transaction of an id would commit, including requests that are not durable
+// yet.
 func (b *Broker) TxnGroups(id string) (groups []string) {
 	q := b.sequence
 	q.mu.Lock()
@@ -463,7 +469,7 @@ func (b *Broker) TxnGroups(id string) (groups []string) {
 	return groups
 }
 
-// PendingOffsets are the keys of the offsets of a group that ongoing transactions will commit or not.
+// PendingOffsets returns the keys of a group's offsets that are part of ongoing transactions.
 func (b *Broker) PendingOffsets(group string) (keys [][]byte) {
 	d := b.durable
 	d.mu.RLock()

@@ -13,15 +13,18 @@ import (
 	"github.com/miracledb/miracledb/log/aborted"
 )
 
+// This file has the part of the log's state machine that tracks Kafka transactions: the events that change a transactional id, and each
+// partition's open and aborted transactions. The requests in txn.go create the events.
+
 const (
 	// txnExpiry is transactional.id.expiration.ms.
 	txnExpiry = int64(7 * 24 * 3600 * 1e9)
-	// maxTxns and maxTxnID bound what clients make the state hold.
+	// maxTxns and maxTxnID bound the number of transactional ids and the length of each, which clients choose.
 	maxTxns  = 100_000
 	maxTxnID = 4096
 	// maxTxnOffsets bounds the offsets that one transaction commits: 100,000 partitions have room.
 	maxTxnOffsets = 16 * limit.MiB
-	// offsetBatchSize is about how large a record batch of them is: a journal entry takes it, however small journal files are.
+	// offsetBatchSize is about the size of a record batch of those offsets. It fits a journal entry even with the smallest journal files.
 	offsetBatchSize = 8 << 10
 	// lastEpoch is the highest epoch that a producer gets: the one above is left for the marker that fences it.
 	lastEpoch = math.MaxInt16 - 1
@@ -29,11 +32,12 @@ const (
 
 // txn is a transactional id with its newest transaction. All of it changes by events, and so is the same after a restart.
 type txn struct {
-	txnHeader  // never changes, but with the whole txn: a frozen state may have it
+	// The header is never modified, because a frozen state may share the txn. txnChanged replaces the whole txn instead.
+	txnHeader
 	partitions map[log.Partition]bool
 	offsets    map[string]log.TxnOffset // to be committed with it, by group and key
 	size       limit.Bytes              // of offsets
-	// last is the sequence of the newest append with records of it, as far as this program has seen.
+	// last is the sequence of the newest append with records of the transaction. Snapshots do not store it.
 	last uint64
 }
 
@@ -41,7 +45,7 @@ type txn struct {
 type txnHeader struct {
 	id       string
 	producer log.TxnProducer
-	// previous is who the client was before its last request bumped the epoch: a retry of that request shows it.
+	// previous is the client's producer id and epoch before its last request bumped the epoch. A retry of that request presents them.
 	previous         log.TxnProducer
 	timeout          int64 // milliseconds
 	status           log.TxnStatus
@@ -176,20 +180,20 @@ func offsetSize(offsets ...log.TxnOffset) (size limit.Bytes) {
 	return size
 }
 
-// abortedTxn is an aborted transaction in a partition, and the append with its marker.
+// abortedTxn is an aborted transaction in a partition, and the sequence of the append that has its marker.
 type abortedTxn struct {
 	aborted.Txn
 	sequence uint64
 }
 
-// marker is what a control batch says.
+// marker is the content of a control batch. is is false for a batch that is not a transaction marker.
 type marker struct {
 	is, commit bool
 	producer   int64
 	first      int64
 }
 
-// takeTxn notes the transactional batch or the marker at offset.
+// takeTxn updates a partition's open and aborted transactions for the transactional batch or the marker at offset.
 func (s *state) takeTxn(p *partitionState, pt *part, offset int64) {
 	switch {
 	case pt.marker.is:
@@ -216,20 +220,20 @@ func (p *partitionState) abort(producer, first, last int64, sequence uint64) {
 	p.aborted = append(p.aborted, abortedTxn{aborted.Txn{AbortedTxn: log.AbortedTxn{Producer: producer, First: first, Last: last}, Stable: p.stable()}, sequence})
 }
 
-// forgetAborted lets the aborted transactions go that ended below an offset.
+// forgetAborted drops the aborted transactions that ended below an offset.
 func (p *partitionState) forgetAborted(below int64) {
 	p.forgotten = max(p.forgotten, below)
 	p.dropAborted(sort.Search(len(p.aborted), func(i int) bool { return p.aborted[i].Last >= below }))
 }
 
-// dropAborted lets go of the first n of the aborted transactions that are held. Readers may hold them.
+// dropAborted drops the first n aborted transactions from memory. It does not clear the elements, because readers may still hold the slice.
 func (p *partitionState) dropAborted(n int) {
 	if p.aborted = p.aborted[n:]; len(p.aborted) == 0 {
 		p.aborted = nil // an idle partition holds nothing
 	}
 }
 
-// settleAborted works out from what is known of all aborted transactions how each of them leaves the partition.
+// settleAborted sorts a complete list of aborted transactions, and computes for each the last stable offset after its end.
 func (p *partitionState) settleAborted() {
 	slices.SortStableFunc(p.aborted, func(a, b abortedTxn) int { return cmp.Compare(a.Last, b.Last) })
 	stable := p.stable()
@@ -248,7 +252,7 @@ func (p *partitionState) stable() int64 {
 	return stable
 }
 
-// abandonTxns ends the transactions that nobody will end any more: a restore has their records and not their state.
+// abandonTxns aborts all open transactions without markers. A restore has their records but not their state, so nobody could end them.
 func (s *state) abandonTxns() {
 	for _, p := range s.partitions {
 		for producer, first := range p.open {
@@ -259,7 +263,7 @@ func (s *state) abandonTxns() {
 	}
 }
 
-// txn returns the transaction of an id, asked for by its present producer. Errors: ErrProducerMapping, ErrProducerFenced.
+// txn returns the transaction of an id, if p is the id's current producer. Errors: ErrProducerMapping, ErrProducerFenced.
 func (s *state) txn(id string, p log.TxnProducer) (*txn, error) {
 	t := s.txns[id]
 	switch {
@@ -277,15 +281,16 @@ func (t *txn) begin(now int64) []event {
 		return nil
 	}
 	h := t.txnHeader
-	h.started = max(now, h.started+1) // which tells it from the one before
+	h.started = max(now, h.started+1) // the start time distinguishes it from the previous transaction
 	h.status, h.updated, h.previous = log.TxnOngoing, now, log.NoProducer
 	return []event{txnChanged{h}}
 }
 
-// joinTxns checks the transactional batches of an append, and gives the events by which they join their transactions when
-// the append may do so unannounced. Errors: ErrTxnState, ErrProducerFenced.
+// joinTxns checks that each transactional batch of an append belongs to its producer's ongoing transaction. If the append may join
+// unannounced (log.Append.JoinTxn), it returns the events that begin the transaction and add the partitions. Errors: ErrTxnState,
+// ErrProducerFenced.
 func (s *state) joinTxns(it *item, now int64) (events []event, err error) {
-	var joining *txn // of the last event: an append is of one, as a rule
+	var joining *txn // the transaction of the last event; an append usually has only one
 	for i := range it.parts {
 		pt, p := &it.parts[i], it.entry.Batches[i].Partition
 		if !pt.transactional {
@@ -297,7 +302,7 @@ func (s *state) joinTxns(it *item, now int64) (events []event, err error) {
 			continue
 		}
 		t := s.txnOf[pt.producer.id]
-		if t != nil && !it.bulk && reserved(t.id) != nil {
+		if t != nil && !it.bulk && checkNotReserved(t.id) != nil {
 			t = nil // to a client, a bulk's producer does not exist
 		}
 		switch {
@@ -343,7 +348,7 @@ func (p *partitionState) encodeTxns(e *encoder) {
 	}
 }
 
-// decodeTxns reads what encodeTxns wrote, and before version 6 the aborted transactions: all there were.
+// decodeTxns reads what encodeTxns wrote. Snapshots before version 6 also list all aborted transactions here.
 func (p *partitionState) decodeTxns(d *decoder, version uint32) {
 	if n := d.Count(); n > 0 {
 		p.open = make(map[int64]int64, n)

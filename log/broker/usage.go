@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// expiry returns the function that gives the offset below which a partition of t may give up its segments, if nobody needs the appends up
-// to kept; -1: none. Compaction does not count.
+// expiry returns a function that computes the offset below which a partition of t may lose its segments, or -1 if it keeps them all. Only
+// appends up to the sequence kept may go. It considers retention and Options.Cut, but not compaction.
 func (b *Broker) expiry(t *log.Topic, now time.Time, history *log.History, kept uint64) func([]segment.Info) int64 {
 	deletes, compacts := t.Cleanup()
 	if t.ID == log.CatalogTopicID {
@@ -45,7 +45,7 @@ type Usage struct {
 	Topic   log.Topic
 	Dropped bool
 	Bytes   int64
-	// Held are the bytes that would be removed but for a pin. Holder is that of the lowest one.
+	// Held are the bytes that only a pin keeps from being removed. Holder is the holder of the lowest pin.
 	Held   int64
 	Holder string
 }

@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// writeOutRounds is how often the disk is given what came while it wrote, before a checkpoint; not for less than writeOutLeft.
+	// Before a checkpoint, writeOut is repeated for the bytes that arrived meanwhile: up to writeOutRounds times, and until a round writes
+	// less than writeOutLeft.
 	writeOutRounds = 4
 	writeOutLeft   = 32 << 20
 	// A lull is a lullPeriod in which the log grows by less than lullBytes.
@@ -14,8 +15,9 @@ const (
 	lullBytes  = 8 << 20
 )
 
-// writeOutLoop has the disk write segments a piece at a time, beside everything else. It does so before each checkpoint, because nothing is
-// flushed while a checkpoint syncs. It also does so in a lull, because the kernel would write them all at once, ahead of the journal's next sync.
+// writeOutLoop writes dirty pages of segments back to the disk in small pieces, while appends go on. It does so before each checkpoint,
+// because nothing is flushed while a checkpoint syncs. It also does so in a lull, because the kernel would otherwise write them all at once
+// and delay the journal's next sync.
 func (b *Broker) writeOutLoop(ctx context.Context) {
 	ticker := time.NewTicker(lullPeriod)
 	defer ticker.Stop()
@@ -46,7 +48,7 @@ func (b *Broker) writeOutLoop(ctx context.Context) {
 	}
 }
 
-// writeOut has the disk write most of what is flushed to segments, and gives how many bytes that was.
+// writeOut writes back most of the flushed bytes of all segments, and returns how many there were.
 func (b *Broker) writeOut() (n int64) {
 	for _, s := range b.durable.stores() {
 		n += s.WriteOut()
