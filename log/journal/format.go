@@ -44,7 +44,7 @@ type fileHeader struct {
 	salt        uint64
 	firstIndex  uint64
 	chain       uint32 // CRC of the entry before the first of this file
-	previous    uint64 // number of the file before, 0: none
+	previous    uint64 // number of the previous file, or 0
 	previousEnd uint64 // offset of its end
 }
 
@@ -86,9 +86,9 @@ type entryHeader struct {
 	salt   uint64
 	term   uint64
 	index  uint64
-	// What was durable when the entry was written: all before this place.
+	// The journal was durable up to this file and offset when the entry was written.
 	syncedFile, syncedOffset uint64
-	kind                     Kind   // 0: a plain entry
+	kind                     Kind   // 0 for a plain entry
 	commit                   uint64 // the highest index that was known to be committed
 }
 
@@ -112,12 +112,13 @@ func (h entryHeader) next() uint64 {
 	return h.index
 }
 
-// continues reports whether the entry may be stored at a place. Only a replicated entry with an index may go back.
+// continues reports whether the entry is a valid successor at p: it continues the chain and has the next index. Only a replicated entry that
+// takes an index may have a lower one, with which it replaces earlier entries.
 func (h entryHeader) continues(p Place) bool {
 	return h.chain == p.Chain && (h.index == p.Index || h.kind != 0 && h.takesIndex() && h.index < p.Index)
 }
 
-// encode fills in p[4:h.size()]. The CRC, which is over that and the payload, comes before it.
+// encode fills in p[4:h.size()]. The caller puts the CRC of those bytes and the payload into p[:4].
 func (h entryHeader) encode(p []byte) {
 	be := binary.BigEndian
 	be.PutUint32(p[4:], h.length)
@@ -162,7 +163,7 @@ func decodeHeader(p []byte) (h entryHeader, ok bool) {
 	return h, true
 }
 
-// decodeEntry reads the entry that begins p; ok only when its CRC holds.
+// decodeEntry reads the entry at the start of p. ok is false unless its CRC matches.
 func decodeEntry(p []byte) (h entryHeader, payload []byte, ok bool) {
 	h, ok = decodeHeader(p)
 	end := h.size() + int64(h.length)

@@ -20,27 +20,29 @@ import (
 type Options struct {
 	FS  vfs.FS
 	Dir string
-	// FileSize is the size at which a file is left for the next one. Default 64 MiB.
+	// FileSize is the size at which the journal begins a new file. Default 64 MiB.
 	FileSize limit.Bytes
-	// FirstIndex is the index of the first entry of a journal that Open makes. Default 1.
+	// FirstIndex is the index of the first entry if Open creates the journal. Default 1.
 	FirstIndex uint64
-	// Spares bounds the files kept for recycling: as many as are released at once, or new ones are filled with zeros meanwhile. Default 2.
+	// Spares bounds the files kept for recycling. It should cover the files that one Release frees, or else new files must be zero-filled in
+	// their place. Default 2.
 	Spares int
 }
 
 const (
 	defaultFileSize = 64 * limit.MiB
-	// fillStep is how far ahead of the entries a new file is filled with zeros: far enough that the metadata write which
-	// a growing file costs a sync comes once in many syncs, near enough that a new database starts at once.
+	// fillStep is how far ahead of the entries a new file is filled with zeros. Growing a file adds a metadata write to the next sync. The
+	// step is large enough to make that rare, and small enough that a new database starts at once.
 	fillStep      = 4 << 20
 	defaultSpares = 2
-	// PieceSize is how much of an entry the disk should be given at once: it writes one piece while the next is put together.
+	// PieceSize is how much of a large entry is written at a time, so that the disk writes one piece while the next is encoded.
 	PieceSize = 1 << 20
-	// fillLess is the size from which an entry makes a new file grow itself: writing its bytes twice costs more than the metadata.
+	// fillLess is the size from which an entry extends a new file without zero-filling, because writing its bytes twice costs more than the
+	// metadata.
 	fillLess = 128 << 10
 )
 
-// Place is where an entry ends and the next begins, with what the next one must carry.
+// Place is where one entry ends and the next begins, with the index and chain that the next entry must carry.
 type Place struct {
 	File   uint64
 	Offset int64
@@ -48,7 +50,7 @@ type Place struct {
 	Chain  uint32 // CRC of the entry before
 }
 
-// Entry is one entry as Open shows it. Payload is valid only during the call.
+// Entry is one entry as Open passes it to its visitor. Payload is valid only during the call.
 type Entry struct {
 	Term, Index uint64
 	Payload     []byte
@@ -58,7 +60,7 @@ type Entry struct {
 
 // Journal is open for appending. Its methods are called by one goroutine at a time, except Release.
 type Journal struct {
-	// retiring is set between Retire and the next write. retired is the last file that it has concerned.
+	// retiring is set between Retire and the next write. retired is the number of the last file that Retire has marked for removal.
 	retiring atomic.Bool
 	retired  atomic.Uint64
 
@@ -70,7 +72,7 @@ type Journal struct {
 	filled int64 // bytes of the file that exist on the disk
 	last   uint64
 	zeros  []byte
-	failed error // of a Sync: final
+	failed error // the error of a failed Sync, which is final
 	closed bool
 
 	mu released
@@ -92,25 +94,25 @@ func parseName(name string) (number uint64, ok bool) {
 // End is the place after the last written entry.
 func (j *Journal) End() Place { return j.end }
 
-// MaxPayload is how large a payload should be at most: half a file, so that one large entry does not leave a file nearly
-// empty. Write takes larger ones, and makes a file larger than others for one that does not fit.
+// MaxPayload returns the recommended limit of a payload: half a file, so that one large entry does not leave a file nearly empty. Write
+// accepts larger payloads, and extends a file beyond FileSize for one that does not fit.
 func (j *Journal) MaxPayload() int {
 	return int(min(j.opts.FileSize/2, limit.Journal)) - EntryHeaderSize
 }
 
-// Write puts an entry behind the last one. The first EntryHeaderSize bytes of p are room for its header, the rest is the
-// payload; p is not kept. The entry is durable after the next Sync. After an error the entry is not in the journal.
+// Write appends an entry. The first EntryHeaderSize bytes of p are room for its header, and the rest is the payload. p is not kept. The entry
+// is durable after the next Sync. After an error the entry is not in the journal.
 func (j *Journal) Write(term uint64, p []byte) error {
 	return j.WritePieces(term, len(p), slices.Chunk(p, PieceSize))
 }
 
-// WritePieces is Write of an entry of size bytes that is put together meanwhile: the disk begins with a piece as soon as that is there. The
-// first has the room for the header at least.
+// WritePieces is Write for an entry of size bytes that the caller encodes piece by piece, so that the disk can start on each piece at once.
+// The first piece must include the room for the header.
 func (j *Journal) WritePieces(term uint64, size int, pieces iter.Seq[[]byte]) error {
 	return j.write(entryHeader{length: uint32(size - EntryHeaderSize), term: term, index: j.end.Index}, pieces)
 }
 
-// write completes the header with what the entry's place decides, and writes the entry.
+// write fills in the header fields that depend on the entry's place, and writes the entry.
 func (j *Journal) write(h entryHeader, pieces iter.Seq[[]byte]) error {
 	if j.failed != nil {
 		return j.failed
@@ -139,7 +141,7 @@ func (j *Journal) write(h entryHeader, pieces iter.Seq[[]byte]) error {
 	return nil
 }
 
-// put writes an entry of one piece at once. Of one with more of them the CRC comes last: until then it is torn.
+// put writes an entry and returns its CRC. If the entry has several pieces, the CRC is written last, and until then the entry looks torn.
 func (j *Journal) put(h entryHeader, pieces iter.Seq[[]byte]) (crc uint32, err error) {
 	at, end := j.end.Offset, j.end.Offset+h.size()+int64(h.length)
 	for p := range pieces {
@@ -165,8 +167,8 @@ func (j *Journal) put(h entryHeader, pieces iter.Seq[[]byte]) (crc uint32, err e
 	return crc, err
 }
 
-// Mark writes an empty entry, which names what is durable now: damage to the entry before it can then be told from a
-// torn tail. It is written when the journal falls idle and when it is closed.
+// Mark writes an empty entry. Like every entry it records how far the journal is synced, so recovery can tell damage in the previous entry
+// from a torn tail. The caller writes a mark when the journal falls idle and before it is closed.
 func (j *Journal) Mark(term uint64) error {
 	return j.Write(term, make([]byte, EntryHeaderSize))
 }
@@ -211,7 +213,7 @@ func (j *Journal) fill(end int64) error {
 	return nil
 }
 
-// roll leaves the file, all of it synced, for the next one.
+// roll syncs the current file and begins the next one.
 func (j *Journal) roll() error {
 	if j.synced != j.end {
 		if err := j.Sync(); err != nil {
@@ -236,16 +238,15 @@ func (j *Journal) roll() error {
 	return nil
 }
 
-// begin makes the file of header h, from a released one where there is one, durable down to its directory entry. The
-// header says where the file before it ends, so whatever needs a descriptor comes before it: once it is written, the file
-// before must not grow any more.
+// begin creates or recycles the file for the header h, and syncs the header and the directory entry. The header says where the previous file
+// ends, so that file must not grow once the header is written. Everything that can fail for lack of a descriptor therefore comes first.
 func (j *Journal) begin(h fileHeader) (_ vfs.File, filled int64, err error) {
 	name := j.opts.name(h.number)
 	dir, err := j.opts.FS.OpenDir(j.opts.Dir)
 	if err != nil {
 		return nil, 0, fmt.Errorf("journal: %w", err)
 	}
-	defer dir.Close() // of reading only
+	defer dir.Close() // nothing is written through it, so its error does not matter
 	file, err := j.recycle(name)
 	if err != nil {
 		return nil, 0, err

@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// Raft reads old entries by index, to send them to members that lag. This file is the sparse in-memory index for that: an anchor gives the
+// file offset of an entry, and a reader scans forward from the nearest one. A checkpoint saves the anchors as an outline.
+
 // anchorDistance bounds how far a read searches for its first entry. A GiB of entries has 2,048 anchors.
 const anchorDistance = 512 << 10
 
@@ -17,7 +20,7 @@ type anchor struct {
 	offset int64
 }
 
-// ending is the Place after an entry, without what the anchors know.
+// ending is the compact form of the Place after an entry: its offset in units of alignment, and its chain. The anchors supply the file.
 type ending struct{ offset, chain uint32 }
 
 // locations finds the entries of a Log by index.
@@ -43,7 +46,7 @@ func (l *locations) add(h entryHeader, end Place) {
 	l.last, l.endings = h.index, append(l.endings, ending{uint32(end.Offset / alignment), end.Chain})
 }
 
-// find returns the number of an entry's anchor, and -1 for an entry that is not after the base.
+// find returns the index in anchors of an entry's anchor, or -1 for an entry at or before the base.
 func (l *locations) find(index uint64) int {
 	i, _ := slices.BinarySearchFunc(l.anchors, index+1, byIndex)
 	return i - 1
@@ -64,14 +67,14 @@ func (l *locations) after(index uint64) Place {
 	return Place{l.anchors[l.find(index)].file, int64(e.offset) * alignment, index + 1, e.chain}
 }
 
-// advance moves the start after an entry, and never back.
+// advance moves start to the place after an entry. It never moves it back.
 func (l *locations) advance(index uint64) {
 	if index >= l.start.Index {
 		l.start, l.endings = l.after(index), slices.Clone(l.endings[index+1-l.start.Index:])
 	}
 }
 
-// dropBefore forgets the entries of the files before one.
+// dropBefore forgets the entries of all files before the given one.
 func (l *locations) dropBefore(file uint64) {
 	for len(l.anchors) > 0 && l.anchors[0].file < file {
 		l.base = EntryID{l.last, l.anchors[0].Term}

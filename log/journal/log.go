@@ -26,7 +26,7 @@ type Record struct {
 	Payload []byte
 }
 
-// Vote is a member's term, and the member that it has voted for in it; 0: none.
+// Vote is a member's term, and the member that it has voted for in that term, or 0 if it has not voted.
 type Vote struct {
 	Term uint64 `json:"term"`
 	For  uint64 `json:"for"`
@@ -43,14 +43,14 @@ func (v Vote) Later(w Vote) Vote {
 // Start is where the recovery of a Log begins: after a committed entry.
 type Start struct {
 	EntryID
-	// Place is after the entry. File 0 stands for a journal that begins with the next entry.
+	// Place is the place after the entry. File 0 stands for a journal that begins with the next entry.
 	Place Place
 	// Outline says where earlier entries are stored, so that they stay readable without a scan of their files.
 	Outline []byte
 }
 
-// Log is the journal of a member of a cluster. One goroutine at a time calls Append, Vote, Mark, Sync, Recovered, End and Close. The other
-// methods may run beside it.
+// Log is the journal of a member of a cluster, and so Raft's durable log. Only one goroutine at a time may call Append, Vote, Mark, Sync,
+// Recovered, End and Close. The other methods may run concurrently with those.
 type Log struct {
 	journal *Journal
 	keep    uint64 // how many released files stay readable
@@ -65,7 +65,7 @@ type Log struct {
 	}
 }
 
-// OpenLog recovers a Log as Open does a Journal. The newest released files, of keep bytes in all, stay readable.
+// OpenLog recovers a Log as Open does a Journal. The newest released files, up to keep bytes, stay readable for members that lag.
 func OpenLog(opts Options, from Start, keep limit.Bytes) (*Log, error) {
 	l := &Log{commit: from.Index}
 	if err := l.mu.restore(from); err != nil {
@@ -107,8 +107,8 @@ func (l *Log) Recovered() (Vote, uint64) { return l.vote, l.commit }
 // End is the place after the last written entry.
 func (l *Log) End() Place { return l.journal.end }
 
-// Append writes a record, which replaces any with the same or a higher index. It also notes that the entries up to commit are committed,
-// as far as the record reaches. After an error the Log is unchanged.
+// Append writes a record, which replaces any with the same or a higher index. It also records that the entries up to commit are committed,
+// but none after the record itself. After an error the Log is unchanged.
 func (l *Log) Append(r Record, commit uint64) error {
 	if r.Index <= l.commit || r.Index > l.journal.end.Index {
 		return errs.New(errs.Internal, "journal entry %d is outside %d to %d", r.Index, l.commit+1, l.journal.end.Index)
@@ -161,7 +161,7 @@ func (l *Log) Bounds() (base EntryID, last uint64) {
 	return l.mu.base, l.mu.last
 }
 
-// Terms lists the base, and after it the first entry of each later term.
+// Terms returns the base (see Bounds), followed by the first entry of each later term.
 func (l *Log) Terms() []EntryID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -174,14 +174,14 @@ func (l *Log) Terms() []EntryID {
 	return terms
 }
 
-// StartAfter returns the Start after a committed entry, which is not before the last released one.
+// StartAfter returns the Start after a committed entry. The index must not be below that of the last Release.
 func (l *Log) StartAfter(index uint64) Start {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return Start{EntryID: EntryID{index, l.mu.term(index)}, Place: l.mu.after(index), Outline: l.mu.outline(index)}
 }
 
-// Release is Journal.Release of the Start after an entry, except for the files that stay readable or are held.
+// Release is Journal.Release for the files before the Start after an entry. It keeps the files that stay readable (see OpenLog) or are held.
 func (l *Log) Release(index uint64) (remove []func() error) {
 	return l.journal.Release(Place{File: l.forget(index, l.keep)})
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// Open reads the journal from a place on (the zero Place: from its first entry), shows every entry to visit in order,
-// and opens it for appending behind the last. All that was shown is durable when Open returns.
+// Open reads the journal from a place on, or from its first entry if the Place is zero. It calls visit for every entry in order, and opens
+// the journal for appending after the last one. All visited entries are durable when Open returns. An error of visit ends Open.
 //
-// The first invalid entry is the end of the journal when nothing says that it had been durable: a power cut tore it.
-// When a valid entry anywhere behind it, or the next file's header, says that the place was synced, it is damage:
-// errs.Corrupt with the file and the range of bytes, and nothing is opened. An error of visit ends Open.
+// The first invalid entry is the end of the journal if nothing shows that it had been durable, because a power cut may have torn it. If a
+// valid later entry, or the next file's header, says that its place was synced, it is damage. Open then returns errs.Corrupt with the file
+// and the range of bytes, and opens nothing.
 func Open(opts Options, from Place, visit func(Entry) error) (*Journal, error) {
 	return openFiles(opts, from, func(h entryHeader, payload []byte, end Place) error {
 		switch {
@@ -48,7 +48,7 @@ func openFiles(opts Options, from Place, visit visitor) (*Journal, error) {
 	return j, nil
 }
 
-// Verify reads like Open and opens nothing; it writes nothing. Of a Log it shows the data that is known to be committed.
+// Verify reads the journal as Open does, but writes nothing. Of a Log it visits only the data entries that are known to be committed.
 func Verify(opts Options, from Place, visit func(Entry) error) (end Place, err error) {
 	s := scan{opts: opts, place: from}
 	var undecided []Entry
@@ -100,7 +100,7 @@ func (j *Journal) recover(from Place, visit visitor) error {
 		return fmt.Errorf("journal: %w", err)
 	}
 	j.header, j.filled, j.mu.first = s.header, s.size, s.first
-	// What the scan accepted may still stand in the page cache only (kill -9): it counts as durable from here on.
+	// After kill -9, the accepted entries may be only in the page cache. They count as durable from here on, so they must be synced.
 	if err := j.file.Sync(); err != nil {
 		j.file.Close()
 		return errs.New(errs.Unavailable, "journal %s: sync failed: %w", name, err)
@@ -109,7 +109,7 @@ func (j *Journal) recover(from Place, visit visitor) error {
 	return nil
 }
 
-// scan is one reading of the journal.
+// scan is one pass over the journal's files, for Open or Verify.
 type scan struct {
 	opts   Options
 	place  Place
@@ -197,8 +197,8 @@ func (s *scan) load(number uint64) error {
 	return nil
 }
 
-// unused is told of a file without a valid header of its own. The header is synced before the first entry goes in, so
-// an entry that belongs to the file is proof of damage; without one the file was being made when the power went.
+// unused handles files[0], which lacks a valid header with its own number. A header is synced before the file's first entry is written, so
+// any sign that the file was in use proves damage. Otherwise the power failed while the file was being created.
 func (s *scan) unused(files []uint64, current bool) (bool, error) {
 	if len(files) > 1 {
 		return false, s.damage(files[0], 0, fileHeaderSize, "a later file exists")
@@ -210,13 +210,13 @@ func (s *scan) unused(files []uint64, current bool) (bool, error) {
 		return false, s.damage(files[0], 0, fileHeaderSize, "it was synced")
 	}
 	if !current {
-		// The very first file: begin makes it again under the same number.
+		// This is the very first file, and begin creates it again under the same number.
 		s.last = files[0] - 1
 	}
 	return current, nil
 }
 
-// enter checks that the file follows what was read.
+// enter checks that a file's header continues the entries read so far, and makes it the current file.
 func (s *scan) enter(h fileHeader, first bool) error {
 	begin := Place{h.number, fileHeaderSize, h.firstIndex, h.chain}
 	switch {
@@ -236,7 +236,7 @@ func (s *scan) enter(h fileHeader, first bool) error {
 	return nil
 }
 
-// nextBegins returns the offset at which the next file says that this one ends, -1 when the next one is not in use.
+// nextBegins returns the end offset of the current file according to the header of the next file, or -1 if the next file is not in use.
 func (s *scan) nextBegins(number uint64) (int64, error) {
 	file, err := s.opts.FS.Open(s.opts.name(number))
 	if err != nil {
@@ -257,7 +257,8 @@ func (s *scan) nextBegins(number uint64) (int64, error) {
 	return int64(h.previousEnd), nil
 }
 
-// entries reads the loaded file from place on: to end, which was synced, or as far as it goes when end is -1.
+// entries visits the loaded file's entries from s.place on. All bytes before end were synced and must be valid. If end is -1, it stops at the
+// first invalid entry.
 func (s *scan) entries(end int64, visit visitor) error {
 	for s.place.Offset != end {
 		at := s.place.Offset
@@ -282,8 +283,8 @@ func (s *scan) entries(end int64, visit visitor) error {
 	return nil
 }
 
-// claimed looks behind offset in the loaded file for a valid entry that says the offset was synced. The salt keeps
-// users' bytes from passing for an entry.
+// claimed reports whether the loaded file has a valid entry after offset which says that offset was synced. The salt keeps bytes that a user
+// has written from passing for an entry.
 func (s *scan) claimed(file uint64, offset int64) bool {
 	for at := aligned(max(offset, fileHeaderSize)); at+EntryHeaderSize <= s.size; at += alignment {
 		p := s.data[at:]
@@ -304,7 +305,7 @@ func (s *scan) claimed(file uint64, offset int64) bool {
 	return false
 }
 
-// damage is the error of bytes that were durable and no longer are.
+// damage returns the error for bytes that were durable and are now invalid.
 func (s *scan) damage(number uint64, from, to int64, why string) error {
 	return errs.New(errs.Corrupt, "journal file %s is damaged in bytes %d to %d: %s", s.opts.name(number), from, to, why).
 		WithHint("The write-ahead data there was acknowledged. Restore from a backup, or from a copy of this file; " +

@@ -10,7 +10,7 @@ import (
 
 const readBuffer = 64 << 10
 
-// ErrReleased is returned for an entry whose file was given up.
+// ErrReleased is returned for an entry whose file was released and is no longer readable.
 var ErrReleased = errs.New(errs.NotFound, "the journal entry was released")
 
 // Read returns the written records from index first to last, or as many of them as fill about size bytes, but at least one. The caller owns
@@ -32,7 +32,7 @@ func (l *Log) Read(first, last uint64, size int) ([]Record, error) {
 	return records, nil
 }
 
-// locate returns an entry's anchor, and the last entry that has the same.
+// locate returns an entry's anchor, and the index of the last entry with the same anchor.
 func (l *Log) locate(index uint64) (a anchor, last uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -46,7 +46,8 @@ func (l *Log) locate(index uint64) (a anchor, last uint64, err error) {
 	return l.mu.anchors[i], l.mu.last, nil
 }
 
-// readAfter appends at least one record that follows an anchor, and returns what is left of size.
+// readAfter scans from an anchor and appends the records from next to last, until size is used up but at least one. It returns the rest of
+// size.
 func (l *Log) readAfter(a anchor, next, last uint64, records []Record, size int) ([]Record, int, error) {
 	name := l.journal.opts.name(a.file)
 	file, err := l.journal.opts.FS.Open(name)
@@ -61,13 +62,13 @@ func (l *Log) readAfter(a anchor, next, last uint64, records []Record, size int)
 	at, rest := a.offset, max(0, stat.Size()-a.offset)
 	r := bufio.NewReaderSize(io.NewSectionReader(file, at, rest), int(min(readBuffer, rest)))
 	for {
-		p, _ := r.Peek(replicatedHeaderSize) // a short result is no header
+		p, _ := r.Peek(replicatedHeaderSize) // decodeHeader rejects a short result
 		h, ok := decodeHeader(p)
 		if !ok || at+h.space() > stat.Size() {
 			break
 		}
 		if !h.takesIndex() || h.index < next {
-			r.Discard(int(h.space())) // the next Peek meets its error
+			r.Discard(int(h.space())) // the next Peek reports any error
 			at += h.space()
 			continue
 		}

@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
+// After a checkpoint, recovery no longer needs the older journal files, and Release turns them into spares. The next new file is a renamed
+// spare, whose blocks are already allocated, so its syncs write no metadata.
+
 // released holds the files that no recovery needs any more, oldest first.
 type released struct {
 	sync.Mutex
@@ -16,7 +19,7 @@ type released struct {
 	spares []uint64
 }
 
-// recycle opens the file with a name: one that is released, or else a new one. After an error nothing has changed.
+// recycle opens a file under the given name: a renamed spare, or else a new file. After an error nothing has changed.
 func (j *Journal) recycle(name string) (vfs.File, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -39,8 +42,8 @@ func (j *Journal) recycle(name string) (vfs.File, error) {
 	return file, nil
 }
 
-// Release says that recovery will start at p or later: the files before it are kept to be used again, but no more than Options.Spares.
-// What it gives removes the others, one file each, and may take long. It may be called while another goroutine writes.
+// Release says that recovery will start at p or later. Up to Options.Spares of the files before p are kept for recycling. Each returned
+// function removes one of the others, and may take long. Release may be called while another goroutine writes.
 func (j *Journal) Release(p Place) (remove []func() error) {
 	return j.release(p.File, cmp.Or(j.opts.Spares, defaultSpares))
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// Retire makes the next write begin a new file. The earlier files are then removed as soon as no recovery needs them: they are neither
-// recycled, which would leave their bytes, nor kept for members that lag. gone reports whether that has happened. Any goroutine may call both.
+// Retire makes the next write begin a new file, so that an erasure can remove the earlier files from the disk. They are removed as soon as no
+// recovery needs them: they are neither recycled, which would leave their bytes, nor kept for members that lag. gone reports whether that has
+// happened. Any goroutine may call both.
 func (j *Journal) Retire() (gone func() (bool, error)) {
 	j.retiring.Store(true)
 	return func() (bool, error) {
@@ -24,7 +25,7 @@ func (j *Journal) Retire() (gone func() (bool, error)) {
 // Retire is Journal.Retire.
 func (l *Log) Retire() (gone func() (bool, error)) { return l.journal.Retire() }
 
-// rollIfRetiring comes before a write.
+// rollIfRetiring begins a new file if Retire has asked for one. It is called before each write.
 func (j *Journal) rollIfRetiring() error {
 	if !j.retiring.Load() || j.end.Offset == fileHeaderSize {
 		return nil
