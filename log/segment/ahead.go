@@ -15,11 +15,13 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// A large batch is written and synced at its future place ahead of Append, so that the journal needs only a reference to it. A file that
-// was never rewritten has consecutive batches from its base on, so a replay can only put the same bytes at that place, wherever it rolls.
+// To avoid writing a large batch twice, the broker can write and sync it at its future place in the segment before Append (WriteAhead). The
+// journal then stores only a reference, which recovery resolves with ReadAhead. A replay cannot destroy those bytes, even if it begins new
+// files at other offsets: a file that was never rewritten has consecutive batches from its base on, so only the same bytes can go to that
+// place.
 
-// WriteAhead makes the leading batches durable behind the last file's end, as far as they fit into that file, and returns their places.
-// The Store does not have them before Append. It must be flushed. Errors: Unavailable after a failed sync, which is final.
+// WriteAhead writes and syncs batches after the end of the last file, as many as fit into that file, and returns their places. They become
+// part of the Store only with Append. The Store must be flushed. Errors: Unavailable after a failed sync, which is final.
 func (s *Store) WriteAhead(batches []Batch) (places []Place, err error) {
 	f, size := s.current(), s.size
 	for i := 0; i < len(batches) && f != nil && !s.full(f, size, &batches[i]); i++ {
@@ -39,7 +41,7 @@ func (s *Store) WriteAhead(batches []Batch) (places []Place, err error) {
 		return nil, errs.New(errs.Unavailable, "segment %s: sync failed, restart to recover: %w", f.name(), err)
 	}
 	f.written.Store(size)
-	if s.newFiles && s.named != f { // newFiles stays set for the index file, which Sync has yet to make
+	if s.newFiles && s.named != f { // newFiles stays set, because Sync has yet to create the index file
 		if err := vfs.SyncDir(s.opts.FS, s.opts.Dir); err != nil {
 			return nil, fmt.Errorf("segment: %w", err)
 		}
@@ -48,7 +50,7 @@ func (s *Store) WriteAhead(batches []Batch) (places []Place, err error) {
 	return places, nil
 }
 
-// DiscardAhead removes what WriteAhead has written for batches that were never appended: no erasure would find their records.
+// DiscardAhead removes what WriteAhead has written for batches that were never appended, because an erasure would not find their records.
 func (s *Store) DiscardAhead() error {
 	f := s.current()
 	if f == nil {
@@ -58,7 +60,7 @@ func (s *Store) DiscardAhead() error {
 	return truncate(s.opts.FS, f.name(), s.size)
 }
 
-// ReadAhead fills p from a place that WriteAhead has returned. Errors: Corrupt unless they are valid batches with the Checksum sum.
+// ReadAhead fills p from a place that WriteAhead has returned. Errors: Corrupt unless the bytes are valid batches whose Checksum is sum.
 func ReadAhead(opts Options, at Place, p []byte, sum uint32) error {
 	name := Paths(opts, SegmentState{Base: at.Base})[0]
 	f, err := opts.FS.Open(name)
@@ -104,7 +106,7 @@ func (s *Store) SweepBeforeReplay() error {
 	return s.sweep(paths)
 }
 
-// EndReplay retires the spared files that the replay has not begun again. The Store must be flushed.
+// EndReplay retires the files that SweepBeforeReplay has left and that the replay has not reused. The Store must be flushed.
 func (s *Store) EndReplay() (gone Retired, err error) {
 	for _, base := range s.spared {
 		switch f := (&file{opts: &s.opts, state: SegmentState{Base: base}}); {

@@ -31,26 +31,27 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type indexEntry struct {
 	position  uint32
 	offset    int64
-	maxBefore int64 // highest timestamp of the batches before it in the file, noTimestamp: none
+	maxBefore int64 // highest timestamp of the file's earlier batches, or noTimestamp
 	sequence  uint64
 }
 
-// file is one segment: a file of batches and one of index entries.
+// file is one segment: a file of record batches and a file with their sparse index. The index is loaded, and the batches are opened, on first
+// use. Readers hold references, so a segment that retention or compaction removes stays readable until its last reader is done.
 type file struct {
 	opts  *Options
-	state SegmentState // Indexed: entries written to the index file; Size: when it was opened
-	// refs counts the Store and the readers: the last one to let go closes the files.
+	state SegmentState // Indexed is the entries in the index file; Size is as of opening
+	// refs counts the Store and the readers. The last release closes the file.
 	refs atomic.Int32
 
-	// Of the appending goroutine:
+	// These fields belong to the appending goroutine.
 	dirty        bool
 	maxTimestamp int64 // of all batches appended
-	first        int64 // highest timestamp of the first batch; noTimestamp: not read yet
+	first        int64 // highest timestamp of the first batch, or noTimestamp if not read yet
 	last         uint64
 	stamps       Stamps
-	written      atomic.Int64 // bytes that the disk was given
+	written      atomic.Int64 // bytes whose writeback has been started
 
-	// What readers see, guarded by the Store's mutex:
+	// These fields are what readers see. The Store's mutex guards them.
 	flushed   int64
 	published int64 // maxTimestamp of what is flushed
 	sequence  uint64
@@ -67,9 +68,9 @@ type file struct {
 	// entries is the index; its loading and growth are guarded by mu.
 	mu      sync.Mutex
 	loaded  bool
-	rebuilt bool // entries are not those of the index file
+	rebuilt bool // entries were rebuilt from the batches, and differ from the index file
 	entries []indexEntry
-	open    vfs.File // of the batches, nil: nobody has needed it since it was closed
+	open    vfs.File // the file of batches, or nil while it is closed
 }
 
 func newFile(opts *Options, st SegmentState) *file {
@@ -93,7 +94,7 @@ func (f *file) path(suffix string) string {
 	return f.opts.FS.PathJoin(f.opts.Dir, name)
 }
 
-// release lets go of the file: of one that the Store has given up, the last reader closes it.
+// release drops a reference, and closes the file with the last one.
 func (f *file) release() error {
 	if f.refs.Add(-1) == 0 {
 		return f.close()
@@ -101,7 +102,7 @@ func (f *file) release() error {
 	return nil
 }
 
-// keep opens the file for readers who have it and have not opened it, before its name goes. The last of them closes it.
+// keep opens the file before it is unlinked, for readers that hold a reference and have not opened it yet. The last reader closes it.
 func (f *file) keep() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -114,10 +115,10 @@ func (f *file) keep() error {
 	return nil
 }
 
-// remove deletes what the Store has given up.
+// remove deletes both files of a segment that has left the Store.
 func (f *file) remove() error {
 	remove := vfs.Remove
-	if f.refs.Load() > 0 { // its readers need all of it
+	if f.refs.Load() > 0 { // vfs.Remove shrinks the file first, which would break its readers
 		remove = vfs.FS.Remove
 	}
 	for _, name := range []string{f.name(), f.indexName()} {
@@ -128,7 +129,7 @@ func (f *file) remove() error {
 	return nil
 }
 
-// data is the open file of batches.
+// data returns the file of batches, and opens it if necessary.
 func (f *file) data() (vfs.File, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -161,7 +162,8 @@ func (f *file) closeLocked() error {
 	return err
 }
 
-// rest closes the file as long as nobody reads it. What was not synced stays open: the disk tells its faults to who has it open.
+// rest closes the file unless it has readers or unsynced writes. The kernel reports a failed writeback to the descriptors that are open, so
+// closing a dirty file could lose the error.
 func (f *file) rest() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -171,7 +173,7 @@ func (f *file) rest() error {
 	return f.closeLocked()
 }
 
-// index notes a batch that stands at position, when it is time for an entry. The index is loaded.
+// index accounts for a batch that was appended at position, and adds an index entry if one is due. The index must be loaded.
 func (f *file) index(b Batch, position uint32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -215,7 +217,7 @@ func (f *file) sync() error {
 	if err != nil {
 		return errs.New(errs.Unavailable, "segment %s: sync failed, restart to recover: %w", f.name(), err)
 	}
-	if f.refs.Load() == 1 { // thousands of partitions would have all descriptors, this one's index among them
+	if f.refs.Load() == 1 { // closing frees a descriptor for the index, which thousands of partitions would leave none for
 		if err := f.closeLocked(); err != nil {
 			return fmt.Errorf("segment %s: %w", f.name(), err)
 		}
@@ -230,8 +232,8 @@ func (f *file) sync() error {
 	return nil
 }
 
-// writeOut has the disk write most of the first size bytes. It opens the file for itself: the disk tells a fault once to each who has
-// it open, and that of the next sync must not be told here.
+// writeOut writes most of the first size bytes back to the disk. It uses its own descriptor, because the kernel reports a failed writeback
+// once to each descriptor, and the next sync must still get that error.
 func (f *file) writeOut(size int64) {
 	data, err := f.opts.FS.Open(f.name())
 	if err != nil {
@@ -271,15 +273,15 @@ func (f *file) writeIndexLocked() error {
 	return nil
 }
 
-// load reads the index. It fails only where there are no file descriptors for it.
+// load reads the index. It fails only for lack of file descriptors.
 func (f *file) load() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.loadLocked()
 }
 
-// loadLocked reads the index at its first use. It is derived from the batches: when it does not hold, it is made again
-// from them, less exact in its sequences.
+// loadLocked reads the index at its first use. A missing or damaged index is rebuilt from the batches. They do not record the sequences of
+// their appends, so every rebuilt entry gets the sequence of the file's first append.
 func (f *file) loadLocked() error {
 	if f.loaded {
 		return nil
@@ -310,7 +312,7 @@ func (f *file) readIndexLocked() error {
 		return err
 	}
 	if len(entries) == 0 && f.state.Size > 0 {
-		return errs.New(errs.Corrupt, "bytes 0 to %d: no entries", indexHeaderSize) // as a snapshot could say after damage once
+		return errs.New(errs.Corrupt, "bytes 0 to %d: no entries", indexHeaderSize) // a snapshot taken after earlier damage may name no entries
 	}
 	for i, e := range entries {
 		if i > 0 && (e.position <= entries[i-1].position || e.offset <= entries[i-1].offset) || int64(e.position) >= f.state.Size {
@@ -322,7 +324,7 @@ func (f *file) readIndexLocked() error {
 	return nil
 }
 
-// rebuildLocked walks the headers of the batches. Damage in them ends it: reading past its last entry finds the damage.
+// rebuildLocked builds the index from the headers of the batches. It stops at a damaged header, which a later read then reports.
 func (f *file) rebuildLocked() error {
 	f.entries, f.rebuilt = f.entries[:0], true
 	data, err := f.dataLocked()
@@ -348,12 +350,12 @@ func (f *file) rebuildLocked() error {
 	return nil
 }
 
-// search returns the last entry for which before holds, from the first on; the file's beginning when there is none, or no index
-// for now.
+// search returns the last index entry for which before holds. It returns an entry for the start of the file if there is none, or if the index
+// cannot be loaded now.
 func (f *file) search(before func(indexEntry) bool) indexEntry {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	_ = f.loadLocked() // without it every batch before is walked over
+	_ = f.loadLocked() // without the index, the caller walks from the start of the file
 	i := sort.Search(len(f.entries), func(i int) bool { return !before(f.entries[i]) }) - 1
 	if i < 0 {
 		return indexEntry{offset: f.state.Base, maxBefore: noTimestamp, sequence: f.state.Sequence}

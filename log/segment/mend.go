@@ -11,7 +11,10 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Where a batch has its base offset and CRC, and where the bytes begin that the CRC covers.
+// This file verifies segments and repairs them. On a member of a cluster, the broker calls Mend for a damaged file, with a Replica that
+// fetches the same offsets from another member. Mend overwrites only the damaged batches, in place.
+
+// These are positions in a batch: the end of its base offset, and its CRC. The CRC covers the bytes from crcEnd on.
 const (
 	offsetEnd        = 8
 	crcStart, crcEnd = 17, 21
@@ -67,14 +70,16 @@ func Pad(opts Options, state State) (base int64, err error) {
 type Replica func(offset int64) (batches []byte, original bool, err error)
 
 // Mend overwrites the damaged batches of the file that begins at base with a replica's. Members store the same bytes for an offset until they
-// compact it, which each does by itself. So a batch of a compacted file is replaced only if what is left of it proves that it is the same.
+// compact it, which each does by itself. So if either side has compacted, a batch is replaced only if its undamaged part proves that the
+// replica's batch is the same.
 func (s *Store) Mend(base int64, replica Replica) (err error) {
 	f, size := s.find(base)
 	if f == nil {
 		return nil
 	}
 	defer f.release()
-	// A descriptor of its own, because the disk reports a failed write once to each, and the next checkpoint must hear of those before.
+	// Mend uses its own descriptor, because the kernel reports a failed writeback once to each, and the next checkpoint must still get that
+	// error.
 	data, err := s.opts.FS.OpenReadWrite(f.name(), vfs.WriteCategory)
 	if err != nil {
 		return fmt.Errorf("segment %s: %w", f.name(), err)
@@ -91,6 +96,7 @@ func (s *Store) Mend(base int64, replica Replica) (err error) {
 	return nil
 }
 
+// mending is the state of one Mend, which walks the local file and the replica's batches in step.
 type mending struct {
 	file    *file
 	size    int64
@@ -103,14 +109,14 @@ type mending struct {
 	epoch int32
 }
 
-// batchAt returns the batch at a position, after mending it if need be. next is the offset after the batch before.
+// batchAt returns the batch at a position, after repairing it if necessary. next is the offset after the previous batch.
 func (m *mending) batchAt(at, next int64) (record.Batch, error) {
 	own, damage := m.readOwn(at)
 	sameEpoch := at > 0 && damage == nil && own.LeaderEpoch == m.epoch
 	if sameEpoch && own.BaseOffset == next {
 		return own, nil
 	}
-	intact := damage == nil && own.BaseOffset >= next // unless the header is damaged, records were removed here or a term began
+	intact := damage == nil && own.BaseOffset >= next // a gap or a new epoch is no damage by itself: compaction or a new term causes it too
 	theirs, err := m.readTheirs(next)
 	if err == nil && at+int64(len(theirs.Bytes)) > m.size {
 		err = errs.New(errs.Conflict, "the replica's batch at offset %d does not fit into the file", theirs.BaseOffset)

@@ -17,7 +17,8 @@ type offsets struct {
 	next int64
 }
 
-// batchAt is file.batchAt for the next batch. A batch after a gap must end before its successor begins, since the gap may be damage.
+// batchAt is file.batchAt for the next batch, and also checks its offset. A gap before the batch may come from compaction or from a damaged
+// base offset, so the batch must then end before its successor begins.
 func (o *offsets) batchAt(p []byte, at int64) (record.Batch, int64, error) {
 	b, n, err := o.file.batchAt(p, at, o.size)
 	if err != nil || b.BaseOffset == o.next {
@@ -30,10 +31,10 @@ func (o *offsets) batchAt(p []byte, at int64) (record.Batch, int64, error) {
 	return b, n, err
 }
 
-// pass moves behind a batch.
+// pass moves on to the offset after b.
 func (o *offsets) pass(b record.Batch) { o.next = b.LastOffset() + 1 }
 
-// baseAt returns the base offset at a position, of which p may have the bytes. At the file's end it is that of the next file.
+// baseAt returns the base offset of the batch at a position. p may already hold its header. At the file's end it returns endOf.
 func (o *offsets) baseAt(p []byte, at int64) (_ int64, err error) {
 	if at >= o.size {
 		return o.store.endOf(o.file), nil
@@ -53,7 +54,7 @@ func (s *Store) endOf(f *file) int64 {
 	defer s.mu.RUnlock()
 	files := s.mu.segments
 	switch i := sort.Search(len(files), func(i int) bool { return files[i].state.Base > f.state.Base }); {
-	case i == 0 || files[i-1] != f: // cleaning has replaced it
+	case i == 0 || files[i-1] != f: // compaction has replaced the file
 		return math.MaxInt64
 	case i < len(files):
 		return files[i].state.Base

@@ -11,9 +11,13 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Read returns whole batches from the one that holds offset on, about maxBytes of them, at least one; where cleaning has
-// removed the record, from the next one that is there. It gives nothing when offset is not in the Store. memory gives the
-// bytes to read into, nil: they are made.
+// This file has the reads of a Store. Each takes a reference to a file (find), looks up the nearest earlier batch in its sparse index, and
+// walks the batch headers from there (seek). Every batch that is returned is checked against its CRC. Reads see only what was flushed, and
+// may run concurrently with appends.
+
+// Read returns whole batches, starting with the one that holds offset: about maxBytes of them, and at least one. If compaction has removed
+// that record, it starts with the next batch. It returns nothing when offset is not in the Store. memory supplies the buffer; if it is nil,
+// one is allocated.
 func (s *Store) Read(offset int64, maxBytes int, memory func(n int) []byte) ([]byte, error) {
 	for {
 		f, size := s.find(offset)
@@ -25,7 +29,7 @@ func (s *Store) Read(offset int64, maxBytes int, memory func(n int) []byte) ([]b
 		if err != nil || p != nil {
 			return p, err
 		}
-		// The last records of the file were cleaned away.
+		// Compaction has removed the last records of the file.
 		next, ok := s.after(offset)
 		if !ok {
 			return nil, nil
@@ -43,10 +47,10 @@ func (f *file) read(o *offsets, offset int64, maxBytes int, memory func(n int) [
 }
 
 const (
-	// sectionPiece is how much of a Section is checked at once: it stays in the processor's cache meanwhile.
+	// sectionPiece is how much of a Section is checked at once. That much stays in the processor's cache.
 	sectionPiece = 256 << 10
-	// A Section is worth it from leastSection bytes on; a batch larger than largestInSection is read into memory, of which readers are
-	// given their share.
+	// A Section is worthwhile from leastSection bytes on. A batch larger than largestInSection is left to Read, whose memory counts against
+	// the reader's share.
 	leastSection     = 64 << 10
 	largestInSection = 1 << 20
 )
@@ -90,7 +94,7 @@ func (f *file) section(o *offsets, offset, maxBytes int64, memory func(n int) []
 			return section, err
 		}
 		section.Size, section.End = section.Size+int64(len(whole)), o.next
-		if at += int64(len(whole)); o.size-at < record.HeaderSize { // none, unless the file is damaged
+		if at += int64(len(whole)); o.size-at < record.HeaderSize { // the end of the file, or a damaged remainder
 			return section, nil
 		}
 		if p, err = f.readAt(p, at, min(sectionPiece, o.size-at)); err != nil {
@@ -99,7 +103,8 @@ func (f *file) section(o *offsets, offset, maxBytes int64, memory func(n int) []
 	}
 }
 
-// seek returns a piece of the file that begins with the batch which holds offset, or the next one; nil at the file's end.
+// seek returns a piece of the file and its position. The piece begins with the batch that holds offset, or with the next batch. It is nil if
+// the file has no such batch.
 func (f *file) seek(o *offsets, offset, piece int64, memory func(n int) []byte) (p []byte, at int64, err error) {
 	entry, size := f.search(func(e indexEntry) bool { return e.offset <= offset }), o.size
 	at, o.next = int64(entry.position), entry.offset
@@ -110,7 +115,7 @@ func (f *file) seek(o *offsets, offset, piece int64, memory func(n int) []byte) 
 	if p, err = f.readAt(p, at, piece); err != nil {
 		return nil, 0, err
 	}
-	// Walk to the batch that holds the offset, reading on where it lies behind the piece.
+	// Walk to the batch that holds the offset, and read further pieces as needed.
 	for skip := 0; at+int64(skip) < size; {
 		if skip+record.HeaderSize > len(p) {
 			at += int64(skip)
@@ -135,7 +140,8 @@ func (f *file) seek(o *offsets, offset, piece int64, memory func(n int) []byte) 
 	return nil, 0, nil
 }
 
-// whole checks and cuts p, which begins with a batch at position at, to whole batches, and moves o behind them.
+// whole trims p to whole batches of at most maxBytes, but at least one, verifies them, and advances o past them. p begins with the batch at
+// position at.
 func (f *file) whole(o *offsets, p []byte, at int64, maxBytes int) (_ []byte, err error) {
 	if first := record.Size(p); first > int64(len(p)) {
 		if p, err = f.readAt(p, at, first); err != nil {
@@ -161,7 +167,7 @@ func (f *file) whole(o *offsets, p []byte, at int64, maxBytes int) (_ []byte, er
 }
 
 // ReadPlace returns the verified bytes of the batches that one append wrote. To read adjacent appends at once, pass the sum of their lengths.
-// It returns nil if the original bytes are gone: retention has removed them, or cleaning has rewritten them.
+// It returns nil if the original bytes are gone: retention has removed them, or compaction has rewritten them.
 func (s *Store) ReadPlace(base int64, position uint32, length int64) ([]byte, error) {
 	f, size := s.find(base)
 	if f == nil {
@@ -194,7 +200,7 @@ func (s *Store) ReadPlace(base int64, position uint32, length int64) ([]byte, er
 	return p, nil
 }
 
-// ReadRange returns the batches that are there of the offsets from base to before next.
+// ReadRange returns the batches that remain of the offsets [base, next).
 func (s *Store) ReadRange(base, next int64) ([]byte, error) {
 	f, size := s.find(base)
 	if f == nil {
@@ -232,8 +238,8 @@ func (s *Store) ReadRange(base, next int64) ([]byte, error) {
 	return out, nil
 }
 
-// Left returns the first offset of the batch that holds base or, where that was cleaned away, of the next one that is there.
-// ok is false when there is none, or the file that held base was given up.
+// Left returns the first offset of the batch that holds base or, if compaction has removed it, of the next batch. ok is false when there is
+// none, or the file that held base was removed.
 func (s *Store) Left(base int64) (left int64, ok bool, err error) {
 	for first := true; ; first = false {
 		f, size := s.find(base)
@@ -291,7 +297,7 @@ func (f *file) offsetForTime(ms, start, size int64) (offset, timestamp int64, ok
 	if err != nil || v.Newest < ms {
 		return 0, 0, false, err
 	}
-	// maxBefore never falls, so the first batch that reaches ms is in the stretch of the last entry below it.
+	// maxBefore never decreases, so the first batch that reaches ms lies between the last entry with maxBefore < ms and the next entry.
 	at := int64(f.search(func(e indexEntry) bool { return e.offset <= start || !v.Misdated && e.maxBefore < ms }).position)
 	var header [record.HeaderSize]byte
 	for at < size {
@@ -343,8 +349,8 @@ func FirstAt(p []byte, ms, start int64) (offset, timestamp int64, ok bool, err e
 	return 0, 0, false, it.Err()
 }
 
-// Sequence returns a sequence at or below that of the append which wrote offset, at most SequenceStride below it as long
-// as the index holds.
+// Sequence returns a sequence at or below that of the append which wrote offset. It is at most SequenceStride lower, unless the index was
+// rebuilt.
 func (s *Store) Sequence(offset int64) (uint64, bool) {
 	f, _ := s.find(offset)
 	if f == nil {
@@ -383,7 +389,7 @@ func (s *Store) Check(found func(error), visit func(record.Batch)) {
 			for n < len(p) {
 				b, rest, err := record.Parse(p[n:])
 				if err != nil && n > 0 {
-					break // perhaps cut by the piece's end: begin there
+					break // the batch may be cut off by the end of the piece, so read again from it
 				}
 				if err == nil && next >= 0 && b.BaseOffset < next {
 					err = errs.New(errs.Corrupt, "offset %d after %d", b.BaseOffset, next-1)

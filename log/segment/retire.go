@@ -6,12 +6,15 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// Info is what retention and cleaning ask of one file.
+// Segments leave a Store in two steps, because recovery opens every file that the last snapshot names. Retire takes them out of the Store,
+// and Retired.Remove deletes them once a newer snapshot is durable. Sweep cleans up after a crash between the two.
+
+// Info describes one file for retention and compaction.
 type Info struct {
 	Base, Next   int64 // first offset, and that of the next file, or the end
 	Size         int64
-	MaxTimestamp int64 // ms; the lowest number when there is none
-	Created      int64 // Unix nanoseconds; 0: not known
+	MaxTimestamp int64 // milliseconds; math.MinInt64 if there is none
+	Created      int64 // Unix nanoseconds, or 0 if not known
 	Last         uint64
 	Generation   int64
 	// Surveyed is set when MaxTimestamp is the records' own, and not only what their headers claim: see Store.Survey.
@@ -20,7 +23,7 @@ type Info struct {
 	Closed bool
 }
 
-// Segments lists the files, oldest first, and up to which offset they were cleaned.
+// Segments lists the files, oldest first, and returns the offset up to which they were compacted.
 func (s *Store) Segments() (infos []Info, cleaned int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -41,7 +44,7 @@ func (s *Store) Segments() (infos []Info, cleaned int64) {
 	return infos, s.mu.cleaned
 }
 
-// Whole is the first offset from which on cleaning has removed nothing.
+// Whole returns the first offset from which on compaction has removed nothing.
 func (s *Store) Whole() int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -55,15 +58,14 @@ func (s *Store) Whole() int64 {
 	return 0
 }
 
-// Seal makes the next append begin a new file, so that the last one can be cleaned. It belongs to the appending goroutine,
-// which has flushed.
+// Seal makes the next append begin a new file, so that the last one can be compacted. Only the appending goroutine may call it, after Flush.
 func (s *Store) Seal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.sealed = s.size > 0
 }
 
-// Retired are files that a Store has given up: they may go once no snapshot names them.
+// Retired are files that have left their Store. They may be deleted once no snapshot names them.
 type Retired []*file
 
 // Remove deletes the files, which may take long: see vfs.Remove. Any goroutine may call it.
@@ -79,8 +81,8 @@ func (r Retired) Remove() error {
 	return nil
 }
 
-// Retire drops the files whose records are all below start and of appends up to sequence last. It belongs to the
-// appending goroutine, which has flushed.
+// Retire takes the files out of the Store whose records are all below start and come from appends up to sequence last. Only the appending
+// goroutine may call it, after Flush.
 func (s *Store) Retire(start int64, last uint64) Retired {
 	s.mu.Lock()
 	n := 0
@@ -104,7 +106,7 @@ func (s *Store) Retire(start int64, last uint64) Retired {
 	return gone
 }
 
-// forget lets go of files that are no longer the Store's.
+// forget releases the Store's references to files that have left it.
 func (s *Store) forget(gone Retired) {
 	if len(gone) == 0 {
 		return
@@ -115,11 +117,11 @@ func (s *Store) forget(gone Retired) {
 	}
 }
 
-// Sweep deletes the files that the Store does not name: left by a crash between a snapshot and the removal of what it had
-// given up, or written after it.
+// Sweep deletes the files that the Store does not have. A crash leaves such files if they were retired and not yet removed, or were created
+// after the last snapshot.
 func (s *Store) Sweep() error { return s.sweep(map[string]bool{}) }
 
-// sweep also keeps the files with the known paths.
+// sweep is Sweep, but also keeps the paths in known.
 func (s *Store) sweep(known map[string]bool) error {
 	for _, f := range s.mu.segments {
 		known[f.name()], known[f.indexName()] = true, true

@@ -10,11 +10,13 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// scanPiece is how much of a file is read at once when all of it is read.
+// Compaction and erasure remove records by rewriting closed segments. Rewrite writes the new file next to the old ones, with a higher
+// generation in its name, while appends and reads go on. Replace then swaps it in, and the old files are deleted after the next snapshot.
+
+// scanPiece is the size of each read when a whole file is scanned.
 const scanPiece = 1 << 20
 
-// Scan calls visit with every batch of the closed file that begins at base, checked, in order. The bytes are visit's until
-// it returns.
+// Scan calls visit with every batch of the closed file that begins at base, verified and in order. The bytes are valid only during the call.
 func (s *Store) Scan(base int64, visit func(record.Batch) error) error {
 	f, size := s.find(base)
 	if f == nil || f.state.Base != base {
@@ -115,7 +117,7 @@ func (s *Store) Rewrite(bases []int64, edit func(record.Batch) ([]byte, error)) 
 	return r, nil
 }
 
-// rewriting is the file that is being written, the last of its result.
+// rewriting writes the new files of one Rewrite. file is the one being written, the last of result.new.
 type rewriting struct {
 	store  *Store
 	result *Rewritten
@@ -160,11 +162,11 @@ func (w *rewriting) add(p []byte, sequence uint64) error {
 	if !w.checked {
 		newest = newestOf(&w.it, b)
 	}
-	w.file.times.add(len(p), newest) // nobody else has the file yet
+	w.file.times.add(len(p), newest) // no lock is needed, because the file is not shared yet
 	w.file.times.Misdated = w.file.times.Misdated || newest > b.MaxTimestamp
 	last := w.file.last
 	w.file.index(Batch{Bytes: p, Base: b.BaseOffset, MaxTimestamp: b.MaxTimestamp, Sequence: sequence}, uint32(w.size))
-	w.file.last = last // that of the files before, whatever is left of them
+	w.file.last = last // keep the last sequence of the old files, even if its records were removed
 	w.buffer = append(w.buffer, p...)
 	w.size += int64(len(p))
 	if len(w.buffer) >= scanPiece {
@@ -185,7 +187,7 @@ func (w *rewriting) flush() error {
 	return nil
 }
 
-// finish makes the file and its index durable, but for their names.
+// finish makes the file and its index durable. The caller syncs the directory.
 func (w *rewriting) finish() error {
 	if err := w.flush(); err != nil {
 		return err
@@ -200,12 +202,12 @@ func (w *rewriting) finish() error {
 	}
 	w.file.mu.Lock()
 	defer w.file.mu.Unlock()
-	return w.file.writeIndexLocked() // the header alone
+	return w.file.writeIndexLocked() // an empty file still needs the header of its index
 }
 
-// Replace puts the result in the place of the files that it was made of, and gives those; cleaned is the offset up to which
-// the partition is clean. When any of them has gone meanwhile ok is false, and nothing has changed. It belongs to the appending
-// goroutine.
+// Replace swaps the result of Rewrite for the files that it was made from, and returns those. cleaned is the offset up to which the partition
+// is now compacted. If any of the old files has left the Store meanwhile, ok is false and nothing changes. Only the appending goroutine may
+// call it.
 func (s *Store) Replace(r *Rewritten, cleaned int64) (gone Retired, ok bool) {
 	s.mu.Lock()
 	at := slices.Index(s.mu.segments, r.old[0])

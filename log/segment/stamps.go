@@ -9,8 +9,8 @@ import (
 // stampEnd is where the fields of a batch end that its CRC does not cover: base offset, length and leader epoch.
 const stampEnd = 16
 
-// Stamps is a checksum of the first stampEnd bytes of each batch in a file. Its upper half is the number of the file's bytes that it covers,
-// and its lower half the CRC. It covers nothing of a file that an earlier release has begun.
+// Stamps is a checksum of the first stampEnd bytes of each batch in a file, which the batches' own CRCs leave unprotected. Its upper half is
+// the number of the file's bytes that it covers, and its lower half the CRC. It covers nothing of a file that an earlier release has begun.
 type Stamps uint64
 
 func (s Stamps) size() int64 { return int64(s >> 32) }

@@ -19,7 +19,7 @@ const (
 	// SequenceStride bounds how many appends of the whole log lie between an index entry and the next batch without one,
 	// so that the append which wrote an offset is found by looking at that many entries of the commit index.
 	SequenceStride = 4096
-	// writeBuffer is how much small batches gather before they are written.
+	// writeBuffer is how many bytes of small batches are gathered into one write.
 	writeBuffer = 256 << 10
 	// maxSegment keeps file positions in 32 bits.
 	maxSegment = 1 << 31
@@ -29,15 +29,15 @@ const (
 type Options struct {
 	FS  vfs.FS
 	Dir string
-	// SegmentSize is the size at which a file is left for the next. Default 256 MiB.
+	// SegmentSize is the size at which the Store begins a new file. Default 256 MiB.
 	SegmentSize limit.Bytes
 	// AbortedPerFile is aborted.Options' SlotsPerFile.
 	AbortedPerFile int
 
-	largest int64 // file, for tests; default maxSegment
+	largest int64 // the limit of a file's size, for tests; default maxSegment
 }
 
-// State is what of a Store was synced: all that a snapshot needs to keep of it.
+// State describes the synced part of a Store. A snapshot saves it, and Open restores the Store from it.
 type State struct {
 	Segments []SegmentState
 	// End is the offset after the last record.
@@ -54,10 +54,10 @@ type SegmentState struct {
 	Indexed      int64 // index entries
 	MaxTimestamp int64 // of all batches
 	Sequence     uint64
-	// Last is the sequence of the last append, Created the commit time of the first one; 0: not known.
+	// Last is the sequence of the last append, and Created the commit time of the first one. Each is 0 if it is not known.
 	Last    uint64
 	Created int64 // Unix nanoseconds
-	// Generation counts how often cleaning has rewritten the file.
+	// Generation counts how often compaction or an erasure has rewritten the file.
 	Generation int64
 	Survey     Survey
 	Stamps     Stamps
@@ -69,8 +69,8 @@ type Place struct {
 	Position uint32
 }
 
-// Store is the files of one partition. Append, Flush, Sync, State and Drop are called by one goroutine at a time;
-// reading is safe beside them and sees what was flushed.
+// Store is the segment files of one partition. Only one goroutine at a time, the appending goroutine, may call Append, Flush, Sync, State and
+// Drop. Reads may run concurrently, and see what was flushed.
 type Store struct {
 	opts     Options
 	buffer   []byte // batches appended and not yet written
@@ -127,8 +127,8 @@ type Batch struct {
 	MaxTimestamp int64
 	Sequence     uint64 // of the append
 	Time         int64  // its commit time, Unix nanoseconds
-	// MaxBytes and MaxAge are when the partition begins a new file; 0: Options.SegmentSize, never. A file is as old as its first
-	// append, and as the time between its first batch's records and the ones to come.
+	// MaxBytes and MaxAge are the size and age at which the partition begins a new file. If they are 0, the size is Options.SegmentSize and
+	// the age is unlimited. See file.old for how the age is measured.
 	MaxBytes int64
 	MaxAge   time.Duration
 	// Checked says that the headers of the batches have their records' highest timestamps.
@@ -139,7 +139,7 @@ type Batch struct {
 	Written *Place
 }
 
-// Append puts batches behind the last ones. They can be read after Flush.
+// Append adds batches at the end of the partition. They can be read after Flush.
 func (s *Store) Append(b Batch) (Place, error) {
 	f := s.current()
 	if f == nil || s.full(f, s.size, &b) {
@@ -166,14 +166,15 @@ func (s *Store) Append(b Batch) (Place, error) {
 	return place, nil
 }
 
-// full reports whether a file of some size is to be left before b.
+// full reports whether b must begin a new file instead of going into f, which has size bytes.
 func (s *Store) full(f *file, size int64, b *Batch) bool {
 	room := cmp.Or(b.MaxBytes, int64(s.opts.SegmentSize))
 	return size > 0 && (s.mu.sealed || f.state.Generation > 0 || size+int64(len(b.Bytes)) > min(room, s.opts.largest) || f.old(b))
 }
 
-// old reports whether a file is too old for b. Kafka goes by the records' times alone, so that old records which are written in one go
-// are given up piece by piece; but one from the future would keep a file open for ever, and many would begin a file each.
+// old reports whether a file is too old for b: by the time since its first append, or by the span of its records' timestamps. Kafka uses only
+// the timestamps, so that old records which are loaded at once still expire segment by segment. Here a timestamp counts only up to its
+// append's time. Otherwise one record from the future would keep a file open for ever, and many would each begin a file.
 func (f *file) old(b *Batch) bool {
 	if b.MaxAge <= 0 || f.state.Created == 0 {
 		return false
@@ -289,7 +290,7 @@ func (s *Store) Sync() error {
 // Dirty reports whether Sync has something to do.
 func (s *Store) Dirty() bool { return len(s.dirty) > 0 || s.newFiles || s.aborted.Dirty() }
 
-// Rest closes the unused files; the next use opens them again. Open counts the open files. Only the appending goroutine may call Rest.
+// Rest closes the files that are not in use, to free descriptors. The next use opens them again. Only the appending goroutine may call it.
 func (s *Store) Rest() error {
 	for _, f := range s.mu.segments {
 		if err := f.rest(); err != nil {
@@ -299,7 +300,7 @@ func (s *Store) Rest() error {
 	return nil
 }
 
-// Open: see Rest.
+// Open returns the number of open files.
 func (s *Store) Open() (n int) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -313,7 +314,7 @@ func (s *Store) Open() (n int) {
 	return n
 }
 
-// State is what the last Sync made durable, when it is called right after it.
+// State returns the state of the flushed data. It is durable if State is called right after Sync.
 func (s *Store) State() State {
 	st := State{End: s.mu.end, Cleaned: s.mu.cleaned, Aborted: s.aborted.State()}
 	for _, f := range s.mu.segments {
@@ -380,7 +381,7 @@ func (s *Store) roll(b Batch) (*file, error) {
 	}
 	f := newFile(&s.opts, SegmentState{Base: b.Base, Sequence: b.Sequence, Created: b.Time, MaxTimestamp: noTimestamp})
 	f.loaded, f.first = true, max(b.MaxTimestamp, -1)
-	// The file may be left from before a crash: it is written over, not emptied.
+	// The file may exist from before a crash. It is not truncated, because the journal may refer to its bytes (see WriteAhead).
 	data, err := fs.OpenReadWrite(f.name(), vfs.WriteCategory)
 	if err != nil {
 		return nil, fmt.Errorf("segment: create: %w", err)
@@ -407,7 +408,7 @@ func (s *Store) find(offset int64) (f *file, size int64) {
 	return f, f.flushed
 }
 
-// after returns the first offset of the segment behind the one that holds offset; ok is false when it is the last.
+// after returns the first offset of the segment after the one that holds offset. ok is false if there is none.
 func (s *Store) after(offset int64) (base int64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -418,7 +419,7 @@ func (s *Store) after(offset int64) (base int64, ok bool) {
 	return s.mu.segments[i].state.Base, true
 }
 
-// Files lists the files of State, with the bytes of each that count.
+// Files lists the files of State, each with the number of its bytes that are valid.
 func (s *Store) Files() []vfs.Extent {
 	files := s.aborted.Files()
 	for _, f := range s.mu.segments {

@@ -6,12 +6,12 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Survey is what is known of the timestamps of a file's records. A batch's header only claims their maximum, and earlier releases stored
-// that claim unchecked. The zero Survey knows nothing.
+// Survey is what is known of the real timestamps of a file's records. Retention and seeks by time need their maximum, but a batch's header
+// only claims it, and earlier releases stored that claim unchecked. The zero Survey covers nothing.
 type Survey struct {
 	// Size is the number of bytes, from the file's start, whose records are known. Newest is their highest timestamp.
 	Size, Newest int64
-	// Misdated is set if a header among them claims less than its records have. The index then cannot find a time.
+	// Misdated is set if a header among them claims a lower maximum than its records have. The index then cannot be used to find a time.
 	Misdated bool
 }
 
@@ -29,7 +29,7 @@ func (f *file) surveyed() Survey {
 	return f.times.Survey
 }
 
-// noteChecked is told of appended batches whose headers are right.
+// noteChecked extends the survey over appended batches whose headers are known to be right, if they directly follow the surveyed bytes.
 func (f *file) noteChecked(position int64, size int, newest int64) {
 	f.times.Lock()
 	defer f.times.Unlock()
@@ -38,12 +38,12 @@ func (f *file) noteChecked(position int64, size int, newest int64) {
 	}
 }
 
-// survey reads the records of the first size bytes that are not known yet.
+// survey extends the survey to the first size bytes, by reading the records that it does not cover yet.
 func (f *file) survey(ctx context.Context, size int64) (v Survey, err error) {
 	if v = f.surveyed(); v.Size >= size {
 		return v, nil
 	}
-	f.surveying.Lock() // the next caller uses the result
+	f.surveying.Lock() // a concurrent caller waits, and then uses the result
 	defer f.surveying.Unlock()
 	var it record.Iterator
 	v = f.surveyed()
@@ -70,8 +70,8 @@ func newestOf(it *record.Iterator, b record.Batch) int64 {
 	return newest
 }
 
-// Survey makes the MaxTimestamp of the file that begins at base that of its records. It reads only batches that were not checked when they
-// were appended, and each of them once. Errors: Corrupt, and the context's.
+// Survey finds the real MaxTimestamp of the file that begins at base. It reads only batches that were not checked when they were appended,
+// and each of them once. Errors: Corrupt, and the context's.
 func (s *Store) Survey(ctx context.Context, base int64) error {
 	f, size := s.find(base)
 	if f == nil {
