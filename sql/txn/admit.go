@@ -14,10 +14,14 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Admit is the admission hook of a table's topic: a produced batch is an upsert in the order of all writes. With
-// refuse, a record that does not decode fails the batch (log.RecordError) instead of standing in t__rejected. Batches of Kafka
-// transactions take their place in the order when they are committed (AdmitTxn), and are refused now.
-// An append to several topics passes several hooks. The first of them orders all its batches.
+// A Kafka client can produce records into a table's topic, and each record is an upsert or a delete. The log passes such a batch to an
+// admission hook, which this file implements. The hook decodes the batch outside the sequencer's mutex, and then submits it under the mutex,
+// so it has a definite place among SQL's commits. It takes no row locks. Instead, every open transaction that has locked one of its rows
+// fails with 40001 (Tx.overtake).
+
+// Admit returns the admission hook of a table's topic. With on_fault = 'refuse', a record that does not decode fails the batch
+// (log.RecordError) instead of going to t__rejected. A batch of a Kafka transaction is ordered only when that commits (AdmitTxn), but is
+// refused here if it has to be. An append to several topics passes several hooks, and the first of them orders all its batches.
 func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		if _, ordered := a.Attachment.(admitted); ordered {
@@ -31,12 +35,12 @@ func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 // admitted is the attachment of an append that a hook has ordered already.
 type admitted struct{}
 
-// admission is one produced append on its way through the sequencer.
+// admission is the state of one produced append while the hook decodes and orders it.
 type admission struct {
 	seq    *Sequencer
 	sent   log.Append
 	submit func(log.Append) (*log.Ticket, error)
-	// applied is a Position that the catalog has which the parts are decoded by.
+	// applied is what the heap had applied when the parts' definitions were looked up. The catalog had every definition up to it.
 	applied log.Position
 	parts   []part
 	// relations are those whose rows the append changes.
@@ -56,7 +60,8 @@ type part struct {
 	events []ingest.Event
 }
 
-// resolve looks up the present definitions of the append's topics. hooked is the relation of the hook, or nil once a rewrite has replaced it.
+// resolve looks up the current definitions of the append's topics, and returns the relations whose rows it changes. hooked is the relation of
+// the hook, or nil once a rewrite has replaced it.
 func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 	s := in.seq
 	s.mu.Lock()
@@ -98,12 +103,12 @@ func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 	return in.order(in.sent)
 }
 
-// decode decodes a batch if it changes rows of a table now, or if a fault refuses it.
+// decode decodes a batch if it changes rows of a table now, or if an invalid record must fail the append.
 func (in *admission) decode(p *part) error {
 	r, b := p.rel, &in.sent.Batches[p.batch]
 	kind, refuses := errs.Constraint, r.Options["on_fault"] == "refuse"
 	if r.Events != nil {
-		kind, refuses = errs.Invalid, true // a client retries a conflict, so a misfit must not look like one
+		kind, refuses = errs.Invalid, true // a client retries a conflict, so an invalid record must not look like one
 	}
 	refuse := func(cause error) error { return errs.New(kind, "%q refuses the record: %w", r.Name, cause) }
 	switch transactional := ofTransaction(in.sent); {
@@ -152,7 +157,7 @@ func (in *admission) codec(r *catalog.Relation) (*ingest.Codec, error) {
 	return codec, err
 }
 
-// order submits the append, and shows its rows to the writers that follow. The caller holds mu.
+// order submits the append, and makes its rows pending for the writers that follow. The caller holds mu.
 func (in *admission) order(a log.Append) (*log.Ticket, error) {
 	s := in.seq
 	if !s.mayAdmit(in.relations...) {
@@ -184,7 +189,7 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 	return t, nil
 }
 
-// producedTo notes an append of a foreign writer to a relation. The caller holds mu.
+// producedTo records an append that a client has produced to a relation. The caller holds mu.
 func (s *Sequencer) producedTo(r *catalog.Relation, t *log.Ticket) {
 	for _, h := range s.mu.locks.holders(Resource{ID: r.ID}) {
 		if h.modes&steady.set() != 0 {
@@ -194,7 +199,7 @@ func (s *Sequencer) producedTo(r *catalog.Relation, t *log.Ticket) {
 	s.mu.written[r.ID] = t.Position
 }
 
-// ofTransaction reports whether an append has batches of a Kafka transaction: then all are.
+// ofTransaction reports whether an append has a batch of a Kafka transaction, in which case all its batches are transactional.
 func ofTransaction(a log.Append) bool {
 	for i := range a.Batches {
 		if b, err := record.ParseHeader(a.Batches[i].Batch); err == nil && b.Transactional() {
@@ -204,7 +209,7 @@ func ofTransaction(a log.Append) bool {
 	return false
 }
 
-// produced makes changes pending that a foreign writer has appended. The caller holds mu.
+// produced makes the changes of a produced batch pending, and aborts the transactions whose locks they violate. The caller holds mu.
 func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange, t *log.Ticket) {
 	s.producedTo(r, t)
 	defer s.setBarrier(t.Position)
@@ -213,7 +218,7 @@ func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange,
 		s.mu.unlisted[r.ID] = append(s.mu.unlisted[r.ID], producedRows{changes, t})
 		return
 	}
-	removable, referred := false, false // referred: by values that a new version of the row may lack
+	removable, referred := false, false // removable: a foreign key refers to r; referred: it refers to a unique index, whose value an upsert may change
 	for _, fk := range rows.Referring(s.o.Catalog.Current(), r) {
 		removable, referred = true, referred || fk.Index != 0
 	}
@@ -223,17 +228,17 @@ func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange,
 		undecided := removable
 		if c.Row != nil {
 			if undecided = r.Constrained() || referred; undecided {
-				s.contest(r, c, t)
+				s.abortConflicting(r, c, t)
 			}
 		}
 		cascades = cascades || removable && c.Row == nil || referred
 		if c.Generated {
 			s.mu.history.addUntracked(r.ID, t.Position)
-			continue // its key is known when it is applied; nobody else can mean it
+			continue // its key is known only when it is applied, so no transaction can have locked it
 		}
 		res := Resource{r.ID, string(c.Key)}
 		for _, h := range s.mu.locks.holders(res) {
-			if h.modes&^Mode(plan.ForKeyShare).set() != 0 || c.Row == nil || referred { // else the row that it refers to stays
+			if h.modes&^Mode(plan.ForKeyShare).set() != 0 || c.Row == nil || referred { // FOR KEY SHARE survives an upsert that keeps the referenced key
 				h.tx.overtake(r)
 			}
 		}
@@ -260,9 +265,9 @@ func (s *Sequencer) mayCascade(r *catalog.Relation, at log.Position) {
 	}
 }
 
-// contest ends the transactions that have relied on there being no such row as c, which comes before theirs: those that gave another one
-// its unique values, or removed what it refers to. The caller holds mu.
-func (s *Sequencer) contest(r *catalog.Relation, c *ingest.RecordChange, t *log.Ticket) {
+// abortConflicting aborts the transactions that the produced row c invalidates, because it is ordered before their commits: those that have
+// locked one of its unique values for another row, and those that remove a row to which it refers. The caller holds mu.
+func (s *Sequencer) abortConflicting(r *catalog.Relation, c *ingest.RecordChange, t *log.Ticket) {
 	for x, entry := range rows.Unique(r, c.Row) {
 		res := Resource{x.ID, string(entry)}
 		for _, h := range s.mu.locks.holders(res) {
@@ -284,8 +289,8 @@ func (s *Sequencer) contest(r *catalog.Relation, c *ingest.RecordChange, t *log.
 	}
 }
 
-// AdmitTxn is the hook of the Kafka transactions that commit records of tables: all of them take their place in the order
-// of all writes at once.
+// AdmitTxn returns the hook for the commits of Kafka transactions with records of tables. All those records are ordered at once, with the
+// commit.
 func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnHook {
 	return func(ctx context.Context, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
 		var relations []*catalog.Relation
@@ -330,7 +335,7 @@ func (s *Sequencer) admitTxn(relations []*catalog.Relation, batches []log.Partit
 		return nil, errAdmitAgain
 	}
 	t, err := submit()
-	if err != nil || t.Position.IsZero() { // ended before: a retry
+	if err != nil || t.Position.IsZero() { // a zero Position means a retry: the transaction had already ended
 		return t, err
 	}
 	s.mu.last = t

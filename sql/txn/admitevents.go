@@ -19,9 +19,13 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// admitEvents admits an append with events of keyed streams. Unlike the records of tables they wait for locks, in a transaction of their own,
-// because an open SQL transaction has already told its client the revisions that it has taken. In a deadlock the append begins again,
-// since it has told nobody anything.
+// This file admits produced records of keyed streams. A keyed stream numbers the events of each key with consecutive revisions, and drops an
+// event whose id it already has. The hook locks the keys, assigns the revisions as SQL does (events.go), and writes them into the records
+// before it submits the append.
+
+// admitEvents admits an append with events of keyed streams. Unlike the records of tables, events wait for locks, in a transaction of their
+// own, because an open SQL transaction has already told its client the revisions that it has taken. In a deadlock the append starts over,
+// since its client has not been told anything yet.
 func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	tx := in.seq.Begin(ReadCommitted)
 	defer tx.Rollback()
@@ -63,7 +67,7 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 		}
 		b := &a.Batches[p.batch]
 		_, together := a.Attachment.(ingest.Receipts)
-		receipts, err := tx.numberAll(ctx, p, together, &added)
+		receipts, err := tx.assignRevisions(ctx, p, together, &added)
 		if err == nil {
 			b.Batch, err = ingest.Stamp(b.Batch, p.events)
 		}
@@ -85,7 +89,7 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	a.After = slices.Concat(a.After, tx.bases)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if defining := s.mu.defining; defining != nil && in.applied.Less(defining.Position) && log.Failed(defining) == nil { // the applier must accept every event that has a revision
+	if defining := s.mu.defining; defining != nil && in.applied.Less(defining.Position) && log.Failed(defining) == nil { // decode again after a new definition: the applier must accept every event that has a revision
 		return nil, errAdmitAgain
 	}
 	if err := tx.validate(); err != nil {
@@ -138,15 +142,16 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 	return nil
 }
 
-// numberAll gives the events of a batch their revisions, and adds those that are no duplicates to added. together says that the events are one
-// transaction. A Kafka producer may batch independent commands, so there a condition counts the earlier events of the batch too. Nor does a
-// batch tell where a command ends: it is stored in part only if a new event without a condition may rely on the condition of a stored event.
-func (tx *Tx) numberAll(ctx context.Context, p part, together bool, added *ingest.Decoded) (receipts []ingest.Receipt, err error) {
+// assignRevisions gives the events of a batch their revisions, and adds those that are not duplicates to added. together says that the client
+// has sent the events as one transaction. Otherwise they come from a Kafka producer, which may batch independent commands (see command), so a
+// condition also counts the earlier events of the batch. Such a batch does not show where a command ends. It therefore counts as partly
+// stored only if a new event without a condition may rely on the condition of a stored event.
+func (tx *Tx) assignRevisions(ctx context.Context, p part, together bool, added *ingest.Decoded) (receipts []ingest.Receipt, err error) {
 	table, earlier := p.rel.AsTable(), map[string][][]byte{}
 	for i := range p.events {
 		e := &p.events[i]
 		conditional := !e.Row[table.Events.Revision].IsNull() || len(e.Boundaries) > 0
-		e.Receipt, err = tx.number(ctx, table, e.Row, tx.seq.o.Patience)
+		e.Receipt, err = tx.assignRevision(ctx, table, e.Row, tx.seq.o.Patience)
 		if err == nil && (together || conditional == e.Duplicate) {
 			err = tx.noteEvent(ctx, table, e.Row, e.Receipt, conditional)
 		}
@@ -177,7 +182,7 @@ func (tx *Tx) numberAll(ctx context.Context, p part, together bool, added *inges
 	return receipts, nil
 }
 
-// refusal names the record that an SQL error is about, so that a Kafka producer does not send it again.
+// refusal wraps an SQL error in a log.RecordError for the record at index, so that a Kafka producer does not retry it.
 func refusal(index int, err error) error {
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok || e.State == "" {
@@ -189,8 +194,9 @@ func refusal(index int, err error) error {
 	return refused
 }
 
-// repeated returns the log's answer if an idempotent producer has sent the batch before, or out of order; otherwise nothing. Such a batch
-// conflicts with its own first copy. The log checks sequences before expectations, so an expectation that never holds only asks the question.
+// repeated handles a batch that has failed with a conflict. A retry of an idempotent producer conflicts with its own first copy, and must get
+// the log's answer instead. repeated returns that answer if the batch is a duplicate or out of order, and otherwise nil. It submits the batch
+// with an expectation that never holds: the log checks producer sequences first, and writes nothing.
 func (in *admission) repeated() (*log.Ticket, error) {
 	a := in.sent
 	if b, err := record.ParseHeader(a.Batches[0].Batch); err != nil || b.ProducerID < 0 {

@@ -6,8 +6,9 @@ import (
 	"github.com/miracledb/miracledb/sql/txn/buffer"
 )
 
-// An append carries its typed rows to the applier. A row that was read under its lock also carries the version that it replaces, so the applier
-// need not read it again.
+// A commit attaches its decoded rows to its append (log.Append.Attachment), so that the applier need not decode the records. A row that was
+// read under its lock also carries the version that it replaces, so the applier need not read that from the heap. This file decides when the
+// replaced versions can be trusted, and frees the attachments.
 
 // lastLocked is the row that a transaction has locked last in order to write it.
 type lastLocked struct {
@@ -20,8 +21,8 @@ func (tx *Tx) noteLocked(res Resource, intent Intent, v *Version) {
 	tx.locked = lastLocked{res, buffer.Stored{Known: !v.Own && modes(intent)&writing.set() != 0 && !tx.Truncated(res.ID), Row: v.encoded}}
 }
 
-// checkReplaced withdraws the replaced versions from a commit's rows unless row locks have ordered every write that the transaction may have
-// met. They do not order a new definition, and only the applier knows exactly what a produced record does. The caller holds the sequencer's mutex.
+// checkReplaced removes the replaced versions from a commit's rows if a write that takes no row lock may have changed them: a new definition,
+// or a produced record, whose exact effect only the applier knows. The caller holds the sequencer's mutex.
 func (tx *Tx) checkReplaced(d *ingest.Decoded) {
 	if s := tx.seq; s.o.Hurry == nil || len(tx.records) > 0 || tx.began.Less(s.mu.written[0]) || tx.began.Less(s.mu.producedAt) {
 		for i := range d.Changes {
@@ -30,7 +31,7 @@ func (tx *Tx) checkReplaced(d *ingest.Decoded) {
 	}
 }
 
-// attachment is the typed rows of an append that the heap lacks.
+// attachment is the decoded rows of an append that is not applied yet.
 type attachment struct {
 	rows   *ingest.Decoded
 	ticket *log.Ticket

@@ -15,6 +15,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A writer of a keyed stream may read the events with some tags, decide on them, and append only if no such event has arrived since. This
+// file checks that condition, a boundary: against the heap when it is stated, and again at the commit, against the heap and the pending
+// events.
+
 // boundary is a condition of the commit: no event with all the tags arrives after a position. It takes no lock, so writers whose conditions
 // overlap cannot deadlock. The first to commit wins.
 type boundary struct {
@@ -56,7 +60,7 @@ func (tx *Tx) addBoundary(ctx context.Context, stream *catalog.Relation, conditi
 	return nil
 }
 
-// checkStored searches the events of the first tag that the heap has got since the last search.
+// checkStored searches the events with the first tag that the heap has received since the last search.
 func (b *boundary) checkStored(stored heap.Reader) (err error) {
 	through := stored.Position().Sequence
 	it := stored.IndexScan(b.stream.Events.Arrivals, rows.ArrivalEntry(b.Tags[0], b.checked+1, nil), rows.ArrivalEntry(b.Tags[0], math.MaxUint64, nil), false)
@@ -86,7 +90,7 @@ func (b *boundary) check(encoded []byte) error {
 	return e
 }
 
-// checkBoundaries checks the conditions against everything that is ordered. The caller holds the sequencer's mutex.
+// checkBoundaries checks the conditions against every append ordered so far. The caller holds the sequencer's mutex.
 func (tx *Tx) checkBoundaries() error {
 	s := tx.seq
 	for i := range tx.boundaries {

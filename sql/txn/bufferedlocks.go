@@ -9,14 +9,15 @@ import (
 	"github.com/miracledb/miracledb/sql/txn/buffer"
 )
 
-// The row locks of loads and of large transactions are in the index of the transaction's buffer. A transaction that asks for one brings it
-// back into the lock table (lockTable.surface).
+// A bulk insert or a large transaction has too many row locks for the lock table, so they are kept in the index of its write buffer, which
+// can move to disk. When another transaction asks for such a lock, it is copied back into the lock table (lockTable.surface). This file moves
+// locks into the buffer, and releases them again for a rollback to a savepoint.
 
-// bufferedLocks continues the list of takenLocks for those locks. Each item has the modes that its lock gained, so releasing the items after
-// a mark leaves the locks as they were at that mark.
+// bufferedLocks is the counterpart of takenLocks for the locks in the buffer: a list of what was locked after each LockMark. Each item has
+// the modes that its lock gained, so releasing the items after a mark leaves the locks as they were at that mark.
 type bufferedLocks struct {
 	taken spill.Log
-	// chunks describe the records of taken, each of which has many items. Marks never fall from one item to the next.
+	// chunks describe the records of taken, each of which has many items. The items are in ascending order of their marks.
 	chunks []takenChunk
 }
 
@@ -115,7 +116,7 @@ func (tx *Tx) bufferLocks() error {
 	return nil
 }
 
-// noteLoaded is noteTaken for the keys of a Load. The list in memory must have no row lock, which would be older.
+// noteLoaded is noteTaken for the keys of a Load. tx.taken must have no row lock, because that older lock would be listed after these.
 func (tx *Tx) noteLoaded(sets []keySet) {
 	var list []takenLock
 	for i := 0; i < len(sets) && tx.taken.open > 0; i++ {

@@ -16,7 +16,8 @@ func (c *Chain) Commit(ctx context.Context, tx *Tx, now time.Time) (wait func() 
 	if c.last != nil {
 		tx.buildsOn(c.last)
 	}
-	// A Kafka cluster may fail one append and take the next that is already on its way. The next transaction must see new definitions.
+	// These commits wait after all. A Kafka cluster may fail one append and accept the next that is already in flight, and the next
+	// transaction must see new definitions.
 	if _, shared := tx.seq.o.Log.(log.SharedLog); shared || tx.Large() || len(tx.records) > 0 || tx.keepsLocks() || tx.Truncates() {
 		_, err := tx.Commit(ctx, now)
 		return func() error { return nil }, err
@@ -32,7 +33,7 @@ func (c *Chain) Commit(ctx context.Context, tx *Tx, now time.Time) (wait func() 
 	}
 	c.last = t
 	return func() error {
-		_, err := tx.settled(ctx, t)
+		_, err := tx.awaitCommit(ctx, t)
 		return err
 	}, nil
 }

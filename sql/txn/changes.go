@@ -12,13 +12,17 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file is the transaction's interface to its write buffer (package buffer): it records changes of rows, and reads them back. Changes are
+// numbered from 0, so "the first n changes" names an earlier state of the transaction. A claim records that a row has taken a value of a
+// unique index.
+
 // Change is one row's change.
 type Change = buffer.Change
 
-// Reader gives the changes that Tx.Each visits, some at a time.
+// Reader returns the changes that Tx.Each visits, a batch at a time.
 type Reader = buffer.Reader
 
-// Write notes a row's change; the caller holds the row's lock. Errors are Unavailable, when a large transaction finds no space.
+// Write records a row's change. The caller holds the row's lock. Errors: Unavailable when a large transaction finds no disk space.
 func (tx *Tx) Write(c Change) error {
 	if err := tx.checkNotErased(&c); err != nil {
 		return err
@@ -36,7 +40,7 @@ func (tx *Tx) Write(c Change) error {
 	}
 	tx.removes = tx.removes || c.New == nil
 	tx.temporary = tx.temporary || c.Relation.Temporary()
-	return tx.bound(tx.seq.o.Spill)
+	return tx.limitMemory(tx.seq.o.Spill)
 }
 
 // Claim notes that the row at key takes an entry of a unique index; the caller holds the entry's lock.
@@ -44,10 +48,10 @@ func (tx *Tx) Claim(index delta.RelationID, entry, key []byte) error {
 	if err := tx.changes.Claim(index, entry, key); err != nil {
 		return err
 	}
-	return tx.bound(tx.seq.o.Spill)
+	return tx.limitMemory(tx.seq.o.Spill)
 }
 
-// Claimed returns the key that has claimed an entry last. The caller looks whether that row still has the entry.
+// Claimed returns the key of the row that has claimed an entry last. The caller must check whether that row still has the entry.
 func (tx *Tx) Claimed(index delta.RelationID, entry []byte) ([]byte, bool) {
 	claim, found := tx.lastRecord(index, entry, buffer.All)
 	return claim.New, found
@@ -66,14 +70,14 @@ func (tx *Tx) Count() int { return tx.changes.Count() }
 // Size is about how many bytes the changes in memory take as keys and values. Their commit takes a few times that.
 func (tx *Tx) Size() int64 { return tx.changes.Size() }
 
-// Own gives this transaction's version of a row; changed is false when it has none.
+// Own returns this transaction's version of a row. changed is false if the transaction has not changed the row.
 func (tx *Tx) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool) {
 	r, changed, err := tx.changes.Row(rel, key, buffer.All)
 	_ = tx.fail(err)
 	return r, changed
 }
 
-// Touched reports whether a row has changed since there were n changes.
+// Touched reports whether a change after the first n has changed a row.
 func (tx *Tx) Touched(rel delta.RelationID, key []byte, n int) bool {
 	r, found := tx.lastRecord(rel, key, buffer.All)
 	return found && r.Number >= n
@@ -106,8 +110,8 @@ func (tx *Tx) changedBefore(res Resource, n int) bool {
 	return found
 }
 
-// Since calls fn with all changes after the first n, in their order and some at a time: of a row that changed again, the last one counts
-// (Own). Those that fn makes come too. A change of a dropped relation has no rows.
+// Since calls fn with all changes after the first n, in order and a batch at a time, including the changes that fn itself makes. A row may
+// have changed again later: Last returns its final version. A change of a dropped relation has no rows.
 func (tx *Tx) Since(n int, fn func([]Change) error) error { return tx.Between(n, buffer.All, fn) }
 
 // Between is Since for the changes with the numbers in [from, to).
@@ -125,7 +129,7 @@ func (tx *Tx) Between(from, to int, fn func([]Change) error) error {
 	return nil
 }
 
-// Last gives the last version of the row of a change that Since gave; nil: it is deleted.
+// Last returns the final version of the row of a change from Since, or nil if the row is deleted.
 func (tx *Tx) Last(c *Change) row.Row {
 	if c.Relation.Keyed() && !tx.changes.Repeats(c.Relation.ID) {
 		return c.New
@@ -134,7 +138,7 @@ func (tx *Tx) Last(c *Change) row.Row {
 	return r
 }
 
-// Relations are the definitions that changes were made by; one may come several times.
+// Relations yields the definitions under which rows were changed. A relation may come several times.
 func (tx *Tx) Relations() iter.Seq[*catalog.Relation] { return tx.changes.Relations }
 
 // Changed reports whether rows of a relation have changed.
@@ -158,18 +162,18 @@ func (tx *Tx) Each(rel delta.RelationID, fn func(Change) error) error {
 	}
 }
 
-// Frozen are a transaction's changes as they are when a statement begins: what it reads does not move with what is written while its
-// rows are fetched. The zero Frozen has none.
+// Frozen is a transaction's changes as of the start of a statement. The statement's scans read it, so they do not see what is written while
+// their rows are fetched. The zero Frozen has no changes.
 type Frozen struct {
 	*buffer.Snapshot
 	tx        *Tx
 	truncated truncations
 }
 
-// Freeze gives the changes so far, to be closed when they are no longer read.
+// Freeze returns the changes so far. The caller closes the result.
 func (tx *Tx) Freeze() Frozen { return Frozen{tx.changes.Snapshot(), tx, tx.truncated} }
 
-// Close lets go of them.
+// Close releases the snapshot of the changes.
 func (f *Frozen) Close() {
 	f.Snapshot.Close()
 	*f = Frozen{}
@@ -197,7 +201,7 @@ func (f *Frozen) Table(rel *catalog.Relation) Table { return Table{f, rel} }
 // Row is Frozen.Own.
 func (t Table) Row(key []byte) (r row.Row, changed bool) { return t.f.Own(t.rel.ID, key) }
 
-// Entries is buffer.Snapshot.Entries. It also reports an error of the disk that Row has met.
+// Entries is buffer.Snapshot.Entries. It also reports a disk error from an earlier call of Row, which cannot return one.
 func (t Table) Entries(x *catalog.Index, lower, upper []byte, reverse bool, n int) ([]rows.Pair, error) {
 	found, err := t.f.Entries(t.rel, x, lower, upper, reverse, n)
 	if err == nil && t.f.Large(t.rel.ID) {

@@ -11,13 +11,14 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// command is what the events of one append have turned out to be so far.
+// command tracks the events of keyed streams that a client appends together, to detect a retry that is only partly a duplicate.
 //
-// The revision and the conditions of a stored event are not checked, because they held the first time. They vouch for no other event, however.
-// So an append that states any is a conflict as soon as it has both a stored event and a new one.
+// An event whose id is already stored is a duplicate. Its expected revision and conditions are not checked, because they held the first time.
+// They then protect no other event, however. So an append that states a revision or a condition is a conflict as soon as it has both a
+// duplicate and a new event.
 type command struct {
 	conditional, hasNew bool
-	// table and head name the key of the first stored event. table is nil if there is none.
+	// table and head name the key of the first duplicate. table is nil if there is none.
 	table *catalog.Relation
 	head  []byte
 }
@@ -54,7 +55,7 @@ func (tx *Tx) checkCommand(ctx context.Context) error {
 	return tx.conflictAt(ctx, c.table, c.table.Indexes[0].Name, rows.DecodeRevision(last), "a conditional append to %q has both new events and repeated event ids", c.table.Name)
 }
 
-// isRepeated reports whether an event has the content of the earlier event with its id, which has a key in the heap.
+// isRepeated reports whether an event has the same content as the earlier event with its id. key is the earlier event's key in the heap.
 func (tx *Tx) isRepeated(ctx context.Context, table *catalog.Relation, key []byte, event row.Row) (bool, error) {
 	earlier, own := tx.Own(table.ID, key)
 	if !own {

@@ -10,8 +10,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Define notes catalog records to be appended with the data. Rows written before them get the columns they add, or go with their
-// relation.
+// DDL is transactional: its catalog records, or definitions, commit in the same append as the transaction's rows. This file collects those
+// records, and has the locks that serialize changes of the catalog.
+
+// Define adds catalog records to the commit. Rows that the transaction has already written get any added columns, and are discarded if their
+// relation is dropped.
 func (tx *Tx) Define(rs ...*catalog.Record) error {
 	for _, r := range rs {
 		tx.erases = tx.erases || r.Erasure != nil
@@ -28,7 +31,7 @@ func (tx *Tx) Define(rs ...*catalog.Record) error {
 // stampBuckets is the number of stamps of each kind. Names that share a stamp only cause a statement to be planned once more.
 const stampBuckets = 4096
 
-// stamps have the Position of the last commit that held the lock of a definition: in any mode, and exclusively.
+// stamps have, by the hash of a definition lock's name, the Position of the last commit that held the lock in any mode, and exclusively.
 type stamps struct{ any, exclusive [stampBuckets]log.Position }
 
 var stampSeed = maphash.MakeSeed()
@@ -36,7 +39,7 @@ var stampSeed = maphash.MakeSeed()
 func stampOf(name string) uint64 { return maphash.String(stampSeed, name) % stampBuckets }
 
 // LockDefinition locks a part of the catalog, by a name of the caller's choice, until the transaction's commit is applied. If the lock is new
-// to the transaction, changed is the Position of the last commit that it would have had to wait for. A plan from before may be out of date.
+// to the transaction, changed is the Position of the last commit that held it in a conflicting mode. A plan from before that may be stale.
 func (tx *Tx) LockDefinition(ctx context.Context, name string, exclusive bool, timeout time.Duration) (changed log.Position, err error) {
 	s, want := tx.seq, Share.set()
 	stamp := &s.mu.stamps.exclusive[stampOf(name)]
@@ -52,7 +55,7 @@ func (tx *Tx) LockDefinition(ctx context.Context, name string, exclusive bool, t
 	return *stamp, nil
 }
 
-// stampDefinitions notes the commit of tx with the definitions that it has locked. The caller holds the sequencer's mutex.
+// stampDefinitions records the Position of the commit of tx for each definition lock that it holds. The caller holds the sequencer's mutex.
 func (tx *Tx) stampDefinitions(at log.Position) {
 	s := tx.seq
 	for _, res := range tx.held {
@@ -69,7 +72,7 @@ func (tx *Tx) stampDefinitions(at log.Position) {
 // UseReserve notes that the transaction frees space. Unless it also writes rows or needs space, it can commit on a full disk.
 func (tx *Tx) UseReserve() { tx.reserve = true }
 
-// NeedSpace notes that the stores write much for the transaction's definitions. On a full disk its commit would block all later ones.
+// NeedSpace notes that applying the transaction's definitions writes much data. On a full disk its commit would block all later ones.
 func (tx *Tx) NeedSpace() { tx.needsSpace = true }
 
 // UsesReserve reports whether the commit is let through on a full disk.
@@ -80,7 +83,7 @@ func (tx *Tx) UsesReserve() bool {
 // Records are the catalog records noted so far.
 func (tx *Tx) Records() []*catalog.Record { return tx.records }
 
-// Topic is what this transaction makes of a topic; nil: it leaves it alone.
+// Topic returns this transaction's last definition of a topic, or nil if it has none.
 func (tx *Tx) Topic(id log.TopicID) *log.TopicRecord {
 	for _, r := range slices.Backward(tx.records) {
 		if r.Topic != nil && r.Topic.ID == id.String() {

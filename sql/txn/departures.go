@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Rows are stored and locked by primary key, but a key may pass from one row to another. A READ COMMITTED statement that has read a row
-// must change that row and no other, so the sequencer remembers the commits in which rows have left their keys.
+// Rows are stored and locked by primary key, but a key may pass from one row to another. A READ COMMITTED statement that has read a row must
+// change that row and no other. So the sequencer remembers each departure: a commit that has deleted a row or changed its key. Tx.LockSeen
+// follows them.
 
 // maxDepartures bounds how many departures are remembered for the transactions that are open.
 const maxDepartures = 1 << 16
@@ -23,11 +24,11 @@ type departure struct {
 	earlier *departure
 }
 
-// departures are those that an open transaction may not have seen. They are guarded by the sequencer.
+// departures holds the departures that an open transaction may not have seen. The sequencer's mutex guards it.
 type departures struct {
 	newest map[Resource]*departure
 	queue  []*departure // in the order of the log
-	// unlisted has the last commit of each table that lacks its departures here: a large commit that has changed keys, or a forgotten one.
+	// unlisted has, by table, the last commit whose departures are missing here, because it was large or maxDepartures has pushed them out.
 	unlisted map[delta.RelationID]log.Position
 }
 
@@ -45,7 +46,7 @@ func (tx *Tx) departures() (list []*departure, err error) {
 		res := Resource{c.Relation.ID, string(c.Key)}
 		d, touched := occupants[res]
 		if c.New != nil {
-			occupants[res] = d // a moved row has announced itself
+			occupants[res] = d // a row that moved here was entered by its delete
 			return nil
 		}
 		if !touched {
@@ -98,7 +99,7 @@ func (ds *departures) dropFirst() *departure {
 	return d
 }
 
-// pruneDepartures forgets the departures that every transaction has seen, those to come included. The caller holds mu.
+// pruneDepartures forgets the departures that every open and future transaction has seen. The caller holds mu.
 func (s *Sequencer) pruneDepartures() {
 	ds, seen := &s.mu.departures, s.mu.applied
 	if len(ds.queue) == 0 {
@@ -112,8 +113,9 @@ func (s *Sequencer) pruneDepartures() {
 	}
 }
 
-// departureAfter returns the first departure from a key after a Position, or nil. For a key that is known to be vacant it falls back on the
-// last departure, which the reader cannot have seen. unlisted says that a row of the table may have moved without a departure.
+// departureAfter returns the first departure from a key after a Position, or nil. vacant says that the key has no row now. The row that the
+// reader saw must then have left, so the last departure is returned even if it is not after at. unlisted says that a row of the table may
+// have moved without a recorded departure.
 func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (first *departure, unlisted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

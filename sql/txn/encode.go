@@ -14,10 +14,14 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// piece is a batch of changes on its way to the log's records. Only a row's last change in the transaction becomes a record.
+// This file encodes one piece of a transaction's changes as Kafka record batches, and joins the pieces into the append of a commit.
+// encoder.go runs the pieces in parallel. A round is a list of batches that are submitted together: one call of log.Bulk.Write for a large
+// commit.
+
+// piece is a run of consecutive changes that one goroutine encodes. Only a row's last change in the transaction becomes a record.
 type piece struct {
 	changes []buffer.Record
-	// stored is what each change replaces in the heap. A large commit goes without.
+	// stored has the heap's row that each change replaces. It is empty for a large commit.
 	stored   []buffer.Stored
 	records  *ingest.Encoder
 	encoding sync.WaitGroup
@@ -46,7 +50,7 @@ func (p *piece) read(b *buffer.Buffer, from int) (next int, err error) {
 	})
 }
 
-// recordRows decodes what the record of a change is made of into scratch: the new row, or else the old one.
+// recordRows decodes, into scratch, the row that a change's record is built from: the new row, or the old row of a delete.
 func recordRows(c *buffer.Record, scratch *row.Row) (old, r row.Row, err error) {
 	if c.New == nil {
 		*scratch, err = rows.DecodeBorrowed(c.Relation, c.Old, *scratch)
@@ -103,7 +107,7 @@ func (p *piece) encodeTyped() error {
 	}
 	for i := range decoded.Changes {
 		if c := &decoded.Changes[i]; c.Row != nil && !hasEntries(c.Relation) {
-			c.Row = row.Row{} // Its memory has been used again.
+			c.Row = row.Row{} // A later row has reused its memory.
 		}
 	}
 	p.rounds, p.decoded = append(p.rounds, round), decoded

@@ -18,19 +18,19 @@ import (
 const (
 	// maxPieces bounds how many pieces one transaction encodes at a time.
 	maxPieces = 8
-	// aheadRound is about how many bytes of records a round of a large commit has that is encoded ahead.
+	// aheadRound is about how many bytes of records a round has when a large commit is encoded ahead.
 	aheadRound = 512 << 10
 )
 
-// encoder turns the buffer into record batches, several pieces at a time and in the order of the changes.
+// encoder turns the write buffer into record batches. It encodes several pieces (encode.go) concurrently, and delivers them in order.
 //
-// During a load it works ahead, on other cores while more rows arrive. The batches enter the log only with the commit, so a slow client
-// holds no consumer back. If anything has changed that they depend on, the commit encodes all rows again.
+// During a bulk insert (Tx.Load) it works ahead, on other cores while more rows arrive. The batches enter the log only with the commit, so a
+// slow client does not hold consumers back. If anything that they depend on has changed by then, the commit encodes all rows again.
 type encoder struct {
 	tx         *Tx
 	now        time.Time
 	partitions func(log.TopicID) int32
-	// loads says that the encoder has worked ahead. partitions then keeps its first answers.
+	// loads says that the encoder works ahead. partitions then caches its first answer for each topic.
 	loads bool
 	// roundBytes is about the size of a round of a large commit, and 0 for a commit in memory.
 	roundBytes int
@@ -44,7 +44,7 @@ type encoder struct {
 	decoded []*ingest.Decoded
 }
 
-// encodeAhead starts to encode what a load has added. An error is left for the commit to meet again.
+// encodeAhead starts to encode the rows that a load has added. After an error it gives up, and the commit encodes them and reports the error.
 func (tx *Tx) encodeAhead() {
 	if tx.CommitTime.IsZero() || tx.temporary || len(tx.rewritten) > 0 || tx.changes.Revised() {
 		tx.dropAhead()
@@ -93,7 +93,7 @@ func (tx *Tx) takeEncoder(now time.Time, roundBytes int) *encoder {
 	return &encoder{tx: tx, now: now, partitions: tx.partitions(), roundBytes: roundBytes}
 }
 
-// isCurrent reports whether the changes, their definitions and their topics are what the encoder has taken them to be.
+// isCurrent reports whether the changes, their definitions and their partition counts are still those that the encoder has used.
 func (e *encoder) isCurrent() bool {
 	tx := e.tx
 	if tx.changes.Revised() || len(tx.rewritten) > 0 || tx.Large() != (e.file != nil) {
@@ -108,7 +108,7 @@ func (e *encoder) isCurrent() bool {
 	return true
 }
 
-// start begins to encode the next piece. With finishing, the caller's goroutine encodes the last one.
+// start begins to encode the next piece. If finishing is set, the last piece is encoded on the caller's goroutine.
 func (e *encoder) start(finishing bool) (err error) {
 	p := &piece{}
 	if n := len(e.running); n > 0 && n >= min(2*runtime.GOMAXPROCS(0), maxPieces) {

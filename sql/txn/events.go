@@ -18,8 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file has the one rule by which an event of a keyed stream gets its revision, for SQL and for produced records alike. The writer locks
-// the key until its append is ordered, and continues from the key's newest revision: its own, a pending one, or the heap's.
+// This file assigns revisions to the events of a keyed stream, for SQL and for produced records alike. An event's revision is its number
+// within its key. The writer locks the key until its append is ordered, and continues from the key's newest revision: its own, a pending one,
+// or the heap's. Two indexes serve this: Events.Heads maps a key to its last revision, and Events.IDs maps an event id to its event.
 
 const (
 	// maxEventKey bounds the bytes of a key, an event id or a tag, which locks and indexes repeat.
@@ -35,9 +36,9 @@ func (r StaleRevision) Error() string {
 	return fmt.Sprintf("the key's current revision is %d", int64(r))
 }
 
-// AppendEvent appends an event to a keyed stream and sets its revision, unless the stream has its id already. An event with other content than
-// the stored one becomes a rejected record. Errors: 23505 if the event states another revision or its command is stored in part, 54000, and
-// those of locks.
+// AppendEvent appends an event to a keyed stream and sets its revision, unless the stream already has its id. Such a duplicate becomes a
+// rejected record if its content differs from the stored event's. Errors: 23505 if the event expects another revision or its command (see
+// command) is partly stored, 54000, and those of locks.
 func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
 	conditional := !event[stream.Events.Revision].IsNull()
 	receipt, err := tx.AppendIfNew(ctx, stream, event, timeout)
@@ -54,21 +55,21 @@ func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event r
 	return receipt, tx.Write(Change{Relation: ingest.Rejections, New: rejection})
 }
 
-// AppendIfNew is AppendEvent for a writer that wants conflicts to be skipped. The event is no part of a command, and is never rejected.
+// AppendIfNew is AppendEvent for a writer that wants conflicts to be skipped. The event is not part of a command, and is never rejected.
 func (tx *Tx) AppendIfNew(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
 	table := stream.AsTable()
 	if err := tx.checkNotErased(&Change{Relation: table, New: event}); err != nil { // the heap still has the ids of the erased events
 		return ingest.Receipt{}, err
 	}
-	receipt, err := tx.number(ctx, table, event, timeout)
+	receipt, err := tx.assignRevision(ctx, table, event, timeout)
 	if err != nil || receipt.Duplicate {
 		return receipt, err
 	}
 	return receipt, tx.Write(Change{Relation: table, Key: rows.Key(nil, table, event), New: event})
 }
 
-// number claims the next revision of an event's key, and the event's id. table is the stream's AsTable.
-func (tx *Tx) number(ctx context.Context, table *catalog.Relation, event row.Row, timeout time.Duration) (_ ingest.Receipt, err error) {
+// assignRevision claims the next revision of an event's key, and the event's id. table is the stream's AsTable.
+func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event row.Row, timeout time.Duration) (_ ingest.Receipt, err error) {
 	e, head := table.Events, rows.HeadEntry(table, event)
 	var id []byte
 	if e.ID >= 0 && !event[e.ID].IsNull() {
@@ -119,7 +120,7 @@ func (tx *Tx) number(ctx context.Context, table *catalog.Relation, event row.Row
 
 const decideAgain = "Read the newer events, and decide again."
 
-// conflictAt is conflict for a key that is at a revision.
+// conflictAt is conflict with an error that reports the key's current revision.
 func (tx *Tx) conflictAt(ctx context.Context, table *catalog.Relation, constraint string, current int64, format string, args ...any) error {
 	e := errs.New(errs.Conflict, "%s: %w", fmt.Sprintf(format, args...), StaleRevision(current))
 	return tx.conflict(ctx, table, constraint, e.WithDetail("Current revision: %d.", current).WithHint(decideAgain))
@@ -131,7 +132,7 @@ func (tx *Tx) conflict(ctx context.Context, table *catalog.Relation, constraint 
 	return cmp.Or(tx.AwaitSeen(ctx), error(e))
 }
 
-// lockNewestEntry locks an entry of a unique index, and returns its newest value; nil: it has none.
+// lockNewestEntry locks an entry of a unique index, and returns its newest value, or nil if it has none.
 func (tx *Tx) lockNewestEntry(ctx context.Context, index delta.RelationID, entry []byte, timeout time.Duration) ([]byte, error) {
 	if value, own := tx.Claimed(index, entry); own {
 		return value, nil

@@ -10,7 +10,12 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// maxHistory bounds the memory of the history. A snapshot that is older than what fits is compared by values and by whole relations.
+// A REPEATABLE READ or SERIALIZABLE transaction must know which rows have changed since its snapshot, to fail with 40001 where PostgreSQL
+// would. The heap has only the newest version of each row, so the sequencer records the versions that are committed while any snapshot is
+// open. rows.go checks writes against this history, and reads.go checks reads.
+
+// maxHistory bounds the memory of the history. For a snapshot that is older than the history, a written row is compared by value, and any
+// change of a relation counts against the reads of it.
 const maxHistory = 64 * limit.MiB
 
 // history has the row versions that were ordered after the oldest snapshot of an open transaction. While no transaction has a snapshot,
@@ -24,16 +29,16 @@ type history struct {
 	latest   map[Resource]log.Position
 	// from is the Position after which versions is complete, apart from the relations in untracked.
 	from log.Position
-	// began is the last append before the history was begun; nil: none.
+	// began is the last append before the history was begun, or nil.
 	began *log.Ticket
-	// untracked has the last change of each relation whose rows the sequencer does not know: of a raw topic, by a large transaction, or by the
-	// actions of foreign keys for a produced record.
+	// untracked has the last change of each relation whose changed rows the sequencer does not know: a change of a raw topic, by a large
+	// transaction, or by the foreign key actions of a produced record.
 	untracked map[delta.RelationID]log.Position
 }
 
 type pastVersion struct {
 	res Resource // without a key for a row of a stream
-	row []byte   // nil: deleted
+	row []byte   // nil for a deleted row
 	at  log.Position
 }
 
@@ -42,13 +47,14 @@ func (v *pastVersion) size() limit.Bytes { return limit.Bytes(len(v.res.Key) + l
 // snapshot is the state that a REPEATABLE READ or SERIALIZABLE transaction reads.
 type snapshot struct {
 	rows heap.Reader // nil until it is taken
-	// at is its Position, or a lower one until it is taken. watching says that the transaction is among the history's readers. The
-	// sequencer guards both.
+	// at is the snapshot's Position, or a lower bound of it until it is taken. watching says that the transaction is among the history's
+	// readers. The sequencer's mutex guards both.
 	at       log.Position
 	watching bool
 }
 
-// WatchWrites comes before a transaction takes its snapshot, which must have everything that is durable when WatchWrites returns.
+// WatchWrites starts the history for a transaction that is about to take its snapshot. That snapshot must include everything that is durable
+// when WatchWrites returns.
 func (tx *Tx) WatchWrites(ctx context.Context) error {
 	s := tx.seq
 	s.mu.Lock()
@@ -60,7 +66,7 @@ func (tx *Tx) WatchWrites(ctx context.Context) error {
 	return nil
 }
 
-// watch makes tx a reader of the history, and returns the append after which that begins. The caller holds the sequencer's mutex.
+// watch makes tx a reader of the history, and returns the append after which the history begins. The caller holds the sequencer's mutex.
 func (tx *Tx) watch() *log.Ticket {
 	s, h := tx.seq, &tx.seq.mu.history
 	if len(h.readers) == 0 {
@@ -125,7 +131,7 @@ func (h *history) dropFirst() {
 	h.versions, h.dropped, h.bytes = h.versions[1:], h.dropped+1, h.bytes-v.size()
 }
 
-// prune drops the versions that every snapshot has, those to come included: they are at or after applied.
+// prune drops the versions that every snapshot includes. Future snapshots are at or after applied.
 func (h *history) prune(applied log.Position) {
 	if len(h.versions) == 0 {
 		return
@@ -144,7 +150,8 @@ func (s *Sequencer) knows(rel delta.RelationID, after log.Position) bool {
 	return !after.Less(h.untracked[rel]) && (!after.Less(h.from) || !after.Less(s.mu.written[rel]))
 }
 
-// changedSinceSnapshot reports whether a row has a version that is newer than the snapshot. If known is false, it may have one all the same.
+// changedSinceSnapshot reports whether the history has a version of a row that is newer than the snapshot. If known is false, the history is
+// incomplete, and the row may have changed anyway.
 func (tx *Tx) changedSinceSnapshot(res Resource) (changed, known bool) {
 	s := tx.seq
 	s.mu.Lock()
@@ -152,7 +159,7 @@ func (tx *Tx) changedSinceSnapshot(res Resource) (changed, known bool) {
 	return tx.snapshot.at.Less(s.mu.history.latest[res]), s.knows(res.ID, tx.snapshot.at)
 }
 
-// wroteRow notes the newest version of a row. The caller holds mu.
+// wroteRow records the newest version of a row, as pending and in the history. The caller holds mu.
 func (s *Sequencer) wroteRow(p *pendingRow) {
 	s.setPending(p)
 	s.mu.history.add(p.res, p.row, p.ticket.Position)

@@ -16,17 +16,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Committed is the attachment of a large transaction's append: its rows as its buffer has them, so that the applier need not decode the
-// log. It can be read until the append is applied.
+// A large transaction is one whose write buffer has moved to disk. It does not fit into one append, so it commits as a log.Bulk: its records
+// are written piece by piece, and take effect together with a last append that has its definitions.
+
+// Committed is the attachment of a large transaction's append: the rows in its write buffer, so that the applier need not decode the log. It
+// can be read until the append is applied.
 type Committed = buffer.Sorted
 
-// Large reports whether there are changes on disk: to commit them takes longer than a moment.
+// Large reports whether the transaction has changes on disk, in which case its commit may take long.
 func (tx *Tx) Large() bool { return tx.changes.Large() }
 
-// commitLarge appends changes that are on disk: piece by piece, as one log.Bulk that takes effect with its end. The locks stay until the
-// heap has all rows, so that nobody needs to know them as pending.
+// commitLarge commits a large transaction. It keeps the locks until the heap has all rows, so the rows need not be pending in memory.
 func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, error) {
-	defer tx.Rollback() // lets go of everything
+	defer tx.Rollback() // releases the locks and the files
 	if err := tx.awaitEarlier(ctx); err != nil {
 		return log.Position{}, err
 	}
@@ -38,10 +40,10 @@ func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, err
 	}
 	t, err := tx.appendLarge(ctx, rows, now)
 	if err != nil {
-		_ = tx.seq.dropTopics(context.WithoutCancel(ctx), made) // else the next start does
+		_ = tx.seq.dropTopics(context.WithoutCancel(ctx), made) // if this fails, Recover drops them at the next start
 		return log.Position{}, err
 	}
-	return tx.settled(ctx, t)
+	return tx.awaitCommit(ctx, t)
 }
 
 func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (*log.Ticket, error) {
@@ -62,7 +64,7 @@ func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (
 	return tx.end(ctx, k, rows, now)
 }
 
-// end orders the transaction's end.
+// end orders the append that commits the bulk.
 func (tx *Tx) end(ctx context.Context, k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, error) {
 	batches, err := encodeDefinitions(tx.records, now)
 	if err != nil {
@@ -84,8 +86,8 @@ func (tx *Tx) end(ctx context.Context, k log.Bulk, rows *Committed, now time.Tim
 // loadingPrefix begins the name of a topic whose table is not committed yet. The table's id follows.
 const loadingPrefix = "__loading-"
 
-// makeTopics makes the topics of new tables before their commit, which gives them their names: until then they have records of the
-// transaction alone. Version 0 of an object is a topic without a definition.
+// makeTopics creates the topics of the transaction's new tables under temporary names, so that their records can be written before the
+// commit. The commit gives them their real names. Version 0 of a catalog object is such a topic without a definition.
 func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error) {
 	for _, r := range tx.records {
 		if r.Topic == nil || r.Topic.Dropped || slices.ContainsFunc(made, func(m *catalog.Record) bool { return m.Topic.ID == r.Topic.ID }) {
@@ -105,7 +107,7 @@ func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error
 	return made, tx.seq.appendCatalog(ctx, made)
 }
 
-// dropTopics removes topics of tables that did not come to be.
+// dropTopics removes the topics of tables whose creation did not commit.
 func (s *Sequencer) dropTopics(ctx context.Context, made []*catalog.Record) error {
 	dropped := make([]*catalog.Record, len(made))
 	for i, r := range made {

@@ -12,16 +12,20 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// keySet is what a batch of new rows takes in a table's primary key, or in one of its unique indexes.
+// Load is the fast path for inserting many new rows, as COPY does. It checks a whole batch of keys at once against the transaction's own
+// changes, the locks and pending rows of others, and the heap. It keeps the row locks in the write buffer instead of the lock table
+// (bufferedlocks.go). If any key is in use, it refuses the batch, and the caller inserts the rows one by one.
+
+// keySet is the keys of a batch of new rows in a table's primary key, or in one of its unique indexes.
 type keySet struct {
 	id     delta.RelationID
 	index  bool
-	keys   [][]byte // by row; nil: the row takes no entry
+	keys   [][]byte // by row; nil if the row has no entry
 	sorted [][]byte // not empty
 }
 
-// newKeys gives the primary keys of rows, followed by their entries in the unique ones of indexes. A stream has none. distinct is false when
-// two rows collide.
+// newKeys returns the rows' primary keys, followed by their entries in each unique index among indexes. A stream has none. distinct is false
+// when two rows collide.
 func newKeys(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (sets []keySet, distinct bool) {
 	if !rel.Keyed() {
 		return nil, true
@@ -51,20 +55,20 @@ func newKeys(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (sets
 	}
 	for i := range sets {
 		set := &sets[i]
-		if rise(set.sorted) {
+		if areAscending(set.sorted) {
 			continue
 		}
 		set.sorted = slices.Clone(set.sorted)
 		slices.SortFunc(set.sorted, bytes.Compare)
-		if !rise(set.sorted) {
+		if !areAscending(set.sorted) {
 			return nil, false
 		}
 	}
 	return sets, true
 }
 
-// rise reports whether each key is above the one before.
-func rise(keys [][]byte) bool {
+// areAscending reports whether each key is greater than the one before.
+func areAscending(keys [][]byte) bool {
 	for i := 1; i < len(keys); i++ {
 		if bytes.Compare(keys[i-1], keys[i]) >= 0 {
 			return false
@@ -73,7 +77,7 @@ func rise(keys [][]byte) bool {
 	return true
 }
 
-// How an insert locks its row, and its entries of unique indexes.
+// These are the modes in which an insert locks its row, and its entries of unique indexes.
 var (
 	newRowLock   = modes(ToWrite(plan.ForNoKeyUpdate))
 	newEntryLock = Mode(plan.ForUpdate).set()
@@ -145,7 +149,7 @@ func (tx *Tx) anyStored(sets []keySet) (found bool, err error) {
 	return found, err
 }
 
-// loadShare of Options.Spill is the size at which a load goes to disk. More rows are likely to follow, and a large commit takes them faster.
+// A load moves to disk at 1/loadShare of Options.Spill, because more rows are likely to follow, and a large commit handles them faster.
 const loadShare = 4
 
 // InsertAll is Load with all indexes of the relation.
@@ -153,9 +157,9 @@ func (tx *Tx) InsertAll(rel *catalog.Relation, rs []row.Row) (ok bool, err error
 	return tx.Load(rel, rel.Indexes, rs)
 }
 
-// Load inserts rows without an entry in the lock table for each. It claims their entries in the unique ones of indexes, and keeps nothing of
-// rs. It takes all rows or none (ok is false): their keys and entries must be distinct, new to the transaction, and neither taken nor locked.
-// The caller inserts refused rows one by one, which waits or fails as each row demands.
+// Load inserts rows without an entry in the lock table for each. It claims their entries in the unique indexes among indexes, and keeps no
+// reference to rs. It takes all rows or none (ok is false): their keys and entries must be distinct, new to the transaction, and neither
+// taken nor locked. The caller inserts refused rows one by one, which waits or fails as each row demands.
 func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (ok bool, err error) {
 	if len(rs) == 0 || rel.Temporary() || rel.Events != nil || tx.erases {
 		return false, nil
@@ -186,7 +190,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 		}
 	}
 	tx.encodeAhead()
-	return true, tx.bound(tx.seq.o.Spill / loadShare)
+	return true, tx.limitMemory(tx.seq.o.Spill / loadShare)
 }
 
 // lockNewKeys locks the keys and unique values of a table's new rows, and reports whether all are free.

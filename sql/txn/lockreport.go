@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The IDs of the resources of advisory locks and of definitions. No relation has them.
+// These are the Resource.ID values of advisory locks and of definition locks. No relation has them.
 const (
 	AdvisorySpace   = math.MaxUint32
 	definitionSpace = AdvisorySpace - 1
@@ -16,7 +16,7 @@ const (
 // LockKind is what a reported lock is on, with PostgreSQL's name for it.
 type LockKind string
 
-// The kinds. As in PostgreSQL, the row locks of a transaction are reported as one lock on its ID, and a wait for a row as a wait for that.
+// As in PostgreSQL, the row locks of a transaction are reported as one lock on its ID, and a wait for a row as a wait for that lock.
 const (
 	RelationLock    LockKind = "relation"
 	AdvisoryLock    LockKind = "advisory"
@@ -31,9 +31,9 @@ type ReportedLock struct {
 	Resource    Resource
 	Transaction uint64
 	Mode        Mode
-	// Since is when the wait began; zero if the lock is held.
+	// Since is when the wait began, or zero if the lock is held.
 	Since time.Time
-	// Blockers are the PIDs of the parties that a wait is for.
+	// Blockers are the PIDs of the parties that block the wait.
 	Blockers []int32
 }
 
@@ -80,7 +80,7 @@ func (s *Sequencer) Waiting(p *Party) (_ ReportedLock, waits bool) {
 	return s.mu.locks.reportWait(p.waits), true
 }
 
-// reportHeld reads tx.party only if tx holds something: Of sets it without the mutex.
+// reportHeld appends the locks that tx holds. It reads tx.party only if there are any, because Tx.Of sets that field without the mutex.
 func (t *lockTable) reportHeld(list []ReportedLock, tx *Tx) []ReportedLock {
 	held, rows := map[Resource]modes{}, slices.Contains(t.buffering, tx)
 	tx.tables.Lock()

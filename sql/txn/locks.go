@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
+// This file is the lock table: who holds which lock, and granting and releasing. wait.go has the queues and deadlock detection, and modes.go
+// the conflicts between modes. The sequencer's mutex guards all of it.
+
 // Resource is what a lock is on: a row by its relation and heap key, or an entry of a unique index by the index's id
 // and the entry's key. A whole relation (DDL, LOCK TABLE) has the empty key.
 type Resource struct {
@@ -17,27 +20,27 @@ type Resource struct {
 // isRow reports whether the resource is a row or an index entry. All other resources have a fair queue.
 func (r Resource) isRow() bool { return r.Key != "" && r.ID < definitionSpace }
 
-// lockTable holds who has which resource and who waits. As in PostgreSQL, a row lock is granted as soon as no holder conflicts with it,
-// and any other request also queues behind the earlier requests that conflict with it. It is guarded by the sequencer.
+// lockTable has the holders and waiters of each locked resource. As in PostgreSQL, a row lock is granted as soon as no holder conflicts with
+// it, and any other request also queues behind the earlier requests that conflict with it.
 type lockTable struct {
 	locks resourceMap[*lock]
-	// buffering are the transactions that have locks in their buffers.
+	// buffering are the transactions that keep row locks in their write buffers (bufferedlocks.go).
 	buffering []*Tx
 }
 
 type lock struct {
 	holders []holder
 	queue   []*waiter
-	one     [1]holder // where holders begins: most locks have one
+	one     [1]holder // the initial backing array of holders, since most locks have one
 }
 
 type holder struct {
 	tx    *Tx
-	modes modes // a waiter's: the one that it asks for
+	modes modes // for a waiter, the modes that it asks for
 }
 
-// bars reports whether h keeps another holder away.
-func (h holder) bars(other holder) bool {
+// conflictsWith reports whether the modes of h block those of other. Transactions of one party never block each other.
+func (h holder) conflictsWith(other holder) bool {
 	if h.tx.party == other.tx.party {
 		return false
 	}
@@ -49,17 +52,17 @@ func (h holder) bars(other holder) bool {
 	return false
 }
 
-// free reports whether nobody keeps h away.
+// free reports whether no holder of the lock conflicts with h.
 func (l *lock) free(h holder) bool {
 	for _, have := range l.holders {
-		if have.bars(h) {
+		if have.conflictsWith(h) {
 			return false
 		}
 	}
 	return true
 }
 
-// grant gives the lock to h, or more of it.
+// grant makes h a holder of the lock, or adds its modes to those that it already holds.
 func (l *lock) grant(h holder, res Resource) {
 	for i := range l.holders {
 		if have := &l.holders[i]; have.tx == h.tx {
@@ -101,7 +104,7 @@ func (t *lockTable) tryAcquire(h holder, res Resource) (added modes, granted boo
 	return added, true
 }
 
-// release lets go of everything that tx holds.
+// release releases every lock that tx has in the table.
 func (t *lockTable) release(tx *Tx) {
 	if len(t.buffering) > 0 {
 		t.buffering = slices.DeleteFunc(t.buffering, func(other *Tx) bool { return other == tx })
@@ -114,7 +117,7 @@ func (t *lockTable) release(tx *Tx) {
 	tx.held = nil
 }
 
-// drop lets go of some modes of one lock.
+// drop releases some modes of one lock.
 func (t *lockTable) drop(tx *Tx, res Resource, some modes) {
 	l := t.locks.at(res)
 	if l == nil {
@@ -144,8 +147,8 @@ func (t *lockTable) holders(res Resource) []holder {
 	return nil
 }
 
-// surface brings the locks of a resource back that transactions have in their buffers, for whoever asks who holds it;
-// not those of the one that asks.
+// surface copies the locks on a row that transactions keep in their write buffers into the lock table, so that a request sees them. It skips
+// those of the requesting transaction, asks.
 func (t *lockTable) surface(res Resource, asks *Tx) {
 	for _, tx := range t.buffering {
 		if tx == asks || !res.isRow() {
@@ -153,7 +156,7 @@ func (t *lockTable) surface(res Resource, asks *Tx) {
 		}
 		held, err := tx.bufferedModes(res)
 		if err != nil {
-			tx.broken = err // it cannot tell what it has locked: it does not commit
+			tx.broken = err // its locks are unknown now, so it must not commit
 		}
 		if held != 0 {
 			t.lockOf(res).grant(holder{tx, held}, res)
@@ -175,7 +178,7 @@ func (tx *Tx) locksInMemory() []heldLock {
 	list := make([]heldLock, 0, len(tx.held))
 	for _, res := range tx.held {
 		if !res.isRow() {
-			continue // there are few
+			continue // locks on anything but rows are few, and stay in the table
 		}
 		for _, h := range s.mu.locks.locks.at(res).holders {
 			if h.tx == tx {
@@ -186,7 +189,7 @@ func (tx *Tx) locksInMemory() []heldLock {
 	return list
 }
 
-// dropFromMemory forgets locks that are in the buffer by now, but those that somebody waits for.
+// dropFromMemory removes from the lock table the locks that are now in the write buffer, except those that have waiters.
 func (tx *Tx) dropFromMemory(list []heldLock) {
 	s := tx.seq
 	s.mu.Lock()
@@ -203,7 +206,7 @@ func (tx *Tx) dropFromMemory(list []heldLock) {
 			t.locks.delete(have.Resource)
 		}
 	}
-	// Another transaction may have surfaced a lock since the list was made: it stays, and must be released.
+	// Another transaction may have surfaced a lock since the list was made. That lock stays in tx.held, so that it is released later.
 	tx.held = slices.DeleteFunc(tx.held, func(res Resource) bool {
 		l := t.locks.at(res)
 		return l == nil || !slices.ContainsFunc(l.holders, func(h holder) bool { return h.tx == tx })

@@ -1,6 +1,6 @@
 package txn
 
-// LockMark is a moment of a transaction. The locks that it has taken since can be released on their own.
+// LockMark is a point in a transaction, such as a savepoint. ReleaseLocks releases the locks that were taken after it.
 type LockMark int
 
 // takenLocks lists what a transaction locks while it has a LockMark.
@@ -22,7 +22,7 @@ func (tx *Tx) MarkLocks() LockMark {
 	return tx.taken.last
 }
 
-// ForgetMark ends the newest mark. Its locks stay.
+// ForgetMark ends the newest mark. The locks taken since stay held.
 func (tx *Tx) ForgetMark() {
 	tx.taken.open--
 	if tx.taken.open == 0 {

@@ -10,12 +10,13 @@ import (
 	"github.com/miracledb/miracledb/sql/txn/buffer"
 )
 
-// leastSpill of Options.Spill stays in memory even when the pool is short: a transaction on disk takes about as much in buffers.
+// A transaction below 1/leastSpill of Options.Spill stays in memory even when the pool is short, because on disk it would need about as much
+// memory for buffers.
 const leastSpill = 8
 
-// bound brings the changes to disk when they take most, or too much of the pool that they share. A transaction that
-// cannot spill fails with 53200 when the pool is short.
-func (tx *Tx) bound(most limit.Bytes) error {
+// limitMemory moves the changes to disk when their memory reaches most, or when the pool that transactions share with queries is short. A
+// transaction that cannot spill fails with 53200 when the pool is short.
+func (tx *Tx) limitMemory(most limit.Bytes) error {
 	size := tx.changes.Memory()
 	short := tx.memory.SetWork(size) && size >= tx.seq.o.Spill/leastSpill
 	switch {
@@ -41,7 +42,7 @@ func (tx *Tx) spills() bool {
 	return large && !tx.temporary
 }
 
-// spill brings changes, claims and row locks to disk. A full disk loses nothing, so a rollback to a savepoint may follow.
+// spill moves changes, claims and row locks to disk. A full disk loses nothing, so a rollback to a savepoint may follow.
 func (tx *Tx) spill() error {
 	if err := tx.bufferLocks(); err != nil {
 		return err

@@ -5,7 +5,8 @@ import "github.com/miracledb/miracledb/sql/plan"
 // Mode is how a resource is locked: a row by the strengths of plan.LockStrength, a whole relation or an advisory key by the modes below.
 type Mode uint8
 
-// The modes of relations, weakest first (PostgreSQL 13.3.1). Statements take the first three by themselves; those never bar each other.
+// The modes of relations, weakest first (PostgreSQL 13.3.1). Statements take the first three implicitly, and those never conflict with each
+// other.
 const (
 	AccessShare Mode = iota + Mode(plan.ForUpdate) + 1
 	RowShare
@@ -17,24 +18,26 @@ const (
 	AccessExclusive
 )
 
-// The modes that PostgreSQL does not have. They fill the bits of a set that the others leave.
+// These modes do not exist in PostgreSQL. They use the remaining bits of modes.
 const (
-	// writing goes with the strength of a row lock whose holder changes the row. It conflicts with afterWriters alone.
+	// writing is added to the strength of a row lock whose holder changes the row. It conflicts only with afterWriters, in which Tx.Peek
+	// waits.
 	writing      = AccessExclusive + 1
 	afterWriters = Mode(0)
-	// steady is the lock of a relation that holds its producers back. It conflicts with producing alone.
+	// steady is the lock on a relation that holds its Kafka producers back (producers.go). It conflicts only with producing, in which a batch
+	// waits.
 	steady    = AccessExclusive + 2
 	producing = AccessExclusive + 3
 )
 
-// modes is a set of them.
+// modes is a set of Modes, with one bit for each.
 type modes uint16
 
 func (m Mode) set() modes { return 1 << m }
 
-// conflicts are the modes that each keeps away.
+// conflicts has, for each mode, the modes that conflict with it.
 var conflicts = func() (out [producing + 1]modes) {
-	// Of the four strengths of rows, two go together when they add up to the last at most (PostgreSQL 13.3.2).
+	// The four strengths of row locks are numbered so that two conflict when their sum exceeds FOR UPDATE (PostgreSQL 13.3.2).
 	for a := Mode(plan.ForKeyShare); a <= Mode(plan.ForUpdate); a++ {
 		for b := Mode(plan.ForKeyShare); b <= Mode(plan.ForUpdate); b++ {
 			if a+b > Mode(plan.ForUpdate) {

@@ -11,29 +11,36 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A row is pending from the moment when its commit is ordered in the log until the applier has written it to the heap. The sequencer keeps
+// pending rows in memory for two kinds of readers:
+//   - A writer that has locked a row builds on its newest version, even one that is not durable yet (Tx.Newest). It must then fail if that
+//     append fails (Tx.buildsOn).
+//   - A query must see every acknowledged commit, and a small commit is acknowledged before it is applied. So a query reads the pending
+//     version (Acknowledged), or waits for the heap (AwaitAcknowledged).
+
 // A commit is acknowledged early, before the heap has it, only within these limits. They bound the memory of pending rows and the time
 // that a scan waits for the heap.
 const (
 	earlyBytes   = 64 << 10 // of one transaction, by Tx.Size
-	earlyAppends = 2048     // between the heap and the commit
+	earlyAppends = 2048     // by which the commit may be ahead of the heap
 )
 
 // pendingRow is one version of a row, or of a unique index's entry, that is ordered and not yet in the heap.
 type pendingRow struct {
 	res    Resource
-	row    []byte // nil: deleted
+	row    []byte // nil for a deleted row
 	ticket *log.Ticket
 	older  *pendingRow
 	// undecided says that a constraint may reject the record when it is applied.
 	undecided bool
-	// dropped says that the heap answers for this version and all older ones.
+	// dropped says that this version and all older ones are no longer pending, so readers must use the heap.
 	dropped bool
 }
 
 // refused reports whether the append has failed. The log gives its Position to a later append.
 func (p *pendingRow) refused() bool { return log.Failed(p.ticket) != nil }
 
-// valid gives the newest version from p on that is still on its way to the heap; nil: there is none.
+// valid returns the newest version, from p back, that is still pending and whose append has not failed, or nil.
 func (p *pendingRow) valid() *pendingRow {
 	for ; p != nil && !p.dropped; p = p.older {
 		if !p.refused() {
@@ -55,7 +62,7 @@ func (s *Sequencer) addPending(p *pendingRow) {
 	s.mu.queue = append(s.mu.queue, p)
 }
 
-// Applied tells that the heap has applied every append up to at: pending rows up to it are dropped.
+// Applied tells the sequencer that the heap has every append up to at. The sequencer drops the pending rows up to there.
 func (s *Sequencer) Applied(at log.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,13 +92,13 @@ func (s *Sequencer) pending(res Resource) *pendingRow {
 	return s.mu.pending.at(res).valid()
 }
 
-// Newest gives the row that the next writer builds on, pending or applied, without locking it.
+// Newest returns the newest version of a row, pending or applied, without locking it.
 func (tx *Tx) Newest(ctx context.Context, rel delta.RelationID, key []byte) (encoded []byte, found bool, err error) {
 	return tx.newest(ctx, Resource{rel, string(key)}, tx.seq.o.Rows.Get)
 }
 
-// newest gives what the next writer builds on: what is pending, else what applied gives. A record that may yet be rejected is waited for;
-// one that came after the call does not count.
+// newest returns the pending version of res if there is one, and otherwise reads the heap through applied. If a constraint may still reject
+// the pending record, it waits until that is applied. It ignores such a record that was ordered during the wait.
 func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
 	if tx.Truncated(res.ID) {
 		return nil, false, nil
@@ -114,7 +121,7 @@ func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.Relat
 	return applied(res.ID, []byte(res.Key))
 }
 
-// buildsOn notes an append without which tx must not commit: a full disk may yet refuse it, and take the next.
+// buildsOn notes an append without which tx must not commit. A full disk may still refuse that append and accept a later one.
 func (tx *Tx) buildsOn(t *log.Ticket) {
 	select {
 	case <-t.Done():
@@ -181,8 +188,8 @@ func (s *Sequencer) viewed(rel delta.RelationID) bool {
 	return s.mu.viewed[rel]
 }
 
-// setBarrier notes an append that takes long to apply, or whose effects the pending rows do not tell in full. Until it is applied, commits
-// wait for the heap themselves, so no reader waits behind it. The caller holds mu.
+// setBarrier notes an append that takes long to apply, or whose effects the pending rows do not fully describe. Until it is applied, no
+// commit is acknowledged early, so that no reader has to wait behind it. The caller holds mu.
 func (s *Sequencer) setBarrier(pos log.Position) {
 	s.mu.barrier = pos
 	if s.o.Hurry != nil {
@@ -193,8 +200,8 @@ func (s *Sequencer) setBarrier(pos log.Position) {
 // Behind reports whether the heap may lack an acknowledged commit.
 func (s *Sequencer) Behind() bool { return s.behind.Load() }
 
-// AwaitAcknowledged waits until the heap has every acknowledged commit that changed one of the tables; without tables, every one at all.
-// It comes before a read of the heap.
+// AwaitAcknowledged waits until the heap has every acknowledged commit that changed one of the tables, or any table if none is given. Callers
+// use it before they read the heap.
 func (s *Sequencer) AwaitAcknowledged(ctx context.Context, tables ...*catalog.Relation) error {
 	if !s.behind.Load() {
 		return nil
@@ -221,8 +228,8 @@ func earlier(a, b log.Position) log.Position {
 	return a
 }
 
-// Acknowledged gives a row's newest durable version where the heap may lack it; encoded is nil for a deleted row. When pending is false,
-// the heap has every acknowledged change of the row.
+// Acknowledged returns a row's newest durable version if the heap may lack it. encoded is nil for a deleted row. When pending is false, the
+// heap has every acknowledged change of the row.
 func (s *Sequencer) Acknowledged(ctx context.Context, table *catalog.Relation, key []byte) (encoded []byte, pending bool, err error) {
 	if table.Events != nil { // a pending event lacks its offset and position
 		return nil, false, s.AwaitAcknowledged(ctx, table)

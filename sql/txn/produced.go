@@ -11,11 +11,11 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 )
 
-// Beyond these limits, a stream that has grown counts as changed.
+// Beyond these limits a commit stops searching, and fails as if a record had conflicted with its reads.
 const (
 	// maxScanned bounds the bytes of the log that a commit searches for produced records.
 	maxScanned = 256 * limit.MiB
-	// maxEnding bounds the offsets of a Kafka transaction that are read while the log waits.
+	// maxEnding bounds the offsets of a Kafka transaction that checkLast reads while all other appends wait.
 	maxEnding = 10_000
 )
 
@@ -59,7 +59,7 @@ func (tx *Tx) checkProduced(ctx context.Context) (func([]log.Entry) error, error
 	if end := c.seq.o.Log.End(); !c.mayHaveGrown() {
 		c.checked = end
 	}
-	// The log waits for the last check, so the second pass takes what has arrived during the first.
+	// All other appends wait during checkLast. A second pass over what has arrived during the first leaves it little to do.
 	for range 2 {
 		if err := c.checkDurable(ctx); err != nil {
 			return nil, err
@@ -108,7 +108,8 @@ func (c *producedCheck) checkDurable(ctx context.Context) error {
 	return nil
 }
 
-// checkLast runs in the step in which the log orders the commit.
+// checkLast is the log.Append.Check of the commit. It checks the remaining durable appends and the pending ones, while the log orders the
+// commit.
 func (c *producedCheck) checkLast(ctx context.Context, pending []log.Entry) error {
 	err := c.checkDurable(ctx)
 	for i := 0; err == nil && i < len(pending); i++ {

@@ -11,9 +11,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A produced record takes no lock, so a table lock does not keep it out. A transaction that relies on a table staying as it is, to check or
-// to rewrite its rows, therefore holds the table's producers back: their batches are neither appended nor acknowledged until it has ended, and so
-// follow its definitions in the log. A transaction that stops working loses that right. The batch then goes first, and the transaction fails.
+// A produced record takes no lock, so a table lock does not keep it out. A transaction that checks or rewrites all rows of a table needs the
+// table to stay unchanged, and therefore holds its producers back. Their batches are neither appended nor acknowledged until the transaction
+// has ended, and so follow its definitions in the log. If the transaction is idle for Options.Patience, the batch goes first and the
+// transaction fails.
 
 // HoldProducers holds back the batches that are produced to a table until the transaction ends, and waits until the earlier ones are applied.
 // The transaction has a table lock that excludes writers. A log.SharedLog has acknowledged a batch already, so there the batch always goes first.
@@ -31,8 +32,8 @@ func (tx *Tx) HoldProducers(ctx context.Context, rel delta.RelationID) error {
 	return tx.seq.Current(ctx, rel)
 }
 
-// holdStream completes HoldProducers for a stream. Its batches do not pass the sequencer as a rule, so a few may have been on their way past
-// it. The commit finds them by the ends of the topic.
+// holdStream completes HoldProducers for a stream. A stream's batches normally bypass the sequencer, so a few may already be in flight. The
+// commit detects them by the end offsets of the topic (checkStreams).
 func (tx *Tx) holdStream(ctx context.Context, stream *catalog.Relation) error {
 	s := tx.seq
 	if err := s.o.OrderStream(ctx, stream); err != nil {
@@ -101,8 +102,9 @@ func (s *Sequencer) holdsBack(rel delta.RelationID) bool {
 	return slices.ContainsFunc(s.mu.locks.holders(Resource{ID: rel}), func(h holder) bool { return h.modes&steady.set() != 0 && h.tx.doomed == nil })
 }
 
-// awaitTurn waits in the queue of a relation's lock until no transaction holds its producers back. Unless it fails, no other
-// transaction begins to do so before turn is rolled back. It ends the holders that stay idle, or wait for a lock, for Options.Patience.
+// awaitTurn waits in the queue of a relation's lock until no transaction holds its producers back. turn is a transaction that only owns this
+// lock. Once it has the lock, no transaction can hold the producers back until turn is rolled back. awaitTurn aborts the holders that stay
+// idle, or wait for a lock, for Options.Patience.
 func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relation) error {
 	res := Resource{ID: rel.ID}
 	w := &waiter{holder: holder{turn, producing.set()}, res: res}
@@ -113,7 +115,7 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 	}
 	s.mu.locks.enqueue(w)
 	s.mu.Unlock()
-	const checks = 10 // during the patience
+	const checks = 10 // per Options.Patience
 	ticker := time.NewTicker(s.o.Patience / checks)
 	defer ticker.Stop()
 	type stall struct {
@@ -151,11 +153,11 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 	}
 }
 
-// errAdmitAgain says that a batch was decoded for nothing, because it has to wait or its relation has been redefined.
+// errAdmitAgain says that the admission of a batch must start over, because the batch has to wait or its relation has been redefined.
 var errAdmitAgain = errors.New("the batch must be admitted again")
 
-// admitInTurn calls resolve, which looks up the present definitions of some topics, and then admit, for as long as that fails with
-// errAdmitAgain. In between it waits for the transactions that hold the producers of those relations back.
+// admitInTurn calls resolve, which looks up the current definitions of some topics, and then admit. It repeats both while admit fails with
+// errAdmitAgain, and in between waits for the transactions that hold the producers of those relations back.
 func (s *Sequencer) admitInTurn(ctx context.Context, resolve func() []*catalog.Relation, admit func() (*log.Ticket, error)) (*log.Ticket, error) {
 	resolve()
 	t, err := admit()
@@ -168,7 +170,7 @@ func (s *Sequencer) admitInTurn(ctx context.Context, resolve func() []*catalog.R
 		held := slices.Clone(resolve())
 		s.mu.Lock()
 		held = slices.DeleteFunc(held, func(r *catalog.Relation) bool { return r == nil || !s.holdsBack(r.ID) })
-		if len(held) > 0 { // it never waits for one relation with the turn of another: the holder may need that one
+		if len(held) > 0 { // never wait for one relation while holding the turn of another, which its holder may need
 			s.mu.locks.release(turn)
 		}
 		s.mu.Unlock()

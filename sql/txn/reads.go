@@ -13,8 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// A SERIALIZABLE transaction that writes commits only if everything that it has read is unchanged, so it takes effect as if it had run at
-// the moment of its commit. One that only reads has seen the state after some commit, and needs no check.
+// This file implements SERIALIZABLE by validating reads at the commit. A transaction that writes commits only if everything that it has read
+// is unchanged according to the history (history.go), so it takes effect as if it had run at the moment of its commit. A read-only
+// transaction has seen the state after some commit, and needs no check.
 
 // The reads of one relation beyond these limits count as a read of the whole relation.
 const (
@@ -93,8 +94,8 @@ func (tx *Tx) CheckReads() error {
 	return err
 }
 
-// versionsSince returns the versions after the snapshot, without the first n of the history, and the history's length. It fails if a relation
-// that was read has changed in a way that they do not tell. The caller holds the sequencer's mutex.
+// versionsSince returns the history's versions after the snapshot, skipping the first n that it ever had, and the n for the next call. It
+// fails if a relation that was read has changes that the history lacks. The caller holds the sequencer's mutex.
 func (tx *Tx) versionsSince(n int) (_ []pastVersion, end int, err error) {
 	s, h := tx.seq, &tx.seq.mu.history
 	for id := range tx.reads {

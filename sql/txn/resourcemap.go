@@ -10,18 +10,18 @@ import (
 // smallMap is the size up to which a hash table stays in the processor's cache.
 const smallMap = 512
 
-// resourceMap is a map by Resource, whose zero value is empty. A large statement mostly meets its keys in rising order, and a hash table
-// would miss the processor's cache for each. So once the table is large, rising keys are appended to a sorted run of their relation.
+// resourceMap is a map by Resource, whose zero value is empty. A large statement mostly visits its keys in ascending order, and a hash table
+// would miss the processor's cache for each. So once the table is large, ascending keys are appended to a sorted run of their relation.
 type resourceMap[V any] struct {
 	hashed map[Resource]V
-	runs   map[delta.RelationID]*risingRun[V] // they have no key of hashed, not even a deleted one
+	runs   map[delta.RelationID]*risingRun[V] // a key of hashed is never in a run, not even as a deleted entry
 	inRuns int
 }
 
 type risingRun[V any] struct {
 	entries []runEntry[V] // not empty
 	live    int
-	next    int // follows the entry that was deleted last
+	next    int // the index after the entry that was deleted last, which find tries first
 }
 
 type runEntry[V any] struct {

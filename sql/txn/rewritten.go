@@ -2,7 +2,8 @@ package txn
 
 import "github.com/miracledb/miracledb/internal/delta"
 
-// rewritten has the tables whose changes in a transaction are all copies of their predecessors' rows.
+// rewritten has the tables whose changes in a transaction are all copies of their predecessors' rows. An ALTER TABLE that rewrites a table
+// creates a successor with a new id, and copies the rows of the predecessor into it.
 type rewritten map[delta.RelationID]bool
 
 // Rewrite calls move, which copies the rows of a table into its successor. Their records say that they are copies, unless the

@@ -19,9 +19,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file has the one rule by which a row may be written or locked. The transaction takes the row's lock and looks at the newest version.
-// If that is not the version which the transaction has seen, a transaction with a snapshot fails with ErrChanged. Any other goes on
-// with the newest version, after its caller has checked that it still wants the row.
+// This file has the rule by which a row may be written or locked. The transaction takes the row's lock and reads the newest version. If that
+// is not the version which it has seen, a transaction with a snapshot fails with ErrChanged. A READ COMMITTED transaction continues with the
+// newest version, after its caller has checked that it still wants the row.
 
 // ErrChanged says that a row was changed by a commit that the statement has not seen. Without a snapshot, the statement may start again.
 var ErrChanged = errs.SQL(codes.SerializationFailure, "could not serialize access due to concurrent update")
@@ -176,7 +176,7 @@ type Locked struct {
 	Changed, Own bool
 }
 
-// Sight is the state in which a statement has read rows.
+// Sight identifies the state in which a statement has read rows: the committed rows, and the transaction's own changes.
 type Sight struct {
 	// At is the Position of the committed rows, or a later one if that is not known exactly.
 	At log.Position
@@ -187,8 +187,8 @@ type Sight struct {
 // SightNow returns a Sight that is no older than anything that the transaction has read.
 func (tx *Tx) SightNow() Sight { return Sight{tx.seq.o.Log.End(), tx.Count()} }
 
-// LockSeen is Lock for a row that a statement has read as seen. It follows the row if an UPDATE has given it another key meanwhile, and
-// never takes another row at the same key for it. It fails with ErrChanged if it cannot tell where the row is.
+// LockSeen is Lock for a row that a statement has read with the values seen. It follows the row if an UPDATE has changed its key meanwhile,
+// and never mistakes another row at the same key for it. It fails with ErrChanged if it cannot tell where the row is.
 func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, seen row.Row, sight Sight, intent Intent, timeout time.Duration) (Locked, error) {
 	for at, followed := sight.At, false; ; {
 		res := Resource{rel.ID, string(key)}
@@ -202,7 +202,7 @@ func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, s
 		}
 		var d *departure
 		var unlisted bool
-		if !tx.HasSnapshot() && !(v.Own && tx.changedBefore(res, sight.Changes)) { // else no other commit has come between
+		if !tx.HasSnapshot() && !(v.Own && tx.changedBefore(res, sight.Changes)) { // otherwise no other commit can have moved the row
 			d, unlisted = tx.seq.departureAfter(res, at, !v.Exists && !v.Own && !followed)
 		}
 		if d == nil {
@@ -262,14 +262,14 @@ func (s *Sequencer) AwaitReadable(ctx context.Context, rel delta.RelationID, key
 	return s.o.WaitApplied(ctx, p.ticket.Position)
 }
 
-// LockEntry takes the lock of a unique index's entry, also of the primary key's. It is taken by a transaction that gives the value to a
-// row, takes it from a row, or removes a row that others refer to by it.
+// LockEntry locks an entry of a unique index, or of the primary key. A transaction needs that lock to give the value to a row, to take it
+// from a row, or to remove a row that others refer to by it.
 func (tx *Tx) LockEntry(ctx context.Context, index delta.RelationID, entry []byte, timeout time.Duration) error {
 	_, err := tx.lock(ctx, Resource{index, string(entry)}, newEntryLock, timeout)
 	return err
 }
 
-// Entry gives the primary key that the entry of a unique index leads to.
+// Entry returns the primary key of the row that has an entry of a unique index, pending or applied.
 func (tx *Tx) Entry(ctx context.Context, index delta.RelationID, entry []byte) (key []byte, ok bool, err error) {
 	return tx.newest(ctx, Resource{index, string(entry)}, tx.seq.o.Rows.GetIndex)
 }

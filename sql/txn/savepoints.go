@@ -20,7 +20,7 @@ type savepoint struct {
 	locks LockMark
 }
 
-// Savepoint marks a place to come back to. RollbackTo releases the locks that are taken after it.
+// Savepoint sets a savepoint. RollbackTo releases the locks that are taken after it.
 func (tx *Tx) Savepoint(name string) {
 	tx.SavepointKeepingLocks(name)
 	tx.savepoints[len(tx.savepoints)-1].locks = tx.MarkLocks()
@@ -33,10 +33,10 @@ func (tx *Tx) SavepointKeepingLocks(name string) {
 	tx.savepoints = append(tx.savepoints, sp)
 }
 
-// Savepoints is how many places there are to come back to.
+// Savepoints returns the number of savepoints.
 func (tx *Tx) Savepoints() int { return len(tx.savepoints) }
 
-// HasSavepoint reports whether there is a place to come back to.
+// HasSavepoint reports whether there is a savepoint.
 func (tx *Tx) HasSavepoint() bool { return len(tx.savepoints) > 0 }
 
 // RollbackTo undoes what came after the savepoint, which stays.
@@ -86,7 +86,7 @@ func (tx *Tx) undo(sp savepoint) error {
 	return tx.fail(tx.changes.Rollback(sp.changes))
 }
 
-// failure is the error of the disk that has ended the transaction; nil: none.
+// failure returns the disk error that has ended the transaction, or nil.
 func (tx *Tx) failure() error {
 	tx.seq.mu.Lock()
 	defer tx.seq.mu.Unlock()

@@ -20,7 +20,7 @@ type Rows interface {
 	Get(rel delta.RelationID, key []byte) (row []byte, found bool, err error)
 	// GetIndex finds the primary key of an entry of a unique index.
 	GetIndex(index delta.RelationID, entry []byte) (key []byte, found bool, err error)
-	// AnyRow and AnyEntry look for many rising keys at once. They are not asked about temporary tables.
+	// AnyRow and AnyEntry report whether any of many ascending keys exists. They are not called for temporary tables.
 	AnyRow(rel delta.RelationID, keys [][]byte) (bool, error)
 	AnyEntry(index delta.RelationID, entries [][]byte) (bool, error)
 }
@@ -37,26 +37,28 @@ type Options struct {
 	WaitApplied func(ctx context.Context, p log.Position) error
 	// AwaitTable, if set, waits until a table or an index is not behind the rest of the heap.
 	AwaitTable func(context.Context, delta.RelationID) error
-	// Hurry asks the applier not to let appends gather. With it, small commits are acknowledged as soon as they are durable, which needs a log
-	// whose tables are written through this Sequencer alone. nil: every commit waits for the heap.
+	// Hurry asks the applier to apply appends at once instead of gathering them. If it is set, small commits are acknowledged as soon as they
+	// are durable, which needs a log whose tables are written through this Sequencer alone. If it is nil, every commit waits for the heap.
 	Hurry func()
-	// Codec gives a record codec of one version of a table, for the caller alone.
+	// Codec returns a record codec of one version of a table, which the caller does not have to share.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
-	// Space takes what is too large for memory; nil: all of it stays there. Over a log.BulkLog only.
+	// Space stores the transactions that are too large for memory. It is used only with a log.BulkLog. If it is nil, they stay in memory.
 	Space *spill.Space
-	// Spill is about how much of its changes a transaction holds in memory then, by Size; 0: 64 MiB.
+	// Spill is about how much of its changes, by Tx.Size, a transaction holds in memory before it moves them to Space. Default 64 MiB.
 	Spill limit.Bytes
-	// Memory is what transactions share with queries. They spill early when it is short. nil: there is no such limit.
+	// Memory is the pool that transactions share with queries. They spill early when it is short. If it is nil, there is no such limit.
 	Memory *limit.Pool
 	// DiskFull, if set, reports whether the applier may be waiting for space.
 	DiskFull func() bool
 	// OrderStream makes Admit the hook of a stream's topic, and waits until the batches that were appended without it are durable.
 	OrderStream func(context.Context, *catalog.Relation) error
-	// Patience is how long a produced batch waits for a transaction that holds it back without working; 0: five seconds.
+	// Patience is how long a produced batch waits for an idle transaction that holds it back (producers.go). Default five seconds.
 	Patience time.Duration
 }
 
-// Sequencer orders the commits of one node.
+// Sequencer orders the writes to tables on one node: SQL's commits and produced batches. Each is validated and submitted to the log under mu,
+// so their order in the log is the order in which they took mu. mu also guards the lock table, and everything that describes the appends
+// which the applier has not yet written to the heap. The applier reports its progress through Applied.
 type Sequencer struct {
 	o Options
 	// strong counts the transactions that hold, or have asked for, a lock of a relation above ROW EXCLUSIVE: see Tx.LockTable.
@@ -68,10 +70,10 @@ type Sequencer struct {
 		locks      lockTable
 		pending    resourceMap[*pendingRow]            // rows appended and not yet applied
 		queue      []*pendingRow                       // the same; those of one table are in order of position
-		unlisted   map[delta.RelationID][]producedRows // pending rows that are in neither yet
+		unlisted   map[delta.RelationID][]producedRows // pending rows in neither yet: see producedRows
 		attached   []attachment                        // in order of position
 		producedAt log.Position                        // of the last record that a client has produced into a table
-		written    map[delta.RelationID]log.Position   // of the last change of each relation since the start; 0: of the catalog
+		written    map[delta.RelationID]log.Position   // last change of each relation since the start; key 0 is the catalog
 		applied    log.Position                        // what the heap has
 		defined    map[delta.RelationID]uint64         // the last version of each relation defined since the start
 		reshaped   map[delta.RelationID]uint64         // the last of those versions that writers had to wait for
@@ -110,9 +112,8 @@ func New(o Options) *Sequencer {
 	return s
 }
 
-// Settle waits until everything that was ordered before the call is applied. A transaction's locks are free before its append is
-// durable, let alone in the catalog: who takes them over may not have seen what it did. What is ordered later has a higher Position
-// than the one given.
+// Settle waits until every append that was ordered before the call is applied. A transaction releases its locks before its append is durable
+// or in the catalog, so the next holder needs Settle to see its effects. Appends that are ordered later have a higher Position than p.
 func (s *Sequencer) Settle(ctx context.Context) (p log.Position, err error) {
 	s.mu.Lock()
 	t := s.mu.last
@@ -130,7 +131,8 @@ func (s *Sequencer) Settle(ctx context.Context) (p log.Position, err error) {
 	return p, s.o.WaitApplied(ctx, s.o.Log.End())
 }
 
-// Current waits until every change of a relation's rows or definition that was ordered before the call is applied; 0: of the catalog.
+// Current waits until every change of a relation's rows or definition that was ordered before the call is applied. For rel 0 it waits for
+// every change of the catalog.
 func (s *Sequencer) Current(ctx context.Context, rel delta.RelationID) error {
 	s.mu.Lock()
 	behind := s.mu.applied.Less(s.mu.written[rel]) || s.o.Catalog.Current().Version(rel) < s.mu.defined[rel]
@@ -142,8 +144,8 @@ func (s *Sequencer) Current(ctx context.Context, rel delta.RelationID) error {
 	return err
 }
 
-// forgetPruned forgets the objects that the catalog has pruned, once for each prune. It waits until the catalog has every ordered definition,
-// and spares what a snapshot may still ask about. The caller holds mu.
+// forgetPruned forgets the dropped objects that the catalog has pruned, once for each prune. It does nothing until the catalog has every
+// ordered definition, and keeps the objects that a snapshot may still ask about. The caller holds mu.
 func (s *Sequencer) forgetPruned() {
 	if len(s.mu.defined) == 0 || s.mu.applied.Less(s.mu.written[0]) {
 		return

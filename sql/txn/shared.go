@@ -10,8 +10,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// order validates tx, submits a, and calls ordered, all in one step of the sequencer. A log.SharedLog chooses the moment of that
-// step, so tx keeps its locks until the produced records below its own have passed their hooks.
+// This file has the step that orders a commit, and what differs when the log is a log.SharedLog: an external Kafka cluster, which
+// acknowledges produced records before this node has seen them.
+
+// order validates tx, submits a, and calls ordered, all under one hold of the sequencer's mutex. A log.SharedLog chooses the moment of that
+// step, so tx keeps its locks until the produced records with lower offsets have passed their hooks.
 func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error), ordered func(*log.Ticket)) (_ *log.Ticket, err error) {
 	if a.Check, err = tx.checkProduced(ctx); err != nil {
 		return nil, err
@@ -86,7 +89,7 @@ func (s *Sequencer) MissingParents(r *catalog.Relation, batches []log.PartitionB
 	return topics
 }
 
-// exists reports whether a referenced row is certainly there, behind all that is ordered.
+// exists reports whether a referenced row certainly exists after every append ordered so far.
 func (s *Sequencer) exists(to rows.Reference) bool {
 	res, get := Resource{to.Parent.ID, string(to.Key)}, s.o.Rows.Get
 	if to.Index != 0 {

@@ -11,20 +11,24 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Party is who waits: a session, whose transaction and advisory locks are held apart but make one circle.
+// This file has the locks on whole relations. Every statement takes a weak one (up to ROW EXCLUSIVE), and weak locks never conflict with each
+// other. So, like PostgreSQL's fast path, a transaction only notes them in its own list (tables). A request for a strong lock first disables
+// the fast path for that relation, and copies all noted locks into the lock table (disableFastPath).
+
+// Party is the owner of locks for deadlock detection. It is a session, whose SQL transaction and advisory locks are held by separate Tx
+// values.
 type Party struct {
 	// PID identifies it in reports of locks. It is set before the first lock.
 	PID   int32
 	waits *waiter // guarded by the sequencer
-	// viewed is its last commit that was acknowledged early and changes a view. Its next commit waits until that one is applied, so each has a
-	// tick of its own: the past of views is known at the ends of ticks only.
+	// viewed is its last commit that was acknowledged early and changes a view. Its next commit waits until that one is applied, so that the
+	// two are in separate ticks (batches of changes). The past of a view is known only at the ends of ticks.
 	viewed log.Position
 	// activity counts the calls of SetWorking that changed something: it is odd while the party works.
 	activity atomic.Uint64
 }
 
-// tables are the relations that a transaction has locked by using them. As long as nobody asks for a stronger lock of them, they are
-// noted with the transaction alone: reading a row takes no lock that others know of.
+// tables lists the weak locks that a transaction holds on relations. They are not in the lock table until somebody asks for a strong lock.
 type tables struct {
 	sync.Mutex
 	list []tableLock
@@ -35,7 +39,7 @@ type tableLock struct {
 	mode Mode
 }
 
-// note reports whether the lock is held, and adds it if free says that nobody can be in its way.
+// note reports whether the lock is held. If it is not in the list, note adds it, provided that free reports that no strong lock can conflict.
 func (t *tables) note(id delta.RelationID, mode Mode, free func() bool) (held, added bool) {
 	t.Lock()
 	defer t.Unlock()
@@ -73,7 +77,7 @@ func (tx *Tx) LockTable(ctx context.Context, rel delta.RelationID, mode Mode, ti
 		}
 		tx.tables.note(rel, mode, func() bool { return true })
 	}
-	if tx.ExcludesWriters(rel) { // it is about to use rows that it takes to be all there are
+	if tx.ExcludesWriters(rel) { // it relies on seeing all rows, so producers must wait too
 		return tx.HoldProducers(ctx, rel)
 	}
 	return nil
@@ -85,8 +89,9 @@ type TableLock struct {
 	Mode     Mode
 }
 
-// LockTables takes several locks for one statement. Other transactions use the tables in any order, so a deadlock is likely under load. It
-// fails nobody: the statement gives back what it has got so far, and begins again with the lock that it was waiting for.
+// LockTables takes several locks for one statement. Other transactions use the tables in any order, so a deadlock is likely under load. Such
+// a deadlock fails no transaction: the statement releases the locks that it has got so far, and starts over with the one that it was waiting
+// for.
 func (tx *Tx) LockTables(ctx context.Context, locks []TableLock, timeout time.Duration) error {
 	locks = slices.Clone(locks)
 	mark := tx.MarkLocks()
@@ -103,14 +108,14 @@ func (tx *Tx) LockTables(ctx context.Context, locks []TableLock, timeout time.Du
 	return nil
 }
 
-// maxYields bounds how often LockTables begins again before it takes its chance in a deadlock like any other request.
+// maxYields bounds how often LockTables starts over. After that, a deadlock may fail it like any other request.
 const maxYields = 1000
 
 func (tx *Tx) lockStrongly(ctx context.Context, l TableLock, timeout time.Duration, yields bool) error {
 	if tx.strong[l.Relation]&l.Mode.set() != 0 {
 		return nil
 	}
-	tx.bar(l.Relation)
+	tx.disableFastPath(l.Relation)
 	if _, err := tx.request(ctx, Resource{ID: l.Relation}, l.Mode.set(), timeout, yields); err != nil {
 		return err
 	}
@@ -119,8 +124,8 @@ func (tx *Tx) lockStrongly(ctx context.Context, l TableLock, timeout time.Durati
 	return tx.seq.Current(ctx, l.Relation)
 }
 
-// bar makes every lock of a relation go through the lock table, until tx ends.
-func (tx *Tx) bar(rel delta.RelationID) {
+// disableFastPath makes every lock of a relation go through the lock table, until tx ends.
+func (tx *Tx) disableFastPath(rel delta.RelationID) {
 	if _, ok := tx.strong[rel]; ok {
 		return
 	}
@@ -137,9 +142,9 @@ func (tx *Tx) bar(rel delta.RelationID) {
 	}
 }
 
-// AwaitWriters waits for the end of the transactions that are writing to a table now. It holds up nobody.
+// AwaitWriters waits for the end of the transactions that are writing to a table now. It blocks no other transaction.
 func (tx *Tx) AwaitWriters(ctx context.Context, rel delta.RelationID, timeout time.Duration) error {
-	tx.bar(rel)
+	tx.disableFastPath(rel)
 	return tx.awaitFree(ctx, Resource{ID: rel}, Share.set(), true, timeout)
 }
 
@@ -155,7 +160,7 @@ func (tx *Tx) LocksRows() bool {
 	return len(tx.strong) > 0 || slices.ContainsFunc(tx.tables.list, func(l tableLock) bool { return l.mode == RowShare })
 }
 
-// publish puts the locks of a relation that tx has noted by itself where those who wait find them.
+// publish copies the weak locks of tx on a relation from its own list into the lock table.
 func (t *lockTable) publish(tx *Tx, rel delta.RelationID) {
 	tx.tables.Lock()
 	defer tx.tables.Unlock()
@@ -166,13 +171,13 @@ func (t *lockTable) publish(tx *Tx, rel delta.RelationID) {
 	}
 }
 
-// strongBuckets is the number of counters of strong locks. Relations that share a counter only lose the fast way to their weak locks.
+// strongBuckets is the number of counters of strong locks. Relations that share a counter only lose the fast path for their weak locks.
 const strongBuckets = 1024
 
 // Barred reports whether someone may have locked a relation against readers or writers, or waits to.
 func (s *Sequencer) Barred(rel delta.RelationID) bool { return s.strong[rel%strongBuckets].Load() > 0 }
 
-// enter and leave keep the list of the transactions that may hold locks. The caller holds mu.
+// enter and leave maintain the list of the transactions that may hold locks. The caller holds mu.
 func (s *Sequencer) enter(tx *Tx) {
 	if tx.after = s.mu.active; tx.after != nil {
 		tx.after.before = tx
@@ -203,7 +208,7 @@ func (s *Sequencer) leave(tx *Tx) {
 	}
 }
 
-// Unlock gives one lock back before the transaction ends.
+// Unlock releases one lock before the transaction ends.
 func (tx *Tx) Unlock(res Resource, mode Mode) {
 	tx.seq.mu.Lock()
 	defer tx.seq.mu.Unlock()

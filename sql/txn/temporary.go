@@ -2,8 +2,8 @@ package txn
 
 import "github.com/miracledb/miracledb/views/catalog"
 
-// TakeTemporary takes the definitions of temporary objects, and the last change of each row of a temporary table, out of the transaction: they go
-// to no log. It is called once, right before Commit.
+// TakeTemporary removes from the transaction the definitions of temporary objects and the changes of temporary tables, which are never
+// written to the log. It returns the definitions and the last change of each row. It is called once, right before Commit.
 func (tx *Tx) TakeTemporary() (defined []*catalog.Record, changed []Change) {
 	for rel := range tx.changes.Relations {
 		if !rel.Temporary() {

@@ -18,6 +18,13 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file has the life of a transaction. A commit that fits into memory has these steps:
+//
+//  1. Without the sequencer's mutex, it checks its reads so far and encodes its changes as one append (Commit).
+//  2. Under the mutex, it validates against the appends ordered since, submits its own, makes its rows pending, and releases its locks unless
+//     keepsLocks (submit, and order in shared.go).
+//  3. It waits until the append is durable, and also until the heap has it, unless it is acknowledged early (awaitCommit).
+
 // Isolation is a transaction's isolation level.
 type Isolation uint8
 
@@ -36,19 +43,19 @@ type Tx struct {
 	snapshot  snapshot
 	// began is what the heap had applied when the transaction began.
 	began log.Position
-	// CommitTime, unless it is zero, is the time that Commit will get. Loads then encode their records ahead.
+	// CommitTime, unless it is zero, is the time that will be passed to Commit. Loads can then encode their records ahead.
 	CommitTime time.Time
 
 	changes    *buffer.Buffer
-	buffered   *bufferedLocks // nil: all its locks are in the lock table
-	ahead      *encoder       // nil: no record is encoded before the commit
-	temporary  bool           // some are of temporary tables: those go to no disk but their own
+	buffered   *bufferedLocks // nil if all its locks are in the lock table
+	ahead      *encoder       // nil if no record is encoded before the commit
+	temporary  bool           // it has changed a temporary table, so it must not spill
 	reserve    bool           // see UseReserve
 	needsSpace bool           // see NeedSpace
 	early      bool           // the commit does not wait for the heap
 	bases      []*log.Ticket  // see buildsOn
-	broken     error          // of the disk: it cannot go on
-	memory     limit.Account  // see bound
+	broken     error          // a disk error that has ended it
+	memory     limit.Account  // see limitMemory
 	locked     lastLocked
 	records    []*catalog.Record
 	savepoints []savepoint
@@ -70,11 +77,11 @@ type Tx struct {
 	command    command
 	// yields says that its lock requests end with errYield in a deadlock, which spares the other transactions.
 	yields bool
-	// admitted are the new events of a produced append, which are no changes of the transaction.
+	// admitted are the new events of a produced append. They are not in changes, because the append already has their records.
 	admitted  map[Resource]row.Row
 	forbidden map[delta.RelationID]error
 	erases    bool   // it has defined an erasure
-	party     *Party // who waits: the transaction alone, or its session
+	party     *Party // the owner of its locks: its session, or a Party of its own
 	// decided is nil unless Commit has given up waiting. It is closed when the outcome is known.
 	decided chan struct{}
 
@@ -96,7 +103,7 @@ func (s *Sequencer) Begin(iso Isolation) *Tx {
 	return tx
 }
 
-// Of makes tx wait, and be waited for, as one of a party. It has no locks yet.
+// Of makes tx belong to a party. tx must have no locks yet.
 func (tx *Tx) Of(p *Party) *Tx {
 	tx.party = p
 	return tx
@@ -109,7 +116,7 @@ func (tx *Tx) doom(err error) {
 	}
 }
 
-// overtake ends tx because of a record that was produced into r before tx could commit. The caller holds the sequencer's mutex.
+// overtake makes tx fail with 40001, because a record was produced into r before tx could commit. The caller holds the sequencer's mutex.
 func (tx *Tx) overtake(r *catalog.Relation) {
 	tx.doom(overtaken(r))
 }
@@ -119,7 +126,7 @@ func overtaken(r *catalog.Relation) error {
 		WithHint("Retry the transaction.")
 }
 
-// fail notes an error of the disk, after which the transaction cannot go on, and returns it. nil is none.
+// fail records a disk error, after which the transaction cannot go on, and returns it. It ignores nil.
 func (tx *Tx) fail(err error) error {
 	if err != nil {
 		tx.seq.mu.Lock()
@@ -134,7 +141,7 @@ func (tx *Tx) Dirty() bool {
 	return !tx.changes.Empty() || len(tx.records)+len(tx.truncated) > 0
 }
 
-// Rollback lets go of everything. It may be called again. It leaves a commit alone whose outcome is not known yet.
+// Rollback discards the changes and releases the locks. It may be called again. It does nothing to a commit whose outcome is not known yet.
 func (tx *Tx) Rollback() {
 	if tx.decided == nil {
 		tx.release()
@@ -151,7 +158,7 @@ func (tx *Tx) release() {
 		tx.changes = tx.seq.newBuffer()
 	}
 	tx.seq.mu.Unlock()
-	// Nobody waits while large files are removed.
+	// The files are removed outside the mutex, because that may take long.
 	tx.dropAhead()
 	changes.Close()
 	if buffered != nil {
@@ -159,10 +166,10 @@ func (tx *Tx) release() {
 	}
 }
 
-// Commit appends the changes as one atomic append, waits until it is durable, and returns its Position; zero when there was nothing
-// to write. The heap may not have a small commit yet: its readers call Sequencer.AwaitAcknowledged or Acknowledged first.
-// Once the append has been submitted the end of ctx cannot undo it, and ends the wait only with 08007.
-// Errors: 40001, those of log.Submit, 08007 when the outcome is not known.
+// Commit appends the changes as one atomic append, waits until it is durable, and returns its Position, or zero if there was nothing to
+// write. The heap may not have a small commit yet, so its readers call Sequencer.AwaitAcknowledged or Acknowledged first. Once the append has
+// been submitted, the end of ctx cannot undo it, and can only end the wait with 08007. Errors: 40001, those of log.Submit, 08007 when the
+// outcome is not known.
 func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if !tx.Dirty() {
 		tx.Rollback()
@@ -190,7 +197,7 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if err != nil {
 		return log.Position{}, err
 	}
-	return tx.settled(ctx, t)
+	return tx.awaitCommit(ctx, t)
 }
 
 // checkBeforeCommit does the part of the validation that needs no mutex.
@@ -210,8 +217,8 @@ func (tx *Tx) checkBeforeCommit() error {
 // keepsLocks reports whether the locks stay until the commit is applied. Otherwise they end as soon as it is ordered.
 func (tx *Tx) keepsLocks() bool { return len(tx.strong) > 0 || tx.defines }
 
-// settled waits until the append is durable, and applied unless it is acknowledged early.
-func (tx *Tx) settled(ctx context.Context, t *log.Ticket) (log.Position, error) {
+// awaitCommit waits until the append is durable, and also until it is applied unless it is acknowledged early.
+func (tx *Tx) awaitCommit(ctx context.Context, t *log.Ticket) (log.Position, error) {
 	if tx.gaveUp(ctx, t) {
 		return log.Position{}, Undecided(tx.seq.o.Log)
 	}
@@ -223,14 +230,14 @@ func (tx *Tx) settled(ctx context.Context, t *log.Ticket) (log.Position, error) 
 		}
 		return log.Position{}, &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the outcome of the commit is not known", Err: err}
 	}
-	_ = log.RecordErasures(wait, tx.seq.o.Log, tx.Erasures(), t.Time) // the next term lists those that are missing
+	_ = log.RecordErasures(wait, tx.seq.o.Log, tx.Erasures(), t.Time) // the next leadership term records any that are missing
 	if tx.early {
 		return t.Position, nil
 	}
 	return t.Position, tx.awaitApplied(ctx, t)
 }
 
-// partitions tells how many a topic has once the transaction is over.
+// partitions returns a function that gives a topic's number of partitions as it will be after the commit.
 func (tx *Tx) partitions() func(log.TopicID) int32 {
 	made := map[string]int32{}
 	for _, r := range tx.records {
@@ -282,7 +289,7 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 	return t, err
 }
 
-// validate fails when tx cannot come after what was ordered before. The caller holds the sequencer's mutex.
+// validate fails if tx conflicts with an append that was ordered before it. The caller holds the sequencer's mutex.
 func (tx *Tx) validate() error {
 	if err := tx.doomed; err != nil {
 		return err
@@ -311,7 +318,7 @@ func (tx *Tx) validate() error {
 	return nil
 }
 
-// ordered notes that t is the newest append. The caller holds the sequencer's mutex.
+// ordered records that the append of tx, t, is the newest one. The caller holds the sequencer's mutex.
 func (tx *Tx) ordered(t *log.Ticket) {
 	s := tx.seq
 	s.mu.last, tx.committed = t, true

@@ -11,10 +11,14 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// An append that has been submitted cannot be taken back, so a canceled commit keeps waiting for a grace period. If the log still has not
+// answered, the client gets 08007 (outcome unknown), and the transaction is detached: it keeps its locks in the background until the outcome
+// is known.
+
 const (
 	// outcomeGrace is how long a canceled commit still waits for the log, before its outcome counts as unknown.
 	outcomeGrace = 2 * time.Second
-	// shutdownGrace replaces it when the session is terminated. It outlasts a deposed leader's wait for the outcome of its writes.
+	// shutdownGrace replaces outcomeGrace when the session is terminated. It outlasts a deposed leader's wait for the outcome of its writes.
 	shutdownGrace = 6 * time.Second
 )
 
@@ -48,7 +52,7 @@ func Undecided(l log.Log) *errs.Error {
 // MayWait reports whether Commit may wait for the log.
 func (tx *Tx) MayWait() bool { return tx.Dirty() || len(tx.bases) > 0 }
 
-// gaveUp waits for an append, and reports whether ctx ended well before it did.
+// gaveUp waits for an append. If ctx and its grace period end first, it detaches the transaction and returns true.
 func (tx *Tx) gaveUp(ctx context.Context, t *log.Ticket) bool {
 	if t.Wait(ctx) == nil {
 		return false
@@ -97,7 +101,7 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	return nil
 }
 
-// detach lets the transaction outlive its session's interest: it keeps its locks and files until its append has failed or is applied.
+// detach separates the transaction from its session. It keeps its locks and files until its append has failed or is applied.
 func (tx *Tx) detach(ctx context.Context, t *log.Ticket) {
 	s := tx.seq
 	s.mu.Lock()
@@ -116,7 +120,7 @@ func (tx *Tx) detach(ctx context.Context, t *log.Ticket) {
 	}()
 }
 
-// AfterOutcome calls f at once, unless Commit has returned without knowing the outcome: then when that is known.
+// AfterOutcome calls f at once or, if Commit has returned without knowing the outcome, as soon as that is known.
 func (tx *Tx) AfterOutcome(f func()) {
 	if tx.decided == nil {
 		f()

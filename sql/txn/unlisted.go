@@ -9,14 +9,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// producedRows are changes that are pending, but not yet listed by key. Most tables that clients produce into have no other writer, so their
-// rows are listed only when a transaction asks for one of them.
+// producedRows are pending changes (pending.go) that are not yet listed: not entered by key into Sequencer.mu.pending. Most tables that
+// clients produce into have no other writer, so their rows are listed only when a transaction asks for one of them.
 type producedRows struct {
 	changes []ingest.RecordChange
 	ticket  *log.Ticket
 }
 
-// concernsNobody reports whether produced changes meet no constraint, snapshot or lock. The caller holds mu.
+// concernsNobody reports whether produced changes affect no constraint, snapshot or lock, and so can stay unlisted. The caller holds mu.
 func (s *Sequencer) concernsNobody(r *catalog.Relation, changes []ingest.RecordChange) bool {
 	if r.Constrained() || len(s.o.Catalog.Current().Referring(r.ID))+len(s.mu.history.readers)+len(s.mu.locks.buffering) > 0 {
 		return false

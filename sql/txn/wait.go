@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// This file has the waits for locks. Deadlocks are detected at once, when a request is queued, by a search of the wait-for graph between
+// parties (sessions). As in PostgreSQL, a cycle that exists only because of the order of a queue is resolved by reordering, without an error.
+
 // waiter is one transaction in the queue of a lock. done is closed when the wait is over.
 type waiter struct {
 	holder
@@ -23,7 +26,7 @@ type waiter struct {
 	err error
 	// passive says that it only waits until the lock could be granted. It takes nothing, and nobody queues behind it.
 	passive bool
-	// only, if it is not nil, has the holders that a passive waiter waits for.
+	// only, if it is not nil, limits the holders that a passive waiter waits for.
 	only []*Tx
 	// passes says that it waits for holders alone, because its place in the queue would close a cycle.
 	passes bool
@@ -41,7 +44,7 @@ var (
 func (l *lock) blockers(w *waiter) iter.Seq2[*Tx, bool] {
 	return func(yield func(tx *Tx, queued bool) bool) {
 		for _, h := range l.holders {
-			if h.bars(w.holder) && (w.only == nil || slices.Contains(w.only, h.tx)) && !yield(h.tx, false) {
+			if h.conflictsWith(w.holder) && (w.only == nil || slices.Contains(w.only, h.tx)) && !yield(h.tx, false) {
 				return
 			}
 		}
@@ -56,10 +59,11 @@ func (l *lock) blockers(w *waiter) iter.Seq2[*Tx, bool] {
 	}
 }
 
-// queuesBehind reports whether a request must let an earlier one go first. It need not if the earlier one waits for it anyway.
+// queuesBehind reports whether a request must let an earlier one go first. It need not if the earlier one already waits for a lock of its
+// party.
 func (l *lock) queuesBehind(h holder, ahead *waiter) bool {
-	return !ahead.passive && ahead.bars(h) &&
-		!slices.ContainsFunc(l.holders, func(have holder) bool { return have.tx.party == h.tx.party && have.bars(ahead.holder) })
+	return !ahead.passive && ahead.conflictsWith(h) &&
+		!slices.ContainsFunc(l.holders, func(have holder) bool { return have.tx.party == h.tx.party && have.conflictsWith(ahead.holder) })
 }
 
 // blocked reports whether w has to wait.
@@ -98,8 +102,8 @@ func (t *lockTable) enqueue(w *waiter) {
 	}
 }
 
-// findCycle returns the waiters through which start waits for its own party, or nil. With queues it also follows waits behind an earlier
-// request, and passer is a waiter of the cycle that has such a wait.
+// findCycle returns the waiters through which start waits for its own party, or nil. If queues is set, it also follows waits behind an
+// earlier request, and passer is a waiter of the cycle that has such a wait.
 func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, passer *waiter) {
 	seen := map[*Party]bool{}
 	var follow func(w *waiter) bool
@@ -135,7 +139,7 @@ func (t *lockTable) abandon(w *waiter) bool {
 	return true
 }
 
-// settle ends the waits in a lock's queue that nobody blocks any more, first come first served.
+// settle ends, in queue order, the waits for a lock that nothing blocks any more. It deletes a lock without holders.
 func (t *lockTable) settle(l *lock, res Resource) {
 	for i := 0; i < len(l.queue); {
 		w := l.queue[i]
@@ -187,12 +191,12 @@ func (tx *Tx) request(ctx context.Context, res Resource, want modes, timeout tim
 	return added, nil
 }
 
-// awaitFree waits until a lock could be granted, and does not take it. With present, only those who hold it now count.
+// awaitFree waits until a lock could be granted, and does not take it. If present is set, it waits only for the current holders.
 func (tx *Tx) awaitFree(ctx context.Context, res Resource, want modes, present bool, timeout time.Duration) error {
 	s, w := tx.seq, &waiter{holder: holder{tx, want}, res: res, passive: true}
 	s.mu.Lock()
 	holders := s.mu.locks.holders(res)
-	if !slices.ContainsFunc(holders, func(h holder) bool { return h.bars(w.holder) }) {
+	if !slices.ContainsFunc(holders, func(h holder) bool { return h.conflictsWith(w.holder) }) {
 		s.mu.Unlock()
 		return nil
 	}
