@@ -15,7 +15,7 @@ import (
 const (
 	// valueBytes is about what a decoded value takes beside its text.
 	valueBytes = 40
-	// A search for a change by its number begins at most about so many bytes before it.
+	// The strides are the distances in bytes between the entries of Buffer.starts, and so bound the scan for a change by its number.
 	memoryStride = 512
 	diskStride   = 32 << 10
 )
@@ -28,7 +28,7 @@ type Buffer struct {
 	index       *spill.Index // nil until a key is set
 	scratch     []byte
 	count       int
-	// starts are the places of some changes. The first sparse of them are diskStride apart.
+	// starts is a sparse index from the numbers of changes to their offsets. Its first sparse entries are on disk, diskStride apart.
 	starts []place
 	sparse int
 	// size is the Size of all records, and spilledSize that of those on disk.
@@ -67,13 +67,13 @@ func (b *Buffer) Memory() limit.Bytes { return limit.Bytes(b.Size() + b.orders.b
 // Large reports whether Spill has been called.
 func (b *Buffer) Large() bool { return b.large }
 
-// Stored is what the heap has at a key, if that is Known. Row is nil if it has nothing.
+// Stored is the committed row that the heap has at a key. It is valid only if Known is set. Row is nil if the heap has no row there.
 type Stored struct {
 	Known bool
 	Row   []byte
 }
 
-// Write adds a change, and keeps nothing of its memory. stored counts only for the first change of a row.
+// Write adds a change, and keeps no reference to its memory. stored is used only for the first change of a row.
 func (b *Buffer) Write(c *Change, stored Stored) (err error) {
 	e := entry{last: nowhere}
 	if c.Relation.Keyed() {
@@ -84,7 +84,7 @@ func (b *Buffer) Write(c *Change, stored Stored) (err error) {
 	return b.write(c, stored, e)
 }
 
-// WriteUnused is Write without a search, for a row without a key or one whose key has nothing but the locks of LockUnused.
+// WriteUnused is Write without the lookup of the key. The row must have no key, or a key that has only been passed to LockUnused.
 func (b *Buffer) WriteUnused(c *Change, stored Stored, locks Locks) error {
 	return b.write(c, stored, entry{nowhere, locks})
 }
@@ -134,7 +134,7 @@ func (b *Buffer) Claim(index delta.RelationID, value, key []byte) error {
 
 func (b *Buffer) emptyScratch() []byte { return slices.Grow(b.scratch[:0], 256) }
 
-// add appends a record with so many values, and returns its offset.
+// add appends a record and returns its offset. values is the number of its row values, for Size.
 func (b *Buffer) add(data []byte, values int) int64 {
 	at := b.records.End()
 	b.records.Add(data)
@@ -161,7 +161,7 @@ func (b *Buffer) Spill() error {
 	return b.boundIndex()
 }
 
-// Mark is a state of a Buffer to come back to.
+// Mark is a state of a Buffer to which Rollback can return.
 type Mark struct {
 	place
 	size                   int64
@@ -200,7 +200,7 @@ func (b *Buffer) Rollback(to Mark) error {
 	return nil
 }
 
-// Watch makes Revised cover all records so far.
+// Watch makes Revised cover all records so far. The transaction calls it for the changes that it has encoded ahead of the commit.
 func (b *Buffer) Watch() { b.watched = b.records.End() }
 
 // Revised reports whether a change has been replaced, undone or redefined after Watch had covered it.
@@ -218,7 +218,7 @@ func (b *Buffer) Close() {
 		b.index.Close()
 	}
 	if b.orders.entries != nil {
-		_ = b.orders.entries.Close() // What stays is removed at the next start.
+		_ = b.orders.entries.Close() // Files that remain are removed at the next start.
 	}
 	b.orders = orders{}
 }

@@ -10,17 +10,21 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// definition is a version of a relation by which changes were written.
+// A transaction may alter or drop a table after it has changed rows of it. So each change refers to a definition, the version of the relation
+// under which it was written, and Redefine updates that one entry instead of the records.
+
+// definition is a version of a relation under which changes were written.
 type definition struct {
-	rel     *catalog.Relation // by which they are read now
+	rel     *catalog.Relation // the version by which they are read now
 	dropped bool
-	// Its changes lie between first and the offset end, and are at most count. At most rows of them are the first of their row.
+	// The definition's changes lie between first and the offset end. count and rows are upper bounds of how many changes there are, and how
+	// many distinct rows they change.
 	first       place
 	end         int64
 	count, rows int
 	// repeats says that a row of the relation may have several changes.
 	repeats bool
-	// unsorted says that a key was not above lastKey, the one before it.
+	// unsorted says that the keys were not written in ascending order. lastKey is the key of the last change.
 	unsorted bool
 	lastKey  []byte
 }
@@ -48,7 +52,7 @@ func (b *Buffer) definitionOf(rel *catalog.Relation) int {
 	return len(b.definitions) - 1
 }
 
-// noteChange describes the last record in its definition. previous is the offset of the change that it replaces.
+// noteChange updates a definition's statistics for the record that was just added. previous is the offset of the change that it replaces.
 func (b *Buffer) noteChange(position int, key []byte, previous int64) {
 	d := &b.definitions[position]
 	d.end = b.records.End()
@@ -78,7 +82,7 @@ func (b *Buffer) definitionsOf(id delta.RelationID) iter.Seq2[int, *definition] 
 	}
 }
 
-// Redefine has the changes of a relation read by a new definition, whose added columns they get. nil drops them.
+// Redefine makes the changes of a relation be read under a new definition, so their rows get its added columns. A nil rel drops the changes.
 func (b *Buffer) Redefine(id delta.RelationID, rel *catalog.Relation) {
 	for i, d := range b.definitionsOf(id) {
 		b.redefined = append(b.redefined, redefinition{i, d.rel})
@@ -107,7 +111,7 @@ func (b *Buffer) Relations(yield func(*catalog.Relation) bool) {
 	}
 }
 
-// Empty reports whether there are no changes but those of dropped relations.
+// Empty reports whether there are no changes, apart from those of dropped relations.
 func (b *Buffer) Empty() bool {
 	for range b.Relations {
 		return false

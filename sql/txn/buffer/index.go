@@ -36,7 +36,7 @@ func (b *Buffer) boundIndex() error {
 	return b.index.MakeRoom()
 }
 
-// unindex leads the key of a record to the previous record.
+// unindex points the index entry of a record's key back to the previous record, for a rollback.
 func (b *Buffer) unindex(r *Record) error {
 	id := delta.RelationID(r.owner)
 	if r.kind != claim {
@@ -70,7 +70,7 @@ func (b *Buffer) LockUnused(id delta.RelationID, key []byte, locks Locks) {
 	b.setEntry(id, key, entry{nowhere, locks})
 }
 
-// Lock adds to the locks of a key. It writes nothing to the disk.
+// Lock adds modes to the locks of a key. It writes nothing to the disk.
 func (b *Buffer) Lock(id delta.RelationID, key []byte, locks Locks) error {
 	e, err := b.entry(id, key)
 	if err == nil {
@@ -79,7 +79,7 @@ func (b *Buffer) Lock(id delta.RelationID, key []byte, locks Locks) error {
 	return err
 }
 
-// Unlock takes from the locks of a key.
+// Unlock removes modes from the locks of a key.
 func (b *Buffer) Unlock(id delta.RelationID, key []byte, locks Locks) error {
 	e, err := b.entry(id, key)
 	if err != nil {

@@ -14,10 +14,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// A transaction's rows are sorted by an index when a scan first asks for that, and each later scan adds the changes since. So a write costs
-// nothing for it, and a scan costs what it reads.
+// An index scan must see the transaction's own rows in index order. This file keeps such an order for each index that a scan has used: a
+// B-tree for the records in memory, and a spill.Map for those on disk. An order is built when a scan first needs it, and each later scan adds
+// the changes since. So writes cost nothing extra. An order may have entries of replaced versions, which the reader must filter out.
 
-// order is that of an index of a table, or of its primary key if index is nil.
+// order identifies a sort order: that of an index of a table, or of its primary key if index is nil.
 type order struct {
 	rel   *catalog.Relation
 	index *catalog.Index
@@ -30,7 +31,8 @@ func (o order) id() delta.RelationID {
 	return o.index.ID
 }
 
-// difference is rows.ChangedEntries. Each entry ends with the key: a deferred constraint lets rows share a unique value.
+// difference returns the entries that a change removes and adds, as rows.ChangedEntries does. Every entry ends with the row's key, even in a
+// unique index, because a deferred constraint lets rows share a value.
 func (o order) difference(before, after row.Row, key []byte) (gone, come [][]byte) {
 	switch {
 	case o.index != nil:
@@ -71,7 +73,7 @@ func (all *orders) bytes() (n int64) {
 	return n
 }
 
-// ForgetOrders follows the rollback of definitions, whose ids may come again.
+// ForgetOrders discards all orders. It must follow a rollback of definitions, because their ids may be reused.
 func (b *Buffer) ForgetOrders() {
 	b.orders.inMemory = nil
 	clear(b.orders.onDisk)
@@ -96,7 +98,7 @@ type memoryOrder struct {
 	bytes int64
 }
 
-// versions returns a row before and after a change. A version below the offset from counts as none.
+// versions returns a row before and after a change. before is nil if the previous change lies below the offset from.
 func (b *Buffer) versions(o order, r *Record, from int64) (before, after row.Row, err error) {
 	var previous Record
 	if r.previous >= from {
@@ -111,7 +113,7 @@ func (b *Buffer) versions(o order, r *Record, from int64) (before, after row.Row
 	return before, after, err
 }
 
-// move adds the changes up to an offset to an order, or takes back those from it on. With keep, replaced entries stay for other snapshots.
+// move brings an order to the offset to, by adding later changes or undoing them. If keep is set, replaced entries stay for other snapshots.
 func (b *Buffer) move(o *memoryOrder, to int64, keep bool) error {
 	var changes []Record
 	for r, err := range b.scan(min(o.end, to), max(o.end, to)) {
@@ -153,7 +155,7 @@ func (o *memoryOrder) replace(before, after row.Row, key []byte, keep bool) {
 	}
 }
 
-// rollbackOrders comes before the records from an offset on are removed.
+// rollbackOrders undoes the changes from an offset on in all orders. It must run before their records are removed.
 func (b *Buffer) rollbackOrders(to int64) error {
 	for id, o := range b.orders.onDisk {
 		if to < o.removed && b.restoreEntries(o, to) != nil {
@@ -185,8 +187,8 @@ func (b *Buffer) memoryOrder(by order, end int64) (*memoryOrder, error) {
 	return o, b.move(o, max(o.end, end), len(b.snapshots) > 1)
 }
 
-// diskOrder has the entries of the changes on disk up to the offset end. They are in the ordered map, behind a prefix. A removed entry has
-// no key, and the changes that have removed one begin below the offset removed.
+// diskOrder has the entries of the changes on disk up to the offset end. They are stored in orders.entries under prefix. A removed entry
+// stays there with an empty value. Every change that has removed an entry begins below the offset removed.
 type diskOrder struct {
 	order
 	prefix       []byte
@@ -264,8 +266,8 @@ func (b *Buffer) putEntries(o *diskOrder, entries [][]byte, key []byte) (err err
 	return err
 }
 
-// Entries returns the first n entries in [lower, upper) of an index, or of the primary key if x is nil; with reverse the last n, in falling
-// order. A nil upper is no bound. Among them may be entries of other versions of the rows than Row returns.
+// Entries returns the first n entries in [lower, upper) of an index, or of the primary key if x is nil. With reverse it returns the last n,
+// in descending order. A nil upper is no bound. The result may include entries of other versions of the rows than Row returns.
 func (s *Snapshot) Entries(rel *catalog.Relation, x *catalog.Index, lower, upper []byte, reverse bool, n int) ([]rows.Pair, error) {
 	if !s.Changed(rel.ID) {
 		return nil, nil

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// BatchChanges and batchBytes bound the changes that a read returns at once. The column store takes a block of as many rows without
+	// BatchChanges and batchBytes bound the changes that a read returns at once. The column store takes a block of BatchChanges rows without
 	// copying it.
 	BatchChanges = 2048
 	batchBytes   = 512 << 10
@@ -21,7 +21,7 @@ const (
 	scanAhead   = 64 << 10
 )
 
-// All stands for the number of all changes.
+// All, as a number of changes, means all of them.
 const All = math.MaxInt
 
 func (b *Buffer) recordAt(offset int64) (r Record, err error) {
@@ -47,8 +47,8 @@ func (b *Buffer) startsBefore(number int) int {
 	return sort.Search(len(b.starts), func(i int) bool { return b.starts[i].number >= number })
 }
 
-// Batch calls fn with the first changes of those with numbers in [from, to), which must not be empty. It leaves out those of dropped
-// relations, and returns the number at which to go on. fn must not write.
+// Batch calls fn with one batch from the start of the changes numbered [from, to), a range that must not be empty. It skips changes of
+// dropped relations, and returns the number at which to continue. fn must not write to the Buffer.
 func (b *Buffer) Batch(from, to int, fn func(Record) error) (next int, _ error) {
 	to = min(to, from+BatchChanges)
 	size := 0
@@ -73,8 +73,8 @@ func (b *Buffer) Batch(from, to int, fn func(Record) error) (next int, _ error) 
 // noRelation stands for a dropped relation.
 var noRelation = &catalog.Relation{}
 
-// Changes returns the first changes of those with numbers in [from, to), and all of them if the Buffer is not large. A change of a dropped
-// relation keeps its place, but is blank.
+// Changes returns one batch from the start of the changes numbered [from, to), or all of them if the Buffer is not large. A change of a
+// dropped relation keeps its place, but is blank.
 func (b *Buffer) Changes(from, to int) (_ []Change, err error) {
 	to = min(to, b.count)
 	if b.large {
@@ -146,7 +146,7 @@ func (b *Buffer) IsLast(r *Record) (bool, error) {
 	return e.last == r.offset, err
 }
 
-// Replaced returns what Write was told of the heap's row that a change replaces, together with the earlier changes of its key.
+// Replaced returns the heap's row that a change and the earlier changes of its key replace, as it was passed to Write.
 func (b *Buffer) Replaced(r Record) (_ Stored, err error) {
 	for err == nil && r.previous != nowhere {
 		r, err = b.recordAt(r.previous)

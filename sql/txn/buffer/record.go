@@ -15,11 +15,13 @@ type Change struct {
 	Relation *catalog.Relation
 	Key      []byte
 	Old, New row.Row
-	// Moved is what a deleted row goes on as under another key, which has a change of its own; nil: it is gone.
+	// Moved is set when an UPDATE has changed the row's primary key. This change then deletes the old key, Moved is the new row, and a
+	// separate change inserts it.
 	Moved row.Row
 }
 
-// Record is a Change with its rows encoded. They may lack columns that Relation has got since. Its bytes stay valid, and must not be changed.
+// Record is a Change with its rows encoded. The rows may lack columns that were added to Relation since. Its bytes stay valid, and must not
+// be changed.
 type Record struct {
 	Relation             *catalog.Relation
 	Key, Old, New, Moved []byte
@@ -27,7 +29,8 @@ type Record struct {
 	Number int
 
 	kind byte
-	// owner is the position of a change's definition, or the id of a claim's index. New of a claim is the key of the claiming row.
+	// owner is the index in Buffer.definitions for a change, and the id of the unique index for a claim. New of a claim is the key of the
+	// claiming row.
 	owner            uint32
 	offset, previous int64
 }

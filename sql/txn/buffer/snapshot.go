@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// Snapshot is the changes up to some moment. A nil Snapshot has none.
+// Snapshot is a read-only view of the changes up to some moment. A nil Snapshot has none.
 type Snapshot struct {
 	b   *Buffer
 	end place
@@ -43,8 +43,8 @@ func (s *Snapshot) Changed(rel delta.RelationID) bool {
 	return s != nil && s.b.first(rel).number < s.end.number
 }
 
-// Dense reports whether a relation is Large, and Read is cheaper than a seek for each row. It is not if the file has mostly replaced
-// versions or other relations.
+// Dense reports whether a relation is Large and Read is cheaper than a seek for each row. Read is not cheaper if the file consists mostly of
+// replaced versions or of other relations.
 func (s *Snapshot) Dense(rel delta.RelationID) bool {
 	if !s.Large(rel) {
 		return false

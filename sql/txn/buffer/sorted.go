@@ -10,18 +10,19 @@ import (
 	"github.com/miracledb/miracledb/internal/spill"
 )
 
-// Sorted has the last version of each changed row by table and key. It is valid until its Buffer changes.
+// Sorted returns the last version of each changed row, by table and in key order, for the applier of a large commit. It is valid until its
+// Buffer changes.
 //
-// A table that was written with rising keys is already a sorted run in the Buffer. The rows of the others are sorted, because to
-// read them by the index would take a seek for each.
+// A table that was written with ascending keys is already a sorted run in the Buffer. The rows of the other tables are sorted, because
+// reading them through the index would take a seek for each.
 type Sorted struct {
 	b      *Buffer
 	runs   map[delta.RelationID]*definition
 	others *spill.Sorter
 }
 
-// maxRunGap bounds the bytes of the Buffer that are read for each row of a run. It keeps many tables that were written in turn from
-// each reading all records.
+// maxRunGap bounds the bytes of the Buffer that are scanned for each row of a run. Without it, each of many interleaved tables would scan all
+// records.
 const maxRunGap = 2 << 10
 
 // NewSorted returns a Sorted that Sort has yet to fill. The caller closes it.
@@ -29,7 +30,7 @@ func (b *Buffer) NewSorted() *Sorted {
 	return &Sorted{b, map[delta.RelationID]*definition{}, b.space.NewSorter(spill.SorterOptions{Memory: b.indexMemory, Seekable: true})}
 }
 
-// Sort only reads the Buffer, so other goroutines may read it meanwhile.
+// Sort sorts the tables that need it. It only reads the Buffer, so other goroutines may read that meanwhile.
 func (s *Sorted) Sort(ctx context.Context) error {
 	b := s.b
 	versions := map[delta.RelationID]int{}
@@ -112,7 +113,7 @@ func (s *Sorted) eachSorted(table delta.RelationID, fn func(key, encoded []byte)
 	return fn(lastKey, lastRow)
 }
 
-// Close removes the files, and lets go of the Buffer.
+// Close removes the files, and drops the reference to the Buffer.
 func (s *Sorted) Close() {
 	s.others.Close()
 	*s = Sorted{}
