@@ -13,8 +13,8 @@ import (
 // readBytes is how much of the log Appended reads at once.
 const readBytes = 1 << 20
 
-// Appended calls fn with the rows that the appends after one Position, up to another, have brought to an append-only relation. A
-// stream needs its codec; of a topic without a schema the rows are RawRow's. Errors: NotFound when the records are no longer kept, and fn's.
+// Appended calls fn with the rows that the appends in (from, to] have added to an append-only relation. A stream needs its codec. For a topic
+// without a schema, codec is nil and the rows come from RawRow. Errors: NotFound when the records are no longer kept, and fn's.
 func Appended(ctx context.Context, l log.Log, rel *catalog.Relation, codec *Codec, from, to log.Position, fn func(log.Position, row.Row) error) error {
 	a := appended{log: l, rel: rel, codec: codec, fn: fn}
 	if codec != nil {
@@ -55,7 +55,7 @@ type appended struct {
 	fn        func(log.Position, row.Row) error
 }
 
-// thinned fails when records of the relation that an append wrote are no longer kept.
+// thinned is called for an append that has lost records. It fails if they may include records of this relation.
 func (a *appended) thinned(at log.Position) error {
 	topic, ok := a.log.TopicByID(a.rel.Topic)
 	for i := range topic.Partitions {

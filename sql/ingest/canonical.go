@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 )
 
-// misplaced says why a record of a table with CanonicalKeys is a fault. Only a replay meets such a definition.
-// A row whose identity is its place has no key to spell.
+// misplaced returns the reason why a record of a table with CanonicalKeys is a fault, or "": its key or partition is not the one that SQL
+// would write. Only a replay encounters such a definition. A row whose id was generated from its offset has no key to compare.
 func (c *Codec) misplaced(r row.Row, key []byte, at Place) string {
 	n := c.Relation.CanonicalKeys
 	if n == 0 || c.generated {

@@ -20,13 +20,17 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file has Codec, which turns the records that clients have produced into rows, and the types of its results. The admission hook in
+// sql/txn calls it before an append, and the applier after it. A record that cannot become a row is not an error but a Fault, which ends up
+// in the relation's rejected records. The mapping of a record's fields to columns is in mapped.go, or in released.go for old definitions.
+
 // Check is one CHECK constraint: Holds is false only when the expression is false (NULL passes).
 type Check struct {
 	Name  string
 	Holds func(row.Row) (bool, error)
-	// InSession is Holds by the settings of a session; nil if they make no difference.
+	// InSession is Holds under the settings of a session. It is nil if they make no difference.
 	InSession func(*expr.Ctx, row.Row) (bool, error)
-	// Domain checks are those of a column's type: they come before all others and say themselves what is wrong.
+	// Domain marks a check of a column's domain type. Such checks run before all others, and report a violation as their own error.
 	Domain bool
 }
 
@@ -36,7 +40,7 @@ type Generated struct {
 	Value  func(row.Row) (row.Value, error)
 }
 
-// Rules are what a relation's definition says of single rows, compiled.
+// Rules are the compiled parts of a relation's definition that concern a single row.
 type Rules struct {
 	Checks    []Check
 	Generated []Generated
@@ -57,18 +61,18 @@ func (r *Rules) Generate(to row.Row) error {
 // RecordChange is what one record does: the change of one row of a keyed relation, or one row of an append-only one.
 type RecordChange struct {
 	Relation *catalog.Relation
-	// Key is the heap key; nil for append-only relations.
+	// Key is the row's key in the heap, the store of tables. It is nil for append-only relations.
 	Key []byte
-	// Row is the new row; nil is a delete. DecodeEncoded leaves it empty.
+	// Row is the new row, or nil for a delete. DecodeEncoded leaves it empty.
 	Row row.Row
-	// Encoded is Row as the heap keeps it; nil is a delete.
+	// Encoded is Row in the heap's encoding, or nil for a delete.
 	Encoded []byte
 	// Old is the row that the heap has at Key before the change, or nil if it has none. It counts only if OldKnown is set.
 	Old []byte
 	// Index is the record's place in its batch.
 	Index    int32
 	OldKnown bool
-	// Generated is set when the key was made of the record's place.
+	// Generated is set when the key was generated from the record's partition and offset.
 	Generated bool
 }
 
@@ -83,18 +87,18 @@ type Fault struct {
 	Key, Value []byte
 }
 
-// Decoded is what the records of one append mean: the attachment of its log entry.
+// Decoded is the rows and faults of the records of one append. It may be attached to the append (log.Append.Attachment).
 type Decoded struct {
 	Changes []RecordChange
 	Faults  []Fault
 	// Columns are rows of Stream, in place of Changes.
 	Columns []arrow.Record
 	Stream  *catalog.Relation
-	// Placed is set by an Encoder: the changes are those of all batches of the append, validated before it.
+	// Placed is set by an Encoder. The changes then cover all batches of the append, and were validated before it.
 	Placed bool
 	// Incomplete is set by an Encoder that wrote Rejections or RawRecords: their effects are known only by decoding the records.
 	Incomplete bool
-	// Retried are the copies of rejected records among them.
+	// Retried are the records that are copies of rejected records (see Retry).
 	Retried []Retried
 	// provisional is set when a schema that is registered later could change what a record means.
 	provisional bool
@@ -108,16 +112,16 @@ func (d *Decoded) FirstFault() *Fault {
 	return &d.Faults[0]
 }
 
-// Place says where a batch stands.
+// Place says where a batch is in the log.
 type Place struct {
 	Topic     log.TopicID
 	Partition int32
-	// Position is that of the append with which the records take effect: the schemas registered before it explain them. Zero
-	// is an append that is still to come.
+	// Position is that of the append with which the records take effect. Only schemas that were registered before it are used. It is zero for
+	// an append that has not been submitted yet.
 	Position log.Position
 }
 
-// Codec reads and writes the records of one version of one relation. It keeps scratch memory: one goroutine at a time.
+// Codec decodes the produced records of one version of one relation. It keeps scratch memory, so only one goroutine may use it at a time.
 type Codec struct {
 	Relation *catalog.Relation
 	schema   *row.Schema
@@ -127,12 +131,13 @@ type Codec struct {
 	// format is the type of schema that values are written with, "" for JSON.
 	format schema.Type
 	rules  *Rules
-	// arrival are the columns whose default is now(): the record's timestamp.
+	// arrival are the columns whose default is now(). They get the record's timestamp.
 	arrival []int
-	// volatile are the columns with another default that no record can be given: a record without them is a fault.
+	// volatile are the columns with any other default that is not constant. A replay could not repeat it, so a record without them is a
+	// fault.
 	volatile []int
-	rowID    int // the hidden _rowid, -1: none
-	// generated says that the row decoded last has a _rowid made of its place.
+	rowID    int // the index of the hidden column _rowid, or -1
+	// generated says that the row decoded last got its _rowid from placeID.
 	generated bool
 	// borrowed is the memory of every decoded row during DecodeEncoded, and otherwise nil.
 	borrowed  row.Row
@@ -143,8 +148,7 @@ type Codec struct {
 	it        record.Iterator
 }
 
-// New compiles the codec of a relation; nil rules are none. Without writers (nil) records that name a
-// schema are faults.
+// New compiles the codec of a relation. rules may be nil. If w is nil, records that name a schema are faults.
 func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	if rules == nil {
 		rules = &Rules{}
@@ -180,7 +184,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	return c, nil
 }
 
-// outcome is what a record that is no fault does.
+// outcome is the effect of a record that is not a fault.
 type outcome uint8
 
 const (
@@ -189,7 +193,7 @@ const (
 	skipped
 )
 
-// decode reads one record: its row (of a delete the key's columns), or the reason why it is a fault.
+// decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is a fault.
 func (c *Codec) decode(r record.Record, at Place) (row.Row, outcome, string) {
 	if c.mapped != nil {
 		return c.mapped.decode(r, at)
@@ -201,8 +205,8 @@ func (c *Codec) decode(r record.Record, at Place) (row.Row, outcome, string) {
 	return into, writes, reason
 }
 
-// missing stands where a record has no field and the default cannot be given to it. A null is a value like others, and SQL may
-// have written it. No column has a value of this kind.
+// missing is the placeholder for a volatile column that a record has no field for. NULL cannot serve, because it is an ordinary value that
+// SQL may have written. No column has a value of this kind.
 var missing = row.NewRecord(nil)
 
 func isNow(def string) bool {
@@ -213,14 +217,14 @@ func isNow(def string) bool {
 	return false
 }
 
-// Placed says that what a record means depends on the offset or the timestamp that the log gives it: it can be decoded for
-// good only once it is there.
+// Placed reports whether a record's row depends on the offset or the timestamp that the log assigns. Decoding before the append is then not
+// final.
 func (c *Codec) Placed() bool {
 	return c.rowID >= 0 || c.system != nil || len(c.arrival) > 0 || c.mapped != nil && c.mapped.metadata != nil
 }
 
-// Final reports whether what was decoded before the append will be what is decoded after it: not when a fault may be for want
-// of a schema that is registered meanwhile.
+// Final reports whether d, which was decoded before the append, equals the result of decoding after it. It does not if the codec is Placed,
+// or if a schema that is registered in between could change the result.
 func (c *Codec) Final(d *Decoded) bool {
 	return !c.Placed() && !d.provisional && (len(d.Faults) == 0 || c.format == "" && !c.Relation.Keyed())
 }
@@ -234,7 +238,7 @@ func (c *Codec) Decode(batches []byte, at Place) (*Decoded, error) {
 // DecodeWithin is Decode for batches that can still be refused. Errors: also errs.Limit, when the result takes more than most bytes.
 func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decoded, error) {
 	d, size := &Decoded{}, limit.Bytes(0)
-	if first, err := record.ParseHeader(batches); err == nil { // the count is the client's word, so the bytes bound it
+	if first, err := record.ParseHeader(batches); err == nil { // the client supplies the count, so it is also bounded by the bytes
 		d.Changes = make([]RecordChange, 0, max(0, min(int(first.Count), len(batches)/32)))
 	}
 	err := c.each(batches, at, func(index int32, r *record.Record) error {
@@ -342,7 +346,7 @@ func (c *Codec) each(batches []byte, at Place, fn func(index int32, r *record.Re
 	})
 }
 
-// broken gives the fault of the log that kept a record from being judged, once.
+// broken returns and clears the error of reading the schema registry, if that has kept a record from being decoded.
 func (c *Codec) broken() (err error) {
 	if m := c.mapped; m != nil {
 		if m.valueSchemas.broken != nil || m.keySchemas.broken != nil { // cmp.Or is slow for each record
@@ -362,7 +366,7 @@ func (c *Codec) broken() (err error) {
 // Generate fills the generated columns of a row.
 func (c *Codec) Generate(r row.Row) error { return c.rules.Generate(r) }
 
-// Invalid tells which constraint a row breaks by itself; "": none.
+// Invalid returns the reason why a row violates a NOT NULL or CHECK constraint, or "".
 func (c *Codec) Invalid(r row.Row) string {
 	for i, col := range c.schema.Columns {
 		if col.NotNull && r[i].IsNull() {
@@ -406,8 +410,8 @@ func arrivalTime(t row.Type, ms int64) row.Value {
 	return row.NewTimestamp(ms * 1000)
 }
 
-// placeID identifies the row of a record without any identity: its place in the log, which never changes. Version 8 of
-// RFC 9562, so that it can never meet one that SQL made.
+// placeID returns the row id for a record without a key, built from its topic, partition and offset, which never change. It is a UUID of
+// version 8 (RFC 9562), so it cannot collide with one that SQL has generated.
 func placeID(at Place, offset int64) row.Value {
 	var id [16]byte
 	copy(id[:4], at.Topic[:4])
@@ -418,7 +422,7 @@ func placeID(at Place, offset int64) row.Value {
 	return row.NewUUID(id)
 }
 
-// NewFault says why the record at index of its batch is one. It keeps copies of the record's bytes.
+// NewFault returns the Fault of the record at index of its batch. It copies the record's bytes.
 func NewFault(index int32, r record.Record, reason string) Fault {
 	f := Fault{Index: index, Offset: r.Offset, Timestamp: r.Timestamp, Reason: reason}
 	if r.Key != nil {

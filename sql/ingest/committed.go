@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Reader turns the batches of one partition into rows: a Codec those of clients, a Committed those of SQL.
+// Reader turns the batches of one partition into rows. A Codec reads the batches of clients, and a Committed those of SQL.
 type Reader interface {
 	// Decode returns a keyed relation's changes or an append-only relation's rows.
 	Decode(batches []byte, at Place) (*Decoded, error)
@@ -25,7 +25,7 @@ type Reader interface {
 // One goroutine uses it at a time.
 type Committed struct {
 	Relation *catalog.Relation
-	// text reads every column from the JSON; beside leaves out the columns that valuesHeader carries.
+	// text reads every column from the JSON. beside leaves out the carried columns, whose values are in valuesHeader.
 	text, beside *jsonrow.Decoder
 	key          *jsonrow.KeyDecoder
 	carried      []int
@@ -118,8 +118,8 @@ func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, at Place) (fau
 	return faults, err
 }
 
-// row reads a record's row, or a tombstone's key columns, into memory that the next call reuses. Besides what the writer has
-// rejected, only a record from a release without valuesHeader can be a fault.
+// row reads a record's row, or a tombstone's key columns, into memory that the next call reuses. A record is a fault only if its writer has
+// marked it as rejected, or if it comes from a release without valuesHeader.
 func (c *Committed) row(r record.Record, at Place) (into row.Row, reason string) {
 	if reason := rejectedByWriter(r); reason != "" {
 		return nil, reason
@@ -143,7 +143,7 @@ func (c *Committed) row(r record.Record, at Place) (into row.Row, reason string)
 	return into, ""
 }
 
-// carriedValues decodes a record's valuesHeader; nil: it has none.
+// carriedValues decodes a record's valuesHeader, or returns nil if it has none.
 func (c *Committed) carriedValues(r record.Record) (_ row.Row, err error) {
 	for _, h := range r.Headers {
 		if string(h.Key) == valuesHeader {
@@ -184,7 +184,7 @@ func (c *Committed) value(r record.Record, carried row.Row) (row.Row, error) {
 
 var stringOrTID = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\(\d+,\d+\)`)
 
-// quoteTIDs makes JSON of a record of an earlier release, which wrote a tid without quotes.
+// quoteTIDs repairs the JSON of a record from an earlier release, which wrote a tid without quotes.
 func quoteTIDs(value []byte) []byte {
 	return stringOrTID.ReplaceAllFunc(value, func(token []byte) []byte {
 		if token[0] == '"' {

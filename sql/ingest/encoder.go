@@ -16,14 +16,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// batchBytes is where a batch of an encoder ends and the next begins: what Kafka's own producers take for a large one.
+// batchBytes is the size at which an encoder begins a new batch. Kafka's own producers treat that size as large.
 const batchBytes = 1 << 20
 
-// Encoder gathers the changes of one transaction as record batches, in the order given.
+// Encoder turns the changes of one SQL transaction into Kafka record batches, one sequence for each partition, in the order given. A row
+// becomes a JSON value under its canonical key, and a delete becomes a tombstone. Committed is the inverse.
 type Encoder struct {
 	// Codec compresses the batches.
 	Codec record.Codec
-	// Rewritten has the relations whose rows are all copies of their predecessors'.
+	// Rewritten has the relations whose rows were all copied by ALTER TABLE. Their records get rewrittenHeader.
 	Rewritten map[delta.RelationID]bool
 	// EventsInOrder begins a new batch whenever a keyed stream's next event goes to another partition. The batches of an append take effect
 	// one after the other, so every reader then gets the events in the order of writing. Take does not allow it.
@@ -39,25 +40,25 @@ type Encoder struct {
 	decoded    Decoded
 	buf, key   []byte
 	size       int
-	dealt      int64 // rows without a key that were spread over partitions in turn
+	dealt      int64 // counts the rows without a key, which go to the partitions round-robin
 }
 
-// shape is how rows of a relation are written.
+// shape is the compiled form of how a relation's rows are written as records.
 type shape struct {
 	rel    *catalog.Relation
 	schema *row.Schema
 	json   *jsonrow.Encoder
-	// shardKey is the column by which the rows of a sharded stream are placed in shardPartitions partitions; -1: none.
+	// shardKey is the column whose hash places a sharded stream's row in one of shardPartitions partitions, or -1.
 	shardKey        int
 	shardPartitions int32
-	// keyFormat and partitioner are those of a table; "" are the defaults.
+	// keyFormat and partitioner are a table's options, or "" for the defaults.
 	keyFormat, partitioner string
-	// carried and carriedKey are the columns that valuesHeader has of a row and of a tombstone.
+	// carried and carriedKey are the columns that go into valuesHeader, for a row and for a tombstone.
 	carried, carriedKey []int
 	metadata            *Metadata
 }
 
-// shapes caches shapes by relation id: to make one costs more than to encode a small transaction.
+// shapes caches shapes by relation id, because building one costs more than encoding a small transaction.
 var shapes [1021]atomic.Pointer[shape]
 
 func shapeOf(rel *catalog.Relation) *shape {
@@ -75,7 +76,7 @@ func shapeOf(rel *catalog.Relation) *shape {
 	return s
 }
 
-// stream is what goes to one partition.
+// stream collects the record batches for one partition. It is unrelated to a SQL stream.
 type stream struct {
 	partition log.Partition
 	builder   record.Builder
@@ -83,11 +84,11 @@ type stream struct {
 	records   int32
 }
 
-// idleStreams are empty. A builder keeps its buffer, which would otherwise grow step by step for each commit.
+// idleStreams pools empty streams. A builder keeps its buffer, which would otherwise grow step by step for each commit.
 var idleStreams = sync.Pool{New: func() any { return new(stream) }}
 
-// NewEncoder starts an encoder whose records have the timestamp now; partitions tells how many a topic has, rows about how
-// many rows come.
+// NewEncoder returns an encoder whose records have the timestamp now. partitions returns a topic's partition count, and rows estimates the
+// number of rows.
 func NewEncoder(now time.Time, partitions func(log.TopicID) int32, rows int) *Encoder {
 	return &Encoder{decoded: Decoded{Placed: true, Changes: make([]RecordChange, 0, rows)}, now: now.UnixMilli(), partitions: partitions,
 		key: make([]byte, 0, 64), buf: make([]byte, 0, 256), streams: map[log.Partition]*stream{}}
@@ -157,8 +158,8 @@ func (e *Encoder) Catalog(r *catalog.Record) error {
 	return err
 }
 
-// Row adds the change of one row of rel: key is its heap key (nil for append-only relations), r its new value, nil for a
-// delete; a delete needs the old row for its canonical key.
+// Row adds the change of one row of rel. key is its heap key, or nil for an append-only relation. r is the new row, or nil for a delete,
+// which needs old for its canonical key.
 func (e *Encoder) Row(rel *catalog.Relation, key []byte, old, r row.Row) error {
 	index, err := e.Record(rel, old, r)
 	ch := RecordChange{Relation: rel, Key: key, Row: r, Index: index}
@@ -170,13 +171,13 @@ func (e *Encoder) Row(rel *catalog.Relation, key []byte, old, r row.Row) error {
 	return err
 }
 
-// Replaces says what the heap has at the key of the last Row; nil: nothing.
+// Replaces records which row the heap has at the key of the last call of Row. A nil old means that it has none.
 func (e *Encoder) Replaces(old []byte) {
 	c := &e.decoded.Changes[len(e.decoded.Changes)-1]
 	c.Old, c.OldKnown = old, true
 }
 
-// Record is Row without the typed form: it keeps nothing of old and r. It gives the record's index in its partition's batches.
+// Record is Row without keeping the typed row, or any reference to old and r. It returns the record's index in its partition's batches.
 func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, err error) {
 	if rel == Rejections {
 		return e.rejection(r)
@@ -233,7 +234,7 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	return e.addRow(e.now, p, recordKey, value, headers)
 }
 
-// Finish gives the batches and their typed form. It is the last call.
+// Finish returns the batches and their typed rows. The Encoder must not be used afterwards.
 func (e *Encoder) Finish() ([]log.PartitionBatch, *Decoded, error) {
 	batches := make([]log.PartitionBatch, 0, len(e.order))
 	for _, s := range e.order {
@@ -248,14 +249,14 @@ func (e *Encoder) Finish() ([]log.PartitionBatch, *Decoded, error) {
 			idleStreams.Put(s)
 		}
 	}
-	return batches, new(e.decoded), nil // the log keeps it, and should not keep the encoder
+	return batches, new(e.decoded), nil // a copy, so that the log does not keep the whole encoder alive
 }
 
 // Size is about how many bytes of records there are.
 func (e *Encoder) Size() int { return e.size }
 
-// Take gives the batches so far and begins anew. Each partition has one record batch at a time, as a producer's must be: they are to be
-// written in this order.
+// Take returns the batches so far and empties the Encoder. Each round has at most one record batch for each partition, as the log requires of
+// an idempotent producer. The rounds must be written in order.
 func (e *Encoder) Take() (rounds [][]log.PartitionBatch, err error) {
 	for _, s := range e.order {
 		p := s.partition
@@ -277,7 +278,7 @@ func (e *Encoder) Take() (rounds [][]log.PartitionBatch, err error) {
 	return rounds, nil
 }
 
-// join makes one piece of memory of several.
+// join concatenates parts, without a copy if there is only one.
 func join(parts [][]byte) []byte {
 	if len(parts) == 1 {
 		return parts[0]

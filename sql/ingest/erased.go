@@ -9,11 +9,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ErasedRecords are the records that some erasures remove from one topic: each key's records up to its erasure, with the tombstones that the
-// erasure has written. The purge takes them out of the log, and a later declaration over the topic skips those that are still there.
-// One goroutine uses it at a time.
+// ErasedRecords selects the records that erasures remove from one topic: each erased key's records up to its erasure, including the
+// tombstones that the erasure has written. server/node/purge takes them out of the log, and a relation that is later declared over the topic
+// skips those that are still there. One goroutine uses it at a time.
 type ErasedRecords struct {
-	// Last is the Position of the last erasure; zero: there is none.
+	// Last is the Position of the last erasure, or zero if there is none.
 	Last log.Position
 
 	groups   []erasedKeys

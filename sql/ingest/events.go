@@ -15,11 +15,15 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A keyed stream numbers the events of each key with consecutive revisions. A producer may state conditions in a record's headers, such as
+// the revision that it expects. This file reads those headers (Codec.Events) for the admission hook in sql/txn, which checks them and assigns
+// the revisions. Stamp then rewrites the batch as it is to be stored.
+
 // The headers of a keyed stream's records.
 const (
 	// revisionHeader has the event's revision as a decimal number. The server writes it before the append, so every replay finds the same revision.
 	revisionHeader = "miracledb.revision"
-	// ExpectedRevisionHeader has the revision that the key must have before the event; 0: it has no events.
+	// ExpectedRevisionHeader has the revision that the key must have before the event, or 0 if the key must have no events.
 	ExpectedRevisionHeader = "miracle-expected-revision"
 	// ExpectNoEventsHeader has a Boundary as JSON. It may be repeated.
 	ExpectNoEventsHeader = "miracle-expect-no-events"
@@ -88,7 +92,7 @@ func (c *Codec) Events(batches []byte, d *Decoded) ([]Event, error) {
 	})
 }
 
-// readCondition takes the condition that a header may have. It returns what an invalid header should have been.
+// readCondition adds the condition in a header, if it has one, to the event. For an invalid header it returns a description of a valid one.
 func (e *Event) readCondition(h record.Header, revision *row.Value) (want string) {
 	switch string(h.Key) {
 	case ExpectedRevisionHeader:
@@ -162,7 +166,8 @@ func (m *Metadata) placingKey(rel *catalog.Relation, r row.Row, recordKey []byte
 	return rows.HeadEntry(rel, r)
 }
 
-// PartitionOfEvent returns the partition, of n, in which SQL would put the event of a record. ok is false if the record is no event.
+// PartitionOfEvent returns the partition, of n, in which SQL would put the event of a record. ok is false if the record does not decode to an
+// event.
 func (c *Codec) PartitionOfEvent(r record.Record, n int32) (_ int32, ok bool) {
 	c.begin(Place{})
 	event, _, reason := c.decode(r, Place{})

@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Headers of SQL's records say what their JSON cannot: see docs/internals/format/records.md.
+// These headers of SQL's records carry what their JSON value cannot express: see docs/internals/format/records.md.
 const (
-	// jsonNull names a column whose value is JSON's null. The field is null for SQL's NULL too.
+	// jsonNull names a column whose value is JSON's null. Without it, the field would be read as SQL's NULL.
 	jsonNull = "miracledb.json-null"
 	// valuesHeader is a row in the heap's encoding. It has the values of a record's carried columns, or a tombstone's key.
 	valuesHeader = "miracledb.values"
@@ -21,8 +21,8 @@ const (
 	rewrittenHeader = "miracledb.rewritten"
 )
 
-// carried reports whether the text of a type's values does not determine them, so that valuesHeader carries them. An enum's label
-// can name another value by the time that its record is read.
+// carried reports whether values of a type must also be written to valuesHeader, because their text is ambiguous. An enum's label can name
+// another value by the time that its record is read.
 func carried(t row.Type) bool {
 	if e := t.Element(); e.OID != 0 {
 		t = e
@@ -73,7 +73,7 @@ func withTextKey(hs []record.Header, key []byte) []record.Header {
 	return append(hs, mark(textKeyHeader))
 }
 
-// mark is a header without a value.
+// mark returns a header with an empty value.
 func mark(name string) record.Header { return record.Header{Key: []byte(name), Value: []byte{}} }
 
 func marked(r record.Record, name string) bool {

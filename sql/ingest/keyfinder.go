@@ -12,9 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// KeyFinder tells which key of a table or keyed stream a record belongs to, for an erasure. It reads a record as the applier did: by the
-// definition of the record's time, and with the reader for its writer. Only the key of a record that became no row is searched for in
-// other ways. One goroutine uses a KeyFinder at a time.
+// KeyFinder determines which key of a table or keyed stream a record belongs to, so that an erasure can remove all records of a key. It
+// decodes a record as the applier did: under the definition of the record's time, and with Committed or a Codec according to who wrote it. A
+// rejected record may hold personal data too, so its key is searched for more leniently. One goroutine uses a KeyFinder at a time.
 type KeyFinder struct {
 	rel     *catalog.Relation
 	layouts []catalog.Layout
@@ -34,10 +34,10 @@ func NewKeyFinder(c *catalog.Catalog, rel *catalog.Relation, compile func(*catal
 // Err returns the first failure that has kept a record from being read. The digests must not be used then.
 func (f *KeyFinder) Err() error { return f.err }
 
-// Digest returns the digest of a record's key; zero: it has none.
+// Digest returns the digest of a record's key, or zero if it has none.
 func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 	at := effect.Position
-	if declared := f.layouts[0].From; at.Less(declared) { // the declaration reads such a record by its own rules, whoever wrote it
+	if declared := f.layouts[0].From; at.Less(declared) { // a record older than the relation is read as a produced one, under the first definition
 		at, effect.BySQL = declared, false
 	}
 	i := len(f.layouts) - 1
@@ -115,7 +115,7 @@ func newKeyReader(rel *catalog.Relation, key []int, compile func(*catalog.Relati
 	k.lenient.values.Lenient = true
 	k.lenient.begin(Place{})
 	for _, i := range key {
-		k.lenient.values.SetDefault(i, row.Null) // the record's own key says more than a default
+		k.lenient.values.SetDefault(i, row.Null) // so that the record's key is used instead of a default
 		k.fields = append(k.fields, regexp.MustCompile(`"`+regexp.QuoteMeta(rel.Columns[i].Name)+`"\s*:\s*(?:"([^"]*)"|([^\s,}]+))`))
 	}
 	return k, nil
@@ -135,7 +135,7 @@ func (k *keyReader) read(r record.Record, effect log.Effect) row.Row {
 	} else if found := k.readProduced(r, at); found != nil {
 		return found
 	}
-	r = record.Record{Key: r.Key, Value: r.Value} // a row of the rejected records has no more than that, and must get the same key
+	r = record.Record{Key: r.Key, Value: r.Value} // the rejected records keep only key and value, and must yield the same key
 	if found := k.readProduced(r, at); found != nil {
 		return found
 	}

@@ -14,26 +14,30 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Kafka compacts by the bytes of keys, in each partition. These marks say where that may differ from compacting by rows. Their names are stored.
+// On an external Kafka cluster, Kafka itself compacts a table's topic, by the bytes of keys within each partition. That is safe only if all
+// records of a row have the same key and partition. This file inspects produced records and sets marks (log.Marks) on the topic, which say in
+// what ways that may not hold.
+
+// These are the names of the marks. They are stored, and must not change.
 const (
-	// KeysRespelled name their rows in other bytes than SQL's, or are in other partitions.
+	// KeysRespelled says that some keys identify their rows with other bytes than SQL would write, or are in other partitions.
 	KeysRespelled = "respelled-keys"
-	// KeysUnrelated do not name their rows.
+	// KeysUnrelated says that some keys do not identify their rows.
 	KeysUnrelated = "unrelated-keys"
-	// KeysUnjudged could not be compared with their rows for want of a schema.
+	// KeysUnjudged says that some keys could not be compared with their rows, because a schema was missing.
 	KeysUnjudged = "unjudged-keys"
-	// keyForm has a value that, together with a row, determines the bytes of a key.
+	// keyForm describes how keys are encoded: its value and a row together determine the bytes of the row's key.
 	keyForm = "key-form"
 	// nullValues says that a producer has deleted a row.
 	nullValues = "null-values"
-	// misplacedBy, with a partitioner's name, says that a record is in another partition than that one chooses.
+	// misplacedBy, followed by a partitioner's name, says that a record is not in the partition which that partitioner chooses.
 	misplacedBy = "misplaced-by-"
 )
 
 var partitioners = []string{"murmur2", "crc32", "fnv1a"}
 
-// DeletesMayMiss reports whether producers may have deleted a row under another key, or in another partition, than one of its earlier records has.
-// That record stays when compaction removes the delete.
+// DeletesMayMiss reports whether a producer may have deleted a row under another key, or in another partition, than an earlier record of that
+// row has. Compaction would then remove the delete and keep the earlier record.
 func DeletesMayMiss(m log.Marks) bool {
 	placed := slices.ContainsFunc(partitioners, func(name string) bool { return !m.Has(misplacedBy + name) })
 	return m.Has(nullValues) && (m[keyForm] == log.MixedMark || !placed)
@@ -80,7 +84,8 @@ func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
 	}
 }
 
-// relate fills the primary key of a row from a record's key. It returns KeysUnrelated or KeysUnjudged unless that is the row which the record writes.
+// relate fills the primary key of into from a record's key. It returns "" if the key identifies the row that the record writes, and otherwise
+// KeysUnrelated or KeysUnjudged.
 func (m *mapped) relate(into row.Row, r *record.Record) (doubt string) {
 	if r.Key == nil {
 		return KeysUnrelated
@@ -113,7 +118,7 @@ func (m *mapped) relate(into row.Row, r *record.Record) (doubt string) {
 	return ""
 }
 
-// formOf returns the value of keyForm for the key of a row; log.MixedMark if the row may have other keys that look alike.
+// formOf returns the value of keyForm for the key of a row. It returns log.MixedMark if one row could have several keys of this form.
 func (c *Codec) formOf(r row.Row, key []byte) string {
 	for _, format := range []string{"json", "binary"} {
 		if c.spells(format, r, key) {
@@ -127,7 +132,7 @@ func (c *Codec) formOf(r row.Row, key []byte) string {
 			return fmt.Sprint("schema ", id)
 		}
 	}
-	// What is left of a text without the row's values.
+	// For any other key, the form is a hash of the text that surrounds the row's values.
 	rest := sha256.New()
 	for _, i := range slices.Backward(c.Relation.Key) {
 		c.canonical = row.AppendText(c.canonical[:0], c.schema.Columns[i].Type, r[i])

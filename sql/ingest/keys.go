@@ -29,14 +29,14 @@ func PartitionBy(partitioner string, key []byte, n int32) int32 {
 		return int32(crc32.ChecksumIEEE(key) % uint32(n))
 	case partitioner == "fnv1a":
 		h := fnv.New32a()
-		_, _ = h.Write(key) // a hash takes everything
+		_, _ = h.Write(key) // writing to a hash never fails
 		p := int32(h.Sum32()) % n
 		return max(p, -p)
 	}
 	return PartitionOf(key, n)
 }
 
-// writtenFormat is the key_format in which SQL writes a table's keys; "" is the canonical one.
+// writtenFormat returns the key_format in which SQL writes a table's keys, or "" for the canonical one.
 func writtenFormat(rel *catalog.Relation) string {
 	switch format := rel.Options[mapping.KeyFormat]; {
 	case !rel.Keyed() || rows.HasID(rel) >= 0:
@@ -109,15 +109,15 @@ func (c *Codec) readKey(into row.Row, key []byte) bool {
 	return err == nil
 }
 
-// spells reports whether a format gives a row a key.
+// spells reports whether key is exactly what SQL would write for a row in a format.
 func (c *Codec) spells(format string, r row.Row, key []byte) bool {
 	written, err := appendKey(c.canonical[:0], c.schema, format, r)
 	c.canonical = written
 	return err == nil && bytes.Equal(written, key)
 }
 
-// KeyOptions returns the values of key_format and partitioner that a table lacks for SQL to write keys as the newest records of
-// a topic have them, and the names of those options for which no value fits.
+// KeyOptions samples a topic's newest records, and returns the values of key_format and partitioner that a table must add so that SQL writes
+// keys as those records do. unfit names the options for which no value fits.
 func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Relation) (options map[string]string, unfit []string, err error) {
 	c, err := New(rel, nil, nil)
 	if err != nil || c.mapped == nil || c.mapped.keys == nil || c.mapped.keys.Format == "none" {
@@ -149,7 +149,7 @@ func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Re
 				best = i
 			}
 		}
-		if fitting[name][best]*10 < keys*9 { // a few stray records decide nothing
+		if fitting[name][best]*10 < keys*9 { // 90 % must fit, so that a few stray records decide nothing
 			unfit = append(unfit, name)
 		} else if best > 0 {
 			options[name] = candidates[name][best]

@@ -18,8 +18,8 @@ type Lost struct {
 	Superseded bool
 }
 
-// FindLost returns the lost changes among a relation's rejected records, in the log's order. rejected has their offsets, rising,
-// for each partition. It reads the log from the oldest of them to its end. truncated is catalog.Relation.Truncated.
+// FindLost returns the lost changes among a relation's rejected records, in the log's order. rejected has their offsets, ascending, for each
+// partition. It reads the log from the oldest of them to its end. truncated is catalog.Relation.Truncated.
 func FindLost(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64) ([]Lost, error) {
 	f := lostFinder{codec: c, committed: NewCommitted(c.Relation), rejected: rejected, newest: map[string]int{}}
 	at, end := l.End(), l.End()
@@ -47,7 +47,7 @@ func FindLost(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int
 			e := &entries[i]
 			at, f.truncated = e.Position, e.Position.Sequence <= truncated
 			err = record.Effects(ctx, l, e, func(t log.TopicID) bool { return t == c.Relation.Topic }, func(b log.PartitionBatch) error {
-				return f.it.Each(b.Batch, func(_ int32, r record.Record) error { return f.meet(r, b.Partition.Index, e.Txn != 0) })
+				return f.it.Each(b.Batch, func(_ int32, r record.Record) error { return f.visit(r, b.Partition.Index, e.Txn != 0) })
 			})
 		}
 		if err := cmp.Or(err, ctx.Err()); err != nil {
@@ -64,11 +64,11 @@ type lostFinder struct {
 	it        record.Iterator
 	lost      []Lost
 	truncated bool           // TRUNCATE has come after the append that is being read
-	newest    map[string]int // the last of lost for each key
+	newest    map[string]int // the index in lost of each key's last change
 }
 
-// meet takes the next record that took effect.
-func (f *lostFinder) meet(r record.Record, partition int32, bySQL bool) (err error) {
+// visit handles the next record that took effect.
+func (f *lostFinder) visit(r record.Record, partition int32, bySQL bool) (err error) {
 	_, rejected := slices.BinarySearch(f.rejected[partition], r.Offset)
 	var change RecordChange
 	if bySQL {

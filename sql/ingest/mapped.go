@@ -14,7 +14,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// mapped reads records by versions 1 and 2 of the rules: docs/guides/records.md.
+// This file decodes one produced record under the current mapping rules. internal/row/mapping maps the value's fields to columns. This file
+// adds the rest: the primary key from the record's key, tombstones, defaults, row ids, generated columns and constraints.
+//
+// A record that is older than the relation declared over its topic is called history. It is read more leniently (see past).
+
+// mapped decodes records under the mapping rules from version 1 on: see docs/guides/records.md.
 type mapped struct {
 	*Codec
 	values *mapping.Mapper
@@ -22,7 +27,7 @@ type mapped struct {
 	// metadata is nil unless the relation is a stream with columns that come from outside the value. keyColumns reads those of the key.
 	metadata   *Metadata
 	keyColumns *mapping.Keys
-	// keyDefault is the default of a keyed stream's key, which holds only for records without a key of their own.
+	// keyDefault is the default of a keyed stream's key column. It applies only to records without a record key.
 	keyDefault row.Value
 	// line reads a value of the formats text and csv, and is nil for the others.
 	line func([]byte) (mapping.Record, error)
@@ -81,7 +86,7 @@ func (m *mapped) past(at Place) bool {
 	return !at.Position.IsZero() && at.Position.Less(m.Relation.Since)
 }
 
-// begin prepares for the records of one append. History takes effect with the declaration, so the schemas of that moment explain it.
+// begin prepares for the records of one append. History takes effect with the declaration, so it may use the schemas registered until then.
 func (m *mapped) begin(at Place) {
 	before := at.Position
 	if m.past(at) {
@@ -115,7 +120,7 @@ func (m *mapped) value(r *record.Record, anyJSON bool) (out mapping.Record, err 
 	switch {
 	case m.line != nil:
 		return m.line(r.Value)
-	case m.format == "" && framed: // by a JSON Schema serializer; the schema changes nothing
+	case m.format == "" && framed: // written by a JSON Schema serializer, whose schema is not needed
 		if out, err = m.values.JSON(payload); err != nil && !bytes.HasPrefix(payload, []byte("{")) {
 			err = errs.New(errs.Invalid, "the record begins with a schema id and is not JSON: declare format = 'avro' or 'protobuf'")
 		}
@@ -138,7 +143,8 @@ func (m *mapped) value(r *record.Record, anyJSON bool) (out mapping.Record, err 
 	return out, err
 }
 
-// clearUnsent makes an empty key or event id NULL, and with zeroToo a zero, because Protobuf reads an absent field as such a value.
+// clearUnsent sets an empty key or event id to NULL, and also a zero if zeroToo is set, because Protobuf reads an absent field as such a
+// value.
 func clearUnsent(v *row.Value, zeroToo bool) {
 	if k := v.Kind(); (k == row.KindText || k == row.KindBytes) && v.Str() == "" || k == row.KindInt && v.Int() == 0 && zeroToo {
 		*v = row.Null
@@ -159,18 +165,18 @@ func (m *mapped) direct(r *record.Record, at Place) (row.Row, string) {
 	return v.Row, ""
 }
 
-// decode reads one record: its row (of a delete the key's columns), or the reason why it is a fault.
+// decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is a fault.
 func (m *mapped) decode(r record.Record, at Place) (_ row.Row, _ outcome, reason string) {
 	original, retried := m.retriedFrom(r)
 	if retried && m.past(at) {
 		if m.keys == nil || !marked(r, rewrittenHeader) {
-			return nil, skipped, "" // its original is read again too
+			return nil, skipped, "" // the new declaration reads the original too
 		}
-		retried = false // but the copy of the older row has come after that
+		retried = false // This copy is needed after all: ALTER TABLE has rewritten the older row after the original.
 	}
 	if retried {
 		m.noteRetried(original)
-		at.Partition, r.Offset = original.Partition, original.Offset // a row id is the same whichever of the two is read
+		at.Partition, r.Offset = original.Partition, original.Offset // so that the copy gets the same row id as the original would
 	}
 	into, deleted, reason := m.change(r, at, retried || m.past(at))
 	if reason == "" && !deleted {
@@ -248,7 +254,8 @@ func (m *mapped) tombstone(into row.Row, key []byte, at Place) string {
 	case m.keys != nil:
 		return m.identify(into, key)
 	}
-	// SQL deletes a row without a primary key by its row id. Row ids are UUIDs of version 7 or 8, but for those that ALTER TABLE has drawn.
+	// SQL deletes a row without a primary key by its row id. Row ids are UUIDs of version 7 or 8, except those that ALTER TABLE has
+	// generated.
 	id, err := row.ParseText(row.T(row.UUID), string(key))
 	if err != nil || !m.past(at) && id.UUID()[6]>>4 != 7 && id.UUID()[6]>>4 != 8 {
 		return "a delete (null value) in a table without a primary key"
@@ -257,8 +264,8 @@ func (m *mapped) tombstone(into row.Row, key []byte, at Place) string {
 	return ""
 }
 
-// identify completes the primary key from the record's key. A value that has the whole primary key needs no key that can be read: such a key
-// only chooses the partition. A key that names another row is a fault.
+// identify completes the primary key from the record's key, and returns the reason for a fault or "". If the value has the whole primary key,
+// the record's key may be unreadable, since it may only serve to choose the partition. A key that names another row is a fault.
 func (m *mapped) identify(into row.Row, key []byte) string {
 	whole := !m.nullKey(into)
 	if key == nil || m.keys.Format == "none" {
@@ -302,14 +309,14 @@ func (m *mapped) keyValues(keys *mapping.Keys, key []byte) (values row.Row, gues
 	}
 	if err != nil {
 		m.provisional = true
-		if values, ok := keys.Guess(key); ok { // a long from 2^24 on begins as a frame does
+		if values, ok := keys.Guess(key); ok { // a binary long of 2^24 or more can begin like a schema id
 			return values, true, nil
 		}
 	}
 	return r.Row, false, err
 }
 
-// validText replaces what no text column can hold: a reason may quote the record's bytes.
+// validText replaces the bytes that a text column cannot hold, because a reason may quote the record's bytes.
 func validText(reason string) string {
 	if reason == "" {
 		return ""

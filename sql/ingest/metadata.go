@@ -41,7 +41,7 @@ type MetadataColumn struct {
 	Type  row.Type
 }
 
-// MetadataOf returns the metadata columns of a relation, which may be nil; nil if there are none.
+// MetadataOf returns the metadata columns of a relation, or nil if it has none. rel may be nil.
 func MetadataOf(rel *catalog.Relation) *Metadata {
 	if rel == nil || rel.Kind != catalog.Stream {
 		return nil
@@ -61,7 +61,7 @@ func MetadataOf(rel *catalog.Relation) *Metadata {
 			key = append(key, i)
 		}
 	}
-	implied := rel.Events != nil && key == nil && rel.Options[mapping.KeyFormat] != "none" // the stream's key is the record's too
+	implied := rel.Events != nil && key == nil && rel.Options[mapping.KeyFormat] != "none" // a keyed stream's key is then the record's key
 	if e := rel.Events; implied {
 		c := &rel.Columns[e.Key]
 		columns, key = append(columns, MetadataColumn{mapping.Source{Part: mapping.Key, Default: true}, e.Key, c.Name, c.Type}), []int{e.Key}
@@ -74,7 +74,7 @@ func MetadataOf(rel *catalog.Relation) *Metadata {
 	switch format := rel.Options[mapping.KeyFormat]; {
 	case format == "json", format == "binary", format == "string" && len(key) == 1:
 		m.keyFormat = format
-	case implied && rel.Columns[key[0]].Type.OID != row.Bytea: // like a primary key, so that "a" and {"k": "a"} have one history
+	case implied && rel.Columns[key[0]].Type.OID != row.Bytea: // read like a primary key, so that "a" and {"k": "a"} are the same key
 	case len(key) == 1 && isRaw(rel.Columns[key[0]].Type):
 		m.keyFormat, m.wholeKey = "binary", true
 	}
@@ -98,7 +98,7 @@ func AppendBare(dst []byte, t row.Type, v row.Value) []byte {
 // HasKey reports whether a column comes from the record's key.
 func (m *Metadata) HasKey() bool { return m != nil && len(m.keySchema.Key) > 0 }
 
-// First returns the first column that comes from a part; nil if none does.
+// First returns the first column that comes from a part of the record, or nil.
 func (m *Metadata) First(part mapping.Part) *MetadataColumn {
 	for i := 0; m != nil && i < len(m.Columns); i++ {
 		if m.Columns[i].Part == part {
@@ -119,7 +119,7 @@ func (m *Metadata) AppendKey(dst []byte, r row.Row) ([]byte, error) {
 	return appendKey(dst, m.keySchema, m.keyFormat, r)
 }
 
-// fillPlace completes a row that SQL has written.
+// fillPlace sets the partition and offset columns of a row that SQL has written, which were unknown before the append.
 func (m *Metadata) fillPlace(into row.Row, partition int32, offset int64) {
 	for i := 0; m != nil && i < len(m.Columns); i++ {
 		switch c := &m.Columns[i]; {
@@ -282,12 +282,13 @@ func AppendHeaders(dst []record.Header, column string, v row.Value) ([]record.He
 	return append(dst, headers...), nil
 }
 
-// maxAhead is how far in the future the timestamp of SQL's record may be. It is Kafka's default of message.timestamp.after.max.ms: retention
-// would keep everything behind a later record.
+// maxAhead is how far in the future the timestamp of SQL's record may be. It is Kafka's default of message.timestamp.after.max.ms. A record
+// with a later timestamp would keep retention from removing the records that follow it.
 const maxAhead = time.Hour
 
-// addWithMetadata adds the record of a stream's row with the key, partition, timestamp and headers that its columns have. p and key are
-// those that the record has without such columns. A column that only defaults to a part may hold a value that does not fit that part.
+// addWithMetadata adds the record of a stream's row, and takes its key, partition, timestamp and headers from the metadata columns. p and key
+// apply where there is no such column. A column that only defaults to a part of the record may hold a value that does not fit that part,
+// which is not an error.
 func (e *Encoder) addWithMetadata(r row.Row, p log.Partition, key, value []byte, headers []record.Header) (index int32, err error) {
 	s, timestamp := e.shape, e.now
 	if s.metadata.HasKey() {

@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// EachAcceptable calls fn with the rows of a sharded stream's rejected records that pass the stream's present definition, in whatever
-// partition they are. rejected has their offsets, rising, for each partition. fn owns the row, in which the record's place is NULL.
+// EachAcceptable calls fn with the row of each rejected record of a sharded stream that the stream's current definition accepts, apart from
+// its partition. rejected has their offsets, ascending, for each partition. fn owns the row, whose partition and offset columns are NULL.
 func EachAcceptable(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, fn func(partition int32, offset int64, r row.Row) error) error {
 	for _, partition := range slices.Sorted(maps.Keys(rejected)) {
 		offsets, at := rejected[partition], Place{Topic: c.Relation.Topic, Partition: partition}

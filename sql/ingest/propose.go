@@ -34,7 +34,7 @@ type Proposal struct {
 	Unreadable int `json:"unreadable" doc:"how many of them no declaration can read"`
 }
 
-// proposer gathers what the records of a topic say.
+// proposer infers columns, key and format from the sampled records of a topic.
 type proposer struct {
 	survey  *mapping.Survey
 	schemas registered
@@ -43,9 +43,10 @@ type proposer struct {
 	Proposal
 }
 
-// Propose writes a CREATE TABLE for a topic, from its newest records, or from the subjects TOPIC-value and TOPIC-key while it has none.
+// Propose writes a CREATE TABLE for a topic from its newest records. If they have no fields, it uses the registry's subjects TOPIC-value and
+// TOPIC-key.
 //
-// Errors: Invalid when neither says anything, and those of the log.
+// Errors: Invalid when neither source has any fields, and those of the log.
 func Propose(ctx context.Context, l log.Log, registry *schemas.Store, topic log.Topic) (Proposal, error) {
 	p := &proposer{survey: mapping.NewSurvey()}
 	p.schemas = registered{writers: registry, mapper: p.survey.Mapper}
@@ -173,7 +174,7 @@ func (p *proposer) note(format string, args ...any) {
 	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
 }
 
-// unfit says why a column cannot have a name; "": it can.
+// unfit returns the reason why a column cannot have a name, or "" if it can.
 func unfit(name string) string {
 	switch {
 	case name == "" || strings.ContainsFunc(name, unicode.IsControl):
@@ -186,7 +187,8 @@ func unfit(name string) string {
 	return ""
 }
 
-// columnNames gives each field the name of its column: in lower case where that is its alone. A field that cannot have one is left out, with a note.
+// columnNames returns the column name of each field, in lower case unless that collides with another field. A field whose name is unfit is
+// left out, with a note.
 func (p *proposer) columnNames(fields []*mapping.Surveyed) map[string]string {
 	folded, names := map[string]int{}, map[string]string{}
 	for _, f := range fields {
@@ -209,7 +211,7 @@ func (p *proposer) columnNames(fields []*mapping.Surveyed) map[string]string {
 	return names
 }
 
-// key returns the fields of the primary key; none proposes a stream. It may add a field for a key that is not in the value.
+// key returns the fields of the primary key, or none to propose a stream. It may add a field for a key that is not in the value.
 func (p *proposer) key(topic log.Topic) []string {
 	s := p.survey
 	if _, compacted := topic.Cleanup(); !compacted && !p.deletes && s.Envelope != "debezium" {

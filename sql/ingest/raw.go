@@ -7,8 +7,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// RawRecords is the relation that a transaction appends the rows of RawRecord to. Like Rejections, whose id it shares, it is in no catalog, and
-// an Encoder writes each of its rows as a record.
+// RawRecords is a pseudo-relation through which a transaction appends arbitrary Kafka records: an Encoder writes each of its rows (see
+// RawRecord) as that record. Like Rejections, whose id it shares, it is in no catalog.
 var RawRecords = &catalog.Relation{ID: Rejections.ID, Name: "raw records", Kind: catalog.Rejected, Columns: []catalog.Column{
 	{Name: "topic", Type: row.T(row.Bytea)},
 	{Name: "partition", Type: row.T(row.Int4)},

@@ -14,7 +14,8 @@ import (
 	"github.com/miracledb/miracledb/log/schemas"
 )
 
-// Writers knows the schemas that records were written with: schemas.Store. An error is a fault of the log, not of a record.
+// Writers looks up the schemas that records were written with. schemas.Store implements it. An error means that the log could not be read,
+// and never that a record is invalid.
 type Writers interface {
 	Writer(ctx context.Context, id int32, before log.Position) (*schemas.Content, bool, error)
 	Relatives(ctx context.Context, c *schemas.Content, before log.Position) ([]*schemas.Content, error)
@@ -29,15 +30,16 @@ type writerKey struct {
 	message string
 }
 
-// registered finds the readers of values or keys in the wire format of Confluent's clients: a schema's id, then bytes that it explains.
+// registered finds the readers of values or keys in the wire format of Confluent's clients. Such a frame is a zero byte, a schema id, and a
+// payload that was written with that schema.
 type registered struct {
 	writers Writers
 	mapper  *mapping.Mapper
 	before  log.Position
-	// known are the schemas that the current append has named; compiled outlasts it.
+	// known caches the schemas that the current append has named. compiled is kept across appends.
 	known    map[int32]writerSchema
 	compiled map[writerKey]compiledWriter
-	// broken is why the log could not be read: no record can be judged then.
+	// broken is the error of reading the registry's log. No record can be accepted or rejected then.
 	broken error
 }
 
@@ -46,13 +48,14 @@ type writerSchema struct {
 	relatives []*schemas.Content
 }
 
-// compiledWriter is valid while its schema has so many relatives: their list only grows.
+// compiledWriter is a cached reader. It is valid while the number of its schema's relatives (Writers.Relatives) is unchanged, as that list
+// only grows.
 type compiledWriter struct {
 	*mapping.Writer
 	relatives int
 }
 
-// begin makes the schemas count that were registered before a Position.
+// begin restricts lookups to the schemas that were registered before a Position.
 func (r *registered) begin(before log.Position) {
 	r.before = before
 	clear(r.known)
@@ -62,7 +65,8 @@ func unexplained(format string, args ...any) error {
 	return errs.SQL(codes.InvalidBinaryRepresentation, format, args...)
 }
 
-// find returns the reader and the payload of a frame. The reader is nil for a JSON schema. want is the only type that counts, "" any.
+// find returns the reader and the payload of a frame. The reader is nil for a JSON schema. The schema must be of type want, unless that is
+// "".
 func (r *registered) find(frame []byte, want schema.Type) (*mapping.Writer, []byte, error) {
 	id, payload, ok := schema.Frame(frame)
 	if !ok {
@@ -98,7 +102,7 @@ func (r *registered) find(frame []byte, want schema.Type) (*mapping.Writer, []by
 	return c.Writer, payload, nil
 }
 
-// fields counts those of the Avro record or Protobuf message in a frame.
+// fields returns the number of fields of the Avro record or Protobuf message in a frame.
 func (r *registered) fields(frame []byte) (n int, known bool) {
 	id, payload, _ := schema.Frame(frame)
 	x, err := r.schema(id)

@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Rejections is the relation that a transaction appends the rows of Rejection to. It is in no catalog: an Encoder writes each of its
-// rows as a record of the table's topic, which decodes as a Fault and so reaches t__rejected with the transaction's other rows.
+// Rejections is a pseudo-relation through which a transaction adds rows to t__rejected (see Rejection). It is in no catalog. An Encoder
+// writes each of its rows as a record of the table's topic with log.RejectedHeader, which decodes as a Fault and so commits with the
+// transaction.
 var Rejections = &catalog.Relation{ID: 1, Name: "rejections", Kind: catalog.Rejected, Columns: []catalog.Column{
 	{Name: "topic", Type: row.T(row.Bytea)},
 	{Name: "reason", Type: row.T(row.Text)},
@@ -49,7 +50,7 @@ func withRejection(headers []record.Header, reason string) []record.Header {
 	return append(headers, record.Header{Key: []byte(log.RejectedHeader), Value: []byte(reason)})
 }
 
-// rejectedByWriter gives the reason in a record's log.RejectedHeader; "" when there is none.
+// rejectedByWriter returns the reason in a record's log.RejectedHeader, or "" if it has none.
 func rejectedByWriter(r record.Record) string {
 	for _, h := range r.Headers {
 		if string(h.Key) == log.RejectedHeader {

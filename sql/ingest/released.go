@@ -15,9 +15,11 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// This file is version 0 of the rules, catalog.Relation.Mapping. Only replays use it, and it must never change.
+// This file is version 0 of the rules that map records to rows (catalog.Relation.Mapping); mapped.go has the current ones. Only a replay of
+// old definitions uses it. It must never change, because a replay must give the same rows and faults as the release that first read the
+// records.
 
-// releasedText also reads all that SQL has committed: the output of any release.
+// releasedText is the text format of version 0. It accepts the output of every release, so Committed uses it for SQL's records too.
 var releasedText = row.Format{Released: true}
 
 // released reads records by version 0.
@@ -30,7 +32,7 @@ type released struct {
 }
 
 func newReleased(c *Codec, opts jsonrow.Options, w Writers) *released {
-	// What is filled in after decoding may be missing in a record, whatever NOT NULL says: it is checked later.
+	// Columns that are filled in after decoding may be missing in a record, so their NOT NULL is checked later.
 	filled := *c.schema
 	filled.Columns = append([]row.Column(nil), c.schema.Columns...)
 	for _, list := range [][]int{c.volatile, c.Relation.Key} {
@@ -119,7 +121,7 @@ func (c *released) withKey(into row.Row, key []byte, at Place, tombstone bool) (
 	vals, err := c.keyValues(key, at)
 	if err != nil {
 		if !tombstone && !c.nullKey(into) {
-			return into, "" // a foreign key format: the value has the whole identity
+			return into, "" // the key has an unknown format, but the value has the whole primary key
 		}
 		return nil, err.Error()
 	}
@@ -133,7 +135,7 @@ func (c *released) withKey(into row.Row, key []byte, at Place, tombstone bool) (
 	return into, ""
 }
 
-// owned copies a value that lies over a record's bytes.
+// owned copies a value that aliases a record's bytes.
 func owned(v row.Value) row.Value {
 	if v.Kind() == row.KindText {
 		return row.NewText(strings.Clone(v.Str()))
@@ -151,13 +153,13 @@ type decoder interface {
 	SetDefault(i int, v row.Value)
 }
 
-// framed reads values in the wire format of Confluent's clients: a schema's id, then bytes that this schema explains.
+// framed reads values in the wire format of Confluent's clients: a schema id, then a payload that was written with that schema.
 type framed struct {
 	writers  Writers
 	schema   *row.Schema
 	opts     jsonrow.Options
 	decoders map[writerKey]decoder
-	// broken is why the log could not be read: no record can be judged then.
+	// broken is the error of reading the registry's log. No record can be accepted or rejected then.
 	broken error
 }
 
@@ -165,7 +167,7 @@ func newFramed(w Writers, s *row.Schema, opts jsonrow.Options) *framed {
 	return &framed{writers: w, schema: s, opts: opts, decoders: map[writerKey]decoder{}}
 }
 
-// find gives the decoder and the payload of a frame. want is the only type of schema that counts, "" any.
+// find returns the decoder and the payload of a frame. The schema must be of type want, unless that is "".
 func (f *framed) find(value []byte, want schema.Type, at log.Position) (decoder, []byte, error) {
 	id, payload, ok := schema.Frame(value)
 	if !ok {
@@ -226,8 +228,8 @@ func (f *framed) compile(x *schema.Schema, indexes []int32) (decoder, error) {
 	return jsonrow.NewDecoder(f.schema, f.opts), nil
 }
 
-// value decodes a record's value. JSON may have a frame, as Confluent's JSON Schema serializers write it: what it means does
-// not depend on its schema.
+// value decodes a record's value. JSON may be prefixed with a schema id, as Confluent's JSON Schema serializers write it. That schema is
+// ignored.
 func (c *released) value(value []byte, at Place, timestamp int64) (row.Row, error) {
 	d, payload := decoder(c.json), value
 	if c.format != "" {

@@ -51,13 +51,13 @@ func (c *Codec) noteRetried(one Retried) {
 // Retried returns the copies of rejected records among those that the last call decoded, whether they became rows or faults.
 func (c *Codec) Retried() []Retried { return c.retried }
 
-// identify tells what a record's copy would do now: which row of a table it names (nil: none that can be told), and whether it passes the
-// relation's own rules. The relation must have the current mapping.
+// identify decodes a record under the current definition. It returns the key of the table row that the record changes, or nil if that is
+// unknown, and whether the record passes the relation's own rules. The relation must have the current mapping.
 func (c *Codec) identify(r record.Record, partition int32) (key []byte, passes bool, err error) {
 	m, at := c.mapped, Place{Topic: c.Relation.Topic, Partition: partition}
 	into, deleted, reason := m.change(r, at, true)
 	passes = reason == "" && (deleted || c.rules.Generate(into) == nil && c.Invalid(into) == "") && c.misplaced(into, r.Key, at) == ""
-	if reason != "" && c.Relation.Keyed() { // the record's key alone may still tell
+	if reason != "" && c.Relation.Keyed() { // the record's key alone may still identify the row
 		into = make(row.Row, len(c.schema.Columns))
 		reason = m.tombstone(into, r.Key, at)
 	}

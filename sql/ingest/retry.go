@@ -16,14 +16,18 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// After a definition has changed, records that were rejected may fit. Retry appends a copy of each such record to the same topic. It works in
+// rounds of bounded memory: gather collects the candidates, search looks for later records of the same rows, which supersede them, and copy
+// appends the others on condition that the topic has not grown since the search.
+
 const (
 	// retryMemory bounds the rejected records that one round holds. Each round of a table reads the topic from its oldest record on.
 	retryMemory = int(64 * limit.MiB)
-	// candidateBytes is about what one of them takes beside its bytes.
+	// candidateBytes is about the memory of a candidate in addition to its record's bytes.
 	candidateBytes = 256
-	// retryBatch is where a batch of copies ends: well below what a topic takes.
+	// retryBatch is the size limit of a batch of copies, well below a topic's own limit.
 	retryBatch = int(96 * limit.KiB)
-	// retryAttempts bounds how often one append yields to other writers, retryPause apart.
+	// retryAttempts bounds how often an append is tried again, retryPause apart, because another writer has appended first.
 	retryAttempts = 500
 	retryPause    = 4 * time.Millisecond
 )
@@ -35,11 +39,11 @@ type Retries struct {
 	Superseded int64
 }
 
-// Retry produces a copy of each rejected record that passes the rules of the codec's relation. rejected has their offsets, rising, for
-// each partition. A copy is an ordinary record, so views, subscribers and replays need no rule for it. It must not undo a later change of
-// its row: for a table, the topic is read to its end, and the append is conditional on that end. truncated is catalog.Relation.Truncated.
+// Retry produces a copy of each rejected record that passes the rules of the codec's relation. rejected has their offsets, ascending, for
+// each partition. A copy is an ordinary record, so views, subscribers and replays need no rule for it. It must not undo a later change of its
+// row: for a table, the topic is read to its end, and the append is conditional on that end. truncated is catalog.Relation.Truncated.
 //
-// Errors: 40001 when other writers leave no gap, and those of the log. What was copied until then stays.
+// Errors: 40001 when other writers keep appending first, and those of the log. The copies made until then stay.
 func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64) (Retries, error) {
 	topic, ok := l.TopicByID(c.Relation.Topic)
 	if !ok || c.mapped == nil {
@@ -74,8 +78,8 @@ type retry struct {
 	it        record.Iterator
 	done      Retries
 
-	// Of one round: newest is the last accepted record of each candidate's row, read is how far each partition has been searched for
-	// those, and oldest is the append of the oldest candidate. rewritten has the rows that ALTER TABLE has copied since.
+	// These fields belong to one round. newest is the last accepted record of each candidate's row, read is how far each partition has been
+	// searched for such records, and oldest is the append of the oldest candidate. rewritten has the rows that ALTER TABLE has copied since.
 	candidates []candidate
 	newest     map[string]order
 	rewritten  map[string]bool
@@ -101,7 +105,7 @@ func (o order) before(p order) bool {
 type candidate struct {
 	order
 	record record.Record // with the headers of its copy
-	row    string        // its heap key; "": it has a row of its own
+	row    string        // its heap key, or "" if no other record can change its row
 	size   int
 }
 
@@ -142,7 +146,7 @@ type producerIn struct {
 	id        int64
 }
 
-// commit is the marker that ends a producer's batches from an offset on.
+// commit caches the marker of a Kafka transaction: the producer's batches in [from, marker) took effect at the Position at.
 type commit struct {
 	from, marker int64
 	at           log.Position

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// The rows of a sharded stream are spread over nodes by partition, and a row's partition follows from its shard key column. Queries rely on
+// that, so a produced record in any other partition is rejected. This file computes the partition, and checks records against it.
+
 // CanShard reports whether a type can be that of a shard key: equal values have one text, in every session.
 func CanShard(t row.Type) bool {
 	switch t.OID {
@@ -50,7 +53,7 @@ type placement struct {
 	key    []byte // scratch
 }
 
-// hashedColumn returns the column whose hash chooses the partition of a sharded stream's row; -1: none.
+// hashedColumn returns the column whose hash chooses the partition of a sharded stream's row, or -1.
 func hashedColumn(rel *catalog.Relation) int {
 	if column, ok := rel.ShardKey(); ok && rel.Partitioner != catalog.ByPartition {
 		return column
@@ -73,7 +76,7 @@ var partitionerAdvice = map[string]string{
 	"fnv1a": "the fnv1a partitioner (Sarama's default)",
 }
 
-// fault says why a row cannot come from a partition; "": it can.
+// fault returns the reason why a row must not be in a partition, or "" if it belongs there.
 func (p *placement) fault(r row.Row, partition int32) string {
 	if p.Partitions <= 1 {
 		return ""
@@ -109,7 +112,7 @@ func CountMisplaced(ctx context.Context, l log.Log, topic log.Topic, rel *catalo
 	if err != nil {
 		return 0, 0
 	}
-	_ = sample(ctx, l, topic, func(partition int32, r record.Record) { // what has been read until a fault is still a sample
+	_ = sample(ctx, l, topic, func(partition int32, r record.Record) { // after an error, the records read so far are still a sample
 		if want, ok := c.Route(r); ok {
 			sampled++
 			if want != partition {

@@ -14,8 +14,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// systemColumns are the places of a stream's hidden columns; -1: it lacks the column. No record's value has them. They are filled last,
-// so that no constraint depends on them, and a record that was accepted before the append is accepted after it too.
+// systemColumns are the indexes of a stream's hidden columns, each -1 if the stream lacks it. They do not come from the record's value. They
+// are filled last, so that no constraint depends on them, and a record that was accepted before the append is accepted after it too.
 type systemColumns struct{ revision, partition, offset, timestamp, position int }
 
 // systemColumnsOf returns nil for a relation without such columns. rel may be nil.
@@ -45,7 +45,8 @@ func (s *systemColumns) hide(schema *row.Schema) *row.Schema {
 	return schema
 }
 
-// options returns the options of one of the columns for the mapping. A field of the value may state the revision, as an INSERT may.
+// options returns the mapping options of a system column. Only the revision may come from a field of the value, as an INSERT may state it
+// too.
 func (s *systemColumns) options(column int) map[string]string {
 	if column == s.revision {
 		return map[string]string{mapping.MetadataDefault: "none"}
