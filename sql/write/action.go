@@ -17,7 +17,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// action is what fk does to the rows that refer to one that became now; nil: it is gone.
+// This file performs the referential actions of foreign keys: CASCADE, SET NULL, SET DEFAULT and RESTRICT. The parent is the referenced
+// table, and the child the referencing one. Statement.End calls act with the statement's changes. The changes that the actions make are
+// appended to the same list, and get their own actions in turn (ending.go).
+
+// action returns what fk does to child rows when their parent row becomes now, which is nil for a delete.
 func action(fk *catalog.ForeignKey, now row.Row) catalog.Action {
 	if now == nil {
 		return fk.OnDelete
@@ -25,8 +29,8 @@ func action(fk *catalog.ForeignKey, now row.Row) catalog.Action {
 	return fk.OnUpdate
 }
 
-// Consequence returns what a row of child becomes when the one that it refers to by fk becomes now, or goes (nil). The answer is nil when
-// it goes too. value gives a column's default.
+// Consequence returns what the child row r becomes when its parent row under fk becomes now, which is nil for a delete. The result is nil if
+// the child row is deleted too. value returns a column's default.
 func Consequence(child, parent *catalog.Relation, fk *catalog.ForeignKey, r, now row.Row, value func(column int) (row.Value, error)) (row.Row, error) {
 	next := slices.Clone(r)
 	set := fk.Columns
@@ -75,7 +79,7 @@ func cascaded(v row.Value, from, to row.Type) (row.Value, error) {
 	return cast(expr.InZone(nil), v)
 }
 
-// fits reports whether an integer column of one width holds a value from another's.
+// fits reports whether v is in the range of t, if t is a narrow integer type.
 func fits(t row.Type, v row.Value) bool {
 	switch t.OID {
 	case row.Int2:
@@ -99,7 +103,7 @@ func (t *Table) value(column int) (row.Value, error) {
 	return f(t.o.Expr(), nil)
 }
 
-// act does to the rows that refer to changed ones what their foreign keys say. Where a trigger may observe the order, it takes the changes
+// act performs the actions of all foreign keys that refer to the changed rows. If a trigger could observe the order, it handles the changes
 // one by one.
 func (s *Statement) act(ctx context.Context, changes []txn.Change) error {
 	if len(changes) == 0 {
@@ -110,7 +114,7 @@ func (s *Statement) act(ctx context.Context, changes []txn.Change) error {
 		together = 1
 	}
 	for some := range slices.Chunk(changes, together) {
-		if err := s.referred(ctx, some, func(ref reference) error { return s.actBy(ctx, ref, some) }); err != nil {
+		if err := s.eachReference(ctx, some, func(ref reference) error { return s.actBy(ctx, ref, some) }); err != nil {
 			return err
 		}
 	}
@@ -153,7 +157,7 @@ func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Chan
 	if !hasAction(ref.fk) {
 		return nil
 	}
-	keys := lost(changes, ref)
+	keys := lostKeys(changes, ref)
 	maps.DeleteFunc(keys, func(_ string, c txn.Change) bool { return action(ref.fk, c.New) == catalog.NoAction })
 	if len(keys) == 0 || s.skipAction(ref) {
 		return nil
@@ -175,7 +179,7 @@ func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Chan
 			return err
 		}
 	}
-	err = s.children(ctx, ref, keys, func(key []byte, c txn.Change) error {
+	err = s.eachChild(ctx, ref, keys, func(key []byte, c txn.Change) error {
 		if s.lenient {
 			return child.followIfAllowed(ctx, ref, key, c)
 		}
@@ -190,8 +194,8 @@ func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Chan
 	return child.Conclude()
 }
 
-// skipAction reports whether the action of a foreign key is disabled, as triggers are. Unless the statement is lenient, the key
-// is then checked at the transaction's end.
+// skipAction reports whether the action of a foreign key is disabled, which happens together with triggers. Unless the statement is lenient,
+// the foreign key is then checked at the transaction's end.
 func (s *Statement) skipAction(ref reference) bool {
 	if s.origin != SQL || !ref.parent.ActionsDisabled && (s.o.Replica == nil || !s.o.Replica()) {
 		return false
@@ -206,7 +210,7 @@ func (s *Statement) skipAction(ref reference) bool {
 	return true
 }
 
-// follow changes the row at key because of the change of the one that it refers to.
+// follow applies the action of a foreign key to the child row at key. c is the change of its parent row.
 func (t *Table) follow(ctx context.Context, ref reference, key []byte, c txn.Change) error {
 	strength := plan.ForNoKeyUpdate
 	if c.New == nil && ref.fk.OnDelete == catalog.Cascade {
@@ -218,7 +222,7 @@ func (t *Table) follow(ctx context.Context, ref reference, key []byte, c txn.Cha
 	}
 	was, _ := rows.Named(ref.parent, ref.fk, c.Old)
 	if is, ok := rows.Referred(ref.child, ref.parent, ref.fk, r); !ok || string(is) != string(was) {
-		return nil // changed while its lock was waited for
+		return nil // the row got another parent while this statement waited for its lock
 	}
 	next, err := Consequence(t.Relation, ref.parent, ref.fk, r, c.New, t.value)
 	if err != nil {

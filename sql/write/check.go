@@ -14,8 +14,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Checks compiles the CHECK constraints of a relation, then those of its columns' domains. After them come the expressions of its indexes,
-// which a row must not fail.
+// This file compiles and checks the constraints that concern a single row: NOT NULL, CHECK, domains, generated columns, and the expressions
+// of indexes. The compiled form (ingest.Rules) also serves produced records, so both kinds of writers obey the same rules.
+
+// Checks compiles the CHECK constraints of a relation, then those of its columns' domains. The last check evaluates the expressions of its
+// indexes, so that a row for which one fails is refused.
 func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 	cs := make([]ingest.Check, len(rel.Checks))
 	for i, check := range rel.Checks {
@@ -108,7 +111,7 @@ func (t *Transaction) Holds(c ingest.Check, r row.Row) (bool, error) {
 	return c.InSession(expr.InZone(session.Location).WithStyle(session.Dates, session.Style), r)
 }
 
-// Rules compiles what a relation's definition says of single rows.
+// Rules compiles the checks and generated columns of a relation.
 func Rules(rel *catalog.Relation) (*ingest.Rules, error) {
 	checks, err := Checks(rel)
 	if err != nil {
@@ -133,13 +136,13 @@ func Rules(rel *catalog.Relation) (*ingest.Rules, error) {
 	return rules, nil
 }
 
-// noRules are those of most tables.
+// noRules is shared by the tables without checks or generated columns, which are the majority.
 var noRules = &ingest.Rules{}
 
 // compiledTables bounds how many definitions have their constraints kept compiled.
 const compiledTables = 4096
 
-// rules compiles those of a relation once.
+// rules returns the Rules for SQL's rows of a relation, from a cache.
 func (d *Database) rules(rel *catalog.Relation) (*ingest.Rules, error) {
 	if len(rel.Checks)+len(rel.Exprs) == 0 && !slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Generated != "" || c.Domain != nil || c.Options != nil }) {
 		return noRules, nil
@@ -168,7 +171,7 @@ func (d *Database) rules(rel *catalog.Relation) (*ingest.Rules, error) {
 	return rules, nil
 }
 
-// validate fills a new row's generated columns and checks what it must keep by itself.
+// validate fills a new row's generated columns, and checks its domains, NOT NULL and CHECK constraints.
 func (t *Table) validate(r row.Row) error {
 	rel := t.Relation
 	if err := t.rules.Generate(r); err != nil {

@@ -8,20 +8,21 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// ending is the work that follows a statement's own changes, in PostgreSQL's order.
+// ending runs the work at the end of a statement, in PostgreSQL's order: the actions of foreign keys, the checks of constraints, and the
+// AFTER triggers.
 //
-// The transaction's list of changes is the queue: foreign keys act on each change and check it, and what they change joins the end of the
-// list. Each AFTER trigger waits for a place in that list. The changes between two triggers are handled together, so a statement without
-// triggers has one pass of actions and one pass of checks.
+// The transaction's list of changes is the queue. Foreign keys act on each change and check it, and the changes that they make join the end
+// of the list. Each AFTER trigger is due at a position in that list. The changes between two triggers are handled together, so a statement
+// without triggers has one pass of actions and one pass of checks.
 type ending struct {
 	*Statement
-	// acted and judged are the numbers of the first changes that still lack their actions, and their checks.
+	// acted and judged are the numbers of the first change that still lacks its actions, and of the first that still lacks its checks.
 	acted, judged int
 	checks        judging
 }
 
-// End does what foreign keys say about the rows that refer to changed ones, judges the constraints that hold for a statement as a whole
-// (FOREIGN KEY and deferrable UNIQUE), and runs the AFTER triggers. Deferred constraints wait for the transaction's end.
+// End performs the actions of foreign keys, checks the constraints that hold for a statement as a whole (FOREIGN KEY and deferrable UNIQUE),
+// and runs the AFTER triggers. Deferred constraints wait for the transaction's end.
 func (s *Statement) End(ctx context.Context) error {
 	if s.tx.Count() == s.before {
 		return s.fireAll()
@@ -30,7 +31,7 @@ func (s *Statement) End(ctx context.Context) error {
 		defer s.noteEnded()
 	}
 	if s.removes {
-		if err := s.db.o.Sequencer.Current(ctx, 0); err != nil { // what refers to removed rows may be new
+		if err := s.db.o.Sequencer.Current(ctx, 0); err != nil { // the catalog must have any new foreign key to the removed rows
 			return err
 		}
 	}
@@ -43,7 +44,7 @@ func (s *Statement) End(ctx context.Context) error {
 	return s.fireAll()
 }
 
-// isImmediate is the due of a statement's end. It notes that a constraint waits for the transaction's end.
+// isImmediate is the due function of a statement's end. It also records whether any constraint was deferred.
 func (s *Statement) isImmediate(deferrable, deferred bool, id delta.RelationID) bool {
 	if deferrable && s.defers(id, deferred) {
 		s.putOff = true
@@ -71,7 +72,7 @@ func (s *Statement) fireAll() error {
 	}
 }
 
-// enforce acts on all changes and judges them. It runs the triggers that come before the last of them.
+// enforce performs the actions of all changes and checks them. It also runs the triggers that are due before the last change.
 func (e *ending) enforce(ctx context.Context) error {
 	e.unsettled++
 	err := e.tx.Since(e.before, func(changes []txn.Change) error { return e.advance(ctx, changes) })
@@ -79,7 +80,7 @@ func (e *ending) enforce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A unique index is judged as a whole, so a check before the last change does not count.
+	// A unique index is checked as a whole, so a check before the last change must be repeated, as must one that was postponed.
 	if e.postponed || len(e.checks.unique) > 0 {
 		e.judged, e.checks = e.before, judging{now: e.checks.now}
 	}
@@ -114,7 +115,8 @@ func (e *ending) advance(ctx context.Context, changes []txn.Change) error {
 	return nil
 }
 
-// judgeActed judges the changes that have had their actions. It reads again those before inHand, whose first change has the number first.
+// judgeActed checks the changes whose actions are done. inHand are changes that the caller has read, from number first on. Earlier ones are
+// read again.
 func (e *ending) judgeActed(ctx context.Context, inHand []txn.Change, first int) error {
 	judge := func(changes []txn.Change) error {
 		own := e.withoutEnded(changes, e.judged)
@@ -132,7 +134,7 @@ func (e *ending) judgeActed(ctx context.Context, inHand []txn.Change, first int)
 // span is the changes in [from, to) of a transaction.
 type span struct{ from, to int }
 
-// Rewind follows a rollback to a savepoint.
+// Rewind forgets the ended statements whose changes a rollback to a savepoint has undone.
 func (t *Transaction) Rewind() {
 	for n := len(t.ended); n > 0 && t.ended[n-1].to > t.tx.Count(); n = len(t.ended) {
 		t.ended[n-1].to = t.tx.Count()
@@ -150,8 +152,8 @@ func (s *Statement) noteEnded() {
 	s.ended = append(s.ended[:n], own)
 }
 
-// withoutEnded returns changes, which begin at number first, without those of statements that functions have run inside this one.
-// Their foreign keys have acted already, and must not act on rows that were written since.
+// withoutEnded returns changes, which begin at number first, without those of nested statements that have already ended, such as a
+// function's. Their foreign keys have acted already, and must not act on rows that were written since.
 func (s *Statement) withoutEnded(changes []txn.Change, first int) (own []txn.Change) {
 	if n := len(s.ended); n == 0 || s.ended[n-1].to <= first {
 		return changes

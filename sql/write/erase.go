@@ -15,7 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Erase deletes the rows or events whose keys in the heap begin with prefix, and that erased selects. The transaction excludes other writers.
+// Erase deletes the rows or events whose heap keys begin with prefix and satisfy erased. The transaction must hold a lock that excludes other
+// writers.
 func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte) bool) error {
 	table := t.Relation.AsTable()
 	remove := func(key []byte, old row.Row) error {
@@ -47,8 +48,8 @@ func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte
 	return cmp.Or(err, closeErr)
 }
 
-// EndErasure is End for an erasure that is repeated after a restore, and that nothing may refuse. Rows may refer to the key that were gone
-// when it was first erased. Each gets the action of its foreign key, or stays as it is if a constraint forbids that.
+// EndErasure is End for an erasure that is repeated after a restore, and so must not fail. The restore may have brought back rows that refer
+// to the erased key. Each gets the action of its foreign key, or stays as it is if a constraint forbids that.
 func (t *Table) EndErasure(ctx context.Context) error {
 	if err := t.db.o.Sequencer.Current(ctx, 0); err != nil {
 		return err
@@ -101,14 +102,14 @@ func (s *Statement) judgeChangedRow(ctx context.Context) error {
 func (s *Statement) judgeNewValues(ctx context.Context, rel *catalog.Relation, old, r row.Row) error {
 	for i := range rel.ForeignKeys {
 		if fk := &rel.ForeignKeys[i]; !keepsReference(fk, old, r) {
-			if err := s.refers(ctx, rel, fk, r, nil); err != nil {
+			if err := s.checkParent(ctx, rel, fk, r, nil); err != nil {
 				return err
 			}
 		}
 	}
 	for i := range rel.Indexes {
 		if x := &rel.Indexes[i]; x.Unique && x.Deferrable {
-			if err := s.distinct(ctx, rel, x); err != nil {
+			if err := s.checkUnique(ctx, rel, x); err != nil {
 				return err
 			}
 		}
@@ -116,7 +117,7 @@ func (s *Statement) judgeNewValues(ctx context.Context, rel *catalog.Relation, o
 	return nil
 }
 
-// isRefusal reports whether an error comes from a row or a definition, so that no later attempt would succeed.
+// isRefusal reports whether an error comes from a row or a definition rather than from the server, so that a retry could not succeed.
 func isRefusal(err error) bool {
 	ofTheServer := []errs.Kind{errs.Internal, errs.Limit, errs.Unavailable, errs.Canceled, errs.Corrupt, errs.Unknown}
 	e, ok := errors.AsType[*errs.Error](err)

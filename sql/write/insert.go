@@ -12,7 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// insert adds a row that is valid by itself.
+// This file inserts one row, with or without ON CONFLICT. The row's primary key and unique values are locked before they are looked up, so
+// the answer holds until the commit. After a wait for a lock, the conflicting row may have changed, and the upsert starts over.
+
+// insert adds a row that has passed validate.
 func (t *Table) insert(ctx context.Context, r row.Row, conflict *Conflict) (row.Row, error) {
 	if t.Relation.Events != nil {
 		return t.appendEvent(ctx, r, conflict)
@@ -71,7 +74,7 @@ func (t *Table) occupant(ctx context.Context, key []byte) (txn.Version, error) {
 	return t.tx.LockNewest(ctx, t.Relation.ID, key, intent, t.wait)
 }
 
-// upsert is one attempt to insert r or to resolve its conflict. settled is false if the row in its way has changed meanwhile.
+// upsert is one attempt to insert r or to resolve its conflict. settled is false if the conflicting row has changed meanwhile.
 func (t *Table) upsert(ctx context.Context, key []byte, r row.Row, c *Conflict) (_ row.Row, settled bool, err error) {
 	mark := t.tx.MarkLocks()
 	defer t.tx.ForgetMark()
@@ -131,13 +134,13 @@ func (t *Table) resolveEntry(ctx context.Context, c *Conflict, hit collision, r 
 	return t.resolve(ctx, c, hit.key, &there, r)
 }
 
-// resolve does what the conflict clause says to the row at key, which is in the way of excluded. For DO UPDATE that row is locked.
+// resolve applies the conflict clause to the row at key, which conflicts with the proposed row excluded. For DO UPDATE that row is locked.
 func (t *Table) resolve(ctx context.Context, c *Conflict, key []byte, there *txn.Version, excluded row.Row) (_ row.Row, settled bool, err error) {
 	if err := t.tx.CheckVisible(t.Relation, key, there); err != nil {
 		return nil, false, err
 	}
 	t.tx.ReadKey(t.Relation, key)
-	if c.Resolve == nil { // the next statement may look for the row
+	if c.Resolve == nil { // DO NOTHING: the next statement must be able to see the row
 		return nil, true, t.db.o.Sequencer.AwaitReadable(ctx, t.Relation.ID, key)
 	}
 	if t.tx.Touched(t.Relation.ID, key, t.before) {

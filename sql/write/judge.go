@@ -13,17 +13,21 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// EndWithoutActions is End that changes no further row: one that refers to a removed row is a violation, whatever its foreign key's action
-// is. No constraint is deferred.
+// This file checks the constraints that relate several rows: FOREIGN KEY and deferrable UNIQUE. To judge changes is to check these
+// constraints against the rows as they are now. That happens at the end of a statement (ending.go), at SET CONSTRAINTS, and for deferred
+// constraints at the end of the transaction. A due function selects the constraints for each of these occasions.
+
+// EndWithoutActions is End without the actions of foreign keys: a row that refers to a removed row is always a violation. No constraint is
+// deferred.
 func (s *Statement) EndWithoutActions(ctx context.Context) error {
 	if err := s.db.o.Sequencer.Current(ctx, 0); err != nil || !s.related() {
 		return err
 	}
-	s.inert = true
+	s.withoutActions = true
 	return s.judge(ctx, func(bool, bool, delta.RelationID) bool { return true })
 }
 
-// related reports whether a changed table has constraints that hold for several rows together.
+// related reports whether a changed table has a foreign key, is referenced by one, or has a deferrable unique constraint.
 func (s *Statement) related() bool {
 	if s.all {
 		return true
@@ -36,9 +40,9 @@ func (s *Statement) related() bool {
 	return false
 }
 
-// Timing is what SET CONSTRAINTS has said. A copy stays valid, so that a savepoint can restore it.
+// Timing is the state of SET CONSTRAINTS. A copy stays valid, so that a savepoint can restore it.
 type Timing struct {
-	// modes says whether single constraints are deferred, and all says so for the other constraints; nil: as they were declared.
+	// modes says whether single constraints are deferred, and all says so for the others. If all is nil, those are as declared.
 	modes map[delta.RelationID]bool
 	all   *bool
 }
@@ -54,7 +58,8 @@ func (t *Transaction) defers(id delta.RelationID, deferred bool) bool {
 	return deferred
 }
 
-// Defer is SET CONSTRAINTS, for all of them when there is no list. Those that no longer wait are judged at once; when one does not hold, they wait on.
+// Defer is SET CONSTRAINTS. A nil list means ALL. Constraints that become immediate are checked at once, and stay deferred if one is
+// violated.
 func (t *Transaction) Defer(ctx context.Context, list []delta.RelationID, deferred bool) error {
 	before := t.Timing
 	if list == nil {
@@ -80,28 +85,29 @@ func (t *Transaction) Defer(ctx context.Context, list []delta.RelationID, deferr
 	return err
 }
 
-// End judges the constraints that have waited for the transaction's end. It comes before the commit.
+// End checks the deferred constraints. It must be called before the commit.
 func (t *Transaction) End(ctx context.Context) error {
 	if !t.putOff {
 		return nil
 	}
 	if st := t.StatementSince(0); len(t.skipped) > 0 {
-		st.inert = true
+		st.withoutActions = true
 		if err := st.judge(ctx, func(_, _ bool, id delta.RelationID) bool { return slices.Contains(t.skipped, id) }); err != nil {
 			return err
 		}
 	}
-	// Also those that are immediate by now: a rollback to a savepoint may have restored rows from when they were deferred.
+	// This includes deferrable constraints that are immediate by now, because a rollback to a savepoint may have restored rows from when they
+	// were deferred.
 	return t.StatementSince(0).judge(ctx, func(deferrable, _ bool, _ delta.RelationID) bool { return deferrable })
 }
 
 // Deferring reports whether a check of the transaction's changes to a table may be waiting for its end.
 func (t *Transaction) Deferring(table delta.RelationID) bool { return t.putOff && t.tx.Changed(table) }
 
-// due tells whether a constraint is to be judged now.
+// due reports whether a constraint is to be checked now.
 type due func(deferrable, deferred bool, id delta.RelationID) bool
 
-// judge holds the rows as they are now against the constraints that are due, of those that the statement's changes can have broken.
+// judge checks the constraints that are due and that the statement's changes may have violated.
 func (s *Statement) judge(ctx context.Context, now due) error {
 	j := judging{now: now}
 	return s.tx.Since(s.before, func(changes []txn.Change) error { return s.judgeSome(ctx, changes, &j) })
@@ -110,13 +116,13 @@ func (s *Statement) judge(ctx context.Context, now due) error {
 // judging is the state of one pass of checks over a statement's changes.
 type judging struct {
 	now due
-	// unique are the indexes that were looked at.
+	// unique are the indexes that this pass has checked.
 	unique []delta.RelationID
 	// moved is the old row of the previous change, if that has given it another primary key. The next change stores it under that key.
 	moved row.Row
 }
 
-// judgeSome judges some of a statement's changes.
+// judgeSome checks one batch of a statement's changes.
 func (s *Statement) judgeSome(ctx context.Context, changes []txn.Change, pass *judging) error {
 	now := pass.now
 	if ctx.Err() != nil {
@@ -124,7 +130,7 @@ func (s *Statement) judgeSome(ctx context.Context, changes []txn.Change, pass *j
 	}
 	for i := range changes {
 		c := &changes[i]
-		if err := s.allReferred(ctx, c, pass.moved, now); err != nil {
+		if err := s.checkParents(ctx, c, pass.moved, now); err != nil {
 			return err
 		}
 		pass.moved = nil
@@ -137,16 +143,16 @@ func (s *Statement) judgeSome(ctx context.Context, changes []txn.Change, pass *j
 				continue
 			}
 			pass.unique = append(pass.unique, x.ID)
-			if err := s.distinct(ctx, c.Relation, x); err != nil {
+			if err := s.checkUnique(ctx, c.Relation, x); err != nil {
 				return err
 			}
 		}
 	}
-	return s.referred(ctx, changes, func(ref reference) error { return s.unreferenced(ctx, changes, ref, now) })
+	return s.eachReference(ctx, changes, func(ref reference) error { return s.checkUnreferenced(ctx, changes, ref, now) })
 }
 
-// allReferred fails when a changed row refers to one that is not there. moved is what the row was under another key, or nil.
-func (s *Statement) allReferred(ctx context.Context, c *txn.Change, moved row.Row, now due) error {
+// checkParents fails if a changed row refers to a row that does not exist. moved is the row's old version if its key has changed, or nil.
+func (s *Statement) checkParents(ctx context.Context, c *txn.Change, moved row.Row, now due) error {
 	if len(c.Relation.ForeignKeys) == 0 || c.New == nil {
 		return nil
 	}
@@ -159,9 +165,9 @@ func (s *Statement) allReferred(ctx context.Context, c *txn.Change, moved row.Ro
 		if !now(fk.Deferrable, fk.Deferred, fk.ID) {
 			continue
 		}
-		err := s.refers(ctx, c.Relation, fk, r, c.Old)
+		err := s.checkParent(ctx, c.Relation, fk, r, c.Old)
 		if s.unsettled > 0 && errs.Is(err, errs.Constraint) && (keepsReference(fk, c.Old, r) || keepsReference(fk, moved, r)) {
-			s.postponed = true // The parent has gone, and its action is still to come.
+			s.postponed = true // The parent is gone, and its action on this row is still to come.
 		} else if err != nil {
 			return err
 		}
@@ -174,12 +180,12 @@ func keepsReference(fk *catalog.ForeignKey, old, r row.Row) bool {
 	return old != nil && !slices.ContainsFunc(fk.Columns, func(i int) bool { return i >= len(old) || row.Compare(old[i], r[i]) != 0 })
 }
 
-// distinct fails when one of the rows that the statement has written shares its value in a unique index with another row.
-func (s *Statement) distinct(ctx context.Context, rel *catalog.Relation, x *catalog.Index) error {
-	if s.before < s.tx.Count()-s.before { // a pass over all changes costs less than their sort
+// checkUnique fails if a row that the statement has written shares its value in a unique index with another row.
+func (s *Statement) checkUnique(ctx context.Context, rel *catalog.Relation, x *catalog.Index) error {
+	if s.before < s.tx.Count()-s.before { // the statement made most of the changes, so one pass over all costs less than sorting them
 		seen := map[string]bool{}
 		return s.tx.Each(rel.ID, func(c txn.Change) error {
-			return s.alone(ctx, rel, x, c.New, func(entry []byte) (bool, error) {
+			return s.checkUniqueValue(ctx, rel, x, c.New, func(entry []byte) (bool, error) {
 				again := seen[string(entry)]
 				seen[string(entry)] = true
 				return again, nil
@@ -196,15 +202,16 @@ func (s *Statement) distinct(ctx context.Context, rel *catalog.Relation, x *cata
 	return s.tx.Since(s.before, func(changes []txn.Change) (err error) {
 		for i := 0; i < len(changes) && err == nil; i++ {
 			if changes[i].Relation.ID == rel.ID {
-				err = s.alone(ctx, rel, x, s.tx.Last(&changes[i]), shared)
+				err = s.checkUniqueValue(ctx, rel, x, s.tx.Last(&changes[i]), shared)
 			}
 		}
 		return err
 	})
 }
 
-// alone fails when another row has the value of r, which may be nil, in a unique index. shared reports that for the transaction's own rows.
-func (s *Statement) alone(ctx context.Context, rel *catalog.Relation, x *catalog.Index, r row.Row, shared func(entry []byte) (bool, error)) error {
+// checkUniqueValue fails if another row has the value of r in a unique index. r may be nil. shared answers that question for the
+// transaction's own rows.
+func (s *Statement) checkUniqueValue(ctx context.Context, rel *catalog.Relation, x *catalog.Index, r row.Row, shared func(entry []byte) (bool, error)) error {
 	if r == nil {
 		return nil
 	}
@@ -232,15 +239,16 @@ func (s *Statement) alone(ctx context.Context, rel *catalog.Relation, x *catalog
 	return err
 }
 
-// unreferenced fails when a row refers to a key that changes have taken from the parent for good.
-func (s *Statement) unreferenced(ctx context.Context, changes []txn.Change, ref reference, now due) error {
-	keys := lost(changes, ref)
+// checkUnreferenced fails if a child row still refers to a key that the changes have removed from the parent, and that no other row has
+// taken.
+func (s *Statement) checkUnreferenced(ctx context.Context, changes []txn.Change, ref reference, now due) error {
+	keys := lostKeys(changes, ref)
 	for key, c := range keys {
-		if a := action(ref.fk, c.New); !s.inert && (a == catalog.Cascade || a == catalog.SetNull) {
-			delete(keys, key) // none refers to it any more
+		if a := action(ref.fk, c.New); !s.withoutActions && (a == catalog.Cascade || a == catalog.SetNull) {
+			delete(keys, key) // the action has left no row that refers to it
 			continue
 		}
-		there, err := s.there(ctx, ref, []byte(key))
+		there, err := s.parentHasKey(ctx, ref, []byte(key))
 		if err != nil {
 			return err
 		}
@@ -251,11 +259,11 @@ func (s *Statement) unreferenced(ctx context.Context, changes []txn.Change, ref 
 	if len(keys) == 0 || !now(ref.fk.Deferrable, ref.fk.Deferred, ref.fk.ID) {
 		return nil
 	}
-	return s.children(ctx, ref, keys, func(key []byte, c txn.Change) error { return s.refuse(ctx, ref, key, c) })
+	return s.eachChild(ctx, ref, keys, func(key []byte, c txn.Change) error { return s.refuse(ctx, ref, key, c) })
 }
 
-// there reports whether a row of the parent has a key that another one has given up.
-func (s *Statement) there(ctx context.Context, ref reference, key []byte) (bool, error) {
+// parentHasKey reports whether some row of the parent now has a key that a changed row has lost.
+func (s *Statement) parentHasKey(ctx context.Context, ref reference, key []byte) (bool, error) {
 	if ref.fk.Index == 0 {
 		r, _ := s.tx.Own(ref.parent.ID, key)
 		return r != nil, nil

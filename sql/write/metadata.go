@@ -14,9 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// metadataRules returns the rules for SQL's rows of a stream whose columns come from the record, which does not exist yet. They run before the
-// generated columns. A NULL timestamp becomes the present. The partition and the offset stay NULL until the commit, so nothing may be computed
-// from them.
+// metadataRules returns the rules for rows that SQL writes to a stream with metadata columns (ingest.Metadata), whose record does not exist
+// yet. They run before the generated columns. A NULL timestamp becomes the current time. The partition and the offset stay NULL until the
+// commit, so nothing may be computed from them.
 func metadataRules(rel *catalog.Relation) (rules []ingest.Generated, _ error) {
 	metadata := ingest.MetadataOf(rel)
 	if metadata == nil {

@@ -16,13 +16,17 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file has the lookups and locks behind foreign keys. The parent is the referenced table, and the child the referencing one. A writer of
+// a child row finds its parent row and locks it FOR KEY SHARE (checkParent). A writer that removes a key from the parent, by a delete or an
+// update, locks that key, waits until the heap has all earlier child rows, and then finds the rows that refer to it (eachChild).
+
 // reference is a foreign key between two tables.
 type reference struct {
 	parent, child *catalog.Relation
 	fk            *catalog.ForeignKey
 }
 
-// id names the key that is referred to, for locks of its entries.
+// id returns the id of the referenced index or primary key, under which its entries are locked.
 func (ref reference) id() delta.RelationID {
 	if ref.fk.Index != 0 {
 		return ref.fk.Index
@@ -30,10 +34,10 @@ func (ref reference) id() delta.RelationID {
 	return ref.parent.KeyID
 }
 
-// refers fails unless the row is there that a foreign key of r names, and keeps it until the transaction ends. Where old, the row that r
-// replaces, has named it already, it is there and kept by that; but a produced record may take it away together with the row, where the
-// foreign key has an action.
-func (s *Statement) refers(ctx context.Context, rel *catalog.Relation, fk *catalog.ForeignKey, r, old row.Row) error {
+// checkParent fails unless the row exists that r refers to by fk, and locks it until the transaction ends. old is the row that r replaces, or
+// nil. If old has the same reference, it already keeps the parent from being deleted. That does not hold if fk has an ON DELETE action,
+// through which a produced record could remove both rows.
+func (s *Statement) checkParent(ctx context.Context, rel *catalog.Relation, fk *catalog.ForeignKey, r, old row.Row) error {
 	to, ok := rows.Refers(s.o.Catalog(), rel, fk, r)
 	if !ok {
 		return nil
@@ -54,25 +58,25 @@ func (s *Statement) refers(ctx context.Context, rel *catalog.Relation, fk *catal
 	if now, ok := s.o.Catalog().ByID(fk.Table); ok { // it may have been altered until the lock was granted
 		to.Parent = now
 	}
-	there, err := s.keep(ctx, to)
+	there, err := s.lockParent(ctx, to)
 	if err != nil || there {
 		return err
 	}
 	if same && !s.tx.Changed(to.Parent.ID) { // otherwise SET DEFAULT may have led back to what this transaction removed
 		return errs.SQL(codes.SerializationFailure, "could not serialize access due to concurrent delete").WithHint("Retry the transaction.")
 	}
-	return unreferred(rel, to.Parent, fk, r)
+	return missingParent(rel, to.Parent, fk, r)
 }
 
-// unreferred is the error of a row that refers to none.
-func unreferred(rel, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) error {
+// missingParent returns the error of a row whose parent does not exist.
+func missingParent(rel, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) error {
 	return &errs.Error{Kind: errs.Constraint, State: codes.ForeignKeyViolation, Schema: rel.Schema, Table: rel.Name, Constraint: fk.Name,
 		Message: "insert or update on table \"" + rel.Name + "\" violates foreign key constraint \"" + fk.Name + "\"",
 		Detail:  KeyText(rel, fk.Columns, r) + " is not present in table \"" + parent.Name + "\"."}
 }
 
-// CheckReferences fails unless every row of rel refers by fk to one that is there. Either nobody else can write to the two tables, or fk is
-// in force already. So a row that is found to be right stays right, and only a row that looks wrong is locked, to look again.
+// CheckReferences fails unless every row of rel refers by fk to an existing row. Either nobody else can write to the two tables, or fk is
+// already enforced. So a valid row stays valid, and only a row that looks invalid is locked and checked again.
 func (s *Statement) CheckReferences(ctx context.Context, rel *catalog.Relation, fk *catalog.ForeignKey) error {
 	check := func(r row.Row) error {
 		to, ok := rows.Refers(s.o.Catalog(), rel, fk, r)
@@ -84,7 +88,7 @@ func (s *Statement) CheckReferences(ctx context.Context, rel *catalog.Relation, 
 		}
 		there, err := s.exists(ctx, to)
 		if err == nil && !there {
-			return unreferred(rel, to.Parent, fk, r)
+			return missingParent(rel, to.Parent, fk, r)
 		}
 		return err
 	}
@@ -103,7 +107,7 @@ func (s *Statement) CheckReferences(ctx context.Context, rel *catalog.Relation, 
 	})
 }
 
-// exists reports whether there is a row to refer to, and locks nothing.
+// exists reports whether the referenced row exists, and locks nothing.
 func (s *Statement) exists(ctx context.Context, to rows.Reference) (found bool, err error) {
 	if to.Index != 0 {
 		_, found, err = s.holder(ctx, to.Parent, to.Index, to.Key)
@@ -115,8 +119,8 @@ func (s *Statement) exists(ctx context.Context, to rows.Reference) (found bool, 
 	return found, err
 }
 
-// keep looks whether there is a row to refer to, and keeps it from going until the transaction ends.
-func (s *Statement) keep(ctx context.Context, to rows.Reference) (bool, error) {
+// lockParent reports whether the referenced row exists, and locks it FOR KEY SHARE.
+func (s *Statement) lockParent(ctx context.Context, to rows.Reference) (bool, error) {
 	if to.Index == 0 {
 		v, err := s.tx.Lock(ctx, to.Parent, to.Key, txn.ToRead(plan.ForKeyShare), s.wait)
 		return v.Exists, err
@@ -126,7 +130,7 @@ func (s *Statement) keep(ctx context.Context, to rows.Reference) (bool, error) {
 		if err != nil || !found || bytes.Equal(key, before) {
 			return found, err
 		}
-		// It may have been another row's until the lock was granted: look again.
+		// The value may pass to another row during the wait for the lock, so the loop looks it up again.
 		if _, err := s.tx.Lock(ctx, to.Parent, key, txn.ToRead(plan.ForKeyShare), s.wait); err != nil {
 			return false, err
 		}
@@ -134,11 +138,12 @@ func (s *Statement) keep(ctx context.Context, to rows.Reference) (bool, error) {
 	}
 }
 
-// loss are the keys of a parent that its rows have given up, each with the row that had it and what that one has become; nil: it is gone.
+// loss maps each referenced key that parent rows have lost to the change that removed it. New is what the row has become, or nil for a
+// delete.
 type loss map[string]txn.Change
 
-// lost gathers from changes the keys that others refer to by a foreign key.
-func lost(changes []txn.Change, ref reference) loss {
+// lostKeys returns the keys referenced by a foreign key that the changes remove from its parent.
+func lostKeys(changes []txn.Change, ref reference) loss {
 	var out loss
 	for i := range changes {
 		if key, c, ok := ref.lostBy(changes[i]); ok {
@@ -151,9 +156,9 @@ func lost(changes []txn.Change, ref reference) loss {
 	return out
 }
 
-// lostBy returns the key that a change takes from the parent, if any, and the change with what the row has become.
+// lostBy returns the referenced key that a change removes from the parent, if any. In the returned change, New is what the row has become.
 func (ref reference) lostBy(c txn.Change) (key []byte, _ txn.Change, ok bool) {
-	if c.Relation.ID != ref.parent.ID || c.Old == nil || c.New != nil && ref.fk.Index == 0 { // a new primary key is a change of its own
+	if c.Relation.ID != ref.parent.ID || c.Old == nil || c.New != nil && ref.fk.Index == 0 { // a change of the primary key is a delete with Moved, never an update
 		return nil, c, false
 	}
 	if c.New == nil {
@@ -166,8 +171,8 @@ func (ref reference) lostBy(c txn.Change) (key []byte, _ txn.Change, ok bool) {
 	return key, c, ok
 }
 
-// referred yields the foreign keys by which others refer to the changed tables, if any can have lost a key.
-func (s *Statement) referred(ctx context.Context, changes []txn.Change, fn func(reference) error) error {
+// eachReference calls fn with each foreign key that refers to a table in which the changes update or delete a row.
+func (s *Statement) eachReference(ctx context.Context, changes []txn.Change, fn func(reference) error) error {
 	var seen []delta.RelationID
 	for i := range changes {
 		c := &changes[i]
@@ -188,7 +193,7 @@ func (s *Statement) referred(ctx context.Context, changes []txn.Change, fn func(
 	return nil
 }
 
-// lockChildren locks the tables that may refer to a key which changes have taken from parent, and returns their definitions under those locks.
+// lockChildren locks the tables that may refer to a key which the changes remove from parent, and returns the catalog as of those locks.
 func (s *Statement) lockChildren(ctx context.Context, changes []txn.Change, parent *catalog.Relation) (*catalog.Snapshot, error) {
 	for {
 		snap := s.o.Catalog()
@@ -216,7 +221,7 @@ func (s *Statement) lockChildren(ctx context.Context, changes []txn.Change, pare
 	}
 }
 
-// fence keeps new rows from referring to lost keys, and waits until those that do are in the heap.
+// fence locks the lost keys, so that no new row can refer to them, and waits until the heap has every child row that was committed before.
 func (s *Statement) fence(ctx context.Context, ref reference, keys loss) error {
 	for key := range keys {
 		if err := s.tx.LockEntry(ctx, ref.id(), []byte(key), s.wait); err != nil {
@@ -226,9 +231,9 @@ func (s *Statement) fence(ctx context.Context, ref reference, keys loss) error {
 	return s.db.o.Sequencer.Current(ctx, ref.child.ID)
 }
 
-// children calls fn with the rows of the child that refer to one of the keys: they are looked up in the foreign key's index, or the table
-// is read whole when that is less work. fn may change rows.
-func (s *Statement) children(ctx context.Context, ref reference, keys loss, fn func(key []byte, c txn.Change) error) error {
+// eachChild calls fn with the child rows that refer to one of the keys. It uses the foreign key's index, or scans the table when that is less
+// work. fn may change rows.
+func (s *Statement) eachChild(ctx context.Context, ref reference, keys loss, fn func(key []byte, c txn.Change) error) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -243,7 +248,7 @@ func (s *Statement) children(ctx context.Context, ref reference, keys loss, fn f
 		}
 		return nil
 	}
-	const lookup = 10 // rows that are read while one is looked up
+	const lookup = 10 // an index lookup costs about as much as scanning so many rows
 	tables := s.db.o.Tables
 	if !s.db.Indexed(tables, ref.child, ref.fk.ID) || int64(len(keys))*lookup > tables.Stats(ref.child.ID).Rows+int64(s.tx.Count()) {
 		return s.Each(ctx, ref.child, match)
@@ -262,7 +267,7 @@ func (s *Statement) children(ctx context.Context, ref reference, keys loss, fn f
 	return nil
 }
 
-// ownChildren is children among the rows that the transaction has written.
+// ownChildren is eachChild for the rows that the transaction has written.
 func (s *Statement) ownChildren(ctx context.Context, ref reference, keys loss, fn func(key []byte, c txn.Change) error) error {
 	if !s.tx.Changed(ref.child.ID) {
 		return nil
@@ -281,7 +286,7 @@ func (s *Statement) ownChildren(ctx context.Context, ref reference, keys loss, f
 	return nil
 }
 
-// lookup finds the rows in the heap that refer to a key, but those that the transaction has changed.
+// lookup finds the child rows in the heap that refer to a key, except those that the transaction has changed.
 func (s *Statement) lookup(ref reference, key []byte, fn func(child []byte) error) error {
 	if s.tx.Truncated(ref.child.ID) {
 		return nil
@@ -299,7 +304,8 @@ func (s *Statement) lookup(ref reference, key []byte, fn func(child []byte) erro
 	return it.Err()
 }
 
-// refuse fails because the row of a key refers to one that was removed, unless another transaction is about to delete it, and does.
+// refuse returns the error for the child row at key, whose parent was removed. It first waits for a transaction that is deleting the child
+// row, and returns nil if the row is then gone.
 func (s *Statement) refuse(ctx context.Context, ref reference, key []byte, c txn.Change) error {
 	v, err := s.tx.LockNewest(ctx, ref.child.ID, key, txn.ToRead(plan.ForKeyShare), s.wait)
 	if err != nil || !v.Exists {

@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Current locks the row at key in order to change it, and gives its newest version. It fails with 40001 if the transaction's snapshot has
+// Current locks the row at key in order to change it, and returns its newest version. It fails with 40001 if the transaction's snapshot has
 // another version. A row that does not exist is not locked.
 func (t *Table) Current(ctx context.Context, key []byte, strength plan.LockStrength) (row.Row, bool, error) {
 	v, err := t.tx.Lock(ctx, t.Relation, key, txn.ToWrite(strength), t.wait)
@@ -26,20 +26,20 @@ func (t *Table) Current(ctx context.Context, key []byte, strength plan.LockStren
 	return r, v.Exists, err
 }
 
-// LockSeen is Current for a row that a statement has read as seen.
+// LockSeen is Current for a row that a statement has read with the values seen: see txn.Tx.LockSeen.
 func (t *Table) LockSeen(ctx context.Context, key []byte, seen row.Row, sight txn.Sight, strength plan.LockStrength) (txn.Locked, error) {
 	return t.tx.LockSeen(ctx, t.Relation, key, seen, sight, txn.ToWrite(strength), t.wait)
 }
 
-// Conflict says what Insert does when the new row has a key that is taken.
+// Conflict is an ON CONFLICT clause: what Insert does when the new row has a key that is taken.
 type Conflict struct {
-	// Columns is the unique key that may be taken, in any order; nil: each.
+	// Columns is the conflict target, in any order. If it is nil, the clause applies to every unique key.
 	Columns []int
-	// Resolve gives what the row that is there becomes; nil: it stays as it is. A nil Resolve leaves every row as it is.
+	// Resolve returns the new version of the existing row, or nil to leave it unchanged. A nil Resolve is DO NOTHING.
 	Resolve func(old, excluded row.Row) (row.Row, error)
 }
 
-// takes reports whether a conflict on these columns is the one that is meant.
+// takes reports whether the clause applies to a conflict on these columns. c may be nil.
 func (c *Conflict) takes(columns []int) bool {
 	if c == nil || c.Columns == nil {
 		return c != nil
@@ -48,8 +48,8 @@ func (c *Conflict) takes(columns []int) bool {
 	return len(c.Columns) == len(columns) && !slices.ContainsFunc(c.Columns, missing(columns))
 }
 
-// Insert adds a row, whose generated columns it fills; conflict says what to do when its key is there (nil: 23505). It gives the row as it is afterwards, nil
-// when nothing was done.
+// Insert adds a row, and fills its generated columns. If its key is taken, conflict says what to do, and a nil conflict fails with 23505.
+// Insert returns the row as it is afterwards, or nil if nothing was written.
 func (t *Table) Insert(ctx context.Context, r row.Row, conflict *Conflict) (row.Row, error) {
 	if proceed, err := t.fireBefore(nil, nil, r); !proceed {
 		return nil, err
@@ -66,7 +66,7 @@ func (t *Table) InsertAll(ctx context.Context, rs []row.Row) (n int, err error) 
 	if t.Fires() {
 		return t.insertFiring(ctx, rs)
 	}
-	var invalid error // the rows before an invalid one may fail first
+	var invalid error // reported last, because an earlier row may fail on a duplicate key
 	for i, r := range rs {
 		if invalid = t.validate(r); invalid != nil {
 			rs = rs[:i]
@@ -88,7 +88,7 @@ func (t *Table) InsertAll(ctx context.Context, rs []row.Row) (n int, err error) 
 	return len(rs), invalid
 }
 
-// Load is the fast way of InsertAll alone, for a caller that knows of many rows to come. It inserts all rows or none (ok is false).
+// Load is only the fast path of InsertAll, for a caller that expects many more rows. It inserts all rows or none (ok is false).
 func (t *Table) Load(rs []row.Row) (ok bool, err error) {
 	if t.Fires() || hasDeferrable(t.Relation) || slices.ContainsFunc(rs, func(r row.Row) bool { return t.validate(r) != nil }) {
 		return false, nil
@@ -132,7 +132,7 @@ func (t *Table) update(ctx context.Context, key []byte, old, r row.Row) error {
 	return t.place(ctx, next, old, r)
 }
 
-// lockToRemove raises the lock of a row that gives up a key, so that it waits for the rows that refer to it.
+// lockToRemove upgrades the lock of a row that loses a key to FOR UPDATE, which waits for the transactions whose rows refer to it.
 func (t *Table) lockToRemove(ctx context.Context, key []byte) error {
 	_, err := t.tx.LockNewest(ctx, t.Relation.ID, key, txn.ToWrite(plan.ForUpdate), t.wait)
 	return err
@@ -147,7 +147,7 @@ func (t *Table) Delete(ctx context.Context, key []byte, old row.Row) error {
 }
 
 func (t *Table) remove(ctx context.Context, c txn.Change) error {
-	for x, entry := range rows.Unique(t.Relation, c.Old) { // whoever wants the entry waits for the transaction's end
+	for x, entry := range rows.Unique(t.Relation, c.Old) { // other writers of the value wait for this transaction's end
 		if err := t.tx.LockEntry(ctx, x.ID, entry, t.wait); err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (t *Table) remove(ctx context.Context, c txn.Change) error {
 	return t.write(c)
 }
 
-// write notes a change with the transaction.
+// write adds a change to the transaction.
 func (t *Table) write(c txn.Change) error {
 	if err := t.tx.Write(c); err != nil {
 		return err

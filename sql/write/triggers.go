@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file calls a statement's triggers at the right moments, through the interface Triggers. The package runs no trigger itself, because
+// that needs a SQL session.
+
 // Origin is where a statement's changes come from.
 type Origin uint8
 
@@ -26,15 +29,16 @@ const (
 
 // Triggers runs the triggers of one statement. In its methods, old is nil for an insert and next for a delete.
 type Triggers interface {
-	// Announce says that the statement may cause an event, whether or not it finds rows.
+	// Announce says that the statement may cause an event (insert, update or delete), whether or not it finds rows.
 	Announce(rel *catalog.Relation, event catalog.Event, assigned []int) error
 	// Before may change next. It reports whether the change is to be made.
 	Before(rel *catalog.Relation, assigned []int, old, next row.Row) (bool, error)
 	// After queues the triggers of a row, for which the transaction has made the changes with the numbers in [from, to).
 	After(rel *catalog.Relation, assigned []int, old, next row.Row, from, to int) error
-	// Conclude queues the triggers that follow the rows of some announced events. They replace those of the same events that have not run.
+	// Conclude queues the statement-level AFTER triggers of some announced events. They replace queued ones of the same events.
 	Conclude(rel *catalog.Relation, events catalog.Event) error
-	// Next returns the number of the change before whose foreign keys the first queued trigger runs. FireNext runs that trigger.
+	// Next returns the number of the change at which the first queued trigger is due: it runs before that change's foreign keys. FireNext
+	// runs it.
 	Next() (before int, queued bool)
 	FireNext() error
 	// ObservesInserts reports whether a trigger of an announced relation may notice which rows the statement has inserted so far.
@@ -53,7 +57,7 @@ func (s *Statement) Fire(t Triggers) {
 // Fires reports whether changes of the table may run triggers.
 func (t *Table) Fires() bool { return t.triggers != nil && len(t.Relation.Triggers) > 0 }
 
-// Announce comes before the changes of one kind. assigned are the columns of an update.
+// Announce must be called before the statement's changes of one kind. assigned are the columns of an update.
 func (t *Table) Announce(event catalog.Event, assigned []int) error {
 	if !t.Fires() {
 		return nil
@@ -65,7 +69,7 @@ func (t *Table) Announce(event catalog.Event, assigned []int) error {
 	return t.triggers.Announce(t.Relation, event, assigned)
 }
 
-// Conclude comes after the changes that were announced.
+// Conclude must be called after the changes that were announced.
 func (t *Table) Conclude() error {
 	events := t.announced
 	if events == 0 {
@@ -126,7 +130,7 @@ func (t *Table) insertFiring(ctx context.Context, rs []row.Row) (n int, err erro
 		return n, nil
 	}
 	kept, places := make([]row.Row, 0, len(rs)), make([]int, 0, len(rs))
-	var invalid error // the rows before an invalid one may fail first
+	var invalid error // reported last, because an earlier row may fail on a duplicate key
 	for ; n < len(rs); n++ {
 		var proceed bool
 		if proceed, invalid = t.fireBefore(nil, nil, rs[n]); proceed {

@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file enforces unique indexes. A writer locks each index entry that its row gains or loses, and then looks for another row with that
+// entry. If there is none, it records a claim in the transaction, through which later statements of the same transaction find the entry.
+
 // KeyText prints columns of a row as PostgreSQL's error details do.
 func KeyText(rel *catalog.Relation, columns []int, r row.Row) string {
 	var names, values []byte
@@ -28,7 +31,7 @@ func KeyText(rel *catalog.Relation, columns []int, r row.Row) string {
 	return "Key (" + string(names) + ")=(" + string(values) + ")"
 }
 
-// duplicate is the 23505 of a key.
+// duplicate returns the error 23505 for a key.
 func duplicate(rel *catalog.Relation, name string, columns []int, r row.Row) error {
 	return &errs.Error{Kind: errs.Constraint, State: codes.UniqueViolation, Schema: rel.Schema, Table: rel.Name, Constraint: name,
 		Message: "duplicate key value violates unique constraint \"" + name + "\"",
@@ -59,8 +62,8 @@ type collision struct {
 	entry, key []byte
 }
 
-// lockEntries locks the entries that r gets in the unique indexes, and those that old, the row at key that it replaces, gives up. It appends the
-// free entries to claims. Of several collisions it returns one that the conflict clause takes, or else the first.
+// lockEntries locks the unique index entries that r gains, and those that old loses. old is the row at key that r replaces, or nil. It
+// appends the free entries to claims. Of several collisions it returns one to which the conflict clause applies, or else the first.
 func (t *Table) lockEntries(ctx context.Context, claims []claim, old, r row.Row, key []byte, c *Conflict) (_ []claim, first collision, err error) {
 	for i := range t.Relation.Indexes {
 		x := &t.Relation.Indexes[i]
@@ -85,7 +88,7 @@ func (t *Table) lockEntries(ctx context.Context, claims []claim, old, r row.Row,
 		if err := t.tx.LockEntry(ctx, x.ID, entry, t.wait); err != nil {
 			return nil, first, err
 		}
-		if x.Deferrable { // judged at the end
+		if x.Deferrable { // checked at the end of the statement or transaction
 			continue
 		}
 		other, found, err := t.holder(ctx, t.Relation, x.ID, entry)
@@ -113,7 +116,8 @@ func (t *Table) writeClaiming(claims []claim, c txn.Change) error {
 	return t.write(c)
 }
 
-// vacate locks the entry that the row at key gives up: whoever wants it waits whether it does. Rows that refer to it must be gone.
+// vacate locks the index entry that the row at key releases, so other writers of that value wait for the outcome. If a foreign key refers to
+// the index, it first waits for the transactions whose rows refer to this one.
 func (t *Table) vacate(ctx context.Context, x *catalog.Index, entry, key []byte) error {
 	for _, fk := range rows.Referring(t.o.Catalog(), t.Relation) {
 		if fk.Index != x.ID {
@@ -127,7 +131,7 @@ func (t *Table) vacate(ctx context.Context, x *catalog.Index, entry, key []byte)
 	return t.tx.LockEntry(ctx, x.ID, entry, t.wait)
 }
 
-// holder finds the row that has an entry of a unique index, as the transaction leaves it.
+// holder returns the key of the row that has an entry of a unique index, taking the transaction's own changes into account.
 func (s *Statement) holder(ctx context.Context, rel *catalog.Relation, index delta.RelationID, entry []byte) (key []byte, found bool, err error) {
 	i := slices.IndexFunc(rel.Indexes, func(x catalog.Index) bool { return x.ID == index })
 	if i < 0 {
@@ -142,7 +146,7 @@ func (s *Statement) holder(ctx context.Context, rel *catalog.Relation, index del
 	return key, found, err
 }
 
-// holds reports whether the row at key, as it will be, has the entry.
+// holds reports whether the newest version of the row at key, the transaction's own if it has one, has the entry.
 func (s *Statement) holds(ctx context.Context, rel *catalog.Relation, x *catalog.Index, key, entry []byte) (bool, error) {
 	r, changed := s.tx.Own(rel.ID, key)
 	if !changed {

@@ -29,15 +29,15 @@ type Options struct {
 	MaxTransaction limit.Bytes
 }
 
-// Tables has the newest rows of all tables.
+// Tables is the heap: the store with the newest applied rows of all tables.
 type Tables interface {
 	heap.Reader
 	Stats(delta.RelationID) heap.Stats
-	// HasIndex reports whether the entries of an index of a temporary table are there.
+	// HasIndex reports whether an index of a temporary table has been built.
 	HasIndex(index delta.RelationID) bool
 }
 
-// Database is where statements write.
+// Database is the state that all writers of a node share, including the cache of compiled constraints.
 type Database struct {
 	o  Options
 	mu struct {
@@ -46,7 +46,7 @@ type Database struct {
 	}
 }
 
-// New makes a database over its parts.
+// New returns a Database.
 func New(o Options) *Database {
 	d := &Database{o: o}
 	d.mu.rules = map[*catalog.Relation]*ingest.Rules{}
@@ -55,13 +55,13 @@ func New(o Options) *Database {
 
 // Settings are what a transaction's owner decides.
 type Settings struct {
-	// Catalog gives the definitions that the transaction sees now.
+	// Catalog returns the definitions that the transaction sees now.
 	Catalog func() *catalog.Snapshot
-	// LockTimeout is how long a statement waits for a lock; nil, or 0: as long as its context.
+	// LockTimeout returns how long a statement waits for a lock. If it is nil or returns 0, only the context ends the wait.
 	LockTimeout func() time.Duration
 	// Lock takes the lock of a table that a foreign key leads to. Afterwards Catalog has the table's present definition.
 	Lock func(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error
-	// Expr is where defaults are computed that foreign keys ask for; nil: at the time now, in UTC.
+	// Expr returns the context for the defaults that SET DEFAULT computes. If it is nil, they use the current time in UTC.
 	Expr func() *expr.Ctx
 	// Replica, which may be nil, reports whether session_replication_role is replica.
 	Replica func() bool
@@ -69,25 +69,25 @@ type Settings struct {
 	Warn func(state codes.Code, format string, args ...any)
 }
 
-// Transaction is what several statements write together.
+// Transaction wraps a txn.Tx with the state of its constraints across statements.
 type Transaction struct {
 	db *Database
 	tx *txn.Tx
 	o  Settings
 	Timing
-	// putOff says that a constraint waits for the transaction's end.
+	// putOff says that the check of a constraint waits for the transaction's end.
 	putOff bool
 	// skipped are the foreign keys whose actions were due while they were disabled.
 	skipped []delta.RelationID
 	// ended are the changes of the statements that have ended, in ascending order: see withoutEnded.
 	ended []span
-	// unsettled counts the statements whose foreign keys are still to act while their triggers run. postponed says that a row has lacked
-	// its parent meanwhile, so those statements must judge all their changes again.
+	// unsettled counts the statements whose foreign keys are still to act while their triggers run. postponed says that a row has lacked its
+	// parent meanwhile, so those statements must check all their changes again.
 	unsettled int
 	postponed bool
 }
 
-// Transaction writes in tx.
+// Transaction returns a Transaction that writes in tx.
 func (d *Database) Transaction(tx *txn.Tx, o Settings) *Transaction {
 	if o.LockTimeout == nil {
 		o.LockTimeout = func() time.Duration { return 0 }
@@ -101,29 +101,29 @@ func (d *Database) Transaction(tx *txn.Tx, o Settings) *Transaction {
 	return &Transaction{db: d, tx: tx, o: o}
 }
 
-// Statement is what changes rows together: its constraints hold for all of them once End has returned nil.
+// Statement is a group of changes whose constraints are checked together. They hold once End has returned nil.
 type Statement struct {
 	*Transaction
 	origin   Origin
-	triggers Triggers // nil: none fire
+	triggers Triggers // nil if no triggers fire
 	wait     time.Duration
 	before   int // how many changes the transaction had when the statement began
-	// removes says that rows may have gone.
-	removes bool
-	tables  []*catalog.Relation // that were opened for writing
-	all     bool                // others may have changed too
-	inert   bool                // the actions of foreign keys were not taken
+	// removes says that the statement may have removed rows.
+	removes        bool
+	tables         []*catalog.Relation // the tables that were opened for writing
+	all            bool                // other tables may have changed too
+	withoutActions bool                // the actions of foreign keys were not taken
 	// lenient leaves a row as it is if the action of its foreign key is refused: see EndErasure.
 	lenient bool
 }
 
-// Statement begins one.
+// Statement begins a statement.
 func (t *Transaction) Statement(origin Origin) *Statement {
 	t.Rewind()
 	return &Statement{Transaction: t, origin: origin, wait: t.o.LockTimeout(), before: t.tx.Count()}
 }
 
-// StatementSince begins one that answers for all changes after the first n.
+// StatementSince begins a statement that is responsible for checking all changes after the first n.
 func (t *Transaction) StatementSince(n int) *Statement {
 	return &Statement{Transaction: t, wait: t.o.LockTimeout(), before: n, removes: true, all: true}
 }
@@ -142,7 +142,7 @@ type Table struct {
 	warned bool
 }
 
-// Table opens a relation for writing; 42809 when its rows are computed from others.
+// Table opens a relation for writing. It fails with 42809 if the relation's rows are computed from other relations.
 func (s *Statement) Table(rel *catalog.Relation) (*Table, error) {
 	switch rel.Kind {
 	case catalog.Table, catalog.Stream:
@@ -159,7 +159,7 @@ func (s *Statement) Table(rel *catalog.Relation) (*Table, error) {
 	return &Table{Statement: s, Relation: rel, rules: rules}, err
 }
 
-// Each calls fn with every row of a table as the transaction will leave it.
+// Each calls fn with every row of a table, including the transaction's changes.
 func (s *Statement) Each(ctx context.Context, rel *catalog.Relation, fn func(row.Row) error) error {
 	if err := s.db.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
 		return err
@@ -178,7 +178,7 @@ func (s *Statement) EachCommitted(ctx context.Context, rel *catalog.Relation, fn
 	return s.scan(ctx, rel, false, fn)
 }
 
-// scan reads the heap's rows; with unchanged, only those that the transaction has not changed.
+// scan reads the heap's rows. If unchanged is set, it skips those that the transaction has changed.
 func (s *Statement) scan(ctx context.Context, rel *catalog.Relation, unchanged bool, fn func(key []byte, r row.Row) error) error {
 	if s.tx.Truncated(rel.ID) {
 		return nil
@@ -219,7 +219,7 @@ func (s *Statement) eachOwn(rel *catalog.Relation, fn func(row.Row) error) error
 	})
 }
 
-// Indexed reports whether a heap has the entries of an index. The catalog is ahead of it while they are made, and while they are removed.
+// Indexed reports whether a heap has the entries of an index. The catalog is ahead of the heap while they are built or removed.
 func (d *Database) Indexed(r heap.Reader, rel *catalog.Relation, index delta.RelationID) bool {
 	if rel.Temporary() {
 		return d.o.Tables.HasIndex(index)
