@@ -9,7 +9,7 @@ import (
 // Aborted are aborted transactions of a partition by producer, each producer's in the order of their offsets.
 type Aborted map[int64][]log.AbortedTxn
 
-// AllAborted returns the aborted transactions with records from one offset to before another: all of them, in memory.
+// AllAborted loads all aborted transactions with records in the offsets [from, to) into memory.
 func AllAborted(l log.Log, p log.Partition, from, to int64) (Aborted, error) {
 	a := Aborted{}
 	for from < to {
@@ -23,7 +23,7 @@ func AllAborted(l log.Log, p log.Partition, from, to int64) (Aborted, error) {
 	return a, nil
 }
 
-// add takes in what Aborted lists next: it may begin with transactions that it ended with before.
+// add adds the next result of log.Log.Aborted. That may repeat transactions from the end of the previous result.
 func (a Aborted) add(txns []log.AbortedTxn) {
 	for _, one := range txns {
 		of := a[one.Producer]
@@ -33,7 +33,7 @@ func (a Aborted) add(txns []log.AbortedTxn) {
 	}
 }
 
-// Has reports whether a transactional record of a producer is of a transaction that was aborted, or the marker of one.
+// Has reports whether a producer's transactional record, or its marker, belongs to an aborted transaction.
 func (a Aborted) Has(producer, offset int64) bool {
 	of := a[producer]
 	i := sort.Search(len(of), func(i int) bool { return of[i].Last >= offset })
@@ -46,12 +46,12 @@ type AbortedCursor struct {
 	log       log.Log
 	partition log.Partition
 	to        int64
-	from      int64 // of what is known
+	from      int64 // known covers the offsets [from, upTo)
 	upTo      int64
 	known     Aborted
 }
 
-// NewAbortedCursor begins at any offset, and goes to before another.
+// NewAbortedCursor returns a cursor for the offsets of a partition below to.
 func NewAbortedCursor(l log.Log, p log.Partition, to int64) *AbortedCursor {
 	return &AbortedCursor{log: l, partition: p, to: to}
 }
@@ -71,7 +71,7 @@ func (c *AbortedCursor) From(offset int64) (upTo int64, err error) {
 	return upTo, nil
 }
 
-// HasBatch reports whether a batch is of records of a transaction that was aborted.
+// HasBatch reports whether a data batch belongs to an aborted transaction.
 func (c *AbortedCursor) HasBatch(b *Batch) (bool, error) {
 	if !b.Transactional() || b.Control() {
 		return false, nil

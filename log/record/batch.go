@@ -8,10 +8,13 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// This file reads and writes the header of a Kafka record batch, without touching its records. The three parsers check more and more:
+// ParseHeader needs only the header, ParseUnverified the whole batch, and Parse also verifies the CRC.
+
 // HeaderSize is the length of a batch's header in bytes, from the base offset to the record count.
 const HeaderSize = 61
 
-// Byte places of the header's fields (clients/…/record/DefaultRecordBatch.java has the same table).
+// These are the byte offsets of the header's fields, as in Kafka's DefaultRecordBatch.java.
 const (
 	atBaseOffset      = 0
 	atLength          = 8 // of what follows it
@@ -48,7 +51,7 @@ type Batch struct {
 	LastOffsetDelta int32
 	BaseTimestamp   int64 // Unix milliseconds
 	MaxTimestamp    int64
-	ProducerID      int64 // -1: not idempotent
+	ProducerID      int64 // -1 if the producer is not idempotent
 	ProducerEpoch   int16
 	BaseSequence    int32
 	Count           int32 // records present; after compaction fewer than the offsets taken
@@ -79,8 +82,8 @@ func (b *Batch) LastSequence() int32 {
 	return int32((int64(b.BaseSequence) + int64(b.LastOffsetDelta)) & 0x7fffffff)
 }
 
-// ParseHeader decodes the header of the first batch in p without checking its CRC: for bytes that were checked before, or
-// of which only the beginning is there. Bytes is set only when the whole batch is in p. Errors are ErrCorruptBatch.
+// ParseHeader decodes the header of the first batch in p without checking its CRC. It is for bytes that were checked before, or that hold
+// only the beginning of a batch. Bytes is set only when the whole batch is in p. Errors are ErrCorruptBatch.
 func ParseHeader(p []byte) (Batch, error) {
 	if len(p) < HeaderSize {
 		return Batch{}, corrupt("%d bytes are too few for a batch header", len(p))
@@ -121,7 +124,7 @@ func Size(p []byte) int64 {
 	return int64(int32(binary.BigEndian.Uint32(p[atLength:]))) + overhead
 }
 
-// Parse decodes and checks the first batch of p, and gives what follows it. Errors are ErrCorruptBatch.
+// Parse decodes and checks the first batch of p, and returns it with the rest of p. Errors are ErrCorruptBatch.
 func Parse(p []byte) (b Batch, rest []byte, err error) {
 	b, err = ParseHeader(p)
 	if err != nil {
@@ -149,8 +152,8 @@ func ParseUnverified(p []byte) (b Batch, rest []byte, err error) {
 	return b, p[len(b.Bytes):], nil
 }
 
-// ValidateProduced checks what the log asks of a batch that is appended, beyond Parse: records are there and take dense
-// offsets, and the idempotent producer's fields fit each other. Errors are ErrInvalidRecord.
+// ValidateProduced checks what the log requires of a new batch, beyond Parse: it has records, their offsets have no gaps, and the idempotent
+// producer's fields are consistent. Errors are ErrInvalidRecord.
 func (b *Batch) ValidateProduced() error {
 	switch {
 	case b.Count == 0:
@@ -188,8 +191,8 @@ func SetProducer(batch []byte, p log.TxnProducer, sequence int32, transactional 
 	be.PutUint32(batch[atCRC:], crc32.Checksum(batch[atAttributes:], castagnoli))
 }
 
-// SetLogAppendTime gives every record of the batch the log's time (message.timestamp.type=LogAppendTime) in Unix
-// milliseconds; the records stay as they are, the CRC is made again.
+// SetLogAppendTime gives every record of the batch the log's time (message.timestamp.type=LogAppendTime) in Unix milliseconds. It changes
+// only the header, and recomputes the CRC.
 func SetLogAppendTime(batch []byte, ms int64) {
 	be := binary.BigEndian
 	be.PutUint16(batch[atAttributes:], be.Uint16(batch[atAttributes:])|logAppendTimeBit)

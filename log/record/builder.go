@@ -10,8 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Builder makes record batches. The zero Builder makes uncompressed ones without a producer; it is reused from batch to
-// batch.
+// Builder builds record batches, and can be reused from batch to batch. The zero Builder builds uncompressed batches without a producer.
 type Builder struct {
 	// Codec compresses the records of each batch.
 	Codec Codec
@@ -31,7 +30,7 @@ type producer struct {
 	sequence int32
 }
 
-// Add appends one record: timestamp in Unix milliseconds, nil key or value = null. The bytes are copied.
+// Add appends a copy of one record. timestamp is in Unix milliseconds, and a nil key or value is Kafka's null.
 func (b *Builder) Add(timestamp int64, key, value []byte, headers ...Header) {
 	if b.count == 0 {
 		b.baseTimestamp, b.maxTimestamp = timestamp, timestamp
@@ -41,7 +40,7 @@ func (b *Builder) Add(timestamp int64, key, value []byte, headers ...Header) {
 	b.count++
 }
 
-// appendRecord encodes a record: its timestamp and offset relative to the batch's.
+// appendRecord encodes a record. timestamp and offset are relative to the batch's.
 func appendRecord(p []byte, timestamp, offset int64, key, value []byte, headers []Header) []byte {
 	size := 1 + varintSize(timestamp) + varintSize(offset) + fieldSize(key) + fieldSize(value) + varintSize(int64(len(headers)))
 	for _, h := range headers {

@@ -18,6 +18,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// This file compresses and decompresses the records of a batch with Kafka's four codecs. The input comes from clients, so every decompression
+// stops at limit.Decompressed, and does not trust the size that the data claims.
+
 // Codec is the compression of a batch, in its attributes' lowest three bits.
 type Codec uint8
 
@@ -46,7 +49,7 @@ var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 const (
 	xerialHeader = 16
 	xerialBlock  = 32 << 10
-	// snappyRatio bounds what a snappy block may claim to unfold to: its best copy makes 64 bytes of three.
+	// snappyRatio bounds the size that a snappy block may claim to decompress to. Its best copy instruction expands three bytes to 64.
 	snappyRatio = 32
 )
 
@@ -73,7 +76,7 @@ var (
 	})
 )
 
-// decompress appends what p unfolds to, to dst.
+// decompress appends the decompressed form of p to dst.
 func decompress(dst []byte, c Codec, p []byte) ([]byte, error) {
 	var err error
 	switch c {
@@ -111,8 +114,8 @@ func decompress(dst []byte, c Codec, p []byte) ([]byte, error) {
 
 var errBomb = errors.New("over limit.Decompressed")
 
-// Of an lz4 frame's descriptor (lz4_Frame_format.md 1.6): its magic number, and the bits of its first two bytes that have one
-// value in each frame that Kafka's readers know. They know no dependent blocks, no dictionaries, and sizes of blocks from 64 KiB on.
+// These describe an lz4 frame's descriptor (lz4_Frame_format.md 1.6): its magic number, and the masks and required values of its first two
+// bytes. Kafka's readers support no dependent blocks, no dictionaries, and only block sizes from 64 KiB on.
 const (
 	lz4Magic                  = 0x184d2204
 	lz4FlagsMask, lz4Flags    = 0xe3, 0x60 // version 1, independent blocks, a reserved bit, no dictionary
@@ -120,8 +123,8 @@ const (
 	lz4DescriptorWithoutSizes = 7          // bytes, with the magic number
 )
 
-// ValidateFrame checks that what the batch's records are compressed into begins as Kafka's readers want it, without unfolding
-// anything: an lz4 frame may be of a kind that others can read and Java's consumers cannot. Errors are ErrInvalidRecord.
+// ValidateFrame checks, without decompressing, that Kafka's clients can read the batch's compressed frame. Some valid lz4 frames are
+// unreadable for Java's consumers. Errors are ErrInvalidRecord.
 func (b *Batch) ValidateFrame() error {
 	if b.Codec() != LZ4 {
 		return nil
@@ -139,7 +142,7 @@ func (b *Batch) ValidateFrame() error {
 	return nil
 }
 
-// readBounded appends all that r gives, growing dst as bytes really come.
+// readBounded appends everything that r returns, up to limit.Decompressed. It grows dst only as bytes actually arrive.
 func readBounded(dst []byte, r io.Reader) ([]byte, error) {
 	for {
 		if len(dst) == cap(dst) {

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// Content is a record's key and value inside JSON, so that each comes back as it was; only the spaces of JSON may differ.
+// Content is the JSON form of a record's key and value. Both survive a round trip, except for whitespace in a value that is itself JSON.
 type Content struct {
 	Key         *string         `json:"key" required:"false"`
 	KeyBinary   []byte          `json:"key_base64,omitempty" doc:"the key, if it is not text" encoding:"base64"`
@@ -14,7 +14,7 @@ type Content struct {
 	ValueBinary []byte          `json:"value_base64,omitempty" doc:"the value, if it is not text" encoding:"base64"`
 }
 
-// NewContent keeps key and value as long as it is used; nil is Kafka's null.
+// NewContent returns the Content of a key and value, which it does not copy. nil is Kafka's null.
 func NewContent(key, value []byte) (c Content) {
 	if !utf8.Valid(key) {
 		c.KeyBinary = key

@@ -7,15 +7,15 @@ import (
 
 const deleteHorizonBit = 0x40
 
-// DeleteHorizon is the time (Unix milliseconds) from which on compaction may remove the batch's tombstones or marker; ok
-// is false when compaction has not met them yet (KIP-534).
+// DeleteHorizon returns the time (Unix milliseconds) from which compaction may remove the batch's tombstones or marker. ok is false if
+// compaction has not set one yet (KIP-534).
 func (b *Batch) DeleteHorizon() (ms int64, ok bool) {
 	return b.BaseTimestamp, b.Attributes&deleteHorizonBit != 0
 }
 
-// Filter makes the batch that is left of b when only the records that keep says stay: their offsets, the batch's offsets,
-// sequences and producer are as before. A horizon that is not 0 is stamped as its delete horizon. When all records stay
-// and nothing is stamped it gives b's own bytes. it is where the records are unfolded.
+// Filter returns b with only the records that keep accepts. Their offsets, and the batch's offset range, sequences and producer, are
+// unchanged. A horizon other than 0 becomes the batch's delete horizon. If nothing changes, Filter returns b's own bytes. It uses the
+// iterator it to read the records.
 func Filter(b Batch, it *Iterator, horizon int64, keep func(Record) bool) ([]byte, error) {
 	return rewrite(b, it, horizon, false, func(r *Record) bool { return keep(*r) })
 }

@@ -20,8 +20,8 @@ func Readable(b []byte) string {
 	return `\x` + hex.EncodeToString(b)
 }
 
-// HeaderObject returns headers as a JSON object is: the value of each by its name, a list of them where a name is there more than once.
-// A value is Readable, or nil where the header has none.
+// HeaderObject returns headers as a JSON object that maps each name to its value, or to a list of values if the name is repeated. A value is
+// in the form of Readable, or nil for a null.
 func HeaderObject(hs []Header) map[string]any {
 	var out map[string]any
 	for _, h := range hs {
@@ -44,7 +44,7 @@ func HeaderObject(hs []Header) map[string]any {
 	return out
 }
 
-// ParseHeaders reads what HeaderObject gives, the names in their order. Errors: Invalid.
+// ParseHeaders is the inverse of HeaderObject. It returns the headers sorted by name. Errors: Invalid.
 func ParseHeaders(object map[string]any) ([]Header, error) {
 	var out []Header
 	for _, name := range slices.Sorted(maps.Keys(object)) {
@@ -67,7 +67,7 @@ func ParseHeaders(object map[string]any) ([]Header, error) {
 	return out, nil
 }
 
-// Unreadable returns the bytes that Readable has made text of.
+// Unreadable is the inverse of Readable.
 func Unreadable(text string) []byte {
 	if digits, ok := strings.CutPrefix(text, `\x`); ok {
 		if b, err := hex.DecodeString(digits); err == nil && Readable(b) == text {

@@ -27,7 +27,7 @@ type Iterator struct {
 	left    int32
 	record  Record
 	err     error
-	buffer  []byte // what a compressed batch unfolds into
+	buffer  []byte // holds the decompressed records of a compressed batch
 	headers []Header
 	// skipHeaders is set by ResetWithoutHeaders.
 	skipHeaders bool
@@ -36,8 +36,8 @@ type Iterator struct {
 	touched byte
 }
 
-// Reset begins batch b, unfolding it when it is compressed: at most limit.Decompressed bytes. Records given before are
-// no longer valid. Control batches are walked like others: the caller looks at Control.
+// Reset begins batch b, and decompresses it if necessary, up to limit.Decompressed bytes. Records of the previous batch become invalid.
+// Control batches are read like others, so the caller must check Control.
 func (it *Iterator) Reset(b Batch) error {
 	it.batch, it.body, it.at, it.left, it.err, it.skipHeaders = b, nil, 0, 0, nil, false
 	if len(b.Bytes) < HeaderSize {
@@ -106,7 +106,7 @@ func (it *Iterator) prefetch(at int) {
 	it.fetched, it.touched = len(p), touched
 }
 
-// Record is the record that Next read; valid until the next Reset, its Headers until the next Next.
+// Record returns the record that Next read. It is valid until the next Reset, and its Headers until the next call of Next.
 func (it *Iterator) Record() Record { return it.record }
 
 // Err is what stopped Next before the batch's end: ErrCorruptBatch, or nil.

@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// At returns the record at an offset, in memory of its own; ok is false when compaction has removed it, or the offset is not
-// a record's.
+// At returns the record at an offset, in memory that the caller owns. ok is false if compaction has removed it, or the offset has no data
+// record.
 func At(ctx context.Context, l log.Log, p log.Partition, offset int64) (r Record, ok bool, err error) {
 	data, err := l.Read(ctx, p, offset, log.ReadLimit{MaxBytes: 1})
 	if err != nil || len(data) == 0 {
@@ -26,7 +26,7 @@ func At(ctx context.Context, l log.Log, p log.Partition, offset int64) (r Record
 	for it.Next() {
 		if r := it.Record(); r.Offset == offset {
 			r.Headers = slices.Clone(r.Headers)
-			return r, true, nil // the iterator's memory is nobody else's
+			return r, true, nil // the iterator is local, so its memory is not reused
 		}
 	}
 	return r, false, it.Err()
@@ -34,18 +34,19 @@ func At(ctx context.Context, l log.Log, p log.Partition, offset int64) (r Record
 
 // Cut is a partition as it was at an instant.
 type Cut struct {
-	// Start is the first offset that is kept now, End the one after the last record then, Stable the first one of a
-	// transaction that was open then, End when there was none: what reading committed records would have given.
+	// Start is the first offset that is kept now. End is the offset after the last record at that instant. Stable is the first offset of a
+	// transaction that was open then, or End, so a reader of committed records would have stopped there.
 	Start, Stable, End int64
 }
 
-// AsOf returns the Position of an instant, and each partition of a topic as it was then. Errors: ErrHistoryThinned.
+// AsOf returns the Position of an instant, and each partition of a topic as it was then. It searches for open transactions only if
+// transactions is set. Errors: ErrHistoryThinned.
 func AsOf(ctx context.Context, l log.Log, t log.Topic, at time.Time, transactions bool) (log.Position, []Cut, error) {
 	position, err := l.PositionAt(at)
 	if err != nil {
 		return position, nil, err
 	}
-	// What is not kept any more holds no open transaction that could be read.
+	// A transaction that was open at the instant began at most LongestTxn before it. If that time is no longer kept, search from the start.
 	before, err := l.PositionAt(at.Add(-l.Properties().LongestTxn()))
 	if err != nil {
 		before = log.Position{}

@@ -8,6 +8,10 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// A marker is the control batch that ends a Kafka transaction in a partition. For readers in log order, the transaction's records take effect
+// with its commit marker. This log's markers also hold the transaction's first offset, so those readers can read the records back then
+// (Effects), and need no memory of open transactions.
+
 // firstHeader is the header of a marker's record that holds the first offset of the transaction in its partition. Kafka's
 // clients do not look at it.
 const firstHeader = "first"
@@ -28,8 +32,8 @@ func BuildMarker(p log.TxnProducer, commit bool, first, timestamp int64) ([]byte
 	return b.Build()
 }
 
-// Marker reads a control batch: how the producer's transaction ended, and where the marker is. ok is false for one that has been compacted
-// away or was not written by this log.
+// Marker reads a control batch, and returns the transaction's offsets and whether it committed. ok is false for a marker that compaction has
+// emptied, or that this log did not write.
 func Marker(b Batch, partition log.Partition) (r log.TxnRange, commit, ok bool) {
 	var it Iterator
 	if !b.Control() || it.Reset(b) != nil || !it.Next() {
@@ -43,8 +47,8 @@ func Marker(b Batch, partition log.Partition) (r log.TxnRange, commit, ok bool) 
 	return r, rec.Key[3] == 1, true
 }
 
-// Committed visits the batches of a committed transaction in one partition, in order: those that are still there, though the
-// partition may begin behind them by now. The first one is without the records that were given up before the transaction ended.
+// Committed visits the batches of a committed transaction in one partition, in order. It includes batches below the partition's start offset
+// as long as they are stored. The first batch lacks the records that were deleted before the transaction ended.
 func Committed(ctx context.Context, l log.Log, t log.TxnRange, visit func(log.PartitionBatch) error) error {
 	r := NewReader(l, t.Partition, t.First, t.Marker).GivenUp()
 	for r.Next(ctx) {

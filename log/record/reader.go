@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Batches walks whole batches, whose CRC it does not compare. The last one given may be an error: ErrCorruptBatch.
+// Batches yields the batches in p, without verifying their CRCs. It ends with ErrCorruptBatch if p does not consist of whole batches.
 func Batches(p []byte) iter.Seq2[Batch, error] {
 	return func(yield func(Batch, error) bool) {
 		for len(p) > 0 {
@@ -45,36 +45,34 @@ func (it *Iterator) EachInPlace(batches []byte, visit func(index int32, r *Recor
 	return nil
 }
 
-// firstRead and maxRead are how much a Reader reads at once, in bytes: most ranges are small, and a replay reads one for each
-// transaction.
+// A Reader first reads firstRead bytes, and doubles that up to maxRead. Most ranges are small, and a replay reads one for each transaction.
 const (
 	firstRead = 4 << 10
 	maxRead   = 1 << 20
 )
 
-// Reader reads the batches of one partition from an offset to before another, in order. Records that are given up or compacted
-// away while it is on its way are passed over: what it gives was there when it came by. It holds at most one batch
-// or maxRead bytes.
+// Reader reads the batches in a range of offsets of one partition, in order. Retention and compaction may run meanwhile, and it skips the
+// records that they remove before it reaches them. It holds at most one batch or maxRead bytes.
 //
 //	for r.Next(ctx) { use(r.Batch()) }
 //	if err := r.Err(); err != nil { … }
 type Reader struct {
 	log       log.Log
 	partition log.Partition
-	from, end int64 // of the records
-	next      int64 // behind the last batch
-	size      int   // of the next reading
+	from, end int64 // the range of offsets to read
+	next      int64 // the offset after the last batch
+	size      int   // the size of the next read
 	data      []byte
-	aborted   *AbortedCursor // nil: markers and aborted records are read too
-	upTo      int64          // where what is aborted is not known yet
+	aborted   *AbortedCursor // nil if markers and aborted records are read too
+	upTo      int64          // the aborted transactions are known below this offset
 	givenUp   bool           // see log.ReadLimit
 	it        Iterator
 	batch     Batch
 	err       error
 }
 
-// NewReader reads every batch with an offset at or after from (below the partition's start: from there) and before end
-// (beyond the partition's end: to where it is when the reader comes there), markers and aborted ones too.
+// NewReader returns a reader of all batches with offsets in [from, end), including markers and aborted ones. It begins no earlier than the
+// partition's start, and stops early if it reaches the partition's end.
 func NewReader(l log.Log, p log.Partition, from, end int64) *Reader {
 	return &Reader{log: l, partition: p, from: from, end: end, next: from, size: firstRead}
 }
@@ -85,8 +83,8 @@ func (r *Reader) GivenUp() *Reader {
 	return r
 }
 
-// ReadCommitted reads the records that take effect by now: neither markers nor what was aborted, to where the first open
-// transaction begins.
+// ReadCommitted returns a reader of a partition's committed records. It skips markers and aborted batches, and stops at the last stable
+// offset.
 func ReadCommitted(l log.Log, p log.Partition) (*Reader, error) {
 	b, err := l.Bounds(p)
 	if err != nil {
@@ -146,14 +144,14 @@ func (r *Reader) Next(ctx context.Context) bool {
 	return false
 }
 
-// read reads on, from the partition's start when what comes next has been given up.
+// read fetches more batches. If the next offset has been deleted meanwhile, it continues at the partition's new start.
 func (r *Reader) read(ctx context.Context) error {
 	for r.next < r.end {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 		if r.aborted != nil {
-			// Before the reading: what tells that records were aborted is given up together with them.
+			// Load the aborted transactions before the records, because the log forgets them when it removes their records.
 			upTo, err := r.aborted.From(r.next)
 			if err != nil {
 				return err
@@ -180,9 +178,9 @@ func (r *Reader) read(ctx context.Context) error {
 // Batch returns the batch that Next read. Its bytes are not shared.
 func (r *Reader) Batch() Batch { return r.batch }
 
-// Position is where the batch was appended. It is known as long as the batch is there: else ErrOffsetOutOfRange.
+// Position returns the Position of the batch's append. It fails with ErrOffsetOutOfRange if the batch has been deleted meanwhile.
 func (r *Reader) Position() (log.Position, error) {
-	// By its last offset: the partition may begin within the batch.
+	// Ask by the last offset, because the partition may begin within the batch.
 	if l, ok := r.log.(log.GivenUpLog); ok && r.givenUp {
 		return l.PositionOfGivenUp(r.partition, r.batch.LastOffset())
 	}
@@ -192,10 +190,10 @@ func (r *Reader) Position() (log.Position, error) {
 // Until moves the end: records from this offset on are not read. It is called before the first Next.
 func (r *Reader) Until(end int64) { r.end = min(r.end, end) }
 
-// Within reports whether a record of the batch is one that is to be read: the first and last batch of a range may hold others.
+// Within reports whether an offset is in the reader's range. The first and the last batch may hold records outside it.
 func (r *Reader) Within(offset int64) bool { return r.from <= offset && offset < r.end }
 
-// Cut returns what of the batch is to be read, as its partition's batch.
+// Cut returns the batch without the records that are outside the reader's range.
 func (r *Reader) Cut() (log.PartitionBatch, error) {
 	b := r.batch
 	out := log.PartitionBatch{Partition: r.partition, Batch: b.Bytes, BaseOffset: b.BaseOffset, Records: b.Offsets()}

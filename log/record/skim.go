@@ -13,8 +13,9 @@ type Summary struct {
 	Keyless bool
 }
 
-// Skim summarizes the batch that Reset has begun, several times faster than Next, because every produced record passes here. ok is false
-// if the batch is empty, Next would fail, or a record's offset delta is not its place in the batch. Next then finds out which.
+// Skim summarizes the batch that Reset has begun. It is several times faster than Next, which matters because every produced record passes
+// here. ok is false if the batch is empty, Next would fail, or a record's offset delta is not its index in the batch. The caller then uses
+// Next to find out which.
 func (it *Iterator) Skim() (s Summary, ok bool) {
 	p, at, base := it.body, 0, it.batch.BaseTimestamp
 	if it.err != nil || it.batch.Count == 0 {
@@ -52,7 +53,8 @@ func (it *Iterator) Skim() (s Summary, ok bool) {
 	return s, at == len(p)
 }
 
-// varintAt decodes the number at an index, and returns the index behind it. After a fault that is beyond the end of p, where it stays.
+// varintAt decodes the varint at an index, and returns the index after it. For invalid input that index is beyond the end of p, and stays
+// there in later calls, so the caller can check once at the end.
 func varintAt(p []byte, at int) (int64, int) {
 	if at+1 < len(p) {
 		first, second := int64(p[at]), int64(p[at+1])
@@ -71,7 +73,7 @@ func varintAt(p []byte, at int) (int64, int) {
 	return 0, len(p) + 1
 }
 
-// skip returns the index behind a field of a size, which is -1 for null.
+// skip returns the index after a field of the given size, which is -1 for null.
 func skip(p []byte, at int, size int64) int {
 	if size < -1 || size > int64(len(p)) {
 		return len(p) + 1

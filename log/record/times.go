@@ -6,7 +6,8 @@ import (
 	"math"
 )
 
-// Newest returns the highest timestamp of a batch's records, which the header's MaxTimestamp only claims. A batch without records has its header's.
+// Newest returns the highest timestamp of a batch's records, which may differ from the header's MaxTimestamp. For a batch without records it
+// returns the header's.
 func (it *Iterator) Newest(b Batch) (int64, error) {
 	if b.Count == 0 || b.LogAppendTime() {
 		return b.MaxTimestamp, nil
