@@ -30,7 +30,7 @@ type Commit struct {
 	Time        time.Time
 	Txn         uint64
 	Refs        []Ref
-	// Thinned is set when the append has left the index: nothing is known of what it wrote.
+	// Thinned is set when Thin has removed the append from the index, so its batches are unknown.
 	Thinned bool
 }
 
@@ -82,7 +82,7 @@ func decodeRef(q []byte) Ref {
 	return r
 }
 
-// appendSlot appends the slot of c; more is where its overflow stands.
+// appendSlot appends the slot of c. more is the offset of its further batches in the overflow file.
 func appendSlot(p []byte, c Commit, more uint32) []byte {
 	at := len(p)
 	p = append(p, make([]byte, SlotSize)...)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// slotsPerFile bounds a file of slots to 12 MiB; maxOverflow keeps places in the overflow file in 32 bits.
+	// slotsPerFile bounds a file of slots to 12 MiB. maxOverflow keeps offsets in the overflow file within 32 bits.
 	slotsPerFile = 1 << 17
 	maxOverflow  = 1 << 30
 	// fewestSlots is the size of the smallest full file.
@@ -28,26 +28,26 @@ const (
 type Options struct {
 	FS  vfs.FS
 	Dir string
-	// SlotsPerFile is for tests; 0: the default.
+	// SlotsPerFile replaces slotsPerFile in tests, unless it is 0.
 	SlotsPerFile int
 }
 
-// State is what of an Index was synced.
+// State describes the synced part of an Index. The log's snapshot saves it, and Open restores the Index from it.
 type State struct {
 	Files []FileState
 }
 
-// FileState is the state of one file pair.
+// FileState is the state of a file of slots and its overflow file.
 type FileState struct {
 	First    uint64 // sequence of the first slot
 	Slots    int64
 	Overflow int64 // bytes
-	// Generation counts how often the file was thinned; 0: it has a slot for every append.
+	// Generation counts how often the file was thinned. At 0 it has a slot for every append.
 	Generation int64
 }
 
-// Index is open for appending. Append, Flush, Sync and State are called by one goroutine at a time; reading is safe
-// beside them and sees what was flushed.
+// Index is an open commit index. Only one goroutine at a time, the appending goroutine, may call Append, Flush, Sync and State. Reads may run
+// concurrently, and see what was flushed.
 type Index struct {
 	opts     Options
 	slots    []byte // not yet written
@@ -61,11 +61,12 @@ type Index struct {
 	}
 }
 
+// file is a pair of files: the slots, and their overflow. The parameter which selects one of them, with 0 and 1.
 type file struct {
 	state FileState // flushed
 	dirty bool
 
-	// refs counts the Index and the readers: the last one to let go closes the files.
+	// refs counts the Index and the readers. The last release closes the files.
 	refs atomic.Int32
 	open sync.Mutex
 	data [2]vfs.File // slots, overflow
@@ -77,7 +78,7 @@ func newFile(st FileState) *file {
 	return f
 }
 
-// release lets go of the file.
+// release drops a reference, and closes the files with the last one.
 func (f *file) release() error {
 	if f.refs.Add(-1) > 0 {
 		return nil
@@ -129,7 +130,7 @@ func Open(opts Options, state State) (*Index, error) {
 	return x, nil
 }
 
-// Append adds the next append: sequences are dense. It can be read after Flush.
+// Append adds the next append, whose sequence must follow the last one's. It can be read after Flush.
 func (x *Index) Append(c Commit) error {
 	f := x.current()
 	if f == nil || x.isFull(f) {
@@ -148,8 +149,8 @@ func (x *Index) Append(c Commit) error {
 	return nil
 }
 
-// isFull reports whether the next append needs a new file. Thin leaves the last file alone, so the others together bound its size:
-// the index then follows what the log keeps, also under a load that would take days to fill the largest file.
+// isFull reports whether the next append needs a new file. Thin never rewrites the last file, so that may grow only as large as the others
+// together. The index's size then follows what the log keeps, even under a load that would take days to fill a file of the largest size.
 func (x *Index) isFull(last *file) bool {
 	slots := x.pending(last)
 	if slots >= int64(x.opts.SlotsPerFile) || last.state.Overflow+int64(len(x.overflow)) >= maxOverflow {
@@ -228,7 +229,7 @@ func (x *Index) Sync() error {
 	return nil
 }
 
-// State is what the last Sync made durable, when it is called right after it.
+// State returns the state of the flushed data. It is durable if State is called right after Sync.
 func (x *Index) State() State {
 	var s State
 	for _, f := range x.mu.files {
@@ -267,7 +268,7 @@ func (x *Index) roll(first uint64) error {
 	}
 	f := newFile(FileState{First: first})
 	if err := x.write(f, 0, encodeFileHeader(first), 0); err != nil {
-		_ = f.release() // it is made again
+		_ = f.release() // the next attempt creates it again
 		return err
 	}
 	x.newFiles = true
@@ -290,7 +291,7 @@ func (x *Index) file(f *file, which int) (vfs.File, error) {
 	return f.data[which], nil
 }
 
-// Bounds returns the first sequence kept and the one after the last; equal when there is none.
+// Bounds returns the first sequence kept and the one after the last. They are equal if the index is empty.
 func (x *Index) Bounds() (first, next uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -301,8 +302,8 @@ func (x *Index) Bounds() (first, next uint64) {
 	return x.mu.files[0].state.First, last.First + uint64(last.Slots)
 }
 
-// Read returns up to n appends from sequence on, fewer at the end of a file. For a removed one it reports the Position, and
-// the time, term and index of the last one before that is there.
+// Read returns up to n appends from sequence on, fewer at the end of a file. An append that Thin has removed has its own Position, and the
+// time, term and index of the last earlier append that remains.
 func (x *Index) Read(sequence uint64, n int) ([]Commit, error) {
 	f, st, end := x.find(sequence)
 	if f == nil {
@@ -388,8 +389,8 @@ func (x *Index) AtTime(t time.Time) (c Commit, ok bool, err error) {
 	return got[0], true, nil
 }
 
-// LastFor returns the last append from sequence on that wrote to p at or below offset, looking at count appends; passed is
-// set when one that wrote behind offset was met.
+// LastFor scans count appends from sequence on, and returns the last that wrote to p at or below offset. passed is set if the scan reached an
+// append that wrote to p above offset.
 func (x *Index) LastFor(p log.Partition, offset int64, sequence uint64, count int) (found Commit, ok, passed bool, err error) {
 	for count > 0 {
 		got, err := x.Read(sequence, min(count, readPiece))
@@ -416,7 +417,7 @@ func (x *Index) LastFor(p log.Partition, offset int64, sequence uint64, count in
 	return found, ok, false, nil
 }
 
-// Check reads every slot and calls found with each piece of damage and visit with each append, those that have left too.
+// Check reads every slot. It calls found with each piece of damage, and visit with each append, including removed ones.
 func (x *Index) Check(found func(error), visit func(Commit)) {
 	x.mu.RLock()
 	files := slices.Clone(x.mu.files)
@@ -452,8 +453,7 @@ func (x *Index) Check(found func(error), visit func(Commit)) {
 	}
 }
 
-// find returns the file that has the append with a sequence, and the sequence after its last; the caller releases it. nil:
-// there is none.
+// find returns the file that covers a sequence, and the sequence after its last append. f is nil if there is none. The caller releases it.
 func (x *Index) find(sequence uint64) (f *file, st FileState, end uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -496,7 +496,7 @@ func (x *Index) damage(f *file, which int, at, n int64, cause error) error {
 	return errs.New(errs.Corrupt, "commit index %s is damaged in bytes %d to %d: %w", x.name(f, which), at, at+n, cause)
 }
 
-// Files lists the files of State, with the bytes of each that count.
+// Files lists the files of State, each with the number of its bytes that are valid.
 func (x *Index) Files() (files []vfs.Extent) {
 	for _, f := range x.mu.files {
 		files = append(files, vfs.Extent{Path: x.name(f, 0), Size: fileHeaderSize + f.state.Slots*SlotSize})

@@ -11,10 +11,14 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
+// Thinning keeps the index from growing without bound. Thin writes a new file without the slots of appends whose records are all gone,
+// Replace swaps it in, and the old files are deleted after the next snapshot. Sequences stay dense for readers, because readThinned makes up
+// an entry for each missing slot.
+
 const (
-	// thinShare: a file is rewritten when at most 1/thinShare of its slots are kept.
+	// A file is rewritten when at most 1/thinShare of its slots are kept.
 	thinShare = 2
-	// thinFiles small neighbours become one file, whatever stays of them.
+	// At least thinFiles small neighbours are merged into one file, however many of their slots are kept.
 	thinFiles = 8
 	// thinBuffer is how much of a new file is written at once.
 	thinBuffer = 1 << 20
@@ -64,7 +68,7 @@ type Thinned struct {
 	new *file
 }
 
-// Retired are files that an Index has given up: they may go once no snapshot names them.
+// Retired are files that have left their Index. They may be deleted once no snapshot names them.
 type Retired struct {
 	index *Index
 	files []*file
@@ -105,7 +109,7 @@ func (x *Index) Thin(from uint64, keep func(Commit) (bool, error)) (_ *Thinned, 
 	}
 	defer func() {
 		for _, f := range t.old {
-			_ = f.release() // of reading only
+			_ = f.release() // it was only read, so the error does not matter
 		}
 	}()
 	var kept []bool // by slot of the old files
@@ -135,7 +139,7 @@ func (x *Index) Thin(from uint64, keep func(Commit) (bool, error)) (_ *Thinned, 
 	return t, next, nil
 }
 
-// group returns the closed files of one Thin, and where the next one begins.
+// group returns the full files that one Thin covers, and the sequence at which the next group begins.
 func (x *Index) group(from uint64) (files []*file, next uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -247,8 +251,7 @@ func (w *thinWriter) finish() error {
 	return nil
 }
 
-// Replace puts the file in the place of the ones that it was made of, and gives those. It belongs to the appending
-// goroutine.
+// Replace swaps a thinned file for the files that it was made from, and returns those. Only the appending goroutine may call it.
 func (x *Index) Replace(t *Thinned) Retired {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -261,8 +264,8 @@ func (x *Index) Replace(t *Thinned) Retired {
 	return Retired{x, t.old}
 }
 
-// Sweep deletes the files that the Index does not name: left by a crash between a snapshot and the removal of what it had
-// given up, or written after it.
+// Sweep deletes the files that the Index does not have. A crash leaves such files if they were retired and not yet removed, or were created
+// after the last snapshot.
 func (x *Index) Sweep() error {
 	known := map[string]bool{}
 	for _, f := range x.mu.files {
