@@ -1,13 +1,12 @@
-// Package keys is the index of keys that a topic may ask for (miracle.key.index): for every record of a partition the
-// SHA-256 of its key and its offset, so that the last record of a key and its history are found without a scan.
+// Package keys is the key index that a topic may enable (miracle.key.index). For every record of a partition it stores the SHA-256 of the key
+// and the offset, so that a key's last record and its history are found without a scan.
 //
-// SHA-256 names a key: all names have one length whatever the keys are, and collisions are infeasible, so equal hashes mean equal keys.
+// The hash is called the key's name. All names have one length, and collisions are infeasible, so equal names mean equal keys.
 //
-// Entries may be added again in any order, and an index that is missing or damaged is built again from the records. Only
-// the last entry of a key whose records have expired exists nowhere else, so a snapshot carries the index. It is a Pebble
-// of its own, without a WAL (the journal is one), flushed before the snapshot that replay begins from, and created by the
-// first topic that asks for it: a log without such a topic has none.
+// Entries may be added repeatedly and in any order, and a missing or damaged index is rebuilt from the records. Only the last entry of a key
+// whose records have expired exists nowhere else, so backups and clones include the index. It is a separate Pebble database without a WAL,
+// since the journal serves as one. It is flushed before each snapshot of the log, and created by the first topic that enables it.
 //
-// docs/internals/format/keys.md draws the format. The package deliberately knows nothing of topics' settings, of open
-// transactions, and of which offsets a partition still keeps.
+// docs/internals/format/keys.md draws the format. The package deliberately knows nothing of topics' settings, of open transactions, and of
+// which offsets a partition still keeps.
 package keys

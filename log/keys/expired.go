@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// What the index keeps beside its entries, so that a key's last record is known after that record has expired.
+// A key's last record must be known even after it has expired. For that, the index stores two things beside its entries: whether a
+// partition's entries were ever lost, and the aborted transactions that the log has forgotten, whose records must not count.
 
 // Begin notes that a partition has an index from now on. lost says that it had one before, whose entries of expired records are gone.
 func (x *Index) Begin(p log.Partition, lost bool) error {
@@ -21,7 +22,7 @@ func (x *Index) Begin(p log.Partition, lost bool) error {
 	return wrap("mark", x.db.Set(partitionKey(spaceBegun, p), value, pebble.NoSync))
 }
 
-// Begun returns what Begin was told, by partition.
+// Begun returns the partitions that were passed to Begin, each with its value of lost.
 func (x *Index) Begun() (lost map[log.Partition]bool, err error) {
 	lost = map[log.Partition]bool{}
 	return lost, x.scan(nil, []byte{spaceBegun}, []byte{spaceBegun + 1}, func(key, value []byte) error {
@@ -44,7 +45,7 @@ func (x *Index) KeepAborted(p log.Partition, txns []log.AbortedTxn) error {
 	return wrap("commit", b.Commit(pebble.NoSync))
 }
 
-// Aborted reports whether an entry is of one of those transactions.
+// Aborted reports whether an entry belongs to a transaction that was passed to KeepAborted.
 func (x *Index) Aborted(p log.Partition, e Entry) (bool, error) {
 	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: abortedKey(p, e.Producer, e.Offset), UpperBound: abortedKey(p, e.Producer+1, 0)})
 	if err != nil {
@@ -61,7 +62,7 @@ func (x *Index) Aborted(p log.Partition, e Entry) (bool, error) {
 // Holding reports for each of the first n partitions of a topic whether it may have entries of a key.
 func (x *Index) Holding(topic log.TopicID, n int32, name Name) ([]bool, error) {
 	if n == 1 {
-		return []bool{true}, nil // reading its entries is no slower than asking
+		return []bool{true}, nil // reading the entries is no slower than this check
 	}
 	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: partitionKey(spaceEntry, log.Partition{Topic: topic}),
 		UpperBound: partitionKey(spaceEntry, log.Partition{Topic: topic, Index: n})})

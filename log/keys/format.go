@@ -34,7 +34,7 @@ func entryKey(p log.Partition, name Name, offset int64) []byte {
 	return binary.BigEndian.AppendUint64(k, uint64(offset))
 }
 
-// after is the first key behind all that begin with prefix.
+// after returns the first key after all keys that begin with prefix.
 func after(prefix []byte) []byte {
 	k := append([]byte(nil), prefix...)
 	for i := len(k) - 1; i >= 0; i-- {

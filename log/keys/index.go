@@ -24,7 +24,7 @@ const (
 	cache    = 16 * limit.MiB
 )
 
-// Name stands for a key.
+// Name is the hash that stands for a key.
 type Name [sha256.Size]byte
 
 // NameOf returns the name of a key.
@@ -35,24 +35,24 @@ type Entry struct {
 	Offset int64
 	// Producer is the id of the transactional producer that wrote the record, or -1 outside a transaction.
 	Producer int64
-	// Sequence is that of its append, which orders the records of different partitions; 0: not known.
+	// Sequence is that of the record's append, which orders the records of different partitions. It is 0 if it is not known.
 	Sequence uint64
 }
 
-// Mark says that the entries of a partition are complete, and up to where obsolete entries were removed.
+// Mark says that the entries of a partition are complete. It has the partition's start and clean offsets as of the last Trim.
 type Mark struct{ Start, Clean int64 }
 
 // Options say where an Index is.
 type Options struct {
 	FS  vfs.FS
 	Dir string
-	// Fatal is called with a fault after which the process must end and recover; it must not return. nil: panic.
+	// Fatal is called with a fault after which the process must end and recover. It must not return. Default: panic.
 	Fatal func(error)
 	// ReadOnly changes no file and takes no lock: the caller holds the log's lock.
 	ReadOnly bool
 }
 
-// Index is open. All of it may be used by any goroutine.
+// Index is an open key index. It is safe for concurrent use.
 type Index struct{ db *lsm.DB }
 
 // Open opens the index, or makes an empty one. Errors: Corrupt, Unsupported (a newer format).
@@ -79,7 +79,7 @@ func Open(o Options) (*Index, error) {
 	return x, nil
 }
 
-// unlocked has locks that are not taken.
+// unlocked is a file system whose Lock does nothing.
 type unlocked struct{ vfs.FS }
 
 func (unlocked) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
@@ -107,10 +107,10 @@ func (x *Index) checkFormat(readOnly bool) error {
 	return wrap("create", x.db.Set([]byte{spaceFormat}, []byte{version}, pebble.NoSync))
 }
 
-// Batch gathers entries that are seen together.
+// Batch gathers entries that become visible together.
 type Batch struct{ b *pebble.Batch }
 
-// Batch begins one.
+// Batch returns an empty Batch.
 func (x *Index) Batch() *Batch { return &Batch{x.db.NewBatch()} }
 
 // Add adds an entry.
@@ -176,8 +176,9 @@ func (x *Index) Drop(p log.Partition) error {
 // trimBatch is the bytes of removals in memory.
 const trimBatch = 1 << 20
 
-// Trim removes the entries of records that are gone: those below start and, where compaction goes by keys, those below clean. The last one of each
-// key stays. Below both, it also removes what took no effect. stop is called periodically, and an error from it ends the trim.
+// Trim removes the entries of records that are gone: those below start and, if compaction goes by keys (byKeys), those below clean. The last
+// entry of each key stays. Below either offset, it also removes the entries for which took reports that the record took no effect. stop is
+// called periodically, and an error from it ends the trim.
 func (x *Index) Trim(p log.Partition, start, clean int64, byKeys bool, took func(Entry) (bool, error), stop func() error) error {
 	b := x.db.NewBatch()
 	drop := func(key []byte) error {
@@ -191,7 +192,7 @@ func (x *Index) Trim(p log.Partition, start, clean int64, byKeys bool, took func
 		return nil
 	}
 	first := partitionKey(spaceEntry, p)
-	var last []byte // the newest of those entries of the key at hand
+	var last []byte // the current key's newest entry so far among those to remove
 	err := x.scan(stop, first, after(first), func(key, value []byte) error {
 		e, err := decodeEntry(key, value)
 		if err != nil || e.Offset >= max(start, clean) {
@@ -257,11 +258,10 @@ func (x *Index) scan(stop func() error, lower, upper []byte, visit func(key, val
 	return wrap("read", it.Error())
 }
 
-// Sync makes everything committed durable. It gives the fault when the disk does not take it, after which it may be
-// called again.
+// Sync makes all committed entries durable. After an error it may be called again.
 func (x *Index) Sync() error { return wrap("flush", x.db.Flush()) }
 
-// Link makes an index in a new directory out of what was synced.
+// Link creates a copy of the synced index in a new directory, with hard links where it can.
 func (x *Index) Link(dir string) error { return wrap("link", x.db.Checkpoint(dir)) }
 
 // Close closes the files. What was not synced is lost, and is added again by a replay.
