@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Hooks are the admission hooks by topic, and the one of Kafka transactions. The zero Hooks has none.
+// Hooks has the admission hooks (log.AdmissionHook) by topic, and the hook of Kafka transactions. The zero Hooks has none.
 type Hooks struct {
 	// Throttle, if set, precedes the hooks of every produced append. It is set before the log runs.
 	Throttle log.AdmissionHook
@@ -19,11 +19,11 @@ type Hooks struct {
 		sync.RWMutex
 		byTopic map[log.TopicID]log.AdmissionHook
 		txn     log.TxnHook
-		ready   <-chan struct{} // nil: always
+		ready   <-chan struct{} // see RefuseUntil; nil never refuses
 	}
 }
 
-// RefuseUntil makes Produce fail until ready is closed: while the log is replayed, topics lack their hooks.
+// RefuseUntil makes Produce fail until ready is closed, because topics lack their hooks while the log is replayed.
 func (h *Hooks) RefuseUntil(ready <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -37,7 +37,7 @@ func (h *Hooks) Refusal() error {
 	return log.Recovering(h.mu.ready)
 }
 
-// Set gives a topic its hook; nil takes it away.
+// Set sets the hook of a topic, or removes it if hook is nil.
 func (h *Hooks) Set(topic log.TopicID, hook log.AdmissionHook) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -72,9 +72,9 @@ func (h *Hooks) Txn() log.TxnHook {
 	return h.mu.txn
 }
 
-// Produce submits a foreign writer's append to l through the hooks of the topics that it names. Beyond what Submit checks it
-// refuses internal topics, transaction markers, batches over the topic's max.message.bytes, records that cannot be read, timestamps
-// outside the topic's limits, and records without a key in compacted topics. It corrects each batch's maximum timestamp and compression.
+// Produce submits a client's append to l through the hooks of the topics that it names. Beyond what Submit checks it refuses internal topics,
+// transaction markers, batches over the topic's max.message.bytes, records that cannot be read, timestamps outside the topic's limits, and
+// records without a key in compacted topics. It corrects each batch's maximum timestamp and compression.
 func (h *Hooks) Produce(ctx context.Context, l log.Log, a log.Append) (*log.Ticket, error) {
 	if err := h.Refusal(); err != nil {
 		return nil, err

@@ -31,11 +31,11 @@ var decompressors = func() chan *record.Iterator {
 // codecs are the values of compression.type, except "producer".
 var codecs = map[string]record.Codec{"uncompressed": record.None, "gzip": record.Gzip, "snappy": record.Snappy, "lz4": record.LZ4, "zstd": record.Zstd}
 
-// inspection checks the batches that a foreign writer sends to one partition, as Kafka's LogValidator does.
+// inspection checks the batches that a client sends to one partition, as Kafka's LogValidator does.
 type inspection struct {
 	topic     log.Topic
 	compacted bool
-	// now is the server's time in milliseconds. Timestamps may be up to before and after milliseconds from it, if limitsTime is set.
+	// now is the server's time in milliseconds. If limitsTime is set, a timestamp must lie in [now-before, now+after].
 	limitsTime         bool
 	now, before, after int64
 	// codec is the topic's compression, if hasCodec is set.
@@ -56,7 +56,8 @@ func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, er
 	if in.limitsTime = !arrived.IsZero() && t.Setting("message.timestamp.type") != "LogAppendTime"; in.limitsTime {
 		in.before, in.after = timeLimit(t, "message.timestamp.before.max.ms"), timeLimit(t, "message.timestamp.after.max.ms")
 	}
-	// Submit verifies the CRC. It is verified here too before a hook sees the records, or a new CRC could hide damage.
+	// Submit verifies the CRC. It must be verified earlier if a hook will see the records, or if recompression could hide damage under a new
+	// CRC.
 	parse := record.ParseUnverified
 	if hooked || in.hasCodec {
 		parse = record.Parse
@@ -145,7 +146,7 @@ func (in *inspection) readWith(it *record.Iterator, b record.Batch) (recompresse
 	if err == nil && len(in.faults) == known && newest == b.MaxTimestamp && (!in.hasCodec || in.codec == b.Codec()) {
 		return nil, nil
 	}
-	// A batch that was damaged on its way is corrupt, which a producer retries, and not invalid.
+	// A batch that was damaged in transit must be reported as corrupt, which a producer retries, and not as invalid.
 	if _, _, damage := record.Parse(b.Bytes); damage != nil {
 		return nil, damage
 	}
