@@ -24,7 +24,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Txn is an aborted transaction: First is its first record, Last its marker.
 type Txn struct {
 	log.AbortedTxn
-	// Stable is the offset below which no transaction has records that ended after it.
+	// Stable is the last stable offset after the marker. No transaction that ended later has a record below it.
 	Stable int64
 }
 
@@ -57,7 +57,7 @@ func (t *Txn) append(p []byte) []byte {
 	return p
 }
 
-// decodeSlot reads a slot whose marker stands at or after an offset.
+// decodeSlot reads a slot, and checks that its marker is at or after an offset.
 func decodeSlot(q []byte, after int64) (t Txn, err error) {
 	be := binary.BigEndian
 	if be.Uint32(q) != crc32.Checksum(q[4:SlotSize], castagnoli) {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// slotsPerFile bounds a file to 2.5 MiB: what is forgotten leaves the disk by files.
+	// slotsPerFile bounds a file to 2.5 MiB, because forgotten transactions leave the disk only in whole files.
 	slotsPerFile = 1 << 16
 	// stride is how many slots are read at once, and have one fence in memory.
 	stride = 128
@@ -23,15 +23,15 @@ const (
 type Options struct {
 	FS  vfs.FS
 	Dir string
-	// SlotsPerFile is for tests; 0: the default.
+	// SlotsPerFile replaces slotsPerFile in tests, unless it is 0.
 	SlotsPerFile int
 }
 
-// State is what of an Index was synced.
+// State describes the synced part of an Index. The log's snapshot saves it, and Open restores the Index from it.
 type State struct {
-	// Forgotten is the offset below which the transactions that ended are forgotten.
+	// Forgotten is the offset that was passed to Forget. Transactions that ended below it are no longer returned.
 	Forgotten int64
-	// Generation is how often the files were given up because of damage.
+	// Generation counts how often the files were replaced because of damage (Renew).
 	Generation int64
 	Files      []FileState
 }
@@ -42,8 +42,8 @@ type FileState struct {
 	Slots int64
 }
 
-// Index is open for appending. Append, Forget, Sync and State are called by one goroutine at a time; reading is safe beside
-// them.
+// Index is the open aborted index of one partition. Only one goroutine at a time may call Append, Forget, Sync and State. Reads may run
+// concurrently.
 type Index struct {
 	opts     Options
 	dirty    []*file
@@ -61,18 +61,18 @@ type Index struct {
 type file struct {
 	name  string
 	state FileState
-	last  int64 // the marker of its last transaction; -1: not known, it was not appended to
+	last  int64 // the marker of its last transaction, or -1 if it is not known yet
 
-	// mu guards what readers, who share the Index's mutex, find out; open the handle.
+	// mu guards checked and fences, which readers fill in while they share the Index's read lock. open guards data.
 	mu      sync.Mutex
-	checked bool    // the header
+	checked bool    // the header has been verified
 	fences  []fence // of the whole strides that were read so far, in order
 
 	open sync.Mutex
 	data vfs.File
 }
 
-// fence is what is known of the slots of one stride.
+// fence summarizes the slots of one stride, so that a query can skip the stride without reading it.
 type fence struct {
 	last   int64 // the marker of the last one
 	first  int64 // the lowest first offset
@@ -100,8 +100,8 @@ func Open(opts Options, state State) *Index {
 	return x
 }
 
-// Append adds transactions in the order of their markers, behind the ones that are there. Readers see them when it returns; n
-// is how many were added, fewer than all with an error.
+// Append adds transactions at the end, in the order of their markers. Readers see them when it returns. n is how many were added, which is
+// fewer than all only with an error.
 func (x *Index) Append(txns []Txn) (n int, err error) {
 	for n < len(txns) {
 		f := x.current()
@@ -126,13 +126,13 @@ func (x *Index) current() *file {
 	return nil
 }
 
-// roll begins the file whose first marker stands at an offset.
+// roll begins a new file, whose first transaction has its marker at an offset.
 func (x *Index) roll(first int64) (*file, error) {
 	f := x.file(FileState{First: first})
 	if err := x.opts.FS.MkdirAll(x.opts.Dir, 0o755); err != nil {
 		return nil, fmt.Errorf("aborted transactions: %w", err)
 	}
-	// The file may be left from before a crash: it is written over, not emptied.
+	// The file may exist from before a crash. It is overwritten, not truncated.
 	data, err := x.opts.FS.OpenReadWrite(f.name, vfs.WriteCategory)
 	if err != nil {
 		return nil, fmt.Errorf("aborted transactions: create: %w", err)
@@ -194,7 +194,7 @@ func (x *Index) Sync() error {
 // Dirty reports whether Sync has something to do.
 func (x *Index) Dirty() bool { return len(x.dirty) > 0 || x.newFiles }
 
-// State is what the last Sync made durable, when it is called right after it.
+// State returns the current state. It is durable if State is called right after Sync.
 func (x *Index) State() State {
 	st := State{Forgotten: x.mu.forgotten, Generation: x.mu.generation}
 	for _, f := range x.mu.files {
@@ -205,7 +205,7 @@ func (x *Index) State() State {
 	return st
 }
 
-// Retired are files that an Index has given up: they may go once no snapshot names them.
+// Retired are files that have left their Index. They may be deleted once no snapshot names them.
 type Retired []retired
 
 type retired struct {
@@ -249,18 +249,18 @@ func (x *Index) Renew() Retired {
 	return x.giveUpLocked(len(x.mu.files))
 }
 
-// giveUpLocked gives up the first n files.
+// giveUpLocked takes the first n files out of the Index.
 func (x *Index) giveUpLocked(n int) (gone Retired) {
 	for _, f := range x.mu.files[:n] {
 		gone = append(gone, retired{x.opts.FS, f.name})
-		_ = f.close() // nothing of it is needed
+		_ = f.close() // its contents are no longer needed
 	}
 	x.dirty = slices.DeleteFunc(x.dirty, func(f *file) bool { return slices.Contains(x.mu.files[:n], f) })
 	x.mu.files = slices.Clone(x.mu.files[n:])
 	return gone
 }
 
-// lastOf returns a marker that no transaction of the i-th file ended behind: its last, or the first of the next file.
+// lastOf returns an upper bound of the markers in file i: its last marker, or the first marker of the next file.
 func (x *Index) lastOf(i int) (int64, error) {
 	f := x.mu.files[i]
 	switch {
@@ -278,7 +278,7 @@ func (x *Index) lastOf(i int) (int64, error) {
 	return f.last, nil
 }
 
-// Sweep deletes the files that the Index does not name: left by a crash, or written after the State that it was opened at.
+// Sweep deletes the files that the Index does not have. They were left by a crash, or written after the State at which it was opened.
 func (x *Index) Sweep() error {
 	known := map[string]bool{}
 	for _, f := range x.mu.files {
@@ -302,7 +302,7 @@ func (x *Index) Close() error {
 	return first
 }
 
-// opened is the open file of slots.
+// opened returns the file's handle, and opens it if necessary.
 func (f *file) opened(fs vfs.FS) (vfs.File, error) {
 	f.open.Lock()
 	defer f.open.Unlock()
@@ -327,7 +327,7 @@ func (f *file) close() error {
 	return err
 }
 
-// Files lists the files of State, with the bytes of each that count.
+// Files lists the files of State, each with the number of its bytes that are valid.
 func (x *Index) Files() (files []vfs.Extent) {
 	for _, f := range x.mu.files {
 		if f.state.Slots > 0 {

@@ -20,11 +20,11 @@ type Query struct {
 	txns     []log.AbortedTxn
 }
 
-// NewQuery asks for the transactions with records from one offset to before another. The answer ends earlier once room of them
-// have ended in the range.
+// NewQuery asks for the transactions with records in the offsets [from, to). To bound the answer, the range is shortened once room
+// transactions have ended in it.
 func NewQuery(from, to int64, room int) *Query { return &Query{from: from, to: to, room: room} }
 
-// Add takes the next transaction in. It is false when those that come behind it have no records in the range.
+// Add takes the next transaction. It returns false if no later transaction can have records in the range.
 func (q *Query) Add(t Txn) (more bool) {
 	if t.Last < q.from {
 		return true
@@ -39,7 +39,7 @@ func (q *Query) Add(t Txn) (more bool) {
 	return t.Stable < q.to
 }
 
-// Answer is what was gathered, and the offset before which it is all: above the one asked from.
+// Answer returns the transactions, and the offset up to which the list is complete. That offset is always above from.
 func (q *Query) Answer() (txns []log.AbortedTxn, upTo int64) { return q.txns, q.to }
 
 // Collect passes to q the transactions whose markers precede an offset. Errors: Corrupt, with the location; NotFound if the Index is closed.
@@ -61,7 +61,7 @@ func (x *Index) Collect(q *Query, before int64) error {
 	return nil
 }
 
-// collect tells q of the transactions in one file: of those strides that may concern it.
+// collect passes the transactions of one file to q. It skips the strides whose fences rule them out.
 func (x *Index) collect(f *file, r *strideReader, q *Query, before int64) (more bool, err error) {
 	fences, err := x.fences(f, r)
 	if err != nil {
@@ -87,7 +87,7 @@ func (x *Index) collect(f *file, r *strideReader, q *Query, before int64) (more 
 	return true, nil
 }
 
-// fences checks the header of a file and gives the fences of its whole strides, made as far as that has not been done.
+// fences returns the fences of a file's full strides, and reads the strides that have none yet. It verifies the header on first use.
 func (x *Index) fences(f *file, r *strideReader) ([]fence, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -116,7 +116,7 @@ func (x *Index) fences(f *file, r *strideReader) ([]fence, error) {
 	return f.fences, nil
 }
 
-// strideReader reads strides, each into the memory of the one before.
+// strideReader reads strides. Each read reuses the memory of the previous one.
 type strideReader struct {
 	bytes [stride * SlotSize]byte
 	txns  [stride]Txn
@@ -171,7 +171,7 @@ func (x *Index) Check(found func(error), visit func(Txn)) {
 	var r strideReader
 	last := int64(math.MinInt64)
 	for _, f := range x.mu.files {
-		err := x.size(f) // first: to open a file makes it
+		err := x.size(f) // first, because opening a missing file would create it
 		if err == nil {
 			_, err = x.fences(f, &r)
 		}
