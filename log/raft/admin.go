@@ -16,6 +16,10 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// This file has the requests that change a cluster: joining, transferring leadership, and removing a member. Any member accepts them and
+// forwards them to the leader, which repeats each step (persist) until the change is committed or waiting cannot help. members.go and
+// leader.go have the rules.
+
 const (
 	methodJoin     = "raft.Join"
 	methodNonce    = "raft.Nonce"
@@ -44,11 +48,11 @@ type joinRequest struct {
 	// Clock is the new member's time in Unix nanoseconds.
 	Clock     int64 `json:"clock"`
 	Forwarded bool  `json:"forwarded,omitempty"`
-	// Answers says that the new member answers methodNonce. Members of level 1 do not.
+	// Answers says that the new member serves methodNonce, so the leader can dial back. Members of level 1 (see log.Level) do not.
 	Answers bool `json:"answers,omitempty"`
 }
 
-// Admission is a new member's id, and the members from which it can take its clone.
+// Admission is a new member's id, and the members from which it can copy its data.
 type Admission struct {
 	ID     uint64     `json:"id"`
 	Leader log.Member `json:"leader"`
@@ -77,7 +81,7 @@ func (n *Node) handle() {
 }
 
 // Join asks the members at some addresses until the cluster has admitted this node as a learner. Requests with the same nonce get the same
-// id. It returns an error that waiting cannot change, and reports the others through p.Warn.
+// id. It returns only on an error that a retry cannot fix, and reports the other errors through p.Warn.
 func Join(ctx context.Context, p *peers.Peers, addresses []string, self log.Member, nonce string) (a Admission, err error) {
 	if len(addresses) == 0 {
 		return a, errs.New(errs.Invalid, "joining needs the address of a member")
@@ -86,7 +90,7 @@ func Join(ctx context.Context, p *peers.Peers, addresses []string, self log.Memb
 	warned, answers := warned{}, p.Start()
 	for {
 		for _, address := range addresses {
-			if address == self.Addresses.Cluster && len(addresses) > 1 { // all members may be given one list
+			if address == self.Addresses.Cluster && len(addresses) > 1 { // the operator may give every node the same list
 				continue
 			}
 			attempt, cancel := context.WithTimeout(ctx, joinAttempt)
@@ -109,8 +113,8 @@ func Join(ctx context.Context, p *peers.Peers, addresses []string, self log.Memb
 	}
 }
 
-// checkJoin refuses a directory that is a member of one cluster, when the operator means it to join another. The members' own addresses are
-// not asked: another cluster there is the fault of that node.
+// checkJoin refuses to start a member of one cluster if Options.Join leads to another cluster. It skips the addresses of its own members,
+// because another cluster at such an address is that node's fault.
 func (n *Node) checkJoin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, n.timing.ticks(n.timing.election))
 	defer cancel()
@@ -153,8 +157,8 @@ func (n *Node) serveJoin(ctx context.Context, body []byte) ([]byte, error) {
 	return marshal(a), err
 }
 
-// dialBack fails unless this node reaches the sender of a request to join at its address. A node that only calls would copy all data and then
-// never receive an entry.
+// dialBack fails unless this node can reach the joining node at its advertised address. A node that can only connect outwards would copy all
+// data and then never receive an entry.
 func (n *Node) dialBack(ctx context.Context, r joinRequest) error {
 	if !r.Answers {
 		return nil
@@ -170,7 +174,8 @@ func (n *Node) dialBack(ctx context.Context, r joinRequest) error {
 	return err
 }
 
-// persist repeats try, while this node is the leader, until it is done or waiting does not help.
+// persist calls try after each step of the core, while this node is the leader. It returns when try is done, fails with anything but
+// Unavailable, or has run out of time.
 func (n *Node) persist(ctx context.Context, try func(*core) (done bool, err error)) error {
 	deadline := 0
 	return n.await(ctx, func(c *core) (bool, error) {
@@ -211,7 +216,7 @@ func (n *Node) serve(ctx context.Context, method string, r request) error {
 	})
 }
 
-// command sends a request to the leader, and again to each new one, until that has carried it out or reached is true.
+// command sends a request to the leader, and again to each new leader, until one has carried it out or reached returns true.
 func (n *Node) command(parent context.Context, method string, id uint64, reached func(*core) bool) error {
 	ctx, cancel := context.WithTimeout(parent, n.timing.ticks(callerPatience*n.timing.election))
 	defer cancel()
@@ -243,7 +248,7 @@ func (n *Node) command(parent context.Context, method string, id uint64, reached
 	}
 }
 
-// Transfer hands leadership to a voter that has caught up, or with 0 to the one that lags least. It returns when that member leads.
+// Transfer hands leadership to a voter that has caught up or, if id is 0, to the one that lags least. It returns when that member leads.
 func (n *Node) Transfer(ctx context.Context, id uint64) error {
 	var first uint64
 	return n.command(ctx, methodTransfer, id, func(c *core) bool {
@@ -254,7 +259,7 @@ func (n *Node) Transfer(ctx context.Context, id uint64) error {
 	})
 }
 
-// Remove removes a member for good, unless the rest would lack a live majority. The leader hands over first.
+// Remove removes a member permanently, unless the rest would lack a live majority. A leader that is removed transfers leadership first.
 func (n *Node) Remove(ctx context.Context, id uint64) error {
 	err := n.command(ctx, methodRemove, id, func(*core) bool { return false })
 	if errors.Is(err, ErrRemoved) && n.State().Self == id {

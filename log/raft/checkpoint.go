@@ -65,7 +65,7 @@ func Found(end journal.Place, term uint64, self log.Member) Checkpoint {
 	}.at(journal.Start{EntryID: id, Place: end})
 }
 
-// Admitted returns the checkpoint under which the new member id opens another member's clone, with an empty journal.
+// Admitted returns the checkpoint with which the new member id starts from a clone, a copy of another member's data, with an empty journal.
 func Admitted(id uint64, clone Checkpoint) (Checkpoint, error) {
 	s, err := clone.decode()
 	if err != nil {
@@ -100,7 +100,7 @@ func (c *core) checkpoint(start journal.Start) Checkpoint {
 	return s.at(start)
 }
 
-// release forgets what only a checkpoint before index, or an entry up to base, would need.
+// release forgets the memberships from before the durable checkpoint at index, and the entries up to base.
 func (c *core) release(index uint64, base journal.EntryID) {
 	for len(c.changes) > 1 && c.changes[1].index <= index {
 		c.changes = c.changes[1:]
@@ -109,7 +109,8 @@ func (c *core) release(index uint64, base journal.EntryID) {
 	c.storage.compact(base)
 }
 
-// adopt returns this member's checkpoint over a clone. A log that has the clone's last entry may have acknowledged later ones, and stays.
+// adopt returns the checkpoint with which this member continues from a clone. needed is false if its log has the clone's last entry. That log
+// must stay, because the member may have acknowledged later entries.
 func (c *core) adopt(clone Checkpoint) (own Checkpoint, needed bool, err error) {
 	s, err := clone.decode()
 	switch {

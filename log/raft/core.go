@@ -22,14 +22,17 @@ const (
 	maxApplyBytes = 4 << 20
 )
 
-// core is one member as a state machine without goroutines, clock or writes of its own. After each input its driver calls advance, and
-// carries out the effects.
+// core is one member as a state machine without goroutines, clock or writes of its own, so tests can drive it deterministically. After each
+// input its driver (Node) calls advance, and carries out the effects.
+//
+// An entry passes through these states: committed by Raft; decided, once it is also synced here and any change of members in it is in force;
+// and applied, once the Machine has it. Raft treats a decided entry as applied, so a slow Machine never stops heartbeats or votes.
 type core struct {
 	timing
 	cluster string
 	former  []string
 	self    log.Member
-	// run is drawn at each start. It tells the answers to this process's read requests from those to an earlier one's.
+	// run is a random id of this process. It distinguishes the answers to its read requests from those to an earlier process's.
 	run uint64
 
 	raft    *etcd.RawNode // nil before start
@@ -39,20 +42,20 @@ type core struct {
 	vote   journal.Vote
 	role   etcd.StateType
 	leader uint64
-	// Each of these indexes is at most the one before: committed, also synced and with its change of members in force, in the machine.
+	// These are the last entries that are committed, decided and applied. Each is at most the one before.
 	commit, decided, applied uint64
 	// durable is the last entry that is synced and that no write under way replaces.
 	durable uint64
 	// released is the last entry of the newest durable checkpoint.
 	released uint64
 	writes   []*write // under way, oldest first
-	full     bool     // the oldest waits for space
+	full     bool     // the oldest write waits for disk space
 
 	members membership
 	changes []change // the members at the last checkpoint, and each later change
 	// durableMembers are those that a restart would find.
 	durableMembers membership
-	// held says that a clone is being sent.
+	// held says that this member is sending a clone to another.
 	held   bool
 	peers  map[uint64]*peer
 	report Report
@@ -71,7 +74,7 @@ type effects struct {
 	messages []message
 	writes   []*write
 	warnings []error
-	// behind is the leader whose clone this member needs.
+	// behind is the leader that lacks the entries which this member needs, so that it must fetch a clone. It is 0 otherwise.
 	behind uint64
 }
 
@@ -155,7 +158,7 @@ func (c *core) leads() bool {
 // isLeader reports whether this member is Raft's leader. One that does not lead still replicates, so that a fitter member can take over.
 func (c *core) isLeader() bool { return c.role == etcd.StateLeader }
 
-// propose appends entries in a term. It returns false while leadership is being handed over.
+// propose appends entries in a term. taken is false while leadership is being transferred.
 func (c *core) propose(term uint64, payloads [][]byte) (taken bool, err error) {
 	if c.role != etcd.StateLeader || c.vote.Term != term {
 		return false, notLeader()
@@ -212,7 +215,7 @@ func (c *core) ready(rd etcd.Ready) {
 		case pb.MsgStorageApply:
 			decided = m.GetResponses()
 		case pb.MsgVote:
-			// Raft would ask at once. With the votes of others alone, a member could lead twice in a term that it has forgotten.
+			// Raft would send this at once. A candidate could then win, crash before its own vote is durable, and lead twice in one term.
 			w.then = append(w.then, m)
 		default:
 			c.send(m)
@@ -233,10 +236,10 @@ func (c *core) ready(rd etcd.Ready) {
 	}
 }
 
-// step passes on a message. Raft refuses only those of strangers, and requests that its role does not serve.
+// step passes a message to Raft. The error is ignored: Raft refuses only messages of non-members, and requests that its role does not serve.
 func (c *core) step(m *pb.Message) { _ = c.raft.Step(m) }
 
-// written is told that the n oldest writes are durable.
+// written is called when the n oldest writes are durable. It releases the messages that have waited for them.
 func (c *core) written(n int) {
 	done := c.writes[:n]
 	c.writes, c.full, c.outrun = c.writes[n:], false, 0
@@ -275,7 +278,8 @@ func (c *core) unapplied() (entries []*pb.Entry, first, last uint64) {
 	return entries, first, last
 }
 
-// checkStorage handles a failed read for another member. Damage in a released file costs that member a clone; elsewhere it is final.
+// checkStorage handles a failed read of the journal for another member. If the damage is in a released file, that member must take a clone.
+// Any other damage stops this member.
 func (c *core) checkStorage() {
 	err := c.storage.failure
 	c.storage.failure = nil
@@ -296,7 +300,8 @@ func (c *core) state() State {
 	return State{Term: c.vote.Term, Self: c.self.ID, Leader: c.leader, Leads: c.leads(), Members: c.members.list(), Level: c.members.Level}
 }
 
-// quiet is Raft's logger. State and Status tell what happens. Raft panics where it finds its invariants broken, which ends Run with an error.
+// quiet is Raft's logger. It discards all messages, since State and Status report what happens. Raft panics when its invariants are broken,
+// which ends Run with an error.
 type quiet struct{}
 
 func (quiet) Debug(...any)                     {}

@@ -8,9 +8,9 @@ import (
 	"github.com/miracledb/miracledb/log/journal"
 )
 
-// write is what Raft wants durable before some messages leave.
+// write is a vote and entries that must be durable before the messages in then may be sent.
 type write struct {
-	vote    journal.Vote // zero: unchanged
+	vote    journal.Vote // zero if unchanged
 	entries []*pb.Entry
 	commit  uint64
 	// changes says that the members have changed up to the entry decided, so that the commit index itself must be durable.
@@ -20,11 +20,11 @@ type write struct {
 	began   int
 }
 
-// disk carries out writes in their order. It has no goroutine of its own.
+// disk writes the core's writes to the journal in order, and syncs them together. It has no goroutine of its own: Node.writeLoop drives it.
 type disk struct {
 	log   *journal.Log
 	queue []*write
-	// voted and appended are how far the first of the queue has come.
+	// voted and appended are the progress of the first write in the queue, so that a retry repeats nothing.
 	voted    bool
 	appended int
 	done     int // writes that wait for the sync
@@ -33,7 +33,7 @@ type disk struct {
 	unmarked bool
 }
 
-// flush writes the queue. After an error for want of space or descriptors it may be called again.
+// flush writes the queue. After an error for lack of space or descriptors it may be called again.
 func (d *disk) flush() error {
 	for len(d.queue) > 0 {
 		w := d.queue[0]
@@ -73,7 +73,7 @@ func (d *disk) sync() (writes int, err error) {
 	return writes, nil
 }
 
-// mark notes what is synced and committed, when the journal falls idle.
+// mark records in the journal how far it is synced and committed. It is called when the journal falls idle.
 func (d *disk) mark() error {
 	if !d.unmarked {
 		return nil
@@ -86,5 +86,5 @@ func (d *disk) mark() error {
 	return err
 }
 
-// noRoom says that a write may succeed later. A failed sync is final, whatever its cause.
+// noRoom reports whether a failed write may succeed later. A failed sync is final, whatever its cause.
 func noRoom(err error) bool { return vfs.Scarce(err) && !errs.Is(err, errs.Unavailable) }

@@ -11,13 +11,17 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// Raft may elect any member with an up-to-date log, even one with a full disk, damaged data or a wrong clock. This file rates each member
+// (Verdict) from the notes that members exchange at every heartbeat. An unfit leader hands over to a fitter member (leader.go). Clocks matter
+// because the leader's time decides when data expires.
+
 // MaxSkew is the difference from the majority's clock at which a member may neither join nor lead.
 const MaxSkew = time.Minute
 
 // fullDisk is the reason that goes with Full. Members of level 1 report only this text.
 const fullDisk = "its disk is full"
 
-// Fitness orders what keeps a member from leading, from nothing to the worst. A leader hands over to a member that is fitter.
+// Fitness ranks how unsuitable a member is as a leader, from Fit to the worst. A leader hands over to a member that is fitter.
 type Fitness int
 
 // The degrees of fitness.
@@ -37,7 +41,7 @@ type Verdict struct {
 	Reason  string
 }
 
-// verdict returns the worst that a report says of its member.
+// verdict returns the worst problem in a member's report.
 func (r *Report) verdict() Verdict {
 	switch {
 	case r.Unfit != "":
@@ -56,7 +60,7 @@ func (r *Report) verdict() Verdict {
 type clocks struct {
 	// read is the last reading of this member's clock.
 	read time.Time
-	// reference is how far the clock that the cluster goes by is ahead of this member's.
+	// reference is how far the cluster's reference clock (see judgeClocks) is ahead of this member's.
 	reference time.Duration
 	// compared is set once this member has seen the clocks of a majority. It does not lead before that.
 	compared bool
@@ -95,7 +99,8 @@ func (c *core) offset(id uint64) (_ time.Duration, known bool) {
 	return 0, false
 }
 
-// readClock takes a reading of this member's clock. When that has been set, the offsets of members that are down would otherwise confirm it.
+// readClock records a reading of this member's clock. If the clock has jumped, it corrects the stored offsets of the other members. Otherwise
+// the stale offsets of members that are down would seem to confirm the new time.
 func (c *core) readClock(now time.Time) {
 	// The first difference is by the wall clock, the second by the monotonic one.
 	if jump := now.Round(0).Sub(c.read.Round(0)) - now.Sub(c.read); !c.read.IsZero() && jump.Abs() >= WarnSkew {
@@ -106,8 +111,8 @@ func (c *core) readClock(now time.Time) {
 	c.read = now
 }
 
-// judgeClocks chooses the reference: the clock of the live voter that most voters agree with, counting those that are down by their last
-// note. Between equals it is the slowest that is not behind the log, which expires nothing early. So one live voter is never Skewed.
+// judgeClocks chooses the reference: the clock of the live voter that most voters agree with. Voters that are down count by their last note.
+// A tie goes to the slowest clock that is not behind the log, which expires nothing early. So at least one live voter is never Skewed.
 func (c *core) judgeClocks() {
 	var offsets []time.Duration
 	voters, most := 0, 0
@@ -124,7 +129,7 @@ func (c *core) judgeClocks() {
 			continue
 		}
 		candidate, _ := c.offset(x.ID)
-		agreeing := 0 // two for each voter, and one for the log
+		agreeing := 0 // each agreeing voter counts 2, and not being behind the log breaks ties with 1
 		if x.ID == c.self.ID && !c.report.Late || x.ID != c.self.ID && !c.peers[x.ID].note.Report.Late {
 			agreeing++
 		}

@@ -11,29 +11,33 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// This file adds policies to Raft's elections. A follower whose leader refuses connections campaigns at once, without the election timeout
+// (watchLeader). A leader whose disk hangs steps down (watchDisk), and an unfit leader transfers leadership (handOverIfUnfit).
+
 const (
 	// maxLag is how far a member's tables may be behind for it to count as caught up. A new leader accepts no write until they have arrived.
 	maxLag = 5 * time.Second
-	// handOverPause is how many election timeouts pass between attempts to hand over, each of which may hold up writes for one.
+	// handOverPause is how many election timeouts pass between attempts to hand over. Each attempt may block writes for one timeout.
 	handOverPause = 5
-	// stallPatience is how many election timeouts a leader waits for its disk while no majority does better.
+	// stallPatience is how many election timeouts a leader waits for its disk if the other members do not commit without it.
 	stallPatience = 3
 )
 
-// leadership is what decides when a member takes or gives up the lead, beyond Raft's timeouts. Times are ticks.
+// leadership is the state behind this file's policies. Times are ticks.
 type leadership struct {
-	// elections counts the terms in which this member has known a leader, and elected is when it learned of the last.
+	// elections counts the terms in which this member has known a leader. electedIn is the last of them, and elected is when it learned of
+	// it.
 	elections, electedIn uint64
 	elected              int
-	// led is when the last heartbeat has arrived.
+	// led is when the last heartbeat arrived.
 	led int
 	// lost is the leader of the term lostIn, whose process seems to be gone. This member campaigns at campaignAt, until giveUpAt.
 	lost, lostIn         uint64
 	campaignAt, giveUpAt int
-	// outrun counts the ticks since the last write for which others have committed entries that this member has not synced.
+	// outrun counts the ticks, since the last finished write, in which the others had committed entries that this member has not synced.
 	outrun     int
 	handOverAt int
-	// changing is the last change of members that this member has proposed, in the term changingIn.
+	// changing is the index of the last change of members that this member has proposed, in the term changingIn.
 	changing, changingIn uint64
 }
 
@@ -56,6 +60,8 @@ func (c *core) watchLeader() {
 	}
 }
 
+// loseLeader forgets the leader and schedules an early campaign. Live voters campaign one tick apart in the order of their ids, and unfit or
+// lagging ones later, so that they do not split the vote.
 func (c *core) loseLeader() {
 	rank := 0
 	for _, x := range c.members.Members {
@@ -75,7 +81,7 @@ func (c *core) hurries() bool {
 	return c.lost != 0 && c.leader == 0 && c.vote.Term == c.lostIn && c.now < c.giveUpAt
 }
 
-// admitsPreVote keeps two members that hurry from splitting the vote: the longer log goes first, then the lower id.
+// admitsPreVote keeps two members that campaign early from splitting the vote: the longer log goes first, then the lower id.
 func (c *core) admitsPreVote(m *pb.Message) bool {
 	if !c.hurries() {
 		return true
@@ -99,11 +105,11 @@ func (c *core) stalledFor() int {
 	return c.now - c.writes[0].began
 }
 
-// stalled reports whether this member takes no part in elections, and no entries, until its disk answers.
+// stalled reports whether this member's disk hangs. It then takes no part in elections and accepts no entries, until the disk answers.
 func (c *core) stalled() bool { return c.stalledFor() > c.election }
 
-// watchDisk makes a leader step down whose write outlasts the election timeout: its heartbeats would keep it in office for ever. Where the
-// followers' disks are as slow, as on a loaded machine, an election gains nothing, and it waits longer.
+// watchDisk makes a leader step down if a write outlasts the election timeout, because its heartbeats would keep it the leader for ever. If
+// the followers' disks are as slow, as on a loaded machine, an election gains nothing, so it waits longer.
 func (c *core) watchDisk() {
 	if len(c.writes) > 0 && c.commit > c.durable {
 		c.outrun++
@@ -125,8 +131,8 @@ func (c *core) stepDown() {
 	}
 }
 
-// handOverIfUnfit passes the lead to a fitter member. A barred leader takes no writes, so it does not pause between attempts. If it has
-// turned out to be fit after all, it needs a new term.
+// handOverIfUnfit transfers leadership to a fitter member. A leader that is barred for its clock (clocks.barred) takes no writes, so it does
+// not pause between attempts. If its clock has turned out to be right after all, it steps down to get a new term.
 func (c *core) handOverIfUnfit() {
 	if !c.isLeader() || c.transferee() != 0 {
 		return
@@ -143,7 +149,7 @@ func (c *core) handOverIfUnfit() {
 
 func (c *core) transferee() uint64 { return c.raft.BasicStatus().LeadTransferee }
 
-// transfer begins to hand over to a member, or with 0 to the fittest voter that lags least.
+// transfer begins to hand over to a member or, if id is 0, to the fittest voter that lags least.
 func (c *core) transfer(id uint64) (err error) {
 	if id != 0 {
 		err = c.mayLead(id)
@@ -179,7 +185,7 @@ func (c *core) compareSuccessors(a, b uint64) int {
 	return cmp.Or(cmp.Compare(c.verdict(a).Fitness, c.verdict(b).Fitness), cmp.Compare(c.lag(a), c.lag(b)), cmp.Compare(c.match(b), c.match(a)))
 }
 
-// mayLead says why this leader must not hand over to a member. The error is Unavailable if waiting may help.
+// mayLead returns the reason why this leader must not hand over to a member, or nil. The error is Unavailable if waiting may help.
 func (c *core) mayLead(id uint64) error {
 	x, present := c.members.find(id)
 	switch v := c.verdict(id); {

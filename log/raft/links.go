@@ -16,7 +16,7 @@ import (
 
 const (
 	methodMessages = "raft.Messages"
-	// maxQueuedBytes and maxQueued bound what waits for one connection. Raft sends less, unless it repeats itself.
+	// maxQueuedBytes and maxQueued bound the queue of one connection. Raft stays below them unless it resends messages.
 	maxQueuedBytes = 2 * maxInflightBytes
 	maxQueued      = 2 * maxInflightMessages
 )
@@ -33,7 +33,7 @@ type link struct {
 	node    *Node
 	id      uint64
 	address string
-	// control is set for the link whose state is that of the member.
+	// control is set for the link of all messages but entries. Whether it is connected decides whether the member counts as down.
 	control bool
 	queue   chan message
 	queued  atomic.Int64
@@ -105,7 +105,8 @@ func (l *link) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		// A broken connection proves nothing of the member. The failure of the next attempt does, so that follows at once.
+		// A broken connection does not show that the member is down, but a failed reconnect does. So the pause after one that worked is
+		// short.
 		backoff.Next()
 		if accepted && time.Since(began) > n.timing.tick {
 			backoff.Reset()

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 )
 
-// methodLocate returns a member's directory.
+// methodLocate is the peer call that returns a member's directory.
 const methodLocate = "raft.Locate"
 
 // directory has the cluster addresses of a member and of the members that it reaches, by id.

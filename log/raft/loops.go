@@ -15,8 +15,11 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// These are the goroutines of a running Node. Each feeds one kind of input to the core, or carries out one kind of its effects: ticks, notes
+// to the other members, writes to the journal, entries for the Machine, and callbacks. None holds the Node's mutex while it waits.
+
 const (
-	// idleMark is how long the journal is idle before it notes what is synced and committed.
+	// idleMark is how long the journal is idle before it records how far it is synced and committed.
 	idleMark = 100 * time.Millisecond
 	// retryRoom is how often a write or read is tried that has found no space or no file descriptor.
 	retryRoom = 100 * time.Millisecond
@@ -25,7 +28,7 @@ const (
 	maxWarnings  = 256
 )
 
-// tickLoop drops the ticks that a paused process has missed, so that it does not take its own pause for the leader's silence.
+// tickLoop advances the core's time. It drops the ticks that a paused process has missed, so the pause is not taken for the leader's silence.
 func (n *Node) tickLoop(ctx context.Context) error {
 	ticker := time.NewTicker(n.timing.tick)
 	defer ticker.Stop()
@@ -46,7 +49,7 @@ func (n *Node) tickLoop(ctx context.Context) error {
 	}
 }
 
-// announceLoop has a goroutine of its own because Options.Report may wait for the machine.
+// announceLoop sends this member's note at each heartbeat. It has a goroutine of its own because Options.Report may wait for the machine.
 func (n *Node) announceLoop(ctx context.Context) error {
 	ticker := time.NewTicker(n.timing.ticks(n.timing.heartbeat))
 	defer ticker.Stop()
@@ -119,7 +122,8 @@ func (n *Node) finishWrites(d *disk) error {
 	return n.log.Sync()
 }
 
-// makeRoom gives up the files that were kept for other members, which can take a clone instead. Without any, the member is full.
+// makeRoom deletes the journal files that were kept for lagging members, which can take a clone instead. If there are none, the member is
+// full.
 func (n *Node) makeRoom(cause error) {
 	var remove []func() error
 	if !vfs.NoDescriptors(cause) {

@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/log/journal"
 )
 
+// This file changes the members of a cluster. The leader proposes one change at a time, as an entry with the whole new membership, which
+// takes effect when it is decided (committed and synced). A new member starts as a learner, and the leader promotes it once it has caught up.
+
 const (
 	// joinPatience is how long the leader keeps a member that has never started and is pulling no clone.
 	joinPatience = 10 * time.Minute
@@ -32,7 +35,7 @@ type member struct {
 type membership struct {
 	Members   []member `json:"members"` // by id
 	HighestID uint64   `json:"highest_id"`
-	// Level is the highest that all members have had at once.
+	// Level is the highest format level (log.Level) that all members have had at once.
 	Level int `json:"level"`
 }
 
@@ -95,7 +98,7 @@ func (m membership) confState() *pb.ConfState {
 	return s
 }
 
-// decide is told of each committed and synced entry in turn, and reports whether it has changed the members.
+// decide is called with each committed and synced entry in turn, and reports whether the entry has changed the members.
 func (c *core) decide(e *pb.Entry) bool {
 	c.decided = max(c.decided, e.GetIndex())
 	if e.GetType() != pb.EntryConfChangeV2 {
@@ -137,8 +140,8 @@ func errOlder(x log.Member, m membership) *errs.Error {
 		x.Version, x.Level, m.Level)
 }
 
-// forgetRemoved is told that the commit of the entries up to index is durable. Only then may a removed member be told to stop: after a crash
-// this member would need its vote.
+// forgetRemoved is called when the commit of the entries up to index is durable. Only then may a removed member be told to stop, because
+// after an earlier crash this member would still need its vote.
 func (c *core) forgetRemoved(index uint64) {
 	for _, change := range c.changes {
 		if change.index <= index {
@@ -152,9 +155,9 @@ func (c *core) forgetRemoved(index uint64) {
 	}
 }
 
-// learnCommit is told of an entry that another member knows to be committed. Raft spreads commits only through a leader. Without one, a
-// member that knows of its own removal or demotion does not campaign, and with the longer log it refuses the vote that the others believe
-// they need.
+// learnCommit is called with an entry that another member knows to be committed. Raft spreads commits only through a leader, and without one
+// a cluster could get stuck: a member that knows of its own removal or demotion does not campaign, and with its longer log it refuses the
+// vote that the others believe they need.
 func (c *core) learnCommit(id journal.EntryID) {
 	if c.leader != 0 || id.Index <= c.commit || c.storage.id(id.Index) != id || id.Term == 0 {
 		return
@@ -177,7 +180,7 @@ func (c *core) mayChange() error {
 	return nil
 }
 
-// change proposes a membership that differs in one member, after mayChange.
+// change proposes a membership that differs in one member. The caller has checked mayChange.
 func (c *core) change(id uint64, m membership) {
 	kind := pb.ConfChangeAddLearnerNode
 	if x, present := m.find(id); !present {
@@ -190,7 +193,8 @@ func (c *core) change(id uint64, m membership) {
 	}
 }
 
-// maintainMembers makes the first change that is due: a record that is out of date, a promotion, or the removal of an abandoned join.
+// maintainMembers proposes the first change that is due: an update of a member's record, a promotion or demotion, or the removal of a member
+// that never finished joining.
 func (c *core) maintainMembers() {
 	if c.mayChange() != nil {
 		return
@@ -226,7 +230,7 @@ func (c *core) maintainMembers() {
 	}
 }
 
-// deadVoter says why no learner is promoted. Beside a dead voter it would raise the majority, and add no safety.
+// deadVoter returns an error while a voter is down. No learner is promoted then, because that would raise the majority and add no safety.
 func (c *core) deadVoter() error {
 	for _, x := range c.members.Members {
 		if x.Voter && !c.live(x.ID) {
@@ -236,7 +240,7 @@ func (c *core) deadVoter() error {
 	return nil
 }
 
-// survives returns an error if the cluster would lack a live majority without a voter.
+// survives returns an error if the cluster would lack a live majority without the voter id.
 func (c *core) survives(id uint64) error {
 	voters, live := 0, 0
 	for _, x := range c.members.others(id) {
@@ -320,7 +324,7 @@ func (c *core) admit(x log.Member, nonce string, skew time.Duration) (id uint64,
 	return 0, err
 }
 
-// replace handles a member whose address a new one has. A learner's votes and entries never counted, so it can simply be removed.
+// replace handles a member whose address a joining node claims. A learner's votes and entries never counted, so it can simply be removed.
 func (c *core) replace(old member) error {
 	switch {
 	case old.Voter:

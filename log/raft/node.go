@@ -16,7 +16,10 @@ import (
 	"github.com/miracledb/miracledb/log/journal"
 )
 
-// Node is a member of a cluster: the core, and the goroutines that give it time, a disk, connections and a machine.
+// Node is a member of a cluster: the core, and the goroutines (loops.go, links.go) that give it time, a disk, connections and a machine.
+//
+// The core is under one mutex. Whichever goroutine has an input calls step, which passes it to the core, puts the resulting effects into the
+// queues of the other goroutines, and retries the waiting calls (await). So no step waits for a write, a socket or the machine.
 type Node struct {
 	opts   Options
 	timing timing
@@ -31,7 +34,7 @@ type Node struct {
 	mu struct {
 		sync.Mutex
 		core *core
-		// stop ends Run; it is nil before and after. ended is why Run has ended.
+		// stop ends Run, and is nil while Run is not running. ended is why Run has ended.
 		stop     context.CancelCauseFunc
 		ended    error
 		waiters  []*waiter
@@ -40,7 +43,7 @@ type Node struct {
 		start    func(*links) // starts their goroutines
 		warnings []error
 		behind   log.Member
-		// told is the last State that the notifier was woken for, and toldAt the entry of its members.
+		// told is the last State that the notifier was woken for, and toldAt the index of the entry that set its members.
 		told   State
 		toldAt uint64
 	}
@@ -105,7 +108,7 @@ func recoverCore(o Options, t timing, run uint64) (*core, *journal.Log, error) {
 	return c, l, nil
 }
 
-// apply returns entries to a machine, and returns the index of the last.
+// apply passes entries to a machine, and returns the index of the last.
 func apply(m Machine, entries []*pb.Entry) (last uint64, err error) {
 	list := make([]Entry, len(entries))
 	for i, e := range entries {
@@ -245,7 +248,7 @@ func (n *Node) try(c *core, w *waiter) bool {
 	if done || err != nil {
 		select {
 		case w.result <- err:
-		default: // it has one, and a panic has kept it in the list
+		default: // it already has a result, and a panic has kept it in the list
 		}
 	}
 	return done || err != nil
@@ -278,7 +281,8 @@ func (n *Node) carryOut(c *core) {
 	}
 }
 
-// await waits until try is done or fails. If try gives the core input, it calls carryOut. A call before Run waits for it.
+// await calls try after each step of the core, until it is done or fails. If try gives the core an input, it must call carryOut. A call
+// before Run waits for Run.
 func (n *Node) await(ctx context.Context, try func(*core) (done bool, err error)) error {
 	w := &waiter{try: try, result: make(chan error, 1)}
 	n.locked(func(*core) {
@@ -336,7 +340,7 @@ func (n *Node) Confirm(ctx context.Context) error {
 	})
 }
 
-// Checkpoint describes the state after an entry that Apply has got, and that is not before the last released checkpoint.
+// Checkpoint describes the state after an entry that was passed to Apply. The entry must not be before the last released checkpoint.
 func (n *Node) Checkpoint(index uint64) (c Checkpoint) {
 	start := n.log.StartAfter(index)
 	n.locked(func(core *core) { c = core.checkpoint(start) })
@@ -358,14 +362,14 @@ func (n *Node) released(index uint64) {
 // Hold keeps the journal from the last released checkpoint on, for a clone under way.
 func (n *Node) Hold() (release func()) { return n.log.Hold() }
 
-// Adopt returns, after Run, this member's checkpoint over another member's clone, for an empty journal. If the local journal has the
-// clone's last entry the clone is not needed, and must not be installed.
+// Adopt returns the checkpoint with which this member continues from another member's clone, with an empty journal. It is called after Run.
+// If the local journal has the clone's last entry, the clone is not needed and must not be installed.
 func (n *Node) Adopt(clone Checkpoint) (own Checkpoint, needed bool, err error) {
 	n.locked(func(c *core) { own, needed, err = c.adopt(clone) })
 	return own, needed, err
 }
 
-// Replace is Adopt for a member that gives up its damaged data, and does not run. It fails if the local journal continues after the clone.
+// Replace is Adopt for a stopped member that discards its damaged data. It fails if the local journal continues after the clone.
 func (n *Node) Replace(clone Checkpoint) (own Checkpoint, err error) {
 	n.locked(func(c *core) {
 		var needed bool

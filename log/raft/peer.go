@@ -14,6 +14,10 @@ import (
 	"github.com/miracledb/miracledb/log/journal"
 )
 
+// This file is the core's side of the traffic between members. Beside Raft's messages, every member sends all others a note at each
+// heartbeat, with its addresses, health and clock. Every message also names an entry that the receiver is known to have synced. A receiver
+// that lacks it runs on an outdated copy of its directory, and stops before Raft sees the message.
+
 const (
 	// WarnSkew is the difference between two members' clocks from which there is a warning.
 	WarnSkew = time.Second
@@ -46,7 +50,7 @@ type note struct {
 	Report Report     `json:"report"`
 	Term   uint64     `json:"term"`
 	Leads  bool       `json:"leads,omitempty"`
-	// Holds says that the sender is sending a clone.
+	// Holds says that the sender is sending a clone to some member.
 	Holds bool `json:"holds,omitempty"`
 	// Leader and LeaderAddress let a member that has moved find a leader that has joined while it was away.
 	Leader        uint64 `json:"leader,omitempty"`
@@ -63,16 +67,16 @@ type peer struct {
 	acknowledged journal.EntryID
 	note         *note
 	heard        int
-	// introduced is the address of a leader that only others know as a member.
+	// introduced is the address, from another member's note, of a leader that is not in this member's membership yet.
 	introduced string
-	// located is the address that a directory has named since its last note.
+	// located is the address that methodLocate has reported for it since its last note.
 	located string
 	// down is why the last attempt to connect has failed.
 	down error
 	// awaited is when a member that has not started last showed a sign of joining.
 	awaited int
 
-	// offset is how far its clock was ahead by its last note. skew is more exact, and follows a change later.
+	// offset is how far its clock was ahead by its last note. skew is estimated from many notes, so it is more exact but slower to change.
 	offset              time.Duration
 	skew, highestSample time.Duration
 	samples             int
@@ -118,14 +122,14 @@ func (c *core) greeting(to uint64) greeting {
 	return greeting{Cluster: c.cluster, From: c.self.ID, To: to}
 }
 
-// greeted returns why a connection is refused.
+// greeted returns the reason for refusing a connection, or nil.
 func (c *core) greeted(g greeting) error {
 	switch {
 	case g.Cluster != c.cluster && slices.Contains(c.former, g.Cluster):
 		return errs.New(errs.Denied, "%w, and member %d is not part of the new one", ErrReset, g.From).WithHint(rejoinHint)
 	case g.Cluster != c.cluster:
 		if c.members.HighestID == 1 {
-			// A wiped member that was started without --join. Its clients must not get acknowledgements beside the real leader's.
+			// This is a wiped member that was started without --join. It must not acknowledge writes beside the real leader.
 			c.failure = errs.New(errs.Denied, "%w: a running cluster knows this address as its member %d, but the directory has founded another cluster",
 				ErrStale, g.To).WithHint(replaceHint, g.To)
 		}
@@ -139,7 +143,7 @@ func (c *core) greeted(g greeting) error {
 	return nil
 }
 
-// connected is told the result of an attempt to connect to a member, or of a connection that the member has ended with a refusal.
+// connected is called with the result of an attempt to connect to a member, or with the refusal by which the member has ended a connection.
 func (c *core) connected(id uint64, err error) {
 	if errors.Is(err, ErrRemoved) || errors.Is(err, ErrReset) {
 		c.failure = err
@@ -157,7 +161,7 @@ func (c *core) connected(id uint64, err error) {
 	}
 }
 
-// dropped is told that entries for a member may have been lost.
+// dropped is called when entries for a member may have been lost.
 func (c *core) dropped(id uint64) { c.raft.ReportUnreachable(id) }
 
 func (c *core) send(m *pb.Message) {
@@ -177,7 +181,7 @@ func (c *core) send(m *pb.Message) {
 	c.effects.messages = append(c.effects.messages, message{from: c.self.ID, to: to, acknowledged: p.acknowledged, raft: m})
 }
 
-// announce sends this member's note, at a time of its clock.
+// announce sends this member's note to all others. clock is its current time.
 func (c *core) announce(report Report, clock time.Time) {
 	c.report = report
 	c.readClock(clock)
@@ -201,7 +205,7 @@ func (c *core) note(clock time.Time) *note {
 	return n
 }
 
-// receive takes a message that has arrived at a time of this member's clock. An error refuses its connection.
+// receive handles a message from another member. clock is this member's current time. An error ends the connection.
 func (c *core) receive(m message, clock time.Time) error {
 	if c.durableMembers.removed(m.from) {
 		return removal(m.from)

@@ -37,7 +37,7 @@ type State struct {
 	Leads bool
 	// Members are sorted by id.
 	Members []log.Member
-	// Level is one that every member reads. It never falls: a program with a lower one is refused.
+	// Level is a format level (log.Level) that every member reads. It never falls: a program with a lower one is refused.
 	Level int
 }
 
@@ -54,7 +54,7 @@ type Report struct {
 	Damage string `json:"damage,omitempty"`
 	// Lacks describes something that the member cannot serve and another can. The others learn of it through Unfit.
 	Lacks string `json:"-"`
-	// Late says that the member's clock is MaxSkew behind the last commit in its log.
+	// Late says that the member's clock is at least MaxSkew behind the last commit in its log.
 	Late bool `json:"late,omitempty"`
 	// Exhausted says that not even the journal can be written. This package adds it.
 	Exhausted bool `json:"exhausted,omitempty"`
@@ -79,13 +79,13 @@ type Options struct {
 	Join []string
 	// Former are the ids of the clusters that this directory has left by a reset. Their members are told to stop.
 	Former []string
-	// Report is called at each heartbeat; nil: the report is empty.
+	// Report is called at each heartbeat. If it is nil, the report is empty.
 	Report func() Report
-	// Behind is called, repeatedly, while the leader lacks the entries that this member needs next. The caller pulls a clone meanwhile.
+	// Behind is called, repeatedly, while the leader lacks the entries that this member needs next. The caller must then fetch a clone.
 	Behind func(leader log.Member)
 	// Resigning is called on the leader when it is asked to hand over, which may still be refused. It may write.
 	Resigning func(context.Context)
-	// Warn hears of clock skew, refused connections and a full disk, at most once a minute of each.
+	// Warn is told of clock skew, refused connections and a full disk. Each warning is repeated at most once a minute.
 	Warn func(error)
 	// Keep is how much of the released journal stays readable for members that lag. Default 1 GiB.
 	Keep limit.Bytes

@@ -6,8 +6,8 @@ import (
 	etcd "go.etcd.io/raft/v3"
 )
 
-// reads numbers the read index requests. Raft drops them silently, so they are repeated, each time under a new number. An answer serves all
-// callers that began before its request was sent.
+// reads tracks Raft's ReadIndex requests, by which Node.Confirm learns the leader's commit index. Raft drops them silently, so they are
+// repeated, each time under a new number. An answer serves all callers that began before its request was sent.
 type reads struct {
 	// wanted is the least number that serves the newest caller.
 	wanted, sent, answered uint64

@@ -67,7 +67,7 @@ func (c *core) recordProgress() {
 	}
 }
 
-// behindFor returns for how long the entry after index has been committed.
+// behindFor returns how long ago the entry after index was committed, which is the lag of a member that has only index.
 func (c *core) behindFor(index uint64) time.Duration {
 	i, _ := slices.BinarySearchFunc(c.progress, index+1, func(p progress, index uint64) int { return cmp.Compare(p.commit, index) })
 	if i == len(c.progress) {
@@ -76,7 +76,7 @@ func (c *core) behindFor(index uint64) time.Duration {
 	return c.ticks(c.now - c.progress[i].tick)
 }
 
-// lag is how far the tables of a member with a note are behind. The time between two notes does not count.
+// lag returns how far the tables of another member are behind, not counting the time between two notes. The member must have sent a note.
 func (c *core) lag(id uint64) time.Duration {
 	p := c.peers[id]
 	return p.note.Report.Lag + max(0, c.behindFor(p.note.Applied)-c.ticks(c.heartbeat))

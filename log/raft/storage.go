@@ -32,11 +32,11 @@ type reader interface {
 // storage is Raft's log: the journal, with the writes that are under way. Every entry that is not both committed and synced is in memory.
 type storage struct {
 	journal reader
-	terms   []journal.EntryID // the entry before the first, and then the first entry of each later term
+	terms   []journal.EntryID // the base (the entry before the first), then the first entry of each later term
 	last    uint64
 	cache   []*pb.Entry // ends with the last entry
 	cached  int         // its bytes
-	// failure is that of a read for another member, which the core collects.
+	// failure is the error of a read for another member. core.checkStorage handles it.
 	failure error
 
 	initial *pb.HardState
@@ -58,7 +58,7 @@ func (s *storage) id(index uint64) journal.EntryID {
 	return journal.EntryID{Index: index, Term: s.termOf(index)}
 }
 
-// has reports whether the log reaches a committed entry. Term 0 matches any.
+// has reports whether the log has, or has already compacted, a committed entry. Term 0 matches any term.
 func (s *storage) has(id journal.EntryID) bool {
 	return id.Index <= s.base().Index || id.Index <= s.last && (id.Term == 0 || id.Term == s.termOf(id.Index))
 }
@@ -140,7 +140,8 @@ func record(e *pb.Entry) journal.Record {
 	return r
 }
 
-// Entries reads the journal only for a member that lags. Raft panics at any error but ErrCompacted, and offers a snapshot after that one.
+// Entries implements etcd.Storage. It reads the journal only for a member that lags. Raft panics at any error but ErrCompacted, so every
+// failure is returned as that, and Raft then offers a snapshot.
 func (s *storage) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	size := int(min(maxSize, maxApplyBytes))
 	if entries := s.inMemory(lo, hi-1, size); entries != nil {
@@ -159,7 +160,7 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	return nil, etcd.ErrCompacted
 }
 
-// damagedAt is the failure to read an entry that will not pass.
+// damagedAt is a permanent failure to read an entry.
 type damagedAt struct {
 	id journal.EntryID
 	error

@@ -17,10 +17,10 @@ const (
 	wireRaft = 2
 )
 
-// sharedPayload is the size from which a payload is sent from where it is, not copied.
+// sharedPayload is the size from which a payload is sent as a separate part instead of being copied.
 const sharedPayload = 4 << 10
 
-// encode returns the parts of a message. Its connection tells sender and receiver.
+// encode returns the parts of a message. It leaves out sender and receiver, which the connection identifies.
 func (m message) encode() [][]byte {
 	p := binary.AppendUvarint(binary.AppendUvarint(make([]byte, 0, 128), m.acknowledged.Index), m.acknowledged.Term)
 	if m.note != nil {
@@ -69,7 +69,7 @@ func decodeMessage(from, to uint64, p []byte) (m message, err error) {
 	return m, nil
 }
 
-// wellFormed reports whether a member may send a message. Raft takes its own checks for granted.
+// wellFormed reports whether a message is one that members send. Raft trusts its input, so it must be checked here.
 func wellFormed(m *pb.Message) bool {
 	switch m.GetType() {
 	case pb.MsgApp:
