@@ -11,18 +11,19 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// What an entry in memory takes beside its bytes: for its reference, and in the hash table.
+// These are the memory of an entry in addition to its bytes: its pairRef, and its slot in the hash table.
 const (
 	refBytes  = 16
 	hashBytes = 32
 )
 
-// buffer holds the newest entries of a Sorter.
+// buffer holds the newest entries of a Sorter in memory. Their keys and values are packed into pairs, and sorting moves only refs.
 type buffer struct {
 	pairs  []byte
 	refs   []pairRef
 	sorted bool // refs are in the order of their keys
-	// byHash has offsets in pairs. A key whose hash is taken has the next free number. It is nil unless the Sorter is searchable.
+	// byHash maps the hash of a key to its offset in pairs. A collision takes the next free hash value. It is nil unless the Sorter is
+	// searchable.
 	byHash map[uint64]int
 }
 
@@ -46,7 +47,7 @@ func cutPair(b []byte) (key, value, rest []byte) {
 	return b[:k:k], b[k : k+v : k+v], b[k+v:]
 }
 
-// used is the size of the entries, and held that of the memory in which they are.
+// used returns the size of the entries, and held the memory that is allocated for them.
 func (b *buffer) used() limit.Bytes {
 	return limit.Bytes(len(b.pairs) + refBytes*len(b.refs) + hashBytes*len(b.byHash))
 }
@@ -55,7 +56,7 @@ func (b *buffer) held() limit.Bytes {
 	return limit.Bytes(cap(b.pairs) + refBytes*cap(b.refs) + hashBytes*len(b.byHash))
 }
 
-// add copies an entry. The buffer doubles, but not beyond most, since append alone would copy a large slice five times over.
+// add copies an entry. The buffer doubles, but not beyond most, because append's smaller steps would copy a large slice five times over.
 func (b *buffer) add(key, value []byte, most int) {
 	at := len(b.pairs)
 	if at+len(key)+len(value)+2*binary.MaxVarintLen32 > cap(b.pairs) {
@@ -67,7 +68,7 @@ func (b *buffer) add(key, value []byte, most int) {
 	b.pairs, b.refs, b.sorted = appendPair(b.pairs, key, value), append(b.refs, pairRef{at: at}), false
 }
 
-// find returns the value of a key. If there is none, free is the key's number in byHash.
+// find returns the value of a key. If there is none, free is the hash value under which to insert the key into byHash.
 func (b *buffer) find(key []byte, hash uint64) (value []byte, free uint64) {
 	for h := hash; ; h++ {
 		at, taken := b.byHash[h]
@@ -90,7 +91,7 @@ func (b *buffer) key(r pairRef) []byte {
 	return key
 }
 
-// cursor returns the entries whose keys have a prefix, without it.
+// cursor returns, in order, the entries whose keys have a prefix, and strips the prefix.
 func (b *buffer) cursor(prefix []byte) Cursor {
 	if !b.sorted {
 		b.sort(b.refs, 0)
@@ -111,7 +112,7 @@ func (b *buffer) cursor(prefix []byte) Cursor {
 	}
 }
 
-// sort compares whole keys once they are so few, or share so many bytes.
+// sort compares whole keys once a group has at most fewPairs of them, or they share sharedBytes.
 const (
 	fewPairs    = 8
 	sharedBytes = 64

@@ -201,11 +201,11 @@ func (f *File) Close() {
 // Reader reads the blocks of a File in order.
 type Reader struct {
 	File *File
-	// At is the offset of the next block. End is that of a flushed block or the end of one, and may be raised.
+	// At is the offset of the next block. End is where reading stops. It must be the boundary of a flushed block, and may be raised.
 	At, End int64
-	// Ahead is how much is read at once; 0: 1 MiB.
+	// Ahead is how much is read at once. Default 1 MiB.
 	Ahead int
-	// Memory is used up before any is allocated.
+	// Memory, if set, is used for buffers before any is allocated.
 	Memory []byte
 
 	buffered []byte // of the file from At on

@@ -13,15 +13,18 @@ import (
 const (
 	// groupBytes is the length of the group with which each key of an Index begins.
 	groupBytes = 4
-	// smallIndex is the number of keys up to which a hash table stays in the processor's cache.
+	// smallIndex is the number of keys up to which a hash table stays in the processor's cache. A smaller Index tracks no groups.
 	smallIndex = 256
 )
 
-// Index maps keys to numbers. The newest entries are in memory, and the others in sorted runs on disk. Keys belong to numbered groups.
-// A key above all others of its group needs neither a search nor a place in the hash table. One goroutine writes, and any may call Get.
+// Index maps keys to numbers, like a small LSM tree: the newest entries are in a hash table in memory, and the others in sorted runs on disk.
+// A transaction's write buffer uses it to find rows by key.
+//
+// Keys belong to numbered groups, such as tables. Bulk loads mostly add ascending keys, so a key above all others of its group needs neither
+// a search nor a place in the hash table. One goroutine writes, and any may call Get.
 type Index struct {
 	sorter Sorter
-	// groups is nil while the Index is small. The sorter's mutex guards it, and recent, the one that was used last.
+	// groups is nil while the Index is small. recent is the group that was used last. The sorter's mutex guards both.
 	groups map[uint32]*keyGroup
 	recent *keyGroup
 }
@@ -29,7 +32,7 @@ type Index struct {
 type keyGroup struct {
 	number  uint32
 	highest []byte
-	// rising has the offsets in the buffer of the pairs whose keys were the highest when they came. found is the one that was found last.
+	// rising has the buffer offsets of the pairs whose keys were the highest when they were added. found is the index of the last hit in it.
 	rising []int
 	found  int
 }
@@ -52,7 +55,7 @@ func (g *keyGroup) find(b *buffer, key []byte) []byte {
 	return value
 }
 
-// NewIndex returns an empty Index, in which MakeRoom leaves at most the given memory; 0: Options.Buffer.
+// NewIndex returns an empty Index. MakeRoom keeps its memory within the given size, or within Options.Buffer if that is 0.
 func (s *Space) NewIndex(memory limit.Bytes) *Index {
 	x := &Index{sorter: Sorter{space: s, o: SorterOptions{Memory: cmp.Or(memory, s.volume.Buffer), Combine: keepNewer}, searchable: true}}
 	x.sorter.memory.Pool = s.volume.pool
@@ -90,7 +93,7 @@ func (x *Index) raise(group uint32, key []byte) *keyGroup {
 	return g
 }
 
-// beginGroups ends the time in which the Index is small.
+// beginGroups starts to track the highest key of each group, once the Index is no longer small.
 func (x *Index) beginGroups() {
 	if x.groups != nil {
 		return
@@ -109,7 +112,7 @@ func (x *Index) beginGroups() {
 func (x *Index) inMemory(g *keyGroup, full []byte) (value []byte, free uint64) {
 	b := &x.sorter.mu.buffer
 	if g != nil {
-		if len(b.refs) == 0 { // A run has taken the keys.
+		if len(b.refs) == 0 { // The rising keys have moved to a run.
 			return nil, hashKey(full)
 		}
 		if value := g.find(b, full); value != nil {
@@ -153,7 +156,7 @@ func (x *Index) onDisk(full []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// Set never touches the disk, so its caller may hold a lock.
+// Set sets the number of a key. It never touches the disk, so its caller may hold a lock.
 func (x *Index) Set(group uint32, key []byte, number uint64) {
 	var stack [64]byte
 	var encoded [8]byte

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/lsm"
 )
 
-// The bounds of a Map's memory. Between them it has a quarter of the pool, and a sixth of that is its filter.
+// A Map's memory is a quarter of the pool, within these bounds. A sixth of it goes to its Bloom filter.
 const (
 	mostMapMemory  = 48 * limit.MiB
 	leastMapMemory = 2 * limit.MiB
@@ -21,9 +21,9 @@ type Map struct {
 	space  *Space
 	store  *lsm.Map
 	memory limit.Account
-	// keys answers first, because most keys that are looked up are absent.
+	// keys is checked before the store, because most keys that are looked up are absent.
 	keys KeyFilter
-	// counted is what the Space knows of the files. recent is the part of it that was estimated since they were last measured.
+	// counted is the size of the files as reported to the Space. recent is the part of it that was estimated since they were last measured.
 	counted, recent int64
 	uncommitted     int64
 }
@@ -48,7 +48,8 @@ func (s *Space) NewMap() (*Map, error) {
 	return m, nil
 }
 
-// NewMapOf creates an empty Map with memory that the caller counts. It suits a Map that lives long, which would leave less to every sort.
+// NewMapOf creates an empty Map whose memory the caller accounts for. It suits a long-lived Map, which would otherwise shrink the pool for
+// every sort.
 func (s *Space) NewMapOf(size limit.Bytes) (*Map, error) {
 	m := &Map{space: s}
 	dir := s.newPath("map")

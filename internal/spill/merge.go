@@ -11,7 +11,7 @@ import (
 // call.
 type Cursor func() (key, value []byte, err error)
 
-// Each calls fn with all that is left of the cursor.
+// Each calls fn with every remaining entry of the cursor.
 func (c Cursor) Each(fn func(key, value []byte) error) error {
 	for {
 		key, value, err := c()

@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// runBlockBytes is about the size of a block, and indexBlockBytes that in an Index, which reads a block to find one key.
+	// runBlockBytes is about the size of a block. An Index reads a block to find one key, so it uses the smaller indexBlockBytes.
 	runBlockBytes   = 8 << 10
 	indexBlockBytes = 2 << 10
-	// runBlockKeys makes a block at least so many times as long as its first key, which a seekable run keeps in memory.
+	// A block is at least runBlockKeys times as long as its first key, because a seekable run keeps that key in memory.
 	runBlockKeys = 64
 	// runTransfer is how much of a run is written, or read by a merge, at once.
 	runTransfer = 128 << 10
@@ -113,7 +113,7 @@ func (r *run) find(key []byte) (_ []byte, err error) {
 	return nil, nil
 }
 
-// cursor returns the entries whose keys have a prefix, without it. The bytes are the caller's to keep.
+// cursor returns the entries whose keys have a prefix, and strips the prefix. The bytes are the caller's to keep.
 func (r *run) cursor(prefix []byte) Cursor {
 	blocks := Reader{File: r.file, End: r.file.Flushed(), Ahead: runTransfer}
 	if i := sort.Search(len(r.firsts), func(i int) bool { return r.firsts[i] >= string(prefix) }); i > 0 {

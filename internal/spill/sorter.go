@@ -6,20 +6,21 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// mergeWidth is how many runs of one level are merged into one of the next. It bounds the runs that a Get asks, and the open files.
+// mergeWidth is how many runs of one level are merged into one of the next. It bounds the runs that Index.Get searches, and the open files.
 const mergeWidth = 16
 
 // SorterOptions describe a Sorter.
 type SorterOptions struct {
-	// Memory is the most that the Sorter buffers; 0: Options.Buffer.
+	// Memory is the most that the Sorter buffers. Default Options.Buffer.
 	Memory limit.Bytes
-	// Combine joins the values of equal keys; nil: all are kept, in the order in which they were added.
+	// Combine joins the values of equal keys. If it is nil, all are kept, in the order in which they were added.
 	Combine Combiner
 	// Seekable lets Sorted seek to its prefix, for which a few keys of each run stay in memory.
 	Seekable bool
 }
 
-// Sorter is a stable external merge sort. It touches no file while its entries fit into memory. One goroutine uses it.
+// Sorter is a stable external merge sort. Entries gather in a buffer, which is written as a sorted run when it is full, and Sorted merges the
+// runs and the buffer. It touches no file while its entries fit into memory. One goroutine uses it.
 type Sorter struct {
 	space  *Space
 	o      SorterOptions
@@ -50,7 +51,7 @@ func (s *Sorter) newBuffer() buffer {
 	return buffer{}
 }
 
-// Add is Stage and MakeRoom. The Sorter has the entry even after an error, so it is MakeRoom that a caller repeats.
+// Add is Stage and MakeRoom. The Sorter has the entry even after an error, so a caller retries only MakeRoom.
 func (s *Sorter) Add(key, value []byte) error {
 	s.Stage(key, value)
 	return s.MakeRoom()
@@ -78,7 +79,7 @@ func (s *Sorter) isFull() (full, short bool) {
 	return short || s.mu.buffer.used() > s.o.Memory, short
 }
 
-// empty writes the buffer as a run. With short, it returns the buffer's memory too.
+// empty writes the buffer as a run. If short is set, it also returns the buffer's memory to the pool.
 func (s *Sorter) empty(short bool) error {
 	if err := s.Spill(); err != nil {
 		return err
@@ -112,7 +113,7 @@ func (s *Sorter) replaceBuffer(b buffer) {
 
 // Spill writes the buffer as a sorted run, however little it holds. An error leaves the entries as they were.
 func (s *Sorter) Spill() error {
-	// The new run takes in each level that it would fill.
+	// If the new run would be the mergeWidth-th of its level, it absorbs the others and moves up a level, repeatedly.
 	runs := s.mu.runs
 	kept, level := len(runs), 0
 	for kept >= mergeWidth-1 && runs[kept-(mergeWidth-1)].level == level {
@@ -148,8 +149,8 @@ func (s *Sorter) Spill() error {
 // Spilled reports whether the Sorter has outgrown memory.
 func (s *Sorter) Spilled() bool { return len(s.mu.runs) > 0 }
 
-// Sorted returns the entries whose keys have a prefix in order, and leaves the prefix out. It may be called repeatedly, and more entries
-// may be added once the cursor is no longer used. Until then its bytes are valid too, except for combined values.
+// Sorted returns, in order, the entries whose keys have a prefix, and strips the prefix. It may be called repeatedly, and more entries may be
+// added once the cursor is no longer used. Until then its bytes stay valid, except for combined values.
 func (s *Sorter) Sorted(prefix []byte) Cursor { return s.merge(s.mu.runs, prefix) }
 
 // merge returns the entries of some runs and of the buffer.

@@ -21,25 +21,25 @@ const defaultBuffer = 32 * limit.MiB
 
 // Options describe a Space.
 type Options struct {
-	FS vfs.FS // nil: the operating system's
+	FS vfs.FS // default: the operating system's
 	// Dir belongs to the Space. It is created when it is needed.
 	Dir string
-	// Memory is shared by all structures; 0: it has no limit.
+	// Memory is shared by all structures. If it is 0, there is no limit.
 	Memory limit.Bytes
-	// Buffer is the most that one Sorter holds in memory, unless its own options say otherwise; 0: 32 MiB.
+	// Buffer is the most that one Sorter holds in memory, unless its own options say otherwise. Default 32 MiB.
 	Buffer limit.Bytes
-	// Room reports how much of the volume's free space lies above the log's reserve; nil: all of it.
+	// Room reports how much of the volume's free space lies above the log's reserve. If it is nil, all free space may be used.
 	Room func() limit.Bytes
 }
 
-// Terms are what one user of a Space adds to its policy.
+// Terms are the limits and callbacks of one user of a Space, such as a query: see With.
 type Terms struct {
-	// Limit is temp_file_limit: it bounds the user's bytes on disk, with SQLSTATE 53400; 0: there is no bound.
+	// Limit is temp_file_limit. It bounds the user's bytes on disk, with SQLSTATE 53400. If it is 0, there is no bound.
 	Limit limit.Bytes
 	// Check is called before each read and write of a file, and its error ends a long merge. It may be nil.
 	Check func() error
-	// Retry runs each write, and may wait and repeat it while vfs.Scarce is true of its error. A user that has one may take the log's
-	// reserve; nil: a write fails at once.
+	// Retry runs each write, and may wait and repeat it while vfs.Scarce is true of its error. A user with a Retry may take the log's
+	// reserve. If it is nil, a write fails at once.
 	Retry func(write func() error) error
 }
 
