@@ -52,7 +52,7 @@ func (d Delta) AppendOnly() bool {
 	return true
 }
 
-// Release gives back the reference to Rows.
+// Release releases the reference to Rows.
 func (d Delta) Release() {
 	if d.Rows != nil {
 		d.Rows.Release()
