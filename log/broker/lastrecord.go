@@ -83,7 +83,8 @@ func (n *pending) lastRecords(s *state, topic log.TopicID, name keys.Name) (last
 		}
 	}
 	for i := range lasts {
-		if l := &lasts[i]; l.Sequence == 0 && len(lasts) > 1 { // an entry of format version 1 has no sequence; if its record has expired, it counts as the oldest
+		// An entry of format version 1 has no sequence. If its record has expired too, it counts as the oldest.
+		if l := &lasts[i]; l.Sequence == 0 && len(lasts) > 1 {
 			at, err := n.broker.PositionOf(log.Partition{Topic: topic, Index: l.partition}, l.Offset)
 			if err != nil && !errors.Is(err, log.ErrOffsetOutOfRange) {
 				return nil, err

@@ -32,7 +32,7 @@ type Options struct {
 	SystemTime func() time.Time `json:"-"`
 	// Uptime returns an id of the machine's last boot, and the time since then. Default: the kernel's.
 	Uptime func() (boot string, uptime time.Duration) `json:"-"`
-	// JournalFileSize is the size of a journal file, and so about how much is replayed after a crash. Default 64 MiB.
+	// JournalFileSize is the size of a journal file. A restart after a crash replays up to about checkpointFiles of them. Default 64 MiB.
 	JournalFileSize limit.Bytes
 	// onceFrom replaces the size from which batches are written once. It is for tests.
 	onceFrom limit.Bytes

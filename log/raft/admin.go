@@ -81,7 +81,7 @@ func (n *Node) handle() {
 }
 
 // Join asks the members at some addresses until the cluster has admitted this node as a learner. Requests with the same nonce get the same
-// id. It returns only on an error that a retry cannot fix, and reports the other errors through p.Warn.
+// id. It fails when ctx ends or a retry cannot help, and reports the other errors through p.Warn.
 func Join(ctx context.Context, p *peers.Peers, addresses []string, self log.Member, nonce string) (a Admission, err error) {
 	if len(addresses) == 0 {
 		return a, errs.New(errs.Invalid, "joining needs the address of a member")

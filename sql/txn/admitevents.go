@@ -89,7 +89,8 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	a.After = slices.Concat(a.After, tx.bases)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if defining := s.mu.defining; defining != nil && in.applied.Less(defining.Position) && log.Failed(defining) == nil { // decode again after a new definition: the applier must accept every event that has a revision
+	// The events are decoded again after a new definition, because the applier must accept every event that has a revision.
+	if defining := s.mu.defining; defining != nil && in.applied.Less(defining.Position) && log.Failed(defining) == nil {
 		return nil, errAdmitAgain
 	}
 	if err := tx.validate(); err != nil {
