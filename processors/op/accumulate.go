@@ -14,7 +14,10 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// counter: one word, the count.
+// This file has the simple accumulators of an Aggregate (see accumulator in call.go). Each keeps a fixed number of int64 words for a group,
+// and adds every value times its weight, so a retraction undoes an insertion without the group's rows being stored.
+
+// counter is the accumulator of count. Its one word is the count.
 type counter struct{}
 
 func (counter) words() int { return 1 }
@@ -43,7 +46,8 @@ func (counter) result(s *slab, groups []uint32) (arrow.Array, error) {
 	return b.NewArray(), nil
 }
 
-// intSum: low and high half of the sum, number of values, number of NaNs.
+// intSum is the accumulator of SumInt. Its words are the low and the high half of the 128-bit sum, the number of values, and the number of
+// NaNs. narrow is set if the result is an int64 rather than a decimal.
 type intSum struct {
 	narrow bool
 	out    *arrow.Decimal128Type
@@ -148,7 +152,7 @@ func (a *intSum) result(s *slab, groups []uint32) (arrow.Array, error) {
 	return b.NewArray(), nil
 }
 
-// truth: the numbers of trues and falses.
+// truth is the accumulator of BoolAnd and BoolOr. Its words are the numbers of true and of false values.
 type truth struct{ and bool }
 
 func (truth) words() int { return 2 }
@@ -185,7 +189,7 @@ func (t truth) result(s *slab, groups []uint32) (arrow.Array, error) {
 	return b.NewArray(), nil
 }
 
-// additive: the words of a Sum.
+// additive is the accumulator of an Additive call. The caller's Sum defines what its words mean.
 type additive struct {
 	sum *Sum
 	typ arrow.DataType

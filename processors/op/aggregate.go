@@ -16,17 +16,21 @@ import (
 
 // AggregateSpec describes an Aggregate.
 type AggregateSpec struct {
-	// Keys are the columns that name the group, in normal form. Without keys there is one group, which has a row even when
-	// the input is empty.
+	// Keys are the GROUP BY columns, in normal form (equal values have equal bytes). Without keys there is one group, which has a row even
+	// when the input is empty.
 	Keys []int
-	// Show are the columns that are put out for the group, in the least spelling among its rows; nil: Keys.
+	// Show are the key columns as the output shows them. Where equal keys are written differently, such as 1.0 and 1.00, the least spelling
+	// among the group's rows is shown. If Show is nil, the output has Keys.
 	Show  []int
 	Calls []Call
 }
 
-// Aggregate groups its input. Its output has the shown keys, then one column per call. For each group that a tick touches
-// and changes it puts out the retraction of the old row and the new row; all retractions come first. What it has put out is
-// kept, so a retraction is exactly what was inserted.
+// Aggregate is GROUP BY. Its output has the shown keys, then one column per call. For each group whose result a tick changes, it emits a
+// retraction of the old row and then the new row; all retractions come first. It stores the rows that it has emitted, so a retraction is
+// exactly the row that was inserted.
+//
+// A step has two phases: load adds the input to the accumulators of the groups, and emit (emit.go) computes the results of the touched
+// groups. A group is identified by its id in the table groups, which indexes the slices that are marked "by group".
 type Aggregate struct {
 	faults
 	spec   AggregateSpec
@@ -37,20 +41,20 @@ type Aggregate struct {
 	stride int
 
 	keyCodec  *state.Codec
-	showCodec *state.Codec // nil: the keys are shown
+	showCodec *state.Codec // nil if the output shows the keys themselves
 	outCodec  *state.Codec // of the calls' results
 
 	groups   state.Table
 	words    []int64 // by group: the number of rows, then the calls' words
 	shown    []place // by group, in bytes
-	emitted  []place // by group, in bytes: the results last put out; none or faulted: no row
+	emitted  []place // by group, in bytes: the results last emitted; zero or faulted if it has no output row
 	distinct []*distinctSet
 	bytes    state.Arena
 	started  bool
 	store    store
 
 	spellings spellings
-	respelled map[uint32][]byte // during emit: what groups showed before
+	respelled map[uint32][]byte // during emit: the previous spelling of each group whose shown key has changed
 
 	touchedIn []uint32 // by group: the tick that touched it last
 	tick      uint32
@@ -61,7 +65,7 @@ type Aggregate struct {
 	weights              []int64
 }
 
-// place is a byte string in an arena; ref 0 is none.
+// place locates a byte string in an arena. If ref is 0, there is no string.
 type place struct {
 	ref    state.Ref
 	length uint32
@@ -154,7 +158,7 @@ func (a *Aggregate) sweepDistinct() {
 // Load implements processors.Loader.
 func (a *Aggregate) Load(in []processors.Batch) error { return a.load(in, false) }
 
-// load adds rows to their groups. emits says that the results are computed next.
+// load adds rows to their groups, and lists those groups in touched. emits is set if the caller computes the results next.
 func (a *Aggregate) load(in []processors.Batch, emits bool) error {
 	a.tick++
 	a.touched = a.touched[:0]
@@ -200,7 +204,7 @@ func (a *Aggregate) checked(b processors.Batch) (_ processors.Batch, err error) 
 			if c.Check == nil || a.rowWeight(c, b.Rows, i) == 0 {
 				continue
 			}
-			if err = c.Check(b.Rows.Column(c.Arg), i); a.takes(err) {
+			if err = c.Check(b.Rows.Column(c.Arg), i); a.isFault(err) {
 				err = a.report(processors.Fault{Weight: b.Weight(i)}, stringAt(b.Rows.Column(c.Arg), i), err)
 				return false
 			}
@@ -210,7 +214,7 @@ func (a *Aggregate) checked(b processors.Batch) (_ processors.Batch, err error) 
 	return out, err
 }
 
-// rowWeight is 0 for a row that a call does not take, else 1.
+// rowWeight returns 0 if a call skips row i, because of its filter or a null argument, and otherwise 1.
 func (a *Aggregate) rowWeight(c *Call, rec arrow.Record, i int) int64 {
 	if w := a.callWeights(c, rec, i, 1, nil); w != nil {
 		return w[0]
@@ -218,7 +222,7 @@ func (a *Aggregate) rowWeight(c *Call, rec arrow.Record, i int) int64 {
 	return 1
 }
 
-// resolve puts the groups of rows [from, from+n) into ids; rec is nil for the one group without keys.
+// resolve sets a.ids to the group of each row in [from, from+n), and creates the groups that are new. rec may be nil if there are no keys.
 func (a *Aggregate) resolve(rec arrow.Record, from, n int, weights []int64) {
 	if cap(a.ids) < n {
 		a.ids = make([]uint32, max(n, chunkRows))
@@ -272,6 +276,7 @@ func (a *Aggregate) touch(ids []uint32) {
 	}
 }
 
+// update adds rows [from, from+n) to their groups' row counts and accumulators.
 func (a *Aggregate) update(rec arrow.Record, from, n int, weights []int64) error {
 	a.resolve(rec, from, n, weights)
 	a.touch(a.ids)

@@ -11,8 +11,9 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// AsOf joins each left row with the first right row of its group that follows it in the order, or with nulls. The orders of
-// both inputs are comparable, and no left order equals a right one. A change costs a search and the rows whose partner changes.
+// AsOf joins each left row with the first right row of its group that follows it in the order, or with nulls if there is none. That right
+// row is the left row's partner. The sort keys of both inputs are comparable, and no left key equals a right key. A change costs one search
+// plus the left rows whose partner changes.
 type AsOf struct {
 	sortedGroups
 	schema *arrow.Schema
@@ -45,7 +46,9 @@ func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	left, right := a.inputs[0], a.inputs[1]
 	a.stage(in)
 	for slot, g := range a.touched {
-		changes := left.changes(slot) // retractions meet the old right rows and insertions the new ones: no pair is made up
+		// Retractions are joined with the old right rows and insertions with the new right rows, so every emitted pair exists before or
+		// after the tick.
+		changes := left.changes(slot)
 		a.changeLeft(g, changes, true)
 		a.changeRight(g, right.changes(slot))
 		a.changeLeft(g, changes, false)
@@ -62,7 +65,7 @@ func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	return out, nil
 }
 
-// changeLeft applies the retractions among changes of the left side, or the insertions.
+// changeLeft applies the left side's retractions among changes if retractions is set, and otherwise its insertions.
 func (a *AsOf) changeLeft(g uint32, changes []change, retractions bool) {
 	for i, c := range changes {
 		if c.weight < 0 == retractions {
@@ -72,7 +75,8 @@ func (a *AsOf) changeLeft(g uint32, changes []change, retractions bool) {
 	}
 }
 
-// changeRight applies changes of the right side. Each concerns the left rows between it and the right entry, old or new, before it.
+// changeRight applies changes of the right side. A change can give a new partner only to the left rows that lie between the changed entry
+// and the preceding right entry, old or new.
 func (a *AsOf) changeRight(g uint32, changes []change) {
 	left, right := a.inputs[0], a.inputs[1]
 	if left.roots[g] == 0 {

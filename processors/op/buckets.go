@@ -10,15 +10,17 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// Buckets is an Aggregate one of whose keys is a time. Its owner can have old groups retracted or forgotten. Until then it costs
-// what the Aggregate costs, and its checkpoint is the Aggregate's.
+// Buckets is an Aggregate in which one of the keys is a time. The owner of the circuit can have the groups of a range of times retracted
+// from the output, or removed from the state. Until it does so, Buckets costs no more than the Aggregate. Its checkpoint is the
+// Aggregate's.
 type Buckets struct {
 	*Aggregate
-	// time is the place of the time among the keys.
-	time      int
-	timers    *timers
+	// time is the index of the time among the keys.
+	time   int
+	timers *timers
+	// retracted lists the groups whose rows the next Step retracts.
 	retracted []uint32
-	// unretracted is the key on disk at which RetractPart goes on, or nil before the first part.
+	// unretracted is the key on disk at which the next RetractPart continues, or nil before the first part.
 	unretracted []byte
 }
 
@@ -76,12 +78,12 @@ func (b *Buckets) Retract(from, to int64) { b.retracted = b.timers.between(from,
 // HasEvicted reports whether a group on disk has a time in [from, to).
 func (b *Buckets) HasEvicted(from, to int64) bool { return b.timers.hasEvicted(from, to) }
 
-// RetractPart is Retract for the next groups of a range that HasEvicted, which take about size bytes. While it reports that more are left,
-// the operator must get no input.
+// RetractPart is Retract for a range with groups on disk (see HasEvicted). Each call selects the next groups, of about size bytes in all.
+// While it reports that more groups are left, the operator must get no input.
 func (b *Buckets) RetractPart(from, to int64, size int) (more bool) {
 	next := b.unretracted
 	if next == nil {
-		b.Evict() // One key then divides the retracted groups from the others.
+		b.Evict() // With all groups on disk, one key separates the retracted groups from the others.
 		next = appendTime(nil, from)
 	}
 	b.unretracted = nil

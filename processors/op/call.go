@@ -15,28 +15,28 @@ type CallKind uint8
 
 // The kinds. All but Count ignore nulls and are null over no value.
 const (
-	// Count is the number of rows (Arg < 0) or of those with a value. int64.
+	// Count counts all rows if Arg < 0, and otherwise the rows whose argument is not null. The result is an int64.
 	Count CallKind = iota
-	// SumInt adds int16, int32, int64 or decimal128 values exactly: 128 bits. decimal128(38, the argument's scale), or
-	// int64 for int16 and int32, where a sum that does not fit is SQLSTATE 22003. A decimal NaN (row.IsDecimalNaN) makes
-	// the sum NaN for as long as it is there.
+	// SumInt adds int16, int32, int64 or decimal128 values exactly, in 128 bits. For int16 and int32 the result is an int64, and a sum that
+	// does not fit is SQLSTATE 22003. Otherwise the result is a decimal128(38, the argument's scale). The sum is NaN for as long as the
+	// group has a decimal NaN (row.IsDecimalNaN).
 	SumInt
-	// SumFloat adds float32 or float64 values; float64. The sum is exact and rounded once, so it does not depend on the order
-	// of rows or the cut into ticks; it may differ from an addition in some order by that one's rounding. NaN and infinities are counted
-	// apart: the sum is NaN or infinite for as long as they are there. Finite values whose sum is over the range are
+	// SumFloat adds float32 or float64 values, and returns a float64. The sum is exact and rounded once, so it depends neither on the order
+	// of rows nor on their division into ticks. It may therefore differ from a sum that rounds after each addition. NaNs and infinities are
+	// counted separately, and the sum is NaN or infinite for as long as the group has any. A sum of finite values that overflows is
 	// SQLSTATE 22003.
 	SumFloat
 	// Min and Max are the extremes of fixed-width numbers, times, strings and binaries, by value and by bytes. The result
 	// has the argument's type.
 	Min
 	Max
-	// BoolAnd and BoolOr. bool.
+	// BoolAnd and BoolOr are bool_and and bool_or. The result is a bool.
 	BoolAnd
 	BoolOr
-	// Fold keeps all values, a binary column, as an ordered multiset per group, and computes Call.Fold over those of each
-	// touched group. It is what every other aggregate becomes; a tick costs the size of the groups it touches.
+	// Fold keeps all values of a binary column as an ordered multiset per group, and runs Call.Fold over the values of each touched group.
+	// It implements every aggregate that has no kind of its own. A tick costs the size of the groups that it touches.
 	Fold
-	// Additive keeps a sum of the caller's in each group: Call.Sum.
+	// Additive keeps a sum in each group that the caller defines with Call.Sum.
 	Additive
 )
 
@@ -47,11 +47,11 @@ func (k CallKind) String() string { return callNames[k] }
 // FoldFunc appends one value to b. each calls f with every value of the group in the order of their bytes; count is the value's multiplicity.
 type FoldFunc func(b array.Builder, each func(f func(value []byte, count int64) bool)) error
 
-// Sum is a sum of any sort: words that are 0 at first.
+// Sum is an aggregate that the caller defines, and whose values can be added and removed. Its state is Words integers, initially 0.
 type Sum struct {
 	Name  string
 	Words int
-	// Add adds value i of a column so many times; less than 0 takes it out.
+	// Add adds value i of a column to the state the given number of times. A negative number removes the value.
 	Add func(words []int64, col arrow.Array, i int, times int64) error
 	// Result appends one value to b.
 	Result func(b array.Builder, words []int64) error
@@ -62,7 +62,7 @@ type Call struct {
 	Kind CallKind
 	// Arg is the argument's column, -1 for count(*).
 	Arg int
-	// Filter is a boolean column that must be true, -1: none.
+	// Filter is the boolean column of the FILTER clause, or -1 if there is none.
 	Filter int
 	// Distinct counts each value once; DistinctArg is the argument in normal form (usually Arg).
 	Distinct    bool
@@ -74,13 +74,13 @@ type Call struct {
 	// Resume or Ranked, when set, takes the place of Fold.
 	Resume ResumeFunc
 	Ranked *Ranked
-	// InOrder promises that the values of each group arrive in their order. Resume then keeps its state alone.
+	// InOrder promises that the values of each group arrive in sorted order. Only the state of Resume is then kept, and not the values.
 	InOrder bool
-	// Elements, when set, gives what a Fold keeps of value i of a column of any type, with counts.
+	// Elements, when set, splits value i of a column of any type into the elements, each with a count, that a Fold keeps in its place.
 	Elements func(col arrow.Array, i int, add func(element []byte, count int64)) error
-	// Check, when set, fails for the values of a binary column on which Elements would. No call takes such a row.
+	// Check, when set, fails for the values of a binary column on which Elements would fail. All calls skip such a row.
 	Check func(col arrow.Array, i int) error
-	// Result is the output column; Name and, for Fold and Additive, Type are the caller's, the others' Type is set by NewAggregate.
+	// Result is the output column. The caller sets its Name, and for Fold and Additive its Type. NewAggregate sets the Type of other kinds.
 	Result arrow.Field
 }
 
@@ -104,7 +104,7 @@ func (c *Call) String() string {
 	return s
 }
 
-// accumulator is the state of one call over all groups: its words stand in each group's row of words.
+// accumulator computes one call for all groups. Its state for a group is a fixed number of int64 words in a slab.
 type accumulator interface {
 	// words is how many words a group has.
 	words() int
@@ -115,13 +115,13 @@ type accumulator interface {
 	result(s *slab, groups []uint32) (arrow.Array, error)
 }
 
-// heavy is an accumulator with memory of its own.
+// heavy is an accumulator that keeps the values of each group in an ordered multiset. The group's first word is that multiset's root.
 type heavy interface {
 	drop(words []int64)
 	set() *state.Ordered
 }
 
-// slab is the words of all groups for one call: group g has words[g*stride+at : +n].
+// slab is one call's view of the words of all groups. The call's words for group g begin at words[g*stride+at].
 type slab struct {
 	words      []int64
 	stride, at int

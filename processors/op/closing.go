@@ -11,11 +11,11 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// Watermark is how far event time has come before a step of a circuit, and how far after it. The circuit's owner sets it.
+// Watermark is the event time that an input has reached before (Old) and after (New) a step of a circuit. The circuit's owner sets it.
 type Watermark struct{ Old, New int64 }
 
-// Waiting is an operator with work that must wait for all its input. One that follows a Watermark judges late rows by the old one in Step,
-// and leaves the new one to Release.
+// Waiting is an operator that defers work until it has seen all input of a step. If it follows a Watermark, Step uses the old watermark to
+// recognize late rows, and Release does the work that the new watermark makes due.
 type Waiting interface {
 	processors.Operator
 	// Release follows the last Step of a circuit's step. It does about size bytes of the work that is due, and is
@@ -25,7 +25,8 @@ type Waiting interface {
 
 // Closing is an aggregate by window that puts out each group once, when the watermark has closed its window, and then forgets it.
 type Closing struct {
-	// Windows has an entry for each key that is a window, all of one Aggregate. A group closes with the first of its windows.
+	// Windows has an entry for each key that is a window. All entries share one Aggregate. A group closes when the first of its windows
+	// does.
 	Windows []*Window
 	// KeepLate makes rows of closed windows a group of their own, which is put out at once. Otherwise they are dropped.
 	KeepLate bool
@@ -35,9 +36,9 @@ type Closing struct {
 type Window struct {
 	*Buckets
 	Watermark *Watermark
-	// Open gives the time of the earliest window that is open at a watermark.
+	// Open returns the time of the earliest window that is still open at a watermark.
 	Open func(watermark int64) int64
-	// parts has the state while the operator is partitioned.
+	// parts holds the state while the operator is partitioned, and is otherwise nil.
 	parts *Partitioned
 }
 
@@ -58,6 +59,7 @@ func (c *Closing) Release(ctx context.Context, size int) (out processors.Batch, 
 	return c.releaseBefore(ctx, Never, size)
 }
 
+// releaseBefore emits and forgets about size bytes of the groups whose windows have closed and whose time is before until.
 func (c *Closing) releaseBefore(_ context.Context, until int64, size int) (out processors.Batch, more bool, err error) {
 	var closed []uint32
 	for _, w := range c.Windows {
@@ -68,7 +70,7 @@ func (c *Closing) releaseBefore(_ context.Context, until int64, size int) (out p
 		return out, more, nil
 	}
 	b := c.Windows[0]
-	times := b.timers.index.times // a final view is a stream, so earlier windows come first
+	times := b.timers.index.times // The output is stored as a stream, so earlier windows come first.
 	slices.SortFunc(closed, func(x, y uint32) int { return cmp.Or(cmp.Compare(times[x], times[y]), cmp.Compare(x, y)) })
 	closed = slices.Compact(closed)
 	b.touched = slices.Clone(closed)

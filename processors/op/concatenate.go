@@ -9,8 +9,8 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/memory"
 )
 
-// Concatenate joins arrays of one type. For the common arrays without nulls it fills memory that was not cleared first, which Arrow's
-// allocator does twice.
+// Concatenate joins arrays of one type. Common types without nulls take a fast path that copies into uncleared memory, whereas Arrow's
+// allocator clears the memory twice.
 func Concatenate(parts []arrow.Array) (arrow.Array, error) {
 	rows, values, typ := 0, make([][]byte, len(parts)), parts[0].DataType()
 	fixed, _ := typ.(arrow.FixedWidthDataType)

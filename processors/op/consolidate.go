@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// keptScratch is the largest buffer that stays for the next tick.
+// keptScratch is the size of the largest buffer that is kept for the next tick.
 const keptScratch = 4 << 20
 
 // Consolidator adds up the weights of equal rows.
@@ -24,7 +24,7 @@ func NewConsolidator(schema *arrow.Schema) (*Consolidator, error) {
 	return &Consolidator{codec: codec}, err
 }
 
-// Consolidate returns b without rows that cancel, retractions first. A batch without retractions is given as it is.
+// Consolidate returns b without the rows whose weights cancel, with retractions first. A batch without retractions is returned unchanged.
 func (c *Consolidator) Consolidate(b processors.Batch) processors.Batch {
 	n := b.Len()
 	if !Retracts(b) || n == 0 {

@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// copyGroups copies some groups in the form that they have on disk. It returns the id that each group has in its target, or state.None.
+// copyGroups copies some groups to the operators that targetOf returns for their keys, by way of their encoding on disk. The result maps
+// each group's id in from to its id in the target, or to state.None if it was not copied.
 func copyGroups(from grouped, groups []uint32, targetOf func(key []byte) grouped) (ids []uint32) {
 	ids = slices.Repeat([]uint32{state.None}, from.table().IDs())
 	var key state.Rows
@@ -53,8 +54,8 @@ func (a *Aggregate) copyTo(groups []uint32, targetOf func(key []byte) grouped) {
 // GroupFilter reports whether to keep group i, given the columns that an Aggregate shows of its keys.
 type GroupFilter func(keys []arrow.Array, i int) bool
 
-// CopyGroups copies some groups of an aggregate that has evicted nothing into a new one of the same plan, which gets no byte of the other
-// groups. It reports false for any other operators.
+// CopyGroups copies the groups that keep accepts from one aggregate into a new aggregate of the same plan. The target receives no byte of
+// the other groups. The source must have evicted nothing. CopyGroups reports false if the operators are not aggregates.
 func CopyGroups(to, from processors.Operator, keep GroupFilter) bool {
 	if p, ok := from.(*Partitioned); ok {
 		_ = p.each(func(part *partition) error {

@@ -13,11 +13,12 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// Derivations is the head of a recursive UNION, over rows that are in normal form. It puts out each row once.
+// Derivations removes the duplicates of a recursive UNION: it emits each row once. The rows are in normal form (equal values have equal
+// bytes).
 //
-// The first input has the rows of the non-recursive term, and the second the derived rows. A row that loses a derivation is retracted, since
-// its other derivations may depend on itself. Once all that depends on it is gone too, it comes on the third input, and is put out again if a
-// derivation is left.
+// The first input has the rows of the non-recursive term, and the second the derived rows. Deletion follows the delete-and-rederive method.
+// A derived row that loses a derivation is retracted, since its other derivations may depend on the row itself. Once everything that
+// depends on the row is gone too, the row arrives on the third input, and is emitted again if a derivation is left.
 type Derivations struct {
 	codec *state.Codec
 	rows  state.Table
@@ -60,6 +61,7 @@ func (d *Derivations) Step(_ context.Context, _ delta.Position, in []processors.
 	return Union{}.Step(context.Background(), delta.Position{}, out)
 }
 
+// take counts a chunk of one input, and returns the rows that enter or leave the output. The third input changes no count.
 func (d *Derivations) take(input int, b processors.Batch) processors.Batch {
 	d.codec.Encode(b.Rows.Columns(), 0, b.Len(), &d.encoded)
 	d.ids = extend(d.ids[:0], b.Len())

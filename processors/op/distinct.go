@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// distinctSet counts each value of one call's argument per group.
+// distinctSet implements DISTINCT for one call of an Aggregate. It counts how often each value of the argument occurs in each group, so
+// that the call's accumulator sees a value only when it first appears and when it finally disappears.
 type distinctSet struct {
 	codec   *state.Codec
 	values  state.Table // group id and value
@@ -16,6 +17,7 @@ type distinctSet struct {
 	rows    state.Rows
 	ids     []uint32
 	weights []int64
+	// zero lists the values whose count has reached 0 since the last sweep.
 	zero    []uint32
 	counted []int32 // the rows of a chunk whose weight is not 0
 	cold    state.Cold
@@ -31,8 +33,8 @@ func newDistinctSet(schema *arrow.Schema, col int) (*distinctSet, error) {
 
 const groupPrefix = 4
 
-// first gives the weights with which values come into sight (1) and go out of it (-1). A row whose weight is 0 (a null, or
-// filtered) has none.
+// first counts a chunk's values, and returns the weight that the accumulator gets for each row: 1 if the row's value is new in its group,
+// -1 if it was the last occurrence, and otherwise 0. Rows of weight 0 (null or filtered out) are not counted.
 func (d *distinctSet) first(table *state.Table, groups []uint32, col arrow.Array, from int, weights []int64) []int64 {
 	counted, n := extend(d.counted[:0], len(groups)), 0
 	for i := range counted {
@@ -78,6 +80,7 @@ func (d *distinctSet) first(table *state.Table, groups []uint32, col arrow.Array
 	return d.weights
 }
 
+// sweep removes the values whose count is still 0.
 func (d *distinctSet) sweep() {
 	for _, v := range d.zero {
 		if d.values.Has(v) && d.counts[v] == 0 {

@@ -17,12 +17,12 @@
 //	Constant                 rows that are there from the first tick on
 //	Recompute                a whole query again each tick, and the difference
 //
-// An operator gets its input as it is, with weights not added up, and returns a batch in which it has added up what it could
-// cheaply. Rows of a table that are inserted and deleted within one tick may come in any order: weights may be below zero
-// in between, at the end of a tick never.
+// An operator's input is not consolidated: equal rows may occur several times, each with its own weight. The operator consolidates its
+// output where that is cheap. The insertion and the deletion of a row within one tick may arrive in either order, so a sum of weights may
+// be negative during a tick, but never at its end.
 //
-// An operator with groups keeps them in a store (store.go), which moves them between memory and disk and finds those that are due (timers.go).
-// A checkpoint has the same records of the groups that have changed since the operator's image (saving.go).
+// An operator with groups keeps them in a store (store.go), which moves them between memory and disk and finds the groups that are due
+// (timers.go). A large checkpoint is an earlier image of the operator's memory plus the groups that have changed since (saving.go).
 //
 // What an operator cannot compute, because an expression fails on it, is left out and reported as a fault (faults.go).
 //

@@ -8,7 +8,10 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// faulted is what an Aggregate has emitted for a group whose result failed: no row, but a fault.
+// This file is the second phase of an Aggregate's step. It computes the results of the touched groups, compares them with the rows that
+// were emitted before, and emits the difference. A group whose result fails has no row, and is reported as a fault (faults.go).
+
+// faulted marks, in Aggregate.emitted, a group whose result has failed. Such a group has a fault instead of an output row.
 var faulted = place{length: 1}
 
 // emit puts out the touched groups' changes and removes the groups that are empty.
@@ -94,7 +97,8 @@ func (a *Aggregate) withoutFailing(groups []uint32, cause error) (good, failed [
 	return good, failed, err
 }
 
-// differing returns the groups whose row is retracted, and the indexes in present of those that get a row.
+// differing compares the new results in cols with the emitted results. It returns the groups whose old row must be retracted, and the
+// indexes in present of the groups that get a new row.
 func (a *Aggregate) differing(present []uint32, cols []arrow.Array) (old []uint32, changed []int32) {
 	a.outCodec.Encode(cols, 0, len(present), &a.results)
 	for i, g := range present {
@@ -109,7 +113,7 @@ func (a *Aggregate) differing(present []uint32, cols []arrow.Array) (old []uint3
 	return old, changed
 }
 
-// shownKeys decodes the keys of groups. The first retracted of them get the spelling that they had before this step.
+// shownKeys decodes the output keys of groups. groups[:retracted] get the spelling that they had before this step.
 func (a *Aggregate) shownKeys(groups []uint32, retracted int) ([]arrow.Array, *arrow.Schema) {
 	if a.showCodec == nil {
 		return a.keyCodec.Decode(len(groups), func(i int) []byte { return a.groups.Key(groups[i]) }), a.keyCodec.Schema()

@@ -13,8 +13,11 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// Expand makes any number of rows of each row, with that row's weight. F must treat each row by itself. A row on which it fails
-// becomes a fault.
+// Expand maps each row to any number of rows, which get that row's weight. F must treat each row independently. A row on which F fails
+// becomes a fault (faults.go).
+//
+// The output may be far larger than the input. If the step can pass output on early (processors.Overflow), Expand therefore gives F slices
+// of the input, and adapts their length to the size of the results so far.
 type Expand struct {
 	F GroupFunc
 	faults
@@ -60,7 +63,7 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 				size = min(NextSlice(n, used, overflow.Bytes), chunkRows)
 			}
 			if overflow.Take == nil || held < overflow.Bytes {
-				err = gather(meter, b)
+				err = meterOutput(meter, b)
 			} else { // from now on nothing is kept
 				for ; len(out) > 0 && err == nil; out = out[1:] {
 					err = lend(out[0], overflow.Take)
@@ -74,22 +77,23 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 	return concat(out)
 }
 
-// FirstSlice is how many rows are taken first of an input whose rows may each take much memory.
+// FirstSlice is the number of rows in the first slice of an input whose rows may each need much memory.
 const FirstSlice = 16
 
-// NextSlice returns how many rows to take after some rows have taken bytes, so that they take about as many bytes as wanted.
+// NextSlice returns the number of rows for the next slice, so that it needs about wanted bytes. The last slice had the given rows and
+// needed the given bytes. The number at most doubles.
 func NextSlice(rows, bytes, wanted int) int {
 	return max(1, min(2*rows, wanted/(1+bytes/rows)))
 }
 
-// ceilingFactor is how many pieces the result of a slice may fill before the slice is given up for a smaller slice.
+// ceilingFactor bounds the result of a slice, as a multiple of Overflow.Bytes. A slice that exceeds it is retried with fewer rows.
 const ceilingFactor = 4
 
 type ceilingKey struct{}
 
 var errOversized = errors.New("the result of a slice of rows is too large")
 
-// CheckCeiling is called by a GroupFunc with the size of its result so far. It fails when the operator would rather pass fewer rows.
+// CheckCeiling is called by a GroupFunc with the size of its result so far. It fails if Expand should retry with fewer rows.
 func CheckCeiling(ctx context.Context, bytes int) error {
 	if ceiling, ok := ctx.Value(ceilingKey{}).(int); ok && bytes > ceiling {
 		return errOversized
@@ -97,8 +101,8 @@ func CheckCeiling(ctx context.Context, bytes int) error {
 	return nil
 }
 
-// expand computes some rows of the input, without those that fail. Unless ceiling is 0, it returns errOversized, and reports no fault, if
-// the result of several rows may exceed that size.
+// expand runs F on some rows of the input, and leaves out the rows that fail. If ceiling is not 0 and the result of several rows may exceed
+// that size, it returns errOversized and reports no fault.
 func (e *Expand) expand(ctx context.Context, in processors.Batch, rows []int32, ceiling int) (arrow.Record, error) {
 	run := func(ctx context.Context, rows []int32) (arrow.Record, error) {
 		part := TakeRecord(in.Rows, rows)
@@ -111,7 +115,7 @@ func (e *Expand) expand(ctx context.Context, in processors.Batch, rows []int32, 
 	}
 	rec, err := run(first, rows)
 	switch {
-	case !e.takes(err):
+	case !e.isFault(err):
 		return rec, err
 	case ceiling > 0 && len(rows) > FirstSlice: // the size of the rows after the failure is unknown
 		return nil, errOversized

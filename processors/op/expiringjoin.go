@@ -11,19 +11,20 @@ import (
 
 // Expiry says when the rows of one side of an ExpiringJoin can match no further row of the other side.
 type Expiry struct {
-	// Own and Other are the columns of the two inputs that hold times. Own is a key of its side or is kept.
+	// Own and Other are the time columns of this side and of the other side. Own must be a key column or a kept column.
 	Own, Other int
-	// Slack bounds the other side's time in a pair: it is at most the own time plus Slack.
+	// Slack bounds the times of a matching pair: the other side's time is at most this side's time plus Slack.
 	Slack int64
-	// Watermark is that of the other side, and Open gives the least time that its rows have from a watermark on.
+	// Watermark is the other side's watermark. Open returns the least time that a row of the other side can have after a watermark.
 	Watermark *Watermark
 	Open      func(watermark int64) int64
 
-	// A sweep has left kept rows, half of them before middle.
+	// kept is the number of rows that the last sweep has left in memory, and middle is their median time.
 	kept   int
 	middle int64
-	// evicted has the times of the rows on disk. Their sweep is spread over the steps, which earn it credit, in rows. It has reached cursor,
-	// and surviving has the times of the rows before that, and of those that were evicted since it began.
+	// evicted bounds the times of the rows on disk. The sweep of those rows is spread over many steps: each new row adds to credit, which
+	// is the number of rows that the sweep may examine. The sweep has reached cursor. surviving bounds the times of the rows that it has
+	// kept, and of the rows that were evicted since it began.
 	evicted, surviving timeRange
 	cursor             []byte
 	credit             int
@@ -32,11 +33,11 @@ type Expiry struct {
 const (
 	// sweptPerRow is how many evicted rows are examined for each new row. It bounds the share of expired rows on disk.
 	sweptPerRow = 3
-	// leastSwept is the credit that is worth a read.
+	// leastSwept is the least credit for which a read from disk is worthwhile.
 	leastSwept = 1024
 )
 
-// timeRange bounds some times. The zero timeRange has none.
+// timeRange bounds a set of times. The zero timeRange is empty.
 type timeRange struct {
 	oldest, newest int64
 	some           bool
@@ -67,7 +68,7 @@ type ExpiringJoin struct {
 	*Join
 	// Expiry is that of the left and the right side; nil for a side that keeps its rows.
 	Expiry [2]*Expiry
-	// parts has the state while the operator is partitioned.
+	// parts holds the state while the operator is partitioned, and is otherwise nil.
 	parts *Partitioned
 }
 
@@ -126,7 +127,8 @@ func (j *ExpiringJoin) Due(input int, watermark int64) bool {
 	return x.isWorthSweeping(j.side(input), limit) || x.evicted.isBefore(limit)
 }
 
-// isWorthSweeping reports whether the rows in memory have grown by half, or half of them can go. A sweep reads them all.
+// isWorthSweeping reports whether the rows in memory have grown by half since the last sweep, or half of them have expired. A sweep reads
+// all rows, so it must not run in every step.
 func (x *Expiry) isWorthSweeping(s *side, limit int64) bool {
 	rows := s.rows.Len()
 	return limit != Before && (rows > x.kept+x.kept/2 || rows > 0 && limit > x.middle)

@@ -1,13 +1,14 @@
 package op
 
-// extent decides how far a cut of a Regroup reaches from a changed row in one direction. It takes the rows that are near the change, then
-// margin rows, and then the rows that are near the last of those. That covers a result that reads both a number of rows and a range.
+// extent decides how many neighbours of a changed row a Regroup must recompute in one direction. The changed rows with those neighbours are
+// a cut. The cut takes the rows that are near the change (RegroupSpec.Near), then margin further rows, and then the rows that are near the
+// last of these. That suffices for a result that reads both a number of rows and a range of values.
 type extent struct {
 	margin int64
-	near   func(a, b []byte) bool // nil: no row is near
+	near   func(a, b []byte) bool // nil if the function reads no range of values
 
-	anchor []byte // the order that the next row is compared with
-	left   int64  // of the margin
+	anchor []byte // the sort key with which the next row is compared
+	left   int64  // the rows of the margin that are still to be taken
 }
 
 // restart begins again at a changed entry.

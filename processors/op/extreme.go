@@ -11,7 +11,11 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// orderedForm turns a column's values into words or bytes whose order is the values', and back.
+// This file has the accumulators of an Aggregate that compare values. peak is min or max of fixed-width values without retractions. extreme
+// is min or max in general: it keeps a group's values in order, so that the next value is known when the extreme is retracted. fold keeps
+// them likewise for any other aggregate.
+
+// orderedForm converts a column's values to and from words or bytes that sort as the values do.
 type orderedForm struct {
 	width  int // bytes of a fixed value, 0 for strings
 	signed bool
@@ -36,7 +40,7 @@ func newOrderedForm(t arrow.DataType) (orderedForm, bool) {
 	return orderedForm{}, false
 }
 
-// word is entry i of a fixed-width column as a word whose unsigned order is the values': NaN above all, -0 as 0.
+// word returns value i of a fixed-width column as a word whose unsigned order is that of the values. NaN is greatest, and -0 equals 0.
 func (o orderedForm) word(src []byte, i int) uint64 {
 	var raw uint64
 	switch o.width {
@@ -65,7 +69,7 @@ func (o orderedForm) word(src []byte, i int) uint64 {
 	return raw | 1<<63
 }
 
-// put writes the value of word back.
+// put is the inverse of word: it writes the value to dst.
 func (o orderedForm) put(dst []byte, word uint64) {
 	raw := word ^ 1<<63
 	if o.float {
@@ -100,7 +104,7 @@ func newExtreme(c *Call, t arrow.DataType) accumulator {
 	return &extreme{orderedForm: o, typ: t, max: c.Kind == Max, appendOnly: c.AppendOnly}
 }
 
-// peak is the extreme of fixed-width values without retractions: the value as a word, whether there is one.
+// peak is min or max of fixed-width values without retractions. Its words are the extreme in ordered form, and 1 if there is a value.
 type peak struct {
 	orderedForm
 	typ arrow.DataType
@@ -197,7 +201,7 @@ func (e *extreme) add(s *slab, groups []uint32, col arrow.Array, from int, weigh
 	return nil
 }
 
-// replace keeps key alone when it is beyond the multiset's only value.
+// replace makes key the multiset's only value if key is a new extreme, and returns the root.
 func (e *extreme) replace(root uint32, key []byte) uint32 {
 	old, ok := e.values.First(root, e.scratch[:0])
 	e.scratch = old

@@ -12,17 +12,21 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// A fault is a row on which a view's query fails, for example by a division by zero. The operator leaves the row out of its output and
+// reports it, so one bad row does not stop the view. Faults have weights like rows: retracting the row retracts its fault, which is
+// recognized by a hash of the row or of its group's key.
+
 // Fallible is an operator that computes expressions, which can fail on a row.
 type Fallible interface {
 	Faults() *Faults
 }
 
-// Describer writes row i of a record for a person to read.
+// Describer formats row i of a record for a person to read.
 type Describer func(rec arrow.Record, i int) string
 
 // Reporting is what the operators of a circuit share during one step.
 type Reporting struct {
-	// Sink is nil when a fault is the step's error.
+	// Sink receives the faults. If it is nil, a failing row fails the whole step.
 	Sink  processors.FaultSink
 	Meter processors.Meter
 }
@@ -35,20 +39,21 @@ type Origin struct {
 	Describe Describer
 }
 
-// Faults is where one operator reports. The circuit sets the exported fields. With the zero value every error is the operator's.
+// Faults reports the faults of one operator. The circuit sets the exported fields. With the zero value, every error fails the step.
 //
-// An operator computes a whole batch at once. Only after an error does it search for the failing rows, so the others pay nothing.
+// An operator computes a whole batch at once. Only after an error does it search for the failing rows, so a batch without errors pays
+// nothing.
 type Faults struct {
 	Step     *Reporting
 	Operator int
-	// Describe is for the rows of the first input, a join's pairs, or the keys of an aggregate. It may be nil.
+	// Describe formats the rows of the first input, a join's pairs, or the keys of an aggregate. It may be nil.
 	Describe Describer
-	// Trace finds where a row of the first input comes from. Whether it can depends on the graph alone.
+	// Trace finds the relation's row from which row i of the first input comes. Whether it succeeds depends only on the circuit's graph.
 	Trace func(i int) (Origin, bool)
 	// Locate finds the processors.Fault.Input of such a row. It may be nil.
 	Locate func(i int) processors.InputRow
 
-	kept []int32 // the input rows that a Map or Filter has put out last; nil: all
+	kept []int32 // the input rows behind the last output of a Map or Filter; nil means all rows
 }
 
 // faults is the name under which operators embed Faults, so that the field does not hide the method.
@@ -65,19 +70,19 @@ func (f *Faults) InputRow(i int) int {
 	return int(f.kept[i])
 }
 
-// takes reports whether err becomes a fault.
-func (f *Faults) takes(err error) bool {
+// isFault reports whether err is caused by the data and can be reported as a fault, instead of failing the step.
+func (f *Faults) isFault(err error) bool {
 	return f.Step != nil && f.Step.Sink != nil && processors.DataError(err) != nil
 }
 
-// mute discards the faults of the rest of the step, which repeats rows whose faults are known.
+// mute discards the faults of the rest of the step. It is for a step that repeats rows whose faults have been reported already.
 func (f *Faults) mute() {
 	if f.Step != nil {
 		f.Step.Sink = func(processors.Fault) error { return nil }
 	}
 }
 
-// report completes a fault and hands it over. cause may be nil in a retraction.
+// report fills in a fault's operator, identity and error, and passes it to the sink. cause may be nil in a retraction.
 func (f *Faults) report(fault processors.Fault, identity []byte, cause error) error {
 	if f.Step == nil || f.Step.Sink == nil {
 		return cause
@@ -126,13 +131,13 @@ func appendRow(dst []byte, rec arrow.Record, i int) ([]byte, error) {
 	return append(dst, rows.Row(0)...), nil
 }
 
-// isolateParts is into how many parts a failing range is divided.
+// isolateParts is the number of parts into which isolate divides a failing range.
 const isolateParts = 8
 
-// isolate finds the failing units among [from, to), on which try has returned cause. It calls failed for each, in rising order. Every
-// other unit is part of exactly one successful call of try.
+// isolate finds the failing units (rows or groups) in [from, to), a range on which try has returned cause. It divides the range
+// recursively, and calls failed for each failing unit, in ascending order. Every other unit is part of exactly one successful call of try.
 func (f *Faults) isolate(from, to int, cause error, try func(from, to int) error, failed func(i int, cause error) error) error {
-	if !f.takes(cause) {
+	if !f.isFault(cause) {
 		return cause
 	}
 	if to-from == 1 {

@@ -84,7 +84,8 @@ func setParts(words []int64, parts [3]float64) {
 	words[0], words[1], words[2] = int64(math.Float64bits(parts[0])), int64(math.Float64bits(parts[1])), int64(math.Float64bits(parts[2]))
 }
 
-// addPart adds x to the first part, and what each addition rounds away to the next. An overflow and a wide sum are not exact.
+// addPart adds x to the first part, and the rounding error of each addition to the next part. exact is false if an error is left over,
+// after an overflow, and for a wide sum.
 func addPart(parts [3]float64, x float64) (_ [3]float64, exact bool) {
 	parts[0], x = twoSum(parts[0], x)
 	parts[1], x = twoSum(parts[1], x)
@@ -92,6 +93,7 @@ func addPart(parts [3]float64, x float64) (_ [3]float64, exact bool) {
 	return parts, x == 0
 }
 
+// twoSum returns a+b and the rounding error of that addition (Knuth's TwoSum).
 func twoSum(a, b float64) (sum, rounded float64) {
 	sum = a + b
 	c := sum - a
@@ -162,7 +164,7 @@ func (floatSum) result(s *slab, groups []uint32) (arrow.Array, error) {
 	defer b.Release()
 	for _, g := range groups {
 		w := s.of(g)
-		if w[3] == 0 { // the sum of an earlier release may be inexact, and leave a rest
+		if w[3] == 0 { // A sum that an earlier release has saved may be inexact, and leave a remainder although no finite value is left.
 			clearSum(s.bytes, w)
 		}
 		parts := partsOf(w)

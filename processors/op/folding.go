@@ -9,13 +9,14 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// Folding is an Aggregate whose results cost their whole groups. It computes each group once, after the last piece of a change.
+// Folding is an Aggregate that must read a whole group to compute its result. A large change arrives in several calls of Step, so Step only
+// marks the groups as stale, and Release computes each stale group once, after the last call.
 type Folding struct {
 	*Aggregate
-	// isStale marks the groups that have changed since they were put out. They are due at the time 0.
+	// isStale marks the groups that have changed since they were emitted. The timers in stale find them: such a group is due at time 0.
 	isStale []bool
 	stale   *timers
-	// groupBytes is the output of a group in the last Release.
+	// groupBytes estimates the size of one group's output from the recent calls of Release.
 	groupBytes int
 }
 

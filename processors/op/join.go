@@ -32,8 +32,8 @@ var joinNames = [...]string{"inner", "left", "right", "full", "semi", "anti"}
 
 func (k JoinKind) String() string { return joinNames[k] }
 
-// maxJoinRows bounds the rows that one tick of one join may put out: an accidental product of two large inputs is an error
-// and not the end of the process.
+// maxJoinRows bounds the rows that one join may emit in one tick, so that an accidental product of two large inputs is an error and does
+// not kill the process.
 const maxJoinRows = 1 << 26
 
 // JoinSpec describes a Join.
@@ -48,13 +48,13 @@ type JoinSpec struct {
 	Cond Predicate
 }
 
-// Join joins two inputs, each of which is arranged by its key. For outer, semi and anti joins each row of a preserved side
-// knows its degree, the weight of the rows it matches: a degree that leaves or reaches zero takes back or brings the row's
-// form without a partner.
+// Join is an incremental hash join. It stores the rows of each input by key, in a state.Arrangement. For outer, semi and anti joins, each
+// row of a preserved side has a degree: the total weight of the rows that it matches. When a degree leaves or reaches zero, the join
+// retracts or emits the row's unmatched form. A semi join does the opposite.
 //
-// A tick takes the retractions of the left, then the changes of the right, then the insertions of the left, each against the other
-// side as it is by then. So every pair that it forms existed before the tick or exists after it. A pair on which the condition
-// fails becomes a fault, and does not match.
+// A tick makes three passes: the retractions of the left, the changes of the right, and the insertions of the left. Each pass joins with
+// the other side as the earlier passes have left it. So every pair that a tick forms existed before the tick or exists after it. A pair on
+// which the condition fails becomes a fault, and does not match.
 type Join struct {
 	origins *origins // nil except in a step of a Lookup
 	faults
@@ -67,14 +67,16 @@ type Join struct {
 	meter processors.Meter
 	out   []processors.Batch
 	rows  int
-	// overflow takes out early. held is the footprint of out, and counted is what the meter has of it.
+	// overflow receives the batches in out early, once they are large. held is their footprint, and counted is how much the meter has
+	// charged for them.
 	overflow      processors.Overflow
 	held, counted int
 	// unpaired collects the changes of right rows without a partner while holdsUnpaired is set. Most of them cancel out by the end of the
 	// step, so they must not overflow.
 	unpaired      []processors.Batch
 	holdsUnpaired bool
-	// pending pairs: entry of the arranged side and row of the changing one.
+	// The pending pairs are matches by key that flush has not emitted yet. Pair i is the stored entry entries[i], whose weight is
+	// weights[i], and row takes[i] of the changing side's chunk.
 	entries []uint32
 	takes   []int32
 	weights []int64
@@ -91,13 +93,14 @@ type side struct {
 	rowCodec   *state.Codec
 	sums       *Consolidator // of the input
 	rows       state.Arrangement
-	// preserved sides put out rows without a partner (or, for semi joins, only with one): their entries have degrees.
+	// preserved is set if the side emits its rows that lack a partner or, in a semi join, that have one. Its entries then have degrees.
 	preserved bool
 	// transient says that the side keeps no rows.
 	transient bool
 	isRight   bool
 
-	// The entries whose degree changed in this tick, and what it was.
+	// touched lists the entries whose degree the current pass has changed, and was has their earlier degrees. touchedIn has, by entry, the
+	// tick of the last change.
 	touchedIn []uint32
 	tick      uint32
 	touched   []uint32
@@ -146,7 +149,7 @@ func (s *side) init(schema *arrow.Schema, keys, cols []int) (err error) {
 	return err
 }
 
-// pairless joins put out left rows and no pairs.
+// pairless reports whether the join emits only left rows, and no pairs.
 func (j *Join) pairless() bool { return j.spec.Kind == Semi || j.spec.Kind == Anti }
 
 // Schema is the output's columns.
@@ -163,7 +166,8 @@ func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	}()
 	left, right := in[0], in[1]
 	j.holdsUnpaired = left.Len() > 0 && right.Len() > 0
-	// A row that came and went belongs to neither state. In an output that overflows, its retraction could also precede its insertion.
+	// A row that is inserted and deleted in this tick exists neither before nor after it, and must form no pair. In output that is passed
+	// on early, its retraction could also precede its insertion.
 	if right.Len() > 0 && Retracts(left) || j.overflow.Take != nil {
 		left, right = j.left.sums.Consolidate(left), j.right.sums.Consolidate(right)
 		defer left.Release()
@@ -182,7 +186,7 @@ func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	return j.finish(left, 0, right)
 }
 
-// finish takes the changes of the right, and those of the left from a row on. It returns the tick's output.
+// finish makes the last two passes: all changes of the right, and the changes of the left from row from on. It returns the tick's output.
 func (j *Join) finish(left processors.Batch, from int, right processors.Batch) (processors.Batch, error) {
 	if err := j.pass(&j.right, &j.left, right, 0, right.Len()); err != nil {
 		return processors.Batch{}, err
@@ -218,15 +222,16 @@ func (j *Join) pass(s, other *side, b processors.Batch, from, to int) error {
 			return err
 		}
 	}
-	return j.transitions(other)
+	return j.emitTransitions(other)
 }
 
+// changeChunk joins a chunk of the changes of s with the other side, stores the chunk in s, and emits its unmatched rows if s is preserved.
 func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 	keyed, keyless := s.splitNullKeys(b.Rows)
 	if keyless != nil {
 		if s.preserved && j.spec.Kind != Semi {
 			j.origins.add(keyless)
-			if err := j.alone(s, columnsOf(b.Rows, s.cols, keyless), selectWeights(b.Weights, keyless), len(keyless)); err != nil {
+			if err := j.emitUnpaired(s, columnsOf(b.Rows, s.cols, keyless), selectWeights(b.Weights, keyless), len(keyless)); err != nil {
 				return err
 			}
 		}
@@ -276,7 +281,7 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 		return nil
 	}
 	j.origins.add(lone)
-	return j.alone(s, columnsOf(b.Rows, s.cols, lone), selectWeights(b.Weights, lone), len(lone))
+	return j.emitUnpaired(s, columnsOf(b.Rows, s.cols, lone), selectWeights(b.Weights, lone), len(lone))
 }
 
 // splitNullKeys returns the rows with and without a key; keyless is nil when all have one.
@@ -350,7 +355,7 @@ func (j *Join) matchEvicted(s, other *side, b processors.Batch, key []byte) erro
 		if err := j.match(s, part, b); err != nil {
 			return err
 		}
-		return j.transitions(part)
+		return j.emitTransitions(part)
 	})
 }
 
@@ -391,7 +396,7 @@ func (j *Join) flush(s, other *side, b processors.Batch) error {
 		e, r, w := j.entries[i], j.takes[i], b.Weight(int(j.takes[i]))
 		j.gained[r] += j.weights[i]
 		if other.preserved {
-			other.shift(e, w)
+			other.addDegree(e, w)
 		}
 		j.weights[i] *= w
 		ones = ones && j.weights[i] == 1
@@ -423,8 +428,8 @@ func (j *Join) pairs(s, other *side, b processors.Batch) arrow.Record {
 	return newRecord(j.pairSchema, append(arranged, changing...), n)
 }
 
-// shift adds w to an entry's degree.
-func (s *side) shift(e uint32, w int64) {
+// addDegree adds w to an entry's degree, and notes the earlier degree for emitTransitions.
+func (s *side) addDegree(e uint32, w int64) {
 	s.touchedIn = extend(s.touchedIn, int(e)+1)
 	d := s.rows.Degree(e)
 	if s.touchedIn[e] != s.tick {
@@ -434,8 +439,8 @@ func (s *side) shift(e uint32, w int64) {
 	s.rows.SetDegree(e, d+w)
 }
 
-// transitions puts out what changes for the rows of s whose degree left or reached zero.
-func (j *Join) transitions(s *side) error {
+// emitTransitions emits or retracts the rows of s whose degree has left or reached zero.
+func (j *Join) emitTransitions(s *side) error {
 	var entries []uint32
 	var weights []int64
 	for i, e := range s.touched {
@@ -453,11 +458,11 @@ func (j *Join) transitions(s *side) error {
 		return nil
 	}
 	cols := s.rowCodec.Decode(len(entries), func(i int) []byte { return s.rows.Row(entries[i]) })
-	return j.alone(s, cols, weights, len(entries))
+	return j.emitUnpaired(s, cols, weights, len(entries))
 }
 
-// alone puts out n rows of s without a partner: nulls stand for the other side's columns. It takes cols over.
-func (j *Join) alone(s *side, cols []arrow.Array, weights []int64, n int) error {
+// emitUnpaired emits n rows of s without a partner. In an outer join, the other side's columns are null. It takes ownership of cols.
+func (j *Join) emitUnpaired(s *side, cols []arrow.Array, weights []int64, n int) error {
 	if !j.pairless() {
 		other := &j.right
 		if s.isRight {
@@ -476,7 +481,7 @@ func (j *Join) alone(s *side, cols []arrow.Array, weights []int64, n int) error 
 	b := processors.Batch{Rows: newRecord(j.outSchema, cols, n), Weights: append([]int64(nil), weights...)}
 	if s.isRight && j.holdsUnpaired {
 		j.unpaired = append(j.unpaired, b)
-		return gather(j.meter, b)
+		return meterOutput(j.meter, b)
 	}
 	return j.put(b.Rows, b.Weights)
 }
@@ -485,6 +490,7 @@ func allNull(t arrow.DataType, n int) arrow.Array {
 	return array.MakeArrayOfNull(memory.DefaultAllocator, t, n)
 }
 
+// put adds rows to the step's output, and passes the output so far to the overflow once it is large enough.
 func (j *Join) put(rec arrow.Record, weights []int64) error {
 	if len(weights) == 0 {
 		weights = nil
@@ -494,7 +500,7 @@ func (j *Join) put(rec arrow.Record, weights []int64) error {
 	taken := j.meter.Taken()
 	err := CheckJoinRows(j.rows)
 	if err == nil {
-		err = gather(j.meter, b)
+		err = meterOutput(j.meter, b)
 	}
 	j.counted += j.meter.Taken() - taken
 	if err != nil || !j.overflows(j.held) {

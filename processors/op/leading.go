@@ -6,6 +6,9 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// A Sequence with a RankBound needs only the leading rows of each partition, as for row_number() <= k. This file removes the other rows as
+// they arrive, so that they take no state while the partition waits for the watermark.
+
 // RankBound says that only the rows of a partition up to a rank are wanted.
 type RankBound struct {
 	Ranking Ranking
@@ -15,7 +18,7 @@ type RankBound struct {
 // arrivalBytes is the length of the number that ends the order of a row with SequenceSpec.ByArrival.
 const arrivalBytes = 8
 
-// dropBeyondBound removes the rows of a partition that are not wanted. No row is retracted, so their ranks could only rise.
+// dropBeyondBound removes the rows of a partition whose rank exceeds the bound. No row is ever retracted, so they cannot qualify later.
 func (s *Sequence) dropBeyondBound(g uint32) {
 	from, found := s.findBound(g)
 	if !found {
@@ -29,7 +32,8 @@ func (s *Sequence) dropBeyondBound(g uint32) {
 	s.rows.apply(g, beyond)
 }
 
-// findBound returns the least key that follows the wanted rows of a partition. It searches past the peers of a row, which may be many.
+// findBound returns the least key that follows the wanted rows of a partition. It skips a row's peers (rows of equal rank) with a search,
+// because there may be many.
 func (s *Sequence) findBound(g uint32) (from []byte, found bool) {
 	bound := s.spec.Bound
 	for left := bound.Limit; left > 0; {

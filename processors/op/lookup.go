@@ -47,7 +47,8 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 	}
 }
 
-// countFitting returns the number of leading left rows whose pairs stay below a size and are in memory, and at least 1.
+// countFitting returns how many leading left rows can be joined at once: their partners are in memory, and their pairs take less than
+// bytes. The result is at least 1.
 func (l *Lookup) countFitting(b processors.Batch, bytes int) int {
 	s, partners, own := &l.left, &l.right.rows, b.Footprint()/b.Len()
 	for from, size := 0, FirstSlice; from < b.Len(); from, size = from+size, min(2*size, chunkRows) {
@@ -92,7 +93,7 @@ func (l *Lookup) joinInOrder(ctx context.Context, to delta.Position, b processor
 // origins records the left row from which each output row of a join comes. Its methods do nothing on nil.
 type origins struct {
 	rows []int32
-	// The chunk that is being joined begins at the left row first. Unless chosen is nil, it has only those of its rows.
+	// first is the left row at which the current chunk begins. chosen lists the chunk's rows that are being joined, or is nil for all.
 	first  int32
 	chosen []int32
 }

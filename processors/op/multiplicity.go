@@ -18,7 +18,8 @@ type MultiplicitySpec struct {
 	Inputs int
 	// Keys are the columns that make rows equal, in normal form; Show are those put out.
 	Keys, Show []int
-	// Spelling is the number of inputs, from the first on, among whose rows the least spelling is shown. With 0 the first one seen stays.
+	// Spelling decides which form is shown of equal rows that are written differently, such as 1.0 and 1.00: the least form among the rows
+	// of the first Spelling inputs. With 0, the first form seen is kept.
 	Spelling int
 	// F returns a row's multiplicity in the output, given its multiplicity in each input.
 	F func(counts []int64) int64
@@ -41,7 +42,8 @@ func b2i(b bool) int64 {
 	return 0
 }
 
-// Multiplicity puts each row out as often as a function of its counts in the inputs says.
+// Multiplicity implements DISTINCT and the set operations. It counts how often each row occurs in each input, and computes from those
+// counts how often the row occurs in the output. A step emits the change of that number for the rows that it has touched.
 type Multiplicity struct {
 	spec          MultiplicitySpec
 	input, schema *arrow.Schema
@@ -125,6 +127,7 @@ func (m *Multiplicity) extendRows() {
 	m.counts, m.shown, m.touchedIn = extend(m.counts, n*(m.spec.Inputs+1)), extend(m.shown, n), extend(m.touchedIn, n)
 }
 
+// emit returns the change of the touched rows' multiplicities, retractions first, and removes the rows whose counts are all 0.
 func (m *Multiplicity) emit() processors.Batch {
 	stride := m.spec.Inputs + 1
 	m.rows.Touch(m.touched...)

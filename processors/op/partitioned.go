@@ -29,7 +29,8 @@ type Partitioned struct {
 	// watermarks are those that the partitions follow.
 	watermarks []*Watermark
 	partitions [Partitions]partition
-	// sequential is set when the partitions share something that lock does not guard: functions of the plan, or evicted state.
+	// sequential is set when the partitions must not run in parallel, because they share something that lock does not guard:
+	// functions of the plan, or evicted state.
 	sequential bool
 	// lock guards the rest of the circuit during a step: its meter, its faults, a join's condition and the readers of the output.
 	lock sync.Mutex
@@ -50,13 +51,14 @@ type partition struct {
 	saver    Saver
 	// isAttached says that the operator may have evicted state.
 	isAttached bool
-	// entries and memory are the operator's size after its last change. They belong to the goroutine of the step.
+	// entries and memory are the operator's size after its last change. Only the goroutine of the step uses them.
 	entries int
 	memory  limit.Bytes
 	step    Reporting
 }
 
-// NewPartitioned returns the replacement of an operator, and takes its state. None of that state may have been evicted.
+// NewPartitioned returns a Partitioned that replaces the operator whole, and moves the state into it. None of that state may have been
+// evicted.
 func NewPartitioned(whole processors.Operator) (_ *Partitioned, err error) {
 	p := &Partitioned{whole: whole.(partitionable)}
 	if f, ok := whole.(Fallible); ok {
@@ -123,7 +125,7 @@ func (p *Partitioned) exchange(in *keyedInput, b processors.Batch) (rows [Partit
 		return rows
 	}
 	for _, c := range b.Rows.Columns() {
-		c.NullN() // an array caches the count, which the workers must not do side by side
+		c.NullN() // An array caches its null count at the first call, which would be a data race among the workers.
 	}
 	for i := range rows {
 		rows[i] = make([]int32, 0, b.Len()/(Partitions-2))
@@ -144,7 +146,7 @@ func (p *Partitioned) workers(ctx context.Context, rows int) processors.Workers 
 	return processors.WorkersOf(ctx, rows)
 }
 
-// stepPartition may run beside the steps of the other partitions.
+// stepPartition steps one partition. It may run concurrently with the steps of the other partitions.
 func (p *Partitioned) stepPartition(ctx context.Context, part *partition, to delta.Position, in []processors.Batch) (out processors.Batch, err error) {
 	if o := processors.OverflowOf(ctx); o.Take != nil {
 		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: o.Bytes / Partitions, Take: func(b processors.Batch) error {
@@ -212,8 +214,8 @@ func (p *Partitioned) Replay(yield func(processors.Batch) error) error {
 	})
 }
 
-// Attach implements Evictor. The partitions have different keys, so they share one place on disk. They take further steps only
-// after a checkpoint of an earlier release.
+// Attach implements Evictor. The partitions have different keys, so they share one place on disk. They take further steps after Attach only
+// if they were restored from a checkpoint of an earlier release.
 func (p *Partitioned) Attach(d Disk) {
 	p.sequential = true
 	_ = p.each(func(part *partition) error {
@@ -223,7 +225,8 @@ func (p *Partitioned) Attach(d Disk) {
 	})
 }
 
-// Evict implements Evictor. The partitions could only take turns on the disk, so Whole must then take their place, and be attached.
+// Evict implements Evictor. Partitions that share the disk cannot run in parallel, so the caller must then replace p by Whole, and attach
+// that operator.
 func (p *Partitioned) Evict() {
 	_ = p.each(func(part *partition) error {
 		part.operator.Evict()

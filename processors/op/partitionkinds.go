@@ -10,17 +10,21 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// This file has what each kind of operator needs to run as a Partitioned (partitioned.go): how to create an empty copy for one partition,
+// and how to move the existing state into the copies.
+
 // partitionable is an operator in which rows with different keys do not affect each other.
 type partitionable interface {
 	Evictor
 	journaled
 	// newPartition returns an empty copy of the operator, and describes its inputs in p.
 	newPartition(p *Partitioned) (partitionable, error)
-	// scatter moves the state to those copies.
+	// scatter moves the operator's state into the partitions of to, by key.
 	scatter(to *Partitioned)
 }
 
-// CanPartition reports whether NewPartitioned accepts an operator. Other operators that embed one of these have state beside their keys.
+// CanPartition reports whether NewPartitioned accepts an operator. It checks the concrete type, because other operators that embed one of
+// these types have state that does not belong to a key.
 func CanPartition(o processors.Operator) bool {
 	switch o := o.(type) {
 	case *Aggregate:
@@ -49,7 +53,7 @@ func moveGroups(from grouped, to *Partitioned) {
 	from.clearGroups()
 }
 
-// guarded returns a function of the plan that the partitions may call side by side.
+// guarded wraps a function of the plan in p.lock, so that the partitions may call it concurrently.
 func (p *Partitioned) guarded(f func(int64) int64) func(int64) int64 {
 	return func(time int64) int64 {
 		p.lock.Lock()

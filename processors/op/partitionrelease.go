@@ -7,11 +7,15 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
+// This file releases what a watermark has made due (see Waiting) from the partitions of a Partitioned. A Release does only a bounded amount
+// of work, but closed windows must be emitted in time order. So it first asks each partition how far it can get, and then lets all
+// partitions go up to the least of those times.
+
 // timedPartition is a partition whose Release is divided in two, so that all partitions can agree on how far to go.
 type timedPartition interface {
 	Waiting
-	// findDue returns about how many groups or rows a Release would take. until bounds their times if the output must be in order of
-	// time and more is due. Otherwise it is Never.
+	// findDue returns about how many groups or rows a Release would process. If the output must be in time order and more work is due than
+	// fits size, until is the time up to which this partition can get. Otherwise until is Never.
 	findDue(size int) (count int, until int64)
 	// releaseBefore is Release for what is due before the least until of all partitions.
 	releaseBefore(ctx context.Context, until int64, size int) (out processors.Batch, more bool, err error)

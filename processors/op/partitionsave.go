@@ -11,10 +11,11 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// PartitionedMagic begins the checkpoint of a Partitioned. Those of other operators begin with a small number.
+// PartitionedMagic begins the checkpoint of a Partitioned. The checkpoints of other operators begin with a small number.
 const PartitionedMagic = "MIRACLEK"
 
-// Checkpoint implements processors.Stateful. Each partition is followed by an empty list of steps: see repeat.
+// Checkpoint implements processors.Stateful. Each partition is followed by an empty list of steps, which only an earlier release filled:
+// see repeat.
 func (p *Partitioned) Checkpoint(out io.Writer) error {
 	if _, err := io.WriteString(out, PartitionedMagic); err != nil {
 		return err
@@ -61,7 +62,8 @@ func (p *Partitioned) RestoreTo(in *bufio.Reader, d *Disk) error {
 	})
 }
 
-// repeat takes the steps again that release 0.20261228 has written after an image. Their outputs and faults are known already.
+// repeat replays the input batches that release 0.20261228 wrote after the image of a partition. Their outputs and faults were reported
+// when they first ran, and are discarded.
 func (p *Partitioned) repeat(part *partition, steps *record) error {
 	part.step = Reporting{Sink: func(processors.Fault) error { return nil }}
 	for len(steps.rest) > 0 {

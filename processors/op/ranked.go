@@ -12,14 +12,17 @@ import (
 type Ranked struct {
 	// Cursors is the number of places in the order that it reads.
 	Cursors int
-	// Result appends one value to b, for a group of n values. at moves a cursor to a rank, counted from 0, and lends the value there.
+	// Result appends the result of a group of n values to b. at moves a cursor to a rank, counted from 0, and returns the value at that
+	// rank, which is valid until the next call.
 	Result func(b array.Builder, n int64, at func(cursor int, rank int64) []byte) error
 }
 
-// rankedFold keeps each cursor where it was, so a change costs the values that the cursor moves over.
+// rankedFold is the accumulator of a Ranked call. It stores the position of each cursor between steps, so a change costs only the values
+// that the cursor moves over, and not the whole group.
 //
-// A group's words are its multiset's root, the number of its values, and for each cursor the number of values before it. A cursor is one more
-// key of the multiset: progressTag, its index, and the key of its value. A cursor without one is before all values.
+// A group's words are its multiset's root, the number of its values, and for each cursor the number of values before it. A cursor is stored
+// as one more key of the multiset: progressTag, the cursor's index, and the key of the value that it points to. A cursor without such a key
+// is before all values.
 type rankedFold struct {
 	fold
 	*Ranked
@@ -30,13 +33,13 @@ type rankedFold struct {
 const (
 	totalWord = 1 + iota
 	firstCursorWord
-	// cursorHead is the length of what precedes the value's key in that of a cursor.
+	// cursorHead is the length of the tag and the index with which a cursor's key begins.
 	cursorHead = 2
 )
 
 func (f *rankedFold) words() int { return firstCursorWord + f.Cursors }
 
-// readCursors sets f.cursors to the keys of a group's cursors. One that is missing is empty.
+// readCursors sets f.cursors to the keys of a group's cursors. A cursor that is not stored gets an empty key.
 func (f *rankedFold) readCursors(root uint32) {
 	f.cursors = extend(f.cursors, f.Cursors)
 	for i := range f.cursors {

@@ -20,8 +20,8 @@ type Groups struct {
 	Ends []int
 }
 
-// GroupFunc computes each group by itself from its rows in all inputs, and gives the rows of all results. It must be pure and allow concurrent calls, and
-// a group without rows in the first input must have no result.
+// GroupFunc computes each group independently from its rows in all inputs, and returns the rows of all results. It must be pure and allow
+// concurrent calls. A group without rows in the first input must have no result.
 type GroupFunc func(ctx context.Context, in []Groups) (arrow.Record, error)
 
 // WholeGroup is the Margin of a function whose every row may depend on all rows of the group.
@@ -29,25 +29,26 @@ const WholeGroup = math.MaxInt64
 
 // RegroupSpec describes a Regroup.
 type RegroupSpec struct {
-	// Inputs are kept. With several, F must treat each row of the first by itself, as a lateral join does.
+	// Inputs are stored by group. If there are several, F must treat each row of the first input independently, as a lateral join does.
 	Inputs []SortedInput
 	F      GroupFunc
 	Output *arrow.Schema
-	// Margin is, for one input, how many rows before it plus how many after it a row's result depends on.
+	// Margin applies if there is one input. It is the number of preceding plus following rows on which a row's result depends.
 	Margin int64
 	// Near, if it is not nil, says that a row's result also depends on a range of the order. It reports whether two values of the order are no
 	// further apart than the ends of such a range.
 	Near func(a, b []byte) bool
 }
 
-// Regroup follows any function of groups. It runs the function over the touched groups as they were and as they are, and puts
-// out the difference, so it keeps no result.
+// Regroup maintains the result of any function of groups. It runs the function over the touched groups before and after the change, and
+// emits the difference, so it stores no result.
 //
-// With a Margin it takes only the changed rows and that many on each side, and those that are Near: see extent. Rows at
-// the edge of such a cut get a wrong result,
-// but the same one in both runs, because they see no changed row: they cancel.
+// The rows of a group that the function gets are called a cut. With a Margin, a cut has only the changed rows, Margin rows on each side,
+// and the rows that are Near (see extent). Rows at the edge of such a cut get a wrong result. But they see no changed row, so the result is
+// the same in both runs, and cancels.
 //
-// Where the function fails, the group becomes a fault and has no rows; with several inputs, the row of the first does.
+// If the function fails on a group, the group becomes a fault and has no rows. With several inputs, only the failing row of the first input
+// becomes a fault.
 type Regroup struct {
 	faults
 	sortedGroups
@@ -56,7 +57,8 @@ type Regroup struct {
 	before, after []cuts   // by input
 	cutGroups     []uint32 // the group of each cut
 	out           []processors.Batch
-	// near says that the cuts are parts of groups. applied counts the changes that were taken so.
+	// near is set while the cuts are only parts of groups. applied counts the changes applied in that mode, so that stepSingle can undo
+	// them.
 	near    bool
 	applied int
 	// runRows is about how many rows the function gets at once.
@@ -67,12 +69,12 @@ type Regroup struct {
 type cuts struct {
 	rows [][]byte
 	ends []int
-	// bytes is the size of the rows once they are decoded. Beyond most, add only counts, and flush fails.
+	// bytes is the size of the rows once they are decoded. When it exceeds most, add only counts further rows, and flush fails.
 	bytes, most int
 }
 
-// poolPerRunRow is the size of the pool that allows for one row of a run. The function takes about a kilobyte for a row, and runs for
-// several views at once.
+// poolPerRunRow is the number of bytes of the memory pool for each row that the function gets at once. The function needs about a kilobyte
+// for a row, and runs for several views at once.
 const poolPerRunRow = 64 << 10
 
 // cutRowBytes is about what a row of a cut takes beside its values.
@@ -144,8 +146,8 @@ func (r *Regroup) eachTouched(ctx context.Context, step func(slot int, g uint32)
 	return r.flush(ctx, 1)
 }
 
-// stepSingle changes the groups of the only input. A part of a group does not tell whether the whole fails, so a step that meets a
-// failure takes its changes back and repeats them over whole groups.
+// stepSingle applies the changes if there is only one input. A part of a group does not show whether the whole group fails, so a step that
+// meets a failure undoes its changes and repeats them over whole groups.
 func (r *Regroup) stepSingle(ctx context.Context) error {
 	in, changes := r.inputs[0], make([][]change, len(r.touched))
 	for slot := range changes {
@@ -175,8 +177,8 @@ func (r *Regroup) stepSingle(ctx context.Context) error {
 	return run(WholeGroup)
 }
 
-// stepGroup changes one group. With a margin a large change goes in pieces, which bounds the function's memory. A range may hold the whole
-// group, so a piece has at least as many changes as the piece before it has read unchanged rows.
+// stepGroup applies the changes of one group. With a margin, a large change is divided into pieces, which bounds the function's memory. A
+// range (Near) may span the whole group, so a piece has at least as many changes as the previous piece has read unchanged rows.
 func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, margin int64) error {
 	for size := int(max(margin, int64(r.runRows))); len(changes) > 0; {
 		piece, earlier := changes[:min(size, len(changes))], len(r.before[0].rows)
@@ -222,8 +224,8 @@ func (r *Regroup) stepDependent(ctx context.Context, slot int, g uint32) error {
 	return r.flush(ctx, r.runRows)
 }
 
-// cut adds rows of input i to before and after: from the extent ahead of the first change, until the rows of a whole extent are
-// unchanged. It gives the changes that lie beyond.
+// cut adds one cut of input i to r.before and r.after. The cut begins one extent before the first change, and ends once a whole extent has
+// no change. It returns the changes that lie beyond the cut.
 func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change {
 	in, before, after := r.inputs[i], &r.before[i], &r.after[i]
 	var start []byte
@@ -276,7 +278,8 @@ func (r *Regroup) endCut(g uint32) {
 	}
 }
 
-// flush puts out the difference of the cuts so far, if they have at least so many rows.
+// flush runs the function on the collected cuts and emits the difference. It does nothing while they have fewer than least rows and fewer
+// than chunkBytes.
 func (r *Regroup) flush(ctx context.Context, least int) error {
 	meter, bytes := processors.MeterOf(ctx), 0
 	for i := range r.inputs {
@@ -326,10 +329,10 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 		return nil
 	}
 	r.out = append(r.out, processors.Batch{Rows: decodeRows(r.outCodec, rows), Weights: weights[:len(rows)]})
-	return gather(meter, r.out[len(r.out)-1])
+	return meterOutput(meter, r.out[len(r.out)-1])
 }
 
-// run gives cuts to the function and its results to take, and empties the cuts. Faults get the weight sign.
+// run calls the function on the cuts in inputs, passes its results to take, and empties the cuts. Faults get the weight sign.
 func (r *Regroup) run(ctx context.Context, inputs []cuts, sign int64, take func(arrow.Record)) error {
 	all, first := make([]Groups, len(inputs)), inputs[0].rows
 	for i, c := range inputs {

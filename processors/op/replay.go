@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// This file lets operators emit their whole current output again from their state, without their input (processors.Replayer). It also has
+// the properties of a Join that a circuit asks for.
+
 var (
 	_ processors.Loader   = (*Aggregate)(nil)
 	_ processors.Loader   = (*Multiplicity)(nil)
@@ -100,7 +103,8 @@ func (j *Join) Monotone(input int) bool {
 	return j.Replays() || input == 0 && (j.spec.Kind == Left || j.spec.Kind == Anti)
 }
 
-// IsLinear reports whether the output is the sum of the outputs for each row of the one input that is marked, and grows with the other input.
+// IsLinear reports whether the join is linear in exactly one input, which the arguments mark: the output is the sum of the outputs for each
+// row of that input, and only grows with the other input. A recursive query needs that of the input that carries the recursion.
 func (j *Join) IsLinear(left, right bool) bool {
 	return left != right && (j.spec.Kind == Inner || j.spec.Kind == Semi && left)
 }

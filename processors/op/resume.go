@@ -12,11 +12,12 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// ResumeFunc is a FoldFunc that continues from a state, which is nil at the start, and returns the state after the values of each.
-// With a nil builder it computes no result.
+// ResumeFunc is a FoldFunc that can continue from a saved state. from is nil at the start, and to is the state after the values that each
+// yields. With a nil builder it computes no result.
 type ResumeFunc func(b array.Builder, from []byte, each func(f func(value []byte, count int64) bool)) (to []byte, err error)
 
-// resumingFold is a fold that reads only the values behind those that it has folded. Any other change of a group starts it again.
+// resumingFold is a fold that saves its progress, so that values which sort after all folded values cost only themselves. After any other
+// change, the group is folded again from the start.
 //
 // A group's progress is one more key of its multiset, so checkpoints and eviction carry it along. That key consists of progressTag, the
 // length of the last folded key in four bytes, that key, and the state.
@@ -104,7 +105,8 @@ func (f *resumingFold) advance(s *slab, g uint32, b array.Builder) error {
 	return nil
 }
 
-// foldAhead folds the last chunk into the calls that are InOrder, so that a fill or a large change never holds more than a chunk's values.
+// foldAhead folds the last chunk's values into the calls that are InOrder, so that a backfill or a large change never stores more than one
+// chunk's values.
 func (a *Aggregate) foldAhead() error {
 	for i, acc := range a.accs {
 		f, ok := acc.(*resumingFold)

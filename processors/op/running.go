@@ -22,8 +22,9 @@ type RunningSpec struct {
 	ByPeers bool
 }
 
-// RunningFunc computes one result for each row, from that row and a carry that sums up the rows before it. It must be pure, and allow concurrent calls.
-// It returns the rows on which it has failed, in their order. They have no result, and leave no trace in the carry.
+// RunningFunc computes one result for each row, from that row and a carry: the state that summarizes the rows before it. It must be pure,
+// and allow concurrent calls. It also returns the rows on which it has failed, in order. Those rows have no result, and do not affect the
+// carry.
 type RunningFunc func(ctx context.Context, runs *Runs) (arrow.Record, []RowFault, error)
 
 // Runs is the input of a RunningFunc: consecutive rows of some groups, in blocks.
@@ -31,12 +32,13 @@ type Runs struct {
 	Rows arrow.Record
 	// Peers says of each row whether it must be computed together with the row before it.
 	Peers []bool
-	// Blocks begin at the row Start.
+	// Start is the row at which the first block begins.
 	Start  int
 	Blocks []Block
 }
 
-// Block is the rows up to End. The function replaces Carry, which is nil at the start of a group, by the carry after the block.
+// Block is the rows from the end of the previous block up to End. Carry is nil at the start of a group. The function replaces it by the
+// carry after the block.
 type Block struct {
 	End   int
 	Carry []byte
@@ -44,8 +46,12 @@ type Block struct {
 	Continues bool
 }
 
-// Running follows a function of all earlier rows of a group, such as a running total or a rank. It keeps a mark with the carry for every
-// few rows. A change is computed from the mark before it, as the rows were and as they are, until both carries agree or the group ends.
+// Running maintains a function of all earlier rows of a group, such as a running total or a rank. Every few rows it stores a mark, which
+// has the function's state at that row (the carry). A change is computed from the preceding mark, over both the old and the new rows, until
+// the two carries agree or the group ends.
+//
+// The work on one group in a step is a sweep, which proceeds in rounds from one mark to a later mark. A round has three parts: begin
+// applies the changes and collects the rows, compute runs the function for the rounds of many groups at once, and end stores the new marks.
 type Running struct {
 	faults
 	sortedGroups
@@ -62,7 +68,8 @@ type Running struct {
 	paused   *pause
 }
 
-// pause is a mark of a group at which the carry has changed, while the results from there on have not changed yet.
+// pause records where a sweep has stopped early: a mark at which the carry has changed from before to after. The results from that mark on
+// have not been updated yet.
 type pause struct {
 	key, position []byte
 	before, after []byte
@@ -71,7 +78,7 @@ type pause struct {
 const (
 	// blockRows is the least number of rows between two marks, when they are set.
 	blockRows = 16
-	// lastRoundChanges bounds the changes of a round at the end of a group, where any number of them may be.
+	// lastRoundChanges bounds the changes of a round that reaches the end of a group, where no later mark bounds them.
 	lastRoundChanges = 512
 	// roundBytes is about the size of the rows that are computed at once. That takes several copies of them.
 	roundBytes = 512 << 10
@@ -94,8 +101,8 @@ type sweep struct {
 	g          uint32
 	evictedKey []byte
 	changes    []change
-	// from and to are the positions of the round; nil is the start and the end of the group. blocks is how many blocks the next round takes,
-	// or 0 if it must look for the next change.
+	// from and to are the positions at which the round begins and ends; nil stands for the start and the end of the group. blocks is the
+	// number of blocks in the next round, or 0 if that round must first seek the next change.
 	from, to []byte
 	blocks   int
 	// before and after are the old and the new carry at from.
@@ -115,11 +122,11 @@ type runs struct {
 	bytes int
 }
 
-// BeginChunks says that the next steps are the chunks of one change, in the order of its Sorting. Each then leaves the rows after its last change
-// to the next, which would otherwise compute them again. An empty step completes the change.
+// BeginChunks announces that the next steps are the chunks of one change, in the order of the operator's Sorting. Each step then leaves the
+// rows after its last change to the next step, which would otherwise compute them again. An empty step completes the change.
 func (r *Running) BeginChunks() { r.inChunks = true }
 
-// EndChunks follows that empty step, or a failure.
+// EndChunks is called after the empty step that completes the change, or after a failure.
 func (r *Running) EndChunks() { r.inChunks, r.paused = false, nil }
 
 // listSweeps returns a sweep for each group that has staged changes or has paused.
@@ -179,7 +186,7 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 		meter.Reset(taken)
 		out, held = append(out, b), held+b.Footprint()
 		if overflow.Take == nil {
-			err = gather(meter, b)
+			err = meterOutput(meter, b)
 		}
 		for ; overflow.Take != nil && held >= overflow.Bytes && len(out) > 0 && err == nil; out = out[1:] {
 			err = lend(out[0], overflow.Take)
@@ -343,7 +350,7 @@ func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
 func (r *Running) end(s *sweep) bool {
 	blocks := r.now.Blocks[s.firstBlock:]
 	for i, position := range s.starts {
-		// A short last block stays with the one before it, or a group that grows at its end would get a mark for each row.
+		// A short last block is merged with the previous block. Otherwise a group that grows at its end would get a mark for each row.
 		isShort := i > 0 && i == len(s.starts)-1 && blocks[i].End-blocks[i-1].End < blockRows
 		if position != nil && !isShort {
 			mark := binary.BigEndian.AppendUint32(slices.Concat(position, []byte{0}, s.after), uint32(len(position)))

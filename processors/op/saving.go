@@ -18,7 +18,7 @@ import (
 // journaledMagic begins an image with a journal. A bare image begins with a small number.
 const journaledMagic = "MIRACLEJ"
 
-// A journal may cost 1/journalShare of its operator's memory, and at least leastJournal.
+// A journal may cost 1/journalShare of its operator's memory, or leastJournal bytes if that is more.
 const (
 	journalShare = 4
 	leastJournal = 16 << 10
@@ -34,7 +34,7 @@ type journaled interface {
 type Saver struct {
 	// image is nil while the image is being stored.
 	image processors.Saved
-	// most bounds the cost of the journal.
+	// most is the cost of the journal, in bytes, beyond which a new image is written.
 	most int
 }
 
@@ -96,8 +96,9 @@ func (s *Saver) Restore(operator processors.Stateful, in *bufio.Reader) error {
 	return o.journals().Restore(r)
 }
 
-// SaveImages prepares the next Checkpoint. It updates the journal of each partition, or stores a new image if that is missing or about to
-// be needed. It may run beside steps, but not beside Checkpoint or itself. A step waits at most while one partition is copied.
+// SaveImages prepares the next Checkpoint. It updates the journal of each partition, or stores a new image if the partition has none or its
+// journal is nearly full. It may run concurrently with steps, but not with Checkpoint or with itself. A step waits at most while one
+// partition is copied.
 func (p *Partitioned) SaveImages(ctx context.Context, to processors.Splicer) error {
 	var image bytes.Buffer
 	return processors.InTurn(Partitions, func(i int) error {
@@ -109,7 +110,8 @@ func (p *Partitioned) SaveImages(ctx context.Context, to processors.Splicer) err
 		image.Reset()
 		if image.Cap() < size {
 			image = *bytes.NewBuffer(make([]byte, 0, size+size/8))
-			// No step waits for these page faults. One large clear could not be preempted, and would hold up the collector's pauses.
+			// Touching each page now takes the page faults outside the partition's lock, so no step waits for them. One large clear could
+			// not be preempted, and would prolong the garbage collector's pauses.
 			for room, at := image.AvailableBuffer()[:image.Cap()], 0; at < len(room); at += 4096 {
 				room[at] = 0
 			}
@@ -210,7 +212,7 @@ func (d *distinctSet) records() state.Records {
 	}
 }
 
-// journals adds the number of arrivals to each record, so that a restored operator numbers new rows after all that it has.
+// journals adds the counter of arrivals to each record, so that a restored operator gives new rows higher numbers than its stored rows.
 func (s *Sequence) journals() state.Journals {
 	groups := s.store.records()
 	numbered := groups

@@ -33,8 +33,9 @@ type SequenceSpec struct {
 	Machine Machine
 }
 
-// Machine computes the output of the partitions that have a turn. Group i of rows has the released rows of turns[i], in order. The Machine
-// returns its output with an event time for each row. It must be deterministic, and allow concurrent calls.
+// Machine is the state machine that a Sequence runs. One call handles several partitions, each of which has a Turn. Group i of rows has the
+// released rows of turns[i], in order: the rows whose time the watermark has passed. The Machine returns its output with an event time for
+// each row. It must be deterministic, and allow concurrent calls.
 type Machine func(ctx context.Context, rows Groups, turns []Turn, watermark int64) (out arrow.Record, times []int64, err error)
 
 // Turn is one partition during one call of a Machine.
@@ -42,20 +43,20 @@ type Turn struct {
 	// Times has the event time of each released row. The first Seen rows were kept from earlier turns.
 	Times []int64
 	Seen  int
-	// Carry is what the Machine remembers beside the rows; nil for nothing. The Machine may replace it.
+	// Carry is the Machine's state for the partition apart from the rows, or nil. The Machine may replace it.
 	Carry []byte
 
 	// The Machine sets the remaining fields. Drop is the number of leading rows that it no longer needs.
 	Drop int
 	// Wake asks for another turn once the watermark has passed this time, even if no row is released. It is Never unless it is set.
 	Wake int64
-	// Faults are the rows on which the Machine has failed, and which it has gone on without.
+	// Faults are the rows on which the Machine has failed, and which it has skipped.
 	Faults []RowFault
 	// Err makes the partition a fault. The partition then starts again without its released rows.
 	Err error
 }
 
-// RowFault is a released row of a Turn that is a fault.
+// RowFault identifies a row on which a Machine or a RunningFunc has failed.
 type RowFault struct {
 	Row int
 	Err error
@@ -73,11 +74,12 @@ type Sequence struct {
 	// due has the time that the watermark must pass for each partition's next turn.
 	due      *timers
 	arrivals uint64
-	// span is the event time that the last part of a large release has covered, or 0.
+	// span is the range of event time that the last Release has covered if it stopped short of its target, and otherwise 0. The next
+	// Release tries at most twice that range.
 	span uint64
 }
 
-// note is what a Sequence remembers of a partition's last turn. Rows before the time through were released.
+// note is what a Sequence stores about a partition's last turn. The rows with a time before through have been released.
 type note struct {
 	through, wake int64
 	carry         []byte
@@ -144,11 +146,11 @@ type round struct {
 	// entries has the rows of all turns. Those of turn i end at ends[i].
 	entries [][]byte
 	ends    []int
-	// seen and fresh are the sizes of the rows that were kept, and of those that are released.
+	// seen is the size of the rows that were kept from earlier turns, and fresh is the size of the newly released rows.
 	seen, fresh int
 }
 
-// Release implements Waiting. It takes a large rise of the watermark in several smaller ones.
+// Release implements Waiting. It divides a large advance of the watermark into several smaller advances.
 func (s *Sequence) Release(ctx context.Context, size int) (_ processors.Batch, more bool, _ error) {
 	due, until, more := s.due.first(s.spec.Watermark.New, size)
 	if len(due) == 0 {
@@ -177,8 +179,9 @@ func (s *Sequence) Release(ctx context.Context, size int) (_ processors.Batch, m
 	}
 }
 
-// gather collects the rows of partitions below a watermark. Beyond size bytes it gives up, or with isLeast leaves out the remaining partitions.
-// The Machine reads the kept rows in each round, so a round may release as much as they take.
+// gather collects the rows of partitions that are below a watermark. If the new rows exceed size bytes, it gives up and reports false, so
+// that the caller lowers the watermark. With isLeast the watermark cannot be lowered, and gather leaves out the remaining partitions
+// instead. The Machine reads the kept rows again in each round, so the new rows may also be as large as the kept rows.
 func (s *Sequence) gather(partitions []uint32, watermark int64, size int, isLeast bool) (r *round, whole bool) {
 	r = &round{watermark: watermark}
 	isFull := func() bool { return r.fresh > max(size, r.seen) }
@@ -252,7 +255,7 @@ func (s *Sequence) run(ctx context.Context, r *round) (processors.Batch, error) 
 // checkTurn reports a failed turn as a fault, and makes the partition start again.
 func (s *Sequence) checkTurn(g uint32, turn *Turn, rows Groups, i int) error {
 	cause := turn.Err
-	if cause == nil || !s.takes(cause) {
+	if cause == nil || !s.isFault(cause) {
 		return cause
 	}
 	fault := processors.Fault{Weight: 1}

@@ -28,8 +28,9 @@ type SessionsSpec struct {
 	ShowsLast bool
 }
 
-// Sessions puts out each row with the start of its session as one more column. A tick costs the changed rows and those whose
-// start changes: the rows of a session that is split, joined to an earlier one, or given a new first row.
+// Sessions assigns rows to session windows: it emits each row with the start of its session as one more column. For each group it stores
+// the rows and the sessions' start times, both in time order. A tick costs the changed rows plus the rows whose start changes, because
+// their session is split, is merged with an earlier session, or gets a new first row.
 type Sessions struct {
 	sortedGroups
 	spec         SessionsSpec
@@ -37,7 +38,7 @@ type Sessions struct {
 	rows, starts *sortedRows
 	// ends has the last time of each group's first session. It is nil without a watermark.
 	ends *timers
-	// parts has the state while the operator is partitioned.
+	// parts holds the state while the operator is partitioned, and is otherwise nil.
 	parts *Partitioned
 
 	out        [][]byte
@@ -138,10 +139,12 @@ func (s *Sessions) within(g uint32, from, to int64) (rows []change) {
 	return rows
 }
 
-// boundary is a time that has become the start of a session, or has ceased to be one. was is the start that it had.
+// boundary is a time that has become the start of a session, or has ceased to be a start. was is the start of the session to which that
+// time belonged before.
 type boundary struct{ at, was int64 }
 
-// apply changes a group's rows and starts, and gives the boundaries in order. Only a changed time and the one after it can be one.
+// apply changes a group's rows and starts, and returns the boundaries in order. Only the time of a changed row and the next time after it
+// can be a boundary.
 func (s *Sessions) apply(g uint32, changes []change) (moved []boundary) {
 	s.rows.apply(g, changes)
 	var times []int64
@@ -170,7 +173,8 @@ func (s *Sessions) apply(g uint32, changes []change) (moved []boundary) {
 	return moved
 }
 
-// update puts out the rows that go, those whose start changes, and those that come.
+// update applies a group's changes if there is no watermark. It emits the deleted rows, the rows whose session start changes, and the
+// inserted rows.
 func (s *Sessions) update(g uint32, changes []change) {
 	for _, c := range changes {
 		if c.weight < 0 {
@@ -198,7 +202,7 @@ func (s *Sessions) update(g uint32, changes []change) {
 	}
 }
 
-// hold keeps the rows that are not too late.
+// hold stores a group's changes until Release, without the rows that are behind the watermark and before the first open session.
 func (s *Sessions) hold(g uint32, changes []change) {
 	open := min(s.spec.Watermark.Old, s.from(s.starts, g, Before))
 	s.apply(g, slices.DeleteFunc(changes, func(c change) bool { return timeOf(c.entry) < open }))
@@ -282,7 +286,7 @@ func (s *Sessions) batch() processors.Batch {
 	return b
 }
 
-// open is the earliest last time of a session that is open at a watermark.
+// open returns the least time that the last row of a session must have for the session to be still open at a watermark.
 func (s *Sessions) open(watermark int64) int64 {
 	return max(watermark, Before+s.spec.Gap) - s.spec.Gap + 1
 }

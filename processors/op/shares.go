@@ -11,8 +11,9 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// Regroup, Running and Sequence spend most of their time in a function of the plan, which treats each group by itself. They divide the groups
-// of one call among the workers, and join the results in their order. So their state stays whole, and the rows come as from a single call.
+// Regroup, Running and Sequence spend most of their time in a function of the plan, which treats each group independently. To run it in
+// parallel, they divide the groups of one call into shares for the workers, and concatenate the results in order. So their state need not
+// be partitioned, and the output is that of a single call.
 
 // share is the groups [from, to) of a call.
 type share struct{ from, to int }
@@ -34,7 +35,8 @@ func divideCall(ctx context.Context, ends []int, mayBegin func(group int) bool) 
 	return append(shares, share{from, len(ends)})
 }
 
-// computeShares calls compute for each share of some rows, side by side, and returns all results as one record.
+// computeShares calls compute for each share in parallel, and returns all results as one record. The size of rows decides whether workers
+// are used.
 func computeShares(ctx context.Context, rows arrow.Record, shares int, compute func(ctx context.Context, i int) (arrow.Record, error)) (arrow.Record, error) {
 	var meter sync.Mutex
 	results := make([]processors.Batch, shares)
@@ -53,7 +55,7 @@ func computeShares(ctx context.Context, rows arrow.Record, shares int, compute f
 	return all.Rows, err
 }
 
-// inShares is the function on all workers.
+// inShares calls f in parallel on shares of the groups.
 func (f GroupFunc) inShares(ctx context.Context, in []Groups) (arrow.Record, error) {
 	shares := divideCall(ctx, in[0].Ends, nil)
 	if len(shares) == 1 {
@@ -64,7 +66,7 @@ func (f GroupFunc) inShares(ctx context.Context, in []Groups) (arrow.Record, err
 	})
 }
 
-// inShares is the Machine on all workers.
+// inShares calls m in parallel on shares of the partitions.
 func (m Machine) inShares(ctx context.Context, rows Groups, turns []Turn, watermark int64) (arrow.Record, []int64, error) {
 	shares := divideCall(ctx, rows.Ends, nil)
 	if len(shares) == 1 {
@@ -79,7 +81,7 @@ func (m Machine) inShares(ctx context.Context, rows Groups, turns []Turn, waterm
 	return all, slices.Concat(times...), err
 }
 
-// inShares is the function on all workers.
+// inShares calls f in parallel on shares of the blocks. A block that continues another block stays in the same share.
 func (f RunningFunc) inShares(ctx context.Context, runs *Runs) (arrow.Record, []RowFault, error) {
 	var blocks Groups
 	for _, b := range runs.Blocks {

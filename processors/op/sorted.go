@@ -17,23 +17,25 @@ import (
 // SortedInput describes an input whose rows an operator keeps by group and in order.
 type SortedInput struct {
 	Schema *arrow.Schema
-	// Keys name the group, in normal form and of the same Arrow types in all inputs. Nulls are equal. None: one group.
+	// Keys are the columns that identify the group, in normal form and of the same Arrow types in all inputs. Nulls are equal. Without keys
+	// there is one group.
 	Keys []int
 	// Order is a binary column whose bytes order the rows; no value is a prefix of another (row.AppendKey). Rows of equal order are sorted by
 	// their bytes, so no answer depends on history.
 	Order int
-	// Columns are kept.
+	// Columns are the columns that are stored for each row.
 	Columns []int
 }
 
-// sortedGroups keeps the rows of several inputs in common groups. A tick is stage, then changes and apply for each touched
-// group, then settle. Between stage and apply an operator sees both the old rows and what changes.
+// sortedGroups is the state of operators that need each group's rows in order, such as TopK, AsOf and Regroup. Several inputs may share the
+// groups. In a tick the operator calls stage, then changes and apply for each touched group, and finally settle. Between stage and apply it
+// sees both the old rows and the changes. A group's index in touched is called its slot.
 type sortedGroups struct {
 	groups  state.Table
 	inputs  []*sortedRows
 	touched []uint32
 	slots   []uint32 // by group: its index in touched plus 1, or 0
-	// failing are the groups of a Regroup with a margin on which its function fails. A checkpoint has them behind the first roots.
+	// failing has the groups on which the function of a Regroup with a margin fails. A checkpoint appends them to the first input's roots.
 	failing map[uint32]bool
 	store   store
 
@@ -41,14 +43,15 @@ type sortedGroups struct {
 	ids           []uint32
 }
 
-// sortedRows is one input of sortedGroups. An entry is a row's order, its bytes, and the length of its order in 4 bytes.
+// sortedRows is one input of sortedGroups. It stores each row as an entry: the row's sort key (its order), the encoded row, and the length
+// of the sort key in 4 bytes.
 type sortedRows struct {
 	SortedInput
 	keyCodec, rowCodec *state.Codec
 	roots              []uint32 // by group
 	rows               state.Ordered
 
-	arrived, staged []change // the tick's changes as they came, and by slot
+	arrived, staged []change // the tick's changes, in order of arrival and sorted by slot
 	starts          []int    // by slot: where its changes begin in staged
 	scratch         scratch
 }
@@ -228,7 +231,7 @@ func (s *sortedGroups) restored(r *state.Reader) {
 // scratch gives out bytes that stay in place until reset.
 type scratch struct{ block []byte }
 
-// scratchKept is the largest block that is kept for the next tick: a backfill's memory is given back.
+// scratchKept is the size of the largest block that is kept for the next tick, so that the memory of a backfill is freed.
 const scratchKept = 32 << 20
 
 // take returns an empty slice with room for n bytes.
@@ -255,12 +258,13 @@ func decodeRows(codec *state.Codec, rows [][]byte) arrow.Record {
 }
 
 // Sorting says in which order an operator should get the chunks of a large change of one input. In any other order, every chunk would
-// change the same results again.
+// change the same results again. A row's place is its sort key in that order (see Places).
 type Sorting struct {
 	input SortedInput
 	// ByGroup says that the operator reads each touched group whole, so that the order within a group does not matter.
 	ByGroup bool
-	// Together says that it computes all rows of a place for a change of one, so that those changes belong into one chunk.
+	// Together says that a change of one row makes the operator compute all rows with the same place, so the changes of a place belong in
+	// one chunk.
 	Together bool
 	// Causal says that the result of a row depends on no row at a later place.
 	Causal bool

@@ -47,17 +47,17 @@ func (c *Constant) Restore(in io.Reader) error {
 // Query computes a whole relation at a Position, calling yield with parts of it; yield borrows them.
 type Query func(ctx context.Context, at delta.Position, yield func(arrow.Record) error) error
 
-// Recompute runs a query again in each tick in which an input has changed, and puts out the difference to the last result,
-// which it keeps. The inputs' deltas are not looked at. A query that fails has no rows, and one fault.
+// Recompute runs a whole query again in each tick in which an input has changed, and emits the difference from the last result, which it
+// stores. It does not read the inputs' deltas. A query that fails has no rows, and one fault.
 type Recompute struct {
 	faults
 	query Query
-	// always: the result may change without its inputs.
+	// always makes the query run in every tick, because its result may change although no input does.
 	always  bool
 	schema  *arrow.Schema
 	codec   *state.Codec
 	rows    state.Table
-	counts  []int64 // by row: in the last result, in the new one
+	counts  []int64 // two for each row: its counts in the last result and in the new result
 	started bool
 	failing bool
 	encoded state.Rows
@@ -107,7 +107,7 @@ func (q *Recompute) Step(ctx context.Context, to delta.Position, in []processors
 
 // noteFailure replaces the fault of the last run with that of this one, and drops the rows of a run that has failed.
 func (q *Recompute) noteFailure(cause error) error {
-	if cause != nil && !q.takes(cause) {
+	if cause != nil && !q.isFault(cause) {
 		return cause
 	}
 	if q.failing {

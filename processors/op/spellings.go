@@ -41,7 +41,8 @@ func (s *spellings) forget(g uint32) {
 	}
 }
 
-// choose updates what the touched groups show; rows is the number of a group's rows. It returns the spellings that it has replaced.
+// choose updates the spelling that each touched group shows. rows returns the number of a group's rows. The result has the previous
+// spelling of each group whose spelling has changed.
 func (s *spellings) choose(touched []uint32, shown []place, arena *state.Arena, rows func(g uint32) int64) (replaced map[uint32][]byte) {
 	if len(s.others) == 0 {
 		return nil
@@ -68,7 +69,7 @@ func (s *spellings) choose(touched []uint32, shown []place, arena *state.Arena, 
 	return replaced
 }
 
-// moreSpellings ends the list of shown keys when counted spellings follow it.
+// moreSpellings is a sentinel in a checkpoint. It ends the list of shown keys if the counts of other spellings follow.
 var moreSpellings = place{math.MaxUint32, math.MaxUint32}
 
 // checkpoint writes the places of the shown keys, and the other spellings if there are any.

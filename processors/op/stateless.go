@@ -10,20 +10,20 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// chunkRows is how many rows an operator takes at a time: its scratch memory stays in the cache, and a backfill in one
-// delta needs no more than a live tick.
+// chunkRows is how many rows an operator processes at a time. Its scratch memory then stays in the CPU cache, and a backfill that arrives
+// as one delta needs no more scratch memory than an ordinary tick.
 const chunkRows = 8192
 
 // chunkBytes ends a chunk of wide rows early, where one input row can appear in many output rows.
 const chunkBytes = 4 << 20
 
-// gather counts a part of an operator's output, and the copy of it that concat makes.
-func gather(m processors.Meter, b processors.Batch) error { return m.Take(2 * b.Bytes()) }
+// meterOutput charges the meter for a part of an operator's output, and for the copy of it that concat makes.
+func meterOutput(m processors.Meter, b processors.Batch) error { return m.Take(2 * b.Bytes()) }
 
 // Func computes a record of the same number of rows. It must be pure: the same row gives the same result at any time.
 type Func func(in arrow.Record) (arrow.Record, error)
 
-// Predicate says which rows are kept: those where it is true; a null is not.
+// Predicate computes a condition for each row. A row is kept if the result is true, and dropped if it is false or null.
 type Predicate func(in arrow.Record) (*array.Boolean, error)
 
 // Map applies a Func. A row on which it fails becomes a fault.
@@ -87,7 +87,7 @@ func Where(b processors.Batch, keep func(i int) bool) processors.Batch {
 	return Select(b, rows)
 }
 
-// Select returns the rows of a batch with rising indexes.
+// Select returns the rows of a batch at the given indexes, which must be ascending.
 func Select(b processors.Batch, rows []int32) processors.Batch {
 	switch len(rows) {
 	case 0:
@@ -102,7 +102,7 @@ func Select(b processors.Batch, rows []int32) processors.Batch {
 	return out
 }
 
-// Columns returns some columns of a batch that has rows; nil: all.
+// Columns returns the given columns of a batch, or all columns if cols is nil. The batch must not be empty.
 func Columns(b processors.Batch, cols []int) processors.Batch {
 	if cols == nil {
 		return b.Retain()
@@ -137,7 +137,7 @@ func (Union) Step(_ context.Context, _ delta.Position, in []processors.Batch) (p
 	return concat(in)
 }
 
-// concat puts batches one behind the other; the result is the caller's, the batches stay whose they were.
+// concat concatenates batches. The caller owns the result, and the arguments are only borrowed.
 func concat(all []processors.Batch) (processors.Batch, error) {
 	var bs []processors.Batch
 	for _, b := range all {

@@ -20,18 +20,21 @@ type ThresholdSpec struct {
 	// Order is a binary column that orders the rows; Columns are put out.
 	Order   int
 	Columns []int
-	// Cut gives the place in that order at a time. The rows at or above it pass, or with Below the others.
+	// Cut returns the sort key that divides the rows when the clock is at now. The rows at or above the cut pass the filter, or with Below
+	// the rows below it.
 	Cut   func(now int64) ([]byte, error)
 	Below bool
-	// CutOf takes the place of Cut if the second input is no clock. It gives the place at that input's row, and None is the place without one.
+	// CutOf replaces Cut if the second input is a subquery rather than the clock. It returns the cut for that input's row. None is the cut
+	// while that input has no row.
 	CutOf func(rec arrow.Record, i int) []byte
 	None  []byte
 	// Rising promises that the cut never moves down, so the rows below it are not kept.
 	Rising bool
 }
 
-// Threshold is a filter that compares rows with a limit. Its second input has at most one row: the clock, or the result of a subquery.
-// When that changes, a step costs the rows that the cut moves over.
+// Threshold is a filter that compares rows with a limit that changes, as in WHERE time > now() - interval '1 hour'. Its second input has at
+// most one row: the clock, or the result of a subquery. It stores the rows in order, and the limit is a point in that order, called the
+// cut. When the limit changes, a step costs only the rows that the cut moves over.
 type Threshold struct {
 	faults
 	spec  ThresholdSpec
@@ -42,14 +45,14 @@ type Threshold struct {
 	disk  Disk
 	// limits has the weights of the cuts that the second input has brought since the cut last moved.
 	limits map[string]int64
-	// moving is what the cut has yet to move over, or nil.
+	// moving is the range of rows that the cut has moved over and that are not all emitted yet, or nil.
 	moving *crossing
 
 	encoded state.Rows
 	entry   []byte
 }
 
-// crossing is the rows between two cuts, which are put out with a sign. Those before the entry next have been.
+// crossing is the range of rows between two cuts, which are emitted with the given sign. The rows before the entry next have been emitted.
 type crossing struct {
 	from, to, next []byte
 	sign           int64
@@ -72,7 +75,8 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 	if err := t.noteLimits(in[1]); err != nil {
 		return processors.Batch{}, err
 	}
-	if t.spec.CutOf != nil && in[0].Len() == 0 && in[1].Len() > 0 { // a later piece may take this limit back
+	// A later piece of the same change may retract this limit, so the cut does not move yet.
+	if t.spec.CutOf != nil && in[0].Len() == 0 && in[1].Len() > 0 {
 		return processors.Batch{}, nil
 	}
 	var out weightedRows
@@ -110,7 +114,7 @@ func (t *Threshold) Release(ctx context.Context, size int) (_ processors.Batch, 
 	return out.batch(t.codec), more, nil
 }
 
-// noteLimits takes a change of the second input. While the limit at a time fails, the cut stays where it was.
+// noteLimits records a change of the second input in t.limits. If Cut fails for a time, that is a fault, and the cut stays where it was.
 func (t *Threshold) noteLimits(b processors.Batch) error {
 	for i := range b.Len() {
 		if t.spec.CutOf != nil {
@@ -118,7 +122,7 @@ func (t *Threshold) noteLimits(b processors.Batch) error {
 			continue
 		}
 		cut, err := t.spec.Cut(TimeAt(b.Rows.Column(0), i))
-		if t.takes(err) {
+		if t.isFault(err) {
 			err = t.report(processors.Fault{Whole: true, Weight: b.Weight(i)}, nil, err)
 		} else if err == nil && b.Weight(i) > 0 {
 			t.limits[string(cut)]++
@@ -149,7 +153,7 @@ func (w *weightedRows) batch(codec *state.Codec) processors.Batch {
 	return processors.Batch{Rows: decodeRows(codec, w.rows), Weights: w.weights}
 }
 
-// between returns the current cut and another in their order.
+// between returns the current cut and the given cut in ascending order.
 func (t *Threshold) between(cut []byte) (from, to []byte) {
 	if bytes.Compare(t.cut, cut) > 0 {
 		return cut, t.cut
@@ -157,7 +161,7 @@ func (t *Threshold) between(cut []byte) (from, to []byte) {
 	return t.cut, cut
 }
 
-// beginMove gives the cut the place that the limits add up to.
+// beginMove sets the cut to the net result of t.limits, and sets t.moving to the rows between the old and the new cut.
 func (t *Threshold) beginMove() {
 	cut := t.cut
 	for limit, weight := range t.limits {
@@ -193,7 +197,8 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 		if bytes.Compare(orderOf(entry), m.to) >= 0 {
 			return false
 		}
-		if bytes.Compare(orderOf(entry), m.from) < 0 { // the bytes of its row have put it behind a cut that is longer than its order
+		// The sort key is a prefix of the cut, and only the row's bytes after the key have made the entry sort above the cut.
+		if bytes.Compare(orderOf(entry), m.from) < 0 {
 			return true
 		}
 		crossed = append(crossed, change{entry: entry, weight: count})

@@ -2,11 +2,13 @@ package op
 
 import "github.com/miracledb/miracledb/processors/state"
 
-// timeIndex orders groups by a time. It is not part of a checkpoint: its owner builds it again.
+// timeIndex orders the groups in memory by a time, so that an operator finds the groups that are due (timers.go). It is not part of a
+// checkpoint: its owner rebuilds it.
 //
-// The groups of one time form a ring, so the many groups of a window cost no search.
+// The groups with the same time form a circular doubly linked list, the ring. Only the distinct times are in a search tree, so the many
+// groups of one window do not make the tree larger.
 type timeIndex struct {
-	// firsts has each time once. Its count is the ring's first group plus 1.
+	// firsts has each time once, as a key. The key's count is used as a value: the id of the ring's first group plus 1.
 	firsts state.Ordered
 	root   uint32
 	// times and links are by group.
@@ -67,7 +69,7 @@ func (x *timeIndex) memory() int64 {
 	return x.firsts.Memory() + groupBytes*int64(cap(x.times))
 }
 
-// between returns the first groups whose time is in [from, to).
+// between returns the earliest groups whose time is in [from, to), up to most of them.
 func (x *timeIndex) between(from, to int64, most int) (groups []uint32) {
 	x.firsts.AscendFrom(x.root, appendTime(x.key[:0], from), func(_ uint32, count int64) bool {
 		first := uint32(count - 1)

@@ -57,7 +57,7 @@ type TopK struct {
 	list      []byte
 }
 
-// ranked is an entry that stands count times in the output; rank is 0 where it is not put out.
+// ranked is an entry that occurs count times in the output. rank is 0 unless the output has a rank column.
 type ranked struct {
 	entry       []byte
 	count, rank int64
@@ -69,7 +69,7 @@ type leaders struct {
 	skip, rows, rank int64
 }
 
-// add takes the next entry, and reports whether a later one can still be among the first.
+// add takes the next entry in order, and reports whether a later entry can still be within the limit.
 func (l *leaders) add(spec *TopKSpec, entry []byte, count int64) bool {
 	skipped := min(l.skip, count)
 	if l.skip, count = l.skip-skipped, count-skipped; count == 0 {
@@ -140,7 +140,8 @@ func (t *TopK) Step(_ context.Context, _ delta.Position, batches []processors.Ba
 	return out, nil
 }
 
-// candidates returns, in order, the inserted entries of a touched group that may be among its first. One winner needs no sort.
+// candidates returns, in order, the inserted entries of a touched group that may be within the limit. If only one row is wanted, it finds
+// the least entry without sorting.
 func (t *TopK) candidates(slot int) []change {
 	in := t.inputs[0]
 	if t.spec.Ranking != RowNumber || t.spec.Limit != 1 {
@@ -206,7 +207,7 @@ func (t *TopK) merge(inserted []change) {
 // diff adds the difference of old and now to lost and won, and reports whether there is one.
 func (t *TopK) diff() (changed bool) {
 	for old, now := t.old.list, t.now.list; len(old)+len(now) > 0; {
-		order := len(now) - len(old) // right when one of them is empty
+		order := len(now) - len(old) // The sign is correct if one of the lists is empty.
 		if len(old) > 0 && len(now) > 0 {
 			order = cmp.Or(bytes.Compare(old[0].entry, now[0].entry), cmp.Compare(old[0].rank, now[0].rank))
 		}
