@@ -15,19 +15,21 @@ const (
 	chunkBits  = 17
 	chunkSize  = refUnit << chunkBits // 1 MiB
 	maxChunks  = 1 << (32 - chunkBits)
-	firstChunk = 4 << 10 // a small state takes little: the first chunk doubles until it is whole
+	firstChunk = 4 << 10 // The first chunk starts at this size and doubles up to chunkSize, so a small state takes little memory.
 
 	// Sizes up to exactSizes units have a free list each, larger ones one per power of two.
 	exactSizes = 64
 	sizeLists  = exactSizes + 1 + 32
 )
 
-// Arena keeps byte strings. The zero Arena is empty and ready.
+// Arena stores byte strings in large chunks, so that the garbage collector sees few objects. A string is addressed by a 4-byte Ref, and the
+// caller remembers its length. Freed space goes to a free list for its size class, which is linked through the first 4 bytes of each freed
+// string. The zero Arena is empty and ready.
 type Arena struct {
 	chunks [][]byte
-	// spare is room for the next chunks: a large Arena takes several at once, because a huge page is larger than one.
+	// spare is memory for the next chunks. A large Arena allocates several chunks at once, because a huge page is larger than a chunk.
 	spare []byte
-	// current is the chunk that is being filled, used its filled bytes.
+	// current is the index of the chunk that is being filled, and used is the number of its bytes in use.
 	current, used int
 	free          [sizeLists]Ref
 	live          int64
@@ -50,8 +52,8 @@ func (a *Arena) Add(b []byte) Ref {
 	return r
 }
 
-// At returns the n bytes at r; they stay in place until they are freed, except that the Arena's first MiB moves while it
-// grows: they must not be kept over an Add.
+// At returns the n bytes at r, without copying them. The caller must not keep the slice across an Add, because the Arena's first MiB moves
+// while it grows. All other bytes stay in place until they are freed.
 func (a *Arena) At(r Ref, n int) []byte {
 	c := a.chunks[r>>chunkBits]
 	o := int(r&(1<<chunkBits-1)) * refUnit

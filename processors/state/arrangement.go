@@ -8,8 +8,9 @@ import (
 // RowPrefix is the length of an arranged row's prefix: the id of its key.
 const RowPrefix = 4
 
-// Arrangement is a multimap from key to weighted rows: a relation ordered for lookup by key. Equal rows of a key are one
-// entry. Each entry has a degree, which a join sets to the weight of the other side's rows that it matches.
+// Arrangement stores one side of a join: a multimap from key to weighted rows. Equal rows of a key are one entry, and the entries of a key
+// form a doubly linked list, its chain. Each entry has a degree, which the join sets to the total weight of the other side's rows that it
+// matches.
 //
 // The zero Arrangement is empty and ready. Entries whose weight becomes zero stay until Sweep.
 type Arrangement struct {
@@ -18,16 +19,17 @@ type Arrangement struct {
 	rows    Table    // key id and row bytes → entry
 	weights []int64  // by entry
 	degrees []int64
-	// next and prev chain the entries of a key: a link is an entry's id plus 2. 1 ends the chain; next is 0 for an entry
-	// that is not in one.
+	// next and prev link the entries of a key. A link is an entry's id plus linkOffset, or chainEnd. next is 0 for an entry that is in no
+	// chain.
 	next, prev []uint32
 	zero       []uint32 // entries that had weight zero since the last Sweep
 
 	keyIDs []uint32
 
 	cold    Cold
-	fetched Table // the keys that have nothing in cold, unless they are large
-	large   map[string]bool
+	fetched Table // the keys that were read back from disk; cold has no entry of them, unless they are in large
+	// large has the keys with too many evicted entries to read at once (see Probe).
+	large map[string]bool
 }
 
 const (
@@ -35,7 +37,7 @@ const (
 	linkOffset = 2
 )
 
-// Lookup gives the key ids of keys, None for those without a row. All their entries are in memory afterwards.
+// Lookup sets ids[i] to the id of key i, or to None if the key has no row. It reads the evicted entries of the keys back into memory.
 func (a *Arrangement) Lookup(keys *Rows, ids []uint32) {
 	if a.cold.Used() {
 		a.fetch(keys, ids, math.MaxInt)
@@ -43,7 +45,8 @@ func (a *Arrangement) Lookup(keys *Rows, ids []uint32) {
 	a.keys.Lookup(keys, ids)
 }
 
-// Update adds weights[i] (nil: 1) to row i of key i and puts the entries' ids into entries. rows' prefixes are filled here.
+// Update adds weights[i], or 1 if weights is nil, to the entry for key i and row i, and sets entries[i] to that entry's id. It fills in the
+// prefix of each row.
 func (a *Arrangement) Update(keys, rows *Rows, weights []int64, entries []uint32) {
 	n := keys.Len()
 	a.keyIDs = grow(a.keyIDs, n)
@@ -88,7 +91,7 @@ func (a *Arrangement) link(key, e uint32) {
 	a.heads[key] = e + linkOffset
 }
 
-// First returns the first entry of a key id, None when there is none; Next the one after e.
+// First returns the first entry of a key id, or None if the key has no entry.
 func (a *Arrangement) First(key uint32) uint32 { return unlink(a.heads[key]) }
 
 // Next returns the entry after e in its key's chain, or None.
@@ -113,7 +116,7 @@ func (a *Arrangement) Weight(e uint32) int64 { return a.weights[e] }
 // Degree is the degree of entry e.
 func (a *Arrangement) Degree(e uint32) int64 { return a.degrees[e] }
 
-// SetDegree sets it.
+// SetDegree sets the degree of entry e.
 func (a *Arrangement) SetDegree(e uint32, d int64) {
 	a.degrees[e] = d
 	a.rows.Touch(e)
@@ -135,7 +138,7 @@ func (a *Arrangement) Sweep() {
 
 func (a *Arrangement) keyOf(e uint32) uint32 { return binary.LittleEndian.Uint32(a.rows.Key(e)) }
 
-// detach takes an entry out of the chain of its key, and reports whether that is empty then.
+// detach removes an entry from the chain of its key, and reports whether the chain is then empty.
 func (a *Arrangement) detach(key, e uint32) (isEmpty bool) {
 	next, prev := a.next[e], a.prev[e]
 	a.next[e], a.prev[e] = 0, 0
@@ -184,7 +187,7 @@ func (a *Arrangement) Journals() Journals {
 	return Journals{keys, entries}
 }
 
-// Len is the number of entries, Keys of keys.
+// Len is the number of entries.
 func (a *Arrangement) Len() int { return a.rows.Len() }
 
 // Keys is the number of keys.

@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Writer writes one section of a checkpoint: little-endian words and length-prefixed byte strings, ended by an xxh3
-// checksum of the section. The first fault sticks and is Close's answer.
+// Writer writes one section of a checkpoint: little-endian words and length-prefixed byte strings, ended by an xxh3 checksum of the
+// section. After an error it writes nothing more, and Close returns that error.
 type Writer struct {
 	w   io.Writer
 	sum *xxh3.Hasher
@@ -68,7 +68,7 @@ func (w *Writer) write(b []byte) {
 		return
 	}
 	w.flush()
-	for part := range slices.Chunk(b, writeBuffer) { // the writer finds each part in the processor's cache
+	for part := range slices.Chunk(b, writeBuffer) { // Each part is still in the CPU cache from hashing when it is written.
 		if w.err == nil {
 			_, _ = w.sum.Write(part)
 			_, w.err = w.w.Write(part)
@@ -76,7 +76,7 @@ func (w *Writer) write(b []byte) {
 	}
 }
 
-// Close ends the section and gives the first fault of the Writer.
+// Close ends the section with its checksum, and returns the Writer's first error.
 func (w *Writer) Close() error {
 	w.flush()
 	if w.err == nil {
@@ -85,7 +85,7 @@ func (w *Writer) Close() error {
 	return w.err
 }
 
-// word is what WriteWords and ReadWords carry.
+// word is the element type of the slices that WriteWords and ReadWords handle.
 type word interface {
 	~int64 | ~uint64 | ~uint32 | ~int32 | ~uint8
 }
@@ -119,8 +119,8 @@ func WriteWords[T word](w *Writer, ts []T) {
 
 func widthOf[T word]() int { return int(unsafe.Sizeof(*new(T))) }
 
-// Reader reads one section. It takes memory only for bytes that are there. The first fault sticks; after it every read
-// gives zero values, and what was read is to be thrown away.
+// Reader reads one section that a Writer has written. It allocates memory only as bytes arrive, so a damaged length cannot exhaust memory.
+// After the first error every read returns a zero value, and the caller must discard what it has read.
 type Reader struct {
 	r   io.Reader
 	sum *xxh3.Hasher
@@ -132,7 +132,7 @@ type Reader struct {
 // NewReader begins a section on r, from which it reads exactly the section.
 func NewReader(r io.Reader) *Reader { return &Reader{r: r, sum: xxh3.New()} }
 
-// Err is the first fault.
+// Err returns the first error.
 func (r *Reader) Err() error { return r.err }
 
 func (r *Reader) fail(format string, args ...any) {
@@ -141,7 +141,7 @@ func (r *Reader) fail(format string, args ...any) {
 	}
 }
 
-// Fail marks the section as damaged: what was read cannot have been written.
+// Fail marks the section as damaged. Callers use it for values that no Checkpoint could have written.
 func (r *Reader) Fail(format string, args ...any) { r.fail(format, args...) }
 
 func (r *Reader) read(b []byte) bool {
@@ -195,7 +195,7 @@ func (r *Reader) Bytes(limit int) []byte {
 	return b
 }
 
-// Close checks the section's checksum and gives the first fault.
+// Close verifies the section's checksum, and returns the Reader's first error.
 func (r *Reader) Close() error {
 	if r.err != nil {
 		return r.err

@@ -17,8 +17,8 @@ import (
 //	prefix (the caller's) · null bits, one per column · fixed-width columns, little-endian · for each other column uvarint
 //	length and bytes
 //
-// A null has its bit set and zero bytes. Two rows have equal bytes if and only if their columns have equal bytes: that is
-// the identity of a row in a Z-set, narrower than SQL's equality (numeric 1.0 and 1.00 are two rows).
+// A null has its bit set, and its value is zeroed or empty. Two rows have equal bytes if and only if their columns have equal bytes. That
+// is the identity of a row in a Z-set (a set of weighted rows). It is stricter than SQL's equality: numeric 1.0 and 1.00 are two rows.
 type Codec struct {
 	schema *arrow.Schema
 	fields []field
@@ -30,8 +30,8 @@ type Codec struct {
 }
 
 type field struct {
-	width int // 0: not fixed
-	at    int // of a fixed field, from the row's start
+	width int // 0 if the width varies
+	at    int // the offset of a fixed-width field in the row
 	bool  bool
 	float int // 4 or 8 for floats
 }
@@ -57,8 +57,9 @@ func NewCodec(schema *arrow.Schema, prefix int) (*Codec, error) {
 	return c, nil
 }
 
-// NewKeyCodec makes a Codec whose bytes are equal when the columns are equal in SQL. That holds for all types of which
-// equal values have one form, and floats; others (numeric, interval, character(n), jsonb) must come in a normal form.
+// NewKeyCodec makes a Codec whose bytes are equal when the columns are equal in SQL. That holds for floats, and for all types in which
+// equal values have one representation. The caller must first convert other types (numeric, interval, character(n), jsonb) to a normal
+// form.
 func NewKeyCodec(schema *arrow.Schema, prefix int) (*Codec, error) {
 	c, err := NewCodec(schema, prefix)
 	if err == nil {
@@ -87,8 +88,8 @@ func newField(t arrow.DataType) (field, error) {
 // Schema is the columns of the rows.
 func (c *Codec) Schema() *arrow.Schema { return c.schema }
 
-// Encode writes rows [from, to) of the columns into dst and hashes them, unless there is a prefix: the caller fills that
-// and calls Hash.
+// Encode writes rows [from, to) of the columns into dst, and hashes them. If the Codec has a prefix, it does not hash them: the caller
+// fills in the prefixes and then calls dst.Hash.
 func (c *Codec) Encode(cols []arrow.Array, from, to int, dst *Rows) {
 	n := to - from
 	dst.Reset(n)
@@ -196,8 +197,8 @@ func (f *field) normalFloats(data []byte, offsets []uint32) {
 	}
 }
 
-// shortValue is the size of the moves with which encodeVarying copies and clears. They cost less than a call, and what they write too much
-// is overwritten by what follows.
+// shortValue is the fixed number of bytes that encodeVarying copies or clears for a short value. A fixed-size move is cheaper than a call
+// of copy or clear, and the surplus bytes are overwritten by the next value.
 const shortValue = 16
 
 // varyingColumn is the part of a String or Binary column that is being encoded.
@@ -219,7 +220,7 @@ func (c *Codec) encodeVarying(cols []arrow.Array, from, n int, dst *Rows) {
 		}
 		columns = append(columns, column)
 		size := int(ends[n] - ends[0])
-		most += n + size + size/0x80 // A length needs a further byte for no less than 128 bytes of its value.
+		most += n + size + size/0x80 // A length takes one byte, plus at most one for every 128 bytes of its value.
 	}
 	data, offsets, at := grow(dst.Data, most), dst.Offsets[1:n+1], 0
 	for i := range offsets {

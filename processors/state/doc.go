@@ -10,11 +10,11 @@
 //	Writer, Reader  the image of all of these in a checkpoint, with a checksum per section
 //	Journals     the keys of Tables that have changed since their image
 //
-// Values that belong to a key are the owner's own slices, indexed by the key's id. Ids are reused after Delete, so owners
-// delete only at the end of a tick, and reset what they hold for the id.
+// The values that belong to a key are stored in slices of the operator that owns the Table, indexed by the key's id. Ids are reused after
+// Delete, so an owner deletes keys only at the end of a tick, and then resets its values for the id.
 //
-// No Go map and no pointer per entry: the garbage collector's marking does not grow with the state, and a million random
-// updates take 13–30 ns each where a Go map takes 60–130 (BenchmarkTableUpdate).
+// The structures use no Go map and no pointer per entry. So the garbage collector's marking does not grow with the state, and a million
+// random updates take 13–30 ns each where a Go map takes 60–130 (BenchmarkTableUpdate).
 //
 // A state that outgrows its addresses (32 GiB of bytes or 2^32-2 entries in one structure) panics with an errs.Limit error,
 // which the circuit's tick turns into its own error.

@@ -8,18 +8,19 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A Table with a journal notes the ids that have changed since an image of it was written. The image and the journal together are a
-// checkpoint that costs what has changed. An image keeps the ids, so an entry of the journal names its key by id, and so may the keys of
-// another Table. A Table that is emptied has no journal, and so needs a new image.
+// journal records the ids of a Table that have changed since its image, a full copy of its memory, was written. The old image and the
+// journal together are a checkpoint whose cost is proportional to the changes. An image preserves the ids, so a journal entry can name its
+// key by id, and the keys of another Table may contain ids too. A Table that is emptied loses its journal, and so needs a new image.
 type journal struct {
 	// changed has a bit for each id that has changed since its last entry.
 	changed []uint64
-	// An entry is an id, and the length of its key plus 1, or 0 if the id is free. The key follows, and a record with its length.
+	// entries has the encoded entries. Each begins with an id, and the length of its key plus 1, or 0 if the id is free. Unless the id is
+	// free, the key and a length-prefixed record follow.
 	entries []byte
 	count   int
 }
 
-// entryCost is what a start spends on an entry beside its bytes, in bytes that take as long.
+// entryCost is the fixed cost of restoring an entry at startup, expressed as the number of bytes that take as long to read.
 const entryCost = 16
 
 // Touch notes that the owner has changed the values of some ids. Upsert and Delete do that themselves.
@@ -46,7 +47,7 @@ type Records struct {
 	*Table
 	// Append appends the record of an id. It may report false instead if that would take more than room bytes.
 	Append func(dst []byte, id uint32, room int) ([]byte, bool)
-	// Free frees the values of an id. A Read follows if its key stays.
+	// Free frees the values of an id. If keyStays is set, the id keeps its key, and a call of Read follows.
 	Free func(id uint32, keyStays bool)
 	// Read sets the values of an id from its record.
 	Read func(id uint32, record []byte)
@@ -55,17 +56,17 @@ type Records struct {
 // Journals are all Records of one operator.
 type Journals []Records
 
-// Begin starts empty journals. It accompanies the writing of an image.
+// Begin starts empty journals. The caller writes an image at the same time.
 func (all Journals) Begin() {
 	for _, r := range all {
 		r.journal = &journal{}
 	}
 }
 
-// Update adds an entry for each changed id. It reports false if a new image is needed instead, because a journal is missing or all
-// would cost more than most bytes.
+// Update adds an entry for each changed id. It reports false if a new image is needed instead: a journal is missing, too many ids have
+// changed, or the journals together would cost more than most bytes.
 func (all Journals) Update(most int) bool {
-	// An image is a plain copy of memory. It is cheaper than the records of more than this share of the ids.
+	// An image is a plain copy of memory, so it is cheaper than encoding records once more than a third of the ids have changed.
 	const changedShare, fewChanges = 3, 64
 	ids, changed := 0, 0
 	for _, r := range all {
@@ -87,7 +88,8 @@ func (all Journals) Update(most int) bool {
 	return most >= 0
 }
 
-// update returns what is left of room, which is negative if some changes have no entry.
+// update adds entries for the changed ids while they fit into room bytes. It returns the remaining room, which is negative if they did not
+// all fit.
 func (r Records) update(room int) int {
 	j := r.journal
 	var record []byte
@@ -176,7 +178,8 @@ func cutJournalEntry(entries []byte) (e journalEntry, rest []byte) {
 	return e, rest
 }
 
-// apply takes the last entry of each id, and lets the journal go on. It removes all old keys first, because a key may have moved to another id.
+// apply applies the last entry of each id to the restored image, and keeps the entries as the Table's journal. It removes all old keys
+// before it inserts any, because a key may have moved to another id.
 func (r Records) apply(entries []byte) error {
 	resumed := &journal{entries: entries}
 	defer func() { r.journal = resumed }()
@@ -229,7 +232,7 @@ func (r Records) apply(entries []byte) error {
 	return nil
 }
 
-// insertAt adds a new key under a free id, after reserve. listFree must follow.
+// insertAt adds a new key under a free id. The caller calls reserve before, and listFree afterwards.
 func (t *Table) insertAt(id uint32, key []byte) {
 	tag := uint32(HashBytes(key) >> 32)
 	_, slot := t.find(key, tag)

@@ -6,8 +6,8 @@ import (
 	"encoding/binary"
 )
 
-// Ordered holds many ordered multisets of byte strings, each named by a root that the owner keeps (0: empty). The zero Ordered is empty and
-// ready.
+// Ordered holds many ordered multisets of byte strings. The owner identifies each multiset by its root node, which is 0 if the multiset is
+// empty. The zero Ordered is empty and ready.
 //
 // Each multiset is a treap whose priorities are a hash of the node's index: expected depth is logarithmic, and the same calls give the same
 // tree. A string's first eight bytes are stored in its node, so numbers need no arena. Parts of a multiset may be on disk: see paging.go.
@@ -43,8 +43,8 @@ func priority(n uint32) uint32 {
 	return uint32((x ^ x>>29) * 0xbf58476d1ce4e5b9 >> 32)
 }
 
-// Add adds w to key's count in the multiset at root and gives the new root. A count may be negative for the time between
-// two rows of one tick; at zero the key is gone.
+// Add adds w to key's count in the multiset at root, and returns the new root. A count may be negative in the middle of a tick. A key whose
+// count reaches zero is removed.
 func (o *Ordered) Add(root uint32, key []byte, w int64) uint32 {
 	o.openAround(root, key)
 	prefix := prefixOf(key)
@@ -242,7 +242,8 @@ func (o *Ordered) AppendKey(dst []byte, n uint32) []byte {
 	return dst
 }
 
-// Ascend calls f for the nodes of positive count in order until it gives false.
+// Ascend calls f, in order, for the nodes with a positive count in the multiset at t, until f returns false. It reports whether it has
+// reached the end.
 func (o *Ordered) Ascend(t uint32, f func(n uint32, count int64) bool) bool {
 	return t == 0 || o.Ascend(o.nodes[t].left, f) && o.ascendAt(t, f)
 }
@@ -378,5 +379,5 @@ func (o *Ordered) Restore(r *Reader) {
 	}
 }
 
-// Valid reports whether root can be one.
+// Valid reports whether root is 0 or the index of a node.
 func (o *Ordered) Valid(root uint32) bool { return root == 0 || int(root) < len(o.nodes) }

@@ -2,11 +2,11 @@ package state
 
 import "unsafe"
 
-// hugeFrom is the size from which memory asks for huge pages. With small pages, each random access to a large state also misses
-// the processor's cache of page addresses.
+// hugeFrom is the size from which an allocation asks the kernel for huge pages. With small pages, each random access to a large state also
+// misses the TLB.
 const hugeFrom = 4 << 20
 
-// allocate makes a slice of state.
+// allocate makes a slice of n elements, and asks for huge pages if it is large.
 func allocate[T any](n int) []T {
 	s := make([]T, n)
 	if size := n * int(unsafe.Sizeof(s[0])); size >= hugeFrom {

@@ -3,5 +3,5 @@ package state
 import "syscall"
 
 func adviseHuge(b []byte) {
-	_ = syscall.Madvise(b, syscall.MADV_HUGEPAGE) // only a hint: the memory works without
+	_ = syscall.Madvise(b, syscall.MADV_HUGEPAGE) // This is only a hint, so a failure does not matter.
 }

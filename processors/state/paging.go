@@ -8,16 +8,17 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A multiset that is too large for one record is evicted in pages. A page is a run of its entries. A stub stands for the page among the
-// entries that remain: it has the page's first key, and a count that no entry has. Runs of stubs become pages in turn, so the pages form a tree.
-// A search or a traversal that meets a stub moves its page back into memory.
+// A multiset that is too large for one record is evicted in pages. A page is a run of consecutive entries on disk. In the multiset, one
+// entry called a stub replaces the page: it has the page's first key, and its count encodes the page's id. Runs of stubs become pages in
+// turn, so the pages form a tree. A search or a traversal that meets a stub moves its page back into memory.
 
 const (
 	// stubsBelow is above the count of every stub, which is math.MinInt64 plus the page's id.
 	stubsBelow = math.MinInt64 / 2
 	// The id of a page is a serial number, followed by levelBits bits with its height in the tree.
 	levelBits = 6
-	// A page has at least pageEntries entries if its run has, because its stub repeats one of them.
+	// A page has at least pageEntries entries, unless its run is shorter. Smaller pages would save little, because the stub repeats the
+	// first key.
 	pageEntries = 8
 	pageBytes   = 1 << 10
 	// recordPages is the size, in pages, up to which a multiset is evicted whole.
@@ -43,7 +44,7 @@ func NewPages(c Cold) *Pages {
 	return p
 }
 
-// pageKey inverts the id, so that the first key tells the last serial number.
+// pageKey returns the key on disk of a stub's page. It inverts the id, so that NewPages finds the highest serial number in the first key.
 func pageKey(stub int64) []byte {
 	return binary.BigEndian.AppendUint64(nil, ^uint64(stub-math.MinInt64))
 }
@@ -91,7 +92,8 @@ func cutEntry(entries []byte) (count int64, key, rest []byte) {
 	return count, entries[:length], entries[length:]
 }
 
-// pack returns encoded entries in which pages of a level have replaced all runs of lower entries, and how many entries are left.
+// pack writes each run of encoded entries below a level to pages of that level. It returns the entries with stubs in the place of those
+// runs, and their number.
 func (p *Pages) pack(entries []byte, level int) (packed []byte, left int) {
 	var ends []int // of the entries of a run that begins at start
 	start := 0
@@ -99,7 +101,7 @@ func (p *Pages) pack(entries []byte, level int) (packed []byte, left int) {
 		for len(ends) > 0 {
 			n, _ := slices.BinarySearch(ends, start+p.bytes)
 			n = max(n, pageEntries)
-			// A full page with a remainder would divide again at each insertion.
+			// A short remainder joins the last page. Otherwise a full page would split again at each insertion.
 			if 2*n > len(ends) {
 				n = len(ends)
 			}
@@ -124,7 +126,7 @@ func (p *Pages) pack(entries []byte, level int) (packed []byte, left int) {
 	return packed, left
 }
 
-// appendPage writes n entries as a page, and appends its stub. A single entry stands for itself.
+// appendPage writes n entries as a page, and appends its stub to dst. A single entry needs no page, and is appended itself.
 func (p *Pages) appendPage(dst, entries []byte, n, level int) []byte {
 	if n == 1 {
 		return append(dst, entries...)
@@ -145,7 +147,7 @@ func (o *Ordered) Reset() { *o = Ordered{pages: o.pages} }
 // AppendSet appends the counts and keys of a multiset, and a zero. After Attach it writes most of a large multiset to pages. A Commit and
 // a Reset must then follow.
 func (o *Ordered) AppendSet(dst []byte, root uint32) []byte {
-	// A very large multiset gets its lowest pages on the way, so that it is not in memory twice.
+	// The lowest pages of a very large multiset are written during the traversal, so that the multiset is not in memory twice.
 	const unpackedPages = 256
 	start, count := len(dst), 0
 	unpacked, packedCount := start, 0
@@ -204,8 +206,9 @@ func (o *Ordered) readEntries(entries []byte) (root uint32, rest []byte) {
 
 func (o *Ordered) isStub(n uint32) bool { return o.nodes[n].count < stubsBelow && o.pages != nil }
 
-// open makes a stub the first entry of its page, which may be a stub again, and returns the tree of the other entries. That tree becomes a
-// leaf in the place after the stub. No other node moves, so the roots and the traversals in progress stay valid.
+// open reads a stub's page into memory. The stub's node becomes the page's first entry, which may be a stub again. The other entries form a
+// subtree, which open attaches directly after that node in the order, and returns. No other node moves, so the roots and the traversals in
+// progress stay valid.
 func (o *Ordered) open(stub uint32) (others uint32) {
 	page, before := o.pages.take(o.nodes[stub].count), o.live
 	count, _, rest := cutEntry(page)
@@ -220,7 +223,8 @@ func (o *Ordered) open(stub uint32) (others uint32) {
 	return others
 }
 
-// seek returns the nodes around a key: the last below it, unless the key has a node itself, and the first that is not below it.
+// seek returns the nodes around a key. next is the first node at or above the key. below is the last node below the key, or 0 if the key
+// itself has a node.
 func (o *Ordered) seek(t uint32, key []byte) (below, next uint32) {
 	for prefix := prefixOf(key); t != 0; {
 		switch c := o.compare(prefix, key, t); {

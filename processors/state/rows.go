@@ -5,7 +5,7 @@ import "github.com/zeebo/xxh3"
 // Rows are encoded rows one after the other, with their hashes.
 type Rows struct {
 	Data    []byte
-	Offsets []uint32 // one more than rows
+	Offsets []uint32 // row i is Data[Offsets[i]:Offsets[i+1]]
 	Hashes  []uint64
 }
 
@@ -29,7 +29,7 @@ func (r *Rows) Set(row []byte) *Rows {
 	return r
 }
 
-// HashBytes is the hash of a key: it is part of the checkpoint format.
+// HashBytes returns the hash of a key. Checkpoints contain these hashes, so the function must not change.
 func HashBytes(b []byte) uint64 { return xxh3.Hash(b) }
 
 // Hash fills Hashes.
@@ -48,7 +48,7 @@ func (r *Rows) Reset(n int) {
 	r.Data = r.Data[:0]
 }
 
-// grow returns a slice of n elements, s's memory if it is enough; its content is undefined.
+// grow returns a slice of n elements with undefined content. It reuses the memory of s if that is large enough.
 func grow[T any](s []T, n int) []T {
 	if cap(s) < n {
 		return make([]T, n, n+n/4)

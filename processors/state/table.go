@@ -11,27 +11,28 @@ import (
 // None is the id of a key that is not in a Table.
 const None = math.MaxUint32
 
-// maxIDs bounds the keys of one Table: an id is 32 bits, 0 in a slot is empty, None is no id.
+// maxIDs bounds the keys of one Table. An id has 32 bits, a slot stores the id plus 1, and None is reserved.
 const maxIDs = math.MaxUint32 - 1
 
-// An entry holds a key: its last byte is 0 when the id is free, the length plus 1 of a key that stands in the entry
-// itself, or inArena, and then the Ref and length come first.
+// An entry of entrySize bytes holds the key of one id. Its last byte is 0 if the id is free. For a key that is stored in the entry itself,
+// that byte is the key's length plus 1. For a longer key it is inArena, and the entry begins with the key's Ref and length.
 const (
 	entryBits = 4
 	entrySize = 1 << entryBits
 	inArena   = 0xff
 )
 
-// Table maps byte strings to dense ids from 0. The zero Table is empty and ready.
+// Table is a hash table with linear probing that maps byte strings to dense ids from 0. The zero Table is empty and ready.
 //
-// Keys of up to 15 bytes are stored in their 16-byte entry, so that finding one takes two cache misses. A slot is hash<<32 | id+1, where hash is the key hash's upper half: its low bits are also the slot's home, so
-// growing needs no key. The load is at most 3/4; Delete shifts back, so there are no tombstones.
+// Keys of up to 15 bytes are stored in their 16-byte entry, so that finding such a key takes two cache misses. A slot is tag<<32 | id+1,
+// where tag is the upper half of the key's hash. The tag's low bits select the slot at which probing starts, so growing the table reads no
+// key. The load factor is at most 3/4. Delete shifts later slots back, so there are no tombstones.
 type Table struct {
 	slots   []uint64
 	entries []byte // by id
 	free    []uint32
 	arena   Arena
-	fetched uint64 // what guess has read, so that the compiler keeps the reads
+	fetched uint64 // the sum of what guess has prefetched; storing it keeps the compiler from removing those reads
 	journal *journal
 }
 
@@ -67,7 +68,7 @@ func (t *Table) Has(id uint32) bool {
 
 // SortIDs sorts ids by their keys.
 func (t *Table) SortIDs(ids []uint32) {
-	// Most comparisons end at the first bytes in which the keys differ, which need no access to the table here.
+	// Sorting by the first 8 bytes after the common prefix decides most comparisons without an access to the table.
 	type sortKey struct {
 		prefix uint64
 		id     uint32
@@ -123,12 +124,12 @@ func (t *Table) Memory() int64 {
 	return t.arena.Memory() + t.journal.memory() + int64(cap(t.slots))*8 + int64(cap(t.entries)) + int64(cap(t.free))*4
 }
 
-// blockKeys is how many keys are found together: enough for their cache misses to overlap, and so few that their pages stay in
-// the processor's cache of page addresses from one pass to the next.
+// blockKeys is how many keys are looked up together. They are enough for their cache misses to overlap, and few enough for their pages to
+// stay in the TLB from one pass to the next.
 const blockKeys = 128
 
-// Upsert gives ids[i] the id of keys' row i, adding the keys that are new. It grows the Table before, so that the ids of a
-// block are found in passes: the slots first, then the keys.
+// Upsert sets ids[i] to the id of row i of keys, and adds the keys that are new. It grows the Table first, so that each block of keys can
+// be looked up in passes: first the slots, then the keys.
 func (t *Table) Upsert(keys *Rows, ids []uint32) {
 	n := keys.Len()
 	t.reserve(n)
@@ -143,7 +144,7 @@ func (t *Table) Upsert(keys *Rows, ids []uint32) {
 	t.Touch(ids[:n]...)
 }
 
-// Lookup gives ids[i] the id of keys' row i or None.
+// Lookup sets ids[i] to the id of row i of keys, or to None.
 func (t *Table) Lookup(keys *Rows, ids []uint32) {
 	n := keys.Len()
 	if len(t.slots) == 0 {
@@ -156,14 +157,14 @@ func (t *Table) Lookup(keys *Rows, ids []uint32) {
 		if i%blockKeys == 0 {
 			t.guess(keys.Hashes[i:min(i+blockKeys, n)], ids[i:])
 		}
-		if ids[i] != None && !t.holds(ids[i], keys.Row(i)) { // None is certain: guess saw the whole run
+		if ids[i] != None && !t.holds(ids[i], keys.Row(i)) { // A None from guess is final, because guess has probed up to an empty slot.
 			ids[i], _ = t.find(keys.Row(i), uint32(keys.Hashes[i]>>32))
 		}
 	}
 }
 
-// guess gives ids[i] the first id whose slot has hash i, None when there is none. Its first and last loops only fetch slots and
-// entries: no branch depends on what they read, so their cache misses overlap.
+// guess sets ids[i] to the first id whose slot has the tag of hashes[i], or to None. The caller must still compare the keys. The first and
+// the last loop only prefetch slots and entries: no branch depends on what they read, so their cache misses overlap.
 func (t *Table) guess(hashes []uint64, ids []uint32) {
 	slots, mask := t.slots, uint32(len(t.slots)-1)
 	var fetched uint64
@@ -237,7 +238,7 @@ func (t *Table) setKey(id uint32, key []byte, tag, slot uint32) {
 	t.slots[slot] = uint64(tag)<<32 | uint64(id+1)
 }
 
-// reserve makes room for n more keys; callers cut large batches, since keys that turn out to be old are counted too.
+// reserve makes room for n more keys. Callers divide large batches, because n also counts keys that turn out to exist already.
 func (t *Table) reserve(n int) {
 	need := (t.Len() + n) * 4 / 3
 	size := max(len(t.slots), 16)
@@ -295,7 +296,7 @@ func (t *Table) Checkpoint(w *Writer) {
 	t.arena.Checkpoint(w)
 }
 
-// Restore reads what Checkpoint wrote and proves that no reference in it leads outside.
+// Restore reads what Checkpoint wrote, and checks that every reference in it is within bounds.
 func (t *Table) Restore(r *Reader) {
 	*t = Table{slots: ReadWords[uint64](r, 1<<33)}
 	t.entries = r.Bytes(maxIDs * entrySize)
