@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// describeACLs lists the ACLs that a filter chooses, by what they are about (KIP-140, KIP-290).
+// describeACLs lists the ACLs that match a filter, grouped by resource (KIP-140, KIP-290).
 func (s *Server) describeACLs(_ context.Context, _ *request, q *kmsg.DescribeACLsRequest) answer {
 	a := kmsg.NewPtrDescribeACLsResponse()
 	f, err := aclFilter(int8(q.ResourceType), int8(q.ResourcePatternType), q.ResourceName, q.Principal, q.Host, int8(q.Operation), int8(q.PermissionType))
@@ -34,7 +34,7 @@ func (s *Server) describeACLs(_ context.Context, _ *request, q *kmsg.DescribeACL
 	return answer{response: a}
 }
 
-// aclFilter reads a filter. Unknown numbers, 0 among them, choose nothing that there could be: the request is invalid.
+// aclFilter converts the fields of a request into a filter. An unknown enum value, including 0, makes the request invalid.
 func aclFilter(resource, pattern int8, name, principal, host *string, operation, permission int8) (access.Filter, error) {
 	f := access.Filter{Resource: access.Resource(resource), Pattern: access.Pattern(pattern), Name: name, Principal: principal, Host: host,
 		Operation: access.Operation(operation), Permission: access.Permission(permission)}
@@ -44,7 +44,7 @@ func aclFilter(resource, pattern int8, name, principal, host *string, operation,
 	return f, nil
 }
 
-// createACLs adds ACLs, each for itself.
+// createACLs adds ACLs. An invalid ACL gets its own error, and does not prevent the others.
 func (s *Server) createACLs(ctx context.Context, _ *request, q *kmsg.CreateACLsRequest) answer {
 	a := kmsg.NewPtrCreateACLsResponse()
 	var good []access.ACL
@@ -68,7 +68,7 @@ func (s *Server) createACLs(ctx context.Context, _ *request, q *kmsg.CreateACLsR
 	return answer{response: a}
 }
 
-// deleteACLs removes the ACLs that any of the filters chooses.
+// deleteACLs removes the ACLs that match any of the filters.
 func (s *Server) deleteACLs(ctx context.Context, _ *request, q *kmsg.DeleteACLsRequest) answer {
 	a := kmsg.NewPtrDeleteACLsResponse()
 	var filters []access.Filter

@@ -61,8 +61,8 @@ func (s *Server) incrementalAlterConfigs(ctx context.Context, r *request, q *kms
 	return answer{response: a}
 }
 
-// alterEach applies changes to the settings of a topic or of the brokers. Any name can be deleted: MirrorMaker deletes each setting that
-// has its default at the source, whichever settings the source has.
+// alterEach applies changes to the settings of a topic or of the brokers. Deleting an unknown setting is not an error, because MirrorMaker
+// deletes every setting that has its default on the source cluster, whether this server knows it or not.
 func alterEach(config map[string]string, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig, ofTopic bool) error {
 	seen := map[string]bool{}
 	for _, c := range changes {
@@ -96,7 +96,7 @@ func alterEach(config map[string]string, changes []kmsg.IncrementalAlterConfigsR
 	return nil
 }
 
-// alterResource gives a topic, or the brokers, the settings that change makes of the present ones.
+// alterResource lets change edit the current settings of a topic or of the brokers, and stores the result unless validateOnly is set.
 func (s *Server) alterResource(ctx context.Context, r *request, kind kmsg.ConfigResourceType, name string, validateOnly bool, change func(map[string]string) error) error {
 	switch {
 	case kind == kmsg.ConfigResourceTypeTopic:

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// alterShareGroupOffsets has a share group without members go on elsewhere.
+// alterShareGroupOffsets sets the start offsets of a share group that has no members.
 func (s *Server) alterShareGroupOffsets(ctx context.Context, r *request, q *kmsg.AlterShareGroupOffsetsRequest) answer {
 	a := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 	err := s.shares.mayMove(q.GroupID)

@@ -11,13 +11,13 @@ import (
 
 var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
-// features are what a cluster has switched on, each at one level (KIP-584).
+// features are the feature flags that the cluster reports, each with its finalized level (KIP-584).
 var features = []struct {
 	name  string
 	level int16
 }{
 	{"group.version", 1},       // consumer groups (KIP-848); clients look for version 1 of key 68, tools show this
-	{"metadata.version", 30},   // 4.3-IV0: tools take the brokers' release from it
+	{"metadata.version", 30},   // 4.3-IV0; tools derive the brokers' release from this level
 	{"share.version", 1},       // share groups (KIP-932): Java's admin client looks for it
 	{"transaction.version", 2}, // clients that know it end each transaction with a new epoch (KIP-890 part 2)
 }
@@ -32,7 +32,7 @@ func (s *Server) apiVersions(_ context.Context, r *request, q *kmsg.ApiVersionsR
 	for key, served := range apis {
 		a.ApiKeys = append(a.ApiKeys, servedVersions(key, served))
 	}
-	// A supported feature whose lowest version is 0 must not be told before version 4 (KAFKA-17011).
+	// A supported feature whose lowest version is 0 must not be reported before version 4 of ApiVersions (KAFKA-17011).
 	for _, f := range features {
 		finalized := kmsg.NewApiVersionsResponseFinalizedFeature()
 		finalized.Name, finalized.MaxVersionLevel, finalized.MinVersionLevel = f.name, f.level, f.level
@@ -53,8 +53,8 @@ func servedVersions(key int16, served api) kmsg.ApiVersionsResponseApiKey {
 	return k
 }
 
-// unsupportedApiVersions answers an ApiVersions of a version that we do not know: in version 0, which every client reads,
-// with the range to choose from (KIP-511).
+// unsupportedApiVersions answers an ApiVersions request of an unknown version. The response has version 0, which every client can read, and
+// lists the versions of ApiVersions with which the client may retry (KIP-511).
 func unsupportedApiVersions(context.Context) (answer, error) {
 	a := kmsg.NewPtrApiVersionsResponse()
 	a.ErrorCode = kerr.UnsupportedVersion.Code

@@ -12,16 +12,19 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// rule is what who sends a request must be allowed to do (KafkaApis.scala): with each topic, group and transactional id
-// that it names, and with the cluster. Zero: nothing is asked.
+// This file authorizes requests by ACLs, as Kafka does. The table rules has the operations that each API key requires. refused rejects a
+// whole request before its handler runs. The handlers check single topics and groups with mayTopic, mayGroup and the like.
+
+// rule is the operation that the sender of a request must be allowed on each topic, group and transactional id that the request names, and
+// on the cluster (see KafkaApis.scala). A zero operation requires nothing.
 type rule struct {
 	topic, group, txn, cluster access.Operation
 }
 
-// rules has every key that is served: the one place where what is asked for stands. Beside it: InitProducerId without a
-// transactional id asks for IdempotentWrite or for Write on any topic; making a topic for Create on the topic or the
-// cluster, dropping one for Delete; settings of a node for the same operation on the cluster as those of a topic; lists leave out what the client
-// may not describe.
+// rules has the required operations of every API key that is served. A few checks go beyond the table. InitProducerId without a
+// transactional id requires IdempotentWrite, or Write on any topic. Creating a topic requires Create, and dropping it Delete, on the topic
+// or the cluster. A broker's settings require the same operation on the cluster as a topic's settings do on the topic. Lists omit what the
+// client may not describe.
 var rules = map[int16]rule{
 	produceKey:          {topic: access.Write, txn: access.Write},
 	fetchKey:            {topic: access.Read},
@@ -35,14 +38,14 @@ var rules = map[int16]rule{
 	13:                  {group: access.Read},                               // LeaveGroup
 	14:                  {group: access.Read},                               // SyncGroup
 	15:                  {group: access.Describe},                           // DescribeGroups
-	16:                  {group: access.Describe, cluster: access.Describe}, // ListGroups: one of them
+	16:                  {group: access.Describe, cluster: access.Describe}, // ListGroups: either suffices
 	saslHandshakeKey:    {},
 	apiVersionsKey:      {},
 	19:                  {topic: access.Create},                                      // CreateTopics
 	20:                  {topic: access.Describe},                                    // DeleteTopics
 	21:                  {topic: access.Delete},                                      // DeleteRecords
-	22:                  {txn: access.Write, cluster: access.IdempotentWrite},        // InitProducerId: one of them
-	23:                  {topic: access.Describe, cluster: access.ClusterAction},     // OffsetForLeaderEpoch: one of them
+	22:                  {txn: access.Write, cluster: access.IdempotentWrite},        // InitProducerId: txn if it has an id, else cluster
+	23:                  {topic: access.Describe, cluster: access.ClusterAction},     // OffsetForLeaderEpoch: either
 	24:                  {txn: access.Write, topic: access.Write},                    // AddPartitionsToTxn
 	25:                  {txn: access.Write, group: access.Read},                     // AddOffsetsToTxn
 	26:                  {txn: access.Write},                                         // EndTxn
@@ -81,13 +84,13 @@ var rules = map[int16]rule{
 	92:                  {group: access.Delete, topic: access.Read},       // DeleteShareGroupOffsets
 }
 
-// may reports whether the sender of a request may do something.
+// may reports whether the sender of a request may perform an operation on a resource.
 func (s *Server) may(r *request, op access.Operation, kind access.Resource, name string) bool {
 	return op == 0 || s.access.Current().May(s.policy(), r.principal, r.conn.host(), op, kind, name)
 }
 
-// policy is what holds beside the ACLs. While nobody must authenticate everyone may do what no ACL is about, as ever; from
-// then on the ACLs say who may, and nobody else does.
+// policy returns the rules that apply in addition to the ACLs. By default, a resource without ACLs is open to everyone as long as
+// authentication is not required, and closed once it is.
 func (s *Server) policy() access.Policy {
 	p := access.Policy{Super: s.options.SuperUsers, Everyone: !s.mustAuthenticate(), Judge: s.options.Judge}
 	if s.options.EveryoneWithoutACL != nil {
@@ -96,7 +99,7 @@ func (s *Server) policy() access.Policy {
 	return p
 }
 
-// rights are who may do what, at one time.
+// rights is a snapshot of the ACLs and the policy.
 type rights struct {
 	snapshot *access.Snapshot
 	policy   access.Policy
@@ -104,7 +107,7 @@ type rights struct {
 
 func (s *Server) rights() rights { return rights{s.access.Current(), s.policy()} }
 
-// same reports whether the rights are the others: super users do not change.
+// same reports whether two snapshots allow the same operations. It need not compare the super users, which never change.
 func (r rights) same(o rights) bool {
 	return r.snapshot == o.snapshot && r.policy.Everyone == o.policy.Everyone
 }
@@ -130,8 +133,8 @@ func (s *Server) mayCluster(r *request) bool {
 	return s.may(r, rules[r.key].cluster, access.Cluster, access.ClusterName)
 }
 
-// topic finds a topic by its name, for who may do with it what the request is about. absent is the code for the answer when
-// it is not known to them: whether it exists is told to those only who may.
+// topic finds a topic by name, if the sender may perform the request's operation on it. If known is false, absent is the error code for the
+// response. An unauthorized sender does not learn whether the topic exists.
 func (s *Server) topic(r *request, name string) (topic log.Topic, known bool, absent int16) {
 	if !s.mayTopic(r, name) {
 		return log.Topic{}, false, kerr.TopicAuthorizationFailed.Code
@@ -140,7 +143,8 @@ func (s *Server) topic(r *request, name string) (topic log.Topic, known bool, ab
 	return topic, known, kerr.UnknownTopicOrPartition.Code
 }
 
-// topicByID is topic by an id. Ids are too large to be guessed: who knows one is told that they may not, and not the name.
+// topicByID is like topic, but finds the topic by id. Ids are too large to be guessed, so an unauthorized sender may learn that the id
+// exists. It does not learn the topic's name.
 func (s *Server) topicByID(r *request, id log.TopicID) (topic log.Topic, known bool, absent int16) {
 	topic, known = s.log.TopicByID(id)
 	if known && !s.mayTopic(r, topic.Name) {
@@ -154,12 +158,13 @@ func (s *Server) mayCreate(r *request, name string) bool {
 	return s.may(r, access.Create, access.Cluster, access.ClusterName) || s.may(r, access.Create, access.Topic, name)
 }
 
-// mayDelete reports whether the sender may drop a topic. Nobody is granted Delete on the cluster alone, but All has it.
+// mayDelete reports whether the sender may drop a topic. Delete on the cluster is not granted by itself, but All on the cluster includes
+// it.
 func (s *Server) mayDelete(r *request, name string) bool {
 	return s.may(r, access.Delete, access.Cluster, access.ClusterName) || s.mayTopic(r, name) && s.may(r, access.Delete, access.Topic, name)
 }
 
-// authorizedOperations is the set of what the sender may do with a thing, a bit for each (KIP-430).
+// authorizedOperations returns the operations that the sender may perform on a resource, as a bit set (KIP-430).
 func (s *Server) authorizedOperations(r *request, kind access.Resource, name string) int32 {
 	set := int32(0)
 	for _, op := range access.Operations[kind] {
@@ -170,7 +175,7 @@ func (s *Server) authorizedOperations(r *request, kind access.Resource, name str
 	return set
 }
 
-// clusterOperations is that of the cluster: none for who may not describe it.
+// clusterOperations is authorizedOperations for the cluster. It is empty if the sender may not describe the cluster.
 func (s *Server) clusterOperations(r *request) int32 {
 	if !s.may(r, access.Describe, access.Cluster, access.ClusterName) {
 		return 0
@@ -178,8 +183,8 @@ func (s *Server) clusterOperations(r *request) int32 {
 	return s.authorizedOperations(r, access.Cluster, access.ClusterName)
 }
 
-// refused answers a request that its sender may not make at all, nil when it may. What is refused for single topics and
-// groups of a request is up to who serves it.
+// refused returns the error response for a request that is rejected as a whole, or nil if the request may proceed. The request's handler
+// rejects single topics and groups itself.
 func (s *Server) refused(r *request, q kmsg.Request) kmsg.Response {
 	code, text := s.refusal(r, q)
 	if code == 0 {
@@ -256,7 +261,8 @@ func (s *Server) refused(r *request, q kmsg.Request) kmsg.Response {
 	return a
 }
 
-// refusal is why a request may not be made at all, 0: it may.
+// refusal returns the error code with which a whole request is rejected, or 0. Either the sender is not authorized, or this node is not the
+// coordinator.
 func (s *Server) refusal(r *request, q kmsg.Request) (code int16, why *string) {
 	group := func(name string) int16 { return errorCode(s.groupFault(r, name)) }
 	subscriber := func(name string, topics []string) int16 {
@@ -380,14 +386,14 @@ func (c *conn) host() string {
 	return host
 }
 
-// audited are the requests that change what others meet, by kind of event (access.Event).
+// audited maps the API keys that change definitions, grants or settings to the kind of their audit event (access.Event).
 var audited = map[int16]string{
 	int16(kmsg.CreateTopics): "definition", int16(kmsg.DeleteTopics): "definition", int16(kmsg.CreatePartitions): "definition",
 	int16(kmsg.CreateACLs): "grant", int16(kmsg.DeleteACLs): "grant", int16(kmsg.AlterUserSCRAMCredentials): "definition",
 	int16(kmsg.AlterConfigs): "setting", int16(kmsg.IncrementalAlterConfigs): "setting", int16(kmsg.AlterClientQuotas): "setting",
 }
 
-// note tells the gate of a request that may have changed something.
+// note records an audit event for a request that may have changed something, unless its handler has done so.
 func (s *Server) note(r *request) {
 	if kind := audited[r.key]; kind != "" && !r.noted {
 		s.noteAs(r, kind, kmsg.NameForKey(r.key))

@@ -10,17 +10,18 @@ import (
 // brokerLevels are the broker settings that clients have set, on the two levels of KIP-226. Kafka's tools before 4.0 read one level, change it and
 // write it back whole, so a change of one level must never touch the other.
 //
-// All members share the level own, whichever of them a call names. Any voter may lead every partition, and a retention that held for one member
-// alone would delete records at the next failover.
+// All members of the cluster share the per-broker level, own, whichever broker a request names. Any voter may become the leader of every
+// partition, so a retention that applied to one member alone would delete records at the next failover.
 type brokerLevels struct {
 	// own are set by naming a broker, and override defaults.
 	own, defaults map[string]string
 }
 
-// override is the stored note that the value in force is a broker's own. The value in force stays in log.BrokerProperty, where the log and
-// members of earlier releases read it.
+// override is the stored marker that a setting's effective value is a per-broker value rather than a default. The effective value itself
+// stays in log.BrokerProperty, where the log and members of earlier releases read it.
 type override struct {
-	// Value repeats the value in force. If they differ, a leader of an earlier release has changed the setting, and the note is void.
+	// Value repeats the effective value. If the two differ, a leader of an earlier release has changed the setting, and the marker is
+	// ignored.
 	Value string `json:"value"`
 	// Default is the default that Value hides; nil if none is set.
 	Default *string `json:"default,omitempty"`
@@ -48,7 +49,7 @@ func readBrokerLevels(p *log.Properties) brokerLevels {
 	return l
 }
 
-// changesOf returns the changes after which p stores l.
+// changesOf returns the changes of properties that make p store the levels l. A nil value deletes a property.
 func (l brokerLevels) changesOf(p *log.Properties) (map[string][]byte, error) {
 	changes := map[string][]byte{}
 	for _, def := range brokerSettings {

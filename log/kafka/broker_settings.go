@@ -26,7 +26,7 @@ const (
 
 // brokerSetting is a setting of the brokers. Those that can be changed are properties of the log, and so the same on all members.
 type brokerSetting struct {
-	name, value string // and its default
+	name, value string // value is the default
 	kind        kmsg.ConfigType
 	class       log.ConfigClass
 	note        string
@@ -104,7 +104,7 @@ func (s *Server) startValue(def *brokerSetting) string {
 	return def.value
 }
 
-// brokerSources returns the values that a setting has in each source, the one in force first.
+// brokerSources returns the value of a setting in each source that sets it, the effective value first.
 func (s *Server) brokerSources(levels brokerLevels, def *brokerSetting) (all []synonym) {
 	if value, set := levels.own[def.name]; set {
 		all = append(all, newSynonym(def.name, value, kmsg.ConfigSourceDynamicBrokerConfig))
@@ -142,7 +142,8 @@ func (s *Server) isBroker(node string) bool {
 	return slices.ContainsFunc(s.options.Cluster.Members(), func(m log.Member) bool { return node == strconv.FormatUint(m.ID, 10) })
 }
 
-// alterBrokerSettings stores what change makes of one of the brokerLevels: the defaults if node is "", and otherwise the brokers' own settings.
+// alterBrokerSettings lets change edit one of the brokerLevels, and stores the result. It edits the defaults if node is "", and otherwise
+// the per-broker settings.
 func (s *Server) alterBrokerSettings(ctx context.Context, node string, validateOnly bool, change func(map[string]string) error) error {
 	if node != "" && !s.isBroker(node) {
 		return &fault{kerr.InvalidRequest, fmt.Sprintf("there is no broker %s: name one of %v, or the default", node, s.voters())}
@@ -187,7 +188,7 @@ func (s *Server) alterBrokerSettings(ctx context.Context, node string, validateO
 	return s.log.ChangeProperties(ctx, decide)
 }
 
-// inMilliseconds maps the settings in larger units, which server.properties usually has, to their equivalents.
+// inMilliseconds maps the settings in hours or minutes, which server.properties usually has, to their equivalents in milliseconds.
 var inMilliseconds = map[string]string{"log.retention.hours": "log.retention.ms", "log.retention.minutes": "log.retention.ms", "log.roll.hours": "log.roll.ms"}
 
 // normalizeBrokerSetting checks one of settings, and gives it the form in which it is stored. A setting that cannot be changed may be set to

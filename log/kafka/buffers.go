@@ -5,23 +5,24 @@ import (
 	"sync"
 )
 
-// buffers is memory for what fetches read, used again and again: to clear fresh memory costs more than to copy records into
-// it. Class i holds buffers of smallestBuffer<<i bytes and some.
+// buffers pools the memory into which fetches read records, because clearing fresh memory costs more than copying records into it. Size
+// class i holds buffers of smallestBuffer<<i + bufferExtra bytes.
 type buffers [bufferClasses]sync.Pool
 
 const (
 	smallestBuffer = 16 << 10
 	bufferClasses  = 11 // up to 16 MiB
-	// bufferExtra is what a log reads before the records that were asked for, so that a read of a power of two fits.
+	// bufferExtra is room for the bytes that the log reads before the requested records, so that a read whose size is a power of two still
+	// fits its class.
 	bufferExtra = 32 << 10
 )
 
-// bufferClass is the class of buffers that hold n bytes; bufferClasses: they are made for one use.
+// bufferClass returns the least size class that holds n bytes. The result bufferClasses means that n is too large for the pools.
 func bufferClass(n int) int {
 	return min(bits.Len(uint((max(n-bufferExtra, 1)-1)/smallestBuffer)), bufferClasses)
 }
 
-// borrowed are buffers until what stands in them was sent.
+// borrowed tracks the pooled buffers that one request holds until its response has been sent.
 type borrowed struct {
 	from *buffers
 	by   []lent
@@ -32,7 +33,7 @@ type lent struct {
 	class int
 }
 
-// take returns n bytes until the next giveBack.
+// take returns a buffer of n bytes, which is valid until giveBack releases it.
 func (b *borrowed) take(n int) []byte {
 	class := bufferClass(n)
 	if class == bufferClasses {
@@ -47,7 +48,7 @@ func (b *borrowed) take(n int) []byte {
 	return (*p)[:n]
 }
 
-// giveBack gives back what was taken, all but the first keep buffers.
+// giveBack returns the buffers to their pools, except for the first keep buffers.
 func (b *borrowed) giveBack(keep int) {
 	for _, l := range b.by[keep:] {
 		b.from[l.class].Put(l.p)
@@ -55,10 +56,11 @@ func (b *borrowed) giveBack(keep int) {
 	b.by = b.by[:keep]
 }
 
-// wasteful is from how many unused bytes on a buffer is not kept for what was read into it.
+// wasteful is the unused space, beyond the size of the data itself, above which fit copies data out of its buffers.
 const wasteful = 4 << 10
 
-// fit returns p, which was read into buffers taken after the first keep, in memory that is not much larger than p.
+// fit keeps a small read from holding large buffers. p was read into the buffers after the first keep. If those are much larger than p, fit
+// releases them and returns a copy of p.
 func (b *borrowed) fit(keep int, p []byte) []byte {
 	held := 0
 	for _, l := range b.by[keep:] {

@@ -35,7 +35,7 @@ func (s *Server) describeClientQuotas(_ context.Context, _ *request, q *kmsg.Des
 		}
 		seen[c.EntityType] = true
 	}
-	a.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // null is no answer to Java
+	a.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // The Java client does not accept a null list.
 	for entity, quotas := range s.access.Current().Quotas() {
 		if !quotaMatches(q, entity) {
 			continue
@@ -82,7 +82,7 @@ func quotaMatches(q *kmsg.DescribeClientQuotasRequest, e access.QuotaEntity) boo
 	return !q.Strict || len(parts) == len(q.Components)
 }
 
-// alterClientQuotas changes quotas, each entity's for itself.
+// alterClientQuotas changes quotas. The change of each entity succeeds or fails independently.
 func (s *Server) alterClientQuotas(ctx context.Context, _ *request, q *kmsg.AlterClientQuotasRequest) answer {
 	a := kmsg.NewPtrAlterClientQuotasResponse()
 	for _, e := range q.Entries {

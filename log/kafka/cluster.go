@@ -14,8 +14,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Cluster makes a Server one of several brokers. One of them leads every partition and coordinates every group and transaction. A Server whose
-// Log is the handle of a leadership serves that term, and any other serves as a follower.
+// Cluster makes a Server one of several brokers. A single broker, the leader, leads every partition and coordinates every group and
+// transaction. A Server acts as the leader only while its Log is the handle of the current leadership term, and otherwise as a follower.
 type Cluster struct {
 	log.Replicated
 	// Forward calls Server.Forwarded on the leader.
@@ -26,8 +26,8 @@ type Cluster struct {
 	Stale func() error
 }
 
-// listedFor is how long a silent member stays among the brokers. Some clients ask every broker, so it cannot stay for ever. But librdkafka hangs
-// when its coordinator leaves the list before it has found the next one.
+// listedFor is how long an unreachable member stays in the list of brokers. It cannot stay for ever, because some clients contact every
+// broker. It cannot leave at once, because librdkafka hangs if its coordinator leaves the list before it has found the next coordinator.
 const listedFor = 10 * time.Second
 
 // noNode is the id of a leader that is not known.
@@ -59,7 +59,7 @@ type layout struct {
 	replicas, inSync, offline []int32
 }
 
-// layout describes the cluster with the listeners of the kind that the client of c uses.
+// layout describes the cluster for the client of c, with the brokers' TLS addresses if that client uses TLS.
 func (s *Server) layout(c *conn) layout {
 	l := layout{leader: endpoint{id: noNode, port: -1}, epoch: s.log.LeaderEpoch()}
 	cluster := s.options.Cluster
@@ -105,7 +105,8 @@ func endpointOf(m log.Member, encrypted bool) (_ endpoint, ok bool) {
 	return endpoint{int32(m.ID), host, int32(port)}, err == nil
 }
 
-// controller is where administrative requests go. Any member takes them, and waits for a leader.
+// controller returns the broker to which clients send administrative requests. While there is no leader, that is this node: any member
+// accepts such requests, and waits for a leader.
 func (s *Server) controller(l *layout) int32 {
 	if l.leader.id == noNode {
 		return s.options.NodeID
@@ -145,7 +146,7 @@ func (s *Server) checkInSync(t *log.Topic) error {
 	return nil
 }
 
-// level is the log.ClusterLevel.
+// level returns the feature level that all members of the cluster support (log.ClusterLevel).
 func (o *Options) level() int {
 	if o.Cluster == nil {
 		return log.Level
@@ -160,7 +161,8 @@ func (s *Server) assignable(replicas []int32) bool {
 		!slices.ContainsFunc(replicas, func(id int32) bool { return !slices.Contains(voters, id) })
 }
 
-// epochFault compares the leader epoch that a client believes in with ours; -1: it does not say.
+// epochFault returns the error code for a request about a partition, or 0. It checks that this node leads, and that the client's leader
+// epoch is current. A client that sends -1 has no epoch to check.
 func (s *Server) epochFault(client int32) int16 {
 	switch ours := s.log.LeaderEpoch(); {
 	case !s.options.leads():
@@ -173,7 +175,7 @@ func (s *Server) epochFault(client int32) int16 {
 	return kerr.UnknownLeaderEpoch.Code
 }
 
-// groupFault is why the sender of a request gets no answer about a group here; nil: it does.
+// groupFault returns an error if the sender may not access a group, or if this node is not the coordinator.
 func (s *Server) groupFault(r *request, name string) error {
 	if !s.mayGroup(r, name) {
 		return kerr.GroupAuthorizationFailed

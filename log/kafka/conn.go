@@ -24,19 +24,24 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// pipelined bounds the requests of one connection that wait for their answer. Clients keep 5 (Java) to 100 or so.
+// This file runs one client connection with two goroutines. The reader (read) reads each request and begins it: it decodes the request, and
+// submits a Produce to the log. Beginning a request yields a finisher, which the reader queues. The writer (write) calls the finishers in
+// order and sends their answers, so responses have the order of the requests. A request holds memory of the server's budget from when it is
+// read until it is answered. An error in either goroutine closes the connection.
+
+// pipelined bounds the requests of one connection that wait for their answer. Clients keep from 5 (Java) to about 100 requests in flight.
 const pipelined = 256
 
-// answer is what a request is answered with: a response, or its body already encoded (fetch: the log's own bytes), or
-// neither (produce with acks=0).
+// answer is the result of a request. It has a response, or an already encoded body (for a fetch, which sends the log's own bytes), or
+// neither (for a Produce with acks=0).
 type answer struct {
 	response kmsg.Response
 	body     []part
-	oldest   bool // goes out in version 0 whatever the request's (KIP-511)
-	// token goes out as it is, without a header, when bare is set.
+	oldest   bool // the response is sent in version 0, whatever the request's version (KIP-511)
+	// If bare is set, the answer is only this SASL token, which is sent without a response header.
 	token []byte
 	bare  bool
-	// last: the connection ends after it; delay: and it goes out only then.
+	// last closes the connection after this answer. delay is how long to wait before sending the answer.
 	last  bool
 	delay time.Duration
 }
@@ -49,7 +54,7 @@ func (a *answer) bytes() (size int) {
 	return size
 }
 
-// part is a piece of an encoded body: bytes of our own, or records of a partition, in memory or where they stand in a file.
+// part is a piece of an encoded body. It is either protocol bytes (own) or the records of a partition, in memory or in a file.
 type part struct {
 	own       []byte
 	partition log.Partition
@@ -57,7 +62,7 @@ type part struct {
 	file      *log.Section
 }
 
-// bytes are those of a part in memory.
+// bytes returns the content of a part that is in memory.
 func (p *part) bytes() []byte {
 	if p.records != nil {
 		return p.records
@@ -72,7 +77,7 @@ func (p *part) size() int {
 	return len(p.bytes())
 }
 
-// finisher gives the answer of a request when its turn comes. An error closes the connection.
+// finisher returns the answer of a request. The writer calls it when the request's turn comes. An error closes the connection.
 type finisher func(ctx context.Context) (answer, error)
 
 type pending struct {
@@ -85,9 +90,9 @@ type conn struct {
 	net      net.Conn
 	queue    chan pending
 	identity identity
-	muted    atomic.Pointer[time.Time] // until when the client is not listened to; nil: it never was muted
+	muted    atomic.Pointer[time.Time] // the end of the client's throttling; nil if it has never been throttled
 	held     atomic.Int64              // bytes of the server's budget that requests in the queue hold
-	answered chan struct{}             // capacity 1: held is less than it was
+	answered chan struct{}             // has capacity 1, and signals that held has decreased
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -95,7 +100,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 		answered: make(chan struct{}, 1)}
 }
 
-// serve runs the connection until the client or serving ends it, or the server stops and all that was begun is answered.
+// serve runs the connection until the client closes it, the context serving ends, or the server stops and all begun requests are answered.
 func (c *conn) serve(serving context.Context) {
 	ctx, cancel := context.WithCancel(serving)
 	defer cancel()
@@ -104,13 +109,14 @@ func (c *conn) serve(serving context.Context) {
 	defer stop()
 	var writer sync.WaitGroup
 	writer.Go(func() {
-		defer c.caught()
+		defer c.recoverPanic()
 		defer cancel()
 		c.write(ctx, serving)
 	})
 	func() {
-		defer c.caught()
-		// Whose connection this is is not known yet, so over its address's rate it waits: a refusal would hit the offender's neighbours.
+		defer c.recoverPanic()
+		// The user is not known yet. A connection over its address's rate limit is therefore delayed rather than refused, because a refusal
+		// would also hit other clients at that address.
 		if gate := c.server.options.Gate; gate != nil && gate.SpendAddress(Door, access.AddressOf(c.net.RemoteAddr())) != nil {
 			c.pause(ctx, maxBusyThrottle)
 		}
@@ -141,8 +147,8 @@ func (c *conn) stopping() bool {
 // lingering is how long a client may take to hang up after the last answer.
 const lingering = 250 * time.Millisecond
 
-// hangUp tells the client that nothing more comes, and waits for it to close: what it has sent and nobody has read would reset
-// the connection, and the answers on their way with it.
+// hangUp half-closes the connection, and discards input until the client closes too. Closing a socket with unread input would reset the
+// connection, and the client could lose the last answers.
 func (c *conn) hangUp() {
 	half, ok := c.net.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
@@ -152,15 +158,15 @@ func (c *conn) hangUp() {
 	io.Copy(io.Discard, c.net)
 }
 
-// caught turns a panic into the end of this connection: no client's bytes may end the others'.
-func (c *conn) caught() {
+// recoverPanic is deferred. It reports a panic and closes this connection, so that one client's input cannot crash the server.
+func (c *conn) recoverPanic() {
 	if p := recover(); p != nil {
 		c.server.options.Report(errs.New(errs.Internal, "kafka: connection of %s: panic: %v\n%s", c.net.RemoteAddr(), p, debug.Stack()))
 		c.net.Close()
 	}
 }
 
-// handshake ends the TLS handshake of a connection that has one, before anything is read.
+// handshake completes the TLS handshake of an encrypted connection, before any request is read.
 func (c *conn) handshake(ctx context.Context) error {
 	encrypted, ok := c.net.(*tls.Conn)
 	if !ok {
@@ -175,7 +181,7 @@ func (c *conn) handshake(ctx context.Context) error {
 	return nil
 }
 
-// read takes requests in and begins each, until the connection ends.
+// read reads requests and begins each of them, until the connection ends.
 func (c *conn) read(ctx context.Context) {
 	in := frames{in: bufio.NewReaderSize(c.net, 32<<10), conn: c.net, budget: c.server.frames,
 		idle: c.server.options.IdleTimeout, stall: c.server.options.StallTimeout, maximum: int64(limit.KafkaRequest), stopping: c.server.stopping}
@@ -188,12 +194,12 @@ func (c *conn) read(ctx context.Context) {
 		next := in.next
 		if c.identity.raw {
 			next = in.token
-		} else if in.begins() != nil { // first, so that who is not listened to and hangs up is gone
+		} else if in.begins() != nil { // This read precedes the waits below, so it notices a throttled client that has disconnected.
 			return
 		}
 		c.pause(ctx, quiet.Sub(clock.System{}.Now()))
-		c.unmuted(ctx)
-		c.hasRoom(ctx)
+		c.waitUnmuted(ctx)
+		c.waitForRoom(ctx)
 		r, err := next(ctx)
 		if err != nil {
 			return
@@ -210,12 +216,12 @@ func (c *conn) read(ctx context.Context) {
 	}
 }
 
-// heldShare of the memory for requests is what one connection may hold before it sends another: a client that reads no answers
-// would have all of it.
+// heldShare limits a connection to 1/heldShare of the memory for requests: above that, its next request is not read. Otherwise a client
+// that reads no answers could take all of that memory.
 const heldShare = 8
 
-// hasRoom waits until the connection's requests hold no more than its share.
-func (c *conn) hasRoom(ctx context.Context) {
+// waitForRoom waits until the connection's unanswered requests hold no more than its share of memory.
+func (c *conn) waitForRoom(ctx context.Context) {
 	for c.held.Load() > int64(c.server.options.InflightBytes)/heldShare {
 		select {
 		case <-c.answered:
@@ -225,8 +231,8 @@ func (c *conn) hasRoom(ctx context.Context) {
 	}
 }
 
-// let gives back what a request held.
-func (c *conn) let(r *request) {
+// releaseRequest returns a request's memory to the budget, and wakes waitForRoom.
+func (c *conn) releaseRequest(r *request) {
 	c.server.frames.give(r.held)
 	c.held.Add(-r.held)
 	select {
@@ -240,7 +246,7 @@ func (c *conn) enqueue(ctx context.Context, r *request) (queued bool) {
 	c.held.Add(r.held)
 	defer func() {
 		if !queued {
-			c.let(r)
+			c.releaseRequest(r)
 		}
 	}()
 	r.began = clock.System{}.Now()
@@ -250,7 +256,8 @@ func (c *conn) enqueue(ctx context.Context, r *request) (queued bool) {
 		return false
 	}
 	if r.key == produceKey {
-		// Who is over its quota is not read on from here: what it sends would wait in memory that others need.
+		// A producer is charged on arrival, so that the reader can pause at once. Its further requests would otherwise wait in memory that
+		// other clients need.
 		r.throttled = c.server.throttle(r, 0)
 	}
 	select {
@@ -299,7 +306,7 @@ func (c *conn) write(ctx, serving context.Context) {
 				return
 			}
 			if p.request.key != produceKey {
-				c.unmuted(ctx)
+				c.waitUnmuted(ctx)
 			}
 			if err := c.answer(ctx, serving, p); err != nil {
 				return
@@ -310,9 +317,11 @@ func (c *conn) write(ctx, serving context.Context) {
 	}
 }
 
+// answer finishes one request, charges it to the client's quotas, and sends its answer. ctx is the connection's context. serving is the
+// server's, under which a request runs if it must outlive its client.
 func (c *conn) answer(ctx, serving context.Context, p pending) error {
 	defer func() {
-		c.let(p.request)
+		c.releaseRequest(p.request)
 		p.request.letGo()
 	}()
 	began := clock.System{}.Now()
@@ -325,7 +334,7 @@ func (c *conn) answer(ctx, serving context.Context, p pending) error {
 		p.request.busy += clock.System{}.Now().Sub(began)
 	}
 	if err == nil {
-		err = ctx.Err() // what was given up is not answered: its outcome is not known
+		err = ctx.Err() // A canceled request is not answered, because its outcome is not known.
 	}
 	if err != nil {
 		return err
@@ -345,7 +354,7 @@ func (c *conn) answer(ctx, serving context.Context, p pending) error {
 		}
 	}
 	if wait > 0 {
-		a.tell(wait)
+		a.setThrottle(wait)
 	}
 	err = c.sendAnswer(ctx, p, a)
 	if err == nil && !p.request.bare {
@@ -380,7 +389,7 @@ func (c *conn) sendAnswer(ctx context.Context, p pending, a answer) error {
 	return c.send(ctx, p.request, a)
 }
 
-// sendToken writes a token of an authentication that has no headers.
+// sendToken writes a SASL token without a response header, as clients expect after SaslHandshake version 0.
 func (c *conn) sendToken(token []byte) error {
 	c.net.SetWriteDeadline(clock.System{}.Now().Add(stalled))
 	_, err := c.net.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(token))), token...))

@@ -11,11 +11,11 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// consumerMember says that a member uses the consumer protocol: a group has no members of both.
+// consumerMember is the MemberType of a member that uses the consumer protocol. No group mixes that with the classic protocol.
 const consumerMember = 1
 
-// consumerGroupDescribe tells of groups of the consumer protocol and their members (KIP-848). Of a group of the classic protocol
-// it says that there is none, upon which clients ask DescribeGroups.
+// consumerGroupDescribe describes groups of the consumer protocol and their members (KIP-848). It reports a classic group as not found,
+// which makes clients fall back to DescribeGroups.
 func (s *Server) consumerGroupDescribe(_ context.Context, r *request, q *kmsg.ConsumerGroupDescribeRequest) answer {
 	a := kmsg.NewPtrConsumerGroupDescribeResponse()
 	for _, name := range unique(q.Groups, itself) {
@@ -43,7 +43,7 @@ func (s *Server) consumerGroupDescribe(_ context.Context, r *request, q *kmsg.Co
 	return answer{response: a}
 }
 
-// mayDescribeTopics reports whether the sender may describe all topics that members have or are to have.
+// mayDescribeTopics reports whether the sender may describe all topics in the members' current and target assignments.
 func (s *Server) mayDescribeTopics(r *request, members []group.ConsumerMember) bool {
 	for _, m := range members {
 		for _, tp := range slices.Concat(m.Assigned, m.Target) {
@@ -55,7 +55,7 @@ func (s *Server) mayDescribeTopics(r *request, members []group.ConsumerMember) b
 	return true
 }
 
-// assignment names the topics of partitions; those that are no more are left out.
+// assignment groups partitions by topic and adds the topics' names. It omits topics that have been dropped.
 func (s *Server) assignment(list []group.TopicPartition) kmsg.Assignment {
 	a := kmsg.NewAssignment()
 	for _, of := range byTopic(list) {

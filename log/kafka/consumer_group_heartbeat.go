@@ -9,7 +9,8 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// consumerGroupHeartbeat is how a member of a consumer group joins, lives, confirms its partitions and leaves (KIP-848).
+// consumerGroupHeartbeat handles the one request with which a member of a consumer group joins, stays alive, confirms its partitions and
+// leaves (KIP-848).
 func (s *Server) consumerGroupHeartbeat(ctx context.Context, r *request, q *kmsg.ConsumerGroupHeartbeatRequest) answer {
 	a := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	if fault := checkConsumerHeartbeat(r.version, q); fault != "" {
@@ -48,7 +49,7 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, r *request, q *kmsg
 	return answer{response: a}
 }
 
-// beat brings a heartbeat to its group, which knows by then of the topics that it names.
+// beat passes a heartbeat to the group state machine and returns the reply. It first updates the machine's list of topics.
 func (s *Server) beat(ctx context.Context, in group.ConsumerHeartbeat) group.ConsumerReply {
 	s.coordinator.knowTopics(in.Topics)
 	in.Session, in.Interval = s.memberTimes(in.Group, in.Share)
@@ -59,14 +60,14 @@ func (s *Server) beat(ctx context.Context, in group.ConsumerHeartbeat) group.Con
 	return got.(group.ConsumerReply)
 }
 
-// checkConsumerHeartbeat reports what is wrong with a heartbeat whatever the group, empty: nothing.
+// checkConsumerHeartbeat checks what can be checked without the group's state. It returns an error message, or "" if the request is valid.
 func checkConsumerHeartbeat(version int16, q *kmsg.ConsumerGroupHeartbeatRequest) string {
 	empty := func(s *string) bool { return s != nil && *s == "" }
 	switch {
 	case q.Group == "":
 		return "GroupId can't be empty."
 	case q.MemberID == "" && (version >= 1 || q.MemberEpoch != 0):
-		return "MemberId can't be empty." // from version 1 on the member makes it (KIP-1082)
+		return "MemberId can't be empty." // from version 1 on the client generates its id (KIP-1082)
 	case empty(q.InstanceID):
 		return "InstanceId can't be empty."
 	case empty(q.RackID):

@@ -19,15 +19,19 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// beat is how often time passes for groups that wait for something.
+// beat is the interval of the ticks that drive timeouts while any group waits for one.
 const beat = 100 * time.Millisecond
 
-// outliving are the keys whose requests are carried out although the client has gone: once the log has a group's offsets, the
-// machine must have them too, or the group goes on elsewhere than after a restart.
+// outliving are the API keys whose requests are completed even if the client disconnects. Once the log has a change of a group's offsets,
+// the state machine must apply it too. Otherwise the group would have different offsets now than after a restart.
 var outliving = map[int16]bool{offsetCommitKey: true, endTxnKey: true, deleteGroupsKey: true, offsetDeleteKey: true}
 
-// coordinator drives the group machine: it gives it time, brings its replies to who waits for them, and makes committed
-// offsets durable.
+// coordinator is the group coordinator. It drives the state machine group.Machine, which does no I/O: it feeds the machine requests and the
+// time, delivers its replies, and makes committed offsets and the membership durable.
+//
+// Every step of the machine runs under mu. A request registers a token with a channel in mu.waiting, steps the machine, and waits on that
+// channel, because the reply may come from a later step, as for JoinGroup. Records are submitted to the log under the same lock as their
+// step, so the log has them in the order of the steps. The wait for durability happens outside the lock.
 type coordinator struct {
 	log     log.Log
 	catalog Catalog
@@ -35,17 +39,17 @@ type coordinator struct {
 	// timeline is the value of timelineHeader.
 	timeline []byte
 	clock    clock.Clock
-	// retention is how long offsets are kept that nobody uses.
+	// retention is how long unused offsets are kept.
 	retention time.Duration
-	// report hears of offsets that could not be forgotten.
+	// report receives the errors of expiring offsets.
 	report func(error)
-	// waken tells run that the machine may have something to wait for again.
+	// waken tells run that the machine may have a new timeout pending.
 	waken chan struct{}
-	// changed tells that the topics may be others than the machine knows.
+	// changed signals that the catalog has changed, so the machine's list of topics may be stale.
 	changed chan struct{}
-	// rights gives who may see which topic now.
+	// rights returns the current ACLs, which decide the topics that a member may see.
 	rights func() rights
-	// stopping is closed when nobody is to wait for other members any more.
+	// stopping is closed when the server stops. Requests then no longer wait for other members.
 	stopping <-chan struct{}
 
 	mu struct {
@@ -53,10 +57,11 @@ type coordinator struct {
 		machine *group.Machine
 		waiting map[group.Token]chan any
 		last    group.Token
-		topics  map[string]log.Topic // that the machine knows
-		rights  rights               // that the machine knows
-		ending  map[string]int       // transactions on their way to commit, by the groups whose offsets they bring
-		// saving is the newest append of members. saveAfter is when the log is tried again after it has refused one.
+		topics  map[string]log.Topic // the topics as last passed to the machine
+		rights  rights               // the rights as last passed to the machine
+		ending  map[string]int       // by group: the number of committing transactions that have offsets of it
+		// saving is the ticket of the newest append of membership records. After the log has refused such an append, none is tried before
+		// saveAfter.
 		saving    *log.Ticket
 		saveAfter time.Time
 	}
@@ -80,12 +85,12 @@ func openCoordinator(ctx context.Context, o Options, rights func() rights, stopp
 	return c, c.restoreMembers(ctx)
 }
 
-// run lets time pass while any group waits for it, until ctx ends.
+// run ticks the machine while any group has a timeout pending, and expires offsets periodically, until ctx ends.
 func (c *coordinator) run(ctx context.Context) {
 	cancel := c.log.Notify([]log.Partition{{Topic: log.CatalogTopicID}}, c.changed)
 	defer cancel()
 	select {
-	case c.changed <- struct{}{}: // what came before the Notify
+	case c.changed <- struct{}{}: // The catalog may have changed before the Notify.
 	default:
 	}
 	check := time.NewTicker(offsetsCheck)
@@ -114,8 +119,8 @@ func (c *coordinator) run(ctx context.Context) {
 	}
 }
 
-// knowTopics tells the machine of the topics when they, or who may see which, have changed, or when it does not know one that a
-// member names. Members hear of changes by their heartbeats, before which this is called: nothing must be done at other times.
+// knowTopics updates the machine's list of topics if the catalog or the ACLs have changed, or if its entry for one of the named topics is
+// stale. Members learn of changes only through heartbeats, so it is enough to call this before each heartbeat.
 func (c *coordinator) knowTopics(named []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,14 +161,14 @@ func (c *coordinator) tick() {
 	c.deliver(c.mu.machine.Step(c.clock.Now(), group.Tick{}))
 }
 
-// deliver brings replies to who waits, and gives the Store among the effects: only a Commit has one, its own. The caller
-// holds mu.
+// deliver sends the replies among a step's effects to the waiting requests. It returns the Store effect, if there is one. Only the step of
+// a Commit has a Store, and it is for that commit. The caller holds mu.
 func (c *coordinator) deliver(effects []group.Effect) (store group.Store, ok bool) {
 	for _, e := range effects {
 		switch e := e.(type) {
 		case group.Reply:
 			if to := c.mu.waiting[e.To]; to != nil {
-				to <- e.Answer // has room for it
+				to <- e.Answer // The channel is buffered, so this does not block.
 				delete(c.mu.waiting, e.To)
 			}
 		case group.Store:
@@ -173,8 +178,8 @@ func (c *coordinator) deliver(effects []group.Effect) (store group.Store, ok boo
 	return store, ok
 }
 
-// ask steps the machine with the input made for a token, and waits until it has the reply and the membership behind that is durable. It gives
-// false when ctx ends, the server stops or its leadership ends first.
+// ask steps the machine with the input that is built for a new token. It waits for the reply, and then until the membership that the reply
+// reflects is durable. It returns false if ctx ends, the server stops or the leadership ends first.
 func (c *coordinator) ask(ctx context.Context, input func(group.Token) group.Input) (any, bool) {
 	reply, ok := c.awaitReply(ctx, input)
 	return reply, ok && c.saveMembers(ctx) == nil
@@ -202,7 +207,7 @@ func (c *coordinator) awaitReply(ctx context.Context, input func(group.Token) gr
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	select {
-	case a := <-reply: // it was there too
+	case a := <-reply: // the reply has arrived in the meantime
 		return a, true
 	default:
 	}
@@ -226,7 +231,7 @@ func (c *coordinator) expect() (group.Token, chan any) {
 	return c.mu.last, reply
 }
 
-// commit steps the machine with a Commit, makes its offsets durable, and gives the codes.
+// commit steps the machine with a Commit, makes its offsets durable, and returns an error code for each offset.
 func (c *coordinator) commit(ctx context.Context, in group.Commit) []group.Code {
 	topic, err := internalTopic(ctx, c.log, c.catalog, log.OffsetsTopic)
 	if err != nil {
@@ -278,7 +283,7 @@ func (c *coordinator) submit(ctx context.Context, topic log.Topic, in group.Comm
 	return reply, store, ticket, err
 }
 
-// forget gives up those of a group's offsets that choose says, durably; a group that nothing is left of is gone.
+// forget durably deletes the offsets of a group that choose returns. choose runs under mu. A group with nothing left is removed.
 func (c *coordinator) forget(ctx context.Context, name string, choose func(group.Group, []group.Offset) ([]group.Offset, error)) error {
 	topic, err := internalTopic(ctx, c.log, c.catalog, log.OffsetsTopic)
 	if err != nil {
@@ -299,7 +304,7 @@ func (c *coordinator) forget(ctx context.Context, name string, choose func(group
 	return nil
 }
 
-// submitTombstones chooses and hands the tombstones to the log under one lock: a commit that comes later stands behind them.
+// submitTombstones calls choose and submits the tombstones under one lock, so that a later commit follows them in the log.
 func (c *coordinator) submitTombstones(ctx context.Context, topic log.Topic, name string, choose func(group.Group, []group.Offset) ([]group.Offset, error)) ([]group.Offset, *log.Ticket, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -319,7 +324,7 @@ func (c *coordinator) submitTombstones(ctx context.Context, topic log.Topic, nam
 	return gone, ticket, err
 }
 
-// internalTopic returns a topic of the server's own, in which the newest record of a key is what counts; the first use makes it.
+// internalTopic returns one of the server's compacted internal topics, and creates it on first use.
 func internalTopic(ctx context.Context, l log.Log, catalog Catalog, name string) (log.Topic, error) {
 	if topic, ok := l.Topic(name); ok {
 		return topic, nil
@@ -333,7 +338,7 @@ func internalTopic(ctx context.Context, l log.Log, catalog Catalog, name string)
 	return topic, err
 }
 
-// offsets returns the durable offsets of a group; those of a topic that was dropped and created again since are left out.
+// offsets returns the durable offsets of a group. It omits the offsets of a topic that has since been dropped and created again.
 func (c *coordinator) offsets(name string) []group.Offset {
 	c.mu.Lock()
 	all := c.mu.machine.Offsets(name)
@@ -359,14 +364,14 @@ func (c *coordinator) describeConsumers(name string) (group.ConsumerGroup, bool)
 	return c.mu.machine.DescribeConsumers(name)
 }
 
-// mayFetch returns the code with which a member may not know its group's offsets, 0: it may.
+// mayFetch returns the error code with which a member's OffsetFetch is refused, or 0.
 func (c *coordinator) mayFetch(want *kmsg.OffsetFetchRequestGroup) int16 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return int16(c.mu.machine.MayFetch(want.Group, text(want.MemberID), want.MemberEpoch))
 }
 
-// keep holds a share group that has a place in some partition, letGo one that has none any more.
+// keep makes the machine retain a share group that has state in some partition, even without members. letGo undoes that.
 func (c *coordinator) keep(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -379,7 +384,7 @@ func (c *coordinator) letGo(name string) {
 	c.mu.machine.LetGo(name)
 }
 
-// full reports whether there may be no more groups.
+// full reports whether the limit on the number of groups is reached.
 func (c *coordinator) full() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -392,6 +397,7 @@ func (c *coordinator) list() []group.Group {
 	return c.mu.machine.List()
 }
 
+// everywhere returns n copies of a code, one for each offset of a request.
 func everywhere(n int, code group.Code) []group.Code {
 	codes := make([]group.Code, n)
 	for i := range codes {
@@ -400,7 +406,8 @@ func everywhere(n int, code group.Code) []group.Code {
 	return codes
 }
 
-// newMemberID makes the id of a new member: never given before, and telling of its client.
+// newMemberID returns a unique id for a new member. It begins with the instance id or the client id, so that people can recognize the
+// member.
 func newMemberID(clientID, instance string) string {
 	name := clientID
 	if instance != "" {

@@ -14,7 +14,7 @@ import (
 // topicPartitions bounds a topic's partitions: each has files and memory of its own.
 const topicPartitions = 10_000
 
-// createTopics makes topics, each for itself.
+// createTopics creates topics. Each topic succeeds or fails independently.
 func (s *Server) createTopics(ctx context.Context, r *request, q *kmsg.CreateTopicsRequest) answer {
 	a := kmsg.NewPtrCreateTopicsResponse()
 	times := map[string]int{}
@@ -76,7 +76,8 @@ func (s *Server) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequest
 	return s.options.Catalog.CreateTopic(ctx, want.Topic, partitions, config)
 }
 
-// partitionCount checks how many partitions and replicas are wanted: every voter holds one, however few are asked for.
+// partitionCount validates the requested partitions and replicas, and returns the number of partitions. Every voter holds a replica, even
+// if fewer replicas are requested.
 func (s *Server) partitionCount(want *kmsg.CreateTopicsRequestTopic) (int32, error) {
 	n := want.NumPartitions
 	if len(want.ReplicaAssignment) > 0 {

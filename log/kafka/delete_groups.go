@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// deleteGroups forgets groups without members, with their offsets.
+// deleteGroups deletes groups that have no members, together with their offsets.
 func (s *Server) deleteGroups(ctx context.Context, r *request, q *kmsg.DeleteGroupsRequest) answer {
 	a := kmsg.NewPtrDeleteGroupsResponse()
 	for _, name := range unique(q.Groups, itself) {
@@ -75,8 +75,8 @@ func (s *Server) offsetDelete(ctx context.Context, r *request, q *kmsg.OffsetDel
 	return answer{response: a}
 }
 
-// subscriptions are the topics that the members of a group read; known is false while a rebalance of a classic group is under
-// way. The caller holds mu.
+// subscriptions returns the topics that the members of a group subscribe to. known is false if a classic group is rebalancing, or its
+// members' metadata cannot be parsed. The caller holds mu.
 func (c *coordinator) subscriptions(d group.Group) (topics []string, known bool) {
 	if consumers, ok := c.mu.machine.DescribeConsumers(d.Name); ok {
 		for _, m := range consumers.Members {

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// deleteRecords gives up the records of partitions before an offset, -1: all (KIP-107). Of a partition that is named again the last
-// offset counts.
+// deleteRecords deletes the records of partitions before an offset, or all records for the offset -1 (KIP-107). If a partition is named
+// more than once, its last offset applies.
 func (s *Server) deleteRecords(ctx context.Context, r *request, q *kmsg.DeleteRecordsRequest) answer {
 	a := kmsg.NewPtrDeleteRecordsResponse()
 	last := map[topicPartition]int64{}
@@ -52,7 +52,7 @@ func (s *Server) deleteBefore(ctx context.Context, topic log.Topic, partition in
 	if topic.Internal {
 		return -1, kerr.InvalidTopicException
 	}
-	// As in Kafka: what only compaction, or nothing, may clean is not deleted from.
+	// As in Kafka, records can be deleted only if the topic's cleanup.policy includes delete.
 	if cut, _ := topic.Cleanup(); !cut {
 		return -1, kerr.PolicyViolation
 	}

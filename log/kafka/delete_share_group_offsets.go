@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// deleteShareGroupOffsets has a share group without members forget where it was in topics.
+// deleteShareGroupOffsets deletes the offsets that a share group without members has in some topics.
 func (s *Server) deleteShareGroupOffsets(ctx context.Context, r *request, q *kmsg.DeleteShareGroupOffsetsRequest) answer {
 	a := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
 	err := s.shares.mayMove(q.GroupID)

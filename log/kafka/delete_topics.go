@@ -41,8 +41,8 @@ func (s *Server) deleteTopics(ctx context.Context, r *request, q *kmsg.DeleteTop
 	return answer{response: a}
 }
 
-// findDeleted finds a topic that its sender may drop, by its name, or without one by its id. shown tells whether an answer about the
-// id may name it: to who may describe it or drop it.
+// findDeleted finds a topic that the sender may drop, by name, or by id if name is nil. shown reports whether the response may reveal the
+// topic's name and id, which requires that the sender may describe or drop it.
 func (s *Server) findDeleted(r *request, name *string, id log.TopicID) (topic log.Topic, shown bool, err error) {
 	known := false
 	if name == nil {
@@ -64,7 +64,7 @@ func (s *Server) findDeleted(r *request, name *string, id log.TopicID) (topic lo
 	return topic, true, nil
 }
 
-// findTopic finds a topic for who may do with it what the request is about.
+// findTopic is like Server.topic, but returns an error instead of a code.
 func (s *Server) findTopic(r *request, name string) (log.Topic, error) {
 	topic, ok, absent := s.topic(r, name)
 	if !ok {

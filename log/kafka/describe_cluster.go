@@ -7,7 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// describeCluster lists the brokers (KIP-700). There are no controllers to be asked for (KIP-919).
+// describeCluster lists the brokers (KIP-700). It refuses a request for the controllers' endpoints (KIP-919), because there are no separate
+// controllers.
 func (s *Server) describeCluster(_ context.Context, r *request, q *kmsg.DescribeClusterRequest) answer {
 	a := kmsg.NewPtrDescribeClusterResponse()
 	l := s.layout(r.conn)

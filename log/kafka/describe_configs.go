@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// describeConfigs tells the settings of topics, of groups, and of this node.
+// describeConfigs returns the settings of topics, of groups, and of this node.
 func (s *Server) describeConfigs(_ context.Context, r *request, q *kmsg.DescribeConfigsRequest) answer {
 	a := kmsg.NewPtrDescribeConfigsResponse()
 	type resource struct {
@@ -131,7 +131,7 @@ func (s *Server) describeTopicConfigs(t *log.Topic) (all []describedConfig) {
 	return all
 }
 
-// topicSources returns the values that a topic's setting has in each source, the one in force first.
+// topicSources returns the value of a topic's setting in each source that sets it, the effective value first.
 func (s *Server) topicSources(levels brokerLevels, t *log.Topic, name string) (all []synonym) {
 	def, _ := log.Config(name)
 	_, own := t.Config[name]

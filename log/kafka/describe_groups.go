@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// describeGroups tells of groups and their members; a group that does not exist is Dead, and so is here
-// one of the newer types (ConsumerGroupDescribe and ShareGroupDescribe tell of those).
+// describeGroups describes classic groups and their members. It reports a group that does not exist as Dead, and likewise a consumer or
+// share group, which ConsumerGroupDescribe and ShareGroupDescribe describe.
 func (s *Server) describeGroups(_ context.Context, r *request, q *kmsg.DescribeGroupsRequest) answer {
 	a := kmsg.NewPtrDescribeGroupsResponse()
 	for _, name := range unique(q.Groups, itself) {

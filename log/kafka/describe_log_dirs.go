@@ -38,7 +38,7 @@ func (s *Server) describeLogDirs(_ context.Context, _ *request, q *kmsg.Describe
 	return answer{response: a}
 }
 
-// describeProducers reports which producers partitions remember (KIP-664).
+// describeProducers lists the idempotent producers whose state each partition keeps (KIP-664).
 func (s *Server) describeProducers(_ context.Context, r *request, q *kmsg.DescribeProducersRequest) answer {
 	a := kmsg.NewPtrDescribeProducersResponse()
 	for i := range q.Topics {

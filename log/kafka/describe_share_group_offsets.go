@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// describeShareGroupOffsets reports where share groups are in partitions: in all of theirs, or in those that are named.
+// describeShareGroupOffsets returns the start offset and lag of share groups in the named partitions, or in all their partitions if none is
+// named.
 func (s *Server) describeShareGroupOffsets(_ context.Context, r *request, q *kmsg.DescribeShareGroupOffsetsRequest) answer {
 	a := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
 	for _, want := range q.Groups {

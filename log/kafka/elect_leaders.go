@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// electLeaders finds that every partition has its leader already (KIP-183, KIP-460). Like Kafka it names partitions that need no
-// election only to who asked for them one by one.
+// electLeaders reports that no election is needed, because every partition has its leader already (KIP-183, KIP-460). As in Kafka, the
+// response lists such partitions only if the request names them.
 func (s *Server) electLeaders(_ context.Context, _ *request, q *kmsg.ElectLeadersRequest) answer {
 	a := kmsg.NewPtrElectLeadersResponse()
 	if q.ElectionType < 0 || q.ElectionType > 1 {
@@ -31,7 +31,7 @@ func (s *Server) electLeaders(_ context.Context, _ *request, q *kmsg.ElectLeader
 	return answer{response: a}
 }
 
-// refuseElection tells a refusal with each partition too: version 0 has no other place for it.
+// refuseElection sets an error on the response and on each partition, because version 0 has no top-level error code.
 func refuseElection(q *kmsg.ElectLeadersRequest, a *kmsg.ElectLeadersResponse, code int16, text *string) {
 	a.ErrorCode = code
 	for _, want := range q.Topics {

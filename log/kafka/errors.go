@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
-// errorCode is the Kafka error code of err, 0 for nil: the one place where error kinds become codes.
+// errorCode returns the Kafka error code of err, or 0 for nil. This file is the only place that maps error kinds to codes.
 func errorCode(err error) int16 {
 	if err == nil {
 		return 0
@@ -26,7 +26,7 @@ func kafkaError(err error) *kerr.Error {
 	case errors.As(err, &known):
 		return known
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return kerr.RequestTimedOut // the server is stopping, and an answer got out all the same
+		return kerr.RequestTimedOut // the server is stopping, but the answer may still be sent
 	case errors.Is(err, log.ErrNotLeader), errors.Is(err, log.ErrUndecided):
 		return kerr.NotLeaderForPartition // as in Kafka, this leaves the outcome open
 	case errors.Is(err, log.ErrInvalidTimestamp):
@@ -79,7 +79,7 @@ func kafkaError(err error) *kerr.Error {
 	return kerr.UnknownServerError
 }
 
-// message is err's text for a nullable error message: null for nil.
+// message returns the text of err for a nullable ErrorMessage field, or nil if err is nil.
 func message(err error) *string {
 	if err == nil {
 		return nil
@@ -88,7 +88,7 @@ func message(err error) *string {
 	return &text
 }
 
-// fault is an error with a Kafka code of its own and a message for the person at the client.
+// fault is an error with an explicit Kafka error code, and a message for the user.
 type fault struct {
 	code *kerr.Error
 	text string

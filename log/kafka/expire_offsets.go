@@ -13,25 +13,26 @@ const (
 	// offsetsRetention is how long committed offsets that nobody uses are kept unless the Options say otherwise
 	// (offsets.retention.minutes=10080).
 	offsetsRetention = 7 * 24 * time.Hour
-	// offsetsCheck is how often they are looked for (offsets.retention.check.interval.ms=600000).
+	// offsetsCheck is the interval of the search for expired offsets (offsets.retention.check.interval.ms=600000).
 	offsetsCheck = 10 * time.Minute
 )
 
-// expire is expireOffsets for who runs the coordinator.
+// expire calls expireOffsets and reports its error.
 func (c *coordinator) expire(ctx context.Context) {
 	if err := c.expireOffsets(ctx); err != nil && ctx.Err() == nil {
 		c.report(errs.New(errs.KindOf(err), "kafka: expiring unused offsets, retrying in %v: %w", offsetsCheck, err))
 	}
 }
 
-// expireOffsets forgets the offsets that nobody has used for the retention, durably (KIP-211): those of a group without members
-// since it has been so, or since they were committed where that is later; of one with members those in topics that no member
-// reads, since they were committed. Offsets of topics that are gone go at once. What fails now is done the next time.
+// expireOffsets durably deletes the offsets that have been unused for the retention period (KIP-211). In a group without members, the
+// period counts from the commit or from when the group became empty, whichever is later. In a group with members, only offsets of topics
+// that no member subscribes to expire, counted from the commit. Offsets of dropped topics expire at once. After a failure, the next call
+// tries again.
 func (c *coordinator) expireOffsets(ctx context.Context) error {
 	for _, g := range c.list() {
 		err := c.forget(ctx, g.Name, func(d group.Group, offsets []group.Offset) ([]group.Offset, error) {
 			if c.mu.ending[d.Name] > 0 {
-				return nil, nil // a transaction is about to bring newer ones
+				return nil, nil // a transaction is about to commit newer offsets
 			}
 			return slices.DeleteFunc(offsets, c.kept(d)), nil
 		})

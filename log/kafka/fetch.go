@@ -13,10 +13,15 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// fetchBytes bounds one answer (fetch.max.bytes of the broker); the first batch is given even when it is larger (KIP-74).
+// This file serves Fetch. A fetch resolves its partitions, reads each of them, and answers if it has enough bytes. Otherwise it waits for
+// the log to report new records, and reads all partitions again. Records in a segment file are only located, and later sent with sendfile.
+// Other records are read into pooled buffers, which count against the server's memory budget until the answer is sent. fetch_session.go
+// handles incremental requests, fetch_response.go encodes the answer, and send.go writes it.
+
+// fetchBytes bounds one answer, like the broker setting fetch.max.bytes. The first batch is returned even if it is larger (KIP-74).
 const fetchBytes = 8 << 20
 
-// fetch answers with what the partitions have, or waits until they have MinBytes or MaxWait is over.
+// fetch answers with the records that the partitions have. If those are fewer than MinBytes, it waits for more, for at most MaxWait.
 func (s *Server) fetch(ctx context.Context, r *request, q *kmsg.FetchRequest) answer {
 	f := fetching{reading: reading{s, r}, request: q, partitions: make([]fetched, 0, len(q.Topics))}
 	if !knownIsolation(q.IsolationLevel) {
@@ -27,7 +32,7 @@ func (s *Server) fetch(ctx context.Context, r *request, q *kmsg.FetchRequest) an
 		return f.encode(r.version)
 	}
 	if f.session == nil {
-		once(q)
+		dedupePartitions(q)
 	}
 	wanted := f.resolve(r.version)
 	r.borrowed.from = &s.buffers
@@ -36,13 +41,13 @@ func (s *Server) fetch(ctx context.Context, r *request, q *kmsg.FetchRequest) an
 		return f.finish()
 	}
 	wake := make(chan struct{}, 1)
-	// The catalog too: a topic that is dropped has no records any more that could wake its readers.
+	// The catalog is watched too, because a dropped topic gets no further record that could wake the fetch.
 	cancel := s.log.Notify(append(wanted, log.Partition{Topic: log.CatalogTopicID}), wake)
 	defer cancel()
 	timeout := time.NewTimer(time.Duration(q.MaxWaitMillis) * time.Millisecond)
 	defer timeout.Stop()
 	for {
-		// Once more after Notify: what came in between woke nobody.
+		// The first pass reads again, because records that arrived before the Notify have sent no notification.
 		f.read(ctx)
 		if f.enough() {
 			return f.finish()
@@ -59,17 +64,17 @@ func (s *Server) fetch(ctx context.Context, r *request, q *kmsg.FetchRequest) an
 	}
 }
 
-// fetching is one Fetch with what has been read for it, partitions in the order of the request's.
+// fetching is the state of one Fetch request. Its partitions are in the order of the request.
 type fetching struct {
 	reading
 	request    *kmsg.FetchRequest
 	code       int16
-	session    *fetchSession       // that the request continues, nil: it is a full one
-	cached     []*sessionPartition // the session's, in the order of the request's
-	sessionID  int32               // what the answer says
+	session    *fetchSession       // the session that the request continues; nil for a full request
+	cached     []*sessionPartition // the session's partitions, in the order of the request
+	sessionID  int32               // the session id in the answer
 	partitions []fetched
 	bytes      int
-	urgent     bool // something other than records is to be told
+	urgent     bool // a partition has an error or has diverged, so the answer must not wait
 }
 
 // fetched is the answer for one partition.
@@ -77,16 +82,16 @@ type fetched struct {
 	part      // its records
 	meter     *topicMeter
 	known     bool
-	unchanged bool // since the session's last answer
+	unchanged bool // nothing has changed since the session's last answer, so the partition is omitted
 	code      int16
 	bounds    log.Bounds
-	before    int64            // where the records ended when they were read the last time, 0: it is the first
-	aborted   []log.AbortedTxn // with records among them, for readers of committed records
-	name      string           // of the topic, empty: it is not known
+	before    int64            // the end of the readable records at the previous read; 0 at the first read
+	aborted   []log.AbortedTxn // the aborted transactions among the records, for read_committed
+	name      string           // the topic's name; empty if the topic is unknown
 	diverging *divergence
 }
 
-// end is the offset behind the last record, 0: there is none.
+// end returns the offset after the last record that was read, or 0 if there is none.
 func (f *fetched) end() int64 {
 	if f.file != nil {
 		return f.file.End
@@ -95,13 +100,14 @@ func (f *fetched) end() int64 {
 	return end
 }
 
-// divergence is where the records of an epoch end here, told to who has others, or more of them (KIP-595).
+// divergence is the offset at which a leader epoch ends in this log. It is sent to a client whose copy of the log differs, so that the
+// client can truncate (KIP-595).
 type divergence struct {
 	epoch int32
 	end   int64
 }
 
-// refuse answers a request that cannot be served: up to version 12 each partition that it names says so too.
+// refuse answers a request that cannot be served. Up to version 12, each partition of the request repeats the error.
 func (f *fetching) refuse(code int16) answer {
 	f.code, f.sessionID = code, f.request.SessionID
 	if f.request.Version >= 13 {
@@ -115,7 +121,7 @@ func (f *fetching) refuse(code int16) answer {
 	return f.encode(f.request.Version)
 }
 
-// finish returns the answer: of a session, what is not as it was; of a full request, all.
+// finish returns the answer. In a session it has only the partitions that have changed, and for a full request all partitions.
 func (f *fetching) finish() answer {
 	for i := range f.partitions {
 		p := &f.partitions[i]
@@ -131,7 +137,7 @@ func (f *fetching) finish() answer {
 	return f.encode(f.request.Version)
 }
 
-// readCommitted is the isolation level that sees no record of a transaction that has not committed, readUncommitted the one that does.
+// The isolation levels. readCommitted sees no record of an open or aborted transaction, and readUncommitted sees all records.
 const (
 	readUncommitted = 0
 	readCommitted   = 1
@@ -151,7 +157,7 @@ func (f *fetching) resolve(version int16) []log.Partition {
 		var unknown int16
 		if version >= 13 {
 			topic, ok, unknown = f.server.topicByID(f.frame, log.TopicID(t.TopicID))
-			if !ok && t.Topic != "" { // the session has known it by this name
+			if !ok && t.Topic != "" { // the session has seen this id under this name
 				var another bool
 				if _, another, unknown = f.server.topic(f.frame, t.Topic); another {
 					unknown = kerr.InconsistentTopicID.Code
@@ -170,7 +176,7 @@ func (f *fetching) resolve(version int16) []log.Partition {
 			case follower && !mayFollow:
 				p.code = kerr.TopicAuthorizationFailed.Code
 			case follower:
-				p.code = kerr.NotLeaderForPartition.Code // as Kafka tells a node that has no replica
+				p.code = kerr.NotLeaderForPartition.Code // Kafka gives this answer to a broker that has no replica
 			default:
 				p.known, p.code = true, 0
 				wanted = append(wanted, p.partition)
@@ -214,8 +220,8 @@ func (f *fetching) enough() bool {
 	return f.urgent || f.bytes >= int(min(f.request.MinBytes, f.request.MaxBytes, fetchBytes)) || f.bytes > 0 && f.behind()
 }
 
-// behind reports whether there were more records than the answer has: it is seldom filled to the last byte, since batches are whole, and
-// ends where a file does.
+// behind reports whether a partition has more records than the answer includes. The answer then need not wait for MinBytes, which it may
+// never reach: it has only whole batches, and a read ends at the end of a file.
 func (f *fetching) behind() bool {
 	next := 0
 	for i := range f.request.Topics {
@@ -230,7 +236,7 @@ func (f *fetching) behind() bool {
 	return false
 }
 
-// end is where what the client may read of a partition ends.
+// end returns the offset up to which the client may read: the last stable offset for read_committed, and otherwise the high watermark.
 func (f *fetching) end(b log.Bounds) int64 {
 	if f.request.IsolationLevel == readCommitted {
 		return b.Stable
@@ -238,6 +244,7 @@ func (f *fetching) end(b log.Bounds) int64 {
 	return b.End
 }
 
+// readOne reads about room bytes of one partition into p, and sets p's bounds and error code.
 func (f *fetching) readOne(ctx context.Context, p *fetched, want *kmsg.FetchRequestTopicPartition, room int) {
 	p.records, p.file, p.aborted, p.diverging, p.code = nil, nil, nil, nil, f.server.epochFault(max(-1, want.CurrentLeaderEpoch))
 	if p.code == 0 && want.LastFetchedEpoch >= 0 {
@@ -257,9 +264,9 @@ func (f *fetching) readOne(ctx context.Context, p *fetched, want *kmsg.FetchRequ
 		}
 	}
 	if p.size() > 0 && min(f.request.MaxBytes, want.PartitionMaxBytes) < 0 {
-		p.records, p.file, err = nil, nil, kerr.UnknownServerError // as Kafka says it, when there is something to read
+		p.records, p.file, err = nil, nil, kerr.UnknownServerError // Kafka answers a negative limit like this if there are records
 	}
-	// After the read: the high watermark is never below what is given.
+	// The bounds are read after the records, so the high watermark is never below a returned record.
 	bounds, boundsErr := f.server.log.Bounds(p.partition)
 	p.bounds = bounds
 	if err == nil {
@@ -270,11 +277,12 @@ func (f *fetching) readOne(ctx context.Context, p *fetched, want *kmsg.FetchRequ
 	}
 }
 
-// compare looks whether the records before the offset that a client has come to, the last of them of an epoch, are ours.
+// compare checks that the client's copy of the log agrees with ours up to its fetch offset, given the epoch of the last record that it has
+// fetched. If not, it sets p.diverging.
 func (f *fetching) compare(ctx context.Context, p *fetched, want *kmsg.FetchRequestTopicPartition) {
 	epoch, end, err := f.server.epochEnd(ctx, p.partition, want.LastFetchedEpoch)
 	if err == nil && epoch < 0 {
-		err = log.ErrOffsetOutOfRange // an epoch to come
+		err = log.ErrOffsetOutOfRange // the client names a future epoch
 	}
 	if err == nil && (epoch < want.LastFetchedEpoch || end < want.FetchOffset) {
 		p.diverging = &divergence{epoch, end}
@@ -289,8 +297,8 @@ type reading struct {
 	frame  *request
 }
 
-// records reads about room bytes of a partition, one batch at least: nothing when the budget has no room for
-// them beside what the answer holds already.
+// records reads about room bytes of a partition, and at least one batch. It returns no records if the memory budget has no room for them in
+// addition to what the answer holds already.
 func (f *reading) records(ctx context.Context, p log.Partition, offset int64, room int) ([]byte, error) {
 	for need := room; ; {
 		before, keep := f.frame.reading, len(f.frame.borrowed.by)
@@ -306,14 +314,15 @@ func (f *reading) records(ctx context.Context, p log.Partition, offset int64, ro
 			f.frame.reading = before + size
 			return records, err
 		}
-		// One batch, larger than what was asked for: once more when there is room for it.
+		// A single batch is larger than the reserved memory. Release that memory, reserve the batch's size, and read again.
 		f.frame.borrowed.giveBack(keep)
 		f.server.fetches.give(took)
 		f.frame.reading, need = before, len(records)
 	}
 }
 
-// section finds records of a partition where they stand in a file, as long as all are below an offset. nil: they are to be read.
+// section locates records of a partition in a segment file, for sendfile. It returns nil if the records must be read into memory instead,
+// for example on a TLS connection, or if they reach upTo.
 func (f *reading) section(p log.Partition, offset int64, room int, upTo int64) *log.Section {
 	if _, ok := f.frame.conn.net.(syscall.Conn); !ok || f.server.inMemory.Load() {
 		return nil
@@ -332,7 +341,7 @@ func (f *reading) section(p log.Partition, offset int64, room int, upTo int64) *
 	return &s
 }
 
-// undo gives a function that gives back what is read from now on.
+// undo returns a function that releases the memory of all reads after this call.
 func (f *reading) undo() func() {
 	before, keep := f.frame.reading, len(f.frame.borrowed.by)
 	return func() {
@@ -342,8 +351,8 @@ func (f *reading) undo() func() {
 	}
 }
 
-// take takes n bytes for a read out of the server's budget, until the answer is sent. Who holds some already does not wait
-// for more: what there is goes out first.
+// take reserves n bytes of the server's budget for a read, until the answer is sent. A request that already holds some of the budget does
+// not wait for more, and sends what it has instead.
 func (f *reading) take(ctx context.Context, n int) bool {
 	b := f.server.fetches
 	want := min(int64(n), b.size)

@@ -7,20 +7,21 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// committed reads as far as the first open transaction begins, and gives the aborted transactions with records in what it read.
+// committed reads a partition for read_committed: up to the last stable offset, at which the first open transaction begins. It also lists
+// the aborted transactions among those records in p.aborted, so that the client can skip them.
 func (f *fetching) committed(ctx context.Context, p *fetched, offset int64, room int) error {
-	// Before the read: what has ended by then is among the aborted ones.
+	// The bounds are read first, so every aborted transaction below the stable offset is already in the list.
 	bounds, err := f.server.log.Bounds(p.partition)
 	if err != nil {
 		return err
 	}
 	for {
-		// Before the read too: what tells that records were aborted is given up together with them.
+		// The list is read before the records too, because the log removes an entry of the list together with its aborted records.
 		aborted, upTo, err := f.server.log.Aborted(p.partition, offset, bounds.Stable)
 		if err != nil {
 			return err
 		}
-		p.aborted = []log.AbortedTxn{} // never null: a reader of committed records is told of none
+		p.aborted = []log.AbortedTxn{} // read_committed gets an empty list, never null
 		if room <= 0 {
 			return nil
 		}
@@ -32,7 +33,7 @@ func (f *fetching) committed(ctx context.Context, p *fetched, offset int64, room
 			}
 			p.records, _ = below(records, upTo)
 			if len(p.records) == 0 && upTo < bounds.Stable && len(records) > 0 {
-				// Compaction has left nothing before upTo: once more from what comes next.
+				// Compaction has removed all records before upTo, so continue at the next batch.
 				next, err := record.ParseHeader(records)
 				if err != nil {
 					return err
@@ -52,7 +53,7 @@ func (f *fetching) committed(ctx context.Context, p *fetched, offset int64, room
 	}
 }
 
-// below cuts record batches at an offset, and gives the offset behind the last one that is left, 0: none.
+// below returns the record batches that begin before an offset, and the offset after the last of them, or 0 if there is none.
 func below(records []byte, offset int64) (left []byte, end int64) {
 	for at := 0; at < len(records); {
 		b, err := record.ParseHeader(records[at:])

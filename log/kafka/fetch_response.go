@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// encode writes the body of a Fetch response, versions 4 to 17, around the log's own record bytes: kmsg would copy them.
-// A test holds it equal to kmsg's encoding.
+// encode writes the body of a Fetch response, versions 4 to 17. It is written by hand so that it can refer to the log's record bytes, which
+// kmsg would copy. A test checks that the result equals kmsg's encoding.
 func (f *fetching) encode(version int16) answer {
 	e := fetchEncoder{encoder: encoder{flexible: version >= 12}, version: version, server: f.server, conn: f.frame.conn}
 	e.int32(0) // throttle
@@ -48,8 +48,8 @@ func (f *fetching) encode(version int16) answer {
 	return e.done()
 }
 
-// told counts the topics that the answer has, and the partitions of each topic of the request that it has: a session's answer
-// leaves out what is as it was.
+// told returns the number of topics in the answer, and for each topic of the request the number of its partitions in the answer. The answer
+// of a session omits unchanged partitions.
 func (f *fetching) told() (topics int, partitions []int) {
 	partitions = make([]int, len(f.request.Topics))
 	next := 0
@@ -67,6 +67,7 @@ func (f *fetching) told() (topics int, partitions []int) {
 	return topics, partitions
 }
 
+// fetchEncoder builds the body of a Fetch or ShareFetch response as a list of parts, in which protocol bytes alternate with records.
 type fetchEncoder struct {
 	conn    *conn
 	seen    *layout
@@ -74,7 +75,7 @@ type fetchEncoder struct {
 	out     answer // what is complete
 	server  *Server
 	version int16
-	leader  bool // the answer tells where who leads is
+	leader  bool // the answer includes the leader's endpoint
 }
 
 func (e *fetchEncoder) records(p part) {
@@ -109,7 +110,7 @@ func (e *fetchEncoder) partition(index int32, p *fetched) {
 	e.records(p.part)
 	switch {
 	case p.diverging != nil:
-		e.b = append(e.b, 1, 0, 4+8+1) // one tagged field: 0, of so many bytes
+		e.b = append(e.b, 1, 0, 4+8+1) // one tagged field, with tag 0 and its length
 		e.int32(p.diverging.epoch)
 		e.int64(p.diverging.end)
 		e.tags()
@@ -124,7 +125,7 @@ func (e *fetchEncoder) partition(index int32, p *fetched) {
 	}
 }
 
-// layout is the same for all partitions of an answer.
+// layout returns the cluster's layout. It is cached, so that all partitions of an answer name the same leader.
 func (e *fetchEncoder) layout() *layout {
 	if e.seen == nil {
 		l := e.server.layout(e.conn)
@@ -146,8 +147,8 @@ func (e *fetchEncoder) endpoint(leader endpoint) {
 	e.b = append(binary.AppendUvarint(e.b, uint64(len(field.b))), field.b...)
 }
 
-// aborted writes the list of aborted transactions. Readers of uncommitted records get null: clients leave out what is named
-// there whatever they asked for.
+// aborted writes the list of aborted transactions. A read_uncommitted client must get null, because clients skip the listed transactions
+// whatever their isolation level.
 func (e *fetchEncoder) aborted(list []log.AbortedTxn) {
 	switch {
 	case list != nil:

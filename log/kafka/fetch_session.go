@@ -13,20 +13,22 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 )
 
-// Bounds of the sessions that are kept. A client whose session is not goes on with full requests.
+// Limits of the cache of sessions. A client whose session does not fit continues with full requests.
 const (
 	sessionSlots      = 1000            // max.incremental.fetch.session.cache.slots
 	sessionPartitions = 500_000         // of all sessions together: about 100 bytes each
 	sessionIdle       = 2 * time.Minute // min.incremental.fetch.session.eviction.ms
 )
 
-// Epochs of a fetch session in requests (KIP-227). A session's own go from 1 on.
+// Special session epochs in requests (KIP-227). The epochs of an established session count from 1.
 const (
 	finalEpoch = -1 // a full request, which ends the session that it names
 	firstEpoch = 0  // a full request, which asks for a session
 )
 
-// fetchSessions remembers what clients fetch, so that they name what changes only, and are told what changes only (KIP-227).
+// fetchSessions is the cache of incremental fetch sessions (KIP-227). A session remembers the partitions that a client fetches, so requests
+// and answers need to list only the partitions that have changed. begin expands such a request into a full request, and answer marks the
+// partitions to omit. The fetch in between need not know of the session.
 type fetchSessions struct {
 	clock             clock.Clock
 	slots, partitions int
@@ -44,22 +46,23 @@ type fetchSession struct {
 	byID          bool  // topics are known by their ids (Fetch 13), not by their names
 	created, used time.Time
 	partitions    map[sessionKey]*sessionPartition
-	// order is the order of reading: what gave records goes to the end, so that all have their turn at the request's bytes.
+	// order is the order in which the partitions are read. A partition that has returned records moves to the end, so that the request's
+	// limit on bytes starves no partition.
 	order []*sessionPartition
 }
 
 type sessionKey struct {
-	topic     string // empty: by id
+	topic     string // empty if the session identifies topics by id
 	id        [16]byte
 	partition int32
 }
 
-// sessionPartition is one partition of a session: how it is fetched, and what the client was told of it last.
+// sessionPartition is one partition of a session: the client's fetch parameters, and the bounds that were last sent to the client.
 type sessionPartition struct {
 	key        sessionKey
 	name       string // of its topic, once that has been found by its id
 	want       kmsg.FetchRequestTopicPartition
-	start, end int64 // -1: must be told
+	start, end int64 // -1 forces the partition into the next answer
 }
 
 func newFetchSessions(c clock.Clock) *fetchSessions {
@@ -68,8 +71,8 @@ func newFetchSessions(c clock.Clock) *fetchSessions {
 	return s
 }
 
-// begin completes a request that continues a session to a full one, and gives the session with its partitions in the request's
-// order; no session: the request is a full one. The code is why it cannot be continued.
+// begin expands an incremental request into a full request, in place. It returns the session, and its partitions in the order of the
+// expanded request. The session is nil for a request that is full already. A nonzero code says why the session cannot be continued.
 func (c *fetchSessions) begin(q *kmsg.FetchRequest) (*fetchSession, []*sessionPartition, int16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,7 +94,7 @@ func (c *fetchSessions) begin(q *kmsg.FetchRequest) (*fetchSession, []*sessionPa
 	c.mu.partitions += len(s.order)
 	switch {
 	case len(s.order) == 0:
-		c.remove(s) // and as in Kafka the request is a full one: of what it names and forgets, if anything
+		c.remove(s) // As in Kafka, the request is then served as a full request.
 		return nil, nil, 0
 	case c.mu.partitions > c.partitions:
 		c.remove(s)
@@ -106,8 +109,9 @@ func (c *fetchSessions) begin(q *kmsg.FetchRequest) (*fetchSession, []*sessionPa
 	return s, slices.Clone(s.order), 0
 }
 
-// once leaves each partition in a full request once: as it was named last, where it was named first.
-func once(q *kmsg.FetchRequest) {
+// dedupePartitions removes repeated partitions from a full request. A partition keeps the position of its first occurrence and the
+// parameters of its last.
+func dedupePartitions(q *kmsg.FetchRequest) {
 	if len(q.Topics) == 1 && len(q.Topics[0].Partitions) == 1 {
 		return
 	}
@@ -128,7 +132,7 @@ func once(q *kmsg.FetchRequest) {
 	}
 }
 
-// change takes in the partitions that a request adds, fetches otherwise than before, or forgets.
+// change applies the partitions that a request adds, updates or forgets.
 func (s *fetchSession) change(q *kmsg.FetchRequest) {
 	for i := range q.Topics {
 		for _, want := range q.Topics[i].Partitions {
@@ -167,7 +171,8 @@ func (s *fetchSession) add(topic string, id [16]byte, want kmsg.FetchRequestTopi
 	return p
 }
 
-// request is the full request of all the session's partitions, in its order. It names topics that were found by their ids, too.
+// request returns the topics of a full request for all partitions of the session, in its order. A topic that is identified by id also gets
+// its name, once that is known.
 func (s *fetchSession) request() (topics []kmsg.FetchRequestTopic) {
 	for i, p := range s.order {
 		if i == 0 || s.order[i-1].key.topic != p.key.topic || s.order[i-1].key.id != p.key.id {
@@ -179,7 +184,7 @@ func (s *fetchSession) request() (topics []kmsg.FetchRequestTopic) {
 	return topics
 }
 
-// create makes a session of a full request that is answered, and gives its id, 0: there is no room for it.
+// create starts a session from a full request and its answers. It returns the session's id, or 0 if the cache has no room.
 func (c *fetchSessions) create(q *kmsg.FetchRequest, answers []fetched) int32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -203,11 +208,11 @@ func (c *fetchSessions) create(q *kmsg.FetchRequest, answers []fetched) int32 {
 	return s.id
 }
 
-// told remembers what the client is told of a partition, and says whether it is anything new.
+// told records the bounds that the answer has for a partition, and reports whether the partition must be included in the answer.
 func (p *sessionPartition) told(a *fetched) (news bool) {
 	start, end := a.bounds.Start, a.bounds.End
 	if a.code != 0 {
-		start, end = -1, -1 // and once more when the fault is over
+		start, end = -1, -1 // so the partition is included again once the error has ended
 	}
 	news = a.size() > 0 || a.code != 0 || a.diverging != nil || start != p.start || end != p.end
 	p.start, p.end = start, end
@@ -215,7 +220,7 @@ func (p *sessionPartition) told(a *fetched) (news bool) {
 	return news
 }
 
-// answer marks what the client need not be told, and sends to the end of the order what gave records.
+// answer marks the partitions that the answer omits, and moves the partitions that have returned records to the end of the order.
 func (c *fetchSessions) answer(s *fetchSession, partitions []*sessionPartition, answers []fetched) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -239,7 +244,8 @@ func (c *fetchSessions) answer(s *fetchSession, partitions []*sessionPartition, 
 	}
 }
 
-// room makes room for a session of n partitions: one that was not used for long goes for it, or one that is smaller and not new.
+// room evicts sessions until a session of n partitions fits, and reports whether it does. It evicts an idle session or, if all slots are
+// taken, a smaller session that is older than sessionIdle.
 func (c *fetchSessions) room(n int) bool {
 	for len(c.mu.sessions) >= c.slots || c.mu.partitions+n > c.partitions {
 		long := c.clock.Now().Add(-sessionIdle)

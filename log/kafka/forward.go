@@ -19,16 +19,20 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
+// Only the leader of a cluster can change topics, ACLs and settings, but Kafka clients send such requests to any broker. A follower
+// therefore forwards them to the leader with the sender's identity, and waits until it has applied the result itself.
+
 const (
-	// forwardWithin is how long a forwarded request may take, the wait for a leader included, and forwardPause lies between two tries.
+	// forwardWithin bounds a forwarded request, including the wait for a leader. forwardPause is the pause between two attempts.
 	forwardWithin = 20 * time.Second
 	forwardPause  = 50 * time.Millisecond
 	// catchUpWithin is how long a follower waits to be current before it answers with what it has.
 	catchUpWithin = time.Second
 )
 
-// asFollower does what a follower owes a request before the common handler: clients send changes of the cluster to any broker, and expect to read
-// them back from any. A nil response leaves the request to the handler. After an error the outcome is not known, and the connection ends.
+// asFollower runs on a follower before a request's handler. It forwards changes to the leader, and catches up before reads, because clients
+// expect to read their changes back from any broker. If it returns no response and no error, the handler runs. After an error the outcome
+// is unknown, and the connection ends.
 func (s *Server) asFollower(ctx context.Context, r *request, q kmsg.Request) (kmsg.Response, error) {
 	switch q := q.(type) {
 	case *kmsg.CreateTopicsRequest, *kmsg.DeleteTopicsRequest, *kmsg.CreatePartitionsRequest, *kmsg.CreateACLsRequest, *kmsg.DeleteACLsRequest,
@@ -63,7 +67,7 @@ type envelope struct {
 	Body         []byte
 }
 
-// forward has the leader answer a request, and waits until this node has its effect.
+// forward sends a request to the leader, and returns the response once this node has caught up, or catchUpWithin has passed.
 func (s *Server) forward(ctx context.Context, r *request, q kmsg.Request) (kmsg.Response, error) {
 	address, _ := netip.ParseAddrPort(r.conn.net.RemoteAddr().String())
 	request, err := json.Marshal(envelope{q.Key(), q.GetVersion(), r.principal, address, q.AppendTo(nil)})
@@ -90,7 +94,7 @@ func (s *Server) forward(ctx context.Context, r *request, q kmsg.Request) (kmsg.
 	return nil, errs.New(errs.Unavailable, "kafka: no leader has accepted a forwarded request")
 }
 
-// remote is the connection of a request that came by another member.
+// remote stands in for the client's connection in a forwarded request. It has only the client's address.
 type remote struct {
 	net.Conn
 	address netip.AddrPort

@@ -17,12 +17,16 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
+// This file reads requests from a connection. A frame is a request preceded by its length. That length is not trusted: the frame's buffer
+// grows only as bytes arrive, and counts against a budget that all connections share. The file also has the reader and the writer of the
+// protocol's primitive types, for the messages that are not handled by the kmsg library.
+
 const (
 	// headerSize is the fixed beginning of a request: key, version, correlation id.
 	headerSize = 8
-	// firstChunk is what a frame may take on the word of its length alone; the rest is taken as bytes arrive.
+	// firstChunk is the most that is allocated for a frame before any of its body has arrived.
 	firstChunk = 1 << 20
-	// growth is how many times the bytes that have arrived a frame may take.
+	// growth bounds a frame's buffer beyond firstChunk, as a multiple of the bytes that have arrived.
 	growth = 4
 	// otherRequest bounds the frame of every key but Produce. The largest real ones are the assignments of big groups,
 	// which Kafka keeps under 1 MiB.
@@ -30,12 +34,12 @@ const (
 	// decodeFactor bounds what decoding takes in memory for one byte of a frame: an array may claim as many elements as
 	// bytes are left, two arrays may be nested, and the largest element of any request has about 80 bytes.
 	decodeFactor = 160
-	// stalled is how long a client may pause in the midst of a frame (Options.StallTimeout), how long it may take nothing of an
-	// answer, and how long one that asks for memory may wait.
+	// stalled is how long a client may pause within a frame (the default of Options.StallTimeout), how long it may leave an answer unread,
+	// and how long a request may wait for memory.
 	stalled = 30 * time.Second
 )
 
-// budget is bytes that many share. What is asked for in one go and is larger than the whole is cut to it.
+// budget is an amount of memory that all connections share. A single demand that exceeds the whole budget is reduced to its size.
 type budget struct {
 	size int64
 	free *semaphore.Weighted
@@ -43,7 +47,8 @@ type budget struct {
 
 func newBudget(size int64) *budget { return &budget{size, semaphore.NewWeighted(size)} }
 
-// take waits for n bytes and gives how many it took; not for ever, since who waits may hold some already.
+// take waits for n bytes, and returns how many it has reserved. The wait has a timeout, because callers that already hold part of the
+// budget could otherwise deadlock.
 func (b *budget) take(ctx context.Context, n int64) (int64, error) {
 	n = min(n, b.size)
 	if b.free.TryAcquire(n) {
@@ -65,13 +70,13 @@ type request struct {
 	held         int64         // bytes of the server's budget, until it is answered
 	reading      int64         // bytes of the server's budget for what a fetch has read, until it is answered
 	borrowed     borrowed      // what a fetch has read, until it is answered
-	files        []log.Section // what it gives from files, until it is answered
+	files        []log.Section // the file sections that a fetch sends, open until it is answered
 	conn         *conn
-	principal    access.Principal // who the connection spoke for when it sent the request
+	principal    access.Principal // the connection's principal when it sent the request
 	began        time.Time        // when it had been read
-	busy         time.Duration    // that the server has worked on it, without waiting
-	throttled    time.Duration    // for how long the client is not read on after it, if it is a Produce
-	role         *access.Role     // that the principal meant, if it came by SASL
+	busy         time.Duration    // the time that the server has worked on it, without waits
+	throttled    time.Duration    // for a Produce: how long the reader pauses after it
+	role         *access.Role     // the principal's role, if it has authenticated by SASL
 	noted        bool             // its handler has audited it
 	forwarded    bool             // by a follower
 	bare         bool             // a SASL token without a header: body is all of it
@@ -85,14 +90,14 @@ type frames struct {
 	idle     time.Duration // until a frame begins
 	stall    time.Duration // in the midst of one
 	maximum  int64
-	until    time.Time // when no more is read, zero: never
+	until    time.Time // no read lasts beyond this time, unless it is zero
 	stopping <-chan struct{}
 }
 
 // longAgo is a deadline that ends reads at once.
 var longAgo = time.Unix(1, 0)
 
-// within gives the next reads so much time, none when the server stops.
+// within sets the deadline of the next reads to d from now, or makes them fail at once if the server is stopping.
 func (f *frames) within(d time.Duration) {
 	deadline := clock.System{}.Now().Add(d)
 	if !f.until.IsZero() && f.until.Before(deadline) {
@@ -100,7 +105,7 @@ func (f *frames) within(d time.Duration) {
 	}
 	f.conn.SetReadDeadline(deadline)
 	select {
-	case <-f.stopping: // perhaps just before: then nobody else ends the read
+	case <-f.stopping: // Server.stop may have set its deadline just before, which the line above has then overwritten.
 		f.conn.SetReadDeadline(longAgo)
 	default:
 	}
@@ -116,7 +121,7 @@ func (f *frames) begins() error {
 	return err
 }
 
-// next reads one request that has begun. Any error ends the connection: after it nobody knows where the next frame begins.
+// next reads one request whose first byte has arrived. Any error ends the connection, because the start of the next frame is then unknown.
 func (f *frames) next(ctx context.Context) (*request, error) {
 	if f.in.Buffered() < 4 {
 		f.within(f.stall)
@@ -175,7 +180,7 @@ func (f *frames) token(ctx context.Context) (*request, error) {
 	return &request{body: body, held: held, bare: true}, nil
 }
 
-// body reads size bytes into memory that grows as they arrive, and gives what it holds of the budget.
+// body reads size bytes into a buffer that grows as they arrive. held is how much of the budget it has reserved, also after an error.
 func (f *frames) body(ctx context.Context, size int) (body []byte, held int64, err error) {
 	grow := func(n int) error {
 		got, err := f.budget.take(ctx, int64(n-cap(body)))
@@ -188,7 +193,7 @@ func (f *frames) body(ctx context.Context, size int) (body []byte, held int64, e
 		body = grown
 		return nil
 	}
-	left := f.stall + time.Duration(size>>20)*time.Second // a client may be slow (1 MiB/s), not asleep
+	left := f.stall + time.Duration(size>>20)*time.Second // the whole body must arrive at 1 MiB/s or more
 	for len(body) < size {
 		if len(body) == cap(body) {
 			next := size // the last step is the largest, so that little is copied
@@ -213,8 +218,8 @@ func (f *frames) body(ctx context.Context, size int) (body []byte, held int64, e
 	return body, held, nil
 }
 
-// parseHeader decodes a request's header (version 1; version 2 when the body is flexible): the client id is never
-// compact, so that one form reads both.
+// parseHeader decodes a request's header, which has version 2 if the body is flexible (KIP-482), and otherwise version 1. The client id is
+// not a compact string in either version, so they differ only in the tagged fields.
 func parseHeader(frame []byte) (*request, error) {
 	w := wire{b: frame}
 	r := &request{key: w.int16(), version: w.int16(), correlation: w.int32()}
@@ -229,7 +234,7 @@ func parseHeader(frame []byte) (*request, error) {
 	return r, nil
 }
 
-// wire reads the protocol's primitive types. After the first fault bad is set and everything read is zero.
+// wire reads the protocol's primitive types. After the first error, bad is set and every read returns zero.
 type wire struct {
 	b   []byte
 	bad bool

@@ -16,7 +16,7 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
-// groupSettings are what a share group goes by.
+// groupSettings are the effective settings of a share group.
 type groupSettings struct {
 	share.Limits
 	committed bool          // no record of a transaction that has not committed is delivered
@@ -33,7 +33,7 @@ const (
 	resetSince // so long before now
 )
 
-// end is where what the group may read of a partition ends.
+// end returns the offset up to which the group may read a partition.
 func (g *groupSettings) end(b log.Bounds) int64 {
 	if g.committed {
 		return b.Stable
@@ -56,7 +56,8 @@ const (
 	shareRenew      = "share.renew.acknowledge.enable"
 )
 
-// groupConfig is a setting of groups: the node's name of its default, and its bounds as Kafka's nodes have them.
+// groupConfig defines a setting of groups. node is the name of the broker setting that has its default, and value is that default. least
+// and most are the bounds that Kafka's brokers enforce.
 type groupConfig struct {
 	name, node, value string
 	kind              kmsg.ConfigType
@@ -76,8 +77,8 @@ var groupConfigs = []groupConfig{
 	{shareTimeout, "group." + shareTimeout, "45000", kmsg.ConfigTypeInt, 45_000, 60_000},
 }
 
-// notHere reports why groups have no setting of a name: Kafka's may have it.
-func notHere(name string) string {
+// explainUnknownSetting returns the error message for a group setting that this server lacks, although Kafka may have it.
+func explainUnknownSetting(name string) string {
 	switch {
 	case strings.HasPrefix(name, "streams."):
 		return name + " is a setting of streams groups (KIP-1071), which are not supported: Kafka Streams works with group.protocol=classic"
@@ -89,7 +90,7 @@ func notHere(name string) string {
 	return "unknown group config name: " + name
 }
 
-// groupProperty names the property of the cluster that a group's setting is.
+// groupProperty returns the name of the cluster property that stores a group's setting.
 func groupProperty(name, config string) string { return "group/" + config + "/" + name }
 
 // alterGroupConfig changes settings of a group. They are properties of the cluster, and outlive the group.
@@ -108,7 +109,7 @@ func (s *Server) alterGroupConfig(ctx context.Context, r *request, want *kmsg.In
 		switch {
 		case i < 0 && c.Op == kmsg.IncrementalAlterConfigOpDelete: // it is not set
 		case i < 0:
-			return &fault{kerr.InvalidConfig, notHere(c.Name)}
+			return &fault{kerr.InvalidConfig, explainUnknownSetting(c.Name)}
 		case again:
 			return &fault{kerr.InvalidRequest, "group config " + c.Name + " is changed twice"}
 		case c.Op == kmsg.IncrementalAlterConfigOpDelete:
@@ -148,7 +149,7 @@ func (g *groupConfig) check(value string) error {
 	return nil
 }
 
-// memberTimes returns what a group says of its members' sessions and heartbeats, 0 where it says nothing.
+// memberTimes returns a group's session timeout and heartbeat interval. Each is 0 if the group does not set it.
 func (s *Server) memberTimes(name string, share bool) (session, interval time.Duration) {
 	of := s.log.Properties().Values
 	get := func(config string) time.Duration {
@@ -161,7 +162,7 @@ func (s *Server) memberTimes(name string, share bool) (session, interval time.Du
 	return get(consumerTimeout), get(consumerBeat)
 }
 
-// settings returns what a group goes by now.
+// settings returns the current effective settings of a share group.
 func (s *shares) settings(name string) groupSettings {
 	g := groupSettings{Limits: s.limits, renew: true}
 	of := s.log.Properties().Values
@@ -181,10 +182,10 @@ func (s *shares) settings(name string) groupSettings {
 	return g
 }
 
-// isoDuration is what by_duration has behind its colon: days, hours, minutes and seconds of ISO 8601.
+// isoDuration matches the ISO 8601 duration after "by_duration:", in days, hours, minutes and seconds.
 var isoDuration = regexp.MustCompile(`^P(?:(\d{1,5})D)?(?:T(?:(\d{1,6})H)?(?:(\d{1,8})M)?(?:(\d{1,9})(?:\.\d{1,9})?S)?)?$`)
 
-// parseReset reads share.auto.offset.reset; empty: the default.
+// parseReset parses a value of share.auto.offset.reset. The empty string means the default, latest.
 func parseReset(text string) (policy resetPolicy, since time.Duration, ok bool) {
 	switch text {
 	case "latest", "":

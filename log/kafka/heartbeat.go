@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// heartbeat keeps a member's session, and tells it of a rebalance.
+// heartbeat keeps a classic member's session alive. Its error code tells the member of a rebalance.
 func (s *Server) heartbeat(ctx context.Context, _ *request, q *kmsg.HeartbeatRequest) answer {
 	a := kmsg.NewPtrHeartbeatResponse()
 	got, ok := s.coordinator.ask(ctx, func(t group.Token) group.Input {

@@ -36,10 +36,11 @@ func (s *Server) joinGroup(ctx context.Context, r *request, q *kmsg.JoinGroupReq
 	if j.Code == 0 {
 		a.ProtocolType, a.Protocol = &j.ProtocolType, &j.Protocol
 	} else if r.version < 7 {
-		a.Protocol = new(string) // not nullable before
+		a.Protocol = new(string) // the field is not nullable before version 7
 	}
 	if j.SkipAssignment && r.version < 9 {
-		// Such a client would assign again: it is told that it does not lead (GroupCoordinator.scala does the same).
+		// Such a client does not know SkipAssignment, and would compute a new assignment. So it is told that it is not the leader, as in
+		// GroupCoordinator.scala.
 		a.LeaderID, j.Members = "", nil
 	}
 	a.SkipAssignment = j.SkipAssignment
@@ -51,8 +52,8 @@ func (s *Server) joinGroup(ctx context.Context, r *request, q *kmsg.JoinGroupReq
 	return answer{response: a}
 }
 
-// subscription is what of a member's metadata asks for another assignment when it changes: of a consumer its topics. All of it
-// where it is not known what it means.
+// subscription returns the part of a member's metadata whose change requires a new assignment. For a consumer that is its topics. For
+// metadata that cannot be interpreted, it is all of the metadata.
 func subscription(protocolType string, metadata []byte) string {
 	m := kmsg.NewConsumerMemberMetadata()
 	if protocolType != "consumer" || m.ReadFrom(metadata) != nil {
@@ -64,7 +65,7 @@ func subscription(protocolType string, metadata []byte) string {
 
 func milliseconds(n int32) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// text is a nullable string with null as empty, nullable the other way round.
+// text returns the value of a nullable string, or "" for null. nullable is the inverse.
 func text(s *string) string {
 	if s == nil {
 		return ""

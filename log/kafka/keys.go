@@ -19,8 +19,8 @@ const (
 	shareFetchKey   = 78
 )
 
-// api is one key of the protocol: the versions that we serve, the first flexible one (KIP-482), and how a request of it
-// is begun.
+// api describes one API key: the range of versions that we serve, the first flexible version (KIP-482), and the function that the
+// connection's reader calls to begin a request.
 type api struct {
 	min, max, flexible int16
 	begin              func(*Server, context.Context, *request) (finisher, error)
@@ -94,7 +94,8 @@ func init() {
 	}
 }
 
-// decoded begins a request by decoding it, under the server's budget for that, and serves it when its turn comes.
+// decoded turns a handler into a begin function. The request is decoded on arrival, under the server's budget for decoding. When its turn
+// comes, it is forwarded if necessary, authorized, and passed to serve.
 func decoded[Q any, P interface {
 	*Q
 	kmsg.Request

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// leaveGroup ends memberships: many at once from version 3 on (KIP-345).
+// leaveGroup removes members from a group. From version 3 on, one request may name several members (KIP-345).
 func (s *Server) leaveGroup(ctx context.Context, r *request, q *kmsg.LeaveGroupRequest) answer {
 	in := group.Leave{Group: q.Group}
 	if r.version < 3 {

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// listGroups names the groups, those in some states only (KIP-518) or of some types only (KIP-848).
+// listGroups lists the groups, optionally filtered by state (KIP-518) or by type (KIP-848).
 func (s *Server) listGroups(_ context.Context, r *request, q *kmsg.ListGroupsRequest) answer {
 	a := kmsg.NewPtrListGroupsResponse()
 	wanted := func(filter []string, value string) bool {

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// The times that mean a place (ListOffsetsRequest.java).
+// The special timestamps of ListOffsets, which name a position in the partition (ListOffsetsRequest.java).
 const (
 	latest         = -1
 	earliest       = -2
@@ -25,7 +25,7 @@ type topicPartition struct {
 	partition int32
 }
 
-// listOffsets finds offsets by time. A partition that is named again is refused.
+// listOffsets finds offsets by time. A partition that is named more than once is refused.
 func (s *Server) listOffsets(_ context.Context, r *request, q *kmsg.ListOffsetsRequest) answer {
 	a := kmsg.NewPtrListOffsetsResponse()
 	named := map[topicPartition]int{}
@@ -42,14 +42,14 @@ func (s *Server) listOffsets(_ context.Context, r *request, q *kmsg.ListOffsetsR
 			place := topicPartition{t.Topic, want.Partition}
 			times := named[place]
 			if times == 0 {
-				continue // it has been told
+				continue // the partition is in the answer already
 			}
 			named[place] = 0
 			p := kmsg.NewListOffsetsResponseTopicPartition()
 			p.Partition, p.Timestamp, p.Offset, p.LeaderEpoch = want.Partition, -1, -1, -1
 			switch misled := s.epochFault(want.CurrentLeaderEpoch); {
 			case !knownIsolation(q.IsolationLevel):
-				p.ErrorCode = kerr.UnknownServerError.Code // as Kafka says it
+				p.ErrorCode = kerr.UnknownServerError.Code // Kafka returns this code too
 			case times > 1:
 				p.ErrorCode = kerr.InvalidRequest.Code
 			case !known || want.Partition < 0 || want.Partition >= topic.Partitions:
@@ -72,7 +72,8 @@ func (s *Server) listOffsets(_ context.Context, r *request, q *kmsg.ListOffsetsR
 	return answer{response: a}
 }
 
-// offsetAt returns the offset that a time means, and the timestamp of its record, -1 where that is not said.
+// offsetAt returns the offset for a timestamp or a special timestamp, and the timestamp of the record there. Either is -1 if there is none
+// to report.
 func (s *Server) offsetAt(p log.Partition, time int64, version int16, isolation int8) (offset, timestamp int64, err error) {
 	bounds, err := s.log.Bounds(p)
 	if err != nil {
@@ -102,10 +103,10 @@ func (s *Server) offsetAt(p log.Partition, time int64, version int16, isolation 
 	return offset, timestamp, err
 }
 
-// newest finds the first record with the highest timestamp, by halving the times above one that is known to be there.
+// newest finds the first record with the highest timestamp, by a binary search over timestamps.
 func (s *Server) newest(p log.Partition) (offset, timestamp int64, err error) {
 	offset, timestamp, err = s.log.OffsetForTime(p, 0)
-	high := int64(math.MaxInt64) // nothing is at or above it
+	high := int64(math.MaxInt64) // no record has this timestamp or a higher one
 	for err == nil && offset >= 0 && timestamp < high-1 {
 		middle := timestamp + (high-timestamp)/2
 		var o, t int64

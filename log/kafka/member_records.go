@@ -12,14 +12,19 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file stores the members of groups in the compacted topic log.MembersTopic, so that they keep their membership over a restart or a
+// failover. group.Machine encodes the records and tracks which of them have changed. The coordinator saves those before it sends a reply.
+
 const (
 	// memberKeyVersion is the first byte of a key in log.MembersTopic.
 	memberKeyVersion = 1
-	// timelineHeader names the restore after which a record was written. A restored copy does not have the clients of its original.
+	// timelineHeader is the record header that identifies the last restore from a backup before the record was written. Members of another
+	// timeline are discarded, because a restored copy does not have the clients of the original.
 	timelineHeader = "timeline"
-	// memberBatchSize is about how large a batch of these records is: a journal entry takes it, however small journal files are.
+	// memberBatchSize is about the size of a batch of these records. It fits into a journal entry however small the journal's files are.
 	memberBatchSize = 8 << 10
-	// savePause is how long groups go on unsaved after the log has refused their records, as a full disk does. Consumers must still be able to read.
+	// savePause is how long no save is tried after the log has refused one, as on a full disk. Groups continue unsaved meanwhile, because
+	// consumers must still be able to read.
 	savePause = time.Second
 )
 
@@ -76,8 +81,8 @@ func (c *coordinator) restoreMembers(ctx context.Context) error {
 	return err
 }
 
-// saveMembers returns once the membership of all groups, as it is now, is durable, so that no reply says what the next coordinator would not
-// know. It fails if this node no longer leads, or ctx ends. If the log only refuses writes, the groups go on unsaved.
+// saveMembers returns once the current membership of all groups is durable, so that no reply reveals state that the next coordinator would
+// lack. It fails if this node no longer leads, or ctx ends. If the log merely refuses writes, it succeeds, and the groups continue unsaved.
 func (c *coordinator) saveMembers(ctx context.Context) error {
 	records, ticket, err := c.submitMembers(ctx)
 	if err == nil && ticket != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// metadata tells who serves which partition: the leader, all of them.
+// metadata lists the brokers and topics. The cluster's leader is the leader of every partition.
 func (s *Server) metadata(ctx context.Context, r *request, q *kmsg.MetadataRequest) answer {
 	a := kmsg.NewPtrMetadataResponse()
 	l := s.layout(r.conn)
@@ -26,7 +26,7 @@ func (s *Server) metadata(ctx context.Context, r *request, q *kmsg.MetadataReque
 		a.Brokers = append(a.Brokers, broker)
 	}
 	a.ClusterID, a.ControllerID = &s.options.ClusterID, s.controller(&l)
-	// All topics are asked for by null, and in version 0 by none (KIP-4 made the difference).
+	// A null list asks for all topics, and in version 0 so does an empty list (KIP-4).
 	if q.Topics == nil || (r.version == 0 && len(q.Topics) == 0) {
 		for _, t := range s.log.Topics() {
 			if s.mayTopic(r, t.Name) {
@@ -40,7 +40,7 @@ func (s *Server) metadata(ctx context.Context, r *request, q *kmsg.MetadataReque
 	q.Topics = unique(q.Topics, func(t kmsg.MetadataRequestTopic) [2]string { return [2]string{text(t.Topic), string(t.TopicID[:])} })
 	byID := slices.ContainsFunc(q.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.Topic == nil || t.TopicID != log.TopicID{} })
 	for i := range q.Topics {
-		if byID && r.version < 12 { // which have ids, and no use for them
+		if byID && r.version < 12 { // versions 10 and 11 have a field for the id, but do not support it
 			refused := kmsg.NewMetadataResponseTopic()
 			refused.Topic, refused.TopicID, refused.ErrorCode = kmsg.StringPtr(text(q.Topics[i].Topic)), q.Topics[i].TopicID, kerr.InvalidRequest.Code
 			a.Topics = append(a.Topics, refused)
@@ -100,7 +100,7 @@ func (s *Server) createUnasked(ctx context.Context, r *request, name string) (lo
 		s.refusedTopics.forget(name)
 	}
 	if other, ok := s.log.Topic(name); ok && errs.Is(err, errs.Exists) {
-		return other, nil // somebody else was faster
+		return other, nil // another request has created the topic first
 	}
 	if errors.Is(err, log.ErrNotLeader) || errors.Is(err, log.ErrUndecided) {
 		err = kerr.LeaderNotAvailable
@@ -108,7 +108,7 @@ func (s *Server) createUnasked(ctx context.Context, r *request, name string) (lo
 	return topic, err
 }
 
-// unique leaves out what is named again: an answer that repeats it could be as large as memory.
+// unique removes repeated elements from a request's list, in place. Otherwise a small request could ask for an answer as large as memory.
 func unique[T any, K comparable](list []T, key func(T) K) []T {
 	seen := make(map[K]bool, min(len(list), 1000))
 	return slices.DeleteFunc(list, func(one T) bool {
@@ -121,7 +121,7 @@ func unique[T any, K comparable](list []T, key func(T) K) []T {
 
 func itself(name string) string { return name }
 
-// tellOperations adds what the client may do, where it asks for that (KIP-430).
+// tellOperations adds the operations that the client is authorized for to the response, if the client has asked for them (KIP-430).
 func (s *Server) tellOperations(r *request, q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	if q.IncludeClusterAuthorizedOperations {
 		a.AuthorizedOperations = s.clusterOperations(r)

@@ -9,17 +9,17 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// meters count what a server does, from Open on. Counting is atomic adds alone: no lock, and nothing is allocated but for
-// the first use of a topic.
+// meters are the counters behind the server's metrics, from Open on. Counting uses only atomic additions. It takes a lock and allocates
+// only at the first use of a topic.
 type meters struct {
-	topics   atomic.Pointer[map[log.TopicID]*topicMeter] // never changed in place
-	unknown  topicMeter                                  // of topics that are not there, or not for who asks
-	requests map[int16]*requestMeter                     // by key, all of them from the start
+	topics   atomic.Pointer[map[log.TopicID]*topicMeter] // copied on write
+	unknown  topicMeter                                  // for topics that do not exist, or that the client may not access
+	requests map[int16]*requestMeter                     // by API key; newMeters fills in all keys
 	accepted struct{ clear, tls atomic.Int64 }           // connections
 
 	mu struct {
 		sync.Mutex
-		gone TopicCounts // of topics that are no more
+		gone TopicCounts // the totals of dropped topics
 	}
 }
 
@@ -50,7 +50,7 @@ func newMeters() *meters {
 	return m
 }
 
-// topic returns the meter of a topic, of the zero topic the one of those that are not there.
+// topic returns the meter of a topic. For the zero id it returns the meter of unknown topics.
 func (m *meters) topic(id log.TopicID) *topicMeter {
 	if id.IsZero() {
 		return &m.unknown

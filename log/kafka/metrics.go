@@ -16,19 +16,18 @@ import (
 
 // Metrics are what a server has counted since Open, and what it and its log hold now.
 type Metrics struct {
-	All        TopicCounts // of all topics: those that are no more too, and requests for topics that there are not
+	All        TopicCounts // the totals, including dropped topics and requests for unknown topics
 	Topics     []TopicCounts
 	Requests   []RequestCounts
-	Listeners  [2]ListenerCounts // in clear, with TLS
+	Listeners  [2]ListenerCounts // plaintext, then TLS
 	Partitions []PartitionMetrics
 	Groups     []GroupMetrics
-	// NumTopics, NumPartitions and NumGroups count all there are.
+	// NumTopics, NumPartitions and NumGroups are the totals, including what LeftOut counts.
 	NumTopics, NumPartitions, NumGroups int
 	// Brokers counts the members that answer. Controllers is 1 on the leader. Only the leader counts UnderReplicated partitions, and each member
 	// counts the Leaderless ones.
 	Brokers, Controllers, UnderReplicated, Leaderless int
-	// LeftOut counts the partitions, and partitions of groups, that there are beyond the limit of either, and the groups
-	// whose name cannot be shown.
+	// LeftOut counts what Partitions and Groups omit: the entries beyond metricSeries, and the groups whose name is too long or not UTF-8.
 	LeftOut int
 }
 
@@ -43,8 +42,8 @@ type TopicCounts struct {
 type RequestCounts struct {
 	Name     string  // by kmsg: "Produce"
 	Versions []int64 // requests by version
-	// Buckets count the latencies up to each of LatencyBounds and above the one before; the last has those above all.
-	// A latency is from when the request was read until its answer was sent.
+	// Buckets is a histogram of latencies, and is not cumulative. Bucket i counts those up to LatencyBounds[i], and the last bucket those
+	// above all bounds. A latency lasts from when the request was read until its answer was sent.
 	Buckets         [len(LatencyBounds) + 1]int64
 	Took, Throttled time.Duration // sums
 }
@@ -60,7 +59,7 @@ type PartitionMetrics struct {
 	Size int64
 }
 
-// GroupMetrics are a consumer group's members, and how far it has come with each partition that it has committed for.
+// GroupMetrics are a group's number of members, and its progress in each partition for which it has committed an offset.
 type GroupMetrics struct {
 	Name    string
 	Members int
@@ -76,10 +75,10 @@ type GroupOffset struct {
 }
 
 const (
-	// metricSeries bounds the partitions that Metrics tell of, and as much again the partitions of groups: what reads them
-	// keeps some series for each.
+	// metricSeries bounds the partitions in Metrics, and separately the offsets of groups, because a monitoring system stores several time
+	// series for each.
 	metricSeries = 20_000
-	// metricGroupName bounds the name of a group that Metrics tell of: clients choose it.
+	// metricGroupName bounds the length of a group's name in Metrics, because clients choose that name.
 	metricGroupName = 255
 )
 
@@ -148,7 +147,7 @@ func (s *Server) groupMetrics(out *Metrics) {
 	}
 }
 
-// lags returns where a group is in the partitions that there are.
+// lags returns a group's offset and lag in each of its partitions that still exists.
 func (s *Server) lags(g group.Group) (out []GroupOffset) {
 	if g.Type == group.Share {
 		for _, o := range s.shares.offsets(g.Name) {
@@ -192,7 +191,7 @@ func (s *Server) listenerCounts() (out [2]ListenerCounts) {
 	return out
 }
 
-// topicCounts returns the counts of the topics that there are, by name, and of all; it drops the meters of topics that are no more.
+// topicCounts returns the counts of the existing topics, sorted by name, and the totals. It also discards the meters of dropped topics.
 func (m *meters) topicCounts(l log.Log) (out []TopicCounts, all TopicCounts) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

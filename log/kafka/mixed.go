@@ -12,8 +12,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// During a rolling upgrade a member of level 1 may become the leader. It refuses every change of a topic that has a setting which it does
-// not know, and reserves all names that begin with "__". So no topic gets such a setting or name until every member is upgraded.
+// During a rolling upgrade, a member of an earlier release, with feature level 1 (see log.ClusterLevel), may become the leader. It refuses
+// every change of a topic that has a setting which it does not know, and reserves all names that begin with "__". So no topic gets such a
+// setting or name until every member is upgraded.
 
 // settingsOfLevel2 are the topic settings that members of level 1 do not know.
 var settingsOfLevel2 = []string{

@@ -14,7 +14,7 @@ func (s *Server) offsetCommit(ctx context.Context, r *request, q *kmsg.OffsetCom
 	in := group.Commit{Group: q.Group, Generation: q.Generation, Member: q.MemberID, Instance: text(q.InstanceID), NoEpochs: r.version < 9}
 	now := s.options.Clock.Now().UnixMilli()
 	type place struct{ topic, partition int }
-	var places []place // of each of in.Offsets in the answer
+	var places []place // for each of in.Offsets, its position in the answer
 	for i := range q.Topics {
 		t := kmsg.NewOffsetCommitResponseTopic()
 		t.Topic = q.Topics[i].Topic

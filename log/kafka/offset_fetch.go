@@ -18,7 +18,7 @@ func (s *Server) offsetFetch(_ context.Context, r *request, q *kmsg.OffsetFetchR
 		}
 		return answer{response: a}
 	}
-	// The older shape is the newer one's with a single group; null asks for all topics from version 2 on.
+	// A request before version 8 is converted to the newer form with a single group. From version 2 on, a null list asks for all topics.
 	one := kmsg.NewOffsetFetchRequestGroup()
 	one.Group = q.Group
 	if q.Topics != nil || r.version < 2 {
@@ -29,7 +29,7 @@ func (s *Server) offsetFetch(_ context.Context, r *request, q *kmsg.OffsetFetchR
 	}
 	g := s.groupOffsets(r, &one, q.RequireStable)
 	a.ErrorCode = g.ErrorCode
-	if g.ErrorCode != 0 && r.version < 2 { // there it has no place but at the partitions
+	if g.ErrorCode != 0 && r.version < 2 { // these versions have no top-level error code
 		g.Topics = refusedOffsets(one.Topics, g.ErrorCode)
 	}
 	for _, t := range g.Topics {
@@ -103,7 +103,7 @@ func (s *Server) groupOffsets(r *request, want *kmsg.OffsetFetchRequestGroup, st
 	return g
 }
 
-// storedOffset is the answer for one partition; -1: nothing was committed.
+// storedOffset returns the answer for one partition. Its offset is -1 if nothing was committed.
 func storedOffset(partition int32, o group.Offset, ok, unstable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, -1, -1, &o.Metadata

@@ -18,7 +18,7 @@ func (s *Server) offsetForLeaderEpoch(ctx context.Context, r *request, q *kmsg.O
 		t := kmsg.NewOffsetForLeaderEpochResponseTopic()
 		t.Topic = q.Topics[i].Topic
 		topic, known, absent := s.topic(r, t.Topic)
-		if s.mayCluster(r) { // as followers may
+		if s.mayCluster(r) { // ClusterAction, which followers have, covers every topic
 			topic, known = s.log.Topic(t.Topic)
 			absent = kerr.UnknownTopicOrPartition.Code
 		}
@@ -39,8 +39,8 @@ func (s *Server) offsetForLeaderEpoch(ctx context.Context, r *request, q *kmsg.O
 	return answer{response: a}
 }
 
-// epochEnd returns the newest epoch with records that is not after the one asked for, and the offset where its records end;
-// -1, -1 for an epoch to come. The batches carry their epochs, which never fall: halving finds the end.
+// epochEnd returns the newest epoch with records that is not after the requested epoch, and the offset at which its records end. It returns
+// -1, -1 for a future epoch. Each batch carries its epoch, and epochs never decrease, so a binary search finds the end.
 func (s *Server) epochEnd(ctx context.Context, p log.Partition, epoch int32) (int32, int64, error) {
 	bounds, err := s.log.Bounds(p)
 	switch current := s.log.LeaderEpoch(); {
@@ -49,7 +49,7 @@ func (s *Server) epochEnd(ctx context.Context, p log.Partition, epoch int32) (in
 	case epoch == current:
 		return current, bounds.End, nil
 	}
-	found, low, high := epoch, bounds.Start, bounds.End // all below low are of epochs up to the one asked for
+	found, low, high := epoch, bounds.Start, bounds.End // all records below low have at most the requested epoch
 	for low < high {
 		middle := low + (high-low)/2
 		chunk, err := s.log.Read(ctx, p, middle, log.ReadLimit{MaxBytes: 1})

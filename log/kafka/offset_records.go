@@ -13,8 +13,8 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// Versions of Kafka's own formats in __consumer_offsets (OffsetCommitKey.json, OffsetCommitValue.json): value 4 is the
-// first that names the topic's incarnation.
+// The versions of Kafka's own formats in __consumer_offsets (OffsetCommitKey.json, OffsetCommitValue.json). Version 4 of the value is the
+// first with the topic's id, which distinguishes a topic from an earlier topic of the same name.
 const (
 	offsetKeyVersion   = 1
 	offsetValueVersion = 4
@@ -38,7 +38,7 @@ func offsetRecord(name string, o group.Offset) (k, v []byte) {
 	return key.AppendTo(nil), value.AppendTo(nil)
 }
 
-// tombstoneBatch makes the records that forget committed offsets.
+// tombstoneBatch encodes the tombstones that delete committed offsets.
 func tombstoneBatch(name string, offsets []group.Offset, now int64) ([]byte, error) {
 	var b record.Builder
 	for _, o := range offsets {
@@ -48,7 +48,7 @@ func tombstoneBatch(name string, offsets []group.Offset, now int64) ([]byte, err
 	return b.Build()
 }
 
-// replay takes in the records that an internal topic holds.
+// replay calls load for each record of an internal topic, in order. It does nothing if the topic does not exist.
 func replay(ctx context.Context, l log.Log, name string, load func(record.Record) error) error {
 	topic, ok := l.Topic(name)
 	if !ok {
@@ -86,7 +86,8 @@ func replay(ctx context.Context, l log.Log, name string, load func(record.Record
 	return nil
 }
 
-// load takes one record in. Keys of other versions are group metadata that a Kafka broker would have written: not ours.
+// load applies one record of __consumer_offsets to the machine. It ignores keys of higher versions, which are group metadata that only a
+// Kafka broker writes.
 func (c *coordinator) load(r record.Record) {
 	if len(r.Key) < 2 || binary.BigEndian.Uint16(r.Key) > offsetKeyVersion {
 		return

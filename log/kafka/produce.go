@@ -14,10 +14,14 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file serves Produce in two phases. beginProduce runs on the connection's reader: it decodes the request and submits the batches to
+// the log, which returns a ticket for each append. finish runs on the writer: it waits until the tickets are durable, and builds the
+// response. The reader meanwhile submits further requests, so they can share one sync.
+
 // producePartitions bounds the partitions of one request: each costs a ticket and an answer.
 const producePartitions = 100_000
 
-// producing is a Produce on its way: the answer as far as it is known, and the tickets of its partitions, in order.
+// producing is a Produce in progress. It has the response as far as it is known, and a ticket for each partition, in order.
 type producing struct {
 	acks     int16
 	timeout  time.Duration
@@ -25,25 +29,25 @@ type producing struct {
 	tickets  []produced
 }
 
-// togetherBytes is up to how many bytes the partitions of a topic in a Produce are one append.
+// togetherBytes bounds the size of an append that combines several partitions of a topic.
 const togetherBytes = 1 << 20
 
-// produced is the ticket of one partition's batches, nil where they were refused.
+// produced is the ticket of one partition's batches. Ticket is nil if they were refused.
 type produced struct {
 	*log.Ticket
-	at            int // which of the ticket's appends
+	at            int // the partition's index in the ticket's Offsets
 	messages      int64
 	logAppendTime bool
 	meter         *topicMeter
 }
 
-// beginProduce decodes a Produce (by hand, so that nothing is allocated on the word of a length) and submits its batches
-// in the order in which they came. The answer waits until they are durable.
+// beginProduce decodes a Produce and submits its batches in their order. It decodes by hand, so that no length in the request causes an
+// allocation before its bytes are seen. The returned finisher waits until the batches are durable.
 func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error) {
 	flexible := r.version >= 9
 	w, txn := wire{b: r.body}, ""
 	if r.version >= 3 {
-		txn = w.text(flexible) // only to be allowed: the log knows the producer's
+		txn = w.text(flexible) // only for authorization; the log finds the transaction by the producer id
 	}
 	join := r.version >= 12
 	p := &producing{acks: w.int16(), timeout: time.Duration(w.int32()) * time.Millisecond, response: kmsg.NewPtrProduceResponse()}
@@ -66,7 +70,7 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 			to.refusal = s.checkInSync(&topic)
 		}
 		var batches []log.PartitionBatch
-		var of []int // the partition's place in tickets of each of batches
+		var of []int // for each of batches, its index in p.tickets
 		first := len(p.tickets)
 		for partitions := w.length(flexible); partitions > 0 && !w.bad; partitions-- {
 			index, size := w.int32(), w.length(flexible)
@@ -121,8 +125,8 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 	return p.finish, nil
 }
 
-// producedTopic reads which topic is meant, from version 13 on by its id, and repeats it in the answer. The error is that there is
-// none.
+// producedTopic reads a topic's name, or from version 13 on its id, and copies it into the answer. It returns an error if the topic does
+// not exist or the sender may not write to it.
 func (s *Server) producedTopic(r *request, w *wire, t *kmsg.ProduceResponseTopic) (log.Topic, error) {
 	if r.version >= 13 {
 		copy(t.TopicID[:], w.span(len(t.TopicID)))
@@ -143,13 +147,14 @@ func (s *Server) producedTopic(r *request, w *wire, t *kmsg.ProduceResponseTopic
 // target is what the partitions of one topic in a Produce have in common.
 type target struct {
 	topic         log.Topic
-	refusal       error // of all its partitions
+	refusal       error // if not nil, the error of all its partitions
 	logAppendTime bool
 	meter         *topicMeter
 	producer      transactional
 }
 
-// transactional is who may write to a transaction by a request: the producer of its transactional id.
+// transactional identifies the only producer whose transactional batches a request may contain. named is set if the request has a
+// transactional id, known if the log knows that id, and id is then its producer id.
 type transactional struct {
 	named, known bool
 	id           int64
@@ -163,7 +168,7 @@ func (s *Server) transactionOf(txn string) transactional {
 	return transactional{true, ok, p.ID}
 }
 
-// check refuses a batch of a transaction of others: who may write to a topic may not write to everybody's transactions.
+// check refuses a batch of another producer's transaction. Permission to write to a topic must not allow writing into any transaction.
 func (t *transactional) check(b *record.Batch) error {
 	switch {
 	case !b.Transactional():
@@ -187,16 +192,17 @@ func (s *Server) mayProduce(to *target, index int32, records []byte) (messages i
 	return s.checkProduced(to, records)
 }
 
-// submit hands the batches of one topic to the log, several of them as one append. When that is refused each is one of its own:
-// Kafka's partitions succeed and fail alone. got is told the ticket of each, and its place there.
+// submit passes the batches of one topic to the log, and combines several partitions into one append where it can. If the log refuses a
+// combined append, submit retries each partition alone, because in Kafka partitions fail independently. It calls got for each batch with
+// its ticket and its index in that ticket.
 func (s *Server) submit(ctx context.Context, to *target, batches []log.PartitionBatch, join bool, got func(i int, ticket *log.Ticket, at int, err error)) {
 	now := s.options.Clock.Now()
 	for done := 0; done < len(batches); {
 		n := 1
-		if !to.logAppendTime { // an append that the log has already is told its own time
+		if !to.logAppendTime { // A ticket has one time, but a duplicate batch must be answered with the time of its first append.
 			n = together(batches[done:])
 		}
-		// A copy: the log takes batches out that it has, and may refuse the others then.
+		// The log gets a copy of the slice, because it removes duplicate batches from it, and may then still refuse the others.
 		ticket, err := s.log.Produce(ctx, log.Append{JoinTxn: join, Arrived: now, Batches: slices.Clone(batches[done : done+n])})
 		for i := done; i < done+n; i++ {
 			if err == nil || n == 1 {
@@ -210,8 +216,8 @@ func (s *Server) submit(ctx context.Context, to *target, batches []log.Partition
 	}
 }
 
-// together is how many of the first batches can be one append: each its own partition, so that what one of them expects of the
-// log is asked of what the others leave as it is.
+// together returns how many of the leading batches can form one append. They must fit togetherBytes and belong to different partitions, so
+// that no batch changes the state against which the log checks another.
 func together(batches []log.PartitionBatch) (n int) {
 	var seen map[int32]bool
 	for size := 0; n < len(batches); n++ {
@@ -229,8 +235,8 @@ func together(batches []log.PartitionBatch) (n int) {
 	return n
 }
 
-// checkProduced is what a Kafka broker asks of produced batches and no other writer is asked: that there are some, and
-// transactions of the sender's own. The log checks the records. It gives how many records there are.
+// checkProduced makes the checks that apply only to Kafka producers: there must be a batch, and a transactional batch must belong to the
+// sender's transaction. The log checks the records themselves. checkProduced returns the number of records.
 func (s *Server) checkProduced(to *target, records []byte) (messages int64, err error) {
 	if len(records) == 0 {
 		return 0, &fault{kerr.InvalidRecord, "no record batch for topic " + to.topic.Name}
@@ -281,8 +287,8 @@ func refuse(a *kmsg.ProduceResponseTopicPartition, err error) {
 	}
 }
 
-// finish waits for the tickets and answers; with acks=0 there is no answer, and a fault ends the connection: the only way
-// to tell such a client of it.
+// finish waits for the tickets and returns the answer. With acks=0 there is no answer, so a failure closes the connection, which is the
+// only way to notify such a client.
 func (p *producing) finish(ctx context.Context) (answer, error) {
 	deadline := time.NewTimer(max(p.timeout, time.Second))
 	defer deadline.Stop()

@@ -11,21 +11,24 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// Quotas are measured as Kafka does it: over quotaWindows windows of a second, of which the last is under way.
+// This file enforces client quotas on produced bytes, fetched bytes and request time. As in Kafka, a client over its quota is throttled
+// rather than refused: the response carries a throttle time, and the connection is not served for that long.
+
+// Rates are measured as in Kafka, over quotaWindows windows of one second, of which the last is the current window.
 const (
 	quotaWindows = 11
 	quotaWindow  = time.Second
-	// maxThrottle bounds how long a client is not listened to; maxRates how many rates are remembered.
+	// maxThrottle bounds the time for which a client is throttled, and maxRates the number of rates that are tracked.
 	maxThrottle = 30 * time.Second
 	maxRates    = 100_000
-	// maxBusyThrottle bounds it for time of the server, as in Kafka: members of groups who were silent for longer would lose their place.
+	// maxBusyThrottle bounds the throttling for request time, as in Kafka. A longer pause could make a group member miss its heartbeats.
 	maxBusyThrottle = quotaWindow
 )
 
-// waiting are the keys whose answer waits for others or for the disk: the wait is no time of the server's.
+// waiting are the API keys whose answers wait for other clients or for the disk. That wait does not count as request time.
 var waiting = map[int16]bool{produceKey: true, fetchKey: true, 11: true, 14: true, 68: true, 76: true, shareFetchKey: true, 79: true}
 
-// rates are what clients with quotas have used.
+// rates tracks the recent usage of the clients that have quotas.
 type rates struct {
 	mu struct {
 		sync.Mutex
@@ -33,7 +36,7 @@ type rates struct {
 	}
 }
 
-// rateOf is a quota and who shares it.
+// rateOf identifies a rate by the kind of quota and the entity whose clients share it.
 type rateOf struct {
 	key    string
 	shared access.QuotaEntity
@@ -45,7 +48,7 @@ type rate struct {
 	until int64 // the newest window, in windows since 1970
 }
 
-// charge adds to a rate and gives for how long to wait until it is within its limit again.
+// charge adds used to a rate, and returns how long the client must wait until the rate is within its limit again.
 func (r *rates) charge(of rateOf, used, limit float64, now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -65,8 +68,8 @@ func (r *rates) charge(of rateOf, used, limit float64, now time.Time) time.Durat
 
 func (r *rate) charge(used, limit float64, now time.Time) time.Duration {
 	window := now.UnixNano() / int64(quotaWindow)
-	if window < r.until-1 { // by one, two who ask at once may differ
-		*r = rate{} // the clock was put back: what was used would count until it is there again
+	if window < r.until-1 { // concurrent callers may be one window apart
+		*r = rate{} // The clock was set back. The old usage would otherwise count until the clock has caught up.
 	}
 	for w := max(r.until+1, window-quotaWindows+1); w <= window; w++ {
 		r.used[w%quotaWindows] = 0
@@ -77,7 +80,7 @@ func (r *rate) charge(used, limit float64, now time.Time) time.Duration {
 	for _, u := range r.used {
 		sum += u
 	}
-	// The windows before the present one count whole, so that a client that has just come may use what it has not used.
+	// All earlier windows count as elapsed time, even for a new client, which may therefore begin with a burst.
 	elapsed := ((quotaWindows-1)*quotaWindow + time.Duration(now.UnixNano()%int64(quotaWindow))).Seconds()
 	over := sum - limit*elapsed
 	if over <= 0 {
@@ -86,8 +89,8 @@ func (r *rate) charge(used, limit float64, now time.Time) time.Duration {
 	return time.Duration(min(maxThrottle.Seconds(), over/limit) * float64(time.Second))
 }
 
-// throttle charges what a request has used, bytes of answer included, and gives for how long its client is not to be
-// listened to: the longest that any of its quotas asks for. A Produce is charged when it has come, others when they are answered.
+// throttle charges a request to its client's quotas, with sent as the size of the answer. It returns the longest pause that any quota
+// requires. A Produce is charged on arrival, and any other request when it is answered.
 func (s *Server) throttle(r *request, sent int) (wait time.Duration) {
 	users := s.access.Current()
 	user := strings.TrimPrefix(string(r.principal), "User:")
@@ -126,23 +129,23 @@ func (s *Server) charge(r *request, user string) time.Duration {
 	return min(maxBusyThrottle, s.options.Gate.Charge(Door, user, access.AddressOf(r.conn.net.RemoteAddr()))).Truncate(time.Millisecond)
 }
 
-// tell writes the time into an answer.
-func (a *answer) tell(wait time.Duration) {
+// setThrottle writes the throttle time into an answer.
+func (a *answer) setThrottle(wait time.Duration) {
 	if a.body != nil {
-		binary.BigEndian.PutUint32(a.body[0].own, uint32(wait.Milliseconds())) // a fetch's begins with it
+		binary.BigEndian.PutUint32(a.body[0].own, uint32(wait.Milliseconds())) // it is the first field of a fetch response
 	} else if t, ok := a.response.(interface{ SetThrottle(int32) }); ok {
 		t.SetThrottle(int32(wait.Milliseconds()))
 	}
 }
 
-// mute has the client not listened to for some time, after it was answered (KIP-219).
+// mute stops serving the client for some time after an answer (KIP-219).
 func (c *conn) mute(wait time.Duration) {
 	until := clock.System{}.Now().Add(wait)
 	c.muted.Store(&until)
 }
 
-// unmuted waits until the client is listened to again.
-func (c *conn) unmuted(ctx context.Context) {
+// waitUnmuted waits until the time set by mute has passed.
+func (c *conn) waitUnmuted(ctx context.Context) {
 	if until := c.muted.Load(); until != nil {
 		c.pause(ctx, until.Sub(clock.System{}.Now()))
 	}

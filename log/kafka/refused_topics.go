@@ -21,7 +21,8 @@ type refusedTopics struct {
 	}
 }
 
-// note is told the outcome of each request to create a topic.
+// note records the outcome of a request to create a topic. It remembers the valid settings after a refusal, and otherwise forgets the
+// topic.
 func (r *refusedTopics) note(want *kmsg.CreateTopicsRequestTopic, outcome error) {
 	valid := map[string]string{}
 	for _, c := range want.Configs {
@@ -29,7 +30,7 @@ func (r *refusedTopics) note(want *kmsg.CreateTopicsRequestTopic, outcome error)
 			valid[c.Name] = *c.Value
 		}
 	}
-	if log.CheckConfig(valid) != nil { // the only two settings that can contradict each other
+	if log.CheckConfig(valid) != nil { // Only the minimum and the maximum compaction lag can contradict each other.
 		delete(valid, "max.compaction.lag.ms")
 	}
 	r.mu.Lock()
@@ -44,14 +45,14 @@ func (r *refusedTopics) note(want *kmsg.CreateTopicsRequestTopic, outcome error)
 	r.mu.byName[want.Topic] = valid
 }
 
-// settings returns the settings that were last asked for a topic; nil: there are none.
+// settings returns the valid settings of the last refused request to create a topic, or nil.
 func (r *refusedTopics) settings(name string) map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.byName[name]
 }
 
-// forget is told that a topic exists.
+// forget removes the entry of a topic that has been created.
 func (r *refusedTopics) forget(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

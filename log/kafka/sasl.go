@@ -14,57 +14,62 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
+// This file authenticates connections by SASL or by a TLS client certificate. SaslHandshake selects a mechanism, and tokens are then
+// exchanged in SaslAuthenticate requests, or without headers after a handshake of version 0. The connection's reader handles both on
+// arrival, because they decide how, and under which principal, the next request is read. A stranger is a client that must authenticate and
+// has not yet done so.
+
 const (
 	saslHandshakeKey    = 17
 	saslAuthenticateKey = 36
-	// strangerRequest bounds the frames of who has not authenticated (sasl.server.max.receive.size, which in Kafka is 512 KiB: tickets
-	// of Kerberos are large). As many strangers as there may be connections so hold less than the memory for requests.
+	// strangerRequest bounds a frame of an unauthenticated client, so that even the maximum number of such connections holds less than the
+	// memory for requests. Kafka's sasl.server.max.receive.size is 512 KiB, because Kerberos tickets are large.
 	strangerRequest = 16 << 10
-	// failedAuthentication is how long who has failed waits for the answer (connection.failed.authentication.delay.ms).
+	// failedAuthentication delays the answer to a failed authentication (connection.failed.authentication.delay.ms).
 	failedAuthentication = 100 * time.Millisecond
 )
 
 // Authentication says when clients must authenticate.
 type Authentication string
 
-// The ways.
+// The values of Authentication.
 const (
-	// AuthenticateWithUsers: as soon as there is a user.
+	// AuthenticateWithUsers requires authentication as soon as any user exists.
 	AuthenticateWithUsers Authentication = "auto"
 	AuthenticateAlways    Authentication = "required"
 	AuthenticateNever     Authentication = "none"
 )
 
-// identity is who a connection speaks for. It belongs to the connection's reader; a request carries the principal that it
-// was sent under.
+// identity is the authentication state of a connection. Only the connection's reader uses it. Each request carries a copy of the principal
+// under which it was sent.
 type identity struct {
 	principal access.Principal
 	// known is set when the client has authenticated, by SASL or by a certificate.
 	known bool
-	// mechanism is that of the handshake which has begun an exchange, "" when none is under way.
+	// mechanism is the mechanism of the exchange in progress, or "" if there is none.
 	mechanism access.Mechanism
 	exchange  *access.Exchange
-	// raw: tokens come without request headers, after a handshake of version 0.
+	// raw is set while tokens arrive without request headers, after a handshake of version 0.
 	raw bool
-	// bySASL is the mechanism that the client has authenticated with, expires when it must do so again (KIP-368).
+	// bySASL is the mechanism with which the client has authenticated. expires is when it must authenticate again (KIP-368).
 	bySASL  access.Mechanism
 	expires time.Time
-	// role is the one that it has authenticated as by SASL. Another may get its name later.
+	// role is the role as which the client has authenticated by SASL. The name is not enough, because another role may get it later.
 	role *access.Role
-	// closing: the next answer is the last one.
+	// closing is set if the connection ends after the next answer.
 	closing bool
-	// strange is since when the client has to authenticate, zero: it need not, or it has done so.
+	// strange is the time from which the client has been required to authenticate. It is zero if the client need not, or has done so.
 	strange time.Time
 }
 
-// byCertificate takes over who the client's certificate names.
+// byCertificate sets the principal to the subject of the client's verified certificate, if there is one.
 func (i *identity) byCertificate(c *tls.Conn) {
 	if certs := c.ConnectionState().VerifiedChains; len(certs) > 0 {
 		i.principal, i.known = access.Subject(certs[0][0]), true
 	}
 }
 
-// mustAuthenticate reports whether clients that nobody knows are turned away.
+// mustAuthenticate reports whether unauthenticated clients are refused.
 func (s *Server) mustAuthenticate() bool {
 	switch s.options.Authentication {
 	case AuthenticateAlways:
@@ -78,7 +83,7 @@ func (s *Server) mustAuthenticate() bool {
 // stranger reports whether the client must authenticate before it may ask for anything.
 func (c *conn) stranger() bool { return !c.identity.known && c.server.mustAuthenticate() }
 
-// strangerUntil is when a client that must authenticate has to have done so; zero: it may take its time.
+// strangerUntil returns the deadline by which the client must have authenticated, or zero if it has no deadline.
 func (c *conn) strangerUntil() time.Time {
 	if !c.stranger() {
 		return time.Time{}
@@ -106,7 +111,8 @@ func (s *Server) revoked(r *request, id log.TopicID) bool {
 	return ok && (s.ended(r.role) || !s.mayTopic(r, topic.Name))
 }
 
-// mayAsk refuses requests that come before or between authentication; the connection ends, as Kafka's does.
+// mayAsk refuses a request before or during authentication, after the session has expired, or after the user was removed. The error closes
+// the connection, as in Kafka.
 func (c *conn) mayAsk(key int16) error {
 	switch {
 	case c.server.ended(c.identity.role):
@@ -123,7 +129,7 @@ func (c *conn) mayAsk(key int16) error {
 	return nil
 }
 
-// beginSASLHandshake chooses the mechanism. It acts on arrival, because what comes next is read under it.
+// beginSASLHandshake selects the mechanism. It acts on arrival, because the handshake decides how the next frame is read.
 func (s *Server) beginSASLHandshake(ctx context.Context, r *request) (finisher, error) {
 	return onArrival(ctx, s, r, func(q *kmsg.SASLHandshakeRequest) answer {
 		a := kmsg.NewPtrSASLHandshakeResponse()
@@ -145,7 +151,7 @@ func (s *Server) beginSASLHandshake(ctx context.Context, r *request) (finisher, 
 	})
 }
 
-// beginSASLAuthenticate takes a token in.
+// beginSASLAuthenticate processes one token of the exchange, on arrival.
 func (s *Server) beginSASLAuthenticate(ctx context.Context, r *request) (finisher, error) {
 	return onArrival(ctx, s, r, func(q *kmsg.SASLAuthenticateRequest) answer {
 		a := kmsg.NewPtrSASLAuthenticateResponse()
@@ -169,7 +175,8 @@ func (s *Server) beginSASLAuthenticate(ctx context.Context, r *request) (finishe
 	})
 }
 
-// beginToken takes in a token that came without a header: the answer has none either, and a failure has no answer.
+// beginToken processes a token that arrived without a request header. The reply has no header either. A failure gets no reply, and closes
+// the connection.
 func (s *Server) beginToken(ctx context.Context, r *request) finisher {
 	reply, err := r.conn.authenticate(ctx, r.body)
 	a := answer{token: reply, bare: true}
@@ -183,7 +190,8 @@ func (s *Server) beginToken(ctx context.Context, r *request) finisher {
 // Door is the name of the Kafka listener in the gate's audit events and metrics.
 const Door = "kafka"
 
-// prove steps the exchange, unless its user has failed too often, and tells the gate how it has ended.
+// prove passes a token to the SASL exchange, unless the user has failed to log in too often. It reports the outcome to the access.Gate,
+// which limits and audits logins.
 func (c *conn) prove(ctx context.Context, token []byte) (reply []byte, err error) {
 	gate, i := c.server.logins, &c.identity
 	v := access.Visit{Door: Door, Name: i.exchange.Claims(token), From: access.AddressOf(c.net.RemoteAddr())}
@@ -210,7 +218,7 @@ func (c *conn) prove(ctx context.Context, token []byte) (reply []byte, err error
 	return reply, err
 }
 
-// authenticate steps the exchange; when it has ended well the connection speaks for its user.
+// authenticate passes a token to the SASL exchange. When the exchange has succeeded, its user becomes the connection's principal.
 func (c *conn) authenticate(ctx context.Context, token []byte) (reply []byte, err error) {
 	i := &c.identity
 	if reply, err = c.prove(ctx, token); err != nil {

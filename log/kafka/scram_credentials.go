@@ -18,7 +18,7 @@ import (
 // scramMechanisms are the mechanisms by the numbers that the protocol gives them (KIP-554).
 var scramMechanisms = map[int8]access.Mechanism{1: access.ScramSHA256, 2: access.ScramSHA512}
 
-// describeScramCredentials tells the mechanisms and iterations of users, never their keys (KIP-554).
+// describeScramCredentials returns the mechanisms and iteration counts of users, and never their keys (KIP-554).
 func (s *Server) describeScramCredentials(_ context.Context, _ *request, q *kmsg.DescribeUserSCRAMCredentialsRequest) answer {
 	a := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	current := s.access.Current()
@@ -54,7 +54,8 @@ func (s *Server) describeScramCredentials(_ context.Context, _ *request, q *kmsg
 	return answer{response: a}
 }
 
-// alterScramCredentials sets and removes credentials, each user's for itself. The client has salted the password.
+// alterScramCredentials sets and removes credentials. The changes of each user succeed or fail independently of other users. The client has
+// already salted the password.
 func (s *Server) alterScramCredentials(ctx context.Context, r *request, q *kmsg.AlterUserSCRAMCredentialsRequest) answer {
 	var changes []access.CredentialChange
 	faults, seen := map[string]error{}, map[access.CredentialChange]bool{}
@@ -107,7 +108,8 @@ func (s *Server) alterScramCredentials(ctx context.Context, r *request, q *kmsg.
 	return answer{response: a}
 }
 
-// mayAlterUser keeps an ACL on the cluster from leading to a superuser of SQL. A server that asks for no credentials lets anybody set the first ones.
+// mayAlterUser reports whether who may change a user's password. An ACL on the cluster must not be a way to become a SQL superuser, so only
+// a super user may change such a password. While authentication is not required, anybody may, so that the first credentials can be set.
 func (s *Server) mayAlterUser(who access.Principal, user string) bool {
 	users := s.access.Current()
 	return !users.BecomesSuperuser(user) || !s.mustAuthenticate() || slices.Contains(s.options.SuperUsers, who) ||

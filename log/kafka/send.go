@@ -19,16 +19,20 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file writes responses. Its problem is a client that reads a large fetch response slowly, and would so hold memory that other fetches
+// need. send first writes for at most patience. If the client has not read everything by then, send notes the offsets of the unsent records
+// and frees their memory. It then reads them from the log again, a piece at a time, whenever the socket has room. The response's length has
+// already been sent, so the connection is closed if the records have changed meanwhile.
+
 const (
-	// patience is how long the records of an answer are kept for a client that does not read them. Then their memory is for
-	// others, and what is left of them is read from the log again, piece by piece, when the client goes on.
+	// patience is how long the records of an answer stay in memory while the client does not read them.
 	patience = 200 * time.Millisecond
-	// pieceBytes is what is read again at once, or one batch.
+	// pieceBytes is how much is read again at once, unless a single batch is larger.
 	pieceBytes = 256 << 10
-	// encryptedBytes is what a TLS connection is given at once: a write to it cannot be broken off, so that none begins which the
-	// socket has no room for. A TLS record has at most as much.
+	// encryptedBytes is how much is written to a TLS connection at once, which is the maximum size of a TLS record. A TLS write that times
+	// out cannot be resumed, so each write is small, and begins only when the socket has room.
 	encryptedBytes = 16 << 10
-	// unsentBytes is what the kernel takes of an answer before it is sent.
+	// unsentBytes bounds the unsent data that the kernel buffers for a connection.
 	unsentBytes = 1 << 20
 )
 
@@ -45,7 +49,7 @@ func (c *conn) send(ctx context.Context, r *request, a answer) error {
 	}
 	size := len(head) + a.bytes()
 	binary.BigEndian.PutUint32(head, uint32(size-4))
-	// A client may be slow (1 MiB/s), not asleep.
+	// The client must read at 1 MiB/s or more, after an allowance for stalls.
 	end := clock.System{}.Now().Add(stalled + time.Duration(size>>20)*time.Second)
 	if a.body == nil {
 		c.net.SetWriteDeadline(end)
@@ -73,7 +77,7 @@ func (c *conn) send(ctx context.Context, r *request, a answer) error {
 	return nil
 }
 
-// letGo gives back all that a fetch has found.
+// letGo releases the memory and the file sections that a fetch holds.
 func (r *request) letGo() {
 	r.giveBack()
 	for _, s := range r.files {
@@ -82,27 +86,28 @@ func (r *request) letGo() {
 	r.files = r.files[:0]
 }
 
-// giveBack gives back the memory of what a fetch has read.
+// giveBack releases the memory of the records that a fetch has read.
 func (r *request) giveBack() {
 	r.conn.server.fetches.give(r.reading)
 	r.reading = 0
 	r.borrowed.giveBack(0)
 }
 
-// left is what was not sent of a part of an answer's body: bytes, records in a file, or records that are to be read again.
+// left describes the unsent rest of a part of an answer: protocol bytes, records in a file, or records that must be read again.
 type left struct {
 	own       []byte
 	file      *log.Section
 	partition log.Partition
-	bytes     int   // of records
-	offset    int64 // of a record in the batch that they begin in
-	end       int64 // behind the last of them: what was to be seen then ends here
-	// skip bytes of that batch were sent, and this is its header: another batch cannot go on in its place.
+	bytes     int   // the number of unsent bytes of records
+	offset    int64 // an offset in the batch in which the unsent bytes begin
+	end       int64 // the offset after the last record of the original answer
+	// skip is the number of bytes of that batch that have been sent. header is the batch's header, by which sendPiece checks that it has
+	// read the same batch again.
 	skip   int
 	header [record.HeaderSize]byte
 }
 
-// remaining returns what is left to be sent of parts when so many bytes of the first were sent.
+// remaining describes the unsent rest of parts, given that sent bytes of the first part have been sent.
 func remaining(parts []part, sent int) ([]left, error) {
 	out := make([]left, len(parts))
 	for i := range parts {
@@ -126,7 +131,7 @@ func remaining(parts []part, sent int) ([]left, error) {
 	return out, nil
 }
 
-// sent has n bytes of the records in p sent, which are what is left, from the first byte of their batch on.
+// sent advances l after a write. p has the records from the start of l's current batch, and its first n bytes have now been sent.
 func (l *left) sent(p []byte, n int) error {
 	l.bytes -= n - l.skip
 	for l.skip = n; ; {
@@ -147,10 +152,10 @@ func (l *left) sent(p []byte, n int) error {
 	}
 }
 
-// errChanged ends a connection whose answer cannot be completed: its beginning has been sent.
+// errChanged closes a connection whose answer has been sent in part and cannot be completed.
 var errChanged = errs.New(errs.NotFound, "kafka: the records changed after their size was sent")
 
-// sendLeft sends what is left of a buffer, and holds memory only while the client reads.
+// sendLeft sends the rest of one part. It holds memory for records only while the client reads.
 func (c *conn) sendLeft(ctx context.Context, r *request, l *left, end time.Time) error {
 	if l.file != nil {
 		return c.sendFile(l.file, end)
@@ -171,7 +176,7 @@ func (c *conn) sendLeft(ctx context.Context, r *request, l *left, end time.Time)
 	return nil
 }
 
-// sendPiece reads a piece of records again and sends what the client takes of it.
+// sendPiece reads the next piece of records from the log again, and sends as much of it as the client reads within patience.
 func (c *conn) sendPiece(ctx context.Context, r *request, l *left, end time.Time) error {
 	defer r.giveBack()
 	f := reading{c.server, r}
@@ -187,7 +192,7 @@ func (c *conn) sendPiece(ctx context.Context, r *request, l *left, end time.Time
 			return err
 		}
 		if b.LastOffset() >= l.end {
-			return errChanged // a compaction has made room for what was not to be seen
+			return errChanged // after a compaction, the read reaches beyond the original answer
 		}
 	}
 	rest, err := c.sendBytes(net.Buffers{records[l.skip:]}, clock.System{}.Now().Add(patience), end)
@@ -201,8 +206,8 @@ func (c *conn) sendPiece(ctx context.Context, r *request, l *left, end time.Time
 	return l.sent(records, n)
 }
 
-// push sends what the client takes without making us wait for longer than our patience, and gives the rest, with how much was sent of its
-// first part, and os.ErrDeadlineExceeded: the connection is as good as it was. end is when the client must have read all.
+// push sends parts for at most patience. If that time runs out, it returns os.ErrDeadlineExceeded, the unsent parts, and the number of
+// bytes sent of the first of them. The connection is then still usable. end is the deadline of the whole answer.
 func (c *conn) push(parts []part, end time.Time) (rest []part, sent int, err error) {
 	until := clock.System{}.Now().Add(patience)
 	for len(parts) > 0 {
@@ -231,7 +236,7 @@ func (c *conn) push(parts []part, end time.Time) (rest []part, sent int, err err
 	return nil, 0, nil
 }
 
-// sendFile has the kernel send a section of a file, which is then what is left of it.
+// sendFile sends a section of a file with sendfile, and advances s past the bytes that were sent.
 func (c *conn) sendFile(s *log.Section, until time.Time) error {
 	raw, err := c.socket()
 	if err != nil {
@@ -252,7 +257,7 @@ func (c *conn) sendFile(s *log.Section, until time.Time) error {
 			}
 			if err != nil {
 				if errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
-					c.server.inMemory.Store(true) // the client asks again
+					c.server.inMemory.Store(true) // later fetches, including this client's retry, read into memory
 				}
 				fault = errs.New(errs.KindOf(err), "kafka: sending from a file: %w", err)
 				return true
@@ -264,7 +269,8 @@ func (c *conn) sendFile(s *log.Section, until time.Time) error {
 	return errors.Join(err, fault)
 }
 
-// sendBytes writes until a client takes nothing more, and gives the rest with os.ErrDeadlineExceeded.
+// sendBytes writes b. If the deadline until passes, it returns the unsent rest with os.ErrDeadlineExceeded. A TLS write that has begun may
+// last until end.
 func (c *conn) sendBytes(b net.Buffers, until, end time.Time) (rest net.Buffers, err error) {
 	encrypted, ok := c.net.(*tls.Conn)
 	if !ok {
@@ -279,7 +285,7 @@ func (c *conn) sendBytes(b net.Buffers, until, end time.Time) (rest net.Buffers,
 		n := min(len(b[0]), encryptedBytes)
 		encrypted.SetWriteDeadline(end)
 		if _, err := encrypted.Write(b[0][:n]); err != nil {
-			return nil, errs.New(errs.Unavailable, "kafka: writing to a client: %v", err) // not to be gone on with
+			return nil, errs.New(errs.Unavailable, "kafka: writing to a client: %v", err) // not a deadline error, since TLS cannot resume
 		}
 		if b[0] = b[0][n:]; len(b[0]) == 0 {
 			b = b[1:]
@@ -292,19 +298,19 @@ func (c *conn) sendBytes(b net.Buffers, until, end time.Time) (rest net.Buffers,
 func (c *conn) writable(until time.Time) error {
 	raw, err := c.socket()
 	if raw == nil || err != nil {
-		return err // no socket: a write waits
+		return err // without a socket, the write itself waits
 	}
 	c.net.SetWriteDeadline(until)
 	return raw.Write(func(fd uintptr) bool {
-		// Anything but "not yet" ends the wait: a write tells what it is.
+		// An error ends the wait too, and the following write reports it.
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
 		return n != 0 || err != nil
 	})
 }
 
-// holdLittle has the kernel take no more of an answer than a part of what the client has not been sent: it would take megabytes
-// of its memory for a client that does not read.
-func (c *conn) holdLittle() error {
+// limitUnsent bounds the unsent data in the socket's buffer to unsentBytes. The kernel would otherwise hold megabytes for a client that
+// does not read.
+func (c *conn) limitUnsent() error {
 	raw, err := c.socket()
 	if raw == nil || err != nil {
 		return err

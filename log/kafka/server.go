@@ -18,33 +18,32 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
-// Catalog makes and drops topics: they are catalog objects, so that SQL and Kafka clients see the same ones.
+// Catalog creates, alters and drops topics. Topics are objects of the SQL catalog, so that SQL and Kafka clients see the same topics.
 type Catalog interface {
 	// CreateTopic makes a topic and returns when it is durable and the log knows it. Errors: Exists, Invalid, Denied.
 	CreateTopic(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error)
-	// AlterTopic gives a topic the partitions and settings that change makes of its present ones, and returns when that is
-	// durable. Nobody else alters it meanwhile. Errors: NotFound, Invalid, Denied (what the topic holds does not allow it),
-	// and change's own.
+	// AlterTopic lets change edit a topic's current partitions and settings, and returns when the result is durable. No other change of the
+	// topic runs meanwhile. Errors: NotFound, Invalid, Denied (the topic's content does not allow the change), and the errors of change.
 	AlterTopic(ctx context.Context, topic log.Topic, change func(*log.Topic) error) error
 	// DropTopic removes a topic and its data. Errors: NotFound, Denied (something else depends on it).
 	DropTopic(ctx context.Context, topic log.Topic) error
 }
 
-// Log is the log that a server serves, with what only Kafka's clients ask of it.
+// Log is a log.Log with the additional methods that only the Kafka protocol needs.
 type Log interface {
 	log.Log
 	// LeaderEpoch is the epoch of this node's leadership of every partition. It never decreases, and is stored in the batches.
 	LeaderEpoch() int32
-	// DeleteRecords removes the records of a partition before an offset, -1: all, and returns the partition's start.
+	// DeleteRecords removes the records of a partition before an offset, or all records for -1. It returns the partition's new start.
 	DeleteRecords(ctx context.Context, p log.Partition, before int64) (start int64, err error)
 	// Section returns the file range that holds what Read would return. ok is false when only Read can answer, or Read is as fast. The memory
 	// taken from limit is released before it returns.
 	Section(p log.Partition, offset int64, limit log.ReadLimit) (_ log.Section, ok bool)
 	Transactions
-	// Producers returns the idempotent producers that a partition remembers, Size the bytes of its records on the disk.
+	// Producers returns the idempotent producers that a partition remembers. Size returns the bytes of a partition's records on disk.
 	Producers(p log.Partition) []log.ActiveProducer
 	Size(p log.Partition) int64
-	// Volume reports where the log is, and the bytes of its volume in all and free, -1: not known.
+	// Volume returns the log's directory, and the total and free bytes of its volume, which are -1 if unknown.
 	Volume() (dir string, total, free int64)
 	// NextProducerID returns an id for an idempotent producer that is never given again.
 	NextProducerID(ctx context.Context) (int64, error)
@@ -54,52 +53,50 @@ type Log interface {
 type Options struct {
 	Log     Log
 	Catalog Catalog
-	// Clock is the time of group sessions and committed offsets. nil: the machine's.
+	// Clock supplies the time for group sessions and committed offsets. The default is the system clock.
 	Clock clock.Clock
 	// ClusterID is what clients know the cluster by; it must stay the same over restarts.
 	ClusterID string
 	NodeID    int32
 	// Cluster is nil for a single node.
 	Cluster *Cluster
-	// AdvertisedHost and AdvertisedPort are where clients reach this node. Empty: the address that a client has
-	// connected to.
+	// AdvertisedHost and AdvertisedPort are where clients reach this node. The default is the address to which the client has connected.
 	AdvertisedHost string
 	AdvertisedPort int32
 	// AdvertisedTLSHost and AdvertisedTLSPort are the same for clients that speak TLS. The host defaults to AdvertisedHost, and then to the name
 	// that the client has asked for.
 	AdvertisedTLSHost string
 	AdvertisedTLSPort int32
-	// NoAutoCreate refuses to make a topic that a client asks the metadata of and allows to be made
-	// (auto.create.topics.enable=false).
+	// NoAutoCreate disables the creation of topics by Metadata requests (auto.create.topics.enable=false).
 	NoAutoCreate bool
-	// Authentication says when clients must authenticate; "": AuthenticateWithUsers.
+	// Authentication says when clients must authenticate. The default is AuthenticateWithUsers.
 	Authentication Authentication
 	// Gate limits failed logins, and what users and addresses send. If it is nil, there are no limits.
 	Gate *access.Gate
 	// SuperUsers may do everything (super.users).
 	SuperUsers []access.Principal
-	// EveryoneWithoutACL lets everyone do what no ACL is about (allow.everyone.if.no.acl.found). If it is nil, this holds as long as
+	// EveryoneWithoutACL opens resources without ACLs to everyone (allow.everyone.if.no.acl.found). If it is nil, they are open as long as
 	// authentication is not required.
 	EveryoneWithoutACL *bool
-	// Judge says what SQL's grants and policies say of a topic: see access.Policy.
+	// Judge reports whether SQL's grants and policies grant or refuse an operation on a topic: see access.Policy.
 	Judge func(who access.Principal, op access.Operation, topic string) (granted, refused bool)
-	// SessionLifetime is how long an authentication holds (connections.max.reauth.ms). 0: as long as the connection.
+	// SessionLifetime is how long an authentication is valid (connections.max.reauth.ms). With 0 it lasts as long as the connection.
 	SessionLifetime time.Duration
-	// OffsetsRetention is how long unused committed offsets are kept (offsets.retention.minutes). 0: 7 days.
+	// OffsetsRetention is how long unused committed offsets are kept (offsets.retention.minutes). The default is 7 days.
 	OffsetsRetention time.Duration
 	// Group are the settings of the group coordinator.
 	Group group.Options
-	// Share are those of share groups that have none of their own. Zero: 5 deliveries, 2,000 locks of 30 s.
+	// Share has the limits of share groups that do not set their own. The default is 5 deliveries, and 2,000 locks of 30 s.
 	Share share.Limits
-	// MaxConnections bounds open connections: each has two goroutines and a buffer. 0: 10,000.
+	// MaxConnections bounds open connections, each of which has two goroutines and a buffer. The default is 10,000.
 	MaxConnections int
-	// InflightBytes bounds the requests in memory that have not been answered, and as much again the answers to fetches
-	// that have not been sent. 0: 512 MiB.
+	// InflightBytes bounds the memory of unanswered requests, and separately the memory of unsent answers to fetches. The default is 512
+	// MiB.
 	InflightBytes limit.Bytes
-	// IdleTimeout closes a connection on which no request came for so long. 0: 10 min (connections.max.idle.ms).
+	// IdleTimeout closes a connection that has sent no request for this long (connections.max.idle.ms). The default is 10 minutes.
 	IdleTimeout time.Duration
-	// StallTimeout is how long a client may pause in the midst of a TLS handshake or a frame, and how long one that must authenticate
-	// may take for that. 0: 30 s.
+	// StallTimeout is how long a client may pause within a TLS handshake or a frame, and how long it may take to authenticate. The default
+	// is 30 s.
 	StallTimeout time.Duration
 	// Report is called for errors that cannot be sent to a client, such as a panic that ended a connection. It may be nil.
 	Report func(error)
@@ -149,10 +146,10 @@ type Server struct {
 	sessions      *fetchSessions
 	fetches       *budget      // bytes of answers to fetches that were not sent yet
 	logins        *access.Gate // Options.Gate, or one that only queues the salting of passwords
-	buffers       buffers      // for what they read
-	inMemory      atomic.Bool  // the file system cannot have its files sent
+	buffers       buffers      // for the records that fetches read
+	inMemory      atomic.Bool  // set once sendfile has proved unsupported; fetches then read into memory
 	parting       time.Duration
-	// stopping is closed when Serve is told to end: no request is begun any more, and nobody waits for what others may do.
+	// stopping is closed when Serve begins to shut down. No further request is then begun, and waiting requests are answered at once.
 	stopping chan struct{}
 
 	mu struct {
@@ -183,7 +180,7 @@ func Open(ctx context.Context, o Options) (*Server, error) {
 	return s, err
 }
 
-// parting is how long requests that were begun may take to be answered when the server is told to end.
+// parting is the grace period at shutdown in which begun requests may still be answered.
 const parting = 3 * time.Second
 
 // Serve accepts connections until ctx ends, or one of the listeners fails: then it closes the listeners, stops reading, answers the requests
@@ -229,7 +226,7 @@ func (s *Server) stop(listeners []net.Listener) {
 	}
 }
 
-// accept serves the connections that come until ctx ends, each until answering ends.
+// accept accepts connections until ctx ends. Each connection is served until answering ends, which is later.
 func (s *Server) accept(ctx, answering context.Context, l net.Listener, serving *sync.WaitGroup) error {
 	for {
 		nc, err := l.Accept()
@@ -243,12 +240,12 @@ func (s *Server) accept(ctx, answering context.Context, l net.Listener, serving 
 			return errs.New(errs.Unavailable, "kafka: accepting on %s: %w", l.Addr(), err)
 		}
 		if err != nil {
-			// Out of file descriptors, or a client that went away again: neither is the listener's end.
+			// The error is temporary, such as a lack of file descriptors or a client that has already disconnected.
 			clock.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}
 		c := newConn(s, nc)
-		if c.holdLittle() != nil || !s.add(c) {
+		if c.limitUnsent() != nil || !s.add(c) {
 			nc.Close()
 			continue
 		}

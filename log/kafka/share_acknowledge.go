@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
-// shareAcknowledge takes in what a member of a share group says of the records that it has (KIP-932), and answers when it is durable.
+// shareAcknowledge applies a share group member's acknowledgements of its records (KIP-932), and answers when they are durable.
 func (s *Server) shareAcknowledge(ctx context.Context, r *request, q *kmsg.ShareAcknowledgeRequest) answer {
 	a := kmsg.NewPtrShareAcknowledgeResponse()
 	who := sharer{text(q.GroupID), text(q.MemberID)}
@@ -48,7 +48,8 @@ func (s *Server) shareAcknowledge(ctx context.Context, r *request, q *kmsg.Share
 	return answer{response: a}
 }
 
-// acknowledge takes in what a member says of records, as far as it may. Renewals have to be announced.
+// acknowledge authorizes, validates and applies a member's acknowledgements, and sets the error of each. It accepts renewals of locks only
+// if the request has announced them (renews), and the group allows them.
 func (s *Server) acknowledge(ctx context.Context, r *request, who sharer, said []*acked, renews bool) {
 	var refused error
 	if !renews {

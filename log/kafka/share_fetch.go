@@ -16,14 +16,18 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
-// Bounds of what is read of one partition at once to find as many records as a member wants.
+// This file serves ShareFetch (KIP-932). The members of a share group consume the same partitions, and each record is locked for one member
+// until that acknowledges it or the lock expires. A fetch asks shares (share_places.go) where available records begin, reads them from the
+// log without a lock, and then acquires those that no other member has acquired meanwhile.
+
+// The least and the most bytes that a fetch reads from a partition at once. Between them, it estimates the size of the wanted records.
 const (
 	leastShared = 64 << 10
 	mostShared  = 1 << 20
 )
 
-// shareFetch takes in what a member of a share group says of the records that it has, and gives it others, or waits until there are
-// some or MaxWait is over (KIP-932). MinBytes is not looked at: what is there would be locked while the answer waits for more.
+// shareFetch applies a member's acknowledgements, and acquires further records for it. If there are none, it waits for at most MaxWait
+// (KIP-932). It ignores MinBytes, because the acquired records would stay locked while the answer waits for more.
 func (s *Server) shareFetch(ctx context.Context, r *request, q *kmsg.ShareFetchRequest) answer {
 	who := sharer{text(q.GroupID), text(q.MemberID)}
 	f := sharing{reading: reading{s, r}, who: who, settings: s.shares.settings(who.group), first: q.ShareSessionEpoch == firstEpoch,
@@ -45,7 +49,7 @@ func (s *Server) shareFetch(ctx context.Context, r *request, q *kmsg.ShareFetchR
 	return f.encode(err)
 }
 
-// parse returns the partitions that a request adds to its session and those that it forgets, and takes in what it says of records.
+// parse returns the partitions that a request adds to its session and those that it forgets. It stores the acknowledgements in f.acked.
 func (f *sharing) parse(q *kmsg.ShareFetchRequest) (named, forgotten []log.Partition) {
 	f.acked = map[log.Partition]*acked{}
 	for i := range q.Topics {
@@ -65,12 +69,12 @@ func (f *sharing) parse(q *kmsg.ShareFetchRequest) (named, forgotten []log.Parti
 	return named, forgotten
 }
 
-// sharing is one ShareFetch.
+// sharing is the state of one ShareFetch request.
 type sharing struct {
 	reading
 	who      sharer
 	settings groupSettings
-	first    bool // of its session: all partitions are told
+	first    bool // the request opens its session, so the answer lists all partitions
 	acked    map[log.Partition]*acked
 	want     share.Want
 	room     int // bytes
@@ -86,7 +90,7 @@ type shared struct {
 	got       []share.Delivery
 }
 
-// acksOf returns what a request says of records: its batches are alike in both requests that have them.
+// acksOf converts the acknowledgement batches of a ShareFetch or a ShareAcknowledge, which have the same fields.
 func acksOf[B kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch | kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch](batches []B) []share.Ack {
 	out := make([]share.Ack, len(batches))
 	for i, b := range batches {
@@ -96,7 +100,7 @@ func acksOf[B kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch | kmsg.Sh
 	return out
 }
 
-// resolve finds the session's partitions, and begins those that are new to the group.
+// resolve checks the session's partitions, and creates the group's state in those that it has not read before.
 func (f *sharing) resolve(ctx context.Context, partitions []log.Partition) {
 	var known []log.Partition
 	for _, p := range partitions {
@@ -113,7 +117,7 @@ func (f *sharing) resolve(ctx context.Context, partitions []log.Partition) {
 	}
 }
 
-// mayShare tells why the sender may not have records of a partition, nil: it may.
+// mayShare returns an error if a partition does not exist, or the sender may not read it.
 func (s *Server) mayShare(r *request, p log.Partition) error {
 	topic, ok, absent := s.topicByID(r, p.Topic)
 	if ok && (p.Index < 0 || p.Index >= topic.Partitions) {
@@ -125,7 +129,7 @@ func (s *Server) mayShare(r *request, p log.Partition) error {
 	return nil
 }
 
-// await reads until there is something to tell, or the time is over.
+// await reads until it has records or an error for the answer, or until wait has passed.
 func (f *sharing) await(ctx context.Context, wait time.Duration) {
 	if f.read(ctx) || wait <= 0 || len(f.shared) == 0 {
 		return
@@ -139,7 +143,7 @@ func (f *sharing) await(ctx context.Context, wait time.Duration) {
 	defer f.server.log.Notify(append(partitions, log.Partition{Topic: log.CatalogTopicID}), wake)()
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
-	for !f.read(ctx) { // once more after the notifications: what came in between woke nobody
+	for !f.read(ctx) { // The first pass reads again, because changes before the subscriptions above have sent no notification.
 		select {
 		case <-wake:
 		case <-timeout.C:
@@ -152,10 +156,10 @@ func (f *sharing) await(ctx context.Context, wait time.Duration) {
 	}
 }
 
-// read returns the member records of its partitions, and reports whether there is anything to tell.
+// read acquires records of the session's partitions for the member, and reports whether the answer should be sent now.
 func (f *sharing) read(ctx context.Context) (told bool) {
 	if f.want.Records <= 0 || !f.server.sharers.has(f.who, f.frame.conn) {
-		return true // the member has started over elsewhere, where the records acquired here would be unknown
+		return true // If the member has moved to another connection, it would never learn of records acquired here.
 	}
 	for _, p := range f.shared {
 		if p.err == nil && f.server.revoked(f.frame, p.partition.Topic) {
@@ -169,7 +173,7 @@ func (f *sharing) read(ctx context.Context) (told bool) {
 	return told
 }
 
-// readOne looks in a partition until it has found records that nobody else takes meanwhile.
+// readOne acquires records of one partition. It tries again if other members have acquired the records that it has read.
 func (f *sharing) readOne(ctx context.Context, p *shared) error {
 	for {
 		l, ok, err := f.server.shares.next(placeOf{f.who.group, p.partition}, f.settings)
@@ -181,7 +185,7 @@ func (f *sharing) readOne(ctx context.Context, p *shared) error {
 		records, found, err := f.find(ctx, p.partition, l.from, l.to, size)
 		if errors.Is(err, log.ErrOffsetOutOfRange) {
 			undo()
-			continue // the partition begins elsewhere by now
+			continue // the partition's start has moved meanwhile
 		}
 		if err != nil || len(found) == 0 {
 			undo()
@@ -201,7 +205,8 @@ func (f *sharing) readOne(ctx context.Context, p *shared) error {
 	}
 }
 
-// find reads record batches of a partition up to an offset, and tells which of them nobody is to get.
+// find reads record batches of a partition in [from, end). found describes each batch, and marks those that no member may get: transaction
+// markers and, for read_committed, aborted records.
 func (f *sharing) find(ctx context.Context, p log.Partition, from, end int64, size int) (records []byte, found []share.Batch, err error) {
 	var aborted *record.AbortedCursor
 	if f.settings.committed {
@@ -209,7 +214,7 @@ func (f *sharing) find(ctx context.Context, p log.Partition, from, end int64, si
 	}
 	for upTo := end; ; {
 		if aborted != nil {
-			// Before the read: what tells that records were aborted is given up together with them.
+			// The aborted transactions are read before the records, because the log removes them together with their records.
 			if upTo, err = aborted.From(from); err != nil {
 				return nil, nil, err
 			}
@@ -222,7 +227,7 @@ func (f *sharing) find(ctx context.Context, p log.Partition, from, end int64, si
 		if records, _ = below(all, upTo); len(records) > 0 || len(all) == 0 || upTo == end {
 			break
 		}
-		// Compaction has left nothing before upTo: once more from what comes next.
+		// Compaction has removed all records before upTo, so continue at the next batch.
 		next, err := record.ParseHeader(all)
 		if err != nil {
 			return nil, nil, err
@@ -247,7 +252,7 @@ func (f *sharing) find(ctx context.Context, p log.Partition, from, end int64, si
 	return records, found, nil
 }
 
-// between returns those of some batches that have records from one offset to another.
+// between returns the batches that overlap the offsets from first to last, inclusive.
 func between(records []byte, first, last int64) []byte {
 	records, _ = below(records, last+1)
 	for {
@@ -259,7 +264,7 @@ func between(records []byte, first, last int64) []byte {
 	}
 }
 
-// encode writes the body of a ShareFetch response around the log's own record bytes, as that of a Fetch is.
+// encode writes the body of a ShareFetch response. As for Fetch, the body refers to the log's record bytes without copying them.
 func (f *sharing) encode(err error) answer {
 	e := fetchEncoder{encoder: encoder{flexible: true}, server: f.server}
 	e.int32(0) // throttle
@@ -281,19 +286,20 @@ func (f *sharing) encode(err error) answer {
 		}
 		e.tags()
 	}
-	e.length(0) // nodes: who leads is known
+	e.length(0) // no node endpoints, since the client knows the leader
 	e.tags()
 	return e.done()
 }
 
-// told are the partitions that the answer has, by their topics: all in a session's first answer, later those with news.
+// told returns the partitions of the answer, grouped by topic. A session's first answer has all partitions. Later answers have only those
+// with records, an error or acknowledgements.
 func (f *sharing) told() (topics [][]*shared) {
 	list := slices.DeleteFunc(f.shared, func(p *shared) bool {
 		p.acked = f.acked[p.partition]
 		delete(f.acked, p.partition)
 		return !f.first && p.acked == nil && p.err == nil && len(p.got) == 0
 	})
-	for _, a := range f.acked { // of partitions that are not fetched any more
+	for _, a := range f.acked { // acknowledgements for partitions that this request does not fetch
 		list = append(list, &shared{partition: a.partition, acked: a})
 	}
 	slices.SortStableFunc(list, func(a, b *shared) int { return slices.Compare(a.partition.Topic[:], b.partition.Topic[:]) })
@@ -329,7 +335,7 @@ func (e *fetchEncoder) shared(p *shared) {
 	e.tags()
 }
 
-// message writes an error's text, null: there is none.
+// message writes an error's text, or null if err is nil.
 func (e *encoder) message(err error) {
 	if err == nil {
 		e.b = append(e.b, 0)

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// shareGroupDescribe tells of share groups and their members (KIP-932).
+// shareGroupDescribe describes share groups and their members (KIP-932).
 func (s *Server) shareGroupDescribe(_ context.Context, r *request, q *kmsg.ShareGroupDescribeRequest) answer {
 	a := kmsg.NewPtrShareGroupDescribeResponse()
 	for _, name := range unique(q.GroupIDs, itself) {
@@ -41,7 +41,8 @@ func (s *Server) shareGroupDescribe(_ context.Context, r *request, q *kmsg.Share
 	return answer{response: a}
 }
 
-// describeMembers tells of a group of one of the newer types to who may know all of it.
+// describeMembers describes a consumer group or a share group. The sender must be allowed to describe the group and all its assigned
+// topics.
 func (s *Server) describeMembers(r *request, name string, kind group.Type) (group.ConsumerGroup, error) {
 	if err := s.groupFault(r, name); err != nil {
 		return group.ConsumerGroup{}, err

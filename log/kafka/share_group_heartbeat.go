@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// shareGroupHeartbeat is how a member of a share group joins, lives and leaves (KIP-932).
+// shareGroupHeartbeat handles the request with which a member of a share group joins, stays alive and leaves (KIP-932).
 func (s *Server) shareGroupHeartbeat(ctx context.Context, r *request, q *kmsg.ShareGroupHeartbeatRequest) answer {
 	a := kmsg.NewPtrShareGroupHeartbeatResponse()
 	if fault := checkShareHeartbeat(q); fault != "" {
@@ -36,7 +36,7 @@ func (s *Server) shareGroupHeartbeat(ctx context.Context, r *request, q *kmsg.Sh
 	return answer{response: a}
 }
 
-// checkShareHeartbeat reports what is wrong with a heartbeat whatever the group, empty: nothing.
+// checkShareHeartbeat checks what can be checked without the group's state. It returns an error message, or "" if the request is valid.
 func checkShareHeartbeat(q *kmsg.ShareGroupHeartbeatRequest) string {
 	switch {
 	case q.GroupID == "":

@@ -12,21 +12,22 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// What administrators see and change of the places of share groups.
+// This file lets administrators read, reset and delete the offsets of share groups. A place is the state of one group in one partition: see
+// share_places.go.
 
-// shareOffset is a group's place in a partition as it is told: the record that it is at, and how many are left to be done with.
+// shareOffset is a share group's progress in a partition: its start offset, and the number of records that are not finished yet.
 type shareOffset struct {
 	partition  log.Partition
 	start, lag int64
 }
 
-// offsets returns the places of a group, by topics and partitions.
+// offsets returns the progress of a group in each of its partitions, sorted by topic id and partition.
 func (s *shares) offsets(name string) []shareOffset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var out []shareOffset
 	for partition, p := range s.mu.places[name] {
-		if b, err := s.log.Bounds(partition); err == nil { // else the topic is no more
+		if b, err := s.log.Bounds(partition); err == nil { // otherwise the topic has been dropped
 			start := max(p.Start(), b.Start)
 			out = append(out, shareOffset{partition, start, max(0, b.End-start-p.Done())})
 		}
@@ -37,7 +38,7 @@ func (s *shares) offsets(name string) []shareOffset {
 	return out
 }
 
-// mayMove tells why the places of a group cannot be changed, nil: they can. A group that is not there yet may be given some.
+// mayMove returns an error unless a group's offsets may be changed: it must be a share group without members, or not exist yet.
 func (s *shares) mayMove(name string) error {
 	switch d := s.coordinator.describe(name); {
 	case name == "" || len(name) > maxGroupName:
@@ -52,7 +53,7 @@ func (s *shares) mayMove(name string) error {
 	return nil
 }
 
-// mayHave tells why a group cannot be given so many places, nil: it can.
+// mayHave returns an error if that many further places, or a new group, would exceed the server's limits.
 func (s *shares) mayHave(name string, places int) error {
 	full := s.coordinator.describe(name).State == group.Dead && s.coordinator.full()
 	s.mu.Lock()
@@ -104,7 +105,7 @@ func (s *shares) move(ctx context.Context, name string, to map[log.Partition]int
 	return err
 }
 
-// forget gives up all places of a group.
+// forget durably deletes all places of a group.
 func (s *shares) forget(ctx context.Context, name string) error {
 	if err := s.mayMove(name); err != nil {
 		return err
@@ -118,7 +119,7 @@ func (s *shares) forget(ctx context.Context, name string) error {
 	return s.move(ctx, name, to)
 }
 
-// sweep gives up the places in topics that are no more. What fails now is done the next time.
+// sweep deletes the places in dropped topics. After a failure, the next call tries again.
 func (s *shares) sweep(ctx context.Context) error {
 	gone := map[string]map[log.Partition]int64{}
 	s.mu.Lock()

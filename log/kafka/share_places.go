@@ -17,49 +17,56 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
-// maxPlaces bounds the places of all share groups together: each takes some hundred bytes of memory, and a record.
+// This file keeps the delivery state of share groups (KIP-932). A place is the state of one group in one partition, which Kafka calls a
+// share-partition: its start offset, and which later records are locked or finished. share.Partition is its state machine.
+//
+// Every step of a place runs under shares.mu. A change is saved as a snapshot of the whole place (share_records.go), which is submitted
+// under the same lock, so the log has the snapshots in order. Acknowledgements wait until their snapshot is durable. Expired and released
+// locks are saved in the background by run. No record is delivered before the place's first snapshot is durable.
+
+// maxPlaces bounds the places of all share groups together. Each takes a few hundred bytes of memory, and a record in the log.
 const maxPlaces = 1_000_000
 
-// maxGroupName bounds the names of share groups, and of their members: it is what a record's key has room for.
+// maxGroupName bounds the names of share groups and of their members. The key of a snapshot stores the group name's length in 16 bits.
 const maxGroupName = math.MaxInt16
 
-// shares drives the places of share groups in partitions (KIP-932): it gives them time, and makes durable what members say.
+// shares drives the places of all share groups: it expires their locks, and makes their changes durable.
 type shares struct {
 	log         Log
 	catalog     Catalog
 	clock       clock.Clock
 	coordinator *coordinator
-	limits      share.Limits // where a group has no settings of its own
-	report      func(error)  // hears of what could not be forgotten
-	// waken tells run that there may be something to do again.
+	limits      share.Limits // the defaults for groups that set no limits
+	report      func(error)  // receives the errors of sweep
+	// waken tells run that a place has become busy.
 	waken chan struct{}
 
 	mu struct {
 		sync.Mutex
 		places map[string]map[log.Partition]*place // by group
 		count  int                                 // of places
-		// busy are the places with locks that will end, or with changes that no record has.
+		// busy are the places that have locks which will expire, or changes that are not saved yet.
 		busy map[*place]struct{}
 	}
 }
 
-// placeOf says whose place it is, and where.
+// placeOf identifies a place by its group and partition.
 type placeOf struct {
 	group     string
 	partition log.Partition
 }
 
-// place is a group's place in a partition.
+// place is the delivery state of one share group in one partition.
 type place struct {
 	*share.Partition
 	of placeOf
-	// at is the log offset of the newest record that is durable; -1: there is none yet, and nothing is given out.
+	// at is the log offset of the newest durable snapshot. While it is -1 there is none, and no record is delivered.
 	at      int64
-	changed bool // since the newest record
-	gone    bool // its record says that there is no such place
-	// waiting are those who want records and found none.
+	changed bool // since the newest snapshot
+	gone    bool // the place is deleted, and is saved as a tombstone
+	// waiting has the channels of the fetches that have found no records and wait for some.
 	waiting map[chan<- struct{}]struct{}
-	// size is what a record took, in bytes, as they were found last.
+	// size is the average size of a record in the last read, in bytes. It determines the size of the next read.
 	size int
 }
 
@@ -67,7 +74,7 @@ func newPlace(of placeOf, start int64) *place {
 	return &place{of: of, Partition: share.New(start), at: -1}
 }
 
-// put adds a place, or takes another's place. The caller holds mu.
+// put adds a place, or replaces the place of the same group and partition. The caller holds mu.
 func (s *shares) put(p *place) {
 	of := s.mu.places[p.of.group]
 	if of == nil {
@@ -80,7 +87,7 @@ func (s *shares) put(p *place) {
 	of[p.of.partition] = p
 }
 
-// drop takes a place out. The caller holds mu.
+// drop removes a place from memory. The caller holds mu.
 func (s *shares) drop(of placeOf) {
 	p := s.mu.places[of.group][of.partition]
 	if p == nil {
@@ -110,7 +117,7 @@ func openShares(ctx context.Context, o Options, c *coordinator) (*shares, error)
 	return s, nil
 }
 
-// run ends locks, records what nobody waits for, and forgets what topics have taken with them, until ctx ends.
+// run expires locks, saves the changes that no request waits for, and deletes the places of dropped topics, until ctx ends.
 func (s *shares) run(ctx context.Context) {
 	ticker, check := time.NewTicker(beat), time.NewTicker(offsetsCheck)
 	defer ticker.Stop()
@@ -135,17 +142,17 @@ func (s *shares) run(ctx context.Context) {
 	}
 }
 
-// tick ends the locks whose time has come, and reports whether there is anything left to wait for.
+// tick expires locks and saves the changed places. It reports whether any place is still busy.
 func (s *shares) tick(ctx context.Context) bool {
 	now := s.clock.Now()
 	changed, err := s.change(ctx, func() (changed []*place) {
 		for p := range s.mu.busy {
 			if s.mu.places[p.of.group][p.of.partition] != p {
-				delete(s.mu.busy, p) // somebody was at it who had found it before it went
+				delete(s.mu.busy, p) // a fetch has marked the place as busy after it was dropped or replaced
 				continue
 			}
 			if p.Expire(now, s.settings(p.of.group).Limits) {
-				p.news()
+				p.markChanged()
 			}
 			if p.changed {
 				changed = append(changed, p)
@@ -157,7 +164,7 @@ func (s *shares) tick(ctx context.Context) bool {
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err != nil { // nobody waits for it: the next record will do
+	if err != nil { // No request waits for this save, so a later tick tries again.
 		for _, p := range changed {
 			p.changed = true
 		}
@@ -165,8 +172,8 @@ func (s *shares) tick(ctx context.Context) bool {
 	return len(s.mu.busy) > 0
 }
 
-// news marks a share group's state in a partition as changed, and wakes the requests that wait for records of that partition.
-func (p *place) news() {
+// markChanged marks a place as changed, and wakes the fetches that wait for its records.
+func (p *place) markChanged() {
 	p.changed = true
 	for to := range p.waiting {
 		select {
@@ -176,8 +183,8 @@ func (p *place) news() {
 	}
 }
 
-// stir has run look after a place. The caller holds mu.
-func (s *shares) stir(p *place) {
+// markBusy makes run tick a place until it has no locks and no unsaved changes. The caller holds mu.
+func (s *shares) markBusy(p *place) {
 	s.mu.busy[p] = struct{}{}
 	select {
 	case s.waken <- struct{}{}:
@@ -185,7 +192,7 @@ func (s *shares) stir(p *place) {
 	}
 }
 
-// change steps places, and makes those that step gives durable before it returns.
+// change calls step under mu, and returns once the places that step returns are durable.
 func (s *shares) change(ctx context.Context, step func() []*place) (changed []*place, err error) {
 	topic, err := internalTopic(ctx, s.log, s.catalog, log.ShareTopic)
 	if err != nil {
@@ -206,7 +213,7 @@ func (s *shares) change(ctx context.Context, step func() []*place) (changed []*p
 	return changed, nil
 }
 
-// submit steps, and hands the records to the log under the same lock: their order is the order of the steps.
+// submit calls step and submits the snapshots under the same lock, so the log has them in the order of the steps.
 func (s *shares) submit(ctx context.Context, topic log.Topic, step func() []*place) (changed []*place, _ *log.Ticket, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,7 +238,8 @@ func (s *shares) submit(ctx context.Context, topic log.Topic, step func() []*pla
 	return changed, ticket, err
 }
 
-// begin makes the places that a group does not have yet in partitions: nothing is delivered before it is durable where they began.
+// begin creates the places that a group lacks in some partitions, and waits until they are durable. If the start offset were lost in a
+// crash, a group that starts at the latest offset would skip the records produced in between.
 func (s *shares) begin(ctx context.Context, name string, partitions []log.Partition) error {
 	missing := s.missing(name, partitions)
 	if len(missing) == 0 {
@@ -282,7 +290,7 @@ func (s *shares) missing(name string, partitions []log.Partition) (missing []log
 	return missing
 }
 
-// first is where a group begins in a partition (share.auto.offset.reset).
+// first returns the offset at which a group starts in a new partition, according to share.auto.offset.reset.
 func (s *shares) first(p log.Partition, g groupSettings) (int64, error) {
 	b, err := s.log.Bounds(p)
 	switch {
@@ -300,14 +308,14 @@ func (s *shares) first(p log.Partition, g groupSettings) (int64, error) {
 	return g.end(b), nil
 }
 
-// look is where to look for records that a group may be given: from one offset to another, and about how many bytes one takes.
+// look is the range of offsets [from, to) in which a fetch looks for available records. size is the estimated size of one record.
 type look struct {
 	place    *place
 	from, to int64
 	size     int
 }
 
-// next reports where to look for records of a partition; false: there are none to be had now.
+// next returns where to look for available records of a place. ok is false if none can be acquired now.
 func (s *shares) next(of placeOf, g groupSettings) (l look, ok bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -315,17 +323,17 @@ func (s *shares) next(of placeOf, g groupSettings) (l look, ok bool, err error) 
 	if p == nil || p.at < 0 {
 		return look{}, false, nil
 	}
-	b, err := s.log.Bounds(of.partition) // under the lock: nobody has been given what comes later
+	b, err := s.log.Bounds(of.partition) // The bounds are read under the lock, so no member has acquired a record beyond them.
 	if err != nil {
 		return look{}, false, err
 	}
 	if p.Expire(s.clock.Now(), g.Limits) {
-		p.news()
-		s.stir(p)
+		p.markChanged()
+		s.markBusy(p)
 	}
 	p.Trim(b.Start)
 	from, ok := p.Next(g.Limits)
-	if from > b.End { // a restore has taken the log back
+	if from > b.End { // a restore from a backup has shortened the log
 		p.Partition = share.New(b.End)
 		return look{}, false, nil
 	}
@@ -333,25 +341,25 @@ func (s *shares) next(of placeOf, g groupSettings) (l look, ok bool, err error) 
 	return l, ok && l.from < l.to, nil
 }
 
-// acquire gives a member what it gets of the batches that were found, so many bytes of them.
+// acquire locks the available records among the batches found for a member, and returns them. size is the total size of those batches.
 func (s *shares) acquire(p *place, from int64, found []share.Batch, size int, want share.Want, g groupSettings) []share.Delivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.size = size / int(found[len(found)-1].Last-found[0].First+1)
 	got := p.Acquire(s.clock.Now(), from, found, want, g.Limits)
-	s.stir(p)
+	s.markBusy(p)
 	return got
 }
 
-// acked is what a member says of the records of one partition, and what came of it.
+// acked is a member's acknowledgements for one partition, and their outcome.
 type acked struct {
 	partition log.Partition
 	acks      []share.Ack
 	err       error
 }
 
-// acknowledge takes in what a member says, each partition's for itself, and returns when it is durable. Where that fails it holds all the
-// same, as far as the server lives: the next record of the place brings it.
+// acknowledge applies a member's acknowledgements, independently for each partition, and returns when they are durable. If saving fails,
+// they get the error but stay in effect in memory, and the next snapshot of the place includes them.
 func (s *shares) acknowledge(ctx context.Context, who sharer, said []*acked) {
 	changed, err := s.change(ctx, func() (changed []*place) {
 		has := map[*place]bool{} // a member may name a partition many times
@@ -365,7 +373,7 @@ func (s *shares) acknowledge(ctx context.Context, who sharer, said []*acked) {
 			}
 		}
 		for _, p := range changed {
-			p.news()
+			p.markChanged()
 		}
 		return changed
 	})
@@ -379,24 +387,24 @@ func (s *shares) acknowledge(ctx context.Context, who sharer, said []*acked) {
 	defer s.mu.Unlock()
 	for _, p := range changed {
 		p.changed = true
-		s.stir(p)
+		s.markBusy(p)
 	}
 }
 
-// release frees what a member has in partitions.
+// release unlocks the records that a member has acquired in some partitions.
 func (s *shares) release(who sharer, partitions []log.Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	limits := s.settings(who.group).Limits
 	for _, partition := range partitions {
 		if p := s.mu.places[who.group][partition]; p != nil && p.Release(who.member, limits) {
-			p.news()
-			s.stir(p)
+			p.markChanged()
+			s.markBusy(p)
 		}
 	}
 }
 
-// notify sends on to when a group may have records to give out again in any of the partitions, until cancel.
+// notify signals the channel to whenever records of the group may have become available in one of the partitions, until cancel is called.
 func (s *shares) notify(name string, partitions []log.Partition, to chan<- struct{}) (cancel func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

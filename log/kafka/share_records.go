@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
-// Places of share groups stand in __share_group_state as Kafka's ShareSnapshotKey and ShareSnapshotValue, each as a whole: so the
-// topic is compacted as others are. Kafka also writes ShareUpdates (key type 1), of which it must keep all behind a snapshot.
+// A place, the state of a share group in a partition, is stored in __share_group_state in the format of Kafka's ShareSnapshotKey and
+// ShareSnapshotValue. Every record is a whole snapshot, so ordinary compaction works for the topic. Kafka also writes ShareUpdates (key
+// type 1), and must keep all of them after the last snapshot.
 const (
 	snapshotKey          = 0
 	snapshotValueVersion = 0
@@ -35,15 +36,15 @@ func parsePlaceKey(key []byte) (of placeOf, ok bool) {
 	return of, !w.bad && len(w.b) == 0
 }
 
-// placeValue encodes a place as it is at a time, in Unix milliseconds.
+// placeValue encodes a snapshot of a place. now is in Unix milliseconds.
 func placeValue(s share.State, now int64) []byte {
 	e := encoder{flexible: true}
 	e.int16(snapshotValueVersion)
-	e.int32(0) // epochs: of the snapshot, of the state, and of who leads
+	e.int32(0) // the snapshot epoch, the state epoch and the leader epoch
 	e.int32(0)
 	e.int32(0)
 	e.int64(s.Start)
-	e.int64(now) // made, and written
+	e.int64(now) // the times of creation and of this write
 	e.int64(now)
 	e.length(len(s.Runs))
 	done := int64(0)
@@ -86,11 +87,11 @@ func parsePlaceValue(value []byte) (s share.State, err error) {
 	return s, nil
 }
 
-// load takes one record of __share_group_state in.
+// load applies one record of __share_group_state.
 func (s *shares) load(r record.Record) error {
 	of, ok := parsePlaceKey(r.Key)
 	if !ok {
-		return nil // of a later version
+		return nil // a key that only a later release writes
 	}
 	if r.Value == nil {
 		s.drop(of)

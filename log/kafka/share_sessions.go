@@ -12,8 +12,8 @@ import (
 // shareSlots bounds the share sessions (group.share.max.share.sessions).
 const shareSlots = 2000
 
-// shareSessions remembers what the members of share groups fetch, and by which connection: when that ends, or the session, they are done
-// with what they have (KIP-932).
+// shareSessions tracks the partitions that each member of a share group fetches, and the connection that it uses (KIP-932). When the
+// session or its connection ends, the records that the member has acquired are released.
 type shareSessions struct {
 	mu struct {
 		sync.Mutex
@@ -31,9 +31,9 @@ type shareSession struct {
 	partitions []log.Partition
 }
 
-// begin takes in what a request changes of a session, and gives the session's partitions, another one first each time: all have their turn at
-// the records that a member wants. A first request begins it, and gives those of the
-// session that it ends; a final one ends it.
+// begin applies a request to a member's session. A request with firstEpoch opens a new session, and a request with finalEpoch closes it.
+// partitions are the session's partitions, rotated with each request, so that the member's limit on records starves none. ended are the
+// partitions of a session that has ended, in which the caller must release the member's records.
 func (c *shareSessions) begin(who sharer, conn *conn, epoch int32, add, forget []log.Partition) (partitions, ended []log.Partition, err error) {
 	if len(who.group) > maxGroupName || len(who.member) > maxGroupName {
 		return nil, nil, kerr.InvalidRequest
@@ -59,7 +59,7 @@ func (c *shareSessions) begin(who sharer, conn *conn, epoch int32, add, forget [
 	case epoch != s.epoch:
 		return nil, nil, kerr.InvalidShareSessionEpoch
 	}
-	s.epoch = max(1, s.epoch+1) // and the highest is followed by 1
+	s.epoch = max(1, s.epoch+1) // the epoch wraps around to 1
 	c.mu.partitions -= len(s.partitions)
 	s.change(add, forget)
 	c.mu.partitions += len(s.partitions)
@@ -70,7 +70,7 @@ func (c *shareSessions) begin(who sharer, conn *conn, epoch int32, add, forget [
 	return slices.Concat(s.partitions[turn:], s.partitions[:turn]), ended, nil
 }
 
-// has reports whether a member's session is a connection's.
+// has reports whether a member has a session on the given connection.
 func (c *shareSessions) has(who sharer, conn *conn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,7 +106,7 @@ func (c *shareSessions) remove(who sharer) (partitions []log.Partition) {
 	return partitions
 }
 
-// gone ends the sessions of a connection, and gives their partitions.
+// gone ends the sessions of a closed connection, and returns their partitions by member.
 func (c *shareSessions) gone(conn *conn) map[sharer][]log.Partition {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file translates the requests of Kafka transactions into calls of the log, which keeps all transaction state. The only state here is
+// the count of committing transactions for each group, whose offsets the group coordinator is about to load.
+
 // Transactions is the part of a log that keeps Kafka transactions: see log/broker.
 type Transactions interface {
 	InitTxn(ctx context.Context, id string, timeout time.Duration, current log.TxnProducer) (log.TxnProducer, error)
@@ -30,7 +33,8 @@ type Transactions interface {
 	PendingOffsets(group string) (keys [][]byte)
 }
 
-// txnCode is the code of a coordinator's error. Clients know PRODUCER_FENCED from a version on (KIP-588).
+// txnCode returns the error code for an error of the transaction coordinator. fenced is set if the request's version knows PRODUCER_FENCED
+// (KIP-588).
 func txnCode(err error, fenced bool) int16 {
 	switch {
 	case errors.Is(err, log.ErrProducerFenced) && fenced:
@@ -38,13 +42,13 @@ func txnCode(err error, fenced bool) int16 {
 	case errors.Is(err, log.ErrNotLeader), errors.Is(err, log.ErrUndecided):
 		return kerr.NotCoordinator.Code
 	case errs.Is(err, errs.Unavailable), errs.Is(err, errs.Unknown), errs.Is(err, errs.Canceled):
-		return kerr.CoordinatorNotAvailable.Code // asked again, the answer is the same
+		return kerr.CoordinatorNotAvailable.Code // the requests are idempotent, so the client may retry
 	}
 	return errorCode(err)
 }
 
-// initProducerID gives an idempotent producer a new id (KIP-98), and a transactional one its id with the next epoch. An
-// idempotent one that comes back with its old id (KIP-360) gets a new one too: only a transactional id ties it to its past.
+// initProducerID gives an idempotent producer a new id (KIP-98), and a transactional producer its existing id with the next epoch. An
+// idempotent producer that presents its old id (KIP-360) gets a new id too, because only a transactional id links a producer to its past.
 func (s *Server) initProducerID(ctx context.Context, r *request, q *kmsg.InitProducerIDRequest) answer {
 	a := kmsg.NewPtrInitProducerIDResponse()
 	a.ProducerID, a.ProducerEpoch = -1, -1
@@ -126,7 +130,8 @@ func (s *Server) endTxn(ctx context.Context, r *request, q *kmsg.EndTxnRequest) 
 	return answer{response: a}
 }
 
-// endTxn ends a transaction and takes its offsets in. Until then OffsetFetch tells who must have stable offsets to wait.
+// endTxn ends a transaction, and loads the offsets that it has committed into the group machine. Until they are loaded, an OffsetFetch that
+// requires stable offsets is told to retry (see unstable).
 func (c *coordinator) endTxn(ctx context.Context, l Transactions, q *kmsg.EndTxnRequest, bump bool) (log.TxnProducer, error) {
 	var groups []string
 	if q.Commit {
@@ -167,7 +172,7 @@ func (c *coordinator) unstable(name string, l Transactions) func(topic string, p
 	return func(topic string, partition int32) bool { return ending || pending[topicPartition{topic, partition}] }
 }
 
-// txnOffsetCommit adds offsets to a transaction: they are the group's when it commits (KIP-98, KIP-447).
+// txnOffsetCommit adds offsets to a transaction. They become the group's offsets when the transaction commits (KIP-98, KIP-447).
 func (s *Server) txnOffsetCommit(ctx context.Context, r *request, q *kmsg.TxnOffsetCommitRequest) answer {
 	a := kmsg.NewPtrTxnOffsetCommitResponse()
 	in := group.Commit{Group: q.Group, Generation: -1}
@@ -175,7 +180,7 @@ func (s *Server) txnOffsetCommit(ctx context.Context, r *request, q *kmsg.TxnOff
 		in.Generation, in.Member, in.Instance = q.Generation, q.MemberID, text(q.InstanceID)
 	}
 	now := s.options.Clock.Now().UnixMilli()
-	var places [][2]int // of each of in.Offsets in the answer
+	var places [][2]int // for each of in.Offsets, its position in the answer
 	for i := range q.Topics {
 		t := kmsg.NewTxnOffsetCommitResponseTopic()
 		t.Topic = q.Topics[i].Topic
@@ -228,7 +233,7 @@ func (c *coordinator) commitInTxn(ctx context.Context, l Transactions, id string
 	return codes
 }
 
-// describeTransactions tells of transactional ids (KIP-664).
+// describeTransactions describes the state of transactional ids (KIP-664).
 func (s *Server) describeTransactions(_ context.Context, r *request, q *kmsg.DescribeTransactionsRequest) answer {
 	a := kmsg.NewPtrDescribeTransactionsResponse()
 	txns := s.log.Txns()
@@ -271,11 +276,11 @@ func (s *Server) describeTransaction(r *request, a *kmsg.DescribeTransactionsRes
 	}
 }
 
-// listTransactions names the transactional ids, those in some states or of some producers only, or that have been ongoing
-// for some time (KIP-994).
+// listTransactions lists the transactional ids, optionally filtered by state, by producer, by a pattern, or by how long their transaction
+// has been running (KIP-994).
 func (s *Server) listTransactions(_ context.Context, r *request, q *kmsg.ListTransactionsRequest) answer {
 	a := kmsg.NewPtrListTransactionsResponse()
-	// The last ones are Kafka's, and never ours: a transaction whose end is answered is complete.
+	// The last four states are valid in a filter, but never occur here, because a transaction is complete when EndTxn is answered.
 	known := []string{string(log.TxnEmpty), string(log.TxnOngoing), string(log.TxnCommitted), string(log.TxnAborted),
 		"PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"}
 	for _, state := range unique(slices.Clone(q.StateFilters), itself) {
