@@ -12,16 +12,20 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// maxSASL bounds the messages of who has not come in yet (PostgreSQL's PG_MAX_SASL_MESSAGE_LENGTH).
+// This file authenticates a client after its startup message. The policy belongs to the access.Gate, which all protocols share: it says who
+// needs no password, limits failed logins, and audits logins. A client that must authenticate does so by a TLS certificate that names its
+// role, by SCRAM-SHA-256, or, as an exception, by a cleartext password.
+
+// maxSASL bounds a SASL message, which comes from an unauthenticated client (PostgreSQL's PG_MAX_SASL_MESSAGE_LENGTH).
 const maxSASL = 1024
 
-// maxPassword bounds a password that is sent as such.
+// maxPassword bounds a cleartext password.
 const maxPassword = 8 << 10
 
-// Door is what the gate knows PostgreSQL's door by.
+// Door is the name of the PostgreSQL listener in the gate's audit events and metrics.
 const Door = "postgresql"
 
-// Codes of the Authentication message (PostgreSQL 55.7), and the mechanism that is bound to the TLS connection.
+// The codes of the Authentication message (PostgreSQL 55.7), and the name of the SCRAM mechanism with channel binding.
 const (
 	authenticated = 0
 	cleartext     = 3
@@ -31,8 +35,8 @@ const (
 	scramPlus     = "SCRAM-SHA-256-PLUS"
 )
 
-// enter gives the role that the client comes in as. An error means that the connection is over, and has been told.
-func (c *conn) enter(ctx context.Context, name string) (*access.Role, error) {
+// authenticate returns the role as which the client is logged in. After an error the connection must end, and the client has been told why.
+func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, error) {
 	gate := c.server.o.Gate
 	if gate == nil {
 		return &access.Role{Name: name, ConnectionLimit: -1}, nil
@@ -54,7 +58,7 @@ func (c *conn) enter(ctx context.Context, name string) (*access.Role, error) {
 		gate.Failed(v, err)
 		return nil, c.fatal(err)
 	}
-	// A connection counts once its role is known, so that a flood of one role refuses no other.
+	// A connection counts against the rate limit only once its role is known, so that a flood from one role does not lock out other roles.
 	if err := gate.SpendShare(Door, role.Name, v.From); err != nil {
 		return nil, c.fatal(errs.SQL(codes.TooManyConnections, "%v", err))
 	}
@@ -64,7 +68,8 @@ func (c *conn) enter(ctx context.Context, name string) (*access.Role, error) {
 	return role, nil
 }
 
-// prove has the client prove who it is. audited says that the gate has noted the login.
+// prove checks the client's password. It uses SCRAM, unless the stored password cannot be verified that way and the connection is private.
+// audited reports that the gate has already recorded the login.
 func (c *conn) prove(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
 	if err = gate.Try(v); err == nil {
 		err = gate.Closed(v)
@@ -80,7 +85,7 @@ func (c *conn) prove(ctx context.Context, gate *access.Gate, v access.Visit) (ro
 	return role, false, err
 }
 
-// plain asks for the password itself, on a connection that nobody else can read.
+// plain asks for the cleartext password. The caller has checked that the connection is encrypted or local.
 func (c *conn) plain(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
 	c.begin('R')
 	c.int32(cleartext)
@@ -97,7 +102,7 @@ func (c *conn) plain(ctx context.Context, gate *access.Gate, v access.Visit) (ro
 	return role, !known, nil
 }
 
-// scram has the client prove that it knows the password of a user, whether there is one or not.
+// scram runs the SCRAM-SHA-256 exchange. It runs even if the user does not exist, so that the client cannot tell.
 func (c *conn) scram(ctx context.Context, gate *access.Gate, v access.Visit) (*access.Role, error) {
 	c.begin('R')
 	c.int32(saslBegins)
@@ -111,7 +116,7 @@ func (c *conn) scram(ctx context.Context, gate *access.Gate, v access.Visit) (*a
 	if err != nil {
 		return nil, err
 	}
-	// The first one names the mechanism, and the length of its token: -1 is none.
+	// SASLInitialResponse has the mechanism's name and the length of the first token. The length -1, for no token, is refused.
 	mechanism, rest, _ := bytes.Cut(first, []byte{0})
 	bound := string(mechanism) == scramPlus
 	if !bound && string(mechanism) != string(access.ScramSHA256) || bound && c.binding == nil {
@@ -148,7 +153,7 @@ func (c *conn) scram(ctx context.Context, gate *access.Gate, v access.Visit) (*a
 	}
 }
 
-// response reads the client's next token. A client that has no password, as psql before it asks for one, hangs up here.
+// response reads the client's next password or SASL message. A client without a password, such as psql before it prompts, disconnects here.
 func (c *conn) response(most limit.Bytes) ([]byte, error) {
 	tag, body, err := c.read(most)
 	if err == nil && tag != 'p' {

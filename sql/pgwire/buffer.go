@@ -14,25 +14,26 @@ func (c *conn) flush() error {
 	if len(c.out) == 0 {
 		return nil
 	}
-	if c.ending.reason() != nil { // the outcome of a commit may come long after the termination
+	if c.ending.reason() != nil { // The outcome of a commit may be ready long after the termination, so the write deadline is renewed.
 		c.ending.limitWrite()
 	}
 	_, err := c.net.Write(c.out)
 	c.out = c.out[:0]
-	if cap(c.out) > 4*flushAt { // Nothing counts what idle connections keep.
+	if cap(c.out) > 4*flushAt { // Free a large buffer, because no memory budget counts what idle connections keep.
 		c.out = nil
 	}
 	return err
 }
 
-// fatal tells the client why the connection ends, and ends it.
+// fatal sends err to the client as a FATAL error, and returns it. The caller must then end the connection.
 func (c *conn) fatal(err error) error {
 	c.writeError(err, "FATAL")
 	_ = c.flush()
 	return err
 }
 
-// read reads one message of at most so many bytes, flushing the answers first when the client may be waiting for them.
+// read reads one message whose body has at most most bytes. If the read may block, it first flushes the responses, for which the client may
+// be waiting. The body is valid until the next read.
 func (c *conn) read(most limit.Bytes) (tag byte, body []byte, err error) {
 	if c.in.Buffered() < 5 {
 		if err := c.flush(); err != nil {

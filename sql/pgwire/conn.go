@@ -20,25 +20,30 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// Limits of what one client may keep on the server.
+// This file is the message loop of a connection (PostgreSQL 55.2). In the simple protocol, a Query message has whole statements. In the
+// extended protocol, Parse creates a prepared statement, Bind gives it arguments and so creates a portal, Execute runs the portal, and Sync
+// ends the batch. After an error in a batch, all messages up to its Sync are skipped. The handlers append their responses to conn.out.
+
+// Limits on the server's memory that one client can hold.
 const (
 	maxPortals = 1000
 	readBuffer = 16 << 10
 )
 
-// conn is one client's connection. It belongs to one goroutine.
+// conn is one client's connection. One goroutine runs it. While that goroutine waits for the client, another may write notifications: see
+// idle.
 type conn struct {
 	server *Server
 	net    net.Conn
 	in     *bufio.Reader
 	out    []byte
-	start  int // of the message being written: its length's place in out
-	// binding is what a password can be bound to, nil: nothing; certified whom the client's certificate names, "": nobody.
+	start  int // the index in out of the length field of the message being written
+	// binding is the data for SCRAM's channel binding, or nil. certified is the name in the client's verified certificate, or "".
 	binding   []byte
 	certified string
 	untrusted bool                 // see Origin
-	role      *access.Role         // nil before the client has come in
-	encrypted *tls.ConnectionState // nil: in clear
+	role      *access.Role         // nil until the client has authenticated
+	encrypted *tls.ConnectionState // nil without TLS
 	spent     spending
 	session   sql.Session
 	format    row.Format
@@ -65,8 +70,9 @@ type messages struct {
 	close    pgproto3.Close
 }
 
+// statement is a prepared statement of the extended protocol.
 type statement struct {
-	prepared sql.Prepared // nil: the empty statement
+	prepared sql.Prepared // nil for the empty statement
 }
 
 func newConn(s *Server, c net.Conn) *conn {
@@ -81,7 +87,7 @@ func (c *conn) close() {
 	}
 }
 
-// run answers messages until the client goes or breaks the protocol.
+// run handles messages until the client disconnects or violates the protocol, or the connection is terminated.
 func (c *conn) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -175,7 +181,7 @@ func (c *conn) message(ctx context.Context, tag byte, body []byte) error {
 	return nil
 }
 
-// broken is an error of the connection itself.
+// broken wraps an error of the connection itself. It ends the connection, whereas the error of a statement is sent to the client.
 type broken struct{ error }
 
 func isBroken(err error) bool {
@@ -183,6 +189,8 @@ func isBroken(err error) bool {
 	return errors.As(err, &b)
 }
 
+// failed sends the error of a statement. If the connection is being terminated, the FATAL message that follows replaces that error, unless
+// the error is the outcome of a commit.
 func (c *conn) failed(err error) {
 	if c.ending.reason() != nil && !commitOutcome(err) {
 		c.ending.unanswered = true
@@ -192,7 +200,7 @@ func (c *conn) failed(err error) {
 	c.writeError(err, "ERROR")
 }
 
-// sync ends an extended batch.
+// sync handles Sync, which ends a batch of the extended protocol and commits its implicit transaction.
 func (c *conn) sync(ctx context.Context) {
 	failed := c.skipping
 	c.skipping = false
@@ -206,7 +214,7 @@ func (c *conn) sync(ctx context.Context) {
 	c.ready()
 }
 
-// query is the simple protocol: every statement of the text, up to the first error.
+// query handles a Query message of the simple protocol. It runs the statements of the text, up to the first error.
 func (c *conn) query(ctx context.Context, body []byte) error {
 	text, ok := cString(body)
 	if !ok {
@@ -273,15 +281,15 @@ func (c *conn) statementsOf(ctx context.Context, text string) error {
 			return err
 		}
 		c.dropEndedPortals(r.Tag(), nil)
-		if i > 0 { // a SET before it may have changed the text of values
+		if i > 0 { // an earlier SET in this message may have changed the output format
 			c.format = c.session.Format()
 		}
 		if err := c.answer(ctx, r); err != nil {
 			_ = r.Close()
 			return err
 		}
-		// The last statement's commit is part of its answer: a client that has read CommandComplete of an INSERT may
-		// rely on it. Statements before it share one implicit transaction, as in PostgreSQL.
+		// The commit precedes the last statement's CommandComplete, because a client that has read it may rely on the write. All statements
+		// of the message share one implicit transaction, as in PostgreSQL.
 		if i == len(list)-1 {
 			if err := c.session.Sync(ctx); err != nil {
 				return err
@@ -398,6 +406,7 @@ func (c *conn) bind(context.Context) error {
 	return nil
 }
 
+// arguments validates a Bind message against the portal's statement, and decodes its parameters into p.args.
 func (c *conn) arguments(p *portal, m *pgproto3.Bind) error {
 	types := p.st.prepared.Params()
 	if len(m.Parameters) != len(types) {
@@ -521,13 +530,13 @@ func (c *conn) execute(ctx context.Context) error {
 	return c.portalRows(ctx, p, int64(m.MaxRows))
 }
 
-// portalRows writes the next rows of a portal, at most max of them (0: all).
+// portalRows writes the next rows of a portal, up to most of them, or all if most is 0.
 func (c *conn) portalRows(ctx context.Context, p *portal, most int64) error {
 	cols := p.result.Columns()
 	n := int64(0)
 	for {
 		if most > 0 && n == most {
-			c.empty('s') // PortalSuspended, be there more rows or not: as PostgreSQL does
+			c.empty('s') // PortalSuspended, even if no row is left, as in PostgreSQL
 			p.resumed = true
 			return nil
 		}

@@ -13,9 +13,9 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// rowReader turns a COPY's bytes, which come in pieces of any size, into rows.
+// rowReader splits the data of a COPY FROM into rows. The data arrives in messages of any size, which need not end at a row.
 type rowReader interface {
-	// feed takes bytes and adds the rows that are whole to a batch; end says that no more come.
+	// feed takes the next bytes, and adds the complete rows to a batch. end is set if no more bytes follow.
 	feed(to *copyBatch, b []byte, end bool) error
 }
 
@@ -79,7 +79,7 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 		case 'f':
 			reason, _ := cString(body)
 			return fail(errs.SQL(codes.QueryCanceled, "COPY from stdin failed: %s", reason))
-		case 'H', 'S': // legal and meaningless during COPY
+		case 'H', 'S': // Flush and Sync are allowed during COPY, and ignored
 		default:
 			return broken{fail(c.fatal(errs.SQL(codes.ProtocolViolation, "unexpected message type 0x%02X during COPY from stdin", tag)))}
 		}
@@ -122,12 +122,12 @@ type rowWriter struct {
 	conn    *conn
 	cp      *sql.Copy
 	scratch []byte
-	// signed says that the binary signature is written. It goes in one message with the first row, as PostgreSQL sends it: some
-	// clients look for a row in each.
+	// signed is set once the binary format's signature is written. The signature shares a message with the first row, as in PostgreSQL,
+	// because some clients expect a row in every message.
 	signed bool
 }
 
-// begin starts a message of binary data, or of a line.
+// begin starts a CopyData message, and writes the signature if it is the first message of a binary COPY.
 func (w *rowWriter) begin() {
 	w.conn.begin('d')
 	if w.cp.Format.Format == "binary" && !w.signed {

@@ -15,14 +15,16 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// A batch of a COPY FROM ends with the message that brings it to so many rows or bytes. copyBatches are under way at once.
+// A batch of a COPY FROM ends with the message that brings it to copyBatchRows rows or copyBatchBytes bytes. Up to copyBatches batches are
+// in progress at once.
 const (
 	copyBatchRows  = 512
 	copyBatchBytes = 1 << 20
 	copyBatches    = 4
 )
 
-// copyBatch is some rows of a COPY FROM. The line formats give it fields, which parse makes rows of; the binary format gives it rows.
+// copyBatch is some rows of a COPY FROM. The text and CSV readers add unparsed fields, which parse turns into rows. The binary reader adds
+// rows directly.
 type copyBatch struct {
 	fields []field // of all lines, one after the other
 	lines  int
@@ -35,10 +37,10 @@ type copyBatch struct {
 	err     error
 }
 
-// parse makes rows of the lines, up to the first faulty one.
+// parse converts the lines' fields into rows. It stops at the first invalid line, and keeps the rows before it.
 func (b *copyBatch) parse(format row.Format, cols []sql.Column) (err error) {
 	defer func() {
-		if p := recover(); p != nil { // this may not be the connection's goroutine
+		if p := recover(); p != nil { // parse may run on its own goroutine, where a panic would end the process.
 			err = errs.New(errs.Internal, "reading COPY data: %v", p)
 		}
 	}()
@@ -64,18 +66,19 @@ func (b *copyBatch) parse(format row.Format, cols []sql.Column) (err error) {
 	return nil
 }
 
-// copyLoad takes the bytes of a COPY FROM to the session. Other goroutines parse the values of some batches while the connection's own
-// splits the next lines and writes the rows, in their order.
+// copyLoad passes the data of a COPY FROM to the session, and parses it in parallel. The batches form a ring. The connection's goroutine
+// splits lines into the current batch. When that is full, it starts a goroutine that parses the batch's values, and moves on to the oldest
+// batch: it waits until that is parsed, writes its rows to the session, and reuses it. So rows are written in their order.
 type copyLoad struct {
 	cp      *sql.Copy
 	format  row.Format
 	reader  rowReader
-	serial  bool // values of reg* types are looked up in the session
+	serial  bool // parse on the connection's goroutine, because values of reg* types are looked up in the session
 	batches *[copyBatches]copyBatch
 	turn    int // the batch that is being filled
 }
 
-// idleBatches keep their buffers for the next COPY: loaders send many small ones.
+// idleBatches pools the batches with their buffers, because bulk loaders send many small COPY statements.
 var idleBatches = sync.Pool{New: func() any { return new([copyBatches]copyBatch) }}
 
 func (c *conn) newCopyLoad(cp *sql.Copy) *copyLoad {
@@ -83,7 +86,7 @@ func (c *conn) newCopyLoad(cp *sql.Copy) *copyLoad {
 		serial: slices.ContainsFunc(cp.Columns, func(c sql.Column) bool { return c.Type.NamesObjects() })}
 }
 
-// feed takes the next bytes; end says that no more come. Of several faults it reports that of the first row.
+// feed takes the next bytes. end is set if no more follow. If several rows are invalid, feed returns the error of the first.
 func (l *copyLoad) feed(ctx context.Context, data []byte, end bool) error {
 	b := &l.batches[l.turn]
 	b.bytes += len(data)
@@ -118,7 +121,7 @@ func (l *copyLoad) write(ctx context.Context, b *copyBatch) (err error) {
 	return cmp.Or(err, b.err)
 }
 
-// close waits for the goroutines.
+// close waits for the parsing goroutines, and returns the batches to the pool.
 func (l *copyLoad) close() {
 	for i := range l.batches {
 		b := &l.batches[i]

@@ -14,10 +14,11 @@ import (
 // binaryReader reads COPY's binary format.
 type binaryReader struct {
 	columns []sql.Column
-	rest    []byte
-	begun   bool
-	ended   bool
-	growth  row.Growth // of the batch that is being filled
+	// rest is the input that has not formed a complete row yet. begun is set after the header, and ended after the trailer.
+	rest   []byte
+	begun  bool
+	ended  bool
+	growth row.Growth // of the batch that is being filled
 }
 
 func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {

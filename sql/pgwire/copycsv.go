@@ -43,7 +43,7 @@ func (r *csvReader) feed(to *copyBatch, b []byte, end bool) error {
 	return r.tooLong()
 }
 
-// field is the i-th field of a record.
+// field returns field i of a record, and decides whether its text means NULL, considering FORCE_NULL and FORCE_NOT_NULL.
 func (r *csvReader) field(i int, text string, quoted bool) field {
 	f := &r.cp.Format
 	if text != f.Null || i >= len(r.cp.Columns) {
@@ -56,10 +56,12 @@ func (r *csvReader) field(i int, text string, quoted bool) field {
 	return field{text: text, null: !f.ForceNotNull["*"] && !f.ForceNotNull[name]}
 }
 
-// plainLine bounds the search for a line's end: the lines of some files end with a carriage return alone.
+// plainLine bounds plain's search for a newline. In a file whose lines end with only a carriage return, each search would otherwise read
+// all the data.
 const plainLine = 8 << 10
 
-// plain reads the usual record without copying each field: one line, with quotes around whole fields only and no escapes in them.
+// plain is the fast path of record, and does not copy each field. It handles a record on one line, with quotes only around whole fields and
+// no escapes. For any other record, ok is false.
 func (r *csvReader) plain(data []byte) (fields []field, n int, ok bool) {
 	n = bytes.IndexByte(data[:min(len(data), plainLine)], '\n')
 	if n < 0 {

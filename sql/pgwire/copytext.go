@@ -11,13 +11,13 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// lineReader is what the line-based formats share: lines cut from pieces, and a header.
+// lineReader is the state that the text and CSV readers share: the incomplete last line (rest), the line number, and the header.
 type lineReader struct {
 	fields []field // of the last line
 	cp     *sql.Copy
 	rest   []byte
 	line   int
-	header bool // still to come
+	header bool // a header line is still expected
 	ended  bool // after \.
 }
 
@@ -29,7 +29,7 @@ func newLineReader(cp *sql.Copy) *lineReader {
 type field struct {
 	text string
 	null bool
-	// escaped says that escapes have made bytes of text, which may then be no UTF-8.
+	// escaped is set if text was built from backslash escapes. It may then be invalid UTF-8 although the line was valid.
 	escaped bool
 }
 
@@ -55,8 +55,8 @@ func appendDetail(detail string, line int) string {
 	return detail + " (" + place + ")"
 }
 
-// encoded refuses a line that is no text, the header too: a file of another encoding has ends of lines elsewhere, so that rows would be
-// taken for parts of it.
+// encoded returns an error if a line is not valid UTF-8 or has a zero byte. The header is checked too, although it may be skipped: another
+// encoding marks the ends of lines differently, so rows could be taken for part of the header.
 func (l *lineReader) encoded(line []byte) error {
 	if utf8.Valid(line) && bytes.IndexByte(line, 0) < 0 {
 		return nil
@@ -95,7 +95,7 @@ func (l *lineReader) checkHeader(fields []field) error {
 	return nil
 }
 
-// tooLong bounds a line that never ends.
+// tooLong returns an error if the incomplete last line exceeds the limit, so that input without a newline cannot exhaust memory.
 func (l *lineReader) tooLong() error {
 	if len(l.rest) > int(limit.PGMessage) {
 		return l.at(errs.SQL(codes.ProgramLimitExceeded, "a COPY line is over %s", limit.PGMessage))
@@ -103,7 +103,7 @@ func (l *lineReader) tooLong() error {
 	return nil
 }
 
-// take accepts one line's fields.
+// take checks the number of a line's fields and adds them to the batch, or handles the line as the header.
 func (l *lineReader) take(to *copyBatch, fields []field) error {
 	l.line++
 	switch cols := l.cp.Columns; {
@@ -154,12 +154,12 @@ func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 	return t.tooLong()
 }
 
-// isMarker is text == marker without a call for most texts of the marker's length.
+// isMarker reports whether text == marker. It compares the first byte inline, which avoids a call for most texts of the marker's length.
 func isMarker(text, marker string) bool {
 	return len(text) == len(marker) && (text == "" || text[0] == marker[0] && text == marker)
 }
 
-// split cuts a line at its delimiters and takes the escapes back.
+// split divides a line at its delimiters into t.fields, and decodes the escapes.
 func (t *textReader) split(line string) {
 	t.fields = t.fields[:0]
 	delim := t.cp.Format.Delimiter
@@ -186,7 +186,7 @@ func (t *textReader) split(line string) {
 	}
 }
 
-// unescape takes the backslash sequences of COPY's text format back; b is not changed.
+// unescape returns a copy of b in which the backslash sequences of COPY's text format are decoded.
 func unescape(b []byte) []byte {
 	out := make([]byte, 0, len(b))
 	for i := 0; i < len(b); i++ {

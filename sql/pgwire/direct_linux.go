@@ -10,8 +10,9 @@ import (
 	"unsafe"
 )
 
-// directConn reads and writes a socket without telling Go's scheduler of the system calls, which never block. Otherwise each answer that wakes
-// its client looks like a blocked call: the scheduler hands the processor to another thread, and its monitor polls every 20 µs.
+// directConn reads and writes a socket with raw system calls, of which Go's scheduler is not told. That is safe because the socket is
+// nonblocking. With ordinary calls, each write that wakes the client looks like a blocked call: the scheduler hands the processor to
+// another thread, and its monitor thread polls every 20 µs.
 type directConn struct {
 	*net.TCPConn
 	raw         syscall.RawConn
@@ -25,7 +26,7 @@ type transfer struct {
 	buffer []byte
 	moved  int
 	errno  syscall.Errno
-	// try is attempt, bound once.
+	// try is the method value of attempt, stored so that no call allocates it.
 	try func(fd uintptr) bool
 }
 
@@ -44,7 +45,7 @@ func direct(c net.Conn) net.Conn {
 	return d
 }
 
-// attempt reports false if the socket is not ready.
+// attempt makes the system call once, and stores its result in t. It reports false if the socket is not ready.
 func (t *transfer) attempt(fd uintptr) bool {
 	for {
 		n, _, errno := syscall.RawSyscall6(t.call, fd, uintptr(unsafe.Pointer(&t.buffer[0])), uintptr(len(t.buffer)), syscall.MSG_NOSIGNAL, 0, 0)
@@ -55,7 +56,7 @@ func (t *transfer) attempt(fd uintptr) bool {
 	}
 }
 
-// directBytes bounds one call, during which the collector cannot stop the goroutine.
+// directBytes bounds one system call, because the garbage collector cannot stop the goroutine during a raw call.
 const directBytes = 256 << 10
 
 // move transfers some of p, which is not empty. The caller holds the mutex.

@@ -4,5 +4,5 @@ package pgwire
 
 import "net"
 
-// direct changes nothing here. The race detector needs ordinary system calls to see that an answer follows its request.
+// direct returns c unchanged. The race detector needs ordinary system calls to see that a response happens after its request.
 func direct(c net.Conn) net.Conn { return c }

@@ -9,10 +9,11 @@
 //	encode.go   RowDescription, DataRow, ErrorResponse into one buffer
 //	copy.go     COPY in and out; copytext.go, copycsv.go, copybinary.go its formats
 //
-// Answers gather in one buffer that is written when the server is about to wait for the client, or when it is full: a
-// pipelined batch costs one system call. Messages are read with pgx's pgproto3; every length passes limit.PGMessage first.
+// Responses collect in one buffer, which is written when the server is about to wait for the client, or when it is full. So a pipelined
+// batch of statements costs one write. Messages are decoded with pgx's pgproto3, after their length has been checked against
+// limit.PGMessage.
 //
-// Errors carry SQLSTATE and position. A fault of one connection, garbage bytes included, ends that connection alone.
+// Errors carry a SQLSTATE and a position. A failure of one connection, including malformed input, ends only that connection.
 //
-// The package deliberately knows no SQL: what a statement means is the session's business.
+// The package deliberately knows no SQL: the session interprets the statements.
 package pgwire

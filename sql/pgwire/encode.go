@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// flushAt is the size of the answer buffer at which it is written even though the client is not waited for.
+// flushAt is the size at which the output buffer is written even if the server is not about to wait for the client.
 const flushAt = 64 << 10
 
 // begin starts a message; end fills in its length.
@@ -38,7 +38,7 @@ func (c *conn) complete(tag string) {
 	c.end()
 }
 
-// ready writes the settings that changed, notices and ReadyForQuery.
+// ready writes the pending notices, changed settings and notifications, and then ReadyForQuery.
 func (c *conn) ready() {
 	if c.ending.unanswered { // ReadyForQuery without an error would acknowledge the request
 		return
@@ -139,7 +139,7 @@ func State(e *errs.Error) codes.Code {
 	return codes.Internal
 }
 
-// rowDescription describes columns; formats are as in Bind: none, one for all, or one each.
+// rowDescription writes a RowDescription. As in Bind, formats is empty for all text, or has one code for all columns, or one for each.
 func (c *conn) rowDescription(cols []sql.Column, formats []int16) {
 	c.begin('T')
 	c.int16(int16(len(cols)))

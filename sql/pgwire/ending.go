@@ -13,17 +13,20 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// ending is why a connection is to end, told by another one (pg_terminate_backend) or by the server.
+// ending records that a connection is being terminated from outside, by pg_terminate_backend or by the server's shutdown. The terminating
+// goroutine stores the reason, and interrupts the connection's read with a deadline. The connection's own goroutine then sends the reason
+// as a FATAL error and exits.
 type ending struct {
 	socket net.Conn // below TLS
-	// unanswered is set when a request has failed and only the last message will say so. It belongs to the connection's goroutine.
+	// unanswered is set when a request has failed and only the final FATAL message will report that. Only the connection's goroutine uses
+	// it.
 	unanswered bool
 
 	mu  sync.Mutex
 	err error
 }
 
-// shutdownReason is what connections are told when the server's context has ended.
+// shutdownReason returns the error that is sent to clients when the server's context has ended.
 func shutdownReason(ctx context.Context) error {
 	if e, ok := errors.AsType[*errs.Error](context.Cause(ctx)); ok && e.State != "" {
 		return e
@@ -31,7 +34,7 @@ func shutdownReason(ctx context.Context) error {
 	return errs.SQL(codes.AdminShutdown, "terminating connection due to administrator command")
 }
 
-// commitOutcome reports whether err says what became of a commit, which a client needs to know even if its connection ends.
+// commitOutcome reports whether err is the outcome of a commit, which a client needs to know even if its connection ends.
 func commitOutcome(err error) bool {
 	e, ok := errors.AsType[*errs.Error](err)
 	return ok && (e.Kind == errs.Unknown || e.State == codes.SerializationFailure)
@@ -55,12 +58,13 @@ func (c *conn) terminate(reason error) {
 	c.ending.limitWrite()
 }
 
-// lastWrites is how long each write of a terminated connection may take. A client that reads nothing would otherwise keep its locks.
+// lastWrites is how long each write of a terminated connection may take. A client that reads nothing would otherwise keep its session's
+// locks.
 const lastWrites = time.Second
 
 func (e *ending) limitWrite() { _ = e.socket.SetWriteDeadline(time.Now().Add(lastWrites)) }
 
-// limitRead bounds how long the next bytes may take; the zero Time: for ever.
+// limitRead sets the read deadline, or removes it for the zero Time. It never overrides the deadline that terminate has set.
 func (c *conn) limitRead(until time.Time) {
 	c.ending.mu.Lock()
 	defer c.ending.mu.Unlock()
@@ -69,7 +73,8 @@ func (c *conn) limitRead(until time.Time) {
 	}
 }
 
-// await waits for the next message when the session has no patience for ever, and gives the error with which the connection ends.
+// await flushes the responses and waits for the client's next message. It returns an error if the connection must end: it was terminated,
+// or the session's idle timeout has passed. It releases c.idle while it waits.
 func (c *conn) await(ctx context.Context) error {
 	if c.in.Buffered() > 0 {
 		return c.ending.reason()
@@ -82,7 +87,7 @@ func (c *conn) await(ctx context.Context) error {
 	if err := c.flush(); err != nil {
 		return nil // the read that follows ends the connection
 	}
-	c.rest(ctx)
+	c.allowNotifications(ctx)
 	c.poll()
 	_, err := c.in.Peek(1)
 	c.idle.Lock()

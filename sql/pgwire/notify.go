@@ -7,18 +7,19 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// idle guards a connection that waits for its client: notifications are written then by a goroutine of their own. The lock is held by whoever
-// uses the connection's session and output.
+// idle lets a second goroutine, deliver, send LISTEN notifications while the connection waits for its client. Its lock guards the
+// connection's session and output buffer. The connection's goroutine holds the lock except while it waits in await.
 type idle struct {
 	sync.Mutex
-	started bool // deliver runs
-	// settled is set while every message that came has its ReadyForQuery.
+	started bool // the deliver goroutine has been started
+	// settled is set while every message received has been answered with ReadyForQuery.
 	settled    bool
 	delivering sync.WaitGroup
 }
 
-// rest lets notifications through while the client is silent. It belongs around reads that may wait.
-func (c *conn) rest(ctx context.Context) {
+// allowNotifications unlocks c.idle before a wait for the client, and starts deliver if the session has begun to listen. The caller locks
+// c.idle again after the wait.
+func (c *conn) allowNotifications(ctx context.Context) {
 	if !c.idle.started && c.session.Notified() != nil {
 		c.idle.started = true
 		c.idle.delivering.Add(1)
@@ -27,7 +28,7 @@ func (c *conn) rest(ctx context.Context) {
 	c.idle.Unlock()
 }
 
-// deliver writes notifications to a client that is silent, until ctx ends. One that is not gets them with its next answer.
+// deliver writes notifications to an idle client, until ctx ends. A busy client gets them with its next ReadyForQuery.
 func (c *conn) deliver(ctx context.Context, notified <-chan struct{}) {
 	defer c.idle.delivering.Done()
 	for {
@@ -37,7 +38,7 @@ func (c *conn) deliver(ctx context.Context, notified <-chan struct{}) {
 		case <-notified:
 		}
 		c.idle.Lock()
-		// In an extended batch that has no Sync yet, and in a transaction, nothing may stand between the answers.
+		// No notification may be sent within a transaction, or within an extended batch before its Sync.
 		if c.idle.settled && c.session.Status() == sql.Idle {
 			c.notifications()
 			if c.flush() != nil {
@@ -48,7 +49,7 @@ func (c *conn) deliver(ctx context.Context, notified <-chan struct{}) {
 	}
 }
 
-// notifications writes those that came (PostgreSQL 55.2.6).
+// notifications writes the session's pending notifications (PostgreSQL 55.2.6).
 func (c *conn) notifications() {
 	for _, n := range c.session.Notifications() {
 		c.begin('A')

@@ -6,21 +6,23 @@ import (
 )
 
 const (
-	// pollFor is how long a connection polls for its client's next message before it sleeps. To sleep and be woken takes longer than a
-	// SELECT by key.
+	// pollFor is how long a connection busy-polls for its client's next message before it sleeps. Sleeping and being woken takes longer
+	// than a SELECT by key.
 	pollFor = 100 * time.Microsecond
-	// pollAfter is how many answers in a row the server must have sent to one client before it polls for it, and again after two polls
-	// in a row were in vain.
+	// pollAfter is how many consecutive responses of the server must have gone to one client before its connection polls. The count starts
+	// again after two consecutive polls without a message.
 	pollAfter = 32
 )
 
-// poller lets a connection poll while it is the only busy one, and its client is quick.
+// poller decides whether a connection busy-polls its socket, which lowers latency but occupies a CPU. A connection polls only while it is
+// the server's only busy connection, and its client replies quickly.
 type poller struct {
+	// streak counts the server's consecutive responses to this connection.
 	streak int
-	missed bool // the last poll was in vain
+	missed bool // the last poll found no message
 }
 
-// poll returns as soon as the client has sent something, or when it is not worth waiting for that awake.
+// poll returns as soon as the client has sent something, or after pollFor. It returns at once if the connection should not poll.
 func (c *conn) poll() {
 	p := &c.poller
 	if c.server.answered.Swap(c.watch) != c.watch {

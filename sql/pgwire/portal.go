@@ -5,13 +5,14 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// portal is a statement with its arguments. It lasts until its transaction ends, or is rolled back to before its first Execute.
+// portal is a prepared statement with its arguments, as Bind creates it. It lasts until its transaction ends, or is rolled back to a
+// savepoint from before its first Execute.
 type portal struct {
 	st      *statement
 	args    []row.Value
 	formats []int16
 	result  sql.Result // nil until Execute
-	batch   []row.Row  // rows in hand
+	batch   []row.Row  // rows that were read from result and are not sent yet
 	done    bool
 	resumed bool // it was suspended before
 	// savepoints counts the open savepoints that were set before the portal.
@@ -31,7 +32,8 @@ func (c *conn) dropPortal(name string, p *portal) {
 	delete(c.portals, name)
 }
 
-// dropEndedPortals follows a statement with a command tag. own is the statement's portal, or nil.
+// dropEndedPortals drops the portals that a COMMIT or ROLLBACK has ended, and adjusts the others' counts of savepoints. It is called after
+// each statement with its command tag. own is the statement's own portal, which is kept, or nil.
 func (c *conn) dropEndedPortals(tag string, own *portal) {
 	if tag != "COMMIT" && tag != "ROLLBACK" && tag != "RELEASE" {
 		return

@@ -12,15 +12,18 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// Origin is what the node at which a client has connected knows of it. TLS ends there, and the node that runs the session authenticates
+// A node that does not run its clients' sessions itself relays their connections to the node that does (Options.Relay). The first node
+// terminates TLS, and then copies bytes in both directions. It describes the client in an Origin, so that the second node can authenticate
 // the client as if it had connected directly.
+
+// Origin is what the node to which a client has connected knows about that client.
 type Origin struct {
 	Address netip.AddrPort
-	// TLS is nil for a client in clear. It has the client's certificates only if they are verified.
+	// TLS is nil for a client without TLS. It has the client's certificates only if they are verified.
 	TLS *tls.ConnectionState
 	// Binding is the hash of the certificate that the client has seen, for SCRAM's channel binding.
 	Binding []byte
-	// Untrusted says that the first node admits nobody from this address without credentials.
+	// Untrusted is set if the first node requires credentials from every client at this address.
 	Untrusted bool
 }
 
@@ -32,7 +35,7 @@ type Relayed interface {
 	Gone() context.Context
 }
 
-// adopt makes a relayed connection stand for the client's own.
+// adopt gives a relayed connection the TLS state and the trust of the client's original connection.
 func (c *conn) adopt(o Origin) {
 	c.encrypted, c.binding, c.untrusted = o.TLS, o.Binding, o.Untrusted
 	if o.TLS != nil && len(o.TLS.PeerCertificates) > 0 {
@@ -64,7 +67,8 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 		head := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(body)+8)), code)
 		_, _ = other.Write(append(head, body...)) // the other direction notices a failure
 		_, _ = c.in.WriteTo(other)
-		// The last bytes may be a cancel request, and an answer under way the outcome of a commit.
+		// The client has gone, but the other node gets time to finish: the last bytes may be a cancel request, and a pending response may
+		// be the outcome of a commit.
 		_ = other.SetReadDeadline(time.Now().Add(c.server.o.Parting))
 	}()
 	if c.relayLogin(other) == nil {
@@ -76,7 +80,8 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 	return io.EOF
 }
 
-// relayLogin passes on the other node's messages up to its first ReadyForQuery. Until then the connection gives way to newer ones.
+// relayLogin passes on the other node's messages up to its first ReadyForQuery. Until then the connection may be evicted for a newer
+// connection: see Server.add.
 func (c *conn) relayLogin(other net.Conn) error {
 	for {
 		head := make([]byte, 5)

@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// add admits a connection. When there is no room, the one that has been without a session for longest gives way, so that silent
-// sockets keep neither an administrator nor a cancel request out.
+// add admits a connection. At the limit, it closes the oldest connection that has no session yet, so that idle sockets cannot lock out an
+// administrator or a cancel request.
 func (s *Server) add(c net.Conn) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,7 +56,8 @@ func (s *Server) drop(c net.Conn) {
 	_ = c.Close()
 }
 
-// With sslmode=prefer, libpq repeats in clear a login that has failed over TLS.
+// With sslmode=prefer, libpq retries a failed login over TLS without TLS. The two attempts should count as one failure. repeatWithin is how
+// soon the retry must follow, and maxRepeats bounds the failures that are remembered.
 const (
 	repeatWithin = 5 * time.Second
 	maxRepeats   = 10_000
@@ -67,7 +68,8 @@ type login struct {
 	name string
 }
 
-// repeats reports whether a failed login is such a repetition. Each failure over TLS excuses one.
+// repeats reports whether a failed login is libpq's retry without TLS of a login that has just failed over TLS. It remembers each failure
+// over TLS, which excuses one retry.
 func (s *Server) repeats(v access.Visit, encrypted bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,20 +19,22 @@ import (
 // Options are a Server's parts.
 type Options struct {
 	Database sql.Database
-	// MaxConnections bounds open connections, with or without a session; 0: 2000. Above the Database's limit, it leaves room to cancel and to be told 53300.
+	// MaxConnections bounds open connections, with or without a session. The default is 2000. It should exceed the Database's limit on
+	// sessions, so that further clients can still send a cancel request or receive error 53300.
 	MaxConnections int
-	// StartupTimeout is how long a client may take until its session begins, TLS handshake and all; 0: 60 s
-	// (authentication_timeout).
+	// StartupTimeout is how long a client may take until its session begins, including the TLS handshake (authentication_timeout). The
+	// default is 60 s.
 	StartupTimeout time.Duration
-	// Parting is how long connections get to answer a commit under way when Serve's context ends; 0: 2 s.
+	// Parting is the grace period after Serve's context ends, in which connections can report the outcome of a commit in progress. The
+	// default is 2 s.
 	Parting time.Duration
-	// Gate decides who comes in; nil: everyone does, as whoever it says.
+	// Gate authenticates clients and limits their rates. If it is nil, every client is accepted as the user that it names.
 	Gate *access.Gate
-	// TLS serves clients that ask for TLS; nil: they are told that there is none.
+	// TLS is the configuration for clients that ask for TLS. If it is nil, their request is declined.
 	TLS *tls.Config
 	// Relay, unless it is nil, connects to the node that runs the sessions of this server's clients.
 	Relay func(context.Context, Origin) (net.Conn, error)
-	// Report hears of faults that no client can be told of; nil: nobody does.
+	// Report is called for errors that cannot be sent to a client. It may be nil.
 	Report func(error)
 }
 
@@ -40,13 +42,14 @@ type Options struct {
 type Server struct {
 	o  Options
 	wg sync.WaitGroup
-	// answered names the connection that was answered last: see poller.
+	// answered identifies, by its watch, the connection that was answered last: see poller.
 	answered atomic.Pointer[watch]
 	mu       struct {
 		sync.Mutex
 		conns  map[net.Conn]struct{}
 		closed bool
-		// starting are the connections without a session, and failed the last failed logins over TLS.
+		// starting has the connections without a session, with the time of their admission. failed has the recent failed logins over TLS:
+		// see repeats.
 		starting map[net.Conn]time.Time
 		failed   map[login]time.Time
 	}
@@ -68,11 +71,11 @@ func New(o Options) *Server {
 	return s
 }
 
-// acceptPause is how long Serve waits after a connection that could not be taken.
+// acceptPause is how long Serve waits after Accept has failed.
 const acceptPause = 50 * time.Millisecond
 
-// Serve accepts connections until ctx ends; when it returns every connection has ended. Each is told 57P01, or the cause of ctx if that has a
-// SQLSTATE, after the outcome of its commit under way.
+// Serve accepts connections until ctx ends, and returns when all of them have ended. At shutdown each client first gets the outcome of its
+// commit in progress, and then error 57P01, or the cause of ctx if that has a SQLSTATE.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
 	defer func() {
@@ -90,7 +93,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 				s.closeAll()
 				return err
 			}
-			// Out of file descriptors, or a client that went away again: neither is the listener's end.
+			// The error is temporary, such as a lack of file descriptors or a client that has already disconnected.
 			clock.Sleep(ctx, acceptPause)
 			continue
 		}
@@ -118,7 +121,7 @@ func (s *Server) serve(ctx context.Context, c net.Conn) {
 	}
 	cn := newConn(s, direct(c))
 	defer cn.close()
-	// The connection learns why it ends before its statement fails.
+	// Statements run under a separate context, so that at shutdown the reason is recorded before the running statement is canceled.
 	working, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() {

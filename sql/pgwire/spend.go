@@ -12,26 +12,30 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
+// This file applies the rate limits of the client's role and address (access.Gate) to statements. A client over its limit is refused only
+// if that is harmless, and otherwise delayed, at a point where its transaction holds no lock.
+
 const (
-	// noticeAbove is the wait that a client is told of.
+	// noticeAbove is the delay above which the client gets a NOTICE about it.
 	noticeAbove = 5 * time.Second
-	// ratesEvery is how often a statement that waits looks whether its limits have changed.
+	// ratesEvery is how often a delayed statement checks whether its limits have changed.
 	ratesEvery = time.Second
 )
 
-// spending is how far a transaction is with the rate limits.
+// spending is the rate-limiting state of the current transaction.
 type spending struct {
-	begun bool // a statement of it has run
-	paid  bool // a statement of it was counted
+	begun bool // a statement of the transaction has run
+	paid  bool // a statement of the transaction has been counted against the limits
 }
 
-// spend takes the first of a message's remaining statements from what the client's role and address may send. Over a limit:
+// spend counts the statement rest[0] against the rate limits of the client's role and address. rest has the remaining statements of its
+// message. If the client is over a limit:
 //
 //   - Transaction control and resets pass.
 //   - A message that only reads, outside a transaction, is refused: leaving it out changes nothing.
-//   - Any other transaction waits before its first statement, while it holds no lock. Its further statements are owed.
+//   - Any other transaction waits before its first statement, while it holds no lock. Its further statements run on credit.
 //
-// more says that statements which are not known yet may follow in the same batch. Errors: access.Limited, 57014.
+// more is set if further statements, which have not arrived yet, may follow in the same batch. Errors: access.Limited, 57014.
 func (c *conn) spend(ctx context.Context, more bool, rest ...sql.Statement) error {
 	gate := c.server.o.Gate
 	if gate == nil {
@@ -78,7 +82,7 @@ func (c *conn) syncFollows() bool {
 	return len(next) == 1 && next[0] == 'S'
 }
 
-// settle begins the count again when a message or a batch has left no transaction open.
+// settle resets the rate-limiting state after a message or a batch, unless a transaction is still open.
 func (c *conn) settle() {
 	if c.session.Status() == sql.Idle {
 		c.spent = spending{}

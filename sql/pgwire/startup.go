@@ -78,7 +78,7 @@ func (c *conn) readStartup() (code uint32, body []byte, err error) {
 	return binary.BigEndian.Uint32(head[4:]), body, err
 }
 
-// welcome opens the session and says ready.
+// welcome handles the StartupMessage: it authenticates the client, opens the session, and sends the first ReadyForQuery.
 func (c *conn) welcome(ctx context.Context, code uint32, body []byte) error {
 	params, unknown, ok := parseParameters(body)
 	if !ok {
@@ -100,10 +100,10 @@ func (c *conn) welcome(ctx context.Context, code uint32, body []byte) error {
 	if params["database"] == "" {
 		params["database"] = user
 		if user == "root" || user == "postgres" {
-			params["database"] = "" // the default one: a person typed psql and no more
+			params["database"] = "" // Use the default database, because psql without arguments names none but the user's.
 		}
 	}
-	role, err := c.enter(ctx, user)
+	role, err := c.authenticate(ctx, user)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,8 @@ func parseParameters(body []byte) (params map[string]string, unknown []string, o
 	}
 }
 
-// parseOptions reads the command line form of settings: -c name=value, --name=value. A parameter of the startup message wins over it. Errors: 42601.
+// parseOptions adds the settings of the startup parameter "options" to params. They have the form -c name=value or --name=value. A setting
+// that params has already takes precedence. Errors: 42601.
 func parseOptions(options string, params map[string]string) error {
 	given := map[string]bool{}
 	for name := range params {

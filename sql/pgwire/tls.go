@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// handshakeRecord is how a TLS connection begins. As the first byte of a startup message's length it would be far too large.
+	// handshakeRecord is the first byte of a TLS connection. No startup message begins with it, because its length would be far too large.
 	handshakeRecord = 0x16
 	// alpn names the protocol in a TLS handshake.
 	alpn = "postgresql"
 )
 
-// buffered is a connection of which some bytes are read already.
+// buffered is a connection whose first bytes have already been read. in returns those bytes again, followed by the rest.
 type buffered struct {
 	net.Conn
 	in io.Reader
@@ -31,11 +31,11 @@ type buffered struct {
 
 func (b buffered) Read(p []byte) (int, error) { return b.in.Read(p) }
 
-// encryptDirectly serves a client that begins with the TLS handshake (sslnegotiation=direct). It must name the protocol, so that nobody
-// can lead the connection of another protocol's client here.
+// encryptDirectly serves a client that begins with the TLS handshake (sslnegotiation=direct). The client must name the protocol by ALPN, so
+// that an attacker cannot redirect a client of another protocol to this port.
 func (c *conn) encryptDirectly(ctx context.Context) error {
 	if c.server.o.TLS == nil {
-		return io.EOF // no message would be understood
+		return io.EOF // the client expects TLS, and could not read an error message
 	}
 	begun, _ := c.in.Peek(c.in.Buffered())
 	if err := c.handshake(ctx, buffered{c.net, io.MultiReader(bytes.NewReader(bytes.Clone(begun)), c.net)}); err != nil {
@@ -47,12 +47,12 @@ func (c *conn) encryptDirectly(ctx context.Context) error {
 	return nil
 }
 
-// encrypt goes on under TLS.
+// encrypt accepts an SSLRequest, and switches the connection to TLS.
 func (c *conn) encrypt(ctx context.Context) error {
 	if _, already := c.net.(*tls.Conn); already {
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "the connection is encrypted already"))
 	}
-	// Bytes sent before the handshake are nobody's: whoever stands between the two could have put them there (CVE-2021-23214).
+	// Bytes that arrived before the handshake are not authenticated. A man in the middle could have injected them (CVE-2021-23214).
 	if c.in.Buffered() > 0 {
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "received unencrypted data after SSL request"))
 	}
@@ -64,8 +64,8 @@ func (c *conn) encrypt(ctx context.Context) error {
 }
 
 func (c *conn) handshake(ctx context.Context, below net.Conn) error {
-	// The files may change meanwhile: what counts is the configuration that this handshake is given. A session that is resumed would bring
-	// the certificate of its beginning with it.
+	// The certificate files may be reloaded at any time, so served captures the configuration that this handshake uses. Session resumption
+	// is disabled, because a resumed session would keep the certificate of its first handshake.
 	served := c.server.o.TLS
 	config := served.Clone()
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -94,8 +94,8 @@ func (c *conn) handshake(ctx context.Context, below net.Conn) error {
 	return nil
 }
 
-// endPoint is the hash of the server's certificate to which a client can bind its password (tls-server-end-point, RFC 5929, section 4.1);
-// nil where the signature of the certificate names no hash.
+// endPoint returns the hash of the server's certificate for SCRAM's channel binding (tls-server-end-point, RFC 5929, section 4.1). It
+// returns nil if the certificate's signature algorithm names no hash.
 func endPoint(served *tls.Config) []byte {
 	if len(served.Certificates) == 0 {
 		return nil
@@ -122,8 +122,8 @@ func endPoint(served *tls.Config) []byte {
 	return h.Sum(nil)
 }
 
-// pssHash is the hash of a certificate's RSA-PSS signature (RFC 4055), 0 for any other. crypto/x509 knows only those whose salt is as long as
-// the hash, and OpenSSL's is longer.
+// pssHash returns the hash function of a certificate's RSA-PSS signature (RFC 4055), or 0 for any other signature. crypto/x509 recognizes
+// RSA-PSS only if the salt is as long as the hash, and OpenSSL's salt is longer.
 func pssHash(der []byte) crypto.Hash {
 	var cert struct {
 		Signed    asn1.RawValue
@@ -142,8 +142,8 @@ func pssHash(der []byte) crypto.Hash {
 	return map[string]crypto.Hash{sha2 + "1": crypto.SHA256, sha2 + "2": crypto.SHA384, sha2 + "3": crypto.SHA512}[parameters.Hash.Algorithm.String()]
 }
 
-// certified is the common name of a client's certificate, when an authority of ours has signed it. libpq shows whatever lies in the user's
-// home, so that one of strangers counts as none.
+// certified returns the common name of a client's certificate if one of the authorities has signed it, and otherwise "". A certificate of
+// an unknown authority is not an error, because libpq presents whatever certificate it finds in the user's home directory.
 func certified(authorities *x509.CertPool, shown []*x509.Certificate) string {
 	if authorities == nil || len(shown) == 0 {
 		return ""

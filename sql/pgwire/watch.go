@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// watchEvery is how often it is looked whether the client of a running statement is still there.
+// watchEvery is the interval at which the server checks whether the client of a running statement is still connected.
 const watchEvery = time.Second
 
-// watch breaks off the statement of a client that has gone: what it computes, nobody takes. PostgreSQL does the same when
-// client_connection_check_interval is set. A statement shorter than watchEvery is never looked at.
+// watch cancels the statement of a client that has disconnected, because nobody would read its result. PostgreSQL does the same when
+// client_connection_check_interval is set. A statement that takes less than watchEvery is never checked.
 type watch struct {
 	conn        syscall.RawConn
 	cancel      context.CancelFunc
 	timer       *time.Timer
 	busy, armed atomic.Bool
-	// messages counts those begun; looked is the count at the last look.
+	// messages counts the messages that have begun, and looked is that count at the last check. If they are equal, one message has run for
+	// a whole interval.
 	messages, looked atomic.Uint64
 }
 
@@ -33,7 +34,7 @@ func newWatch(c net.Conn, cancel context.CancelFunc) *watch {
 	return w
 }
 
-// begin is the begin of a message's work, rest its end.
+// begin marks the start of the work on a message, and rest marks its end.
 func (w *watch) begin() {
 	w.messages.Add(1)
 	w.busy.Store(true)

@@ -4,7 +4,7 @@ package pgwire
 
 import "time"
 
-// hungUp is not known here: the statement runs to its end.
+// hungUp cannot detect a disconnect on this system, so the statement runs to its end.
 func hungUp(uintptr) bool { return false }
 
 // readableWithin does not poll here.
