@@ -5,30 +5,33 @@ import (
 	"slices"
 )
 
+// This file has the server-side assignors of consumer groups (KIP-848). At each new epoch an assignor computes every member's target: the
+// partitions that it should own. reconcile.go then moves the members to their targets.
+
 // partitions is a set of partitions.
 type partitions = map[TopicPartition]struct{}
 
-// An assignor spreads the partitions of the subscribed topics over the members of a group: a target for each member, in
-// their order. A member gets partitions of topics that it is subscribed to alone.
+// An assignor distributes the partitions of the subscribed topics over the members of a group. It returns a target for each member, in the
+// order of members. A member gets only partitions of topics to which it is subscribed.
 type assignor func(members []*consumer, topics map[string]Topic) []partitions
 
-// Assignors by the names that clients ask for them by (KIP-848).
+// The names by which clients ask for assignors (KIP-848).
 const (
 	uniformAssignor = "uniform"
 	rangeAssignor   = "range"
-	simpleAssignor  = "simple" // of share groups alone
+	simpleAssignor  = "simple" // only for share groups
 )
 
 var assignors = map[string]assignor{uniformAssignor: assignUniform, rangeAssignor: assignRange, simpleAssignor: assignSimple}
 
-// subscribers are the members that read a topic, as indices.
+// subscribers are the members that subscribe to a topic, as indexes into the assignor's list of members.
 type subscribers struct {
 	topic   Topic
 	members []int
 }
 
-// bySubscribers returns the subscribed topics with their members, those with the fewest members first: who has few to choose
-// from is served before the others are busy.
+// bySubscribers returns the subscribed topics with their members. Topics with fewer subscribers come first, so that they are assigned
+// before their few candidates are loaded with other topics.
 func bySubscribers(members []*consumer, topics map[string]Topic) []subscribers {
 	at := map[string]int{}
 	var out []subscribers
@@ -49,9 +52,9 @@ func bySubscribers(members []*consumer, topics map[string]Topic) []subscribers {
 	return out
 }
 
-// assignUniform leaves with each member what it had and makes the loads even: first everybody keeps, then what nobody has goes
-// to who has least, and then who has two more than another gives one up that the other reads too. With equal subscriptions
-// any two differ by one at most.
+// assignUniform balances the numbers of partitions while moving few of them. First each member keeps its previous target. Then each unowned
+// partition goes to the subscriber with the fewest partitions. Finally a member that has at least two more partitions than another gives it
+// one, if both subscribe to that topic. With equal subscriptions, any two members differ by at most one partition.
 func assignUniform(members []*consumer, topics map[string]Topic) []partitions {
 	u := uniform{targets: make([]partitions, len(members)), owner: map[TopicPartition]int{}}
 	u.keep(members, topics)
@@ -73,14 +76,14 @@ func assignUniform(members []*consumer, topics map[string]Topic) []partitions {
 	return u.targets
 }
 
-// uniform is an assignment on its way: targets by member, and who has each partition.
+// uniform is an assignment in progress: the target of each member, and the owner of each partition.
 type uniform struct {
 	targets []partitions
 	owner   map[TopicPartition]int
 }
 
-// keep gives each member what it had and still reads. When all read the same that is no more than its share, so that nothing
-// moves twice.
+// keep gives each member the partitions of its previous target whose topics it still subscribes to. If all subscriptions are equal, a
+// member keeps at most its even share, so that no partition moves twice.
 func (u *uniform) keep(members []*consumer, topics map[string]Topic) {
 	byID, total, equal := make(map[[16]byte]Topic, len(topics)), 0, true
 	for _, t := range topics {
@@ -90,7 +93,7 @@ func (u *uniform) keep(members []*consumer, topics map[string]Topic) {
 	for _, c := range members {
 		equal = equal && slices.Equal(c.subscribed, members[0].subscribed)
 	}
-	larger := 0 // shares that have one more than the others
+	larger := 0 // how many members may still keep one partition more than the even share
 	if equal && len(members) > 0 {
 		larger = total % len(members)
 	}
@@ -133,8 +136,8 @@ func (u *uniform) least(among []int) int {
 	return least
 }
 
-// level moves partitions of a topic from the busiest of its owners to the subscriber with the least, while that has two less.
-// Each move makes the sum of the squares of the loads smaller, so that there is an end.
+// level moves partitions of a topic from their busiest owner to the subscriber with the fewest partitions, while the two differ by two or
+// more. Each move lowers the sum of the squared loads, so the process terminates.
 func (u *uniform) level(s subscribers) (moved bool) {
 	held := map[int][]TopicPartition{}
 	for p := range s.topic.Partitions {
@@ -158,8 +161,8 @@ func (u *uniform) level(s subscribers) (moved bool) {
 	}
 }
 
-// assignRange gives each topic's members ranges of its partitions, in the order of their instance or member ids, so that
-// partitions of the same number of all topics meet at one member.
+// assignRange divides each topic's partitions into consecutive ranges, one for each subscriber, in the order of their instance or member
+// ids. So a member gets the same partition numbers of all topics that have equal partition counts and subscribers.
 func assignRange(members []*consumer, topics map[string]Topic) []partitions {
 	targets := make([]partitions, len(members))
 	for i := range members {

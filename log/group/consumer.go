@@ -7,20 +7,25 @@ import (
 	"time"
 )
 
-// Epochs that a member of a consumer group sends for what they mean (KIP-848).
+// This file handles the heartbeats of consumer groups (KIP-848) and share groups (KIP-932). A heartbeat finds or admits its member, updates
+// the member's subscription (subscribe.go), and starts a new group epoch with new targets (assign.go) if anything has changed. It then
+// moves the member towards its target (reconcile.go). A static member is one with an instance id, under which it can return after a
+// restart.
+
+// The member epochs that have a special meaning in a heartbeat (KIP-848).
 const (
 	joinEpoch        = 0
 	leaveEpoch       = -1
-	leaveStaticEpoch = -2 // a static member goes, and will be back: its partitions wait for it while its session lasts
+	leaveStaticEpoch = -2 // a static member leaves temporarily, and keeps its partitions until its session expires
 )
 
-// TopicPartition names a partition of one incarnation of a topic.
+// TopicPartition identifies a partition by its topic's id, which differs for a topic that was dropped and created again.
 type TopicPartition struct {
 	Topic     [16]byte
 	Partition int32
 }
 
-// Topic is a topic as far as groups must know it.
+// Topic is what groups need to know about a topic.
 type Topic struct {
 	Name       string   `json:"name"`
 	ID         [16]byte `json:"id"`
@@ -34,15 +39,16 @@ type Viewer struct {
 	Host      string `json:"host"`
 }
 
-// Topics lists the existing topics, and which viewer may see which (nil allows all). It has no reply.
+// Topics is the Input that tells the machine which topics exist. May reports whether a viewer may see a topic; if it is nil, all may.
+// Topics has no reply.
 type Topics struct {
 	All []Topic
 	May func(who Viewer, topic string) bool
 }
 
-// ConsumerHeartbeat is all that a member of a consumer group says (ConsumerGroupHeartbeat, KIP-848), or of a share group
-// (ShareGroupHeartbeat, KIP-932): it joins, lives, changes its subscription, confirms what it owns, and leaves. Its reply is a
-// ConsumerReply.
+// ConsumerHeartbeat is the only request of a member of a consumer group (ConsumerGroupHeartbeat, KIP-848) or of a share group
+// (ShareGroupHeartbeat, KIP-932). With it the member joins, stays alive, changes its subscription, confirms what it owns, and leaves. Its
+// reply is a ConsumerReply.
 type ConsumerHeartbeat struct {
 	Token                Token
 	Share                bool // the group is, or is to be, a share group
@@ -52,13 +58,13 @@ type ConsumerHeartbeat struct {
 	Instance             string
 	Rack                 string
 	ClientID, ClientHost string
-	Viewer               Viewer           // a regex means the topics that it may see
-	RebalanceTimeout     time.Duration    // 0: as before
-	Session, Interval    time.Duration    // the group's ConsumerSession and ConsumerHeartbeat; 0: those of the Options
-	Topics               []string         // nil: as before
-	Regex                *string          // nil: as before; empty: none
-	Assignor             string           // empty: as before
-	Owned                []TopicPartition // what the member has now; nil: what it was told last
+	Viewer               Viewer           // Regex matches only the topics that this viewer may see
+	RebalanceTimeout     time.Duration    // 0 means unchanged
+	Session, Interval    time.Duration    // the group's own timeout and interval; 0 selects the Options
+	Topics               []string         // nil means unchanged
+	Regex                *string          // nil means unchanged, and "" removes the regex
+	Assignor             string           // "" means unchanged
+	Owned                []TopicPartition // the partitions that the member owns now; nil if it does not report them
 }
 
 // ConsumerReply answers a ConsumerHeartbeat.
@@ -67,12 +73,12 @@ type ConsumerReply struct {
 	Member   string
 	Epoch    int32
 	Interval time.Duration // until the next heartbeat
-	// Assigned is the whole assignment where Assignment is set; else it is as before.
+	// If Assignment is set, Assigned is the member's whole assignment. Otherwise the assignment is unchanged.
 	Assignment bool
 	Assigned   []TopicPartition
 }
 
-// Fault is why a request is refused; the zero value: it is not.
+// Fault is the reason why a request is refused. The zero Fault means success.
 type Fault struct {
 	Code    Code
 	Message string
@@ -81,18 +87,19 @@ type Fault struct {
 func (ConsumerHeartbeat) input() {}
 func (Topics) input()            {}
 
-// consumers is what a group has when its members use the consumer protocol, or share. The group's epoch is its generation.
+// consumers is the state of a consumer group or a share group. The group's epoch is stored in group.generation.
 type consumers struct {
-	share   bool // members share partitions: nobody owns one
+	share   bool // a share group, in which no member owns a partition exclusively
 	members map[string]*consumer
-	order   []*consumer // as they came
-	// owner tells who has a partition or has not confirmed that it gave it up.
+	order   []*consumer // the members in the order of joining
+	// owner has the member to which each partition is assigned, or which has not yet confirmed its revocation.
 	owner map[TopicPartition]*consumer
-	// topics are those that any member is subscribed to, as the target was made of them; patterns are those in use.
+	// topics are the subscribed topics of all members, as they were when the targets were computed. patterns are the regexes in use.
 	topics   map[string]Topic
 	patterns map[string]*pattern
 }
 
+// consumer is a member of a consumer group or a share group.
 type consumer struct {
 	id, instance, rack   string
 	clientID, clientHost string
@@ -100,14 +107,14 @@ type consumer struct {
 	topics               []string // by name, sorted
 	regex                string
 	assignor             string
-	subscribed           []string // topics that there are, by name or by regex, sorted
+	subscribed           []string // the existing topics among those, and the matches of regex, sorted
 	session, rebalance   time.Duration
 	since                int32 // the group's epoch when it joined
 	expires              time.Time
 	epoch, previous      int32
 	target               partitions
-	// assigned and revoking are what it owns, with the epoch in which each was given: what it may have, and what it was asked
-	// to give up by revokeBy.
+	// assigned are the partitions that the member may use, and revoking those that it must give up by revokeBy. It owns both. Each
+	// partition maps to the epoch in which it was assigned.
 	assigned, revoking map[TopicPartition]int32
 	revokeBy           time.Time
 	waiting            bool // for partitions of its target that others own
@@ -173,8 +180,8 @@ func (m *Machine) consumerBeats(in ConsumerHeartbeat) (ConsumerReply, *Fault) {
 	return r, nil
 }
 
-// consumerGroup returns the group that a heartbeat means; one that joins makes it, or takes over an empty group of the classic
-// protocol with its offsets.
+// consumerGroup returns the group of a heartbeat. A joining member creates the group, or converts an empty classic group, which keeps its
+// offsets.
 func (m *Machine) consumerGroup(in ConsumerHeartbeat) (*group, *Fault) {
 	g := m.groups[in.Group]
 	switch {
@@ -187,7 +194,7 @@ func (m *Machine) consumerGroup(in ConsumerHeartbeat) (*group, *Fault) {
 	case len(g.members) > 0:
 		return nil, &Fault{groupIDNotFound, "group " + in.Group + " has members of the classic protocol: stop them before others join it"}
 	}
-	if in.Share != g.shares() && !g.changes() {
+	if in.Share != g.shares() && !g.mayChangeType() {
 		return nil, &Fault{groupIDNotFound, "group " + in.Group + " is a " + string(g.kind()) + " group: delete it before others join it"}
 	}
 	if g.consumers == nil || g.consumers.share != in.Share {
@@ -199,7 +206,8 @@ func (m *Machine) consumerGroup(in ConsumerHeartbeat) (*group, *Fault) {
 	return g, nil
 }
 
-// consumer returns the member that a heartbeat is of, a new one for one that joins.
+// consumer returns the member that has sent a heartbeat, and checks its instance id and epoch. For an unknown member that joins, it returns
+// a new consumer that is not in the group yet.
 func (m *Machine) consumer(g *group, in ConsumerHeartbeat) (*consumer, *Fault) {
 	k := g.consumers
 	c := k.members[in.Member]
@@ -232,14 +240,15 @@ func (m *Machine) consumer(g *group, in ConsumerHeartbeat) (*consumer, *Fault) {
 		return nil, &Fault{unknownMember, "member " + in.Member + " is not in group " + in.Group}
 	case in.Epoch == c.epoch:
 	case in.Epoch == c.previous && (in.Share || ownsOnly(c.assigned, in.Owned)):
-		// The answer that had told it of its epoch was lost.
+		// The reply with the member's new epoch was lost, so the previous epoch is accepted.
 	default:
 		return nil, &Fault{fencedEpoch, "the member is at another epoch: it must give up its partitions and join again"}
 	}
 	return c, nil
 }
 
-// readmit handles a member that joins again: it loses what it owned, and is assigned its target.
+// readmit handles a known member that joins again, possibly under a new id. It releases the member's partitions and keeps its target, which
+// reconcile then assigns again.
 func (m *Machine) readmit(g *group, c *consumer, id string) {
 	k := g.consumers
 	k.free(c.assigned)
@@ -277,7 +286,7 @@ func (m *Machine) consumerLeaves(in ConsumerHeartbeat) (ConsumerReply, *Fault) {
 	return ConsumerReply{Member: in.Member, Epoch: in.Epoch, Interval: cmp.Or(in.Interval, m.options.ConsumerHeartbeat)}, nil
 }
 
-// leaver returns the member that wants to go, or that an administrator names by its instance alone.
+// leaver returns the member that is leaving. An administrator may identify it by its instance id alone.
 func (g *group) leaver(member, instance string) (*consumer, *Fault) {
 	if g == nil || g.consumers == nil {
 		return nil, &Fault{unknownMember, "the group has no such member"}
@@ -307,7 +316,7 @@ func (k *consumers) static(instance string) *consumer {
 	return nil
 }
 
-// removeConsumers takes members out, and spreads what they had over the others.
+// removeConsumers removes members, and distributes their partitions over the others.
 func (m *Machine) removeConsumers(g *group, gone ...*consumer) {
 	k := g.consumers
 	for _, c := range gone {
@@ -324,7 +333,7 @@ func (m *Machine) removeConsumers(g *group, gone ...*consumer) {
 	m.forget(g)
 }
 
-// rebalance begins an epoch with a target for every member. They hear of it by their heartbeats.
+// rebalance starts a new group epoch, and computes a target for every member. The members learn of it through their heartbeats.
 func (m *Machine) rebalance(g *group) {
 	g.generation++
 	m.note(g, "")
@@ -334,7 +343,7 @@ func (m *Machine) rebalance(g *group) {
 	}
 }
 
-// assignor is the one that most members ask for, the default where nobody asks for any.
+// assignor returns the name of the assignor that most members ask for. The default, also for a tie, is uniform.
 func (k *consumers) assignor() string {
 	if k.share {
 		return simpleAssignor
@@ -349,7 +358,7 @@ func (k *consumers) assignor() string {
 	return uniformAssignor
 }
 
-// expireConsumers takes out whose session has ended, and who did not give up its partitions in time.
+// expireConsumers removes the members whose session has expired, or that have not given up revoked partitions in time.
 func (m *Machine) expireConsumers(g *group) {
 	var gone []*consumer
 	for _, c := range g.consumers.order {
@@ -369,13 +378,14 @@ func (c *consumer) wake() time.Time {
 	return c.expires
 }
 
-// state is the group's state as Kafka names it. The target of an epoch is there with the epoch: nobody sees Assigning.
+// state returns the group's state by Kafka's names. It is never Assigning, because the targets are computed in the step that starts an
+// epoch.
 func (k *consumers) state(epoch int32) State {
 	if len(k.order) == 0 {
 		return Empty
 	}
 	if k.share {
-		return Stable // a member's target is its own from the start, and it hears of it in time
+		return Stable // no member waits for another to release a partition
 	}
 	for _, c := range k.order {
 		if c.epoch != leaveStaticEpoch && (c.epoch != epoch || c.waiting || len(c.revoking) > 0) {

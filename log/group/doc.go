@@ -2,9 +2,10 @@
 // group protocol (KIP-848), and the offsets that groups commit. A group has members of one protocol at a time; without members
 // it is open to both.
 //
-// A Machine is stepped: one Input and the time go in, Effects come out. An Input that must wait (a join until the others
-// have joined, a sync until the leader has assigned) gets its Reply as an effect of a later step, under the Token that it
-// came with. Nothing in here waits, reads a clock or draws a random number: a test is a text of inputs and their effects.
+// A Machine is a state machine: each Step takes one Input and the time, and returns Effects. Its caller, the driver, does all I/O. An Input
+// that must wait (a join until the others have joined, a sync until the leader has assigned) gets its Reply as an effect of a later step,
+// under the Token that it came with. Nothing in this package waits, reads a clock or draws a random number, so a test is a text of inputs
+// and their effects.
 //
 // A classic group goes Empty → PreparingRebalance (members join) → CompletingRebalance (the leader assigns) → Stable, and back to
 // PreparingRebalance whenever a member joins, leaves or changes its subscription. Each completed join is a new generation;
@@ -26,8 +27,8 @@
 //	                                        ▼                                          ▼        │ others have freed it
 //	                                       out                                        waiting ──┘
 //
-// A commit of offsets is a Store effect: the driver makes the records durable and says so with Stored; only then are the
-// offsets seen by Offset and acknowledged. Load replays them at start.
+// A commit of offsets produces a Store effect. The driver makes the records durable and reports that with Stored. Only then are the offsets
+// acknowledged, and returned by Offset. At startup the driver replays them with Load.
 //
 // Membership is stored too (saved.go). Before the driver sends a reply, it makes the Records of Unsaved durable, and the next coordinator
 // gives them to Restore. So members keep their generations and partitions through a restart. The members of share groups are not stored.

@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// This file handles JoinGroup, the first phase of a classic group's rebalance. A join starts a rebalance (prepareRebalance), in which every
+// member must join again. The replies are held back until all have joined or the rebalance timeout has passed. completeJoin then starts the
+// next generation, and sends the leader the list of members. membership.go has the second phase, SyncGroup.
+
 func (m *Machine) join(in Join) {
 	g, member, code := m.admit(in)
 	if code != 0 {
@@ -16,7 +20,7 @@ func (m *Machine) join(in Join) {
 		m.reply(in.Token, JoinReply{Code: code, Member: id, Generation: -1})
 		return
 	}
-	if member != nil && m.joinStands(g, member, in) {
+	if member != nil && m.answerUnchangedJoin(g, member, in) {
 		return
 	}
 	if member == nil {
@@ -30,13 +34,13 @@ func (m *Machine) join(in Join) {
 	if g.state != PreparingRebalance {
 		m.prepareRebalance(g)
 	} else if !g.settle.IsZero() {
-		// Each newcomer keeps a first rebalance open a little longer, up to when it must end.
+		// Each further join extends the initial rebalance delay, though never beyond g.due.
 		g.settle = m.now.Add(m.options.InitialRebalanceDelay)
 	}
 	m.tryCompleteJoin(g)
 }
 
-// admit checks a join. It gives the group and, for one that is a member already, the member.
+// admit checks a join. It returns the group and, if the sender is a member already, that member.
 func (m *Machine) admit(in Join) (*group, *member, Code) {
 	if in.Group == "" {
 		return nil, nil, invalidGroupID
@@ -86,7 +90,7 @@ func (m *Machine) admitNew(g *group, in Join) (*group, *member, Code) {
 	return g, nil, 0
 }
 
-// replaceStatic gives a static member that has come back its new id; who held the old one is fenced (KIP-345).
+// replaceStatic gives a returning static member its new id. Requests under the old id are fenced (KIP-345).
 func (m *Machine) replaceStatic(g *group, old *member, id string) {
 	if old.isJoining {
 		m.reply(old.joining, JoinReply{Code: fencedInstance, Member: old.id, Generation: -1})
@@ -139,7 +143,7 @@ func (m *Machine) newMember(g *group, in Join) *member {
 		id = in.NewMember
 	}
 	delete(g.pending, id)
-	g.consumers = nil // a group that nobody was left in
+	g.consumers = nil // the group may have been a consumer group, which is empty now
 	member := &member{id: id, instance: in.Instance}
 	g.members = append(g.members, member)
 	if g.leader == "" {
@@ -156,9 +160,9 @@ func (m *Machine) update(member *member, in Join) {
 	m.touch(member)
 }
 
-// joinStands answers the join of a known member that changes nothing in the generation at hand: a reply that was lost,
-// or a static member that has come back as it was.
-func (m *Machine) joinStands(g *group, member *member, in Join) bool {
+// answerUnchangedJoin answers the join of a known member that needs no rebalance, and reports whether it has done so. That applies to a
+// retry after a lost reply, and to a static member that returns with the same subscription.
+func (m *Machine) answerUnchangedJoin(g *group, member *member, in Join) bool {
 	returned := in.Member == "" // a static member's replacement
 	same := slices.EqualFunc(member.protocols, in.Protocols, func(a, b Protocol) bool {
 		return a.Name == b.Name && a.Subscription == b.Subscription && (returned || bytes.Equal(a.Metadata, b.Metadata))
@@ -180,7 +184,7 @@ func (m *Machine) joinStands(g *group, member *member, in Join) bool {
 	return false
 }
 
-// joined is the answer to a member's join in the present generation.
+// joined returns the reply to a member's join in the current generation.
 func (g *group) joined(member *member) JoinReply {
 	r := JoinReply{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader, Member: member.id}
 	if member.id == g.leader {
@@ -218,7 +222,7 @@ func (g *group) rebalanceTimeout() time.Duration {
 	return longest
 }
 
-// tryCompleteJoin ends the join round when nobody is missing.
+// tryCompleteJoin ends the join round if all members have joined and the initial rebalance delay is over.
 func (m *Machine) tryCompleteJoin(g *group) {
 	if g.state != PreparingRebalance || len(g.pending) > 0 {
 		return
@@ -234,13 +238,14 @@ func (m *Machine) tryCompleteJoin(g *group) {
 	m.completeJoin(g)
 }
 
-// completeJoin makes the next generation of who has joined. Static members that have not keep their place.
+// completeJoin starts the next generation, and replies to the waiting joins. It removes the dynamic members that have not joined. Static
+// members stay even if they have not.
 func (m *Machine) completeJoin(g *group) {
 	m.note(g, "")
 	g.members = slices.DeleteFunc(g.members, func(member *member) bool { return !member.isJoining && member.instance == "" })
 	lead := slices.IndexFunc(g.members, func(member *member) bool { return member.isJoining })
 	if len(g.members) > 0 && lead < 0 {
-		// Only static members, none of them back: they keep their places until their sessions end.
+		// Only static members are left, and none has joined. Keep waiting until one does or their sessions expire.
 		g.due = m.now.Add(max(g.rebalanceTimeout(), time.Second))
 		return
 	}
@@ -265,8 +270,8 @@ func (m *Machine) completeJoin(g *group) {
 	}
 }
 
-// choose picks the protocol: each member votes for the first in its list that all support; the leader's order decides
-// between equals.
+// choose picks the group's protocol. Each member votes for the first protocol in its list that all members support. The order of the
+// leader's list breaks a tie.
 func (g *group) choose() string {
 	votes := map[string]int{}
 	common := func(name string) bool {

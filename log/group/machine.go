@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// Options are the coordinator's settings; the zero value is Kafka's defaults, but for the rebalance delay.
+// Options are the coordinator's settings. The zero value selects Kafka's defaults, except for the rebalance delay.
 type Options struct {
-	// InitialRebalanceDelay is how long the first join of an empty group waits for others. 0: not at all.
+	// InitialRebalanceDelay is how long the first join of an empty group waits for other members. The default is no delay.
 	InitialRebalanceDelay time.Duration
-	// MinSession and MaxSession bound a member's session timeout. 0: 6 s and 30 min.
+	// MinSession and MaxSession bound a member's session timeout. The defaults are 6 s and 30 min.
 	MinSession, MaxSession time.Duration
-	// ConsumerSession is how long a member of a consumer group lives without a heartbeat, ConsumerHeartbeat how often it must send one (in KIP-848
-	// the server decides both). 0: 45 s and 5 s.
+	// ConsumerSession is the session timeout of a consumer group's members, and ConsumerHeartbeat their heartbeat interval. In KIP-848 the
+	// server decides both. The defaults are 45 s and 5 s.
 	ConsumerSession, ConsumerHeartbeat time.Duration
-	// MaxMembers bounds the members of one group, those that have been given an id and not come back included: each
-	// holds its metadata in memory. 0: 5,000.
+	// MaxMembers bounds the members of one group, because each holds its metadata in memory. It includes clients that were given a member
+	// id and have not joined with it yet. The default is 5,000.
 	MaxMembers int
-	// MaxGroups bounds the groups, because a group costs memory and any client may name one. 0: 100,000.
+	// MaxGroups bounds the groups, because a group costs memory and any client may create one. The default is 100,000.
 	MaxGroups int
-	// MaxMetadata bounds the text that a client stores with an offset. 0: 4,096 characters.
+	// MaxMetadata bounds the text that a client stores with an offset. The default is 4,096 characters.
 	MaxMetadata int
 }
 
@@ -56,10 +56,10 @@ type Machine struct {
 	groups  map[string]*group
 	now     time.Time
 	effects []Effect
-	// topics are all topics by name, topicNames those that a pattern can mean, sorted.
+	// topics are all topics by name. topicNames are the sorted names of those that a regex may match.
 	topics     map[string]Topic
 	topicNames []string
-	// may says who may see which topic, nil: everybody all.
+	// may reports whether a viewer may see a topic. If it is nil, all may.
 	may    func(Viewer, string) bool
 	saving saving
 }
@@ -82,11 +82,12 @@ const (
 	PreparingRebalance  State = "PreparingRebalance"
 	CompletingRebalance State = "CompletingRebalance"
 	Stable              State = "Stable"
-	// Reconciling is a consumer group with members on their way to their targets.
+	// Reconciling is the state of a consumer group in which some member has not reached its target assignment.
 	Reconciling State = "Reconciling"
 	Dead        State = "Dead"
 )
 
+// group is the state of one group of any type. members and the fields about rebalances are for the classic protocol.
 type group struct {
 	name         string
 	state        State
@@ -94,28 +95,28 @@ type group struct {
 	protocolType string
 	protocol     string
 	leader       string
-	// members are in the order in which they came: the first one that is there leads.
+	// members are in the order of joining. When the leader leaves, the first of them becomes the leader.
 	members []*member
-	// pending are ids that were given out and have not come back yet (KIP-394), with when they lapse.
+	// pending are the member ids that were issued but not yet used in a join (KIP-394), with their times of expiry.
 	pending map[string]time.Time
 	// due is when a PreparingRebalance or CompletingRebalance stops waiting for the missing members.
 	due time.Time
-	// settle holds a first rebalance open for others although all known members have joined.
+	// settle is the end of the initial rebalance delay, until which the rebalance waits although all known members have joined.
 	settle  time.Time
 	offsets map[offsetKey]stored
-	// emptied is when the group lost its last member, or when it was heard of first.
+	// emptied is when the group lost its last member, or else when this machine first learned of the group.
 	emptied time.Time
-	// consumers are the members when they use the consumer protocol (KIP-848) or share (KIP-932); a group has members of one
-	// protocol only.
+	// consumers has the members of a consumer group (KIP-848) or a share group (KIP-932), and is nil for a classic group. A group has
+	// members of only one protocol at a time.
 	consumers *consumers
-	// kept holds a share group without members: it has a place in some partition.
+	// kept retains a share group even without members, because it has delivery state in some partition: see Keep.
 	kept bool
 }
 
 // Type is the protocol of a group's members, by Kafka's names.
 type Type string
 
-// The types of a group. One without members is of the type that it had last, a classic one after a restart.
+// The types of a group. A group without members keeps its last type, but is classic after a restart.
 const (
 	Classic  Type = "classic"
 	Consumer Type = "consumer"
@@ -139,6 +140,7 @@ func (g *group) status() State {
 	return g.state
 }
 
+// member is a member of a classic group.
 type member struct {
 	id, instance         string
 	clientID, clientHost string
@@ -146,7 +148,7 @@ type member struct {
 	session, rebalance   time.Duration
 	expires              time.Time
 	assignment           []byte
-	joining, syncing     Token // the request that waits, 0: none
+	joining, syncing     Token // the waiting Join or Sync, valid if the flag below is set
 	isJoining, isSyncing bool
 }
 
@@ -171,7 +173,7 @@ func (g *group) instance(instance string) *member {
 	return nil
 }
 
-// find returns the member that a request means, or why there is none.
+// find returns the member with an id and an optional instance id, or an error code. g may be nil.
 func (g *group) find(id, instance string) (*member, Code) {
 	if g == nil {
 		return nil, unknownMember
@@ -205,17 +207,17 @@ func (m *member) supports(protocol string) bool {
 	return slices.ContainsFunc(m.protocols, func(p Protocol) bool { return p.Name == protocol })
 }
 
-// touch starts a member's session again.
+// touch restarts a member's session timeout.
 func (m *Machine) touch(member *member) { member.expires = m.now.Add(member.session) }
 
-// forget drops a group that holds nothing.
+// forget removes a group if it has no members, offsets or other state.
 func (m *Machine) forget(g *group) {
 	if len(g.members) == 0 && len(g.pending) == 0 && len(g.offsets) == 0 && !g.consumers.any() && !g.kept {
 		delete(m.groups, g.name)
 	}
 }
 
-// Wake is the earliest time at which a Tick may have something to do; zero: none.
+// Wake returns the earliest time at which a Tick may have something to do, or the zero Time if no timeout is pending.
 func (m *Machine) Wake() time.Time {
 	var wake time.Time
 	for _, g := range m.groups {
@@ -266,7 +268,7 @@ func (m *Machine) tick() {
 	}
 }
 
-// expire does what is due in one group.
+// expire handles the timeouts of one group that have passed.
 func (m *Machine) expire(g *group) {
 	for id, t := range g.pending {
 		if !t.After(m.now) {
@@ -277,7 +279,7 @@ func (m *Machine) expire(g *group) {
 		m.expireConsumers(g)
 	}
 	for _, member := range slices.Clone(g.members) {
-		// Who waits for our answer cannot send heartbeats on the same connection.
+		// A member that waits for a reply does not expire, because it cannot send heartbeats on the same connection.
 		if !member.isJoining && !member.isSyncing && !member.expires.After(m.now) {
 			m.remove(g, member)
 		}
@@ -301,7 +303,7 @@ type Group struct {
 	ProtocolType string
 	Protocol     string
 	Members      []Member // of the classic protocol
-	// Emptied is, of an Empty group, since when it has had no members.
+	// Emptied is the time since which an Empty group has had no members.
 	Emptied time.Time
 }
 
@@ -317,7 +319,7 @@ type ConsumerGroup struct {
 	Name     string
 	Type     Type
 	State    State
-	Epoch    int32 // of the group and of its target
+	Epoch    int32 // the epoch of the group, and of its target assignment
 	Assignor string
 	Members  []ConsumerMember
 }

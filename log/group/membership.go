@@ -2,6 +2,9 @@ package group
 
 import "slices"
 
+// This file handles SyncGroup, Heartbeat and LeaveGroup of the classic protocol. SyncGroup is the second phase of a rebalance, after
+// JoinGroup (join.go): the members wait until the leader's Sync brings the assignments of all, and the group then becomes Stable.
+
 func (m *Machine) sync(in Sync) {
 	g := m.groups[in.Group]
 	member, code := g.find(in.Member, in.Instance)
@@ -48,9 +51,9 @@ func (g *group) synced(member *member) SyncReply {
 	return SyncReply{ProtocolType: g.protocolType, Protocol: g.protocol, Assignment: member.assignment}
 }
 
-// expireSync ends a generation whose leader did not assign in time: who has not come to sync is gone.
+// expireSync ends a generation whose leader has not sent the assignment in time. It removes the members that have not sent a Sync.
 func (m *Machine) expireSync(g *group) {
-	// Before the first is removed: the others are told to join again then, and wait for no assignment any more.
+	// The list is made first, because removing one member starts a rebalance, which clears isSyncing for all.
 	gone := slices.DeleteFunc(slices.Clone(g.members), func(member *member) bool { return member.isSyncing })
 	for _, member := range gone {
 		m.remove(g, member)

@@ -7,10 +7,13 @@ import (
 	"unicode/utf16"
 )
 
-// Offset is a place in one partition that a group has committed.
+// This file validates commits of offsets, and keeps the offsets that are durable. A Commit takes two steps. The first checks that the
+// sender is a current member, and asks the driver for a Store. The second, Stored, makes the offsets visible and replies.
+
+// Offset is a group's committed offset in one partition.
 type Offset struct {
 	Topic       string
-	TopicID     [16]byte // the incarnation of the topic; zero: not known
+	TopicID     [16]byte // distinguishes topics of the same name; zero if unknown
 	Partition   int32
 	Offset      int64
 	LeaderEpoch int32
@@ -44,11 +47,12 @@ func (m *Machine) commit(in Commit) {
 	m.effects = append(m.effects, store)
 }
 
-// MayCommit reports for each offset of a commit whether it may be stored. It is for commits that the driver stores by other means.
+// MayCommit returns an error code for each offset of a commit, which is 0 if the offset may be stored. It is for commits that the driver
+// stores without a Store effect, as in a transaction.
 func (m *Machine) MayCommit(now time.Time, in Commit) []Code {
 	m.now = now
 	var codes []Code
-	// A transactional producer that names no member answers for itself: its fencing is the transaction's (KIP-447).
+	// A transactional producer that names no member needs no check of membership, because its transaction's epoch fences it (KIP-447).
 	if in.Generation >= 0 || in.Member != "" {
 		codes = m.mayCommit(in)
 	} else {
@@ -56,18 +60,18 @@ func (m *Machine) MayCommit(now time.Time, in Commit) []Code {
 	}
 	for i, code := range codes {
 		if code == staleEpoch {
-			codes[i] = illegalGeneration // what producers know (GroupCoordinator answers them so too)
+			codes[i] = illegalGeneration // Producers know only this code, and Kafka's coordinator returns it too.
 		}
 	}
 	return codes
 }
 
-// mayCommit returns a code for each offset: of the member's right to commit it, and of the offset itself.
+// mayCommit returns an error code for each offset. It checks both that the sender may commit for the group, and the offset itself.
 func (m *Machine) mayCommit(in Commit) []Code {
 	g, code := m.groups[in.Group], Code(0)
 	switch {
 	case g != nil && g.shares():
-		code = groupIDNotFound // it has no offsets
+		code = groupIDNotFound // a share group has no committed offsets
 	case in.Generation < 0 && (g == nil || len(g.members) == 0 && !g.consumers.any()):
 	case g == nil:
 		code = illegalGeneration
@@ -96,8 +100,9 @@ func (m *Machine) mayMemberCommit(g *group, in Commit) Code {
 	return 0
 }
 
-// mayConsumerCommit lets a member commit under its epoch, and what it has had since before under an older one too: it may not
-// have heard of the newer yet, and nobody else has had the partition meanwhile (KIP-1251).
+// mayConsumerCommit checks the commit of a consumer group's member. The current epoch is valid for any partition. An older epoch is valid
+// for a partition that the member has owned since that epoch: the member may not know of the newer epoch yet, and no other member has had
+// the partition meanwhile (KIP-1251).
 func (m *Machine) mayConsumerCommit(k *consumers, in Commit) []Code {
 	c := k.members[in.Member]
 	switch {
@@ -123,7 +128,7 @@ func (m *Machine) mayConsumerCommit(k *consumers, in Commit) []Code {
 	return codes
 }
 
-// mayStore is about the offsets alone, not who commits them.
+// mayStore checks the limits on groups and on metadata, whoever commits the offsets.
 func (m *Machine) mayStore(in Commit) []Code {
 	codes := make([]Code, len(in.Offsets))
 	full := m.groups[in.Group] == nil && m.Full()
@@ -138,7 +143,7 @@ func (m *Machine) mayStore(in Commit) []Code {
 	return codes
 }
 
-// characters counts as Java does: what takes four bytes counts twice.
+// characters returns the length of s as Java counts it, in UTF-16 code units.
 func characters(s string) (n int) {
 	for _, r := range s {
 		n += utf16.RuneLen(r)

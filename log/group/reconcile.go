@@ -1,14 +1,15 @@
 package group
 
-// Reconciling brings a member from the partitions that it has to its target, in steps that it confirms by its heartbeats. A
-// partition has one owner at any time: it is freed when its owner says that it no longer has it, or is gone, and only then
-// given to the next.
+// Reconciliation moves a member from its current partitions to its target, in steps that the member confirms by its heartbeats. A partition
+// has at most one owner at any time. It is freed when its owner reports that it no longer has it, or leaves the group, and only then is it
+// assigned to the next member.
 
-// reconcile takes a member as far towards its target as owned, what the member says that it has (nil: as it was told), allows.
+// reconcile moves a member as far towards its target as it can, and reports whether its assignment has changed. owned are the partitions
+// that the member reports, or nil if it reports none, in which case it is assumed to have released nothing.
 func (m *Machine) reconcile(g *group, c *consumer, owned []TopicPartition) (changed bool) {
 	k := g.consumers
 	if len(c.revoking) > 0 && ownsAny(c.revoking, owned) {
-		// Until it has given up those, more may be taken away, and nothing is given.
+		// Until the member has confirmed the revocation, it may lose further partitions but gains none.
 		if drop := c.surplus(); len(drop) > 0 {
 			m.revoke(c, drop)
 			c.advance(c.epoch)
@@ -48,7 +49,7 @@ func (m *Machine) reconcile(g *group, c *consumer, owned []TopicPartition) (chan
 	return changed
 }
 
-// surplus are the partitions that a member has and shall not keep.
+// surplus returns the member's assigned partitions that are not in its target.
 func (c *consumer) surplus() map[TopicPartition]int32 {
 	var drop map[TopicPartition]int32
 	for tp, epoch := range c.assigned {
@@ -62,8 +63,8 @@ func (c *consumer) surplus() map[TopicPartition]int32 {
 	return drop
 }
 
-// revoke asks a member for partitions: its assignment is without them from now on, they are still its own until it says
-// otherwise, and it has its rebalance timeout for that.
+// revoke asks a member to give up partitions. They leave its assignment now, but it remains their owner until it confirms that, which it
+// must do within its rebalance timeout.
 func (m *Machine) revoke(c *consumer, drop map[TopicPartition]int32) {
 	if c.revoking == nil {
 		c.revoking = map[TopicPartition]int32{}
@@ -75,7 +76,7 @@ func (m *Machine) revoke(c *consumer, drop map[TopicPartition]int32) {
 	c.revokeBy = m.now.Add(c.rebalance)
 }
 
-// advance moves a member to an epoch. The one before is what it may still speak under, when the answer was lost.
+// advance moves a member to an epoch. The previous epoch is remembered, because the member still uses it if the reply is lost.
 func (c *consumer) advance(epoch int32) { c.previous, c.epoch = c.epoch, epoch }
 
 // free ends the ownership of partitions.
@@ -85,7 +86,8 @@ func (k *consumers) free(gone map[TopicPartition]int32) {
 	}
 }
 
-// ownsAny reports whether a member may still have any of the partitions: owned is what it says, nil is nothing said.
+// ownsAny reports whether a member may still have any of the partitions in those. owned is the member's report. Without a report (nil), it
+// may.
 func ownsAny(those map[TopicPartition]int32, owned []TopicPartition) bool {
 	if owned == nil {
 		return true
@@ -98,7 +100,7 @@ func ownsAny(those map[TopicPartition]int32, owned []TopicPartition) bool {
 	return false
 }
 
-// ownsOnly reports whether a member says that it has none but those.
+// ownsOnly reports whether a member has reported its partitions, and all of them are in those.
 func ownsOnly(those map[TopicPartition]int32, owned []TopicPartition) bool {
 	for _, tp := range owned {
 		if _, ok := those[tp]; !ok {

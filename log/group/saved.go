@@ -10,6 +10,10 @@ import (
 	"time"
 )
 
+// This file encodes the membership of groups as Records, so that it survives a restart or a failover. Steps mark the groups and members
+// that they may have changed (note). Unsaved encodes those, and returns only the Records whose hash differs from the last saved value, so
+// an ordinary heartbeat writes nothing. Restore rebuilds a group from its Records.
+
 // Record is one piece of a group's membership: a member, or with an empty Member the group itself. A nil Value removes it.
 // docs/internals/format/groups.md describes the values.
 type Record struct {
@@ -56,7 +60,7 @@ type savedMember struct {
 	Revoking   []savedPartitions `json:"revoking,omitempty"`
 }
 
-// savedProtocol is a Protocol whose Subscription, which is not text, survives JSON.
+// savedProtocol is a Protocol for JSON. Subscription may be any bytes, which a JSON string would corrupt.
 type savedProtocol struct {
 	Name         string `json:"name"`
 	Metadata     []byte `json:"metadata"`
@@ -69,12 +73,12 @@ type savedPartitions struct {
 	Epochs map[int32]int32 `json:"epochs"`
 }
 
-// saving is what a Machine knows of its Records.
+// saving tracks which Records of a Machine may need to be saved.
 type saving struct {
 	seed maphash.Seed
-	// hashes has, by group and member, the hash of each value that the driver was given; 0: its value is not known.
+	// hashes has, by group and member, the hash of the value that was last given to the driver. It is 0 if the stored value is unknown.
 	hashes map[string]map[string]uint64
-	// changed has, by group, the members that may differ from their Records. With the empty name, all may.
+	// changed has, by group, the members that may differ from their Records. The empty name stands for the group and all its members.
 	changed map[string]map[string]bool
 }
 
@@ -102,8 +106,8 @@ func (s *saving) remember(r Record, hash uint64) {
 // Changed reports whether Unsaved may return Records.
 func (m *Machine) Changed() bool { return len(m.saving.changed) > 0 }
 
-// Unsaved returns the Records that have changed since its last call. The driver stores them atomically, before it sends a reply of the steps
-// so far. If it cannot, it calls NotSaved.
+// Unsaved returns the Records that have changed since its last call. The driver must store them atomically, before it sends any reply of
+// the steps so far. If it cannot, it calls NotSaved.
 func (m *Machine) Unsaved() (records []Record) {
 	s := &m.saving
 	for _, name := range slices.Sorted(maps.Keys(s.changed)) {
@@ -139,7 +143,8 @@ func (m *Machine) NotSaved(records []Record) {
 	}
 }
 
-// encode returns the values of some members' Records, or with "" among them, of all Records. A group without members has none.
+// encode returns the values of the wanted members' Records, or of all the group's Records if wanted has "". A group without members has no
+// Records.
 func (g *group) encode(wanted map[string]bool) map[string][]byte {
 	values := map[string][]byte{}
 	if g == nil || g.shares() || len(g.members) == 0 && !g.consumers.any() {
@@ -211,8 +216,8 @@ func restorePartitions(list []savedPartitions) map[TopicPartition]int32 {
 	return epochs
 }
 
-// Restore gives a group the members of its newest Records, by member. It is called after a Tick and before any other step. Every session
-// starts again. If a value is not valid, the group stays empty, and Unsaved removes its Records.
+// Restore rebuilds a group's membership from the newest values of its Records, which are keyed by member. It is called after a Tick and
+// before any other step. All session timeouts start again. If a value is not valid, the group stays empty, and Unsaved removes its Records.
 func (m *Machine) Restore(name string, values map[string][]byte) {
 	var head savedGroup
 	members, valid := map[string]savedMember{}, json.Unmarshal(values[""], &head) == nil && len(values) > 1
@@ -257,7 +262,8 @@ func (m *Machine) Restore(name string, values map[string][]byte) {
 	g.due = m.now.Add(g.rebalanceTimeout())
 }
 
-// restoreTopics also tells the machine of the topics, so that a member's expiry before the first Topics takes no partitions from the others.
+// restoreTopics restores a group's topics, and adds them to the machine's. Otherwise a rebalance before the first Topics input, as when a
+// member expires, would find no topics and revoke all partitions.
 func (m *Machine) restoreTopics(k *consumers, topics []Topic) {
 	k.topics = map[string]Topic{}
 	for _, t := range topics {

@@ -1,9 +1,9 @@
 package group
 
-// Share groups (KIP-932) have members as consumer groups do, but several of them may have a partition at once: who gets which of
-// its records is found out when they fetch them. So nobody gives anything up before others get it.
+// Share groups (KIP-932) have members as consumer groups do, but several members may be assigned the same partition. Its records are
+// divided among them when they fetch. So no member needs to give up a partition before another gets it.
 
-// protocolType is what a group's members call their protocol.
+// protocolType returns the protocol type that Kafka reports for a share group or a consumer group.
 func protocolType(share bool) string {
 	if share {
 		return "share"
@@ -14,10 +14,10 @@ func protocolType(share bool) string {
 // shares reports whether the group is a share group.
 func (g *group) shares() bool { return g.consumers != nil && g.consumers.share }
 
-// changes reports whether the group may be of another type from now on: it holds nothing of its present one.
-func (g *group) changes() bool { return !g.consumers.any() && len(g.offsets) == 0 && !g.kept }
+// mayChangeType reports whether the group has no state of its current type: no consumers, offsets or delivery state.
+func (g *group) mayChangeType() bool { return !g.consumers.any() && len(g.offsets) == 0 && !g.kept }
 
-// reconcileSharer returns a member of a share group its whole target.
+// reconcileSharer assigns a member of a share group its whole target at once, and reports whether its assignment has changed.
 func (m *Machine) reconcileSharer(g *group, c *consumer, _ []TopicPartition) (changed bool) {
 	if c.epoch == g.generation {
 		return false
@@ -35,8 +35,8 @@ func (m *Machine) reconcileSharer(g *group, c *consumer, _ []TopicPartition) (ch
 	return changed
 }
 
-// assignSimple gives each member some partition of each topic that it reads, and each partition some member: where there are more
-// of one than of the other, these go round.
+// assignSimple pairs each topic's subscribers with its partitions round-robin, so that every subscriber has a partition and every partition
+// has a subscriber.
 func assignSimple(members []*consumer, topics map[string]Topic) []partitions {
 	targets := make([]partitions, len(members))
 	for i := range members {
@@ -50,23 +50,23 @@ func assignSimple(members []*consumer, topics map[string]Topic) []partitions {
 	return targets
 }
 
-// Keep holds a share group, members or not, because it has a place in some partition; a group that is not there is made. A group of another
-// type stays what it is.
+// Keep retains a share group even without members, because the driver has delivery state for it in some partition. It creates the group if
+// necessary. A group of another type that has members or offsets is left as it is.
 func (m *Machine) Keep(name string) {
 	g := m.groups[name]
 	if g == nil {
 		g = m.newGroup(name)
 	}
-	if !g.shares() && g.changes() && len(g.members) == 0 {
+	if !g.shares() && g.mayChangeType() && len(g.members) == 0 {
 		g.consumers, g.protocolType = newConsumers(true), protocolType(true)
 	}
 	g.kept = g.shares()
 }
 
-// Full reports whether there are as many groups as there may be: Keep does not ask.
+// Full reports whether the number of groups has reached MaxGroups. Keep does not check that limit.
 func (m *Machine) Full() bool { return len(m.groups) >= m.options.MaxGroups }
 
-// LetGo ends Keep.
+// LetGo undoes Keep, and removes the group if it has no other state.
 func (m *Machine) LetGo(name string) {
 	if g := m.groups[name]; g != nil {
 		g.kept = false

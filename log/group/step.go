@@ -43,18 +43,18 @@ type Effect interface{ effect() }
 type Join struct {
 	Token        Token
 	Group        string
-	Member       string // empty: a new member
-	Instance     string // empty: a dynamic member (KIP-345)
+	Member       string // empty for a new member
+	Instance     string // empty for a dynamic member (KIP-345)
 	ClientID     string
 	ClientHost   string
 	ProtocolType string
-	// Protocols are what the member can do, the preferred one first.
+	// Protocols are the assignment strategies that the member supports, in order of preference.
 	Protocols        []Protocol
 	SessionTimeout   time.Duration
 	RebalanceTimeout time.Duration
-	// NewMember is the id that a new member gets: never given before.
+	// NewMember is the id to use if the sender is a new member. The driver generates it, and never uses it twice.
 	NewMember string
-	// MemberIDRequired makes a new dynamic member come back with its id before it is one (KIP-394).
+	// MemberIDRequired makes a new dynamic member join a second time, with the id that the first reply has given it (KIP-394).
 	MemberIDRequired bool
 }
 
@@ -86,15 +86,16 @@ type JoinMember struct {
 	Metadata         []byte
 }
 
-// Sync asks for the member's assignment, and brings everybody's when the leader sends it. Its reply is a SyncReply.
+// Sync asks for the member's assignment (SyncGroup). The leader's Sync also carries the assignments of all members. Its reply is a
+// SyncReply.
 type Sync struct {
 	Token        Token
 	Group        string
 	Generation   int32
 	Member       string
 	Instance     string
-	ProtocolType string // empty: not said
-	Protocol     string // empty: not said
+	ProtocolType string // checked against the group's unless it is empty
+	Protocol     string // likewise
 	Assignments  map[string][]byte
 }
 
@@ -106,7 +107,7 @@ type SyncReply struct {
 	Assignment   []byte
 }
 
-// Heartbeat says that a member lives. Its reply is a CodeReply.
+// Heartbeat keeps the session of a classic group's member alive. Its reply is a CodeReply.
 type Heartbeat struct {
 	Token      Token
 	Group      string
@@ -131,14 +132,15 @@ type LeaveReply struct {
 	Members []Code
 }
 
-// Commit asks to store offsets. It ends in a Store effect and, after Stored, a CommitReply; or at once in a CommitReply.
+// Commit asks to store offsets. It produces a Store effect, and the CommitReply follows after Stored. If all offsets are refused, the
+// CommitReply comes at once.
 type Commit struct {
 	Token      Token
 	Group      string
-	Generation int32 // or member epoch; negative: a consumer outside the group protocol
+	Generation int32 // or the member epoch; negative for a consumer that is not a member
 	Member     string
 	Instance   string
-	// NoEpochs is set when the request's version is older than the consumer protocol: no member of it sends such.
+	// NoEpochs is set when the request's version predates the consumer protocol. Such a commit from a consumer group's member is refused.
 	NoEpochs bool
 	Offsets  []Offset
 }
@@ -146,15 +148,15 @@ type Commit struct {
 // CommitReply answers a Commit: a code per offset, in the order of the Commit.
 type CommitReply struct{ Codes []Code }
 
-// Stored says that the records of a Store are durable, or, with Code, that they are not. Code then is everybody's.
+// Stored reports that the records of a Store are durable. If Code is not 0, they are not, and all their offsets get that code.
 type Stored struct {
 	Store Store
 	Code  Code
-	// At is the log offset of the first of the records: an older commit never replaces a newer one.
+	// At is the log offset of the first record. It orders commits, so that an older commit never replaces a newer one.
 	At int64
 }
 
-// Tick lets time pass: what is due by now is done.
+// Tick advances the time, and handles the timeouts that have passed.
 type Tick struct{}
 
 // Reply answers the request that came with Token: a JoinReply, SyncReply, CodeReply, LeaveReply, ConsumerReply or CommitReply.
@@ -166,14 +168,14 @@ type Reply struct {
 // CodeReply is an answer that is a code alone.
 type CodeReply struct{ Code Code }
 
-// Store asks the driver to make the offsets durable and to come back with Stored. Effects of one Machine are stored in
-// the order in which they came.
+// Store asks the driver to make the offsets durable, and then to step the Machine with Stored. The driver must write the Stores of one
+// Machine in the order in which they were produced.
 type Store struct {
 	Token   Token
 	Group   string
 	Offsets []Offset // those that may be stored
 	codes   []Code   // of all offsets of the commit
-	index   []int    // place of each of Offsets in codes
+	index   []int    // for each of Offsets, its index in codes
 }
 
 func (Join) input()      {}
@@ -186,7 +188,7 @@ func (Tick) input()      {}
 func (Reply) effect()    {}
 func (Store) effect()    {}
 
-// Step takes one input at a time that never goes back, and gives what must be done, in order.
+// Step applies one input, and returns its effects in order. now must never decrease from one call to the next.
 func (m *Machine) Step(now time.Time, in Input) []Effect {
 	m.now = now
 	m.effects = nil

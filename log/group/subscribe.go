@@ -10,19 +10,23 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// maxRegex and maxProgram bound a regular expression, as text and as instructions: each costs memory, and time with each topic
-// that is made. A repetition count makes a short text a long program.
+// This file resolves the subscriptions of consumer group members, by name and by regular expression, to the topics that exist. A regex
+// matches only the topics that its member may see, so its result is cached for each Viewer until the topics or the ACLs change.
+
+// maxRegex and maxProgram bound a regular expression's text and its compiled instructions. Each regex costs memory, and time whenever a
+// topic is created. Both limits are needed, because a repetition count turns a short text into a long program.
 const maxRegex, maxProgram = 16 << 10, 20_000
 
-// pattern is a regular expression that members subscribe by, with the topics whose whole name it matches, and those among
-// them that each of the members may see.
+// pattern is a regular expression by which members subscribe. matches are the topics whose whole name it matches, and seen has, for each
+// viewer, the matches that the viewer may see.
 type pattern struct {
 	re      *regexp.Regexp
-	matches []string // nil: not looked for since the topics have changed
+	matches []string // nil if not computed since the topics last changed
 	seen    map[Viewer][]string
 }
 
-// CompilePattern makes the matcher of a whole name from a client's regular expression, within limits. Go's expressions are RE2's, as KIP-848 asks.
+// CompilePattern compiles a client's regular expression, within limits, so that it matches only whole names. Go uses RE2 syntax, which
+// KIP-848 requires.
 func CompilePattern(text string) (*regexp.Regexp, error) {
 	if len(text) > maxRegex {
 		return nil, errs.New(errs.Limit, "the regular expression is longer than %d bytes", maxRegex)
@@ -41,13 +45,13 @@ func CompilePattern(text string) (*regexp.Regexp, error) {
 	return regexp.Compile(`\A(?:` + text + `)\z`)
 }
 
-// setTopics takes in which topics there are, and for whom: groups whose subscriptions mean something else now get a new epoch.
+// setTopics replaces the machine's topics and their visibility. A group whose subscriptions now resolve differently gets a new epoch.
 func (m *Machine) setTopics(in Topics) {
 	m.may = in.May
 	m.topics, m.topicNames = make(map[string]Topic, len(in.All)), m.topicNames[:0]
 	for _, t := range in.All {
 		m.topics[t.Name] = t
-		// Nobody means the server's own topics by a pattern.
+		// A regex never matches an internal topic.
 		if !t.Internal {
 			m.topicNames = append(m.topicNames, t.Name)
 		}
@@ -65,7 +69,7 @@ func (m *Machine) setTopics(in Topics) {
 	}
 }
 
-// resolve finds the topics that each member is subscribed to, and says whether anything is not as it was.
+// resolve computes the topics to which each member is subscribed, and reports whether they or their partition counts have changed.
 func (m *Machine) resolve(g *consumers) (changed bool) {
 	topics, patterns := map[string]Topic{}, map[string]*pattern{}
 	for _, c := range g.order {
@@ -82,7 +86,7 @@ func (m *Machine) resolve(g *consumers) (changed bool) {
 		if c.regex != "" {
 			p := patterns[c.regex]
 			if p == nil {
-				p = g.patterns[c.regex].again(m.topicNames)
+				p = g.patterns[c.regex].renew(m.topicNames)
 				patterns[c.regex] = p
 			}
 			if _, done := p.seen[c.viewer]; !done {
@@ -103,8 +107,9 @@ func (m *Machine) resolve(g *consumers) (changed bool) {
 	return changed
 }
 
-// again is the pattern with what it matches, and nobody yet who sees it.
-func (p *pattern) again(names []string) *pattern {
+// renew returns a copy of the pattern without viewers, so that resolve drops the viewers of members that have left. It computes the matches
+// among names unless they are cached.
+func (p *pattern) renew(names []string) *pattern {
 	matches := p.matches
 	if matches == nil {
 		matches = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !p.re.MatchString(name) })
@@ -112,7 +117,7 @@ func (p *pattern) again(names []string) *pattern {
 	return &pattern{re: p.re, matches: matches, seen: map[Viewer][]string{}}
 }
 
-// seen returns those among a pattern's matches that somebody may see, as it was found out before where it was.
+// seen returns the matches of a pattern that a viewer may see. It reuses the result in before, if that has one.
 func (m *Machine) seen(before *pattern, matches []string, who Viewer) []string {
 	if names, done := before.seen[who]; done {
 		return names
@@ -123,7 +128,7 @@ func (m *Machine) seen(before *pattern, matches []string, who Viewer) []string {
 	return slices.DeleteFunc(slices.Clone(matches), func(name string) bool { return !m.may(who, name) })
 }
 
-// subscribe takes in what a heartbeat says of the member, and says whether its subscription is another one.
+// subscribe applies a heartbeat's subscription and other attributes to the member, and reports whether the subscription has changed.
 func (m *Machine) subscribe(g *consumers, c *consumer, in ConsumerHeartbeat) (changed bool, fault *Fault) {
 	if in.Regex != nil && *in.Regex != "" && g.patterns[*in.Regex] == nil {
 		re, err := CompilePattern(*in.Regex)
