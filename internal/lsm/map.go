@@ -38,6 +38,10 @@ type Map struct {
 	layout   *Layout
 	coverage *coverage
 	run      run
+	// deferred has the deletions that are not written yet (deferred.go).
+	deferred []*deletions
+	// shrinkCache takes back the room that an open Map has added to its Cache.
+	shrinkCache func()
 }
 
 // OpenMap creates a Map in dir, which belongs to it. The Map takes about the given memory. It begins with the files of a checkpoint, if there
@@ -66,7 +70,8 @@ func NewCache(blocks, filter limit.Bytes, layout Layout) *Cache {
 func (c *Cache) Close() { c.blocks.Unref() }
 
 // OpenMap is the package's OpenMap for a Map that is read by key, and written in long ascending runs. The Map's own memory holds only its
-// writes. A read of a missing key is cheap as long as the filter has some bits for each key. Only the writer may read by key or by group.
+// writes. A read of a missing key is cheap as long as the filter has some bits for each key. Only the writer may read, and only
+// with Get, Find and Scan.
 func (c *Cache) OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
 	return openMap(fs, dir, memory, c, checkpoint)
 }
@@ -108,6 +113,11 @@ func (m *Map) open() (err error) {
 		return err
 	}
 	m.out = m.db.NewBatch(pebble.WithMaxRetainedSizeBytes(2 * m.runSize()))
+	if m.options.Cache != nil {
+		// Pebble subtracts a database's two memtables from its cache. They are part of the Map's own memory, so they are added again here.
+		// Otherwise a few Maps would leave no room in the cache that they share, and each search would read its filters from disk.
+		m.shrinkCache = m.options.Cache.Reserve(-2 * m.memTable)
+	}
 	return nil
 }
 
@@ -151,8 +161,11 @@ func (m *Map) closeDB() error {
 		m.db.StopWaiting()
 		<-m.run.ingested
 	}
+	if m.shrinkCache != nil { // This comes first, because the database may hold the last reference to the cache.
+		m.shrinkCache()
+	}
 	err := errors.Join(m.out.Close(), m.db.Close())
-	m.db, m.out = nil, nil
+	m.db, m.out, m.shrinkCache = nil, nil, nil
 	return err
 }
 
@@ -196,11 +209,22 @@ func mapError(err error) error {
 
 // Put sets a key. Readers see the writes after Commit at the latest.
 func (m *Map) Put(key, value []byte) error {
-	return m.write(key, func() error { return m.out.Set(key, value, nil) })
+	_, undrained := m.drainUpTo(key)
+	err := m.write(key, func() error { return m.out.Set(key, value, nil) })
+	return cmp.Or(err, undrained)
 }
 
 // Delete removes a key.
 func (m *Map) Delete(key []byte) error {
+	if m.canDefer(key) {
+		return m.deferDeletion(key)
+	}
+	_, undrained := m.drainUpTo(key)
+	err := m.writeTombstone(key)
+	return cmp.Or(err, undrained)
+}
+
+func (m *Map) writeTombstone(key []byte) error {
 	return m.write(key, func() error { return m.out.Delete(key, nil) })
 }
 
@@ -212,7 +236,13 @@ func (m *Map) DeleteRange(from, to []byte) error {
 // Add adds to the two sums of a key, without reading it. The key's value is two varints.
 func (m *Map) Add(key []byte, a, b int64) error {
 	m.value = binary.AppendVarint(binary.AppendVarint(m.value[:0], a), b)
-	return m.write(key, func() error { return m.out.Merge(key, m.value, nil) })
+	wasDeleted, undrained := m.drainUpTo(key)
+	add := m.out.Merge
+	if wasDeleted { // The old sums have no tombstone, so they must be overwritten.
+		add = m.out.Set
+	}
+	err := m.write(key, func() error { return add(key, m.value, nil) })
+	return cmp.Or(err, undrained)
 }
 
 // write calls add, which adds a key to the batch, and commits the batch if it is large.
@@ -228,11 +258,25 @@ func (m *Map) write(key []byte, add func() error) error {
 	if unprepared != nil || m.out.Len() < most {
 		return unprepared
 	}
-	return m.Commit()
+	return m.commitBatch()
 }
 
 // Commit makes the writes visible.
 func (m *Map) Commit() error {
+	for _, d := range m.deferred {
+		if err := m.drain(d, len(d.unwritten)); err != nil {
+			return err
+		}
+	}
+	if err := m.commitBatch(); err != nil {
+		return err
+	}
+	m.deferred = slices.DeleteFunc(m.deferred, func(d *deletions) bool { return d.isDraining })
+	return nil
+}
+
+// commitBatch passes the batch to Pebble, as a file of its own or through the memtable.
+func (m *Map) commitBatch() error {
 	if err := m.awaitRun(); err != nil || m.out.Empty() {
 		return err
 	}
@@ -270,7 +314,7 @@ func (m *Map) applyBatch() error {
 
 // Get returns a copy of a key's value; nil: the key does not exist.
 func (m *Map) Get(key []byte) ([]byte, error) {
-	if m.coverage.lacks(key) {
+	if m.coverage.lacks(key) || m.snapshotDeleted().has(key) {
 		return nil, nil
 	}
 	value, closer, err := m.db.Get(key)
@@ -295,9 +339,10 @@ func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) (err erro
 		return mapError(err)
 	}
 	defer func() { err = mapError(it.Close()) }()
+	deleted := m.snapshotDeleted()
 	for i := 0; i < len(keys) && it.Error() == nil; i++ {
 		switch {
-		case m.coverage.lacks(keys[i]):
+		case m.coverage.lacks(keys[i]) || deleted.has(keys[i]):
 		case it.SeekPrefixGE(keys[i]) && bytes.Equal(it.Key(), keys[i]):
 			yield(i, it.Value())
 		default:
@@ -320,6 +365,7 @@ func (m *Map) Scan(ranges [][2][]byte, yield func(index int, key, value []byte) 
 		return mapError(err)
 	}
 	defer func() { err = mapError(it.Close()) }()
+	deleted := m.snapshotDeleted()
 	for i, r := range ranges {
 		switch {
 		case !areGroups:
@@ -331,7 +377,7 @@ func (m *Map) Scan(ranges [][2][]byte, yield func(index int, key, value []byte) 
 			m.coverage.noteMiss(r[0])
 		}
 		for ; it.Valid(); it.Next() {
-			if !yield(i, it.Key(), it.Value()) {
+			if !deleted.has(it.Key()) && !yield(i, it.Key(), it.Value()) {
 				return nil
 			}
 		}
@@ -390,7 +436,7 @@ func (m *Map) Bytes() limit.Bytes {
 
 // flush puts all writes into files.
 func (m *Map) flush() error {
-	if err := m.Commit(); err != nil {
+	if err := m.CommitDeferred(); err != nil {
 		return err
 	}
 	if err := m.db.Flush(); err != nil {

@@ -47,7 +47,7 @@ func (m *Map) hasLongRun() bool {
 func (m *Map) prepare(key []byte) (err error) {
 	if !m.run.accepts(key) {
 		if m.hasLongRun() {
-			err = m.Commit()
+			err = m.commitBatch()
 		}
 		m.run.isBroken = !m.run.accepts(key)
 	}

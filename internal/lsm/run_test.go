@@ -3,6 +3,7 @@ package lsm
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"testing"
@@ -96,5 +97,29 @@ func TestRunsAgainstAModel(t *testing.T) {
 	}
 	if got := m.db.Metrics(); got.Ingest.Count == 0 || got.Filter.Hits == 0 {
 		t.Errorf("%d runs were ingested, and Bloom filters saved %d reads", got.Ingest.Count, got.Filter.Hits)
+	}
+}
+
+func TestManyMapsLeaveRoomInTheirCache(t *testing.T) {
+	t.Parallel()
+	fs, cache := vfs.NewMem(), NewCache(limit.MiB, limit.KiB, testLayout)
+	defer cache.Close()
+	var m *Map
+	for i := range 8 {
+		opened, err := cache.OpenMap(fs, fmt.Sprint("map", i), 0)
+		must(t, err)
+		defer func() { must(t, opened.Close()) }()
+		m = opened
+	}
+	putFirst(t, m, 2000)
+	var misses int64
+	for range 2 {
+		before := cache.blocks.Metrics().Misses
+		_, err := m.Get(keyIn('a', 7))
+		must(t, err)
+		misses = cache.blocks.Metrics().Misses - before
+	}
+	if misses > 0 {
+		t.Errorf("the second read of a key has missed %d blocks", misses)
 	}
 }

@@ -198,12 +198,18 @@ func (v *view) storeMemory() limit.Bytes {
 	if v.store == nil || v.store.IsSuspended() {
 		return 0
 	}
-	return v.o.storeMemory()
+	return v.o.storeMemory() + v.store.Deferred()
 }
 
+// evictable is the memory that evict frees, or 0 if that is not worth an eviction.
 func (v *view) evictable() limit.Bytes {
 	if !v.isRunning() || v.role != serving {
 		return 0
+	}
+	if v.store != nil {
+		if sum := v.program.Movable() + v.store.Deferred(); sum >= v.o.Memory.Limit()/leastShare {
+			return sum
+		}
 	}
 	return v.program.Evictable()
 }
@@ -211,6 +217,9 @@ func (v *view) evictable() limit.Bytes {
 func (v *view) evict() error {
 	v.edition++
 	err := v.program.Evict()
+	if err == nil && v.store != nil && !v.store.IsSuspended() {
+		err = v.awaitSpace(v.store.CommitDeferred)
+	}
 	if err == nil {
 		v.account.SetState(v.memory())
 	}
