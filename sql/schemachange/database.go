@@ -47,6 +47,8 @@ type Circuits interface {
 	// Try calls a function that may wait for the views, before the view old, which need not exist, is replaced. It cancels or skips the call, without an
 	// error, when the views cannot move before the replacement commits.
 	Try(ctx context.Context, old delta.RelationID, wait func(context.Context) error) error
+	// FindStop returns the catalog.Record.StoppedAfter for a replacement of the view old, which need not exist.
+	FindStop(old delta.RelationID) (log.Position, error)
 	// Replicated reports whether the members of a cluster compute the same relations.
 	Replicated() bool
 }

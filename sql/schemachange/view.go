@@ -147,7 +147,11 @@ func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
 	if err := d.s.tryView(ctx, rel); err != nil {
 		return err
 	}
-	if err := d.add(&catalog.Record{ID: rel.ID, Relation: rel}); err != nil {
+	stop, err := d.s.db.o.Circuits.FindStop(cmp.Or(rel.Replaces, rel.ID))
+	if err != nil {
+		return err
+	}
+	if err := d.add(&catalog.Record{ID: rel.ID, Relation: rel, StoppedAfter: stop}); err != nil {
 		return err
 	}
 	if err := checkMaterializedReaders(d.s.snapshot(), rel); err != nil {

@@ -33,6 +33,8 @@ type Record struct {
 	Builtin  *BuiltinACL `json:"builtin_acl,omitempty"`
 	// Prune replaces the records of dropped objects. Such a record is not a version of a definition.
 	Prune *Prune `json:"prune,omitempty"`
+	// StoppedAfter is set if Relation replaces a materialized view that has stopped. That view has taken no input after this Position.
+	StoppedAfter log.Position `json:"stopped_after,omitzero"`
 	// Dropped says that the object ID is dropped.
 	Dropped bool             `json:"dropped,omitempty"`
 	ID      delta.RelationID `json:"id"`

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/server/runner/watchdog"
@@ -173,6 +174,9 @@ func (s *scheduler) abandon(k *task) error {
 	s.unclaim(k)
 	return err
 }
+
+// FindStop implements schemachange.Circuits.
+func (r *Views) FindStop(id delta.RelationID) (log.Position, error) { return r.o.FindStop(id) }
 
 // Try calls wait, which may wait for the views, on behalf of a transaction that replaces the view old. Only that
 // transaction's commit would cancel a slow step of old, so if such a step stalls, Try cancels wait and returns nil.

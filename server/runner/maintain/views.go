@@ -90,7 +90,13 @@ func Open(with tick.Options) (r *Views, err error) {
 			r.start = omitted.From
 		}
 	}
-	r.cuts, err = o.findCuts(append(stores, o.TablesAt))
+	var stops []log.Position
+	if r.start.Less(o.ReplayEnd) {
+		if stops, err = o.ReadStops(); err != nil {
+			return nil, err
+		}
+	}
+	r.cuts, err = o.findCuts(append(stores, o.TablesAt), stops)
 	return r, err
 }
 
@@ -108,13 +114,13 @@ func (r *Views) Start() log.Position { return r.start }
 // Cuts returns the Positions at which the replay must end a tick, in ascending order.
 func (r *Views) Cuts() []log.Position { return r.cuts }
 
-// findCuts returns Views.Cuts, given the Positions of all stores.
-func (o *options) findCuts(stores []log.Position) ([]log.Position, error) {
+// findCuts returns Views.Cuts, given the Positions of all stores and those at which views have stopped.
+func (o *options) findCuts(stores, stops []log.Position) ([]log.Position, error) {
 	// A subscriber may have a resume token for any marked Position. A view that has yet to pass such a Position must end a step there, or
 	// record that it has not.
 	marks, err := o.Views.MarksAfter(o.Views.Complete())
 	last := slices.MaxFunc(stores, log.Position.Compare)
-	cuts := slices.Concat(stores, marks, o.findRestoredCuts(last))
+	cuts := slices.Concat(stores, stops, marks, o.findRestoredCuts(last))
 	for _, places := range o.Cuts {
 		cuts = append(cuts, places...)
 	}

@@ -30,6 +30,8 @@ type Env struct {
 	routes     routes
 	// repaired says that a start without views happened after the newest checkpoint.
 	repaired bool
+	// stops has the recorded stops of each view, which the replay repeats (stops.go).
+	stops map[delta.RelationID][]recordedStop
 }
 
 // Open completes an Env that has its Options, Replay and Neighbours.

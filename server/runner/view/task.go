@@ -65,6 +65,7 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 			return nil
 		}))
 	}
+	k.repeatStop(t)
 	if k.v != nil {
 		k.sampleFlow()
 	}

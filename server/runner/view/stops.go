@@ -1,0 +1,78 @@
+package view
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// When a stopped view is replaced, the events that it has missed get the new query. The cause of a stop, such as a lack of memory, need not
+// recur in a replay, which would then give those events to the old query, and so compute other final rows. The record of the replacement
+// therefore says where the view had stopped, and a replay stops it there too. Only a single node does this: a member of a cluster copies a
+// stopped view from the others.
+
+// recordedStop says that the definitions of a view below a version have taken no input after a Position.
+type recordedStop struct {
+	after        log.Position
+	belowVersion uint64
+}
+
+// FindStop returns the Position after which a view that only adds rows has stopped, for catalog.Record.StoppedAfter. It is zero if the view
+// has not stopped. Any goroutine may call it.
+func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
+	if o.Replicated {
+		return log.Position{}, nil
+	}
+	snap, err := o.Views.Snapshot()
+	if err != nil {
+		return log.Position{}, err
+	}
+	defer func() { _ = snap.Close() }()
+	p, err := viewstore.ReadTimes(snap, id, newest)
+	if p == nil || !p.Interrupted {
+		return log.Position{}, err
+	}
+	return p.At, nil
+}
+
+// ReadStops reads the recorded stops from the catalog's topic, before a replay. It returns their Positions, at which ticks must end.
+func (o *Env) ReadStops() (ends []log.Position, _ error) {
+	if o.Replicated {
+		return nil, nil
+	}
+	ctx := context.Background()
+	o.stops = map[delta.RelationID][]recordedStop{}
+	reader := catalog.FollowTopic(ctx, o.Log, 0)
+	for reader.Next(ctx) {
+		for _, r := range reader.Records {
+			if r.StoppedAfter.IsZero() {
+				continue
+			}
+			id, stop := r.ID, recordedStop{r.StoppedAfter, r.Version}
+			if r.Relation.Replaces != 0 {
+				id, stop.belowVersion = r.Relation.Replaces, math.MaxUint64
+			}
+			o.stops[id] = append(o.stops[id], stop)
+			ends = append(ends, stop.after)
+		}
+	}
+	return ends, reader.Err()
+}
+
+// repeatStop stops the view before a replayed step that it did not take originally.
+func (k *Task) repeatStop(t *Step) {
+	v := k.v
+	if v == nil || v.broken != nil {
+		return
+	}
+	isPassed := func(s recordedStop) bool { return s.after.Less(t.To) && v.rel.Version < s.belowVersion }
+	if slices.ContainsFunc(k.o.stops[v.rel.ID], isPassed) {
+		k.stopView(watchdog.ErrSuperseded)
+	}
+}
