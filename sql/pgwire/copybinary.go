@@ -42,6 +42,9 @@ func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
 			return errs.SQL(codes.BadCopyFileFormat, "invalid COPY file header (wrong length)")
 		}
 		if int64(len(data)) < 19+extension {
+			if end {
+				return errs.SQL(codes.BadCopyFileFormat, "invalid COPY file header (wrong length)")
+			}
 			return nil
 		}
 		data = data[19+extension:]
@@ -51,7 +54,7 @@ func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
 		n := int16(binary.BigEndian.Uint16(data))
 		if n == -1 {
 			r.ended = true
-			data = nil
+			data = data[2:]
 			break
 		}
 		row, used, err := r.tuple(data[2:], int(n))
@@ -64,7 +67,10 @@ func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
 		to.rows = append(to.rows, row)
 		data = data[2+used:]
 	}
-	if end && !r.ended && len(data) > 0 {
+	if r.ended && len(data) > 0 {
+		return errs.SQL(codes.BadCopyFileFormat, "received copy data after EOF marker")
+	}
+	if end && len(data) > 0 {
 		return errs.SQL(codes.BadCopyFileFormat, "unexpected EOF in COPY data")
 	}
 	r.rest = append(r.rest[:0], data...)

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 	"unicode/utf16"
 
@@ -126,6 +128,31 @@ func TestCopyMessages(t *testing.T) {
 	var pe *pgconn.PgError
 	if !errors.As(err, &pe) || pe.Code != "22021" || !strings.Contains(pe.Hint, "UTF-16") || !strings.Contains(pe.Detail, "line 1") {
 		t.Errorf("a file in UTF-16: %v", err)
+	}
+}
+
+func TestBinaryCopyRefusesAFileThatIsNotWhole(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (a text)")
+	const file = copySignature + "\x00\x01\x00\x00\x00\x01a" + "\xff\xff"
+	for input, want := range map[string]string{file: "", file + file: "22P04", copySignature[:18] + "\x08abc": "22P04"} {
+		for _, r := range []io.Reader{strings.NewReader(input), iotest.OneByteReader(strings.NewReader(input))} {
+			_, err := c.PgConn().CopyFrom(t.Context(), r, "COPY t FROM STDIN (FORMAT binary)")
+			if state(err) != want {
+				t.Errorf("%q: %v, want the state %q", input, err, want)
+			}
+		}
+	}
+}
+
+// Drivers fail to decode an error that is not valid UTF-8.
+func TestErrorDetailIsCutBetweenCharacters(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (a text CHECK (a = ''))")
+	_, err := c.Exec(t.Context(), "INSERT INTO t VALUES (repeat('€', 30))")
+	pe, ok := errors.AsType[*pgconn.PgError](err)
+	if want := "Failing row contains (" + strings.Repeat("€", 21) + "...)."; !ok || pe.Detail != want {
+		t.Errorf("%#v, want the detail %q", err, want)
 	}
 }
 
