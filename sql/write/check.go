@@ -1,6 +1,7 @@
 package write
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -225,7 +226,7 @@ func Describe(rel *catalog.Relation, r row.Row) string {
 		}
 		text := row.AppendText(nil, rel.Columns[i].Type, v)
 		if len(text) > 64 {
-			text = append(text[:64:64], "..."...)
+			text = append(bytes.ToValidUTF8(text[:64], nil), "..."...) // The cut may fall inside a character.
 		}
 		b = append(b, text...)
 	}
