@@ -95,4 +95,7 @@ func sum(hash func([]byte) []byte) unaryFunc {
 	return func(a row.Value) (row.Value, error) { return row.NewBytes(hash([]byte(a.Str()))), nil }
 }
 
-func md5Hex(s string) string { return fmt.Sprintf("%x", md5.Sum([]byte(s))) }
+func md5Hex(s string) string {
+	sum := md5.Sum([]byte(s))
+	return hex.EncodeToString(sum[:])
+}
