@@ -16,12 +16,14 @@ import (
 
 // A Kafka client can produce records into a table's topic, and each record is an upsert or a delete. The log passes such a batch to an
 // admission hook, which this file implements. The hook decodes the batch outside the sequencer's mutex, and then submits it under the mutex,
-// so it has a definite place among SQL's commits. It takes no row locks. Instead, every open transaction that has locked one of its rows
-// fails with 40001 (Tx.overtake).
+// so it has a definite place among SQL's commits. It takes no row locks. Instead, an open transaction that has locked one of its rows fails
+// with 40001 (Tx.overtake). A holder of FOR KEY SHARE is spared if the record is an upsert and no foreign key refers to a unique index of
+// the table. A changed row is pending from then until the applier has written it to the heap, which stores the tables' rows.
 
 // Admit returns the admission hook of a table's topic. With on_fault = 'refuse', a record that does not decode fails the batch
-// (log.RecordError) instead of going to t__rejected. A batch of a Kafka transaction is ordered only when that commits (AdmitTxn), but is
-// refused here if it has to be. An append to several topics passes several hooks, and the first of them orders all its batches.
+// (log.RecordError) instead of going to t__rejected. A batch of a Kafka transaction takes its place among SQL's commits only when that
+// transaction commits (AdmitTxn), but its invalid records are refused here. An append to several topics passes several hooks, and the first
+// of them orders all its batches.
 func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		if _, ordered := a.Attachment.(admitted); ordered {
@@ -32,7 +34,7 @@ func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 	}
 }
 
-// admitted is the attachment of an append that a hook has ordered already.
+// admitted is the log.Append.Attachment that tells the hooks of an append's other topics that the first hook has handled it.
 type admitted struct{}
 
 // admission is the state of one produced append while the hook decodes and orders it.
@@ -40,7 +42,7 @@ type admission struct {
 	seq    *Sequencer
 	sent   log.Append
 	submit func(log.Append) (*log.Ticket, error)
-	// applied is what the heap had applied when the parts' definitions were looked up. The catalog had every definition up to it.
+	// applied is the Position that the applier had reached when resolve looked up the relations. The catalog had every definition up to it.
 	applied log.Position
 	parts   []part
 	// relations are those whose rows the append changes.
@@ -50,18 +52,18 @@ type admission struct {
 	decoded limit.Bytes
 }
 
-// part is a batch of a table or stream.
+// part is one batch of the append that belongs to a table or stream.
 type part struct {
 	batch int // its index in the append
 	rel   *catalog.Relation
-	// rows is nil for a batch that need not be decoded. final says that the applier can use them.
+	// rows is nil for a batch that need not be decoded. final says that the applier can use these rows instead of decoding the batch again.
 	rows   *ingest.Decoded
 	final  bool
 	events []ingest.Event
 }
 
-// resolve looks up the current definitions of the append's topics, and returns the relations whose rows it changes. hooked is the relation of
-// the hook, or nil once a rewrite has replaced it.
+// resolve looks up the current definitions of the append's topics, and returns the relations whose rows it changes. hooked is the relation
+// whose hook was called, or nil once an ALTER TABLE that copies its rows has replaced it.
 func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 	s := in.seq
 	s.mu.Lock()
@@ -157,7 +159,7 @@ func (in *admission) codec(r *catalog.Relation) (*ingest.Codec, error) {
 	return codec, err
 }
 
-// order submits the append, and makes its rows pending for the writers that follow. The caller holds mu.
+// order submits the append, and keeps its rows in memory so that later writers see them before they are applied. The caller holds mu.
 func (in *admission) order(a log.Append) (*log.Ticket, error) {
 	s := in.seq
 	if !s.mayAdmit(in.relations...) {
@@ -209,7 +211,8 @@ func ofTransaction(a log.Append) bool {
 	return false
 }
 
-// produced makes the changes of a produced batch pending, and aborts the transactions whose locks they violate. The caller holds mu.
+// produced keeps the changes of a produced batch in memory until they are applied, and aborts the transactions whose locks they violate.
+// The caller holds mu.
 func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange, t *log.Ticket) {
 	s.producedTo(r, t)
 	defer s.setBarrier(t.Position)
@@ -249,7 +252,8 @@ func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange,
 	}
 }
 
-// mayCascade notes that the actions of foreign keys may change the tables that refer to r, directly or not. The caller holds mu.
+// mayCascade notes that ON DELETE and ON UPDATE actions, such as CASCADE, may change the tables that refer to r, directly or not. The
+// caller holds mu.
 func (s *Sequencer) mayCascade(r *catalog.Relation, at log.Position) {
 	acts := func(a catalog.Action) bool { return a != catalog.NoAction && a != catalog.Restrict }
 	for parents, i := []*catalog.Relation{r}, 0; i < len(parents); i++ {

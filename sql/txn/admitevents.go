@@ -19,9 +19,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file admits produced records of keyed streams. A keyed stream numbers the events of each key with consecutive revisions, and drops an
-// event whose id it already has. The hook locks the keys, assigns the revisions as SQL does (events.go), and writes them into the records
-// before it submits the append.
+// This file admits produced records of keyed streams. A keyed stream numbers the events of each key with consecutive revisions, and does
+// not store an event a second time if its key already has one with the same id. (If the content differs, the event becomes a rejected
+// record or fails the append. An id of another key is a conflict.) The hook locks the keys, assigns the revisions as SQL does (events.go),
+// and writes them into the records before it submits the append.
 
 // admitEvents admits an append with events of keyed streams. Unlike the records of tables, events wait for locks, in a transaction of their
 // own, because an open SQL transaction has already told its client the revisions that it has taken. In a deadlock the append starts over,
@@ -137,16 +138,17 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 			return err
 		}
 	}
-	if end := s.o.Log.End(); end.Sequence > in.applied.Sequence+earlyAppends { // bounds the pending entries
+	if end := s.o.Log.End(); end.Sequence > in.applied.Sequence+earlyAppends { // bounds the entries that wait in memory for the applier
 		return s.o.WaitApplied(ctx, end)
 	}
 	return nil
 }
 
-// assignRevisions gives the events of a batch their revisions, and adds those that are not duplicates to added. together says that the client
-// has sent the events as one transaction. Otherwise they come from a Kafka producer, which may batch independent commands (see command), so a
-// condition also counts the earlier events of the batch. Such a batch does not show where a command ends. It therefore counts as partly
-// stored only if a new event without a condition may rely on the condition of a stored event.
+// assignRevisions gives the events of a batch their revisions, and adds those that are not duplicates to added. together says that the
+// client has sent the events as one command, which fails if it states a condition and is only partly a duplicate. Otherwise they come from
+// a Kafka producer, whose batch may hold independent commands and does not show where one ends. A condition (no newer event with some tags)
+// then also counts the earlier events of the batch. Such a batch counts as partly a duplicate only if a new event without a condition may
+// rely on the condition of a duplicate.
 func (tx *Tx) assignRevisions(ctx context.Context, p part, together bool, added *ingest.Decoded) (receipts []ingest.Receipt, err error) {
 	table, earlier := p.rel.AsTable(), map[string][][]byte{}
 	for i := range p.events {

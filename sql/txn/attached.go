@@ -16,13 +16,13 @@ type lastLocked struct {
 	stored buffer.Stored
 }
 
-// noteLocked remembers a version for the Write that is likely to follow.
+// noteLocked remembers the stored version of a row that was just locked, for the Write of that row that is likely to follow.
 func (tx *Tx) noteLocked(res Resource, intent Intent, v *Version) {
 	tx.locked = lastLocked{res, buffer.Stored{Known: !v.Own && modes(intent)&writing.set() != 0 && !tx.Truncated(res.ID), Row: v.encoded}}
 }
 
-// checkReplaced removes the replaced versions from a commit's rows if a write that takes no row lock may have changed them: a new definition,
-// or a produced record, whose exact effect only the applier knows. The caller holds the sequencer's mutex.
+// checkReplaced discards the old row versions that a commit passes to the applier if a write that takes no row lock may have changed them:
+// a new definition, or a produced record, whose exact effect only the applier knows. The caller holds the sequencer's mutex.
 func (tx *Tx) checkReplaced(d *ingest.Decoded) {
 	if s := tx.seq; s.o.Hurry == nil || len(tx.records) > 0 || tx.began.Less(s.mu.written[0]) || tx.began.Less(s.mu.producedAt) {
 		for i := range d.Changes {

@@ -16,8 +16,8 @@ import (
 )
 
 // A writer of a keyed stream may read the events with some tags, decide on them, and append only if no such event has arrived since. This
-// file checks that condition, a boundary: against the heap when it is stated, and again at the commit, against the heap and the pending
-// events.
+// file checks that condition, a boundary: against the stored events (the heap) when it is stated, and again at the commit, when it also
+// checks the events that are in the log but not applied yet.
 
 // boundary is a condition of the commit: no event with all the tags arrives after a position. It takes no lock, so writers whose conditions
 // overlap cannot deadlock. The first to commit wins.
@@ -90,13 +90,14 @@ func (b *boundary) check(encoded []byte) error {
 	return e
 }
 
-// checkBoundaries checks the conditions against every append ordered so far. The caller holds the sequencer's mutex.
+// checkBoundaries fails if an event that ExpectNoEvents has ruled out is in any append submitted so far. The caller holds the sequencer's
+// mutex.
 func (tx *Tx) checkBoundaries() error {
 	s := tx.seq
 	for i := range tx.boundaries {
 		b := &tx.boundaries[i]
 		arrivals := b.stream.Events.Arrivals
-		if s.mu.applied.Less(s.mu.written[arrivals]) { // the events of a large commit are never pending
+		if s.mu.applied.Less(s.mu.written[arrivals]) { // a commit too large for memory leaves no events there to check
 			return errs.SQL(codes.SerializationFailure, "could not serialize access: a large transaction is appending to %q", b.stream.Name).WithHint("Retry the transaction.")
 		}
 		for p := s.mu.pending.at(Resource{arrivals, b.Tags[0]}).valid(); p != nil && p.ticket.Position.Sequence > b.checked; p = p.older.valid() {

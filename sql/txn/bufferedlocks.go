@@ -13,11 +13,11 @@ import (
 // can move to disk. When another transaction asks for such a lock, it is copied back into the lock table (lockTable.surface). This file moves
 // locks into the buffer, and releases them again for a rollback to a savepoint.
 
-// bufferedLocks is the counterpart of takenLocks for the locks in the buffer: a list of what was locked after each LockMark. Each item has
-// the modes that its lock gained, so releasing the items after a mark leaves the locks as they were at that mark.
+// bufferedLocks lists the locks in the write buffer that were taken after each LockMark, such as a savepoint. Each item has the modes that
+// its lock gained, so releasing the items after a LockMark leaves the locks as they were at that point.
 type bufferedLocks struct {
 	taken spill.Log
-	// chunks describe the records of taken, each of which has many items. The items are in ascending order of their marks.
+	// chunks describe the records of taken, each of which lists many locks. The locks are in ascending order of their LockMark.
 	chunks []takenChunk
 }
 
@@ -27,7 +27,8 @@ type takenChunk struct {
 	last   LockMark // of its last item
 }
 
-// announceBuffered makes other transactions look for locks in the buffer. The caller holds the sequencer's mutex.
+// announceBuffered makes other transactions look for row locks in the write buffer of tx, as well as in the lock table. The caller holds
+// the sequencer's mutex.
 func (tx *Tx) announceBuffered() {
 	if tx.buffered == nil {
 		tx.buffered = &bufferedLocks{taken: tx.seq.space().NewLog("locks")}
@@ -60,7 +61,8 @@ func (f *bufferedLocks) note(list []takenLock) {
 	f.taken.Add(b)
 }
 
-// takeSince removes the locks that were taken since a mark from the last chunk, and returns them. An empty result means that none is left.
+// takeSince removes from the last chunk the locks that were taken after since, such as a savepoint, and returns them. An empty result means
+// that none is left.
 func (f *bufferedLocks) takeSince(since LockMark) (list []heldLock, err error) {
 	if len(f.chunks) == 0 || f.chunks[len(f.chunks)-1].last < since {
 		return nil, nil
@@ -116,7 +118,8 @@ func (tx *Tx) bufferLocks() error {
 	return nil
 }
 
-// noteLoaded is noteTaken for the keys of a Load. tx.taken must have no row lock, because that older lock would be listed after these.
+// noteLoaded lists the locks on the keys of a bulk insert, so that a rollback to a savepoint can release them. tx.taken must have no row
+// lock, because that older lock would be listed after these.
 func (tx *Tx) noteLoaded(sets []keySet) {
 	var list []takenLock
 	for i := 0; i < len(sets) && tx.taken.open > 0; i++ {
@@ -127,8 +130,8 @@ func (tx *Tx) noteLoaded(sets []keySet) {
 	tx.buffered.note(list)
 }
 
-// releaseBuffered releases the locks in the buffer that were taken since a mark. It returns those of them that the lock table may have too, because
-// another transaction has asked for them.
+// releaseBuffered releases the locks in the write buffer that were taken after since, such as a savepoint. It returns those of them that
+// the lock table may have too, because another transaction has asked for them.
 func (tx *Tx) releaseBuffered(since LockMark) (surfaced []heldLock, err error) {
 	for {
 		list, err := tx.buffered.takeSince(since)

@@ -11,12 +11,12 @@ import (
 // After an error the chain is not used again.
 type Chain struct{ last *log.Ticket }
 
-// Commit orders tx in the log. wait, which any goroutine may call once, returns as Tx.Commit does.
+// Commit submits tx to the log. wait, which any goroutine may call once, returns as Tx.Commit does.
 func (c *Chain) Commit(ctx context.Context, tx *Tx, now time.Time) (wait func() error, err error) {
 	if c.last != nil {
 		tx.buildsOn(c.last)
 	}
-	// These commits wait after all. A Kafka cluster may fail one append and accept the next that is already in flight, and the next
+	// These commits do wait for the disk. A Kafka cluster may fail one append and accept the next that is already in flight, and the next
 	// transaction must see new definitions.
 	if _, shared := tx.seq.o.Log.(log.SharedLog); shared || tx.Large() || len(tx.records) > 0 || tx.keepsLocks() || tx.Truncates() {
 		_, err := tx.Commit(ctx, now)

@@ -43,7 +43,7 @@ func (tx *Tx) Write(c Change) error {
 	return tx.limitMemory(tx.seq.o.Spill)
 }
 
-// Claim notes that the row at key takes an entry of a unique index; the caller holds the entry's lock.
+// Claim notes that the row at key takes a value (entry) of a unique index; the caller holds the entry's lock.
 func (tx *Tx) Claim(index delta.RelationID, entry, key []byte) error {
 	if err := tx.changes.Claim(index, entry, key); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (tx *Tx) Claimed(index delta.RelationID, entry []byte) ([]byte, bool) {
 	return claim.New, found
 }
 
-// lastRecord is Buffer.Last. An error ends the transaction.
+// lastRecord returns the last change of a key among the first n. An error ends the transaction.
 func (tx *Tx) lastRecord(id delta.RelationID, key []byte, n int) (buffer.Record, bool) {
 	r, found, err := tx.changes.Last(id, key, n)
 	_ = tx.fail(err)
@@ -182,7 +182,7 @@ func (f *Frozen) Close() {
 // Dirty reports whether there are changes.
 func (f *Frozen) Dirty() bool { return f.Count() > 0 }
 
-// Own is Tx.Own.
+// Own returns the transaction's version of a row as of Freeze. changed is false if it had not changed the row.
 func (f *Frozen) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool) {
 	r, changed, err := f.Row(rel, key)
 	_ = f.tx.fail(err)
@@ -198,10 +198,11 @@ type Table struct {
 // Table returns the changes of a keyed relation.
 func (f *Frozen) Table(rel *catalog.Relation) Table { return Table{f, rel} }
 
-// Row is Frozen.Own.
+// Row returns the transaction's version of the row at key. changed is false if it had not changed the row.
 func (t Table) Row(key []byte) (r row.Row, changed bool) { return t.f.Own(t.rel.ID, key) }
 
-// Entries is buffer.Snapshot.Entries. It also reports a disk error from an earlier call of Row, which cannot return one.
+// Entries returns up to n entries of the transaction's own rows in an index, as buffer.Snapshot.Entries does. It also reports a disk error
+// from an earlier call of Row, which cannot return one.
 func (t Table) Entries(x *catalog.Index, lower, upper []byte, reverse bool, n int) ([]rows.Pair, error) {
 	found, err := t.f.Entries(t.rel, x, lower, upper, reverse, n)
 	if err == nil && t.f.Large(t.rel.ID) {

@@ -23,7 +23,8 @@ type command struct {
 	head  []byte
 }
 
-// noteEvent adds an event to the transaction's command. conditional says that the event has stated a revision or a condition. Errors: 23505.
+// noteEvent counts an event as new or as a duplicate, and fails if a conditional append now has both kinds. conditional says that the event
+// has stated a revision or a condition. Errors: 23505.
 func (tx *Tx) noteEvent(ctx context.Context, table *catalog.Relation, event row.Row, receipt ingest.Receipt, conditional bool) error {
 	c := &tx.command
 	if !receipt.Duplicate {
@@ -37,7 +38,8 @@ func (tx *Tx) noteEvent(ctx context.Context, table *catalog.Relation, event row.
 	return tx.checkCommand(ctx)
 }
 
-// noteCondition notes that the transaction's command states a condition. Errors: 23505.
+// noteCondition notes that the transaction's events depend on a condition, and fails if they include both new ones and duplicates. Errors:
+// 23505.
 func (tx *Tx) noteCondition(ctx context.Context) error {
 	tx.command.conditional = true
 	return tx.checkCommand(ctx)

@@ -28,10 +28,11 @@ func (tx *Tx) Define(rs ...*catalog.Record) error {
 	return nil
 }
 
-// stampBuckets is the number of stamps of each kind. Names that share a stamp only cause a statement to be planned once more.
+// stampBuckets is the size of the hash tables in stamps. Lock names that share a bucket only cause a statement to be planned once more.
 const stampBuckets = 4096
 
-// stamps have, by the hash of a definition lock's name, the Position of the last commit that held the lock in any mode, and exclusively.
+// stamps have, by the hash of the name that was passed to LockDefinition, the Position of the last commit that held the lock in any mode,
+// and exclusively.
 type stamps struct{ any, exclusive [stampBuckets]log.Position }
 
 var stampSeed = maphash.MakeSeed()

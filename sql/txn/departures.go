@@ -11,7 +11,7 @@ import (
 // change that row and no other. So the sequencer remembers each departure: a commit that has deleted a row or changed its key. Tx.LockSeen
 // follows them.
 
-// maxDepartures bounds how many departures are remembered for the transactions that are open.
+// maxDepartures bounds how many deletions and key changes of rows are remembered for the transactions that are open.
 const maxDepartures = 1 << 16
 
 // departure says that a commit has taken the row that was at a key away from it.
@@ -24,15 +24,16 @@ type departure struct {
 	earlier *departure
 }
 
-// departures holds the departures that an open transaction may not have seen. The sequencer's mutex guards it.
+// departures holds the deletions and key changes of rows that an open transaction may not have seen. The sequencer's mutex guards it.
 type departures struct {
 	newest map[Resource]*departure
 	queue  []*departure // in the order of the log
-	// unlisted has, by table, the last commit whose departures are missing here, because it was large or maxDepartures has pushed them out.
+	// unlisted has, by table, the last commit whose departures are missing here, because it was too large for memory or maxDepartures has
+	// pushed them out.
 	unlisted map[delta.RelationID]log.Position
 }
 
-// departures compares where the committed rows were before the transaction with where they are after it.
+// departures lists the committed rows that the transaction has deleted or given another primary key.
 func (tx *Tx) departures() (list []*departure, err error) {
 	if !tx.removes {
 		return nil, nil
@@ -74,7 +75,7 @@ func (tx *Tx) departures() (list []*departure, err error) {
 	return list, err
 }
 
-// add notes the departures of a commit.
+// add notes the rows that a commit has deleted or given another key.
 func (ds *departures) add(list []*departure, t *log.Ticket) {
 	for _, d := range list {
 		if d.to != nil && string(d.to) == d.from.Key {
@@ -99,7 +100,7 @@ func (ds *departures) dropFirst() *departure {
 	return d
 }
 
-// pruneDepartures forgets the departures that every open and future transaction has seen. The caller holds mu.
+// pruneDepartures forgets the deletions and key changes that every open and future transaction has seen. The caller holds mu.
 func (s *Sequencer) pruneDepartures() {
 	ds, seen := &s.mu.departures, s.mu.applied
 	if len(ds.queue) == 0 {
@@ -113,9 +114,9 @@ func (s *Sequencer) pruneDepartures() {
 	}
 }
 
-// departureAfter returns the first departure from a key after a Position, or nil. vacant says that the key has no row now. The row that the
-// reader saw must then have left, so the last departure is returned even if it is not after at. unlisted says that a row of the table may
-// have moved without a recorded departure.
+// departureAfter returns the first commit after a Position that has deleted the row at a key or moved it away (a departure), or nil. vacant
+// says that the key has no row now. The row that the reader saw must then have left, so the last departure is returned even if it is not
+// after at. unlisted says that a row of the table may have moved without a recorded departure.
 func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (first *departure, unlisted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -21,13 +21,14 @@
 // without a snapshot follows a row whose key has changed (departures.go). TRUNCATE only hides a table's rows until the commit (truncate.go).
 //
 // A record that a Kafka client produces into a table's topic takes its place in the same order (admit.go). It waits for no row lock, and a
-// transaction that has locked the row which it replaces fails with 40001. It does wait for a migration (producers.go).
+// transaction that has locked the row which it replaces fails with 40001, unless that is a FOR KEY SHARE lock whose key the record keeps.
+// It does wait for a migration (producers.go).
 //
 // The lock table (locks.go, wait.go) has no goroutine of its own. Row locks have PostgreSQL's four strengths. A foreign key locks the
 // referenced row with the weakest, which blocks only its deletion and a change of its key. Whole relations have PostgreSQL's eight modes and
 // a fair queue (tables.go); the modes that statements take implicitly bypass the lock table as long as nobody asks for a stronger one. Parts
-// of the catalog are locked by name (definitions.go). Locks can be released back to a mark (marks.go). All locks of a session, advisory ones
-// too, count as one owner in deadlock detection.
+// of the catalog are locked by name (definitions.go). The locks taken since a savepoint can be released (marks.go). All locks of a session,
+// advisory ones too, count as one owner in deadlock detection.
 //
 // The package deliberately does not know SQL text, how a statement runs, or how a row is encoded in a record (sql/ingest).
 //

@@ -21,11 +21,12 @@ import (
 // piece is a run of consecutive changes that one goroutine encodes. Only a row's last change in the transaction becomes a record.
 type piece struct {
 	changes []buffer.Record
-	// stored has the heap's row that each change replaces. It is empty for a large commit.
+	// stored has the committed row that each change replaces. It is empty if the transaction has spilled to disk.
 	stored   []buffer.Stored
 	records  *ingest.Encoder
 	encoding sync.WaitGroup
-	// rounds are the result. A commit in memory has one round, and the typed rows beside it.
+	// rounds are the result: lists of record batches that are submitted together. A commit that fits into memory has one list, and also its
+	// decoded rows.
 	rounds  [][]log.PartitionBatch
 	decoded *ingest.Decoded
 	err     error
@@ -60,7 +61,7 @@ func recordRows(c *buffer.Record, scratch *row.Row) (old, r row.Row, err error) 
 	return nil, *scratch, err
 }
 
-// encodeRounds makes rounds of about size bytes at most, for a large commit.
+// encodeRounds encodes the changes of a commit that has spilled to disk, as lists of batches of about size bytes each at most.
 func (p *piece) encodeRounds(size int) error {
 	var scratch row.Row
 	for i := range p.changes {
@@ -82,7 +83,7 @@ func (p *piece) encodeRounds(size int) error {
 	return nil
 }
 
-// encodeTyped makes one round and its typed rows, which outlive the buffer.
+// encodeTyped encodes the changes as one list of batches, and as decoded rows for the applier, which outlive the write buffer.
 func (p *piece) encodeTyped() error {
 	var scratch row.Row
 	for i := range p.changes {
@@ -151,7 +152,8 @@ func (p *piece) encodeColumns() (err error) {
 	return nil
 }
 
-// hasEntries reports whether setEntriesPending may need the values of a relation's rows.
+// hasEntries reports whether a commit may need the values of a relation's rows, to note their unique values or revisions
+// (setEntriesPending).
 func hasEntries(rel *catalog.Relation) bool { return rel.Events != nil || rel.Constrained() }
 
 func encodeDefinitions(records []*catalog.Record, now time.Time) ([]log.PartitionBatch, error) {

@@ -16,13 +16,14 @@ import (
 )
 
 const (
-	// maxPieces bounds how many pieces one transaction encodes at a time.
+	// maxPieces bounds how many runs of consecutive changes one transaction encodes at a time.
 	maxPieces = 8
-	// aheadRound is about how many bytes of records a round has when a large commit is encoded ahead.
+	// aheadRound is about how many bytes of records go into one log.Bulk.Write when a bulk insert is encoded before its commit.
 	aheadRound = 512 << 10
 )
 
-// encoder turns the write buffer into record batches. It encodes several pieces (encode.go) concurrently, and delivers them in order.
+// encoder turns the write buffer into record batches. It encodes several runs of changes (pieces) concurrently, and delivers them in order,
+// as rounds: lists of batches that are submitted together.
 //
 // During a bulk insert (Tx.Load) it works ahead, on other cores while more rows arrive. The batches enter the log only with the commit, so a
 // slow client does not hold consumers back. If anything that they depend on has changed by then, the commit encodes all rows again.
@@ -30,21 +31,23 @@ type encoder struct {
 	tx         *Tx
 	now        time.Time
 	partitions func(log.TopicID) int32
-	// loads says that the encoder works ahead. partitions then caches its first answer for each topic.
+	// loads says that the encoder works during a bulk insert, before the commit. partitions then caches its first answer for each topic.
 	loads bool
-	// roundBytes is about the size of a round of a large commit, and 0 for a commit in memory.
+	// roundBytes is about the size of each log.Bulk.Write of a commit that has spilled to disk, and 0 for a commit in memory.
 	roundBytes int
 	next       int      // the number of the first change that no piece has
 	running    []*piece // oldest first
 
-	// Finished rounds go to emit once it is set. Until then they wait in rounds, and those of a large commit have their bytes in file.
+	// Finished lists of batches go to emit once it is set. Until then they wait in rounds, with their bytes in file if the transaction has
+	// spilled.
 	emit    func([]log.PartitionBatch) error
 	rounds  [][]log.PartitionBatch
 	file    *spill.File
 	decoded []*ingest.Decoded
 }
 
-// encodeAhead starts to encode the rows that a load has added. After an error it gives up, and the commit encodes them and reports the error.
+// encodeAhead starts to encode the rows that a bulk insert has added, before the commit. After an error it gives up, and the commit encodes
+// them and reports the error.
 func (tx *Tx) encodeAhead() {
 	if tx.CommitTime.IsZero() || tx.temporary || len(tx.rewritten) > 0 || tx.changes.Revised() {
 		tx.dropAhead()
@@ -83,7 +86,8 @@ func (tx *Tx) dropAhead() {
 	}
 }
 
-// takeEncoder returns the encoder of the commit, which is the one that has worked ahead if its batches are still right. The caller closes it.
+// takeEncoder returns the encoder of the commit, which is the one that encodeAhead has started if its batches are still right. The caller
+// closes it.
 func (tx *Tx) takeEncoder(now time.Time, roundBytes int) *encoder {
 	if e := tx.ahead; e != nil && e.now.Equal(now) && e.roundBytes <= roundBytes && e.isCurrent() {
 		tx.ahead = nil
@@ -108,7 +112,7 @@ func (e *encoder) isCurrent() bool {
 	return true
 }
 
-// start begins to encode the next piece. If finishing is set, the last piece is encoded on the caller's goroutine.
+// start begins to encode the next run of changes. If finishing is set, the last run is encoded on the caller's goroutine.
 func (e *encoder) start(finishing bool) (err error) {
 	p := &piece{}
 	if n := len(e.running); n > 0 && n >= min(2*runtime.GOMAXPROCS(0), maxPieces) {
@@ -147,7 +151,7 @@ func (e *encoder) encode(p *piece) error {
 	return p.encodeTyped()
 }
 
-// collect waits for the oldest piece, takes its results, and returns it for further use.
+// collect waits until the oldest running piece is encoded, delivers its batches, and returns it for reuse.
 func (e *encoder) collect() (*piece, error) {
 	p := e.running[0]
 	e.running = e.running[1:]
@@ -197,7 +201,7 @@ func (e *encoder) close() {
 	}
 }
 
-// writeBulk writes the records of a large commit.
+// writeBulk writes the records of a transaction that has spilled to disk.
 func (tx *Tx) writeBulk(ctx context.Context, k log.Bulk, now time.Time) error {
 	e := tx.takeEncoder(now, k.Piece())
 	defer e.close()
@@ -216,7 +220,7 @@ func (tx *Tx) writeBulk(ctx context.Context, k log.Bulk, now time.Time) error {
 	return k.Flush(ctx)
 }
 
-// emitSaved emits the rounds that wait in the file.
+// emitSaved emits the batches that were encoded before the commit and wait in the file.
 func (e *encoder) emitSaved() (err error) {
 	if e.file == nil {
 		return nil

@@ -19,8 +19,9 @@ import (
 )
 
 // This file assigns revisions to the events of a keyed stream, for SQL and for produced records alike. An event's revision is its number
-// within its key. The writer locks the key until its append is ordered, and continues from the key's newest revision: its own, a pending one,
-// or the heap's. Two indexes serve this: Events.Heads maps a key to its last revision, and Events.IDs maps an event id to its event.
+// within its key. The writer locks the key until its append is ordered, and continues from the key's newest revision: its own, one that is
+// in the log but not applied yet, or the stored one. Two indexes serve this: Events.Heads maps a key to its last revision, and Events.IDs
+// maps an event id to its event.
 
 const (
 	// maxEventKey bounds the bytes of a key, an event id or a tag, which locks and indexes repeat.
@@ -37,8 +38,8 @@ func (r StaleRevision) Error() string {
 }
 
 // AppendEvent appends an event to a keyed stream and sets its revision, unless the stream already has its id. Such a duplicate becomes a
-// rejected record if its content differs from the stored event's. Errors: 23505 if the event expects another revision or its command (see
-// command) is partly stored, 54000, and those of locks.
+// rejected record if its content differs from the stored event's. Errors: 23505 if the event expects another revision or a conditional
+// append has both new events and duplicates, 54000, and those of locks.
 func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
 	conditional := !event[stream.Events.Revision].IsNull()
 	receipt, err := tx.AppendIfNew(ctx, stream, event, timeout)
@@ -55,7 +56,8 @@ func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event r
 	return receipt, tx.Write(Change{Relation: ingest.Rejections, New: rejection})
 }
 
-// AppendIfNew is AppendEvent for a writer that wants conflicts to be skipped. The event is not part of a command, and is never rejected.
+// AppendIfNew is AppendEvent for a writer that wants conflicts to be skipped. A duplicate neither makes a conditional append fail nor
+// becomes a rejected record.
 func (tx *Tx) AppendIfNew(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
 	table := stream.AsTable()
 	if err := tx.checkNotErased(&Change{Relation: table, New: event}); err != nil { // the heap still has the ids of the erased events

@@ -31,8 +31,8 @@ type history struct {
 	from log.Position
 	// began is the last append before the history was begun, or nil.
 	began *log.Ticket
-	// untracked has the last change of each relation whose changed rows the sequencer does not know: a change of a raw topic, by a large
-	// transaction, or by the foreign key actions of a produced record.
+	// untracked has the last change of each relation whose changed rows the sequencer does not know, such as a change of a raw topic, by a
+	// transaction that has spilled to disk, or by the ON DELETE CASCADE of a produced record.
 	untracked map[delta.RelationID]log.Position
 }
 
@@ -159,7 +159,8 @@ func (tx *Tx) changedSinceSnapshot(res Resource) (changed, known bool) {
 	return tx.snapshot.at.Less(s.mu.history.latest[res]), s.knows(res.ID, tx.snapshot.at)
 }
 
-// wroteRow records the newest version of a row, as pending and in the history. The caller holds mu.
+// wroteRow records the newest version of a row, for writers that need it before it is applied, and for the checks of snapshots. The caller
+// holds mu.
 func (s *Sequencer) wroteRow(p *pendingRow) {
 	s.setPending(p)
 	s.mu.history.add(p.res, p.row, p.ticket.Position)

@@ -26,7 +26,8 @@ type Committed = buffer.Sorted
 // Large reports whether the transaction has changes on disk, in which case its commit may take long.
 func (tx *Tx) Large() bool { return tx.changes.Large() }
 
-// commitLarge commits a large transaction. It keeps the locks until the heap has all rows, so the rows need not be pending in memory.
+// commitLarge commits a transaction that has spilled to disk. It keeps the locks until all rows are applied, so the sequencer need not keep
+// the rows in memory for the next writer.
 func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, error) {
 	defer tx.Rollback() // releases the locks and the files
 	if err := tx.awaitEarlier(ctx); err != nil {
@@ -64,7 +65,7 @@ func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (
 	return tx.end(ctx, k, rows, now)
 }
 
-// end orders the append that commits the bulk.
+// end validates the transaction, and submits the last append, with which the records written to k take effect.
 func (tx *Tx) end(ctx context.Context, k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, error) {
 	batches, err := encodeDefinitions(tx.records, now)
 	if err != nil {

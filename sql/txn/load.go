@@ -13,8 +13,8 @@ import (
 )
 
 // Load is the fast path for inserting many new rows, as COPY does. It checks a whole batch of keys at once against the transaction's own
-// changes, the locks and pending rows of others, and the heap. It keeps the row locks in the write buffer instead of the lock table
-// (bufferedlocks.go). If any key is in use, it refuses the batch, and the caller inserts the rows one by one.
+// changes, the locks and unapplied commits of others, and the stored rows (the heap). It keeps the row locks in the write buffer instead of
+// the lock table (bufferedlocks.go). If any key is in use, it refuses the batch, and the caller inserts the rows one by one.
 
 // keySet is the keys of a batch of new rows in a table's primary key, or in one of its unique indexes.
 type keySet struct {
@@ -91,7 +91,7 @@ func (set *keySet) lock() modes {
 	return newRowLock
 }
 
-// anyUsed reports whether the buffer has a change, a claim or a lock of one of the keys.
+// anyUsed reports whether the transaction's write buffer has a row, a unique value or a lock at one of the keys.
 func (tx *Tx) anyUsed(sets []keySet) (bool, error) {
 	for _, set := range sets {
 		for _, key := range set.sorted {
@@ -103,7 +103,7 @@ func (tx *Tx) anyUsed(sets []keySet) (bool, error) {
 	return false, nil
 }
 
-// lockAll locks unused keys in the buffer, unless one of them is locked or pending.
+// lockAll locks keys that are new to the write buffer, unless one of them is already locked or has a change that is not applied yet.
 func (tx *Tx) lockAll(sets []keySet) bool {
 	s := tx.seq
 	s.lockListed(sets[0].id)
@@ -149,7 +149,8 @@ func (tx *Tx) anyStored(sets []keySet) (found bool, err error) {
 	return found, err
 }
 
-// A load moves to disk at 1/loadShare of Options.Spill, because more rows are likely to follow, and a large commit handles them faster.
+// A bulk insert moves to disk at 1/loadShare of Options.Spill, because more rows are likely to follow, and a large commit handles them
+// faster.
 const loadShare = 4
 
 // InsertAll is Load with all indexes of the relation.
@@ -195,7 +196,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 
 // lockNewKeys locks the keys and unique values of a table's new rows, and reports whether all are free.
 func (tx *Tx) lockNewKeys(sets []keySet) (free bool, err error) {
-	if slices.ContainsFunc(tx.taken.list, takenLock.isRow) { // The buffered locks are listed in the order of their marks.
+	if slices.ContainsFunc(tx.taken.list, takenLock.isRow) { // The buffer lists its locks by savepoint, so older locks move there first.
 		if err := tx.bufferLocks(); err != nil {
 			return false, err
 		}

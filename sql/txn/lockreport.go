@@ -23,7 +23,7 @@ const (
 	TransactionLock LockKind = "transactionid"
 )
 
-// ReportedLock is a lock that a party holds or waits for.
+// ReportedLock is a lock that a session holds or waits for.
 type ReportedLock struct {
 	PID  int32
 	Kind LockKind
@@ -33,7 +33,7 @@ type ReportedLock struct {
 	Mode        Mode
 	// Since is when the wait began, or zero if the lock is held.
 	Since time.Time
-	// Blockers are the PIDs of the parties that block the wait.
+	// Blockers are the PIDs of the sessions that block the wait.
 	Blockers []int32
 }
 
@@ -55,7 +55,7 @@ func (r Resource) kind() LockKind {
 	return TransactionLock
 }
 
-// Locks reports the locks that are held and those that the given parties wait for, at one moment.
+// Locks reports the locks that are held and those that the given sessions wait for, at one moment.
 func (s *Sequencer) Locks(parties []*Party) (list []ReportedLock) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,7 +70,7 @@ func (s *Sequencer) Locks(parties []*Party) (list []ReportedLock) {
 	return list
 }
 
-// Waiting reports the lock that a party waits for.
+// Waiting reports the lock that a session waits for.
 func (s *Sequencer) Waiting(p *Party) (_ ReportedLock, waits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

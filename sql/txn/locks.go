@@ -39,7 +39,7 @@ type holder struct {
 	modes modes // for a waiter, the modes that it asks for
 }
 
-// conflictsWith reports whether the modes of h block those of other. Transactions of one party never block each other.
+// conflictsWith reports whether the modes of h block those of other. Transactions of one session (Party) never block each other.
 func (h holder) conflictsWith(other holder) bool {
 	if h.tx.party == other.tx.party {
 		return false
@@ -206,7 +206,8 @@ func (tx *Tx) dropFromMemory(list []heldLock) {
 			t.locks.delete(have.Resource)
 		}
 	}
-	// Another transaction may have surfaced a lock since the list was made. That lock stays in tx.held, so that it is released later.
+	// Another transaction may have copied a lock back into the lock table (surface) since the list was made. That lock stays in tx.held, so
+	// that it is released later.
 	tx.held = slices.DeleteFunc(tx.held, func(res Resource) bool {
 		l := t.locks.at(res)
 		return l == nil || !slices.ContainsFunc(l.holders, func(h holder) bool { return h.tx == tx })

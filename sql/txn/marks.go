@@ -15,14 +15,14 @@ type takenLock struct {
 	after LockMark
 }
 
-// MarkLocks returns a mark, which the caller ends with ForgetMark.
+// MarkLocks returns the present point, back to which ReleaseLocks can release locks. The caller ends it with ForgetMark.
 func (tx *Tx) MarkLocks() LockMark {
 	tx.taken.last++
 	tx.taken.open++
 	return tx.taken.last
 }
 
-// ForgetMark ends the newest mark. The locks taken since stay held.
+// ForgetMark ends the newest LockMark of MarkLocks. The locks taken since stay held.
 func (tx *Tx) ForgetMark() {
 	tx.taken.open--
 	if tx.taken.open == 0 {
@@ -40,7 +40,7 @@ func (tx *Tx) noteTaken(res Resource, added modes) {
 	}
 }
 
-// ReleaseLocks releases what was locked since a mark. The transaction must have no change left that needs those locks.
+// ReleaseLocks releases what was locked after MarkLocks returned since. The transaction must have no change left that needs those locks.
 func (tx *Tx) ReleaseLocks(since LockMark) {
 	var surfaced []heldLock
 	if tx.buffered != nil {
@@ -59,7 +59,7 @@ func (tx *Tx) ReleaseLocks(since LockMark) {
 	}
 }
 
-// unlock releases some modes of a lock. The modes that the buffer has were taken earlier, and stay.
+// unlock releases some modes of a lock. The modes that were moved to the write buffer were taken earlier, and stay.
 func (tx *Tx) unlock(l heldLock) {
 	tx.locked = lastLocked{}
 	if l.isRow() && tx.buffered != nil {

@@ -42,7 +42,7 @@ func (tx *Tx) spills() bool {
 	return large && !tx.temporary
 }
 
-// spill moves changes, claims and row locks to disk. A full disk loses nothing, so a rollback to a savepoint may follow.
+// spill moves the write buffer and the row locks to disk. A full disk loses nothing, so a rollback to a savepoint may follow.
 func (tx *Tx) spill() error {
 	if err := tx.bufferLocks(); err != nil {
 		return err

@@ -11,15 +11,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A row is pending from the moment when its commit is ordered in the log until the applier has written it to the heap. The sequencer keeps
-// pending rows in memory for two kinds of readers:
+// A row is pending from the moment when its commit is ordered in the log until the applier has written it to the heap, which stores the
+// tables. The sequencer keeps pending rows in memory for two kinds of readers:
 //   - A writer that has locked a row builds on its newest version, even one that is not durable yet (Tx.Newest). It must then fail if that
 //     append fails (Tx.buildsOn).
 //   - A query must see every acknowledged commit, and a small commit is acknowledged before it is applied. So a query reads the pending
-//     version (Acknowledged), or waits for the heap (AwaitAcknowledged).
+//     version (Acknowledged), or waits (AwaitAcknowledged).
 
-// A commit is acknowledged early, before the heap has it, only within these limits. They bound the memory of pending rows and the time
-// that a scan waits for the heap.
+// A commit is acknowledged early, before the heap has it, only within these limits. They bound the memory of the rows that wait to be
+// applied, and the time that a scan waits for the heap.
 const (
 	earlyBytes   = 64 << 10 // of one transaction, by Tx.Size
 	earlyAppends = 2048     // by which the commit may be ahead of the heap
@@ -62,7 +62,8 @@ func (s *Sequencer) addPending(p *pendingRow) {
 	s.mu.queue = append(s.mu.queue, p)
 }
 
-// Applied tells the sequencer that the heap has every append up to at. The sequencer drops the pending rows up to there.
+// Applied tells the sequencer that the heap has every append up to at. The sequencer drops the rows that it has kept in memory for those
+// appends.
 func (s *Sequencer) Applied(at log.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,13 +93,13 @@ func (s *Sequencer) pending(res Resource) *pendingRow {
 	return s.mu.pending.at(res).valid()
 }
 
-// Newest returns the newest version of a row, pending or applied, without locking it.
+// Newest returns the newest version of a row, even one that is not durable or applied yet, without locking it.
 func (tx *Tx) Newest(ctx context.Context, rel delta.RelationID, key []byte) (encoded []byte, found bool, err error) {
 	return tx.newest(ctx, Resource{rel, string(key)}, tx.seq.o.Rows.Get)
 }
 
-// newest returns the pending version of res if there is one, and otherwise reads the heap through applied. If a constraint may still reject
-// the pending record, it waits until that is applied. It ignores such a record that was ordered during the wait.
+// newest returns the version of res that waits to be applied, if there is one, and otherwise calls applied. If a constraint may still
+// reject that produced record, it waits until the record is applied. It ignores such a record that was submitted during the wait.
 func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
 	if tx.Truncated(res.ID) {
 		return nil, false, nil
@@ -159,7 +160,8 @@ func (tx *Tx) AwaitSeen(ctx context.Context) error {
 	return err
 }
 
-// acknowledgesEarly decides whether tx, just ordered at pos, is acknowledged as soon as it is durable. The caller holds mu.
+// acknowledgesEarly decides whether tx, just submitted at pos, is acknowledged as soon as it is durable, without waiting for the applier.
+// The caller holds mu.
 func (s *Sequencer) acknowledgesEarly(tx *Tx, pos log.Position) bool {
 	if s.o.Hurry == nil || s.mu.applied.Less(s.mu.barrier) || pos.Sequence-s.mu.applied.Sequence > earlyAppends {
 		return false
@@ -188,8 +190,8 @@ func (s *Sequencer) viewed(rel delta.RelationID) bool {
 	return s.mu.viewed[rel]
 }
 
-// setBarrier notes an append that takes long to apply, or whose effects the pending rows do not fully describe. Until it is applied, no
-// commit is acknowledged early, so that no reader has to wait behind it. The caller holds mu.
+// setBarrier notes an append that takes long to apply, or whose effects the sequencer does not fully know. Until it is applied, every new
+// commit waits for the applier before it is acknowledged, so that no reader has to wait behind it. The caller holds mu.
 func (s *Sequencer) setBarrier(pos log.Position) {
 	s.mu.barrier = pos
 	if s.o.Hurry != nil {

@@ -108,8 +108,8 @@ func (c *producedCheck) checkDurable(ctx context.Context) error {
 	return nil
 }
 
-// checkLast is the log.Append.Check of the commit. It checks the remaining durable appends and the pending ones, while the log orders the
-// commit.
+// checkLast is the log.Append.Check of the commit. While the log assigns the commit's Position, it checks the remaining durable appends and
+// pending, which are not durable yet.
 func (c *producedCheck) checkLast(ctx context.Context, pending []log.Entry) error {
 	err := c.checkDurable(ctx)
 	for i := 0; err == nil && i < len(pending); i++ {

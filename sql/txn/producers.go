@@ -12,9 +12,9 @@ import (
 )
 
 // A produced record takes no lock, so a table lock does not keep it out. A transaction that checks or rewrites all rows of a table needs the
-// table to stay unchanged, and therefore holds its producers back. Their batches are neither appended nor acknowledged until the transaction
-// has ended, and so follow its definitions in the log. If the transaction is idle for Options.Patience, the batch goes first and the
-// transaction fails.
+// table to stay unchanged, and therefore holds its producers back, with the lock mode steady. Their batches are neither appended nor
+// acknowledged until the transaction has ended, and so follow its definitions in the log. If the transaction is idle for Options.Patience,
+// the batch goes first and the transaction fails. On an external Kafka cluster (log.SharedLog) the batch always goes first.
 
 // HoldProducers holds back the batches that are produced to a table until the transaction ends, and waits until the earlier ones are applied.
 // The transaction has a table lock that excludes writers. A log.SharedLog has acknowledged a batch already, so there the batch always goes first.
@@ -87,7 +87,7 @@ func (tx *Tx) holdsProducers() bool {
 	return false
 }
 
-// SetWorking tells whether the party runs a statement or a commit. Only its own goroutine calls it.
+// SetWorking tells whether the session runs a statement or a commit. Only its own goroutine calls it.
 func (p *Party) SetWorking(on bool) {
 	if working := p.activity.Load()&1 == 1; working != on {
 		p.activity.Add(1)
@@ -170,7 +170,7 @@ func (s *Sequencer) admitInTurn(ctx context.Context, resolve func() []*catalog.R
 		held := slices.Clone(resolve())
 		s.mu.Lock()
 		held = slices.DeleteFunc(held, func(r *catalog.Relation) bool { return r == nil || !s.holdsBack(r.ID) })
-		if len(held) > 0 { // never wait for one relation while holding the turn of another, which its holder may need
+		if len(held) > 0 { // never wait for one relation while holding another's lock, which the blocker may need
 			s.mu.locks.release(turn)
 		}
 		s.mu.Unlock()

@@ -20,5 +20,5 @@ func (tx *Tx) Rewrite(old, next delta.RelationID, move func() error) error {
 	return nil
 }
 
-// OnlyRewrote reports whether all changes of a table are copies of its predecessor's rows.
+// OnlyRewrote reports whether all changes of a table are rows that ALTER TABLE has copied from the table that it replaces.
 func (tx *Tx) OnlyRewrote(table delta.RelationID) bool { return tx.rewritten[table] }

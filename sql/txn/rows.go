@@ -20,8 +20,8 @@ import (
 )
 
 // This file has the rule by which a row may be written or locked. The transaction takes the row's lock and reads the newest version. If that
-// is not the version which it has seen, a transaction with a snapshot fails with ErrChanged. A READ COMMITTED transaction continues with the
-// newest version, after its caller has checked that it still wants the row.
+// is not the version which it has seen, a transaction with a snapshot fails with ErrChanged (FOR KEY SHARE only if a key has changed). A
+// READ COMMITTED transaction continues with the newest version, after its caller has checked that it still wants the row.
 
 // ErrChanged says that a row was changed by a commit that the statement has not seen. Without a snapshot, the statement may start again.
 var ErrChanged = errs.SQL(codes.SerializationFailure, "could not serialize access due to concurrent update")
@@ -184,7 +184,7 @@ type Sight struct {
 	Changes int
 }
 
-// SightNow returns a Sight that is no older than anything that the transaction has read.
+// SightNow returns the log's end and the number of own changes: a state that is no older than anything that the transaction has read.
 func (tx *Tx) SightNow() Sight { return Sight{tx.seq.o.Log.End(), tx.Count()} }
 
 // LockSeen is Lock for a row that a statement has read with the values seen. It follows the row if an UPDATE has changed its key meanwhile,
@@ -269,7 +269,7 @@ func (tx *Tx) LockEntry(ctx context.Context, index delta.RelationID, entry []byt
 	return err
 }
 
-// Entry returns the primary key of the row that has an entry of a unique index, pending or applied.
+// Entry returns the primary key of the row that has an entry of a unique index, even if that row is not applied yet.
 func (tx *Tx) Entry(ctx context.Context, index delta.RelationID, entry []byte) (key []byte, ok bool, err error) {
 	return tx.newest(ctx, Resource{index, string(entry)}, tx.seq.o.Rows.GetIndex)
 }

@@ -56,9 +56,9 @@ type Options struct {
 	Patience time.Duration
 }
 
-// Sequencer orders the writes to tables on one node: SQL's commits and produced batches. Each is validated and submitted to the log under mu,
-// so their order in the log is the order in which they took mu. mu also guards the lock table, and everything that describes the appends
-// which the applier has not yet written to the heap. The applier reports its progress through Applied.
+// Sequencer orders the writes to tables on one node: SQL's commits and produced batches. Each is submitted to the log under mu, so their
+// order in the log is the order in which they took mu. mu also guards the lock table, and everything that describes the appends which the
+// applier has not yet written to the heap, which stores the tables. The applier reports its progress through Applied.
 type Sequencer struct {
 	o Options
 	// strong counts the transactions that hold, or have asked for, a lock of a relation above ROW EXCLUSIVE: see Tx.LockTable.
@@ -70,21 +70,21 @@ type Sequencer struct {
 		locks      lockTable
 		pending    resourceMap[*pendingRow]            // rows appended and not yet applied
 		queue      []*pendingRow                       // the same; those of one table are in order of position
-		unlisted   map[delta.RelationID][]producedRows // pending rows in neither yet: see producedRows
+		unlisted   map[delta.RelationID][]producedRows // such rows that are not in pending and queue yet
 		attached   []attachment                        // in order of position
 		producedAt log.Position                        // of the last record that a client has produced into a table
 		written    map[delta.RelationID]log.Position   // last change of each relation since the start; key 0 is the catalog
 		applied    log.Position                        // what the heap has
 		defined    map[delta.RelationID]uint64         // the last version of each relation defined since the start
 		reshaped   map[delta.RelationID]uint64         // the last of those versions that writers had to wait for
-		prunes     int                                 // see forgetPruned
+		prunes     int                                 // how often the catalog had forgotten dropped objects, at the last forgetPruned
 		stamps     stamps
 		history    history
 		departures departures
 		last       *log.Ticket               // of the newest append that was ordered here
 		defining   *log.Ticket               // of the newest append with definitions
 		early      log.Position              // of the newest commit that does not wait for the heap
-		barrier    log.Position              // see setBarrier
+		barrier    log.Position              // until it is applied, every new commit waits for the applier
 		viewed     map[delta.RelationID]bool // the relations that views of viewedIn read
 		viewedIn   *catalog.Snapshot
 		nextTx     uint64
@@ -144,8 +144,8 @@ func (s *Sequencer) Current(ctx context.Context, rel delta.RelationID) error {
 	return err
 }
 
-// forgetPruned forgets the dropped objects that the catalog has pruned, once for each prune. It does nothing until the catalog has every
-// ordered definition, and keeps the objects that a snapshot may still ask about. The caller holds mu.
+// forgetPruned forgets the dropped objects whose definitions the catalog has removed for good (pruned) since the last call. It does nothing
+// until the catalog has every ordered definition, and keeps the objects that a snapshot may still ask about. The caller holds mu.
 func (s *Sequencer) forgetPruned() {
 	if len(s.mu.defined) == 0 || s.mu.applied.Less(s.mu.written[0]) {
 		return

@@ -10,11 +10,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file has the step that orders a commit, and what differs when the log is a log.SharedLog: an external Kafka cluster, which
-// acknowledges produced records before this node has seen them.
+// This file has the step that gives a commit its place in the log, and what differs when the log is a log.SharedLog: an external Kafka
+// cluster, which acknowledges produced records before this node has seen them.
 
 // order validates tx, submits a, and calls ordered, all under one hold of the sequencer's mutex. A log.SharedLog chooses the moment of that
-// step, so tx keeps its locks until the produced records with lower offsets have passed their hooks.
+// step, so tx keeps its locks until the produced records with lower offsets have been checked against them (admit.go).
 func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error), ordered func(*log.Ticket)) (_ *log.Ticket, err error) {
 	if a.Check, err = tx.checkProduced(ctx); err != nil {
 		return nil, err

@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// This file has the locks on whole relations. Every statement takes a weak one (up to ROW EXCLUSIVE), and weak locks never conflict with each
-// other. So, like PostgreSQL's fast path, a transaction only notes them in its own list (tables). A request for a strong lock first disables
-// the fast path for that relation, and copies all noted locks into the lock table (disableFastPath).
+// This file has the locks on whole relations. Queries and writes take weak ones (up to ROW EXCLUSIVE), and weak locks never conflict with
+// each other. So, like PostgreSQL's fast path, a transaction only notes them in its own list (tables). A request for a strong lock first
+// disables the fast path for that relation, and copies all noted locks into the lock table (disableFastPath).
 
 // Party is the owner of locks for deadlock detection. It is a session, whose SQL transaction and advisory locks are held by separate Tx
 // values.
@@ -21,10 +21,10 @@ type Party struct {
 	// PID identifies it in reports of locks. It is set before the first lock.
 	PID   int32
 	waits *waiter // guarded by the sequencer
-	// viewed is its last commit that was acknowledged early and changes a view. Its next commit waits until that one is applied, so that the
-	// two are in separate ticks (batches of changes). The past of a view is known only at the ends of ticks.
+	// viewed is its last commit that changes a view and was acknowledged before it was applied. Its next commit waits until that one is
+	// applied, so that the two are in separate ticks (batches of changes). The past of a view is known only at the ends of ticks.
 	viewed log.Position
-	// activity counts the calls of SetWorking that changed something: it is odd while the party works.
+	// activity counts the calls of SetWorking that changed something: it is odd during a statement or a commit.
 	activity atomic.Uint64
 }
 
@@ -89,9 +89,9 @@ type TableLock struct {
 	Mode     Mode
 }
 
-// LockTables takes several locks for one statement. Other transactions use the tables in any order, so a deadlock is likely under load. Such
-// a deadlock fails no transaction: the statement releases the locks that it has got so far, and starts over with the one that it was waiting
-// for.
+// LockTables takes several locks for one statement. Other transactions use the tables in any order, so a deadlock is likely under load.
+// Instead of failing a transaction, the statement then releases the locks that it has got so far, and starts over with the one that it was
+// waiting for. A deadlock can still fail it while it waits for its first lock, or after maxYields restarts.
 func (tx *Tx) LockTables(ctx context.Context, locks []TableLock, timeout time.Duration) error {
 	locks = slices.Clone(locks)
 	mark := tx.MarkLocks()

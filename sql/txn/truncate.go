@@ -32,10 +32,10 @@ func (tx *Tx) Truncate(rel *catalog.Relation) {
 	}
 }
 
-// Truncated reports whether the committed rows of a table, or the entries of an index, are hidden.
+// Truncated reports whether a TRUNCATE of this transaction hides the committed rows of a table, or the entries of an index.
 func (tx *Tx) Truncated(id delta.RelationID) bool { return tx.truncated.has(id) }
 
-// Truncated is Tx.Truncated.
+// Truncated reports whether TRUNCATE had hidden the committed rows of a table, or the entries of an index, as of Freeze.
 func (f *Frozen) Truncated(id delta.RelationID) bool { return f.truncated.has(id) }
 
 // TakeTruncated shows the hidden rows again and returns their tables, so that the caller can delete them. No statement may follow.
@@ -49,5 +49,5 @@ func (tx *Tx) TakeTruncated() (tables []delta.RelationID) {
 	return tables
 }
 
-// Truncates reports whether there are hidden rows to delete before the commit.
+// Truncates reports whether TRUNCATE has hidden rows that are still to be deleted before the commit.
 func (tx *Tx) Truncates() bool { return len(tx.truncated) > 0 }

@@ -21,9 +21,9 @@ import (
 // This file has the life of a transaction. A commit that fits into memory has these steps:
 //
 //  1. Without the sequencer's mutex, it checks its reads so far and encodes its changes as one append (Commit).
-//  2. Under the mutex, it validates against the appends ordered since, submits its own, makes its rows pending, and releases its locks unless
+//  2. Under the mutex, it validates against the appends ordered since, submits its own, keeps its rows for later writers, and unlocks unless
 //     keepsLocks (submit, and order in shared.go).
-//  3. It waits until the append is durable, and also until the heap has it, unless it is acknowledged early (awaitCommit).
+//  3. It waits until the append is durable, and then until it is applied to the tables, which most small commits skip (awaitCommit).
 
 // Isolation is a transaction's isolation level.
 type Isolation uint8
@@ -43,26 +43,27 @@ type Tx struct {
 	snapshot  snapshot
 	// began is what the heap had applied when the transaction began.
 	began log.Position
-	// CommitTime, unless it is zero, is the time that will be passed to Commit. Loads can then encode their records ahead.
+	// CommitTime, unless it is zero, is the time that will be passed to Commit. Bulk inserts can then encode their records before the
+	// commit.
 	CommitTime time.Time
 
 	changes    *buffer.Buffer
 	buffered   *bufferedLocks // nil if all its locks are in the lock table
 	ahead      *encoder       // nil if no record is encoded before the commit
 	temporary  bool           // it has changed a temporary table, so it must not spill
-	reserve    bool           // see UseReserve
-	needsSpace bool           // see NeedSpace
+	reserve    bool           // it frees space, so it may commit on a full disk
+	needsSpace bool           // applying its definitions writes much data
 	early      bool           // the commit does not wait for the heap
-	bases      []*log.Ticket  // see buildsOn
+	bases      []*log.Ticket  // appends, perhaps not durable yet, whose rows it has seen
 	broken     error          // a disk error that has ended it
-	memory     limit.Account  // see limitMemory
+	memory     limit.Account  // its share of Options.Memory
 	locked     lastLocked
 	records    []*catalog.Record
 	savepoints []savepoint
 	truncated  truncations
 	removes    bool               // a change has taken a row away from its key
 	moved      []delta.RelationID // the tables in which a change has given a row another key
-	rewritten  rewritten          // see Rewrite
+	rewritten  rewritten          // the tables that ALTER TABLE has only copied rows into
 
 	reads        map[delta.RelationID]*readSet
 	readsChecked int // how many versions of the history CheckReads has seen
@@ -103,7 +104,7 @@ func (s *Sequencer) Begin(iso Isolation) *Tx {
 	return tx
 }
 
-// Of makes tx belong to a party. tx must have no locks yet.
+// Of makes the locks of tx belong to a session, for deadlock detection. tx must have no locks yet.
 func (tx *Tx) Of(p *Party) *Tx {
 	tx.party = p
 	return tx
@@ -217,7 +218,7 @@ func (tx *Tx) checkBeforeCommit() error {
 // keepsLocks reports whether the locks stay until the commit is applied. Otherwise they end as soon as it is ordered.
 func (tx *Tx) keepsLocks() bool { return len(tx.strong) > 0 || tx.defines }
 
-// awaitCommit waits until the append is durable, and also until it is applied unless it is acknowledged early.
+// awaitCommit waits until the append is durable, and then until it is applied, unless tx.early is set.
 func (tx *Tx) awaitCommit(ctx context.Context, t *log.Ticket) (log.Position, error) {
 	if tx.gaveUp(ctx, t) {
 		return log.Position{}, Undecided(tx.seq.o.Log)
@@ -340,13 +341,14 @@ func (tx *Tx) ordered(t *log.Ticket) {
 	}
 }
 
-// setRowsPending notes ordered changes of one relation. The caller holds the sequencer's mutex.
+// setRowsPending keeps the submitted changes of one relation in memory, for later writers and the checks of snapshots. The caller holds the
+// sequencer's mutex.
 func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 	s, rel := tx.seq, changes[0].Relation
 	s.mu.written[rel.ID] = t.Position
 	switch {
 	case rel.Keyed() && len(changes) >= buffer.BatchChanges && s.mu.barrier == t.Position && len(s.mu.history.readers) == 0:
-		s.mu.unlisted[rel.ID] = append(s.mu.unlisted[rel.ID], producedRows{changes, t}) // Behind a barrier, readers ask the heap.
+		s.mu.unlisted[rel.ID] = append(s.mu.unlisted[rel.ID], producedRows{changes, t}) // Queries wait until this is applied.
 	case rel.Keyed():
 		for i := range changes {
 			s.wroteRow(&pendingRow{res: Resource{rel.ID, string(changes[i].Key)}, row: changes[i].Encoded, ticket: t})

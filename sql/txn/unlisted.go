@@ -9,14 +9,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// producedRows are pending changes (pending.go) that are not yet listed: not entered by key into Sequencer.mu.pending. Most tables that
-// clients produce into have no other writer, so their rows are listed only when a transaction asks for one of them.
+// producedRows are changes that wait to be applied (pending) and are not yet listed, that is, entered by key into Sequencer.mu.pending.
+// Most tables that clients produce into have no other writer, so their rows are listed only when a transaction asks for one of them.
 type producedRows struct {
 	changes []ingest.RecordChange
 	ticket  *log.Ticket
 }
 
-// concernsNobody reports whether produced changes affect no constraint, snapshot or lock, and so can stay unlisted. The caller holds mu.
+// concernsNobody reports whether produced changes affect no constraint, snapshot or lock, and so need not be entered by key into
+// mu.pending. The caller holds mu.
 func (s *Sequencer) concernsNobody(r *catalog.Relation, changes []ingest.RecordChange) bool {
 	if r.Constrained() || len(s.o.Catalog.Current().Referring(r.ID))+len(s.mu.history.readers)+len(s.mu.locks.buffering) > 0 {
 		return false
@@ -29,7 +30,7 @@ func (s *Sequencer) concernsNobody(r *catalog.Relation, changes []ingest.RecordC
 	return true
 }
 
-// listBatch lists the oldest unlisted rows of a table, and reports whether there were any. The caller holds mu.
+// listBatch moves a table's oldest batch of rows from mu.unlisted into mu.pending, and reports whether there was one. The caller holds mu.
 func (s *Sequencer) listBatch(table delta.RelationID) bool {
 	batches := s.mu.unlisted[table]
 	if len(batches) == 0 {
@@ -44,13 +45,13 @@ func (s *Sequencer) listBatch(table delta.RelationID) bool {
 	return true
 }
 
-// listAll lists all pending rows of a table. The caller holds mu.
+// listAll moves all rows of a table from mu.unlisted into mu.pending. The caller holds mu.
 func (s *Sequencer) listAll(table delta.RelationID) {
 	for s.listBatch(table) {
 	}
 }
 
-// lockListed locks mu at a moment when all pending rows of a table are listed. Other commits may pass while it lists a long backlog.
+// lockListed locks mu at a moment when mu.pending has all unapplied rows of a table. Other commits may pass while it enters a long backlog.
 func (s *Sequencer) lockListed(table delta.RelationID) {
 	s.mu.Lock()
 	for n := len(s.mu.unlisted[table]); n > 1 && s.listBatch(table); n-- {
@@ -61,7 +62,7 @@ func (s *Sequencer) lockListed(table delta.RelationID) {
 	s.listAll(table)
 }
 
-// dropUnlisted forgets the unlisted rows that the heap has. The caller holds mu.
+// dropUnlisted removes from mu.unlisted the appends that are applied or have failed. The caller holds mu.
 func (s *Sequencer) dropUnlisted() {
 	for table, batches := range s.mu.unlisted {
 		for len(batches) > 0 && s.isOver(batches[0].ticket) {

@@ -30,13 +30,13 @@ type waiter struct {
 	only []*Tx
 	// passes says that it waits for holders alone, because its place in the queue would close a cycle.
 	passes bool
-	// yields says that it is the victim of any deadlock that it is part of: see LockTables.
+	// yields says that a deadlock ends this wait with errYield instead of failing another transaction: see LockTables.
 	yields bool
 }
 
 var (
 	errDeadlock = errs.SQL(codes.DeadlockDetected, "deadlock detected").WithHint("Retry the transaction.")
-	// errYield ends the wait of a waiter that yields.
+	// errYield tells a request in a deadlock to release its locks and start over.
 	errYield = errors.New("the lock request gives way in a deadlock")
 )
 
@@ -59,8 +59,8 @@ func (l *lock) blockers(w *waiter) iter.Seq2[*Tx, bool] {
 	}
 }
 
-// queuesBehind reports whether a request must let an earlier one go first. It need not if the earlier one already waits for a lock of its
-// party.
+// queuesBehind reports whether a request must let an earlier one go first. It need not if the earlier one already waits for a lock that the
+// requesting session holds.
 func (l *lock) queuesBehind(h holder, ahead *waiter) bool {
 	return !ahead.passive && ahead.conflictsWith(h) &&
 		!slices.ContainsFunc(l.holders, func(have holder) bool { return have.tx.party == h.tx.party && have.conflictsWith(ahead.holder) })
@@ -75,7 +75,8 @@ func (l *lock) blocked(w *waiter) bool {
 }
 
 // enqueue puts w at the end of its lock's queue and breaks the cycles that this closes. A cycle that exists only through the order of a
-// queue is broken by letting a waiter pass. Any other is a deadlock, which ends the wait of w or of a waiter that yields.
+// queue is broken by letting a waiter jump the queue. Any other is a deadlock, which ends the wait of a waiter that can start over
+// (yields), or else of w.
 func (t *lockTable) enqueue(w *waiter) {
 	w.done, w.since = make(chan struct{}), time.Now()
 	l, p := t.locks.at(w.res), w.tx.party
@@ -102,7 +103,7 @@ func (t *lockTable) enqueue(w *waiter) {
 	}
 }
 
-// findCycle returns the waiters through which start waits for its own party, or nil. If queues is set, it also follows waits behind an
+// findCycle returns the waiters through which start waits for its own session, or nil. If queues is set, it also follows waits behind an
 // earlier request, and passer is a waiter of the cycle that has such a wait.
 func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, passer *waiter) {
 	seen := map[*Party]bool{}
@@ -167,7 +168,7 @@ func (tx *Tx) lock(ctx context.Context, res Resource, want modes, timeout time.D
 	return tx.request(ctx, res, want, timeout, tx.yields)
 }
 
-// request is lock for a waiter that may yield.
+// request is lock. If yields is set, a deadlock ends its wait with errYield, so that the caller can start over.
 func (tx *Tx) request(ctx context.Context, res Resource, want modes, timeout time.Duration, yields bool) (added modes, err error) {
 	s, h := tx.seq, holder{tx, want}
 	s.mu.Lock()
