@@ -20,7 +20,8 @@ const (
 	diskStride   = 32 << 10
 )
 
-// Buffer is the changes of one transaction. One goroutine uses it, except for Locks.
+// Buffer is the changes of one transaction: a sequence of encoded records, whose older part may be on disk, and an index from each key to
+// its last record. One goroutine uses it, except for Locks.
 type Buffer struct {
 	space       *spill.Space
 	indexMemory limit.Bytes
@@ -61,7 +62,7 @@ func (b *Buffer) Count() int { return b.count }
 // Size is about how many bytes the records in memory take once they are decoded.
 func (b *Buffer) Size() int64 { return b.size - b.spilledSize }
 
-// Memory is Size together with the orders that scans have asked for.
+// Memory is Size plus the B-trees that sort the changes for index scans.
 func (b *Buffer) Memory() limit.Bytes { return limit.Bytes(b.Size() + b.orders.bytes()) }
 
 // Large reports whether Spill has been called.
@@ -173,8 +174,8 @@ func (b *Buffer) Mark() Mark {
 	return Mark{place{b.count, b.records.End()}, b.size, len(b.definitions), len(b.redefined)}
 }
 
-// Rollback forgets the changes, claims and definitions after a mark, also for open snapshots. Locks stay. After an error the Buffer can
-// only be closed.
+// Rollback forgets the changes, the claimed unique values and the redefinitions after Mark returned to, also for open snapshots. Locks
+// stay. After an error the Buffer can only be closed.
 func (b *Buffer) Rollback(to Mark) error {
 	if err := b.rollbackOrders(to.offset); err != nil {
 		return err
@@ -200,15 +201,15 @@ func (b *Buffer) Rollback(to Mark) error {
 	return nil
 }
 
-// Watch makes Revised cover all records so far. The transaction calls it for the changes that it has encoded ahead of the commit.
+// Watch makes Revised report any later change to the records so far. A bulk insert calls it when it has encoded them before the commit.
 func (b *Buffer) Watch() { b.watched = b.records.End() }
 
-// Revised reports whether a change has been replaced, undone or redefined after Watch had covered it.
+// Revised reports whether a change from before a call of Watch has since been replaced, undone or redefined.
 func (b *Buffer) Revised() bool { return b.revised }
 
 func (b *Buffer) revise(offset int64) { b.revised = b.revised || offset < b.watched }
 
-// Close removes the files. The snapshots of a Buffer that is not large can still be read.
+// Close removes the files. The snapshots of a Buffer that has never spilled can still be read.
 func (b *Buffer) Close() {
 	if !b.large {
 		return

@@ -28,7 +28,7 @@ func (b *Buffer) setEntry(id delta.RelationID, key []byte, e entry) {
 	b.index.Set(uint32(id), key, uint64(e.last-nowhere)<<lockBits|uint64(e.locks))
 }
 
-// boundIndex lets the index of a large Buffer move to disk.
+// boundIndex lets the index of a Buffer that has spilled move to disk.
 func (b *Buffer) boundIndex() error {
 	if !b.large || b.index == nil {
 		return nil

@@ -58,7 +58,8 @@ const (
 	treeEntryBytes = 80
 )
 
-// orders are those that scans have asked for. Each has a part for the records in memory, and one for those on disk.
+// orders are the transaction's changes, sorted by each index that a scan has used. Each has a part for the records in memory, and one for
+// those on disk.
 type orders struct {
 	inMemory []*memoryOrder
 	onDisk   map[delta.RelationID]*diskOrder // by order.id
@@ -73,13 +74,14 @@ func (all *orders) bytes() (n int64) {
 	return n
 }
 
-// ForgetOrders discards all orders. It must follow a rollback of definitions, because their ids may be reused.
+// ForgetOrders discards the sorted copies of the changes that index scans use. It must follow a rollback of definitions, because their ids
+// may be reused.
 func (b *Buffer) ForgetOrders() {
 	b.orders.inMemory = nil
 	clear(b.orders.onDisk)
 }
 
-// version decodes a row as far as the order depends on it.
+// version decodes a row for sorting. The order of the primary key needs none of its values.
 func (o order) version(encoded []byte) (row.Row, error) {
 	switch {
 	case encoded == nil:
@@ -113,7 +115,8 @@ func (b *Buffer) versions(o order, r *Record, from int64) (before, after row.Row
 	return before, after, err
 }
 
-// move brings an order to the offset to, by adding later changes or undoing them. If keep is set, replaced entries stay for other snapshots.
+// move makes a B-tree reflect the changes up to the offset to, by adding later changes or undoing them. If keep is set, replaced entries
+// stay for other snapshots.
 func (b *Buffer) move(o *memoryOrder, to int64, keep bool) error {
 	var changes []Record
 	for r, err := range b.scan(min(o.end, to), max(o.end, to)) {
@@ -155,7 +158,8 @@ func (o *memoryOrder) replace(before, after row.Row, key []byte, keep bool) {
 	}
 }
 
-// rollbackOrders undoes the changes from an offset on in all orders. It must run before their records are removed.
+// rollbackOrders undoes the changes from an offset on in the sorted copies that index scans use. It must run before their records are
+// removed.
 func (b *Buffer) rollbackOrders(to int64) error {
 	for id, o := range b.orders.onDisk {
 		if to < o.removed && b.restoreEntries(o, to) != nil {
@@ -174,7 +178,7 @@ func (b *Buffer) rollbackOrders(to int64) error {
 	return nil
 }
 
-// memoryOrder returns an order that has at least the changes in memory up to an offset.
+// memoryOrder returns a B-tree, sorted by an index, that has at least the changes in memory up to an offset.
 func (b *Buffer) memoryOrder(by order, end int64) (*memoryOrder, error) {
 	all := &b.orders
 	i := slices.IndexFunc(all.inMemory, func(o *memoryOrder) bool { return o.id() == by.id() })
@@ -195,7 +199,7 @@ type diskOrder struct {
 	end, removed int64
 }
 
-// diskOrder returns an order that has all changes on disk, for the snapshot that ends at an offset.
+// diskOrder returns all changes on disk, sorted by an index, for the snapshot that ends at an offset.
 func (b *Buffer) diskOrder(by order, end int64) (_ *diskOrder, err error) {
 	all := &b.orders
 	if all.entries == nil {
@@ -223,7 +227,7 @@ func (b *Buffer) diskOrder(by order, end int64) (_ *diskOrder, err error) {
 	return o, all.entries.Commit()
 }
 
-// addEntries adds a change to an order. With keep, replaced entries stay for the snapshots that lack the change.
+// addEntries adds the index entries of a change to o. With keep, replaced entries stay for the snapshots that lack the change.
 func (b *Buffer) addEntries(o *diskOrder, r *Record, keep bool) error {
 	from := b.first(o.rel.ID).offset
 	if keep {

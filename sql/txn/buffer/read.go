@@ -73,7 +73,7 @@ func (b *Buffer) Batch(from, to int, fn func(Record) error) (next int, _ error) 
 // noRelation stands for a dropped relation.
 var noRelation = &catalog.Relation{}
 
-// Changes returns one batch from the start of the changes numbered [from, to), or all of them if the Buffer is not large. A change of a
+// Changes returns one batch from the start of the changes numbered [from, to), or all of them if the Buffer has not spilled. A change of a
 // dropped relation keeps its place, but is blank.
 func (b *Buffer) Changes(from, to int) (_ []Change, err error) {
 	to = min(to, b.count)
@@ -92,7 +92,8 @@ func (b *Buffer) Changes(from, to int) (_ []Change, err error) {
 	}
 }
 
-// Last returns the last change of a row among the first n. With the id of a unique index and All, it returns the last claim of a value.
+// Last returns the last change of a row among the first n. With the id of a unique index and All, it returns the record of the last Claim
+// of a value.
 func (b *Buffer) Last(id delta.RelationID, key []byte, n int) (r Record, found bool, err error) {
 	e, err := b.entry(id, key)
 	for at := e.last; err == nil && at != nowhere; at = r.previous {

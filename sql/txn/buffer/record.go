@@ -29,8 +29,8 @@ type Record struct {
 	Number int
 
 	kind byte
-	// owner is the index in Buffer.definitions for a change, and the id of the unique index for a claim. New of a claim is the key of the
-	// claiming row.
+	// owner is the index in Buffer.definitions for a change. For a claim, which records that a row has taken a value of a unique index, it
+	// is the index's id, and New is the row's key.
 	owner            uint32
 	offset, previous int64
 }

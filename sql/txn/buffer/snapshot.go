@@ -23,7 +23,7 @@ func (b *Buffer) Snapshot() *Snapshot {
 	return s
 }
 
-// Close lets the orders drop the entries that only this Snapshot needs.
+// Close lets the sorted copies for index scans drop the row versions that only this Snapshot needs.
 func (s *Snapshot) Close() {
 	if s != nil {
 		s.b.snapshots = slices.DeleteFunc(s.b.snapshots, func(other *Snapshot) bool { return other == s })
@@ -43,8 +43,8 @@ func (s *Snapshot) Changed(rel delta.RelationID) bool {
 	return s != nil && s.b.first(rel).number < s.end.number
 }
 
-// Dense reports whether a relation is Large and Read is cheaper than a seek for each row. Read is not cheaper if the file consists mostly of
-// replaced versions or of other relations.
+// Dense reports whether a relation has changes on disk and Read is cheaper than a seek for each row. Read is not cheaper if the file
+// consists mostly of replaced versions or of other relations.
 func (s *Snapshot) Dense(rel delta.RelationID) bool {
 	if !s.Large(rel) {
 		return false
@@ -64,7 +64,7 @@ func (s *Snapshot) Large(rel delta.RelationID) bool {
 	return s != nil && s.b.first(rel).offset < min(s.end.offset, s.b.records.Spilled())
 }
 
-// Row is Buffer.Row.
+// Row returns the Snapshot's version of a row, which is nil if the row is deleted or not changed.
 func (s *Snapshot) Row(rel delta.RelationID, key []byte) (_ row.Row, changed bool, err error) {
 	if s == nil {
 		return nil, false, nil

@@ -21,8 +21,8 @@ type Sorted struct {
 	others *spill.Sorter
 }
 
-// maxRunGap bounds the bytes of the Buffer that are scanned for each row of a run. Without it, each of many interleaved tables would scan all
-// records.
+// maxRunGap bounds the bytes of the Buffer that are scanned for each row of a table that is read in place because its keys ascend. Without
+// it, each of many interleaved tables would scan all records.
 const maxRunGap = 2 << 10
 
 // NewSorted returns a Sorted that Sort has yet to fill. The caller closes it.
