@@ -103,8 +103,8 @@ func (t *Table) value(column int) (row.Value, error) {
 	return f(t.o.Expr(), nil)
 }
 
-// act performs the actions of all foreign keys that refer to the changed rows. If a trigger could observe the order, it handles the changes
-// one by one.
+// act performs the ON DELETE and ON UPDATE actions of all foreign keys that refer to the changed rows. If a trigger could observe the
+// order, it handles the changes one by one.
 func (s *Statement) act(ctx context.Context, changes []txn.Change) error {
 	if len(changes) == 0 {
 		return nil
@@ -121,7 +121,7 @@ func (s *Statement) act(ctx context.Context, changes []txn.Change) error {
 	return nil
 }
 
-// cascadesToTriggers reports whether the actions of foreign keys may lead from some changes to a table with triggers.
+// cascadesToTriggers reports whether ON DELETE or ON UPDATE actions may lead from some changes to a table with triggers.
 func (s *Statement) cascadesToTriggers(changes []txn.Change) bool {
 	var parents []*catalog.Relation
 	add := func(rel *catalog.Relation) {
@@ -152,7 +152,7 @@ func hasAction(fk *catalog.ForeignKey) bool {
 	return fk.OnDelete != catalog.NoAction || fk.OnUpdate != catalog.NoAction
 }
 
-// actBy is act for one foreign key.
+// actBy performs the ON DELETE and ON UPDATE actions of one foreign key for the changed parent rows.
 func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Change) error {
 	if !hasAction(ref.fk) {
 		return nil
@@ -194,8 +194,8 @@ func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Chan
 	return child.Conclude()
 }
 
-// skipAction reports whether the action of a foreign key is disabled, which happens together with triggers. Unless the statement is lenient,
-// the foreign key is then checked at the transaction's end.
+// skipAction reports whether the ON DELETE or ON UPDATE action of a foreign key is disabled, as by DISABLE TRIGGER ALL or
+// session_replication_role = replica. Except in a repeated erasure (lenient), the foreign key is then checked at the transaction's end.
 func (s *Statement) skipAction(ref reference) bool {
 	if s.origin != SQL || !ref.parent.ActionsDisabled && (s.o.Replica == nil || !s.o.Replica()) {
 		return false
@@ -210,7 +210,7 @@ func (s *Statement) skipAction(ref reference) bool {
 	return true
 }
 
-// follow applies the action of a foreign key to the child row at key. c is the change of its parent row.
+// follow applies the ON DELETE or ON UPDATE action of a foreign key to the child row at key. c is the change of its parent row.
 func (t *Table) follow(ctx context.Context, ref reference, key []byte, c txn.Change) error {
 	strength := plan.ForNoKeyUpdate
 	if c.New == nil && ref.fk.OnDelete == catalog.Cascade {

@@ -59,8 +59,9 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 	return append(cs, ingest.Check{Holds: func(r row.Row) (bool, error) { return true, TryIndexes(rel, p, r) }}), nil
 }
 
-// TryIndexes fails if an index cannot compute its condition for a row, or the keys of a row that meets the condition. Without
-// LazyIndexes it fails if any expression does, as in earlier releases. That must hold for SQL too, because a replay checks its rows again.
+// TryIndexes fails if an index cannot compute its condition for a row, or the keys of a row that meets the condition. For a table from an
+// earlier release, which lacks LazyIndexes, it fails if any index expression does. That must hold for SQL too, because a replay checks its
+// rows again.
 func TryIndexes(rel *catalog.Relation, p *plan.IndexProgram, r row.Row) error {
 	if !rel.LazyIndexes {
 		for i := range rel.Exprs {

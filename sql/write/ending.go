@@ -8,21 +8,22 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// ending runs the work at the end of a statement, in PostgreSQL's order: the actions of foreign keys, the checks of constraints, and the
-// AFTER triggers.
+// ending runs the work at the end of a statement, in PostgreSQL's order: the ON DELETE and ON UPDATE actions of foreign keys, the checks of
+// constraints, and the AFTER triggers that are not deferred.
 //
 // The transaction's list of changes is the queue. Foreign keys act on each change and check it, and the changes that they make join the end
 // of the list. Each AFTER trigger is due at a position in that list. The changes between two triggers are handled together, so a statement
 // without triggers has one pass of actions and one pass of checks.
 type ending struct {
 	*Statement
-	// acted and judged are the numbers of the first change that still lacks its actions, and of the first that still lacks its checks.
+	// acted and judged are the numbers of the first change that still lacks its ON DELETE or ON UPDATE actions, and of the first whose
+	// constraints are not checked yet.
 	acted, judged int
 	checks        judging
 }
 
-// End performs the actions of foreign keys, checks the constraints that hold for a statement as a whole (FOREIGN KEY and deferrable UNIQUE),
-// and runs the AFTER triggers. Deferred constraints wait for the transaction's end.
+// End performs the ON DELETE and ON UPDATE actions of foreign keys, checks the constraints that hold for a statement as a whole (FOREIGN
+// KEY and deferrable UNIQUE), and runs the AFTER triggers. Deferred constraints and triggers wait for the transaction's end.
 func (s *Statement) End(ctx context.Context) error {
 	if s.tx.Count() == s.before {
 		return s.fireAll()
@@ -44,7 +45,7 @@ func (s *Statement) End(ctx context.Context) error {
 	return s.fireAll()
 }
 
-// isImmediate is the due function of a statement's end. It also records whether any constraint was deferred.
+// isImmediate reports whether a constraint is checked at the end of the statement. It also records whether any constraint was deferred.
 func (s *Statement) isImmediate(deferrable, deferred bool, id delta.RelationID) bool {
 	if deferrable && s.defers(id, deferred) {
 		s.putOff = true
@@ -72,7 +73,8 @@ func (s *Statement) fireAll() error {
 	}
 }
 
-// enforce performs the actions of all changes and checks them. It also runs the triggers that are due before the last change.
+// enforce performs the ON DELETE and ON UPDATE actions that the statement's changes cause, and checks their constraints. It also runs the
+// triggers that are due before the last change.
 func (e *ending) enforce(ctx context.Context) error {
 	e.unsettled++
 	err := e.tx.Since(e.before, func(changes []txn.Change) error { return e.advance(ctx, changes) })
@@ -80,7 +82,8 @@ func (e *ending) enforce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A unique index is checked as a whole, so a check before the last change must be repeated, as must one that was postponed.
+	// A unique index is checked as a whole, so a check before the last change must be repeated, as must a foreign key whose parent row was
+	// missing while a cascade was unfinished (postponed).
 	if e.postponed || len(e.checks.unique) > 0 {
 		e.judged, e.checks = e.before, judging{now: e.checks.now}
 	}
@@ -90,7 +93,7 @@ func (e *ending) enforce(ctx context.Context) error {
 	return e.tx.Since(e.judged, func(changes []txn.Change) error { return e.judgeSome(ctx, changes, &e.checks) })
 }
 
-// advance acts on the next changes, and runs the triggers that come before any of them.
+// advance performs the ON DELETE and ON UPDATE actions of the next changes, and runs the AFTER triggers that come before any of them.
 func (e *ending) advance(ctx context.Context, changes []txn.Change) error {
 	first := e.acted
 	for end := first + len(changes); e.acted < end; {
@@ -115,8 +118,8 @@ func (e *ending) advance(ctx context.Context, changes []txn.Change) error {
 	return nil
 }
 
-// judgeActed checks the changes whose actions are done. inHand are changes that the caller has read, from number first on. Earlier ones are
-// read again.
+// judgeActed checks the constraints of the changes whose ON DELETE and ON UPDATE actions are done. inHand are changes that the caller has
+// read, from number first on. Earlier ones are read again.
 func (e *ending) judgeActed(ctx context.Context, inHand []txn.Change, first int) error {
 	judge := func(changes []txn.Change) error {
 		own := e.withoutEnded(changes, e.judged)
@@ -134,7 +137,7 @@ func (e *ending) judgeActed(ctx context.Context, inHand []txn.Change, first int)
 // span is the changes in [from, to) of a transaction.
 type span struct{ from, to int }
 
-// Rewind forgets the ended statements whose changes a rollback to a savepoint has undone.
+// Rewind trims t.ended, the ranges of changes of finished statements, to what a rollback to a savepoint has left.
 func (t *Transaction) Rewind() {
 	for n := len(t.ended); n > 0 && t.ended[n-1].to > t.tx.Count(); n = len(t.ended) {
 		t.ended[n-1].to = t.tx.Count()

@@ -49,7 +49,7 @@ func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte
 }
 
 // EndErasure is End for an erasure that is repeated after a restore, and so must not fail. The restore may have brought back rows that refer
-// to the erased key. Each gets the action of its foreign key, or stays as it is if a constraint forbids that.
+// to the erased key. Each gets the ON DELETE action of its foreign key, or stays as it is if a constraint forbids that.
 func (t *Table) EndErasure(ctx context.Context) error {
 	if err := t.db.o.Sequencer.Current(ctx, 0); err != nil {
 		return err
@@ -58,7 +58,8 @@ func (t *Table) EndErasure(ctx context.Context) error {
 	return t.tx.Since(t.before, func(changes []txn.Change) error { return t.act(ctx, changes) })
 }
 
-// followIfAllowed is follow for a lenient statement. It checks the changed row at once, and takes the change back if it is refused.
+// followIfAllowed applies a foreign key's action, such as CASCADE, to a child row for an erasure that must not fail. It checks the changed
+// row at once, and takes the change back if it is refused.
 func (t *Table) followIfAllowed(ctx context.Context, ref reference, key []byte, c txn.Change) error {
 	if action(ref.fk, c.New) == catalog.Restrict {
 		return nil
@@ -80,7 +81,7 @@ func (t *Table) followIfAllowed(ctx context.Context, ref reference, key []byte, 
 }
 
 // judgeChangedRow checks the references that the statement's one row has changed, and its deferrable unique values. The row's other
-// references may lack their parents, whose actions are still to come.
+// references may lack their parents, whose ON DELETE actions are still to come.
 func (s *Statement) judgeChangedRow(ctx context.Context) error {
 	var old row.Row
 	return s.tx.Since(s.before, func(changes []txn.Change) error {

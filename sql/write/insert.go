@@ -110,7 +110,7 @@ func (t *Table) upsert(ctx context.Context, key []byte, r row.Row, c *Conflict) 
 	return r, true, t.fireAfter(nil, r, t.writeClaiming(claims, txn.Change{Relation: t.Relation, Key: key, New: r}))
 }
 
-// resolveEntry resolves a conflict in a unique index, if the other row still has the entry.
+// resolveEntry applies ON CONFLICT to a collision in a unique index, if the other row still has the entry.
 func (t *Table) resolveEntry(ctx context.Context, c *Conflict, hit collision, r row.Row) (_ row.Row, settled bool, err error) {
 	mark := t.tx.MarkLocks()
 	defer t.tx.ForgetMark()

@@ -17,8 +17,8 @@ import (
 // constraints against the rows as they are now. That happens at the end of a statement (ending.go), at SET CONSTRAINTS, and for deferred
 // constraints at the end of the transaction. A due function selects the constraints for each of these occasions.
 
-// EndWithoutActions is End without the actions of foreign keys: a row that refers to a removed row is always a violation. No constraint is
-// deferred.
+// EndWithoutActions is End without triggers and without the ON DELETE and ON UPDATE actions of foreign keys: a row that refers to a removed
+// row is always a violation. No constraint is deferred.
 func (s *Statement) EndWithoutActions(ctx context.Context) error {
 	if err := s.db.o.Sequencer.Current(ctx, 0); err != nil || !s.related() {
 		return err
@@ -107,7 +107,7 @@ func (t *Transaction) Deferring(table delta.RelationID) bool { return t.putOff &
 // due reports whether a constraint is to be checked now.
 type due func(deferrable, deferred bool, id delta.RelationID) bool
 
-// judge checks the constraints that are due and that the statement's changes may have violated.
+// judge checks the FOREIGN KEY and deferrable UNIQUE constraints that now selects and that the statement's changes may have violated.
 func (s *Statement) judge(ctx context.Context, now due) error {
 	j := judging{now: now}
 	return s.tx.Since(s.before, func(changes []txn.Change) error { return s.judgeSome(ctx, changes, &j) })
@@ -122,7 +122,7 @@ type judging struct {
 	moved row.Row
 }
 
-// judgeSome checks one batch of a statement's changes.
+// judgeSome checks the FOREIGN KEY and deferrable UNIQUE constraints of one batch of a statement's changes.
 func (s *Statement) judgeSome(ctx context.Context, changes []txn.Change, pass *judging) error {
 	now := pass.now
 	if ctx.Err() != nil {
@@ -167,7 +167,7 @@ func (s *Statement) checkParents(ctx context.Context, c *txn.Change, moved row.R
 		}
 		err := s.checkParent(ctx, c.Relation, fk, r, c.Old)
 		if s.unsettled > 0 && errs.Is(err, errs.Constraint) && (keepsReference(fk, c.Old, r) || keepsReference(fk, moved, r)) {
-			s.postponed = true // The parent is gone, and its action on this row is still to come.
+			s.postponed = true // The parent is gone, and its cascade to this row is still to come.
 		} else if err != nil {
 			return err
 		}
@@ -245,7 +245,7 @@ func (s *Statement) checkUnreferenced(ctx context.Context, changes []txn.Change,
 	keys := lostKeys(changes, ref)
 	for key, c := range keys {
 		if a := action(ref.fk, c.New); !s.withoutActions && (a == catalog.Cascade || a == catalog.SetNull) {
-			delete(keys, key) // the action has left no row that refers to it
+			delete(keys, key) // CASCADE or SET NULL has left no row that refers to it
 			continue
 		}
 		there, err := s.parentHasKey(ctx, ref, []byte(key))

@@ -34,9 +34,9 @@ func (ref reference) id() delta.RelationID {
 	return ref.parent.KeyID
 }
 
-// checkParent fails unless the row exists that r refers to by fk, and locks it until the transaction ends. old is the row that r replaces, or
-// nil. If old has the same reference, it already keeps the parent from being deleted. That does not hold if fk has an ON DELETE action,
-// through which a produced record could remove both rows.
+// checkParent fails unless the row exists that r refers to by fk, and locks it until the transaction ends. old is the row that r replaces,
+// or nil. If old has the same reference, nothing is checked or locked, because old already keeps the parent from being deleted. That does
+// not hold with ON DELETE CASCADE, SET NULL or SET DEFAULT, through which a produced record could remove the parent anyway.
 func (s *Statement) checkParent(ctx context.Context, rel *catalog.Relation, fk *catalog.ForeignKey, r, old row.Row) error {
 	to, ok := rows.Refers(s.o.Catalog(), rel, fk, r)
 	if !ok {
@@ -222,7 +222,8 @@ func (s *Statement) lockChildren(ctx context.Context, changes []txn.Change, pare
 	}
 }
 
-// fence locks the lost keys, so that no new row can refer to them, and waits until the heap has every child row that was committed before.
+// fence locks the keys that were removed from the parent table, so that no new row can refer to them, and waits until the heap has every
+// child row that was committed before.
 func (s *Statement) fence(ctx context.Context, ref reference, keys loss) error {
 	for key := range keys {
 		if err := s.tx.LockEntry(ctx, ref.id(), []byte(key), s.wait); err != nil {
@@ -268,7 +269,7 @@ func (s *Statement) eachChild(ctx context.Context, ref reference, keys loss, fn 
 	return nil
 }
 
-// ownChildren is eachChild for the rows that the transaction has written.
+// ownChildren calls fn with the child rows that the transaction itself has written and that refer to one of the keys.
 func (s *Statement) ownChildren(ctx context.Context, ref reference, keys loss, fn func(key []byte, c txn.Change) error) error {
 	if !s.tx.Changed(ref.child.ID) {
 		return nil

@@ -35,15 +35,18 @@ type Triggers interface {
 	Before(rel *catalog.Relation, assigned []int, old, next row.Row) (bool, error)
 	// After queues the triggers of a row, for which the transaction has made the changes with the numbers in [from, to).
 	After(rel *catalog.Relation, assigned []int, old, next row.Row, from, to int) error
-	// Conclude queues the statement-level AFTER triggers of some announced events. They replace queued ones of the same events.
+	// Conclude queues the statement-level AFTER triggers of events that were passed to Announce. They replace queued ones of the same
+	// events.
 	Conclude(rel *catalog.Relation, events catalog.Event) error
-	// Next returns the number of the change at which the first queued trigger is due: it runs before that change's foreign keys. FireNext
-	// runs it.
+	// Next returns the number of the change at which the first queued trigger is due: it runs before that change's foreign keys are
+	// enforced. FireNext runs it.
 	Next() (before int, queued bool)
 	FireNext() error
-	// ObservesInserts reports whether a trigger of an announced relation may notice which rows the statement has inserted so far.
+	// ObservesInserts reports whether a trigger of a relation that was passed to Announce may notice which rows the statement has inserted
+	// so far.
 	ObservesInserts(rel *catalog.Relation) bool
-	// BeginAction precedes the action of a foreign key of a relation. It counts as a level of triggers, and runs as the relation's owner.
+	// BeginAction precedes the ON DELETE or ON UPDATE action of a foreign key of a relation. It counts as a level of triggers, and runs as
+	// the relation's owner.
 	BeginAction(rel *catalog.Relation) (end func())
 }
 
@@ -57,7 +60,8 @@ func (s *Statement) Fire(t Triggers) {
 // Fires reports whether changes of the table may run triggers.
 func (t *Table) Fires() bool { return t.triggers != nil && len(t.Relation.Triggers) > 0 }
 
-// Announce must be called before the statement's changes of one kind. assigned are the columns of an update.
+// Announce must be called before the statement's inserts, updates or deletes, for the statement-level triggers. assigned are the columns of
+// an update.
 func (t *Table) Announce(event catalog.Event, assigned []int) error {
 	if !t.Fires() {
 		return nil
@@ -69,7 +73,7 @@ func (t *Table) Announce(event catalog.Event, assigned []int) error {
 	return t.triggers.Announce(t.Relation, event, assigned)
 }
 
-// Conclude must be called after the changes that were announced.
+// Conclude queues the statement-level AFTER triggers of the events passed to Announce. It must be called after the rows have changed.
 func (t *Table) Conclude() error {
 	events := t.announced
 	if events == 0 {

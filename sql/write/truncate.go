@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// Truncate removes all rows of a table, whose ACCESS EXCLUSIVE lock the transaction holds. It takes no action of a foreign key and checks none.
-// The committed rows are only hidden: DeleteTruncated writes their tombstones.
+// Truncate removes all rows of a table, whose ACCESS EXCLUSIVE lock the transaction holds. It neither checks foreign keys nor performs
+// their ON DELETE actions. The committed rows are only hidden: DeleteTruncated writes their tombstones.
 func (t *Table) Truncate(ctx context.Context) error {
 	err := t.tx.Each(t.Relation.ID, func(c txn.Change) error {
 		if c.New == nil {

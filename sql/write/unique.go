@@ -17,6 +17,7 @@ import (
 
 // This file enforces unique indexes. A writer locks each index entry that its row gains or loses, and then looks for another row with that
 // entry. If there is none, it records a claim in the transaction, through which later statements of the same transaction find the entry.
+// For a deferrable constraint it only locks, and the check follows later (judge.go).
 
 // KeyText prints columns of a row as PostgreSQL's error details do.
 func KeyText(rel *catalog.Relation, columns []int, r row.Row) string {

@@ -77,12 +77,12 @@ type Transaction struct {
 	Timing
 	// putOff says that the check of a constraint waits for the transaction's end.
 	putOff bool
-	// skipped are the foreign keys whose actions were due while they were disabled.
+	// skipped are the foreign keys whose ON DELETE or ON UPDATE actions were due while they were disabled.
 	skipped []delta.RelationID
 	// ended are the changes of the statements that have ended, in ascending order: see withoutEnded.
 	ended []span
-	// unsettled counts the statements whose foreign keys are still to act while their triggers run. postponed says that a row has lacked its
-	// parent meanwhile, so those statements must check all their changes again.
+	// unsettled counts the statements whose ON DELETE and ON UPDATE actions are unfinished while their triggers run. postponed says that a
+	// row has lacked its parent meanwhile, so those statements must check all their changes again.
 	unsettled int
 	postponed bool
 }
@@ -101,7 +101,8 @@ func (d *Database) Transaction(tx *txn.Tx, o Settings) *Transaction {
 	return &Transaction{db: d, tx: tx, o: o}
 }
 
-// Statement is a group of changes whose constraints are checked together. They hold once End has returned nil.
+// Statement is a group of changes whose constraints are checked together. They hold once End has returned nil, except those that are
+// deferred.
 type Statement struct {
 	*Transaction
 	origin   Origin
@@ -112,8 +113,8 @@ type Statement struct {
 	removes        bool
 	tables         []*catalog.Relation // the tables that were opened for writing
 	all            bool                // other tables may have changed too
-	withoutActions bool                // the actions of foreign keys were not taken
-	// lenient leaves a row as it is if the action of its foreign key is refused: see EndErasure.
+	withoutActions bool                // ON DELETE and ON UPDATE actions were not performed
+	// lenient leaves a row as it is if a constraint refuses the ON DELETE action of its foreign key: see EndErasure.
 	lenient bool
 }
 
@@ -136,7 +137,7 @@ type Table struct {
 	// Assigned are the columns that an UPDATE names, and Skipped counts the rows that triggers have left alone.
 	Assigned []int
 	Skipped  int64
-	// announced are the events since the last Conclude.
+	// announced are the kinds of change (insert, update, delete) whose statement-level AFTER triggers Conclude has yet to queue.
 	announced catalog.Event
 	// warned says that the statement has reported a rejected event.
 	warned bool
