@@ -24,7 +24,7 @@ var changing = sync.OnceValue(func() map[string]bool {
 
 type changingKey struct{}
 
-// changingIn is changing with the volatile functions that users have created.
+// changingIn returns the names of the functions that may have side effects, including the volatile ones that users have created.
 func changingIn(snap *catalog.Snapshot) map[string]bool {
 	return catalog.Derived(snap, changingKey{}, func() map[string]bool {
 		names := maps.Clone(changing())
@@ -41,7 +41,7 @@ func (s *Session) OnlyReads(st sql.Statement) bool {
 	return ok && ps.OnlyReads(changingIn(s.snapshot()))
 }
 
-// Wait implements sql.Session.
+// Wait implements sql.Session. It shows the statement as waiting for a rate limit while wait runs, and lets the client cancel that.
 func (s *Session) Wait(ctx context.Context, st sql.Statement, wait func(context.Context)) error {
 	ctx, done := s.watchFor(ctx, st.Text(), 0)
 	defer done()

@@ -84,7 +84,7 @@ func (l *advisoryLocks) rollbackTo(n int) {
 	}
 }
 
-// restore holds each lock as often as in an earlier copy of held, except for one that another session has taken since it was given back.
+// restore holds each lock as often as in an earlier copy of held, except for one that another session has taken since it was released.
 func (l *advisoryLocks) restore(ctx context.Context, s *Session, earlier map[advisoryHold]int) {
 	for h, count := range l.held {
 		for range count - earlier[h] {

@@ -10,8 +10,9 @@ import (
 )
 
 // This file has fast paths for the two writes that applications run most: an UPDATE or DELETE by primary key, and an INSERT of one row of
-// values. They find or compute the row without running a query, and share the rest with the general path. In any unusual case they fall back
-// to the general path before they have had an effect. SET miracledb.route = row turns them off.
+// values. They find or compute the row without running a query, and share the rest with the general path (dml.go), which runs a query for
+// the rows. In any unusual case they fall back to the general path before they have had an effect. SET miracledb.route = row turns them
+// off.
 
 // lockByKey locks the one row that an UPDATE or DELETE names by its primary key, and returns its newest version. The row is nil if the
 // statement is of another kind, would have to wait, or finds no row.
@@ -50,7 +51,7 @@ func (s *frame) lockByKey(ctx context.Context, p *prepared, c *compiledWrite, w 
 	return key, now, err
 }
 
-// compileValues compiles the source of an INSERT if it is one row of expressions that need no executor, and otherwise returns nil.
+// compileValues compiles the VALUES of an INSERT if that is one row of expressions that need no executor, and otherwise returns nil.
 func compileValues(source plan.Node) []expr.Evaluator {
 	values, ok := source.(*plan.Values)
 	if !ok || len(values.Rows) != 1 || plan.HasSubquery(values) {
@@ -67,7 +68,7 @@ func compileValues(source plan.Node) []expr.Evaluator {
 	return nil
 }
 
-// eachInserted calls fn with the rows of an INSERT's source.
+// eachInserted calls fn with the rows of an INSERT's VALUES or query.
 func (s *frame) eachInserted(ctx context.Context, p *prepared, c *compiledWrite, ectx *expr.Ctx, fn func(row.Row, txn.Sight) error) error {
 	if c.values == nil || len(p.calls.Routines) > 0 || !s.reads.Direct() {
 		return s.eachSourceRow(ctx, p, c, ectx.Params, fn)

@@ -10,8 +10,8 @@ import (
 )
 
 // catchUp matters only when the log is an external Kafka cluster, which may have acknowledged records that this node has not read yet. With
-// miracledb.read = latest it waits for all such records. Otherwise it waits for those of the tables that the statement changes, and of the
-// tables that foreign keys connect with them.
+// miracledb.read = latest it waits for all such records. Otherwise, and for DDL without a query, it waits for those of the tables that the
+// statement changes, and of the tables that foreign keys connect with them.
 func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 	if _, shared := s.db.o.Log.(log.SharedLog); !shared || !p.TakesSnapshot() {
 		return nil
@@ -29,7 +29,7 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 		return wanted
 	}
 	snap, changed := s.snapshot(), plan.Targets(p)
-	for i := 0; i < len(changed); i++ { // actions of foreign keys go on to further tables
+	for i := 0; i < len(changed); i++ { // ON DELETE and ON UPDATE actions may reach further tables
 		if add(changed[i]) {
 			changed = append(changed, snap.Referring(changed[i].ID)...)
 		}

@@ -21,14 +21,14 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Changes are the rows of one call of changes().
+// Changes are the rows of one call of the SQL function changes(), which returns the committed inserts, updates and deletes of a relation.
 type Changes interface {
 	// Next returns the next rows that were committed before the last Advance, or before changes() was called. It returns no rows once it has
 	// returned them all.
 	Next(ctx context.Context) ([]row.Row, error)
 	// Advance extends the range of Next to what has been committed since. If wait is set, it returns only after a further commit.
 	Advance(ctx context.Context, wait bool) error
-	// Position is the one up to which Next gives the changes.
+	// Position returns the Position up to which Next returns changes.
 	Position() log.Position
 	Close()
 }
@@ -131,7 +131,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 	}
 }
 
-// sign signs the _token of each row that has one.
+// sign signs each row's _token, from which a client can resume, so that a user of an identity provider cannot forge an earlier one.
 func (c *changeRows) sign(rows []row.Row) {
 	if c.signer == nil {
 		return

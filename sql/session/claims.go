@@ -32,8 +32,8 @@ func (s *Session) allowedWithClaims(st plan.Statement) error {
 	return denied("a user of an identity provider can only read and write rows, and cannot run this %s", st.Tag())
 }
 
-// mayReadPast fails for a session with claims. An earlier state has rows that were deleted since, and its policies may grant access that the
-// user has lost.
+// mayReadPast fails for the user of an identity provider. An earlier state has rows that were deleted since, and its policies may grant
+// access that the user has lost.
 func (s *Session) mayReadPast() error {
 	if s.hasClaims {
 		return denied("a user of an identity provider cannot read the past")
@@ -41,7 +41,8 @@ func (s *Session) mayReadPast() error {
 	return nil
 }
 
-// changesSigner returns the signer of the tokens of changes(), or nil if any Position may be used.
+// changesSigner returns the signer of the resume tokens of changes(), which keeps a user of an identity provider from reading the past. It
+// returns nil if the session may start at any Position.
 func (s *Session) changesSigner(ctx context.Context, rel *catalog.Relation) (*auth.Signer, error) {
 	if !s.hasClaims || rel.OnlyAdds() { // the past of such a relation has no rows that SELECT lacks
 		return nil, nil

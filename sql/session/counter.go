@@ -19,11 +19,11 @@ import (
 const (
 	// leastBlock is the number of values that PostgreSQL logs ahead (SEQ_LOG_VALS). A rarely used sequence skips at most this many at a crash.
 	leastBlock = 32
-	// mostBlock keeps a load of a million rows at a few dozen appends.
+	// mostBlock is the most values that one append reserves. It keeps a load of a million rows at a few dozen appends.
 	mostBlock = 1 << 16
-	// busy is how soon a block must be used up for the next one to be larger.
+	// busy is how soon the reserved values must be used up for the next reservation to be larger.
 	busy = 10 * time.Second
-	// blockShare limits a block to this fraction of the sequence's range, so that a crash costs a smallint sequence few values.
+	// blockShare limits one reservation to this fraction of the sequence's range, so that a crash costs a smallint sequence few values.
 	blockShare = 1024
 )
 
@@ -94,7 +94,7 @@ func (c *counter) next(ctx context.Context, d *Database, rel *catalog.Relation) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	info := *rel.Sequence
-	info.Start, info.Cache = 0, 0 // they change no block
+	info.Start, info.Cache = 0, 0 // they do not affect the reserved values
 	if c.mu.left == 0 || c.mu.info != info {
 		c.mu.info, c.mu.left = info, 0
 		if err := c.reserve(ctx, d, rel); err != nil {
@@ -171,7 +171,7 @@ func (c *counter) set(ctx context.Context, d *Database, rel *catalog.Relation, l
 	return nil
 }
 
-// save writes the counter's actual value to the log, which gives up the rest of its block.
+// save writes the counter's actual value to the log, which gives up the values that are reserved but unused.
 func (c *counter) save(ctx context.Context, d *Database, rel *catalog.Relation) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -188,7 +188,7 @@ func (c *counter) state() (last int64, called bool, left int64) {
 	return c.mu.last, c.mu.called, c.mu.left
 }
 
-// count writes how far a counter is, and returns once that is durable.
+// count writes a sequence's counter to the log, and returns once that is durable.
 func (d *Database) count(ctx context.Context, rel *catalog.Relation, n catalog.Count) error {
 	if rel.Temporary() {
 		return nil // it ends with the server
@@ -208,8 +208,8 @@ func (d *Database) count(ctx context.Context, rel *catalog.Relation, n catalog.C
 	return t.Wait(ctx)
 }
 
-// SaveCounters gives up the unused values of all blocks, so that sequences continue without a gap after a clean shutdown or a planned change
-// of leader. Sessions may still be open.
+// SaveCounters gives up the values that sequences have reserved but not used, so that they continue without a gap after a clean shutdown or
+// a planned change of leader. Sessions may still be open.
 func (d *Database) SaveCounters(ctx context.Context) error {
 	for _, rel := range d.o.Catalog.Current().Relations() {
 		if rel.Kind != catalog.Sequence {

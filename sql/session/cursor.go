@@ -46,8 +46,8 @@ type cursor struct {
 	created time.Time
 }
 
-// implicitScroll bounds the rows that are kept for a cursor declared with neither SCROLL nor NO SCROLL, since PostgreSQL lets most such
-// cursors move back too. A cursor that has read more drops its rows, and only moves forward from then on.
+// implicitScroll bounds the rows that are kept for a cursor declared without SCROLL, NO SCROLL or WITH HOLD, since PostgreSQL lets most
+// such cursors move back too. A cursor that has read more drops its rows, and only moves forward from then on.
 const implicitScroll = 4 * limit.MiB
 
 // cursorMemory is how much of its rows a cursor keeps in memory. The others are in a temporary file.
@@ -100,7 +100,7 @@ func locksRows(query plan.Node) (locks bool) {
 type cursorRows struct {
 	batches
 	cancel context.CancelCauseFunc
-	// moment is what the query's stable functions read, or nil.
+	// moment is the fixed state of the database that the query's stable functions read, or nil.
 	moment *route.Moment
 }
 

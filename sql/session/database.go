@@ -59,13 +59,14 @@ type Options struct {
 	Circuits Circuits
 	// Storage lists what uses the disk. It may be nil.
 	Storage func() []pgcatalog.Stored
-	// HistoryHolds lists the holders that keep old data from being removed. It may be nil.
+	// HistoryHolds lists what keeps old data from being removed, such as a reader of the past. It may be nil.
 	HistoryHolds func() []pgcatalog.HistoryHold
 	// HistoryStart returns the oldest time that miracledb.as_of may name. The zero time allows any that the stores have. It may be nil.
 	HistoryStart func() time.Time
 	// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
 	Filling func() (relation, index delta.RelationID, rows, done int64, ok bool)
-	// StageIndex begins the entries of a table's new index. rel is the definition that has the index. It may be nil.
+	// StageIndex starts to write the entries of a table's new index before its definition is committed. rel is the definition that has the
+	// index. It may be nil.
 	StageIndex func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex
 	// Publisher runs the publications.
 	Publisher Publisher
@@ -85,11 +86,13 @@ type Options struct {
 	MaxSessions int
 	// Meter may be nil.
 	Meter Meter
-	// Audit is called for each change of a definition, a grant or a setting, with the user who made it. It may be nil.
+	// Audit is called for each change of a definition, a grant or a setting of a role, a database or the server, with the user who made it.
+	// It may be nil.
 	Audit func(kind, user, remote, statement string)
 	// Slow is called for each statement that reaches log_min_duration_statement; it may be nil.
 	Slow func(SlowStatement)
-	// Features is the folder under which functions keep files: see expr.LogEnv.
+	// Features is the directory in which each optional feature (package features) has a subdirectory for the files of its SQL functions. If
+	// it is empty, they get no directory.
 	Features string
 	// Disk lets DROP and TRUNCATE work on a full disk; it may be nil.
 	Disk Disk
@@ -101,9 +104,9 @@ type Options struct {
 	Replication Replication
 	// Standby makes the sessions those of a follower, which only read. It needs Replication.
 	Standby bool
-	// Frozen says that the log never grows.
+	// Frozen says that the database is read-only, and its log never grows.
 	Frozen bool
-	// Shard is the node's part of each sharded relation.
+	// Shard says which partitions of each sharded relation this node stores.
 	Shard log.Shard
 	// Shards is nil outside a sharded cluster.
 	Shards *dist.Cluster

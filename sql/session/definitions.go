@@ -137,7 +137,7 @@ func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos lo
 	return nil
 }
 
-// internal returns a session for the server's own work, with the privileges of the first role.
+// internal returns a session for the server's own work, with the privileges of the bootstrap superuser.
 func (d *Database) internal() *Session {
 	s := d.blankSession(catalog.DatabaseID)
 	s.identity.login = access.BootstrapOID

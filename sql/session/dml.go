@@ -21,9 +21,9 @@ import (
 )
 
 // This file runs INSERT, UPDATE and DELETE. Each has a source, which is a query that computes the new rows or finds the rows to change. The
-// source runs without locks. UPDATE and DELETE then lock each row that it has found, and change the row's newest version. If that version
-// differs from the one found, READ COMMITTED checks the condition again, or restarts the statement if it cannot (restart.go). sql/write
-// applies the changes, and checks the constraints.
+// source takes no locks on the rows to change. UPDATE and DELETE then lock each row that it has found, and change the row's newest version.
+// If that version differs from the one found, READ COMMITTED checks the condition again, or restarts the statement if it cannot
+// (restart.go). sql/write applies the changes, and checks the constraints.
 
 // compiledWrite holds the compiled expressions of a writing statement.
 type compiledWrite struct {
@@ -38,10 +38,10 @@ type compiledWrite struct {
 	// subqueries are those of conflict, returning and merge.
 	subqueries subqueries
 	// recheck is the condition of an UPDATE or DELETE whose source is a filter over the table: READ COMMITTED checks it
-	// again on a row that changed while its lock was waited for. simple is false when the source is something else.
+	// again on a row that changed while its lock was waited for. simple says that the source is such a filter, without a subquery.
 	recheck expr.Predicate
 	simple  bool
-	// repeatable says that the source is simple, and that evaluating its condition has no effect.
+	// repeatable says that simple is set and the condition calls no volatile function, so that it may be evaluated twice.
 	repeatable bool
 	lock       plan.LockStrength // of the rows found
 	merge      []mergeAction
@@ -198,9 +198,10 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	return n - l.skipped, err
 }
 
-// eachSourceRow runs the source of a statement, and calls fn with each row. The source sees the state from before the statement, and not what fn
-// changes, so an INSERT ... SELECT from the same table ends. If the source has no side effects, and is small or has a data-modifying WITH,
-// all rows are read first. Otherwise they are streamed from a pinned snapshot.
+// eachSourceRow runs the source of a statement, the query that computes its new rows or finds the rows to change, and calls fn with each
+// row. The source sees the state from before the statement, and not what fn changes, so an INSERT ... SELECT from the same table ends. If
+// the source has no side effects, and is small or has a data-modifying WITH, all rows are read first. Otherwise they are streamed from a
+// pinned snapshot.
 func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite, args []row.Value, fn func(row.Row, txn.Sight) error) error {
 	r, err := p.route(ctx, c.source)
 	if err == nil {
@@ -381,7 +382,7 @@ func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table
 	return ret.result(p, p.plan.Tag()+" "+strconv.FormatInt(n-w.Skipped, 10)), nil
 }
 
-// withBindings wraps the source of a statement in the statement's WITH clause.
+// withBindings wraps the query that yields a statement's rows in the statement's WITH clause.
 func withBindings(with []*plan.Binding, source plan.Node) plan.Node {
 	if len(with) == 0 {
 		return source
@@ -389,8 +390,8 @@ func withBindings(with []*plan.Binding, source plan.Node) plan.Node {
 	return &plan.With{Bindings: with, Body: source}
 }
 
-// computed returns the source of an UPDATE and its SET expressions. An expression with a subquery becomes a further column of the
-// source, because only the executor can run a subquery.
+// computed returns the query that finds the rows of an UPDATE, and its SET expressions. An expression with a subquery becomes a further
+// column of that query, because only the executor can run a subquery.
 func computed(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
 	list := make([]expr.Expr, len(set))
 	inSource := false
@@ -430,7 +431,7 @@ func computed(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
 	return p, list
 }
 
-// compileFound compiles what UPDATE and DELETE share.
+// compileFound compiles what UPDATE and DELETE share: the query that finds their rows, its condition, and RETURNING.
 func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, returning []expr.Expr) error {
 	c.source = withBindings(with, source)
 	var conds []expr.Expr
@@ -464,8 +465,8 @@ func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, ret
 	return c.subqueries.prepare(with)
 }
 
-// eachLockedRow locks each row that the source yields, once, and calls fn with its newest version. If a row has changed since the source read it,
-// READ COMMITTED checks it again, and the other isolation levels fail with 40001.
+// eachLockedRow locks each row that an UPDATE or DELETE finds, once, and calls fn with its newest version. If a row has changed since it
+// was found, READ COMMITTED checks it again, and the other isolation levels fail with 40001.
 func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value,
 	fn func(key []byte, now, source row.Row) error) (n int64, err error) {
 	before, done, nestedWrites := s.tx.Count(), map[string]bool{}, s.routines.writes
@@ -510,8 +511,8 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 // changed the row.
 const maxDone = 100_000
 
-// relock locks a row that the source has found, and returns its newest version. Row is nil if the row was deleted, does not match
-// the condition, or was changed by another part of the same statement.
+// relock locks a row that an UPDATE or DELETE has found, and returns its newest version. Row is nil if the row was deleted, does not match
+// the condition, or was changed by a data-modifying WITH of the same statement.
 func (s *frame) relock(ctx context.Context, w *writer, c *compiledWrite, key []byte, seen row.Row, sight txn.Sight) (txn.Locked, error) {
 	now, err := w.LockSeen(ctx, key, seen[:len(w.Relation.Columns)], sight, c.lock)
 	switch {

@@ -51,7 +51,7 @@ func (s *Session) ObjectID(t row.OID, name string) (int64, error) {
 	return expr.RegValue(s.expression(nil), t, name)
 }
 
-// Describe answers catalog functions.
+// Describe computes a function that needs the session or the system catalogs, such as nextval or pg_get_indexdef.
 func (e *environment) Describe(function string, args []row.Value) (row.Value, bool, error) {
 	if v, ok, err := e.s.call(function, args); ok || err != nil {
 		return v, ok, err

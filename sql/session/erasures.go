@@ -12,8 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ReconcileErasures makes the catalog and the log's list of erasures agree. After a restore to an earlier time the list has erasures that the
-// catalog lacks, and those keys are erased again. After a crash right after an erasure's commit, the list lacks that erasure.
+// ReconcileErasures makes the catalog and the log's properties agree on which keys have been erased. Both list the erasures. After a
+// restore to an earlier time the properties have erasures that the catalog lacks, and those keys are erased again. After a crash right
+// after an erasure's commit, the properties lack that erasure.
 func (d *Database) ReconcileErasures(ctx context.Context) error {
 	unlisted, missing := map[log.Erased]bool{}, map[*catalog.Relation][]*catalog.Erasure{}
 	for _, e := range slices.Concat(d.o.Catalog.Erasures(), d.o.Catalog.SkippedErasures()) {

@@ -115,7 +115,7 @@ func (s *Session) currentPlan(ctx context.Context, p *prepared) (*prepared, erro
 	return s.replan(ctx, p)
 }
 
-// planToRun returns p or its inlined form, once the node has caught up with what that reads.
+// planToRun returns p, or its form with set-returning functions inlined, once the node has the writes that this plan must see.
 func (s *Session) planToRun(ctx context.Context, p *prepared) (*prepared, error) {
 	if p.inlined != nil && s.routines.prepared == nil { // A live query learns what functions read from their own statements.
 		p = p.inlined
@@ -178,7 +178,7 @@ func (s *Session) clientError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	// The error comes from a feature's function.
+	// A function of an optional feature has tried to write on a follower.
 	if e, ok := errors.AsType[*errs.Error](err); ok && s.db.o.Standby && errors.Is(err, log.ErrNotLeader) {
 		return s.db.needsLeader(codes.ReadOnlySQLTransaction, e.Message)
 	}
@@ -200,7 +200,7 @@ func (s *Session) clientError(ctx context.Context, err error) error {
 	return err
 }
 
-// execute runs a plan. Definitions go to the session's Changer.
+// execute runs a plan. DDL goes to the session's schemachange.Changer.
 func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
 	if err := s.allowed(p.plan); err != nil {
 		return nil, err

@@ -18,12 +18,13 @@ type frame struct {
 	// nested is set for the query of a function.
 	nested bool
 	// modifies is set once a data-modifying WITH of the statement has run. changesBefore is the number of changes that the transaction had
-	// before that, so that constraints can be checked for all parts of the statement together.
+	// before that, so that constraints can be checked for the WITH and the main statement together.
 	modifies      bool
 	changesBefore int
-	// restarts is set while attempts runs the statement, so that a part of the statement does not restart by itself.
+	// restarts is set while attempts can restart the whole statement, so that a data-modifying WITH does not restart by itself.
 	restarts bool
-	// firing runs the statement's triggers, and is nil if the catalog has no routines. moment is what its stable functions read, or nil.
+	// firing runs the statement's triggers, and is nil if the catalog has no routines. moment is the fixed state of the database that its
+	// stable functions read, or nil.
 	firing *firing
 	moment *route.Moment
 }
@@ -57,7 +58,7 @@ func (s *frame) Expression(args []row.Value, held route.Version) *expr.Ctx {
 // expression is Session.expression for the running statement.
 func (s *frame) expression(args []row.Value) *expr.Ctx { return s.Expression(args, nil) }
 
-// Modify implements route.Statement.
+// Modify implements route.Statement. It runs a data-modifying WITH, and returns the rows of its RETURNING.
 func (s *frame) Modify(ctx context.Context, inner route.Frame, st plan.Statement, args []row.Value) (all []row.Row, err error) {
 	if !s.modifies {
 		s.modifies, s.changesBefore = true, s.begin().Count()

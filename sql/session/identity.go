@@ -74,7 +74,7 @@ type identity struct {
 	strict bool
 }
 
-// logIn makes a role the session user. An empty name means the first role.
+// logIn makes a role the session user. An empty name means the bootstrap superuser.
 func (s *Session) logIn(name string) (*access.Role, error) {
 	roles := s.db.roleCache.current()
 	role := roles.ByName(name)

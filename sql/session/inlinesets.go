@@ -96,7 +96,7 @@ func (in *setInliner) body(fn *routine.Function, args []expr.Expr) plan.Node {
 	in.tried++
 	o := in.o
 	o.Variables, o.ParamTypes = fn.Variables(program, program.SQL[0]), nil
-	// A routine among the calls makes the binder fence the body's barrier views against the conditions of the outer query.
+	// A routine among the calls keeps the outer query's conditions from being pushed into the body's security_barrier views.
 	o.Calls = &bind.Calls{Routines: []*catalog.Routine{fn.Def}}
 	st, _, err := bind.Analyze(program.SQL[0].Statement, o)
 	if err != nil || !isPureQuery(st) {

@@ -24,15 +24,15 @@ import (
 )
 
 // Live is a query to which a client subscribes, and which only filters and projects the rows of one relation. Each changed row can then be
-// turned into a change of the result by itself, without state. Other queries need a Standing (standing.go). A Live may be used by one
-// goroutine at a time.
+// turned into a change of the result by itself, without state. Other queries, such as joins, need state (Standing). A Live may be used by
+// one goroutine at a time.
 type Live struct {
 	relation *catalog.Relation
 	columns  []sql.Column
 	ctx      *expr.Ctx
 	steps    []liveStep // applied in order to a row of the relation
-	// ofEvent replaces steps for a follower of events whose query needs the row executor (livefollower.go). computedView is
-	// parametric.Following.View.
+	// ofEvent replaces steps if the row executor must run the query for each new event (livefollower.go). computedView is the materialized
+	// view whose query is then run in place of reading its rows, or nil.
 	ofEvent      *route.Route
 	computedView *catalog.Relation
 	// named are the relations whose definitions the query depends on. Their names were resolved with the search path in path.
@@ -178,9 +178,9 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	return l, nil
 }
 
-// bindLive returns the plan of a query, with the subscriber's arguments as constants. binding describes the arguments and the policies, and
-// is "" if the query has neither. Resume tokens are tied to it through Owner, so it must stay the same across releases. fingerprint is a
-// digest of the plan, which completes binding in the Meaning.
+// bindLive returns the plan of a query, with the subscriber's arguments as constants. binding describes the arguments and the row security
+// policies, and is "" if the query has neither. The tokens with which a subscriber resumes depend on it (Live.Owner), so it must stay the
+// same across releases. fingerprint is a digest of the plan, with which Live.Check notices that the query has changed.
 func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) (query plan.Node, binding string, fingerprint [sha256.Size]byte, err error) {
 	query = p.plan.Input()
 	var params []row.Value
@@ -199,7 +199,7 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 	err = errs.Guard(func() error {
 		bound, ectx := s.withArguments(ctx, p, params)
 		q, arguments, err := parametric.ExtractByRow(bound, isOrdered(p), ectx)
-		if err == nil && callsRoutine(q.Plan, func(*expr.Routine) bool { return true }) { // the Meaning does not cover its body
+		if err == nil && callsRoutine(q.Plan, func(*expr.Routine) bool { return true }) { // Check would not notice a change of its body
 			return ErrNeedsState
 		}
 		if err == nil && (len(arguments) > 0 || plan.HasSecured(query) || len(p.calls.Routines) > 0) {
@@ -242,7 +242,8 @@ func (l *Live) dependsOnRole(query plan.Node) bool {
 }
 
 // compile appends the steps of a plan from its top down to its scan, so the caller must reverse them. It fails with ErrNeedsState for any
-// other node than a filter, a projection or a sort. withPolicies allows row security, and says that the Meaning covers the policies.
+// other node than a filter, a projection or a sort. withPolicies allows row security. The caller must then include the policies in
+// Live.Meaning, so that Check notices when they change.
 func (l *Live) compile(n plan.Node, withPolicies bool) error {
 	var conds []expr.Expr // those on the rows of n
 	for {

@@ -23,13 +23,13 @@ import (
 )
 
 // A follower of events is a subscriber that gets the result of a query for each new event of a stream, and keeps no rows. Nothing has to be
-// retracted when a table changes. Its query may therefore read tables and call any function without a circuit: it runs once for each event,
-// in the version from which the event is read.
+// retracted when a table changes. Its query may therefore read tables and call functions without a circuit, as long as it changes and locks
+// nothing: it runs once for each event, in the version from which the event is read.
 
 // longestEvent is the timeout of the query for one event, which keeps a version open while it runs.
 const longestEvent = 30 * time.Second
 
-// planFollower completes a Live for a follower of events.
+// planFollower completes a Live for a subscriber that gets the query's result for each new event.
 func (l *Live) planFollower(ctx context.Context, s *Session, p *prepared) error {
 	f, err := s.bindFollower(ctx, p, l.grant.request)
 	if err != nil {
@@ -87,7 +87,8 @@ func (s *Session) lastingDefinition(snap *catalog.Snapshot, view *catalog.Relati
 // unstyled are types whose text is the same under all settings.
 var unstyled = []row.OID{row.Bool, row.Int2, row.Int4, row.Int8, row.Numeric, row.Text, row.VarChar, row.UUID, row.JSON, row.JSONB}
 
-// mayReadStyles reports whether a query calls a routine, or does more with a value of another type than to pass it on.
+// mayReadStyles reports whether a query's result may depend on settings such as DateStyle: it calls a routine, or computes with a value
+// whose type is not in unstyled.
 func mayReadStyles(query plan.Node) bool {
 	reads := callsRoutine(query, func(*expr.Routine) bool { return true })
 	plan.WalkAll(query, func(e expr.Expr, _ int) {
@@ -102,7 +103,8 @@ func mayReadStyles(query plan.Node) bool {
 	return reads
 }
 
-// prepareOfEvent makes the row executor compute the rows of each event. The Meaning then covers all that the prepared plan relies on.
+// prepareOfEvent makes the row executor compute the rows of each event. It adds the roles and definitions that the plan relies on to
+// Live.Meaning, so that Check notices a change of them.
 func (l *Live) prepareOfEvent(ctx context.Context, s *Session, snap *catalog.Snapshot, query plan.Node) (err error) {
 	var reads Reads
 	if err := reads.add(query, snap); err != nil {

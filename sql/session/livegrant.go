@@ -54,8 +54,9 @@ func (d *Database) readsAll(role uint32) version.ReadsAll {
 	}
 }
 
-// Check fails if the user could not subscribe to the query now, and with NotFound if the query would get another Meaning. It plans the query
-// again after each change of the roles or the catalog, so subscriptions need no privilege rules of their own. It is safe for concurrent use.
+// Check fails if the user could not subscribe to the query now, and with NotFound if the query would now read other relations or run with
+// another role or other settings. It plans the query again after each change of the roles or the catalog, so subscriptions need no
+// privilege rules of their own. It is safe for concurrent use.
 func (l *Live) Check(ctx context.Context) error {
 	g := &l.grant
 	g.mu.Lock()

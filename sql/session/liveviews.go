@@ -75,7 +75,7 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 		}
 		watched, done := s.watch(ctx, s.activity().Query)
 		first, err := []*catalog.Relation{rel}, error(nil)
-		if rel.Staged() { // the second stage is computed when the rows of the parts arrive
+		if rel.Staged() { // each shard computes partial results, which are merged later
 			first = snap.PartsOf(rel)
 		}
 		for i := 0; i < len(first) && err == nil; i++ {

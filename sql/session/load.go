@@ -23,7 +23,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// truncate implements TRUNCATE. It only hides the committed rows, and the commit deletes them (deleteTruncated).
+// truncate implements TRUNCATE. It hides the committed rows, and the commit deletes them (deleteTruncated). If the disk has no room for
+// that, it replaces the tables with empty ones.
 func (s *Session) truncate(ctx context.Context, st *plan.Truncate) error {
 	var locks []txn.TableLock
 	for _, rel := range st.Tables {
@@ -202,7 +203,7 @@ type copying struct {
 // loadBytes is about how much memory the rows take that a loader inserts together.
 const loadBytes = 512 << 10
 
-// loadAfter is how many rows an INSERT writes one by one before it uses a loader.
+// loadAfter is how many rows an INSERT writes one by one before it inserts the rest in batches.
 const loadAfter = 1000
 
 // loader inserts the rows of a statement many at a time.

@@ -44,7 +44,8 @@ func (p *prefetching) Next(ctx context.Context) (rows []row.Row, _ error) {
 	return rows, nil
 }
 
-// loopRows are the rows of a PL/pgSQL loop whose body may end the transaction. They are computed on demand, until hold spools the rest.
+// loopRows are the rows of a PL/pgSQL loop whose body may end the transaction. They are computed on demand, until hold buffers the rest
+// before a COMMIT or ROLLBACK.
 type loopRows struct {
 	query batches
 	batch []row.Row
@@ -53,8 +54,8 @@ type loopRows struct {
 	count, read int64
 }
 
-// loopAcrossCommits is drain for a loop whose body may end the transaction. A query without side effects is read to its end before the first
-// iteration, so that the body may redefine its tables.
+// loopAcrossCommits calls each with the rows of a PL/pgSQL loop whose body may end the transaction. A query without side effects is read to
+// its end before the first iteration, so that the body may redefine its tables.
 func (h *host) loopAcrossCommits(ctx context.Context, query plan.Node, rows batches, each func(row.Row) error) error {
 	r, loop := &h.s.routines, &loopRows{query: rows}
 	if query == nil || !exec.HasEffects(query) {

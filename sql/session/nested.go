@@ -98,7 +98,7 @@ func (s *Session) prepareNested(text string, params []string) (*prepared, []row.
 	return p, args, nil
 }
 
-// allowed checks a statement against the session's mode.
+// allowed refuses a statement that a read-only session, a dry run, or the user of an identity provider may not run.
 func (s *Session) allowed(st plan.Statement) error {
 	if s.hasClaims {
 		if err := s.allowedWithClaims(st); err != nil {
@@ -132,8 +132,9 @@ func (s *Session) allowed(st plan.Statement) error {
 	return onlyReads(st)
 }
 
-// onlyReads refuses a statement that may do more than read rows. That is any statement but SELECT, and a SELECT with row locks, writes in
-// WITH, or volatile functions that are not harmless. Some volatile functions change settings, sequences or other sessions.
+// onlyReads refuses a statement that may do more than read rows. That is any statement but a SELECT or its EXPLAIN without ANALYZE, and a
+// SELECT with row locks, writes in WITH, or volatile functions other than those listed in harmless. Some volatile functions change
+// settings, sequences or other sessions.
 func onlyReads(st plan.Statement) error {
 	if e, ok := st.(*plan.Explain); ok && !e.Analyze {
 		st = e.Statement
@@ -153,7 +154,7 @@ func readOnlyError(format string, args ...any) error {
 	return errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute "+format+" in a read-only query", args...)
 }
 
-// readsNode is onlyReads for the plan of a query.
+// readsNode refuses a query that locks rows, writes in WITH, or calls a volatile function with side effects.
 func readsNode(n plan.Node) (err error) {
 	check := func(n plan.Node) bool {
 		switch n := n.(type) {

@@ -92,7 +92,7 @@ func (s *Session) notify(channel, payload string) error {
 	return nil
 }
 
-// queueSignal queues a signal until the commit.
+// queueSignal queues a LISTEN, UNLISTEN or NOTIFY until the commit.
 func (s *Session) queueSignal(x signal) {
 	s.begin()
 	g := &s.signals
@@ -111,7 +111,7 @@ func (s *Session) queueSignal(x signal) {
 	g.pending, g.bytes = append(g.pending, x), g.bytes+x.bytes()
 }
 
-// savepoint, release and rollbackTo apply the savepoints of the transaction to the pending signals.
+// savepoint, release and rollbackTo apply the savepoints of the transaction to its queued LISTEN, UNLISTEN and NOTIFY commands.
 func (g *signals) savepoint(name string) {
 	g.marks = append(g.marks, signalMark{name, len(g.pending)})
 }
@@ -161,7 +161,7 @@ func (s *Session) admitSignals() error {
 	return nil
 }
 
-// sendSignals does what the committed transaction has asked for.
+// sendSignals performs the LISTEN, UNLISTEN and NOTIFY commands of a transaction that has committed.
 func (s *Session) sendSignals() {
 	g, e := &s.signals, &s.db.exchange
 	if len(g.pending) == 0 {

@@ -170,7 +170,7 @@ func (d *Database) May(user string, op access.Operation, topic string) error {
 	return d.mayAs(auth.DatabaseOf(guard.RelationOf(topic)), user, op, func(role string) error { return guard.May(role, op, topic) })
 }
 
-// MayAny is auth.Guard.MayAny in the same way.
+// MayAny is auth.Guard.MayAny for a request of a user, whose role defaults apply as in a session.
 func (d *Database) MayAny(user string, op access.Operation) error {
 	return d.mayAs(catalog.DatabaseID, user, op, func(role string) error { return d.Guard().MayAny(role, op) })
 }

@@ -35,7 +35,7 @@ type prepared struct {
 	path      string
 	who       *auth.Who // the role for which it was planned
 	strict    bool      // with row_security = off
-	// literals is cachedSettings.literals if those settings have affected a literal of the statement, and "" otherwise.
+	// literals has the session's TimeZone, DateStyle and IntervalStyle if they have affected a literal of the statement, and "" otherwise.
 	literals string
 	// until is zero, or the start time of the only transaction for which the plan is valid, as when it has a literal such as 'now'. refreshed
 	// is the number of views that this transaction had refreshed when the plan was made.
@@ -49,8 +49,8 @@ type prepared struct {
 	calls     bind.Calls
 	// inlined is the same statement with set-returning functions inlined, which the session runs instead. It may be nil. See setInliner.
 	inlined *prepared
-	// shared is the plan of the statement's shape, which runs instead, with args as its parameters (shaped.go). It is nil if the statement has
-	// its own plan.
+	// shared is the plan of the same text with its integer literals replaced by parameters, which runs instead, with args (shaped.go). It
+	// is nil if the statement has its own plan.
 	shared *prepared
 	args   []row.Value
 
@@ -74,7 +74,8 @@ func (p *prepared) stale(s *Session) bool {
 	return p.catalog != id.catalog || p.path != id.pathText || p.who != id.planner() || p.strict != id.strict || !p.suits(s)
 }
 
-// suits reports whether the plan has parsed its literals, and resolved refreshed views, as the session would now.
+// suits reports whether the plan has parsed its literals as the session would now, and accounts for the transaction's REFRESH MATERIALIZED
+// VIEW statements.
 func (p *prepared) suits(s *Session) bool {
 	return (p.literals == "" || p.literals == s.ready().literals) && p.refreshed == len(s.refreshed) && (p.until.IsZero() || p.until.Equal(s.txStart))
 }
@@ -111,7 +112,7 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 // longStatement is the size in bytes from which binding a statement may take long.
 const longStatement = 4096
 
-// watchLong lets Cancel and statement_timeout end the binding of a long statement, unless a running statement is watched already.
+// watchLong lets Cancel and statement_timeout end the binding of a long statement, unless they already apply to a running statement.
 func (s *Session) watchLong(ctx context.Context, text string) (context.Context, func()) {
 	s.running.Lock()
 	watched := s.running.cancel != nil

@@ -32,7 +32,7 @@ func (s *frame) open(ctx context.Context, p *prepared, n plan.Node, args []row.V
 	return s.reads.Open(ctx, r, args)
 }
 
-// route returns the route of the statement's query, which is prepared once. p may be nil.
+// route returns the statement's query as sql/route has prepared it for the executors, which happens once. p may be nil.
 func (p *prepared) route(ctx context.Context, n plan.Node) (*route.Route, error) {
 	if p == nil {
 		return route.Prepare(ctx, n)
@@ -82,7 +82,7 @@ func (s *Session) inPast() bool { return s.ready().AsOf != "" }
 // Size returns the approximate number of rows and bytes of a relation.
 func (d *Database) Size(rel *catalog.Relation) (rows, bytes int64) {
 	rows, bytes = d.stores.Estimate(rel), d.stores.Size(rel)
-	if d.o.Shard.Whole() || rel.Merged() || !d.o.Catalog.Current().Sharded(rel) { // each shard may have all groups of a merged view
+	if d.o.Shard.Whole() || rel.Merged() || !d.o.Catalog.Current().Sharded(rel) { // every shard may have a row for each group of such a view
 		return rows, bytes
 	}
 	return rows * int64(d.o.Shard.Count), bytes * int64(d.o.Shard.Count)

@@ -12,7 +12,8 @@ import (
 )
 
 // refresh implements REFRESH MATERIALIZED VIEW: it waits until the view reflects every write acknowledged so far. If the transaction has
-// changed what the view reads, its later statements run the view's query instead of reading the stored rows.
+// changed what the view reads, its later statements run the view's query instead of reading the stored rows. Where that query would give
+// other rows than the view (canRun), the client gets a warning instead.
 func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 	behind := s.behindOwnWrites(view, nil)
 	if i := slices.IndexFunc(behind, func(v *catalog.Relation) bool { return !s.canRun(v) }); i >= 0 {

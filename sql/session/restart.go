@@ -47,8 +47,8 @@ const statementStart = "\x00statement"
 const maxAttempts = 1000
 
 // attempts runs a statement that changes rows, by calling once. In a transaction without a snapshot (READ COMMITTED), it restarts the
-// statement if a row that it found was changed concurrently and the condition cannot be checked on that row alone. A part of a WITH does not
-// restart by itself, because all parts of a statement must read the same state.
+// statement if a row that it found was changed concurrently and the condition cannot be checked on that row alone. A data-modifying WITH
+// does not restart by itself, because the whole statement must read the same state.
 func (s *frame) attempts(ctx context.Context, once func() error) error {
 	if s.restarts {
 		return once()
@@ -96,7 +96,8 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 	}
 }
 
-// executeWhole is execute for a top-level statement. If it has a data-modifying WITH, all its parts restart together.
+// executeWhole is execute for a top-level statement. If it has a data-modifying WITH, that and the main statement restart together after a
+// concurrent update.
 func (s *frame) executeWhole(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	if !p.modifiesInWith {
 		return s.execute(ctx, p, args)

@@ -320,7 +320,7 @@ func (h *host) EndTransaction(commit, chain bool) (err error) {
 	} else {
 		s.endTx(false)
 	}
-	s.running.Lock() // a long commit is watched as a statement of its own
+	s.running.Lock() // a long commit registers itself as the running statement
 	s.running.ctx, s.running.cancel, s.running.seen = ctx, cancel, seen
 	s.running.Unlock()
 	s.begin()

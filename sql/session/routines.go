@@ -19,13 +19,14 @@ import (
 // routines is the session's state for users' functions, procedures and triggers.
 type routines struct {
 	stack routine.Stack
-	// scopes caches the plans of routines that were made for catalog. last is the most recently used scope.
+	// scopes caches the plans of routines that were made for catalog. last is the most recently used entry.
 	catalog *catalog.Snapshot
 	scopes  map[scopeKey]*routineScope
 	last    *routineScope
 	// caller is the routine whose statement is starting, or nil.
 	caller *host
-	// prepared, unless it is nil, is called with each statement that a routine prepares, and may refuse it. See Reads.
+	// prepared, unless it is nil, is called with each statement that a routine prepares, and may refuse it. A live query learns through it
+	// what its functions read.
 	prepared func(*prepared) error
 	// definer is the owner of the innermost running SECURITY DEFINER function, or 0.
 	definer uint32
@@ -111,7 +112,8 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 	return r, err
 }
 
-// endRoutines releases the statement's triggers, and the moment that it has fixed, which may be nil.
+// endRoutines releases the statement's triggers, and own, the state of the database that it has fixed for its stable functions, which may
+// be nil.
 func (s *frame) endRoutines(own *route.Moment) {
 	s.firing.reset()
 	own.Close()

@@ -31,7 +31,7 @@ import (
 // Session is the state of one client's connection, and implements sql.Session. Its fields belong to the goroutine that runs its statements.
 // Other goroutines cancel a statement and read pg_stat_activity through running, which has a mutex.
 type Session struct {
-	// replicates is set for the session of a Replica.
+	// replicates is set for the session through which a CREATE SUBSCRIPTION writes (Replica).
 	replicates bool
 	// starting is set for the session of Database.Start. It backfills no view: there is no version yet, and a failing view must not stop the start.
 	starting bool
@@ -61,7 +61,7 @@ type Session struct {
 	writeSettings write.Settings
 
 	transaction
-	grouped     bool // see Group
+	grouped     bool // the statements up to the next Sync came as one text
 	signals     signals
 	temporaries temporaries
 	routines    routines
@@ -285,11 +285,12 @@ func (s *Session) Sync(ctx context.Context) error {
 	return err
 }
 
-// commit ends the transaction. When it returns nil, the writes are durable, and visible to every later statement.
+// commit ends the transaction. A failed transaction, or one of a read-only or dry-run session, is rolled back, and that is not an error.
+// Otherwise nil means that the writes are durable, and that this session's later statements see them.
 //
 // It runs the deferred triggers and constraint checks, computes new materialized views and indexes, commits changes of roles, and appends the
 // transaction to the log. Temporary tables and notifications take effect only after that append. Finally it waits until the new relations can
-// be used. A session whose mode is not ReadsWrites rolls back after the checks.
+// be used. A dry run stops after the checks.
 func (s *Session) commit(ctx context.Context) error {
 	tx := s.tx
 	if tx == nil || s.failed {
@@ -337,7 +338,8 @@ func (s *Session) commit(ctx context.Context) error {
 		s.endTx(false)
 		return err
 	}
-	// An implicit commit runs after its statement has ended. If it may wait, it is watched again, so that the client can cancel it.
+	// An implicit commit runs after its statement has ended. If it may wait, it is registered as a running statement again, so that the
+	// client can cancel it.
 	watched := ctx
 	if tx.Large() || (tx.MayWait() || s.changer.Roles() != nil) && s.statementContext().Done() == nil {
 		var done func()
@@ -388,7 +390,7 @@ func (s *Session) completeChanges(ctx context.Context) error {
 	if err := s.deleteTruncated(ctx); err != nil {
 		return err
 	}
-	s.party.SetWorking(true) // The end of a watch above has reset this.
+	s.party.SetWorking(true) // deleteTruncated may have reset this.
 	if err := s.admitSignals(); err != nil {
 		return err
 	}

@@ -116,8 +116,8 @@ func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Rela
 	return err
 }
 
-// awaitResumed waits while an earlier release has paused the exchange of one of a new view's sources. The view may keep what it computes from
-// its first input, as lookup() does.
+// awaitResumed waits while a source of a new view lacks the results of the other shards, because an earlier release has paused their
+// exchange. The view may keep what it computes from its first input, as lookup() does.
 func (s *Session) awaitResumed(ctx context.Context, sources []*catalog.Relation) error {
 	if dist.FindPaused(s.db.o.Catalog.Current(), s.db.o.Tables, sources...) == nil {
 		return nil

@@ -77,7 +77,8 @@ func (s *Session) confirm(ctx context.Context) error {
 	return s.db.o.Replication.Confirm(ctx)
 }
 
-// prepareConfirmed is prepare against a catalog that is as new as miracledb.read demands. A statement about the session itself needs no leader.
+// prepareConfirmed calls prepare with a catalog that is as new as miracledb.read demands. A statement about the session itself needs no
+// leader.
 func (s *Session) prepareConfirmed(ctx context.Context, prepare func() (*prepared, error)) (*prepared, error) {
 	p, err := prepare()
 	if s.db.o.Replication == nil || !s.ready().Latest || s.hasSnapshot() || err == nil && !p.plan.TakesSnapshot() {

@@ -26,15 +26,17 @@ import (
 )
 
 // This file plans the live queries that need state, such as joins and aggregates. The query is split into a plan with parameters and the
-// subscriber's arguments, which include values such as claims. Subscribers with the same Shape share the plan, and connectors/live maintains
-// it for all of them. Privileges are checked by planning the query again as the subscriber, in a temporary session.
+// subscriber's arguments, which include values such as claims. Subscribers whose plans have the same digest (Standing.Shape) share the
+// plan, and connectors/live maintains it for all of them. Privileges are checked by planning the query again as the subscriber, in a
+// temporary session.
 
 // StandingRequest is a query whose result a subscriber wants to follow.
 type StandingRequest struct {
 	User, Claims, Text string
 	// Params reads the values of the query's parameters, once their types are known.
 	Params func(row.Format, []row.Type) ([]row.Value, error)
-	// Follows says that the subscriber follows events and keeps no rows. Only LiveWith takes such a request, which must have Params.
+	// Follows says that the subscriber wants the query's result for each new event of a stream, and keeps no rows. Only LiveWith takes such
+	// a request, which must have Params.
 	Follows bool
 }
 
@@ -42,7 +44,8 @@ func (r *StandingRequest) sessionOptions() sql.Options {
 	return sql.Options{User: r.User, Claims: r.Claims, Mode: sql.ReadsOnly, Settings: map[string]string{"application_name": "subscription"}}
 }
 
-// Standing is one subscriber's use of a query. It keeps no plan, because there may be very many. It is safe for concurrent use.
+// Standing is one subscriber's use of a live query that needs state, such as a join. It keeps no plan, because there may be very many. It
+// is safe for concurrent use.
 type Standing struct {
 	// Shape is equal for subscribers that have the same StandingPlan. Binding is equal for those among them that also have the same role and
 	// the same result.
@@ -66,7 +69,7 @@ type planningInputs struct {
 	catalog *catalog.Snapshot
 }
 
-// StandingPlan is what the subscribers of one Shape share.
+// StandingPlan is a live query's plan with parameters, which all subscribers with the same Standing.Shape share.
 type StandingPlan struct {
 	*parametric.Query
 	Columns   []sql.Column
@@ -188,7 +191,8 @@ func appendRoutineVersions(b []byte, snap *catalog.Snapshot) []byte {
 	return b
 }
 
-// identify sets the subscriber's login and limits, and computes its Shape and Binding.
+// identify sets the subscriber's login and limits, and computes the digests that tell which subscribers can share its plan (Shape) and its
+// result (Binding).
 func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	q.Login, q.role = s.identity.login, s.who().Role.OID
 	q.MaxQueries, _ = strconv.Atoi(s.settings.Value("miracledb.max_live_queries"))
@@ -225,7 +229,7 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	q.Shape, q.Binding = sha256.Sum256(shape), sha256.Sum256(row.EncodeRow(binding, q.Arguments))
 }
 
-// replan plans the query again, and calls use if it still has its meaning.
+// replan plans the query again, and calls use if it still has the same plan, role and arguments.
 func (q *Standing) replan(ctx context.Context, held route.Version, use func(context.Context, *Session, *StandingPlan) error) error {
 	return q.db.planStanding(ctx, q.request, held, func(ctx context.Context, s *Session, now *Standing, p *StandingPlan) error {
 		if now.Login != q.Login {

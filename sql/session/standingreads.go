@@ -91,8 +91,8 @@ func (s *Session) callsAsParameters(query plan.Node, ctx *expr.Ctx) plan.Node {
 	})
 }
 
-// tryCall computes a call, and reports false if the call reads any relation or anything untracked (see Reads). It also reports false if the
-// call fails. The call then stays in its query, which may never reach it.
+// tryCall computes a call, and reports false if the call reads any relation or something else that can change, such as the clock. It also
+// reports false if the call fails. The call then stays in its query, which may never reach it.
 func (s *Session) tryCall(call *expr.Call, ctx *expr.Ctx) (v row.Value, ok bool) {
 	alone := true
 	s.routines.prepared = func(p *prepared) error {

@@ -33,10 +33,11 @@ type transaction struct {
 	queried    bool   // a statement has taken a snapshot, so the modes are fixed
 	txStart    time.Time
 	txID       int64 // see transactionID; 0 until it is asked for
-	// refreshed is bind.Options.Refreshed. toldOfOldViews is set after the notice of noteOldViews.
+	// refreshed are the materialized views whose query runs in place of their rows, because REFRESH has followed a change of their inputs.
+	// toldOfOldViews is set once the client has been told that a view lacks the transaction's changes.
 	refreshed      []delta.RelationID
 	toldOfOldViews bool
-	used           []*catalog.Relation // see noteUsed
+	used           []*catalog.Relation // on a follower, the relations that it has locked
 	deferred       deferredTriggers
 }
 

@@ -62,7 +62,7 @@ func (s *frame) announce(w *writer, st plan.Statement) (err error) {
 	return err
 }
 
-// endWrites checks the constraints of a whole statement, and runs its AFTER triggers.
+// endWrites checks the constraints of a whole statement, and runs its AFTER triggers, except for those that are deferred.
 func (s *frame) endWrites(ctx context.Context, st *write.Statement) error {
 	if s.firing == nil {
 		return st.End(ctx)
@@ -183,7 +183,7 @@ func (l *loader) isObserved() bool {
 	return l.w.ObservesInserts()
 }
 
-// insertOne is add without a batch.
+// insertOne inserts one row at once instead of adding it to a batch.
 func (l *loader) insertOne(ctx context.Context, in row.Row) error {
 	r, err := l.w.assemble(l.columns, l.defaults, in)
 	if err != nil {

@@ -28,7 +28,8 @@ type queuedTrigger struct {
 	before int
 	// event and trigger are indexes in firing.events, and in the triggers of that event's relation.
 	event, trigger int
-	// conclusion is triggerEvent.concluded for a trigger of the statement, and 0 for one of a row.
+	// conclusion is 0 for a row-level trigger. A statement-level trigger may be queued several times, and conclusion counts them, so that
+	// only the last runs.
 	conclusion int64
 	old, next  row.Value
 }
@@ -91,7 +92,7 @@ func (f *firing) After(rel *catalog.Relation, assigned []int, old, next row.Row,
 	})
 }
 
-// Conclude queues the AFTER triggers of the statement, in the reverse of the order in which a statement announces its events.
+// Conclude queues the statement-level AFTER triggers, in the order TRUNCATE, DELETE, UPDATE, INSERT: the reverse of the BEFORE triggers.
 func (f *firing) Conclude(rel *catalog.Relation, events catalog.Event) error {
 	for _, event := range []catalog.Event{catalog.OnTruncate, catalog.OnDelete, catalog.OnUpdate, catalog.OnInsert} {
 		if events&event == 0 {

@@ -103,15 +103,16 @@ func (r *relationTriggers) record(stored row.Row) row.Value {
 	return row.NewRecord(fields)
 }
 
-// firing runs the triggers of one statement, including those caused by its WITH and by the actions of its foreign keys. It implements
-// write.Triggers. Announce runs the statement-level BEFORE triggers and Before the row-level ones. After and Conclude queue the row-level and
-// statement-level AFTER triggers, which run at the end of the statement (triggerqueue.go).
+// firing runs the triggers of one statement, including those caused by its WITH and by the ON DELETE and ON UPDATE actions of its foreign
+// keys. It implements write.Triggers. Announce runs the statement-level BEFORE triggers and Before the row-level ones. After and Conclude
+// queue the row-level and statement-level AFTER triggers, which run at the end of the statement (triggerqueue.go). A deferred constraint
+// trigger is then set aside until the commit or SET CONSTRAINTS (deferredtriggers.go).
 type firing struct {
 	s    *Session
 	ectx *expr.Ctx
 	// replica is session_replication_role = replica.
 	replica bool
-	// events are in the order in which they were announced.
+	// events has each kind of change to each relation, in the order of the calls of Announce.
 	events []*triggerEvent
 	queue  triggerQueue
 	// held is the memory of transition tables.
@@ -240,7 +241,8 @@ func (f *firing) ObservesInserts(rel *catalog.Relation) bool {
 	return f.find(rel, catalog.OnInsert).observesInserts
 }
 
-// BeginAction implements write.Triggers.
+// BeginAction implements write.Triggers. The ON DELETE or ON UPDATE action that follows runs as the relation's owner, one trigger level
+// deeper.
 func (f *firing) BeginAction(rel *catalog.Relation) (end func()) {
 	s := f.s
 	s.routines.triggerDepth++

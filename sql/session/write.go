@@ -23,7 +23,7 @@ type writer struct {
 	changesAtRow int
 }
 
-// written returns the write side of the session's transaction, and begins both if necessary.
+// written returns the write.Transaction that checks the constraints of the session's transaction, and begins both if necessary.
 func (s *Session) written() *write.Transaction {
 	tx := s.begin()
 	if s.writes == nil {
@@ -57,8 +57,8 @@ func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error)
 	return &writer{Table: t, ectx: ectx}, err
 }
 
-// concludeWrites ends the writes of a statement: it checks the constraints and runs the AFTER triggers. In a statement with a data-modifying WITH,
-// frame.run does that later, for all parts together.
+// concludeWrites ends the writes of a statement: it checks the constraints and runs the AFTER triggers that are not deferred. In a
+// statement with a data-modifying WITH, frame.run does that later, for the WITH and the main statement together.
 func (s *frame) concludeWrites(ctx context.Context, w *writer) error {
 	if err := w.Conclude(); err != nil || s.modifies {
 		return err
