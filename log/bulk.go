@@ -5,7 +5,7 @@ import "context"
 // BulkLog is a Log that takes appends of any size.
 type BulkLog interface {
 	Log
-	// BeginBulk begins a Bulk, which ends with Commit or Abort, or when the process stops.
+	// BeginBulk begins a Bulk, which ends with Commit or Abort, or when the process stops or loses its leadership.
 	BeginBulk(ctx context.Context) (Bulk, error)
 }
 

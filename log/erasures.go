@@ -114,7 +114,7 @@ func FirstUncommittedErasure(properties map[string][]byte, at time.Time) int64 {
 	return first
 }
 
-// isOfErasures reports whether a property describes erasures. A restore never rolls such a property back.
+// isOfErasures reports whether a property belongs to the list of erased keys. A restore never rolls such a property back.
 func isOfErasures(name string) bool {
 	return strings.HasPrefix(name, erasuresPrefix) || name == erasingProperty
 }

@@ -19,10 +19,10 @@ type History struct {
 	MovesCut   Stamp `json:"moves_cut,omitzero"`
 	// Unrecorded is the last moment at which the log was written by a release that kept no history, or zero if it never was.
 	Unrecorded Stamp `json:"unrecorded,omitzero"`
-	// Forks are the restores that this log descends from, oldest first.
+	// Forks are the restores from a backup that this log descends from, oldest first.
 	Forks []Fork `json:"forks,omitempty"`
-	// Jumped is the time right after a large forward jump of a single node's clock. It is set only while that jump suspends retention (see
-	// Reprieve), and is not stored with the other fields.
+	// Jumped is the time right after a large forward jump of a single node's clock. It is set only while that jump suspends retention by
+	// age, and is not stored with the other fields.
 	Jumped time.Time `json:"-"`
 }
 
@@ -125,8 +125,8 @@ func (h History) Until(at Stamp) History {
 	return h
 }
 
-// Reprieve returns when the log was resumed after a restore to the past, or when its clock jumped. It is zero if neither has happened.
-// Nothing expires by age until a whole retention period after that time, because the existing records would otherwise expire at once.
+// Reprieve returns the time from which retention by age is suspended for one retention period: the first append after a restore to the
+// past, or a large forward jump of the clock. The existing records would otherwise expire at once. It is zero if neither has happened.
 func (h History) Reprieve() time.Time {
 	for _, f := range slices.Backward(h.Forks) {
 		if f.Past && f.Resumed.After(h.Jumped) {

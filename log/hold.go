@@ -12,7 +12,7 @@ const HoldPrefix = "backup "
 // TransientPrefix begins the holder name of a pin that does not survive a restart.
 const TransientPrefix = "running "
 
-// Hold is the pin by which the log keeps everything after a backup for the next one.
+// Hold keeps the log's files after a backup from being removed, so that the next backup into the same repository leaves no gap.
 type Hold struct {
 	Repo  string
 	After Position
@@ -22,7 +22,7 @@ type Hold struct {
 	Bytes int64
 }
 
-// Holder is a Log whose pins keep records.
+// Holder is a Log that keeps its records after a backup for the next one.
 type Holder interface {
 	// Holds lists the holds by repository.
 	Holds() []Hold

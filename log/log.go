@@ -32,7 +32,7 @@ type Topic struct {
 	Defaults map[string]string `json:"-"`
 	// Internal is IsInternalTopic(Name). Kafka clients may read an internal topic, but never write it.
 	Internal bool
-	// Sharded says that a node reads only the partitions of its own Shard from a SharedLog.
+	// Sharded says that each node of a sharded cluster reads only its own partitions of the topic from the Kafka cluster.
 	Sharded bool
 }
 
@@ -116,7 +116,8 @@ type Append struct {
 	// JoinTxn lets the batches of a transactional producer join its transaction, or begin it, without their partitions
 	// having been announced (KIP-890).
 	JoinTxn bool
-	// Bulk marks a piece of a Bulk. No other append may add records to its transaction, and Produce refuses the mark.
+	// Bulk marks a piece of an append that is too large for memory, and is written as a Kafka transaction. No other append may add records
+	// to that transaction, and Produce refuses the mark.
 	Bulk bool
 	// Sparse allows batches from which an admission hook has removed records. Their offsets stay unused.
 	Sparse bool
@@ -125,7 +126,7 @@ type Append struct {
 	// Arrived is the server's time when a Kafka client sent the append. If it is set, Produce refuses timestamps that are further from it than
 	// their topic allows.
 	Arrived time.Time
-	// Turn is for a SharedLog; others ignore it.
+	// Turn has the callbacks by which a log over a Kafka cluster (SharedLog) validates and orders the append. Other logs ignore it.
 	Turn Turn
 	// Attachment is passed in memory to the readers of recent entries, and is never stored. SQL attaches the typed rows, so that readers need
 	// not decode the records. After a restart it is nil.
@@ -250,7 +251,8 @@ type Log interface {
 	Topic(name string) (Topic, bool)
 	TopicByID(id TopicID) (Topic, bool)
 
-	// Pin keeps everything after p from retention and compaction, on behalf of the named holder. Unpin releases the pin.
+	// Pin keeps everything after p from retention and compaction, on behalf of the named holder. A backup's pin (HoldPrefix) keeps the
+	// files, but lets the records expire for readers. Unpin releases the pin.
 	Pin(holder string, p Position) error
 	Unpin(holder string)
 

@@ -37,13 +37,14 @@ const (
 	// LevelChecked releases check the timestamps of produced batches, evict transactional ids, obey broker settings, and store groups.
 	LevelChecked = 2
 	// LevelOwnSettings releases report a broker's own settings apart from the defaults, obey the stream option on_reused_id, repartition
-	// merged views, and read definitions with version 6 of the rules.
+	// merged views, and read definitions that use version 6 of the rules for interpreting SQL.
 	LevelOwnSettings = 3
 	// Level is the level of this release.
 	Level = LevelOwnSettings
 )
 
-// ClusterLevel returns the level that all members read. Without members, as on a single node, it is Level.
+// ClusterLevel returns the newest format level that the releases of all members can read. Without members, as on a single node, it is
+// Level.
 func ClusterLevel(members []Member) int {
 	level := Level
 	for _, m := range members {
@@ -60,7 +61,8 @@ func LevelOf(l Log) int {
 	return Level
 }
 
-// HasOlderMembers reports whether a member of a log's cluster runs a release before LevelChecked. It is false for a log without members.
+// HasOlderMembers reports whether a member of a log's cluster runs a release whose format level is below LevelChecked. It is false for a
+// log without members.
 func HasOlderMembers(l Log) bool { return LevelOf(l) < LevelChecked }
 
 // Role is a node's role in one Raft term.

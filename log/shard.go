@@ -84,7 +84,8 @@ type Split struct {
 	// At is the Position of the parent's checkpoint. The stores have the rows of the shard's siblings too until they have passed Until.
 	At    Position `json:"at"`
 	Until Position `json:"until"`
-	// Uneven says that the heir (see Heir) has inherited state of its siblings' partitions. All children must then come from this same Split.
+	// Uneven says that one of the new shards (Heir) has inherited state of the other new shards' partitions. All of them must then come
+	// from this same Split.
 	Uneven bool `json:"uneven,omitempty"`
 }
 

@@ -41,7 +41,8 @@ type Turn struct {
 	Check func() error
 	// Take orders the append, as an admission hook does.
 	Take AdmissionHook
-	// First makes the append the first of its group, because an append ordered between Check and Take could make Take fail.
+	// First makes the append the first of those that the log orders together, because an append ordered between Check and Take could make
+	// Take fail.
 	First bool
 }
 
@@ -51,7 +52,7 @@ type Need struct {
 	Topics []TopicID
 	// Ready is closed when it is time to ask again.
 	Ready <-chan struct{}
-	// Marks are stored with the batch's topic no later than the batch is ordered.
+	// Marks are facts about the batch's records, which are stored with its topic no later than the batch is ordered.
 	Marks Marks
 }
 
@@ -64,7 +65,7 @@ const (
 	MixedMark = "mixed"
 )
 
-// Add gives a mark a value.
+// Add records a fact under a name. If the name already has another value, it gets MixedMark.
 func (m Marks) Add(name, value string) {
 	if before, has := m[name]; !has {
 		m[name] = value
