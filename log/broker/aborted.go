@@ -80,7 +80,8 @@ func (b *Broker) hasAborted(p log.Partition, producer, offset int64) (bool, erro
 	return slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == producer }), err
 }
 
-// forgotten returns partitionState.forgotten: transactions that were aborted below this offset have been forgotten since the last start.
+// forgotten returns the offset below which a partition's aborted transactions have been dropped from its list since the last start, because
+// their records are gone.
 func (d *durable) forgotten(p log.Partition) int64 {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -138,8 +139,8 @@ func (f *flusher) touchAborted() {
 	}
 }
 
-// forgetAborted removes from the aborted indexes the transactions that the state has forgotten. If the process ends before the snapshot,
-// replay forgets them again.
+// forgetAborted removes from the aborted indexes the transactions that are no longer listed because their records are gone. If the process
+// ends before the snapshot, they are dropped again after the restart.
 func (f *flusher) forgetAborted() error {
 	for p, store := range f.stores {
 		if f.durable.allAborted(p) {

@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// This file encodes and decodes the payload of a journal entry. A payload holds several items, each an append or an event (see item). An
-// append that is larger than an entry is cut into pieces, one per entry. The decoder hides those pieces until it has the last one, so the
-// append stays atomic across a crash or a change of leader.
+// This file encodes and decodes the payload of a journal entry. A payload holds several items, each an append or an event: another change
+// of the log's state, such as a new start offset. An append that is larger than an entry is cut into pieces, one per entry. The decoder
+// hides those pieces until it has the last one, so the append stays atomic across a crash or a change of leader.
 
 // A journal entry's payload is a version byte and items. docs/internals/format/journal.md draws them.
 const bodyVersion = 1
@@ -79,7 +79,8 @@ func encodeBatchFields(p []byte, b *log.PartitionBatch) []byte {
 	return be.AppendUint32(p, uint32(len(b.Batch)))
 }
 
-// decodeBody calls visit for each item of one payload: an append (ev is nil) or an event. Batches alias p.
+// decodeBody calls visit for each item of a journal entry's payload: an append (ev is nil), or an event, which is any other change of the
+// log's state. Batches alias p.
 func decodeBody(p []byte, visit func(kind byte, e log.Entry, ev event) error) error {
 	if len(p) == 0 || p[0] != bodyVersion {
 		return errs.New(errs.Unsupported, "journal entry of an unknown version: written by a newer program")

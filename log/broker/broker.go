@@ -53,15 +53,15 @@ type shared struct {
 	wanted    atomic.Bool   // a checkpoint was requested
 	ended     chan struct{} // closed when Run returns
 	due       chan struct{} // capacity 1: asks writeOutLoop to prepare that checkpoint
-	prepared  atomic.Bool   // the checkpoint is prepared, and the committer may cut it
-	unsaved   atomic.Int64  // replayWork since the last checkpoint
+	prepared  atomic.Bool   // the checkpoint is prepared, and the committer may freeze the state for it
+	unsaved   atomic.Int64  // what a restart would replay, in bytes (replayWork)
 	written   atomic.Int64  // bytes of appends since shrinkJournal last looked
 	repairing sync.Mutex    // held while aborted transactions are rebuilt from the records
 	rewriting iolock.Mutex  // held while compaction or a purge rewrites segments
 	// rollWanted makes the next checkpoint begin a journal file, and so release the current one.
 	rollWanted atomic.Bool
-	// publishing is held while the durable state advances, and while a checkpoint is cut and queued. It keeps later appends out of the
-	// checkpoint's files (invariant 5 of log/DESIGN.md).
+	// publishing is held while the durable state advances, and while the state is frozen and queued for a checkpoint. It keeps later
+	// appends out of the checkpoint's files (invariant 5 of log/DESIGN.md).
 	publishing sync.Mutex
 	closing    sync.Once
 }
@@ -166,8 +166,8 @@ func (b *Broker) InHistory(p log.Position) bool {
 	return b.durable.mu.state.holds(p)
 }
 
-// Pin: see log.Log. Pins survive a restart from the next checkpoint on. Errors: ErrHistoryThinned when p is not in this
-// log's history.
+// Pin: see log.Log. Unless the holder's name has log.TransientPrefix, a pin survives a restart from the next checkpoint on. Errors:
+// ErrHistoryThinned when p is not in this log's history.
 func (b *Broker) Pin(holder string, p log.Position) error {
 	if !b.InHistory(p) {
 		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, p)

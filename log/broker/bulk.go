@@ -20,7 +20,8 @@ var _ log.BulkLog = (*Broker)(nil)
 // bulkPrefix begins the transactional ids of bulks. Concurrent bulks get different numbers after it.
 const bulkPrefix = "__bulk-"
 
-// checkNotReserved keeps clients from using the transactional id of a bulk, because readers trust the records of its transactions.
+// checkNotReserved keeps clients from using the transactional ids under which large SQL commits are written (log.Bulk), because readers
+// trust the records of its transactions.
 func checkNotReserved(id string) error {
 	if strings.HasPrefix(id, bulkPrefix) {
 		return errs.New(errs.Invalid, "transactional ids that begin with %q are reserved", bulkPrefix)
@@ -151,7 +152,8 @@ func (k *bulk) end() {
 	k.broker.leadership.bulks.free(k.number)
 }
 
-// abandoned returns the bulks that the previous run of the program, or the previous leader, left open.
+// abandoned returns the Kafka transactions of large SQL commits (log.Bulk) that the previous run of the program, or the previous leader,
+// left open.
 func (b *Broker) abandoned() (left []log.Txn) {
 	for _, t := range b.txns(true) {
 		if strings.HasPrefix(t.ID, bulkPrefix) {

@@ -105,7 +105,7 @@ func (r *Report) checkSegments(opts Options, dirs directories, snap *snapshot) m
 }
 
 // checkStore reads a whole partition, and checks that the aborted index lists the transaction of each abort marker. It skips markers before
-// the oldest listed transaction, because their transactions may have been forgotten.
+// the oldest listed transaction, because the list drops a transaction once its records are gone.
 func (r *Report) checkStore(store *segment.Store, p log.Partition) {
 	var ends []int64
 	store.Aborted().Check(r.fault, func(t aborted.Txn) {

@@ -16,8 +16,9 @@ import (
 )
 
 // This file has retention and DeleteRecords. Both advance a partition's start offset with a startMoved event, and the flusher removes the
-// segments below it at a later checkpoint. Retention and the removal of files respect pins: a pin (log.Log.Pin) is a Position after which its
-// holder has yet to read the log. The functions named kept turn the pins into the newest append whose records may be removed.
+// segments below it at a later checkpoint. A pin (log.Log.Pin) is a Position after which its holder has yet to read the log. No file is
+// removed that a pin needs. Retention also stops at the pins, except at those of backups, and DeleteRecords stops at none. Broker.kept
+// turns the pins into the newest append whose records may be removed.
 
 // cleaner removes the records that topics no longer keep. It has its own goroutines, so producers never wait for it. Retention has a
 // goroutine apart from compaction, because compaction may take hours, in which the disk would fill.
@@ -30,7 +31,8 @@ type cleaner struct {
 	damaged map[log.Partition]bool
 	// reported has the last error that Options.Uncompacted was given for each partition.
 	reported map[log.Partition]string
-	// fences has, by partition and producer id, the marker that began the producer's current epoch, as found by earlier compactions.
+	// fences has, by partition and producer id, the transaction marker that began the producer's current epoch, as found by earlier
+	// compactions.
 	fences  map[log.Partition]map[int64]lastWrite
 	thinner thinner
 	seen    log.Position // the log's end at the last pass of retention
@@ -45,7 +47,8 @@ func (c *cleaner) run(ctx context.Context, pass func(context.Context) error) {
 	}
 }
 
-// retention looks once at every partition that is not compacted.
+// retention is one pass over the partitions that are not compacted. It first releases the pins of backups that keep too much (boundHolds),
+// and on a cluster member drops the aborted transactions below the start offsets that its readers have passed (forgetPassed).
 func (c *cleaner) retention(ctx context.Context) error {
 	c.broker.openTxns.note(c.broker.durable.openTxnsNow(), c.broker.pins.kept())
 	c.broker.boundHolds()
@@ -59,7 +62,8 @@ func (c *cleaner) retention(ctx context.Context) error {
 }
 
 // compaction looks once at every compacted partition. As in Kafka, retention of these partitions runs between two compactions, because it
-// would invalidate a compaction in progress.
+// would invalidate a compaction in progress. Afterwards it drops the aborted transactions that have no record left (forget), and removes
+// such appends from the commit index (thin).
 func (c *cleaner) compaction(ctx context.Context) error {
 	if err := c.retain(ctx, true); err != nil {
 		return err
@@ -93,7 +97,7 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 	}
 	leader := c.broker.leading()
 	if leader == nil {
-		return nil // a follower applies the leader's moves
+		return nil // a follower applies the start offsets that the leader sets
 	}
 	var moves []event
 	now, kept := c.clock.Now(), c.broker.keptFor(c.broker.pins.lowestOf(false))
@@ -133,7 +137,7 @@ func (c *cleaner) sealForRetention(ctx context.Context) {
 		}
 		for i := range t.Partitions {
 			if store := c.broker.durable.store(log.Partition{Topic: t.ID, Index: i}); store != nil {
-				_ = c.seal(ctx, store, max(retention, shortestSegment.Milliseconds())) // the next round tries again
+				_ = c.seal(ctx, store, max(retention, shortestSegment.Milliseconds())) // the next pass tries again
 			}
 		}
 	}
@@ -187,7 +191,7 @@ func (b *Broker) retention(t *log.Topic, name string) int64 {
 }
 
 // retained returns the first offset that a partition keeps under the limits age (retention.ms) and size (retention.bytes), or -1 if it keeps
-// all segments. A segment with an append after the sequence kept always stays. It follows Kafka's UnifiedLog.deleteOldSegments.
+// all segments. kept is the sequence of the newest append that may be removed. It follows Kafka's UnifiedLog.deleteOldSegments.
 func (b *Broker) retained(age, size int64, infos []segment.Info, now time.Time, kept uint64) int64 {
 	excess := int64(0)
 	if size >= 0 {
@@ -236,7 +240,7 @@ func (c *cleaner) hasManyOpenFiles() bool {
 	return open > c.broker.opts.openFiles
 }
 
-// kept returns the sequence of the lowest pin, or the maximum if there is no pin.
+// kept returns the sequence of the lowest pin, after which some holder has yet to read the log. It is the maximum if there is no pin.
 func (p *pins) kept() uint64 {
 	if lowest, pinned := p.lowest(); pinned {
 		return lowest.Sequence
@@ -244,11 +248,12 @@ func (p *pins) kept() uint64 {
 	return math.MaxUint64
 }
 
-// kept returns the sequence of the newest append whose records no holder of a pin still needs. That may lie before the lowest pin: a Kafka
-// transaction's records take effect when it commits, so the holder needs the transactions that were open at its pin.
+// kept returns the sequence of the newest append that may be removed, because no holder of a pin (log.Log.Pin) still needs its records.
+// That may lie before the lowest pin: a Kafka transaction's records take effect when it commits, so the holder needs the transactions that
+// were open at its pin.
 func (b *Broker) kept() uint64 { return b.keptFor(b.pins.lowest()) }
 
-// keptFor is kept for one pin.
+// keptFor returns the sequence of the newest append that a reader at the Position pin no longer needs, or the maximum if pinned is false.
 func (b *Broker) keptFor(pin log.Position, pinned bool) uint64 {
 	if !pinned {
 		return math.MaxUint64
@@ -285,7 +290,7 @@ type openTxns struct {
 	oldest   time.Time
 }
 
-// openTxnLog keeps one openTxns for each pass of the cleaner, back to the lowest pin.
+// openTxnLog notes, at each pass of retention, when the oldest open Kafka transaction began. It keeps the notes back to the lowest pin.
 type openTxnLog struct {
 	mu    sync.Mutex
 	noted []openTxns
@@ -317,7 +322,7 @@ func (l *openTxnLog) note(now openTxns, pinned uint64) {
 	l.noted = slices.Delete(l.noted, 0, max(0, l.before(pinned)))
 }
 
-// openTxnsNow returns the openTxns of the durable end.
+// openTxnsNow returns the last durable append, and when the oldest Kafka transaction began that is open after it.
 func (d *durable) openTxnsNow() openTxns {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -347,7 +352,7 @@ func (b *Broker) headerOf(sequence uint64) (log.Entry, error) {
 	return log.Entry{Time: got[0].Time, Txn: got[0].Txn}, nil
 }
 
-// change calls decide with the sequencer's state, orders the events that it returns, and waits until they are durable.
+// change calls decide with the sequencer's state, queues the state changes (events) that it returns, and waits until they are durable.
 func (b *Broker) change(ctx context.Context, decide func(s *state) ([]event, error)) error {
 	ticket, err := b.sequence.change(b.leadership, decide)
 	if err != nil {

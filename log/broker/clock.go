@@ -51,8 +51,8 @@ type savedClock struct {
 	Jump ClockJump `json:"jump,omitzero"`
 }
 
-// watchedClock is the machine's clock, watched so that a jump cannot expire data. After a jump, a single node follows the clock and suspends
-// retention. A member of a cluster ignores the jump until a majority has the same time.
+// watchedClock is the machine's clock, watched so that a jump cannot expire data. After a large forward jump, a single node follows the
+// clock and suspends retention. A member of a cluster ignores the jump until a majority has the same time.
 type watchedClock struct {
 	fs   vfs.FS
 	path string
@@ -177,8 +177,8 @@ func (b *Broker) clockIsLate() bool {
 	return time.Unix(0, b.durable.mu.state.time).Sub(now) >= raft.MaxSkew
 }
 
-// ClockJump returns the jump of a single node's clock that currently suspends retention, or zero. The suspension lasts as long as the jump
-// was large. If the clock is set back, the log's time stays at the jump until the clock has reached it again.
+// ClockJump returns the jump of a single node's clock that currently suspends retention, or zero. A jump of an hour is reported for an
+// hour. If the clock is set back, the log's time stays at the jump until the clock has reached it again.
 func (b *Broker) ClockJump() ClockJump {
 	w := b.clock
 	if w == nil {

@@ -107,14 +107,15 @@ func ClusterID(opts Options) (id string, err error) {
 	return id, err
 }
 
-// Clone is the state that a new member needs in addition to the files that another member's Link has provided.
+// Clone is the state that a new member needs in addition to the copy of another member's files (Broker.Link).
 type Clone struct {
 	raft.Checkpoint
 	// Holds are the pins of backups.
 	Holds map[string]log.Position
 }
 
-// Enlist turns a copy of a Link's files in opts.Dir into a member's log. c has the receiver's checkpoint, from raft.Admitted or Node.Adopt.
+// Enlist turns a copy of another member's files (Broker.Link) in opts.Dir into a member's log. c has the receiver's checkpoint, from
+// raft.Admitted or Node.Adopt.
 func Enlist(opts Options, c Clone) error {
 	opts = opts.withDefaults()
 	dirs := opts.directories()

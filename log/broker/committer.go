@@ -14,14 +14,15 @@ import (
 // passes it to a writer, and the next group gathers meanwhile. Durable items are then published to readers (publish).
 //
 // A checkpoint bounds the replay after a restart. It has four steps: requestCheckpoint asks for it, writeOutLoop prepares it by starting the
-// writeback of segments, the committer cuts it by freezing the durable state between two groups, and the flusher saves it.
+// writeback of segments, the committer cuts it, that is, freezes the durable state between two writes of the journal, and the flusher saves
+// it.
 
 // idleMark is how long the committer is idle before it calls writer.idle.
 const idleMark = 100 * time.Millisecond
 
 const (
-	// checkpointFiles is the replayWork, in journal files, from which a checkpoint is requested. The journal's syncs take twice as long while
-	// the disk writes segments, so the value lets a burst of appends fit between two checkpoints.
+	// checkpointFiles is how many journal files a restart would have to replay when a checkpoint is requested. The journal's syncs take
+	// twice as long while the disk writes segments, so the value lets a burst of appends fit between two checkpoints.
 	checkpointFiles = 8
 	// spareFiles is how many journal files are kept for recycling (1 GiB). A burst fills another checkpointFiles while a checkpoint is
 	// prepared, and creating new files costs a fifth of the throughput.
@@ -73,7 +74,7 @@ func (b *Broker) commitLoop(ctx context.Context, failed <-chan struct{}, w write
 	}
 }
 
-// commitQueued writes groups until the sequencer's queue is empty.
+// commitQueued writes the queued appends, as many at a time as fit, until the sequencer's queue is empty.
 func (b *Broker) commitQueued(w writer, failed <-chan struct{}) (wrote bool, err error) {
 	for items, l := b.sequence.take(); len(items) > 0; wrote = true {
 		n, err := w.write(items, l)
@@ -121,11 +122,12 @@ func (b *Broker) requestCheckpoint() {
 	}
 }
 
-// checkpointWanted cuts the checkpoint that has been prepared, if any, and requests one when a restart would have enough to replay.
+// checkpointWanted freezes the state for the checkpoint that writeOutLoop has prepared, if any, and hands it to the flusher. It requests a
+// checkpoint when a restart would have enough to replay.
 func (b *Broker) checkpointWanted() {
 	if b.prepared.CompareAndSwap(true, false) {
-		b.wanted.Store(false)              // a later request needs a new checkpoint, because this cut may lack its appends
-		waiters := b.flusher.takeWaiters() // before the cut, so that it includes every append that they have seen
+		b.wanted.Store(false)              // a later request needs a new checkpoint, because this one may lack its appends
+		waiters := b.flusher.takeWaiters() // before the state is frozen, so that it includes every append that they have seen
 		if b.rollWanted.Swap(false) {
 			_ = b.journal.Roll() // the file stays in use, and the next write reports an error that is final
 		}

@@ -15,25 +15,25 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// This file compacts partitions as Kafka's LogCleaner does. One compaction of one partition is a round. The partition's cleaned offset
+// This file compacts partitions as Kafka's LogCleaner does. One compaction of one partition is a round. The partition's clean offset
 // divides the clean part, which earlier rounds have compacted, from the dirty part. A round chooses closed segments (choose), maps each key
 // of the dirty part to its newest offset (collect), and rewrites the segments without the older records (edit). The flusher then swaps the
 // new files in. For a table's topic, compact_rows.go identifies records by their rows instead of their keys.
 
 const (
-	// compactKeys bounds the keys that one round holds in memory, at about 40 bytes each. Records after the last key that fits wait for the
-	// next round. The value must never be raised: rowRound keeps the tombstones of transactions that span more offsets than this, because an
-	// earlier round may not have had room for all their keys.
+	// compactKeys bounds the keys that one round (one compaction of one partition) holds in memory, at about 40 bytes each. Records after
+	// the last key that fits wait for the next round. The value must never be raised: rowRound keeps the tombstones of transactions that
+	// span more offsets than this, because an earlier round may not have had room for all their keys.
 	compactKeys = 1 << 20
 	// compactFile is the size up to which small segments are merged.
 	compactFile = 256 << 20
-	// A round works for compactPiece and then sleeps as long as it worked, at most compactRest, so it uses half a processor. On a busy
+	// Compaction works for compactPiece and then sleeps as long as it worked, at most compactRest, so it uses half a processor. On a busy
 	// machine, Go lets a goroutine that never blocks run for 10 ms, and a produce would wait that long at each of its steps.
 	compactPiece = 500 * time.Microsecond
 	compactRest  = 5 * time.Millisecond
 )
 
-// compact runs a round on each partition of a compacted topic that is dirty enough.
+// compact compacts each partition of a compacted topic that has enough new records.
 func (c *cleaner) compact(ctx context.Context) error {
 	for _, t := range c.broker.Topics() {
 		if !c.compacted(&t) {
@@ -141,7 +141,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		// The old files go at the next checkpoint, after the snapshot that names the new one.
 		clean := int64(0)
 		if i == len(groups)-1 {
-			clean = r.upTo // only with the last file, so that an interrupted round starts again
+			clean = r.upTo // only with the last file, so that an interrupted compaction starts again
 		}
 		ok, err := c.broker.flusher.replace(ctx, store, rewritten, clean, func() bool {
 			now, known := c.broker.opts.Rows(ctx, *t)
@@ -152,7 +152,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		}
 		c.broker.requestCheckpoint()
 		if !ok {
-			return nil // retention or a table's declaration intervened, so the rest of the round is abandoned
+			return nil // retention or a table's declaration intervened, so the rest of this compaction is abandoned
 		}
 	}
 	return nil
@@ -169,7 +169,7 @@ func (d *durable) beforeDropped() uint64 {
 	return math.MaxUint64
 }
 
-// compacted reports whether a topic still exists and asks for compaction, since its settings may change during a round. The catalog is
+// compacted reports whether a topic still exists and asks for compaction, since its settings may change during a compaction. The catalog is
 // compacted if Options.Cut is set.
 func (c *cleaner) compacted(t *log.Topic) bool {
 	if t.ID == log.CatalogTopicID {
@@ -207,24 +207,24 @@ type round struct {
 	partition log.Partition
 	now       time.Time
 	rested    time.Time
-	cleaned   int64     // the clean offset before the round
+	cleaned   int64     // earlier compactions have covered the offsets below it
 	rows      *rowRound // nil if records are identified by their keys
 
 	files []segment.Info // to be rewritten
 	upTo  int64          // keys are collected below this offset, which becomes the clean offset
-	// keys maps the hash of each key in the dirty part to the offset of its last record.
+	// keys maps the hash of each key in the offsets [cleaned, upTo) to the offset of its last record.
 	keys      map[[2]uint64]int64
 	room      int // the limit of len(keys)
 	seeds     [2]maphash.Seed
 	producers map[int64]lastWrite // the last batch of each live producer
-	fences    map[int64]lastWrite // the entries of producers that are markers: see fence
+	fences    map[int64]lastWrite // the entries of producers that are transaction markers of a newer epoch
 	it        record.Iterator
 
 	aborted  *record.AbortedCursor
 	observed map[int64]bool // producers with records left of the transaction that the next marker ends
 }
 
-// rest throttles the round (see compactPiece), and returns ctx.Err(). It is called before each batch.
+// rest sleeps now and then, so that compaction uses half a processor, and returns ctx.Err(). It is called before each batch.
 func (r *round) rest(ctx context.Context) error {
 	if worked := time.Since(r.rested); worked >= compactPiece {
 		time.Sleep(min(worked, compactRest))
@@ -233,7 +233,8 @@ func (r *round) rest(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// choose selects the closed segments that may be compacted, and reports whether they are dirty or overdue enough for a round.
+// choose selects the closed segments that may be compacted, and reports whether min.cleanable.dirty.ratio or max.compaction.lag.ms makes
+// their compaction due.
 func (r *round) choose(infos []segment.Info, cleaned int64, kept uint64, stable int64) bool {
 	lag, longest := r.topic.Number("min.compaction.lag.ms"), r.topic.Number("max.compaction.lag.ms")
 	now := r.now.UnixMilli()
@@ -260,7 +261,7 @@ func (r *round) choose(infos []segment.Info, cleaned int64, kept uint64, stable 
 	return dirty > 0 && (overdue || float64(dirty)/float64(dirty+clean) >= ratio)
 }
 
-// collect finds the newest offset of each key of the dirty segments, as many as fit.
+// collect finds the newest offset of each key in the segments that are not compacted yet, as many as fit.
 func (r *round) collect(ctx context.Context) error {
 	full := false
 	for i, s := range r.files {
@@ -295,14 +296,15 @@ func (r *round) collect(ctx context.Context) error {
 	return nil
 }
 
-// noteMarker passes a transaction marker to fence, and ignores other batches.
+// noteMarker notes a transaction marker that may have begun a newer epoch of its producer, and ignores other batches.
 func (r *round) noteMarker(b *record.Batch) {
 	if b.Control() {
 		r.fence(b.ProducerID, lastWrite{b.LastOffset(), b.ProducerEpoch})
 	}
 }
 
-// fence records a marker as its producer's last write if the marker began a newer epoch. edit then keeps it instead of the last batch.
+// fence records a transaction marker as its producer's last write if the marker began a newer epoch. Compaction then keeps it instead of
+// the producer's last batch.
 func (r *round) fence(id int64, marker lastWrite) {
 	if last, live := r.producers[id]; live && marker.epoch > last.epoch && marker.offset > last.offset {
 		r.producers[id], r.fences[id] = marker, marker
@@ -331,7 +333,7 @@ func (r *round) hash(key []byte) [2]uint64 {
 	return [2]uint64{maphash.Bytes(r.seeds[0], key), maphash.Bytes(r.seeds[1], key)}
 }
 
-// groups returns the base offsets of the round's segments, grouped so that each run of neighbours fits one new segment.
+// groups returns the base offsets of the segments to compact, in groups of neighbors that each fit one new segment.
 func (r *round) groups() (groups [][]int64) {
 	room := min(r.topic.Number("segment.bytes"), compactFile)
 	size, first := int64(0), int64(0)
@@ -347,11 +349,11 @@ func (r *round) groups() (groups [][]int64) {
 }
 
 // edit returns what compaction leaves of a batch, or nil to drop it. It keeps the newest record of each key, and no record of an aborted
-// transaction. A tombstone stays until delete.retention.ms after the round that first found it to be the newest. A marker stays equally long
-// after the round that found nothing left of its transaction.
+// transaction. A tombstone stays until delete.retention.ms after the compaction that first found it to be the newest. A transaction marker
+// stays equally long after the compaction that found nothing left of its transaction.
 //
-// The last batch of a producer (or the marker that began its epoch) and the last batch of the round stay even when they are empty, so that
-// producer sequences and the end offset can be derived from the batches alone.
+// The last batch of a producer (or the marker that began its epoch) and the last batch of the compacted range stay even when they are
+// empty, so that producer sequences and the end offset can be derived from the batches alone.
 func (r *round) edit(b record.Batch) ([]byte, error) {
 	r.noteMarker(&b)
 	horizon, stamped := b.DeleteHorizon()
@@ -411,7 +413,7 @@ func (r *round) edit(b record.Batch) ([]byte, error) {
 	return p, nil
 }
 
-// newest returns the offset of a key's last record in the dirty part, or -1 if it has none there.
+// newest returns the offset of a key's last record among those not compacted before, or -1 if it has none there.
 func (r *round) newest(key []byte) int64 {
 	if offset, ok := r.keys[r.hash(key)]; ok {
 		return offset
@@ -439,7 +441,7 @@ func (d *durable) lastWrites(p log.Partition) map[int64]lastWrite {
 	return out
 }
 
-// rewrite writes what a round leaves of a group of segments into new files.
+// rewrite writes what compaction leaves of a group of segments into new files.
 func (c *cleaner) rewrite(ctx context.Context, p log.Partition, store *segment.Store, r *round, group []int64) (*segment.Rewritten, error) {
 	var own error
 	rewritten, err := store.Rewrite(group, func(b record.Batch) (left []byte, _ error) {

@@ -9,10 +9,11 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// rowRound extends a round of compaction (compact.go) to a partition of a table's topic. The round's keys are then the names of rows, which
-// log.Rows supplies. Replaying the compacted partition must give the same rows, so the round keeps each record that changes no row, and the
-// record of each row that took effect last. That need not be the record with the highest offset, because the records of a transaction take
-// effect with its commit marker.
+// rowRound extends a round, which is one compaction of one partition (compact.go), to a table's topic. Records are then identified by the
+// row that they change, whose name log.Rows supplies, instead of by their keys. As in Kafka, the dirty part is what no earlier round has
+// compacted. Replaying the compacted partition must give the same rows, so the round keeps each record that changes no row, and the record
+// of each row that took effect last. That need not be the record with the highest offset, because the records of a transaction take effect
+// with its commit marker.
 type rowRound struct {
 	broker *Broker
 	round  *round
@@ -21,10 +22,10 @@ type rowRound struct {
 	start int64
 	// timeless is set when the name of a record's row does not depend on its Position, which is then not looked up.
 	timeless bool
-	// open has, by producer, the first offset of each transaction that ends after the round. Its records stay as they are.
+	// open has, by producer, the first offset of each transaction that ends after the compacted range. Its records stay as they are.
 	open map[int64]int64
 	// effects has, by producer, the committed transactions that need special care: those that span a change of row names or the clean offset,
-	// and those that span more offsets than a round has room for keys.
+	// and those that span more offsets than one compaction has room for keys.
 	effects map[int64][]txnEffect
 	bulks   map[int64]bool // the producers whose transactions SQL has committed
 	full    bool           // there is no room for more keys
@@ -37,7 +38,7 @@ type txnEffect struct {
 	first, marker int64
 	at            log.Position
 	// keeps is set when the transaction's tombstones must stay, because the records that they delete may still exist. Either this is the
-	// first round that sees its marker, or it is so long that the first such round may have lacked room for its keys.
+	// first compaction that sees its marker, or it is so long that the first such compaction may have lacked room for its keys.
 	keeps bool
 }
 
@@ -47,8 +48,8 @@ func newRowRound(b *Broker, r *round, rows log.Rows, start int64) *rowRound {
 		open:     map[int64]int64{}, effects: map[int64][]txnEffect{}, bulks: map[int64]bool{}}
 }
 
-// collect finds the record that took effect last for each row of the dirty part. It scans the clean part too, because a transaction that
-// began there may end in the dirty part.
+// collect finds the record that took effect last for each row among the records not compacted before. It scans the compacted records too,
+// because a transaction that began there may end later.
 func (w *rowRound) collect(ctx context.Context) error {
 	r := w.round
 	for i, s := range r.files {
@@ -88,9 +89,9 @@ func (w *rowRound) collect(ctx context.Context) error {
 	return nil
 }
 
-// ended handles a marker. If it commits, the records of its transaction take effect here. If their keys do not all fit, the transaction stays
-// unchanged in this round, and the next round begins with its marker. A transaction that is too large even for a round of its own is skipped
-// instead, after the records that fit have replaced older ones.
+// ended handles a transaction marker. If it commits, the records of its transaction take effect here. If their keys do not all fit, the
+// transaction stays unchanged in this compaction, and the next one begins with its marker. A transaction that is too large even for a
+// compaction of its own is skipped instead, after the records that fit have replaced older ones.
 func (w *rowRound) ended(ctx context.Context, marker record.Batch, dirty bool) error {
 	first, begun := w.open[marker.ProducerID]
 	delete(w.open, marker.ProducerID)
@@ -135,7 +136,7 @@ func (w *rowRound) ended(ctx context.Context, marker record.Batch, dirty bool) e
 	return nil
 }
 
-// position returns the Position of the append that wrote an offset, or zero if row names do not depend on it.
+// position returns the Position of the append that wrote an offset, or zero if the row that a record changes does not depend on it.
 func (w *rowRound) position(offset int64) (log.Position, error) {
 	if w.timeless {
 		return log.Position{}, nil
@@ -185,8 +186,9 @@ func (w *rowRound) note(b record.Batch, at log.Position) error {
 	return it.Err()
 }
 
-// drops returns a function that reports whether a record of b can be removed, or nil if the batch stays as it is. A tombstone is removed only
-// in a later round than the records that it deletes. They may be in different files, and a crash between the two would revive the row.
+// drops returns a function that reports whether a record of b can be removed, or nil if the batch stays as it is. A tombstone is removed
+// only in a later compaction than the records that it deletes. They may be in different files, and a crash between the two would revive the
+// row.
 func (w *rowRound) drops(b record.Batch, expired bool) (func(record.Record) bool, error) {
 	if b.LastOffset() < w.start {
 		return nil, nil

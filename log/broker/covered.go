@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// Prefix is the oldest segments of one partition in a Linked.
+// Prefix is the oldest segments of one partition in a copy of the log's files (Linked).
 type Prefix struct {
 	Partition log.Partition
 	// End is the offset after their last record.

@@ -71,7 +71,7 @@ func newDurable(s *state, keep int64) *durable {
 	return d
 }
 
-// commit applies a group that has become durable, and makes it visible to readers.
+// commit applies appends and state changes that have become durable, and makes them visible to readers.
 func (d *durable) commit(items []*item) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -120,10 +120,10 @@ func (d *durable) viewLocked(p log.Partition) *partitionView {
 	return v
 }
 
-// evictLocked drops the oldest entries that are in segments while the tail is over its size.
+// evictLocked drops the oldest entries from memory, if segments have them, while the entries in memory exceed keep.
 func (d *durable) evictLocked() { d.evictWhileLocked(func() bool { return d.mu.bytes > d.keep }) }
 
-// evictBelow drops the oldest entries until the tail has no record of p below offset, so that readers see what compaction leaves of those
+// evictBelow drops the oldest entries until memory has no record of p below offset, so that readers see what compaction leaves of those
 // records. The records must be in segments.
 func (d *durable) evictBelow(p log.Partition, offset int64) {
 	d.mu.Lock()
@@ -265,8 +265,9 @@ func (v *partitionView) find(offset int64) int {
 	return sort.Search(len(v.tail), func(i int) bool { return v.tail[i].base > offset }) - 1
 }
 
-// tailForTime returns the first batch in the tail, from an offset on, whose header claims a timestamp of ms or later. next is where the
-// search continues: after that batch, at from if that offset has left the tail meanwhile, or -1 if there are no more batches.
+// tailForTime returns the first batch among the newest entries in memory (the tail), from an offset on, whose header claims a timestamp of
+// ms or later. next is where the search continues: after that batch, at from if that offset has left the tail meanwhile, or -1 if there are
+// no more batches.
 func (d *durable) tailForTime(p log.Partition, from, ms int64) (batch []byte, next int64) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()

@@ -44,7 +44,7 @@ type startMoved struct {
 	start     int64
 }
 
-// apply is called only for journal entries of a release that kept no history. Newer releases wrap the event in dated.
+// apply is called only for journal entries of a release that kept no history. Newer releases write the change with its time (dated).
 func (m startMoved) apply(s *state) {
 	s.history.Unrecorded = s.stamp(s.time)
 	m.move(s)
@@ -67,7 +67,7 @@ func (m startMoved) encode(e *encoder) {
 }
 
 // abortedForgotten removes the aborted transactions of a partition whose markers are below an offset, because compaction has
-// removed their records. Only earlier releases write this event, since each member compacts and forgets on its own.
+// removed their records. Only earlier releases write this event, since each member now compacts and drops them on its own.
 type abortedForgotten struct {
 	partition log.Partition
 	below     int64

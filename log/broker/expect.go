@@ -20,13 +20,13 @@ import (
 // key index (keys.go) lags behind the sequencer, so the type pending holds the keys that are not in it yet. Submit calls prepare first, which
 // decodes the records and reads the index outside the lock.
 
-// keyRead is what was read of a part's records: their keys, and the conditions in their headers.
+// keyRead is what was read of the records that an append writes to one partition: their keys, and the conditions in their headers.
 type keyRead struct {
 	keys   []recordKey
 	expect []recordExpect
 }
 
-// recordKey is the key of a record, by the record's distance from the part's first offset.
+// recordKey is the key of a record, by the record's distance from the first offset of its log.PartitionBatch.
 type recordKey struct {
 	delta int32
 	name  keys.Name
@@ -41,7 +41,7 @@ type recordExpect struct {
 	partition int32
 }
 
-// readKeys sets pt.read from the part's records, if its topic has a key index or allows conditions.
+// readKeys sets pt.read to the keys and conditions of the records in batches, if their topic has a key index or allows conditions.
 func (pt *part) readKeys(t *log.Topic, indexed bool, batches []byte) error {
 	conditional := t.Enabled(log.ConfigConditional)
 	indexed = indexed || t.Enabled(log.ConfigKeyIndex)
@@ -227,7 +227,7 @@ func (n *pending) revert(sequence uint64) {
 	}
 }
 
-// transaction returns the producer id of a transactional part, and -1 for any other part.
+// transaction returns the producer id of a batch that belongs to a Kafka transaction, and -1 for any other.
 func (pt *part) transaction() int64 {
 	if pt.transactional {
 		return pt.producer.id

@@ -38,7 +38,8 @@ type checkpoint struct {
 }
 
 // flusher is the last stage of an append. Its goroutine (run) copies durable entries from the tail in memory to the segments, the commit
-// index and the key index, without syncing them. It also saves the checkpoints that the committer has cut:
+// index and the key index, without syncing them. It also saves the checkpoints, each a copy of the state that the committer has frozen
+// (cut):
 //
 //  1. It flushes exactly up to the checkpoint's sequence, so that the files have no later append.
 //  2. It syncs the files, and then writes a snapshot of the state with their sizes.
@@ -53,8 +54,8 @@ type flusher struct {
 	budget    *budget
 	pins      *pins
 	keys      *keyIndex
-	kept      func() uint64                  // see Broker.kept
-	removable func() map[log.Partition]int64 // see Broker.removableBelow
+	kept      func() uint64                  // the sequence of the newest append that no pin needs
+	removable func() map[log.Partition]int64 // the offset below which each partition's files may go
 	// release tells the journal of a durable checkpoint.
 	release func(*checkpoint) (remove []func() error)
 	// applied is the newest index that a member has applied.
@@ -68,7 +69,8 @@ type flusher struct {
 	stores  map[log.Partition]*segment.Store
 	touched map[log.Partition]*segment.Store
 	newDirs bool
-	// wantsFence asks for snapshots of fenceVersion, and fenced says that the last snapshot has that version.
+	// wantsFence asks for snapshots of fenceVersion, which keeps out releases that cannot read a journal with references to segments
+	// (once.go). fenced says that the last snapshot has that version.
 	wantsFence, fenced bool
 	number             uint64        // of the last snapshot
 	appended           uint64        // sequence up to which entries were handed to stores and index
@@ -87,7 +89,7 @@ type flusher struct {
 		sync.Mutex
 		tasks       []task
 		checkpoints []*checkpoint
-		waiters     []*waiter // for the next checkpoint that is cut
+		waiters     []*waiter // for the next checkpoint that the committer begins
 		cleaned     map[log.Partition]cleaned
 		toRemove    []func() error
 		ended       bool
@@ -168,8 +170,8 @@ func (f *flusher) runTasks() {
 	}
 }
 
-// replace swaps a rewritten segment for the segments that it was made from. ok is false, and the new file is discarded, if the store no
-// longer has those segments or wanted returns false.
+// replace puts a rewritten segment in the place of the segments that it was made from. ok is false, and the new file is discarded, if the
+// store no longer has those segments or wanted returns false.
 func (f *flusher) replace(ctx context.Context, store *segment.Store, r *segment.Rewritten, cleaned int64, wanted func() bool) (ok bool, err error) {
 	replaced := false
 	err = f.do(ctx, func() error {
@@ -190,7 +192,7 @@ func (f *flusher) replace(ctx context.Context, store *segment.Store, r *segment.
 	return replaced, nil
 }
 
-// thin swaps a thinned file of the commit index for the files that it was made from.
+// thin replaces files of the commit index by t, which lacks the appends whose records are all gone.
 func (f *flusher) thin(ctx context.Context, t *commits.Thinned) error {
 	return f.do(ctx, func() error {
 		f.obsolete = append(f.obsolete, f.commits.Replace(t).Remove)
@@ -260,8 +262,8 @@ func (f *flusher) pending() bool {
 // step flushes up to flushBytes of entries, but none after the next checkpoint. It saves that checkpoint when it has reached it.
 func (f *flusher) step() error {
 	entries := f.durable.unflushed(flushBytes)
-	// The checkpoint is fetched after the entries. One that was cut before any of them is then visible, and its files will not get that
-	// entry.
+	// The checkpoint is fetched after the entries. A checkpoint whose state precedes one of the entries is then certain to be seen, so its
+	// files will not get that entry.
 	c, _, _ := f.next()
 	if c != nil {
 		n := sort.Search(len(entries), func(i int) bool { return entries[i].entry.Position.Sequence > c.sequence })
@@ -488,7 +490,8 @@ func (f *flusher) noteCleaned(s *snapshot, trimmed map[log.Partition]keys.Mark) 
 	f.mu.cleaned = all
 }
 
-// cleanedTo returns what noteCleaned last recorded. It is empty until this process has saved a snapshot.
+// cleanedTo returns how far each partition is compacted according to the last saved snapshot. It is empty until this process has saved a
+// snapshot.
 func (f *flusher) cleanedTo() map[log.Partition]cleaned {
 	f.mu.Lock()
 	defer f.mu.Unlock()

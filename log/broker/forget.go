@@ -11,7 +11,7 @@ import (
 
 // forget drops the aborted transactions of which compaction has left no record, as Kafka's cleaner drops them from the transaction index.
 // That is safe only if no reader can see those records again:
-//   - A new reader cannot, because the tail in memory begins after them.
+//   - A new reader cannot, because the entries in memory begin after them.
 //   - A reader after a restart cannot, because a snapshot names the compacted segments and the trimmed key index.
 //   - A read in progress can, but it called log.Log.Aborted first and still has the old list.
 func (c *cleaner) forget() error {
@@ -22,7 +22,7 @@ func (c *cleaner) forget() error {
 		if err != nil {
 			return err
 		}
-		// A key index that was created after the snapshot may have taken their records from the tail.
+		// A key index that was created after the snapshot may have indexed their records from memory.
 		if _, present := b.keys.get(p); len(known) > 0 && known[0].Last < below && present == one.keys {
 			b.durable.forgetAborted(p, below)
 			b.requestCheckpoint() // the checkpoint removes them from the disk
@@ -31,8 +31,8 @@ func (c *cleaner) forget() error {
 	return nil
 }
 
-// forgetPassed forgets a member's aborted transactions below the start offsets that its readers have passed. A single node does not need it,
-// because it forgets them as soon as a start offset moves.
+// forgetPassed drops a cluster member's aborted transactions from their list once they lie below a start offset that its readers have
+// passed. A single node does not need it, because it drops them as soon as a start offset moves.
 func (c *cleaner) forgetPassed() {
 	b := c.broker
 	for p, start := range b.passedStarts() {
@@ -75,8 +75,8 @@ func (b *Broker) passedStarts() map[log.Partition]int64 {
 	return starts
 }
 
-// removableBelow is passedStarts, except that a member goes no further than forgetPassed has. That function first copies the aborted
-// transactions into the key index.
+// removableBelow returns the offset below which each partition's files may be removed. On a cluster member that is no further than
+// forgetPassed has come, because it must first copy the aborted transactions into the key index.
 func (b *Broker) removableBelow() map[log.Partition]int64 {
 	starts := b.passedStarts()
 	if b.member != nil {
@@ -93,7 +93,7 @@ func (d *durable) forgetAborted(p log.Partition, below int64) {
 	abortedForgotten{p, below}.apply(d.mu.state)
 }
 
-// tailBegin returns the first offset of a partition that readers get from memory, or its next offset if the tail has none of its records.
+// tailBegin returns the first offset of a partition that readers get from memory, or its next offset if memory has none of its records.
 func (d *durable) tailBegin(p log.Partition) int64 {
 	d.mu.RLock()
 	defer d.mu.RUnlock()

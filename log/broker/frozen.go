@@ -46,7 +46,7 @@ func (s *state) freeze() *frozen {
 	return f
 }
 
-// own copies a partition's maps if a frozen state shares them. It must be called before they are changed.
+// own copies a partition's maps if a checkpoint's snapshot of the state shares them. It must be called before they are changed.
 func (p *partitionState) own() {
 	if p.shared {
 		p.producers, p.open, p.shared = maps.Clone(p.producers), maps.Clone(p.open), false

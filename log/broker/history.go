@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// dated wraps a startMoved or a propertiesChanged with its time, so that applying it also records the change in log.History.
+// dated wraps a change of a start offset or of properties with its time, so that applying it also records the change in log.History.
 type dated struct {
 	time   int64 // Unix nanoseconds
 	change event

@@ -58,7 +58,7 @@ func (b *Broker) heldBytes(pin uint64) (n int64) {
 	return n
 }
 
-// boundHolds releases the holds that are too old or keep too much.
+// boundHolds releases the pins of backups (holds) that are too old, or that keep too much of the disk.
 func (b *Broker) boundHolds() {
 	for _, h := range b.Holds() {
 		_, total, free := b.Volume()
@@ -94,7 +94,7 @@ func (h holdChanged) encode(e *encoder) {
 	}
 }
 
-// follow applies a durable event, if that is about a hold.
+// follow applies a durable event if it sets or releases the pin of a backup.
 func (p *pins) follow(ev event) {
 	switch h, ok := ev.(holdChanged); {
 	case ok && h.released:
@@ -110,7 +110,7 @@ const (
 	holdPatience = 15 * time.Second
 )
 
-// changeHold has the leader order h, and returns once this member has applied it.
+// changeHold has the leader log the change of a backup's pin, and returns once this member has applied it.
 func (m *member) changeHold(ctx context.Context, h holdChanged) error {
 	ctx, cancel := context.WithTimeout(ctx, holdPatience)
 	defer cancel()

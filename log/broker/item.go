@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// item is the unit that passes from the sequencer through the committer to the durable stage: an append, some events, or both.
+// item is the unit that passes from the sequencer through the committer to the durable stage: an append, some events (other changes of the
+// log's state), or both.
 type item struct {
 	entry log.Entry
 	parts []part // one per batch of entry
@@ -28,7 +29,7 @@ type item struct {
 	ticket   *log.Ticket
 }
 
-// part is what the stages need of one PartitionBatch beyond its bytes.
+// part is what the log has parsed or learned of one log.PartitionBatch of an append.
 type part struct {
 	maxTimestamp  int64
 	producer      producerBatch

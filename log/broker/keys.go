@@ -192,7 +192,7 @@ func (k *keyIndex) unbuilt() map[log.Partition]*keyed {
 	return out
 }
 
-// sync makes the index durable, and returns how far each built partition is trimmed in it.
+// sync makes the index durable, and returns, for each fully indexed partition, up to which offsets the entries of removed records are gone.
 func (k *keyIndex) sync() (map[log.Partition]keys.Mark, error) {
 	x, _ := k.get(log.Partition{})
 	if x == nil {
@@ -411,8 +411,8 @@ func (b *Broker) KeyOffsets(ctx context.Context, p log.Partition, key []byte, be
 	for {
 		forgotten := b.durable.forgotten(p)
 		found, err := b.keyOffsets(x, p, keys.NameOf(key), below, n)
-		// The list of aborted transactions is trimmed after their index entries. If that happened during the search, an aborted record
-		// may have been taken for a committed one, so the search is repeated.
+		// Aborted transactions leave their list after their entries have left the key index. If that happened during the search, an aborted
+		// record may have been taken for a committed one, so the search is repeated.
 		if err != nil || b.durable.forgotten(p) == forgotten {
 			return found, err
 		}

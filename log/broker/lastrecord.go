@@ -201,7 +201,7 @@ func (d *durable) entryAborted(x *keys.Index, p log.Partition, e keys.Entry) (bo
 	if e.Producer < 0 {
 		return false, nil
 	}
-	// The log's list is read first, because a transaction that it forgets meanwhile has been copied to the key index by then.
+	// The log's list is read first, because a transaction that leaves it meanwhile has been copied to the key index by then.
 	txns, _, err := d.abortedIn(p, e.Offset, max(e.Offset, d.forgotten(p))+1, math.MaxInt)
 	if err != nil || slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == e.Producer && t.First <= e.Offset }) {
 		return err == nil, err
@@ -223,9 +223,9 @@ func (d *durable) openBelow(p log.Partition, offset int64) bool {
 	return false
 }
 
-// keepAbortedKeys copies into the key index the aborted transactions that the log will forget when a partition's start offset moves to start.
-// It ignores errors, because a full disk needs retention to go on. After an error, a key's aborted record counts as its last, and a condition
-// that names an earlier record is refused.
+// keepAbortedKeys copies into the key index the aborted transactions that will leave the log's list when a partition's start offset moves
+// to start. It ignores errors, because a full disk needs retention to go on. After an error, a key's aborted record counts as its last, and
+// a condition that names an earlier record is refused.
 func (b *Broker) keepAbortedKeys(p log.Partition, start int64) {
 	x, one := b.keys.get(p)
 	if one == nil {

@@ -13,7 +13,8 @@ type leadership struct {
 	term  uint64
 	ids   producerIDs
 	bulks bulkIDs
-	// abandoned are the bulks that were open when the leadership began. expireTxns aborts them.
+	// abandoned are the Kafka transactions of large SQL commits (log.Bulk) that were open when the leadership began. expireTxns aborts
+	// them.
 	abandoned []log.Txn
 
 	// Only a member of a cluster uses the remaining fields.
@@ -62,7 +63,7 @@ func (b *Broker) leading() *Broker {
 	return nil
 }
 
-// whileLeading runs work with the handle of each term in which this member leads, and ends its context with that leadership.
+// whileLeading runs work with the Broker that writes in each term in which this member leads, and ends its context with that leadership.
 func (b *Broker) whileLeading(ctx context.Context, work func(*Broker, context.Context)) {
 	for ctx.Err() == nil {
 		role, changed := b.Role()
@@ -86,7 +87,7 @@ func (b *Broker) whileLeading(ctx context.Context, work func(*Broker, context.Co
 	}
 }
 
-// accepts returns the reason why a leadership's writes are refused, if they are.
+// accepts returns why writes under l, one term as leader, are refused, or nil if they are not.
 func (q *sequencer) accepts(l *leadership) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

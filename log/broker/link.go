@@ -18,7 +18,7 @@ import (
 // Backups and new members of a cluster need a consistent copy of a running log. Link provides one: it waits for a checkpoint, and hard-links
 // that checkpoint's files into another directory before the flusher can change them.
 
-// waiter waits for a checkpoint that is cut after it asked.
+// waiter waits for a checkpoint that begins after it has asked.
 type waiter struct {
 	// saved runs in the flusher once the checkpoint is durable, before any file changes again.
 	saved func(*checkpoint, *snapshot) error
@@ -102,8 +102,8 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 		return l, err
 	}
 	s := decodeState(newDecoder(state), snapshotVersion)
-	// The checkpoint may have removed segments below a start offset that moved after its cut. Only the journal records that move, and the
-	// copy has no journal, so the move is repeated here.
+	// The checkpoint may have removed segments below a start offset that moved after its state was frozen. Only the journal records that
+	// move, and the copy has no journal, so the move is repeated here.
 	for p, files := range saved.segments {
 		first := files.End
 		if len(files.Segments) > 0 {

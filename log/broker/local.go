@@ -5,7 +5,7 @@ import (
 	"github.com/miracledb/miracledb/log/journal"
 )
 
-// localWriter is the writer of a single node: a group is one journal entry and one sync.
+// localWriter is the writer of a single node: the appends that have gathered become one journal entry and one sync.
 type localWriter struct {
 	broker *Broker
 	buffer []byte

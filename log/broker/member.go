@@ -36,13 +36,13 @@ type member struct {
 	stopping context.Context
 	applied  atomic.Uint64 // the Raft index of the last applied entry
 	pause    atomic.Int64  // nanoseconds that each append waits
-	// settled has capacity 1, and wakes awaitRounds when a proposal has been applied.
+	// settled has capacity 1, and wakes the committer (awaitRounds) when an entry that it has proposed is applied.
 	settled chan struct{}
 
-	// last is this node's newest leadership, until it is superseded.
+	// last is this node's newest term as leader, until an entry of a later term is applied.
 	last atomic.Pointer[leadership]
-	// whole is the index of the last applied entry that is not in the middle of a large append. Checkpoints are cut there. Broker.publishing
-	// guards it.
+	// whole is the index of the last applied entry that is not in the middle of a large append. Checkpoints are taken there.
+	// Broker.publishing guards it.
 	whole uint64
 
 	mu struct {

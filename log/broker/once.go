@@ -22,8 +22,8 @@ import (
 const (
 	// referringVersion begins a payload with references. docs/internals/format/journal.md draws it.
 	referringVersion = 2
-	// A partition's batches in a group are written once if they fill 1/onceShare of a journal file (512 KiB by default). Less is not worth
-	// the segment's own sync.
+	// The batches of one partition in a journal entry are written only to their segment if they fill 1/onceShare of a journal file (512 KiB
+	// by default). Less is not worth the segment's own sync.
 	onceShare = 128
 	// onceSyncs is how many segments are synced at a time.
 	onceSyncs = 8
@@ -44,7 +44,7 @@ type batchOf struct {
 	index int
 }
 
-// findLarge returns the batches of each partition that has enough bytes in a group.
+// findLarge returns the batches of each partition that has enough bytes in items to bypass the journal.
 func (o *Options) findLarge(items []*item) map[log.Partition][]batchOf {
 	least, total := int64(cmp.Or(o.onceFrom, o.JournalFileSize/onceShare)), int64(0)
 	for _, it := range items {

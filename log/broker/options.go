@@ -34,7 +34,7 @@ type Options struct {
 	Uptime func() (boot string, uptime time.Duration) `json:"-"`
 	// JournalFileSize is the size of a journal file. A restart after a crash replays up to about checkpointFiles of them. Default 64 MiB.
 	JournalFileSize limit.Bytes
-	// onceFrom replaces the size from which batches are written once. It is for tests.
+	// onceFrom replaces the size from which batches bypass the journal (once.go). It is for tests.
 	onceFrom limit.Bytes
 	// SegmentSize is the size at which a partition begins a new segment. Default 256 MiB.
 	SegmentSize limit.Bytes
@@ -69,9 +69,10 @@ type Options struct {
 	// left. Any goroutine may call it. It may be nil.
 	HistoryStart func() time.Time `json:"-"`
 
-	// HoldLimit is how long a backup's hold keeps an append. Default 8 days, so that weekly backups leave no gap.
+	// HoldLimit is how long the log keeps an append for the next backup into a repository (log.Hold). Default 8 days, so that weekly
+	// backups leave no gap.
 	HoldLimit time.Duration
-	// Released is called for a hold that has exceeded a bound and was released. It may be nil.
+	// Released is called when the log stops keeping appends for a backup repository, because they are too old or too large. It may be nil.
 	Released func(log.Hold)
 
 	// Uncompacted is called by one goroutine when a partition cannot be compacted: once, until the cause changes or is gone.
@@ -86,7 +87,7 @@ type Options struct {
 	Cluster *Cluster
 
 	slotsPerFile int // of the commit index and of aborted transactions, for tests
-	roundKeys    int // of one round of compaction; default compactKeys
+	roundKeys    int // the most keys in memory for one compaction; default compactKeys
 	txnIDs       int // the count at which idle transactional ids are evicted; default maxTxns
 	openFiles    int // of segments, after which a checkpoint closes them; default a fifth of the process's descriptors
 }
@@ -119,7 +120,8 @@ const (
 	defaultJournalFileSize = 64 * limit.MiB
 	defaultSegmentSize     = 256 * limit.MiB
 	defaultTailBytes       = 128 * limit.MiB
-	// The tail keeps 1/keptShare of TailBytes for readers after it is flushed. Readers that are further behind read from the page cache.
+	// Entries that are already in segments stay in memory for readers, up to 1/keptShare of TailBytes. Readers that are further behind read
+	// from the page cache.
 	keptShare            = 4
 	defaultCleanInterval = 15 * time.Second
 	// minJournalFileSize leaves room for an entry of half a file.

@@ -57,7 +57,7 @@ func (b *Broker) markPause(s *state, now int64) *item {
 	return it
 }
 
-// stampLocked returns the commit time of the next append. After a pause it first queues the mark.
+// stampLocked returns the commit time of the next append. If the process was paused, it first queues the batch of Options.AfterPause.
 func (q *sequencer) stampLocked() int64 {
 	s, p := q.mu.state, &q.mu.pauses
 	p.note(q.clock.Now().UnixNano())

@@ -9,15 +9,16 @@ import (
 	"github.com/miracledb/miracledb/log/raft"
 )
 
-// On the leader of a cluster, the committer proposes each group of items to Raft, as one or more entries. The items wait in
-// leadership.proposed until Raft applies their entry (applyOwn), which publishes them. When the leadership ends first, a waiting item has one
-// of three outcomes: it is still applied, an entry of a later term proves that it never will be (supersede), or its writer is told after
-// undecidedAfter that the outcome is unknown (giveUp).
+// On the leader of a cluster, the committer proposes each group of items (the appends and state changes that have gathered) to Raft, as one
+// or more entries. The items wait in leadership.proposed until Raft applies their entry (applyOwn), which publishes them. When the
+// leadership ends first, a waiting item has one of three outcomes: it is still applied, an entry of a later term proves that it never will
+// be (supersede), or its writer is told after undecidedAfter that the outcome is unknown (giveUp).
 
 const (
 	// proposalSize is the size up to which items share an entry. Members write one entry while they receive the next.
 	proposalSize = 2 << 20
-	// proposalRounds is how many groups may wait for a majority. Meanwhile the next one gathers, as it does during a single node's sync.
+	// proposalRounds is how many calls of write may wait for a majority. Meanwhile further appends gather, as they do during a single
+	// node's sync.
 	proposalRounds = 2
 	// stopPatience is how long a member that stops waits for the outcome of its writes.
 	stopPatience = 2 * time.Second
@@ -28,10 +29,10 @@ type proposal struct {
 	// items take effect when the entry is applied. Of the entries of a large append, only the last has an item.
 	items []*item
 	size  int  // of the payload
-	last  bool // the entry is the last of its group
+	last  bool // the entry is the last of one call of write
 }
 
-// write implements writer: it proposes all the items, and returns when another group may follow.
+// write implements writer: it proposes all the items, and returns when more may be proposed.
 func (m *member) write(items []*item, l *leadership) (int, error) {
 	b := m.broker
 	proposals, payloads, err := encodeProposals(items, b.opts.maxPayload())
@@ -94,7 +95,7 @@ func encodeProposals(items []*item, most int) (proposals []proposal, payloads []
 	return proposals, payloads, nil
 }
 
-// awaitRounds waits until at most most groups of a leadership are undecided, or the leadership has ended.
+// awaitRounds waits until no more than most calls of write have entries that are not applied, or until the term as leader has ended.
 func (m *member) awaitRounds(l *leadership, most int) {
 	for {
 		rounds := 0
@@ -163,7 +164,8 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 	return true, nil
 }
 
-// supersede refuses the remaining writes of a leadership, and resets the sequencer to the durable state. The caller holds publishing.
+// supersede refuses the remaining writes of a term as leader, once an entry of a later term is applied, and resets the sequencer to the
+// durable state. The caller holds publishing.
 func (m *member) supersede(l *leadership) {
 	lost := m.broker.sequence.lead(nil)
 	for _, p := range l.proposed {

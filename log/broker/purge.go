@@ -16,7 +16,8 @@ import (
 )
 
 // An erasure must remove a key's bytes from the disk, without waiting for retention. This file has the log's part of that: PurgeRecords
-// rewrites segments without the erased records, PurgeJournal retires the journal files that have them, and Sweep waits for the removals.
+// rewrites segments without the erased records, PurgeJournal retires the journal files that have them, and Sweep waits until the old files
+// are deleted.
 
 // purgePause is the pause before each checkpoint of PurgeJournal.
 const purgePause = 500 * time.Millisecond

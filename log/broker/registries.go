@@ -51,7 +51,7 @@ func (p *pins) lasting() map[string]log.Position {
 // lowest is the lowest pin; ok is false when there is none.
 func (p *pins) lowest() (lowest log.Position, ok bool) { return p.lowestOf(true) }
 
-// lowestOf is lowest, with or without the holds of backups.
+// lowestOf returns the lowest pin. It counts the pins of backups only if holds is set.
 func (p *pins) lowestOf(holds bool) (lowest log.Position, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -29,9 +29,9 @@ func Restore(ctx context.Context, opts Options, entries iter.Seq2[log.Entry, err
 
 // Base is what a restore has besides the entries.
 type Base struct {
-	// Installed says that the directory holds the files of a Link, which the entries continue.
+	// Installed says that the directory holds a copy of a log's files (Broker.Link), which the entries continue.
 	Installed bool
-	// Omitted are the ends of Prefixes whose files were not installed. They become the starts of their partitions.
+	// Omitted are the end offsets of old segments that were left out of that copy. They become the starts of their partitions.
 	Omitted []log.StartMove
 	// Whole marks the partitions that start at offset 0 even if their first batch lies higher. Any other starts at its first batch.
 	Whole map[log.Partition]bool

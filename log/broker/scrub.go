@@ -97,7 +97,7 @@ func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
-	if r.Offset >= store.Whole() { // asked after the read, since compaction only ever raises it
+	if r.Offset >= store.Whole() { // checked after the read, since compaction only raises it
 		return append([]byte{1}, batches...), nil
 	}
 	return append([]byte{0}, batches...), nil

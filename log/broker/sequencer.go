@@ -13,9 +13,9 @@ import (
 )
 
 // sequencer is the first stage of an append. Under one lock it checks the append, assigns its offsets and Position, applies it to its own
-// copy of the state, and queues it for the committer. That state is therefore always the durable state plus the items in flight, and each
-// append is checked against every earlier one, durable or not. If a group cannot be made durable, revert resets the state and fails the
-// queue.
+// copy of the state, and queues it for the committer. That state is therefore always the durable state plus the appends and state changes
+// in flight, and each append is checked against every earlier one, durable or not. If some appends cannot be made durable, revert resets
+// the state and fails the queue.
 type sequencer struct {
 	clock clock.Clock
 	wake  chan struct{} // capacity 1: the committer has something to do
@@ -182,8 +182,8 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 	return it.ticket, nil
 }
 
-// applyLocked applies an item to the sequencer's state. At each marker it first drops the partition's aborted transactions that the flusher
-// has moved to the aborted index, so that the state holds only recent ones.
+// applyLocked applies an item to the sequencer's state. At each transaction marker it first drops the partition's aborted transactions that
+// the flusher has moved to the aborted index, so that the state holds only recent ones.
 func (q *sequencer) applyLocked(it *item) {
 	for i := range it.parts {
 		if ps := q.mu.state.partitions[it.entry.Batches[i].Partition]; it.parts[i].marker.is && ps != nil && len(ps.aborted) > 0 {
@@ -217,8 +217,8 @@ func (q *sequencer) poke() {
 	}
 }
 
-// checkTargets checks that the item's topics and partitions exist. It also reads the keys that prepare skipped, because the topic has a key
-// index only in the sequencer's state.
+// checkTargets checks that the item's topics and partitions exist. It also reads the records' keys if Broker.prepare has not, because the
+// topic's key index was enabled by an append that is not durable yet.
 func (q *sequencer) checkTargets(o *topics.Overlay, it *item) error {
 	for i := range it.topics {
 		if err := o.Check(&it.topics[i]); err != nil {

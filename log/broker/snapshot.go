@@ -189,7 +189,7 @@ func decodeState(d *decoder, version uint32) *state {
 	return s
 }
 
-// encode makes the file's bytes; body is the encoded state, taken when the snapshot was cut.
+// encode makes the file's bytes; body is the encoded state, as it was frozen for the checkpoint.
 func (s *snapshot) encode(body []byte) []byte {
 	e := encoder{p: make([]byte, snapshotHeader, snapshotHeader+len(body)+4096)}
 	e.bytes(body)

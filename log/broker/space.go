@@ -17,8 +17,8 @@ import (
 // spaceEvery is how often the free space of the disk is measured. At 500 MB/s it shrinks by 25 MB in between.
 const spaceEvery = 50 * time.Millisecond
 
-// space refuses appends before the disk is full. It keeps a reserve, so that the segments and the views, which are written later, have room
-// for the appends that were acknowledged.
+// space refuses appends before the disk is full, except those that free space (log.Append.Reserve). It keeps a reserve, so that the
+// segments and the views, which are written later, have room for the appends that were acknowledged.
 type space struct {
 	opts  *Options
 	short atomic.Pointer[errs.Error]
@@ -78,7 +78,7 @@ func (b *Broker) CheckRoom() error {
 	return b.member.node.CheckRoom(false)
 }
 
-// roomError returns the client's error for an err that satisfies noRoom. format has one %w for err.
+// roomError returns the client's error for a full disk or a lack of file descriptors. format has one %w for err.
 func roomError(dir, format string, err error) *errs.Error {
 	if vfs.NoDescriptors(err) {
 		return errs.New(errs.Unavailable, "out of file descriptors: "+format, err).

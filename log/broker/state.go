@@ -18,8 +18,9 @@ const (
 	expiryInterval = int64(600 * 1e9)
 )
 
-// state is the log's state machine: its topics, offsets, producers, transactions and properties. It is a deterministic function of the items
-// (appends and events) applied so far. There are two copies: the sequencer's, which includes the items in flight, and the durable one.
+// state is the log's state machine: its topics, offsets, producers, transactions and properties. It follows from the items (appends and
+// other logged changes) applied so far, except that each node drops old aborted transactions on its own. There are two copies: the
+// sequencer's, which includes the items in flight, and the durable one.
 type state struct {
 	epoch    uint32
 	epochs   []epochStart
@@ -39,8 +40,8 @@ type state struct {
 	dropped []droppedTopic
 	// changes counts the changes of topics since the program began.
 	changes uint64
-	// keepsAborted is set on a member of a cluster. Moving a start offset then does not forget aborted transactions, because the member's
-	// readers may lag and still need them (see cleaner.forgetPassed).
+	// keepsAborted is set on a member of a cluster. Moving a start offset then does not drop the aborted transactions below it, because the
+	// member's readers may lag and still need them (see cleaner.forgetPassed).
 	keepsAborted bool
 }
 
@@ -59,7 +60,7 @@ type partitionState struct {
 	start, next, clean int64
 	producers          map[int64]*producer
 	open               map[int64]int64 // first offset of the transactions that have not ended, by producer
-	shared             bool            // a frozen state shares the two maps: see own
+	shared             bool            // a checkpoint shares the two maps, so own must copy them
 	// aborted are the aborted transactions whose markers are not in segments yet, in marker order. The others are in the aborted index on
 	// disk.
 	aborted []abortedTxn

@@ -14,7 +14,7 @@ import (
 // thinGroups bounds the files of the commit index that one pass of the cleaner reads, at 12 MiB each.
 const thinGroups = 4
 
-// thinner is the progress of the current round of thinning.
+// thinner is the progress of one round: one traversal of the commit index that removes the appends without records.
 type thinner struct {
 	next uint64 // the sequence at which the round continues, or 0 between rounds
 	seen uint64 // flusher.removals when the round began
@@ -23,8 +23,8 @@ type thinner struct {
 }
 
 // thin removes from the commit index the appends that have no record left in any segment, after retention, DeleteRecords, compaction or a
-// dropped topic. Readers see those appends as Thinned. A new round begins if segments have lost records since the last round, or if
-// Options.HistoryStart has passed the appends that it spared.
+// dropped topic. Readers see those appends as Thinned. A new traversal of the index begins if segments have lost records since the last
+// one, or if Options.HistoryStart has passed the appends that were kept only for their times.
 func (c *cleaner) thin(ctx context.Context) error {
 	b, t := c.broker, &c.thinner
 	isRecent := func(time.Time) bool { return false }
@@ -53,7 +53,7 @@ func (c *cleaner) thin(ctx context.Context) error {
 		})
 		t.next = next
 		if err != nil {
-			t.next = 0 // readers report the damage, and the next round will find it again
+			t.next = 0 // readers report the damage, and the next traversal will find it again
 			return err
 		}
 		if thinned != nil {

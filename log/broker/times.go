@@ -11,8 +11,8 @@ import (
 // The maximum timestamp in a batch's header is the client's claim, and earlier releases stored it unchecked. A survey (segment.Survey) reads
 // a segment's records to learn their real timestamps, before retention or compaction relies on them.
 
-// surveySegments surveys the segments that begin below an offset and are not surveyed yet. It reports whether there were any. A damaged
-// segment keeps the times that its headers claim, so that retention can still remove it.
+// surveySegments reads the records' real timestamps in the segments that begin below an offset, where that has not been done yet. It
+// reports whether there were any. A damaged segment keeps the times that its headers claim, so that retention can still remove it.
 func (b *Broker) surveySegments(ctx context.Context, p log.Partition, store *segment.Store, infos []segment.Info, below int64) (read bool, err error) {
 	for _, s := range infos {
 		if s.Base >= below || s.Surveyed {
@@ -38,7 +38,7 @@ func (b *Broker) newestTime(s *segment.Info) int64 {
 	return s.Created / 1e6
 }
 
-// encodeSurveys appends the surveys and stamps of a snapshot's segments. Earlier releases ignore these bytes, and write none.
+// encodeSurveys appends what is known of the real timestamps in a snapshot's segments. Earlier releases ignore these bytes, and write none.
 func encodeSurveys(e *encoder, segments map[log.Partition]segment.State) {
 	e.uint(uint64(len(segments)))
 	for p, st := range segments {

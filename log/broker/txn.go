@@ -17,15 +17,14 @@ import (
 )
 
 // This file is the coordinator of Kafka transactions (KIP-98). It keeps no state of its own. Each request is a decide function, which runs
-// under the sequencer's lock against the newest state, and returns the events and markers to write (txn_state.go has the events). The end of
-// a transaction is one atomic append with all its markers and offsets, so there is no prepare phase. A retried request writes its event
-// again, so that its answer waits until the original is durable.
+// under the sequencer's lock against the newest state, and returns the state changes (events) and transaction markers to write
+// (txn_state.go has the events). The end of a transaction is one atomic append with all its markers and offsets, so there is no prepare
+// phase. A retried request writes its event again, so that its answer waits until the original is durable.
 
 // txnTick is how often open transactions are checked against their timeouts.
 const txnTick = time.Second
 
-// errNeedsID is returned by a decide function that needs a new producer id. The caller allocates one outside the sequencer's lock, and
-// retries.
+// errNeedsID says that a request needs a new producer id. The caller allocates one outside the sequencer's lock, and retries.
 var errNeedsID = errors.New("a new producer id is needed")
 
 // InitTxn makes the caller the producer of a transactional id. The previous producer is fenced, and its transaction aborted. A current
@@ -367,7 +366,7 @@ func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ti
 // expireTxns aborts the transactions that take longer than their timeout, until ctx ends. Their producers are fenced.
 func (b *Broker) expireTxns(ctx context.Context) {
 	for _, t := range b.leadership.abandoned {
-		_ = b.abortTimedOut(ctx, t) // if this fails, the next bulk with the same id aborts it
+		_ = b.abortTimedOut(ctx, t) // if this fails, the next log.Bulk with the same id aborts it
 	}
 	met := map[txnBegun]time.Time{}
 	for clock.Sleep(ctx, min(txnTick, b.opts.CleanInterval)) {
@@ -379,7 +378,7 @@ func (b *Broker) expireTxns(ctx context.Context) {
 		met = make(map[txnBegun]time.Time, len(before))
 		for _, t := range b.txns(true) {
 			if strings.HasPrefix(t.ID, bulkPrefix) {
-				continue // a bulk has no timeout, and ends with the process
+				continue // a large SQL commit has no timeout, and ends with the process
 			}
 			begun := txnBegun{t.ID, t.Started.UnixNano()}
 			at, again := before[begun]

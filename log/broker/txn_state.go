@@ -32,7 +32,8 @@ const (
 
 // txn is a transactional id with its newest transaction. All of it changes by events, and so is the same after a restart.
 type txn struct {
-	// The header is never modified, because a frozen state may share the txn. txnChanged replaces the whole txn instead.
+	// The header is never modified, because a checkpoint that is being encoded may share the txn. txnChanged replaces the whole txn
+	// instead.
 	txnHeader
 	partitions map[log.Partition]bool
 	offsets    map[string]log.TxnOffset // to be committed with it, by group and key
@@ -303,7 +304,7 @@ func (s *state) joinTxns(it *item, now int64) (events []event, err error) {
 		}
 		t := s.txnOf[pt.producer.id]
 		if t != nil && !it.bulk && checkNotReserved(t.id) != nil {
-			t = nil // to a client, a bulk's producer does not exist
+			t = nil // to a client, the producer of a large SQL commit does not exist
 		}
 		switch {
 		case t == nil:

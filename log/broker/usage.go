@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// expiry returns a function that computes the offset below which a partition of t may lose its segments, or -1 if it keeps them all. Only
-// appends up to the sequence kept may go. It considers retention and Options.Cut, but not compaction.
+// expiry returns a function that computes the offset below which a partition of t may lose its segments, or -1 if it keeps them all. kept
+// is the sequence of the newest append that may be removed. It considers retention and Options.Cut, but not compaction.
 func (b *Broker) expiry(t *log.Topic, now time.Time, history *log.History, kept uint64) func([]segment.Info) int64 {
 	deletes, compacts := t.Cleanup()
 	if t.ID == log.CatalogTopicID {
@@ -61,7 +61,8 @@ func (b *Broker) Usage() []Usage {
 	return b.usage(holder, b.kept(), b.pins.kept())
 }
 
-// usage counts as held the expired segments that end after the sequence kept, and the topics that were dropped after the sequence pinned.
+// usage counts in Usage.Held the expired segments with an append whose sequence is above kept, and the topics that were dropped at a
+// sequence above pinned.
 func (b *Broker) usage(holder string, kept, pinned uint64) (all []Usage) {
 	now, history := b.opts.Clock.Now(), b.History()
 	for _, t := range b.Topics() {

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// Before a checkpoint, writeOut is repeated for the bytes that arrived meanwhile: up to writeOutRounds times, and until a round writes
+	// Before a checkpoint, writeOut is repeated for the bytes that arrived meanwhile: up to writeOutRounds times, and until one call writes
 	// less than writeOutLeft.
 	writeOutRounds = 4
 	writeOutLeft   = 32 << 20
