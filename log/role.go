@@ -37,7 +37,7 @@ const (
 	// LevelChecked releases check the timestamps of produced batches, evict transactional ids, obey broker settings, and store groups.
 	LevelChecked = 2
 	// LevelOwnSettings releases report a broker's own settings apart from the defaults, obey the stream option on_reused_id, repartition
-	// merged views, and read definitions that use version 6 of the rules for interpreting SQL.
+	// merged views, and read definitions with catalog.WatermarkSemantics.
 	LevelOwnSettings = 3
 	// Level is the level of this release.
 	Level = LevelOwnSettings
