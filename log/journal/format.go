@@ -15,7 +15,7 @@ const (
 // Kind says what a replicated entry is.
 type Kind uint8
 
-// The kinds. Votes and marks take no index.
+// The kinds. Votes take no index, and neither do marks: empty entries that only record how far the journal is synced and committed.
 const (
 	KindData Kind = 1 + iota
 	KindMembers
@@ -112,8 +112,8 @@ func (h entryHeader) next() uint64 {
 	return h.index
 }
 
-// continues reports whether the entry is a valid successor at p: it continues the chain and has the next index. Only a replicated entry that
-// takes an index may have a lower one, with which it replaces earlier entries.
+// continues reports whether the entry is a valid successor at p: it names the CRC of the entry before (the chain), and has the next index.
+// Only a replicated entry that takes an index may have a lower one, with which it replaces earlier entries.
 func (h entryHeader) continues(p Place) bool {
 	return h.chain == p.Chain && (h.index == p.Index || h.kind != 0 && h.takesIndex() && h.index < p.Index)
 }

@@ -42,7 +42,7 @@ const (
 	fillLess = 128 << 10
 )
 
-// Place is where one entry ends and the next begins, with the index and chain that the next entry must carry.
+// Place is where one entry ends and the next begins, with the next entry's index and the CRC of its predecessor, which it must carry.
 type Place struct {
 	File   uint64
 	Offset int64
@@ -60,7 +60,8 @@ type Entry struct {
 
 // Journal is open for appending. Its methods are called by one goroutine at a time, except Release.
 type Journal struct {
-	// retiring is set between Retire and the next write. retired is the number of the last file that Retire has marked for removal.
+	// retiring is set between Retire, by which an erasure gets rid of all files so far, and the next write. retired is the number of the
+	// last file that Retire has marked for removal.
 	retiring atomic.Bool
 	retired  atomic.Uint64
 

@@ -20,7 +20,8 @@ type anchor struct {
 	offset int64
 }
 
-// ending is the compact form of the Place after an entry: its offset in units of alignment, and its chain. The anchors supply the file.
+// ending is the compact form of the Place after an entry: its offset in units of alignment, and its CRC. The sparse index (anchors)
+// supplies the file.
 type ending struct{ offset, chain uint32 }
 
 // locations finds the entries of a Log by index.
@@ -46,7 +47,7 @@ func (l *locations) add(h entryHeader, end Place) {
 	l.last, l.endings = h.index, append(l.endings, ending{uint32(end.Offset / alignment), end.Chain})
 }
 
-// find returns the index in anchors of an entry's anchor, or -1 for an entry at or before the base.
+// find returns the index of the last anchor at or before an entry, or -1 for an entry that is no longer readable.
 func (l *locations) find(index uint64) int {
 	i, _ := slices.BinarySearchFunc(l.anchors, index+1, byIndex)
 	return i - 1
@@ -84,7 +85,7 @@ func (l *locations) dropBefore(file uint64) {
 	}
 }
 
-// outline encodes the base and the anchors up to an entry.
+// outline encodes the sparse index up to an entry, for a checkpoint.
 func (l *locations) outline(index uint64) []byte {
 	p := binary.AppendUvarint(binary.AppendUvarint(nil, l.base.Index), l.base.Term)
 	for _, a := range l.anchors[:l.find(index)+1] {

@@ -53,7 +53,7 @@ type Start struct {
 // Recovered, End and Close. The other methods may run concurrently with those.
 type Log struct {
 	journal *Journal
-	keep    uint64 // how many released files stay readable
+	keep    uint64 // how many files that recovery no longer needs stay readable
 	vote    Vote
 	commit  uint64
 	buffer  []byte
@@ -65,7 +65,8 @@ type Log struct {
 	}
 }
 
-// OpenLog recovers a Log as Open does a Journal. The newest released files, up to keep bytes, stay readable for members that lag.
+// OpenLog recovers a Log as Open does a Journal. Of the files that recovery no longer needs, the newest keep bytes stay readable for
+// members that lag.
 func OpenLog(opts Options, from Start, keep limit.Bytes) (*Log, error) {
 	l := &Log{commit: from.Index}
 	if err := l.mu.restore(from); err != nil {
@@ -128,7 +129,7 @@ func (l *Log) Vote(v Vote) error {
 	return l.write(entryHeader{kind: kindVote, length: 8, term: v.Term, index: l.journal.end.Index}, binary.BigEndian.AppendUint64(nil, v.For), 0)
 }
 
-// Mark is Journal.Mark, and also notes that the written entries up to commit are committed.
+// Mark writes an empty entry that records how far the journal is synced, and that the written entries up to commit are committed.
 func (l *Log) Mark(commit uint64) error {
 	return l.write(entryHeader{kind: kindMark, index: l.journal.end.Index}, nil, commit)
 }
@@ -161,7 +162,7 @@ func (l *Log) Bounds() (base EntryID, last uint64) {
 	return l.mu.base, l.mu.last
 }
 
-// Terms returns the base (see Bounds), followed by the first entry of each later term.
+// Terms returns the entry before the first that can be read, followed by the first entry of each later term.
 func (l *Log) Terms() []EntryID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -181,12 +182,13 @@ func (l *Log) StartAfter(index uint64) Start {
 	return Start{EntryID: EntryID{index, l.mu.term(index)}, Place: l.mu.after(index), Outline: l.mu.outline(index)}
 }
 
-// Release is Journal.Release for the files before the Start after an entry. It keeps the files that stay readable (see OpenLog) or are held.
+// Release is Journal.Release for the files before the Start after an entry. It keeps the newest of them for members that lag, and those
+// that a Hold needs.
 func (l *Log) Release(index uint64) (remove []func() error) {
 	return l.journal.Release(Place{File: l.forget(index, l.keep)})
 }
 
-// Shed removes the released files that are not held, to make room on a full disk.
+// Shed removes the files that neither recovery nor a Hold needs, to make room on a full disk.
 func (l *Log) Shed() (remove []func() error) {
 	return l.journal.release(l.forget(0, 0), 0)
 }

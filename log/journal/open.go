@@ -22,7 +22,7 @@ func Open(opts Options, from Place, visit func(Entry) error) (*Journal, error) {
 		case h.kind != 0:
 			return errs.New(errs.Invalid, "journal file %s belongs to a member of a cluster", opts.name(end.File))
 		case h.length == 0:
-			return nil // a mark
+			return nil // an empty entry, written by Mark
 		}
 		return visit(Entry{Term: h.term, Index: h.index, Payload: payload, End: end})
 	})
@@ -283,8 +283,8 @@ func (s *scan) entries(end int64, visit visitor) error {
 	return nil
 }
 
-// claimed reports whether the loaded file has a valid entry after offset which says that offset was synced. The salt keeps bytes that a user
-// has written from passing for an entry.
+// claimed reports whether the loaded file has a valid entry after offset which says that offset was synced. The file's random salt keeps
+// bytes that a user has written from passing for an entry.
 func (s *scan) claimed(file uint64, offset int64) bool {
 	for at := aligned(max(offset, fileHeaderSize)); at+EntryHeaderSize <= s.size; at += alignment {
 		p := s.data[at:]

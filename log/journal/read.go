@@ -32,7 +32,7 @@ func (l *Log) Read(first, last uint64, size int) ([]Record, error) {
 	return records, nil
 }
 
-// locate returns an entry's anchor, and the index of the last entry with the same anchor.
+// locate returns the anchor, a known file offset, from which to scan for an entry, and the index of the last entry before the next anchor.
 func (l *Log) locate(index uint64) (a anchor, last uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -46,8 +46,8 @@ func (l *Log) locate(index uint64) (a anchor, last uint64, err error) {
 	return l.mu.anchors[i], l.mu.last, nil
 }
 
-// readAfter scans from an anchor and appends the records from next to last, until size is used up but at least one. It returns the rest of
-// size.
+// readAfter scans the file from the offset in a, and appends the records from next to last, until size is used up but at least one. It
+// returns the rest of size.
 func (l *Log) readAfter(a anchor, next, last uint64, records []Record, size int) ([]Record, int, error) {
 	name := l.journal.opts.name(a.file)
 	file, err := l.journal.opts.FS.Open(name)
