@@ -91,7 +91,8 @@ func Checksum(p []byte) (sum uint32) {
 	return sum
 }
 
-// SweepBeforeReplay is Sweep, but leaves the files that were begun after the snapshot, because the journal may refer to them.
+// SweepBeforeReplay deletes the files that the Store does not have, but leaves those that were begun after the snapshot, because the
+// journal may refer to them.
 func (s *Store) SweepBeforeReplay() error {
 	names, err := s.opts.FS.List(s.opts.Dir)
 	if err != nil {
@@ -106,7 +107,8 @@ func (s *Store) SweepBeforeReplay() error {
 	return s.sweep(paths)
 }
 
-// EndReplay retires the files that SweepBeforeReplay has left and that the replay has not reused. The Store must be flushed.
+// EndReplay disposes of the files that were begun after the snapshot and that the replay has not reused. The caller deletes those in gone.
+// The Store must be flushed.
 func (s *Store) EndReplay() (gone Retired, err error) {
 	for _, base := range s.spared {
 		switch f := (&file{opts: &s.opts, state: SegmentState{Base: base}}); {

@@ -55,7 +55,7 @@ type file struct {
 	flushed   int64
 	published int64 // maxTimestamp of what is flushed
 	sequence  uint64
-	// flushedStamps are the Stamps of what is flushed.
+	// flushedStamps is the checksum of the flushed batches' offsets, lengths and leader epochs.
 	flushedStamps atomic.Uint64
 
 	// times is what is known of the records' timestamps. surveying is held while they are read.

@@ -34,7 +34,8 @@ func (o *offsets) batchAt(p []byte, at int64) (record.Batch, int64, error) {
 // pass moves on to the offset after b.
 func (o *offsets) pass(b record.Batch) { o.next = b.LastOffset() + 1 }
 
-// baseAt returns the base offset of the batch at a position. p may already hold its header. At the file's end it returns endOf.
+// baseAt returns the base offset of the batch at a position. p may already hold its header. At the file's end it returns an offset above
+// all those of the file.
 func (o *offsets) baseAt(p []byte, at int64) (_ int64, err error) {
 	if at >= o.size {
 		return o.store.endOf(o.file), nil

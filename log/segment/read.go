@@ -47,7 +47,8 @@ func (f *file) read(o *offsets, offset int64, maxBytes int, memory func(n int) [
 }
 
 const (
-	// sectionPiece is how much of a Section is checked at once. That much stays in the processor's cache.
+	// sectionPiece is how much of a Section, a file range that is sent to a socket without a copy, is checked at once. That much stays in
+	// the processor's cache.
 	sectionPiece = 256 << 10
 	// A Section is worthwhile from leastSection bytes on. A batch larger than largestInSection is left to Read, whose memory counts against
 	// the reader's share.

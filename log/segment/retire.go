@@ -7,7 +7,7 @@ import (
 )
 
 // Segments leave a Store in two steps, because recovery opens every file that the last snapshot names. Retire takes them out of the Store,
-// and Retired.Remove deletes them once a newer snapshot is durable. Sweep cleans up after a crash between the two.
+// and Retired.Remove deletes them once a newer snapshot is durable. Sweep deletes the files that a crash between the two has left.
 
 // Info describes one file for retention and compaction.
 type Info struct {

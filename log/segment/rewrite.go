@@ -26,7 +26,8 @@ func (s *Store) Scan(base int64, visit func(record.Batch) error) error {
 	return f.scan(0, size, visit)
 }
 
-// scan visits the batches from the one at position from to the end of the first size bytes. A scan of the whole file checks its Stamps.
+// scan visits the batches from the one at position from to the end of the first size bytes. A scan of the whole file also verifies the
+// checksum of the batches' offsets and leader epochs (Stamps).
 func (f *file) scan(from, size int64, visit func(record.Batch) error) error {
 	var p []byte
 	found, want := Stamps(0), Stamps(f.flushedStamps.Load())

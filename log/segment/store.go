@@ -353,7 +353,7 @@ func (s *Store) Close() error {
 	return first
 }
 
-// Drop closes the Store and retires its files.
+// Drop closes the Store, and returns its files for the caller to delete.
 func (s *Store) Drop() (Retired, error) {
 	gone := s.mu.segments
 	return gone, s.Close()

@@ -15,7 +15,7 @@ type Survey struct {
 	Misdated bool
 }
 
-// add extends the survey over the next batches.
+// add extends the bytes whose timestamps are known over the next batches.
 func (v *Survey) add(size int, newest int64) {
 	if v.Size == 0 || newest > v.Newest {
 		v.Newest = newest
@@ -29,7 +29,8 @@ func (f *file) surveyed() Survey {
 	return f.times.Survey
 }
 
-// noteChecked extends the survey over appended batches whose headers are known to be right, if they directly follow the surveyed bytes.
+// noteChecked takes the timestamps of appended batches from their headers, which are known to be right, if the timestamps of all earlier
+// bytes are known.
 func (f *file) noteChecked(position int64, size int, newest int64) {
 	f.times.Lock()
 	defer f.times.Unlock()
@@ -38,7 +39,7 @@ func (f *file) noteChecked(position int64, size int, newest int64) {
 	}
 }
 
-// survey extends the survey to the first size bytes, by reading the records that it does not cover yet.
+// survey returns the real timestamps of the file's first size bytes. It reads the records whose timestamps are not known yet.
 func (f *file) survey(ctx context.Context, size int64) (v Survey, err error) {
 	if v = f.surveyed(); v.Size >= size {
 		return v, nil
