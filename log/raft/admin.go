@@ -48,7 +48,8 @@ type joinRequest struct {
 	// Clock is the new member's time in Unix nanoseconds.
 	Clock     int64 `json:"clock"`
 	Forwarded bool  `json:"forwarded,omitempty"`
-	// Answers says that the new member serves methodNonce, so the leader can dial back. Members of level 1 (see log.Level) do not.
+	// Answers says that the new member serves methodNonce, so the leader can dial back. Members that run an older release (log.Level 1) do
+	// not.
 	Answers bool `json:"answers,omitempty"`
 }
 
@@ -56,7 +57,7 @@ type joinRequest struct {
 type Admission struct {
 	ID     uint64     `json:"id"`
 	Leader log.Member `json:"leader"`
-	// Members is empty if the leader has level 1.
+	// Members is empty if the leader runs an older release (log.Level 1).
 	Members []log.Member `json:"members,omitempty"`
 }
 

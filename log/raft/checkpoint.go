@@ -13,7 +13,8 @@ const savedVersion = 1
 
 // Checkpoint is where a member resumes. The machine stores it atomically with its state at Index.
 type Checkpoint struct {
-	// Place is after the entry Index. With File 0 the journal begins at Index+1, as that of an installed clone does.
+	// Place is after the entry Index. With File 0 the journal begins at Index+1, as it does after a copy of another member's data (a clone)
+	// is installed.
 	Place journal.Place
 	// Index and Term are those of the last applied entry.
 	Index, Term uint64
@@ -109,8 +110,8 @@ func (c *core) release(index uint64, base journal.EntryID) {
 	c.storage.compact(base)
 }
 
-// adopt returns the checkpoint with which this member continues from a clone. needed is false if its log has the clone's last entry. That log
-// must stay, because the member may have acknowledged later entries.
+// adopt returns the checkpoint with which this member continues from a clone, a copy of another member's data. needed is false if its log
+// has the clone's last entry. That log must stay, because the member may have acknowledged later entries.
 func (c *core) adopt(clone Checkpoint) (own Checkpoint, needed bool, err error) {
 	s, err := clone.decode()
 	switch {

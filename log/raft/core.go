@@ -42,7 +42,8 @@ type core struct {
 	vote   journal.Vote
 	role   etcd.StateType
 	leader uint64
-	// These are the last entries that are committed, decided and applied. Each is at most the one before.
+	// These are the last entries that are committed, also synced here (decided), and applied by the Machine. Each is at most the one
+	// before.
 	commit, decided, applied uint64
 	// durable is the last entry that is synced and that no write under way replaces.
 	durable uint64
@@ -55,7 +56,7 @@ type core struct {
 	changes []change // the members at the last checkpoint, and each later change
 	// durableMembers are those that a restart would find.
 	durableMembers membership
-	// held says that this member is sending a clone to another.
+	// held says that this member is sending a copy of its data to another.
 	held   bool
 	peers  map[uint64]*peer
 	report Report
@@ -74,11 +75,12 @@ type effects struct {
 	messages []message
 	writes   []*write
 	warnings []error
-	// behind is the leader that lacks the entries which this member needs, so that it must fetch a clone. It is 0 otherwise.
+	// behind is the leader that lacks the entries which this member needs, so that it must fetch a copy of another member's data. It is 0
+	// otherwise.
 	behind uint64
 }
 
-// newCore takes over a recovered journal. The entries that are known to be committed are decided, and wait for the machine.
+// newCore takes over a recovered journal. The entries that are known to be committed wait for the Machine.
 func newCore(o Options, s saved, r reader, vote journal.Vote, commit uint64, t timing, run uint64) (*core, error) {
 	from, self := o.From, o.Self
 	self.ID = s.Self
@@ -106,7 +108,7 @@ func (c *core) replay(entries []*pb.Entry) error {
 	return c.failure
 }
 
-// start hands the undecided rest of the journal to Raft. The machine has all decided entries.
+// start hands the journal's entries that are not known to be committed to Raft. The Machine has all the others.
 func (c *core) start() (err error) {
 	s := c.storage
 	for next := c.decided + 1; next <= s.last; next = c.decided + 1 + uint64(len(s.cache)) {
@@ -127,7 +129,8 @@ func (c *core) start() (err error) {
 	})
 	switch {
 	case err != nil || !slices.Equal(s.members.Voters, []uint64{c.self.ID}):
-	case c.members.HighestID == 1: // it may be a wiped member of another cluster, whose members connect within two heartbeats
+	case c.members.HighestID == 1: // A founder campaigns late, because it may be a member whose directory was wiped.
+		// The members of its real cluster would connect within two heartbeats, which stops it (greeted) before it accepts a write.
 		c.lost, c.lostIn, c.campaignAt, c.giveUpAt = c.self.ID, c.vote.Term, c.now+5*c.heartbeat, c.now+c.election
 	default:
 		err = c.raft.Campaign()
@@ -278,8 +281,8 @@ func (c *core) unapplied() (entries []*pb.Entry, first, last uint64) {
 	return entries, first, last
 }
 
-// checkStorage handles a failed read of the journal for another member. If the damage is in a released file, that member must take a clone.
-// Any other damage stops this member.
+// checkStorage handles a failed read of the journal for another member. If the damage is in a file from before the last checkpoint, that
+// member must fetch a copy of another's data. Any other damage stops this member.
 func (c *core) checkStorage() {
 	err := c.storage.failure
 	c.storage.failure = nil

@@ -13,7 +13,7 @@ type write struct {
 	vote    journal.Vote // zero if unchanged
 	entries []*pb.Entry
 	commit  uint64
-	// changes says that the members have changed up to the entry decided, so that the commit index itself must be durable.
+	// changes says that the committed entries up to the index decided change the members, so that the commit index itself must be durable.
 	changes bool
 	decided uint64
 	then    []*pb.Message
@@ -61,7 +61,8 @@ func (d *disk) flush() error {
 	return nil
 }
 
-// sync returns how many writes have become durable. A new commit index alone costs no sync: the next entry or mark carries it.
+// sync returns how many writes have become durable. A new commit index alone costs no sync: the next entry carries it, or the empty one
+// that mark writes.
 func (d *disk) sync() (writes int, err error) {
 	if d.unsynced {
 		if err := d.log.Sync(); err != nil {

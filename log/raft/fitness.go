@@ -12,13 +12,13 @@ import (
 )
 
 // Raft may elect any member with an up-to-date log, even one with a full disk, damaged data or a wrong clock. This file rates each member
-// (Verdict) from the notes that members exchange at every heartbeat. An unfit leader hands over to a fitter member (leader.go). Clocks matter
-// because the leader's time decides when data expires.
+// (Verdict) from the status reports (notes) that members exchange at every heartbeat. An unfit leader hands over to a fitter member
+// (leader.go). Clocks matter because the leader's time decides when data expires.
 
 // MaxSkew is the difference from the majority's clock at which a member may neither join nor lead.
 const MaxSkew = time.Minute
 
-// fullDisk is the reason that goes with Full. Members of level 1 report only this text.
+// fullDisk is the reason that goes with Full. Members that run an older release (log.Level 1) report only this text.
 const fullDisk = "its disk is full"
 
 // Fitness ranks how unsuitable a member is as a leader, from Fit to the worst. A leader hands over to a member that is fitter.
@@ -64,11 +64,12 @@ type clocks struct {
 	reference time.Duration
 	// compared is set once this member has seen the clocks of a majority. It does not lead before that.
 	compared bool
-	// barred is the term in which this member was the leader while it was Skewed. It does not lead in that term again.
+	// barred is the term in which this member was the leader while its clock differed from the majority's. It does not lead in that term
+	// again.
 	barred uint64
 }
 
-// verdict judges a member by what this member knows: its own state, or the other's last note.
+// verdict judges a member by what this member knows: its own state, or the other's last status report.
 func (c *core) verdict(id uint64) Verdict {
 	offset, known := c.offset(id)
 	switch off := (offset - c.reference).Abs(); {
@@ -88,7 +89,7 @@ func (c *core) verdict(id uint64) Verdict {
 	return c.report.verdict()
 }
 
-// offset returns how far a member's clock was ahead of this member's at its last note.
+// offset returns how far a member's clock was ahead of this member's at its last status report.
 func (c *core) offset(id uint64) (_ time.Duration, known bool) {
 	if id == c.self.ID {
 		return 0, true
@@ -111,8 +112,9 @@ func (c *core) readClock(now time.Time) {
 	c.read = now
 }
 
-// judgeClocks chooses the reference: the clock of the live voter that most voters agree with. Voters that are down count by their last note.
-// A tie goes to the slowest clock that is not behind the log, which expires nothing early. So at least one live voter is never Skewed.
+// judgeClocks chooses the reference: the clock of the live voter that most voters agree with. Voters that are down count by their last
+// status report. A tie goes to the slowest clock that is not behind the log, which expires nothing early. So at least one live voter is
+// always allowed to lead.
 func (c *core) judgeClocks() {
 	var offsets []time.Duration
 	voters, most := 0, 0

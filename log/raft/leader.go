@@ -11,8 +11,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// This file adds policies to Raft's elections. A follower whose leader refuses connections campaigns at once, without the election timeout
-// (watchLeader). A leader whose disk hangs steps down (watchDisk), and an unfit leader transfers leadership (handOverIfUnfit).
+// This file adds policies to Raft's elections. A follower whose leader refuses connections campaigns early, without waiting for the
+// election timeout (watchLeader). A leader whose disk hangs steps down (watchDisk), and an unfit leader transfers leadership
+// (handOverIfUnfit).
 
 const (
 	// maxLag is how far a member's tables may be behind for it to count as caught up. A new leader accepts no write until they have arrived.
@@ -131,8 +132,8 @@ func (c *core) stepDown() {
 	}
 }
 
-// handOverIfUnfit transfers leadership to a fitter member. A leader that is barred for its clock (clocks.barred) takes no writes, so it does
-// not pause between attempts. If its clock has turned out to be right after all, it steps down to get a new term.
+// handOverIfUnfit transfers leadership to a fitter member. A leader whose clock has differed from the majority's in this term takes no
+// writes, so it does not pause between attempts. If its clock has turned out to be right after all, it steps down to get a new term.
 func (c *core) handOverIfUnfit() {
 	if !c.isLeader() || c.transferee() != 0 {
 		return

@@ -43,8 +43,8 @@ func (n *Node) serveLocate(context.Context, []byte) (answer []byte, err error) {
 	return answer, nil
 }
 
-// locateLoop asks the nodes of Options.Join, and the live members, for the members that are missing. A member that has moved alone reports
-// its address in its notes, but two that have both moved would only dial each other's old addresses.
+// locateLoop asks the nodes of Options.Join, and the live members, for the members that are missing. A member that has moved alone sends
+// its address to the others at each heartbeat, but two that have both moved would only dial each other's old addresses.
 func (n *Node) locateLoop(ctx context.Context) error {
 	for clock.Sleep(ctx, n.timing.ticks(n.timing.election/2)) {
 		var addresses []string

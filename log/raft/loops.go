@@ -15,8 +15,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// These are the goroutines of a running Node. Each feeds one kind of input to the core, or carries out one kind of its effects: ticks, notes
-// to the other members, writes to the journal, entries for the Machine, and callbacks. None holds the Node's mutex while it waits.
+// These are the goroutines of a running Node. Each feeds one kind of input to the core, or carries out one kind of its effects: ticks,
+// status reports to the other members, writes to the journal, entries for the Machine, and callbacks. None holds the Node's mutex while it
+// waits.
 
 const (
 	// idleMark is how long the journal is idle before it records how far it is synced and committed.
@@ -49,7 +50,8 @@ func (n *Node) tickLoop(ctx context.Context) error {
 	}
 }
 
-// announceLoop sends this member's note at each heartbeat. It has a goroutine of its own because Options.Report may wait for the machine.
+// announceLoop sends this member's status report at each heartbeat. It has a goroutine of its own because Options.Report may wait for the
+// machine.
 func (n *Node) announceLoop(ctx context.Context) error {
 	ticker := time.NewTicker(n.timing.ticks(n.timing.heartbeat))
 	defer ticker.Stop()
@@ -122,8 +124,8 @@ func (n *Node) finishWrites(d *disk) error {
 	return n.log.Sync()
 }
 
-// makeRoom deletes the journal files that were kept for lagging members, which can take a clone instead. If there are none, the member is
-// full.
+// makeRoom deletes the journal files that were kept for lagging members, which can copy another member's data instead. If there are none,
+// the member reports a full disk.
 func (n *Node) makeRoom(cause error) {
 	var remove []func() error
 	if !vfs.NoDescriptors(cause) {

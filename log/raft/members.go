@@ -19,7 +19,7 @@ import (
 // takes effect when it is decided (committed and synced). A new member starts as a learner, and the leader promotes it once it has caught up.
 
 const (
-	// joinPatience is how long the leader keeps a member that has never started and is pulling no clone.
+	// joinPatience is how long the leader keeps a member that has never started while no member is sending it a copy of the data.
 	joinPatience = 10 * time.Minute
 	// maxMembers bounds a cluster, in which each member has connections to all others.
 	maxMembers = 64

@@ -28,7 +28,7 @@ type Node struct {
 	toWrite, toApply, toAnnounce signal
 	notifier                     notifier
 	followerLag                  atomic.Int64
-	// short is set while there are fullVoters.
+	// short is set while full disks of other voters leave no majority for a write.
 	short atomic.Bool
 
 	mu struct {
@@ -359,17 +359,18 @@ func (n *Node) released(index uint64) {
 	n.locked(func(c *core) { c.release(index, base) })
 }
 
-// Hold keeps the journal from the last released checkpoint on, for a clone under way.
+// Hold keeps the journal from the last released checkpoint on, while another member copies this one's data.
 func (n *Node) Hold() (release func()) { return n.log.Hold() }
 
-// Adopt returns the checkpoint with which this member continues from another member's clone, with an empty journal. It is called after Run.
-// If the local journal has the clone's last entry, the clone is not needed and must not be installed.
+// Adopt returns the checkpoint with which this member continues from a copy of another member's data (a clone), with an empty journal. It
+// is called after Run. If the local journal has the clone's last entry, the clone is not needed and must not be installed.
 func (n *Node) Adopt(clone Checkpoint) (own Checkpoint, needed bool, err error) {
 	n.locked(func(c *core) { own, needed, err = c.adopt(clone) })
 	return own, needed, err
 }
 
-// Replace is Adopt for a stopped member that discards its damaged data. It fails if the local journal continues after the clone.
+// Replace is Adopt for a stopped member that replaces its damaged data by a copy of another's. It fails if the local journal continues
+// after that copy.
 func (n *Node) Replace(clone Checkpoint) (own Checkpoint, err error) {
 	n.locked(func(c *core) {
 		var needed bool

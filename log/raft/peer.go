@@ -50,7 +50,7 @@ type note struct {
 	Report Report     `json:"report"`
 	Term   uint64     `json:"term"`
 	Leads  bool       `json:"leads,omitempty"`
-	// Holds says that the sender is sending a clone to some member.
+	// Holds says that the sender is sending a copy of its data to some member.
 	Holds bool `json:"holds,omitempty"`
 	// Leader and LeaderAddress let a member that has moved find a leader that has joined while it was away.
 	Leader        uint64 `json:"leader,omitempty"`
@@ -67,16 +67,17 @@ type peer struct {
 	acknowledged journal.EntryID
 	note         *note
 	heard        int
-	// introduced is the address, from another member's note, of a leader that is not in this member's membership yet.
+	// introduced is the address, from another member's status report, of a leader that is not in this member's membership yet.
 	introduced string
-	// located is the address that methodLocate has reported for it since its last note.
+	// located is the address that methodLocate has reported for it since its last status report.
 	located string
 	// down is why the last attempt to connect has failed.
 	down error
 	// awaited is when a member that has not started last showed a sign of joining.
 	awaited int
 
-	// offset is how far its clock was ahead by its last note. skew is estimated from many notes, so it is more exact but slower to change.
+	// offset is how far its clock was ahead by its last status report (note). skew is estimated from many of them, so it is more exact but
+	// slower to change.
 	offset              time.Duration
 	skew, highestSample time.Duration
 	samples             int
@@ -173,7 +174,8 @@ func (c *core) send(m *pb.Message) {
 	case kind == pb.MsgHeartbeat:
 		p.acknowledge(c.storage.id(m.GetCommit())) // at most what the member has acknowledged
 	case kind == pb.MsgSnap:
-		// The member pulls its clone by itself. The leader goes on asking, and continues when the answer changes.
+		// No snapshot is sent: the member fetches a copy of the data by itself. The leader goes on asking, and continues when the answer
+		// changes.
 		id := m.GetSnapshot().GetMetadata()
 		m = &pb.Message{Type: m.Type, From: m.From, To: m.To, Term: m.Term, Index: id.Index, LogTerm: id.Term}
 		c.raft.ReportSnapshot(to, etcd.SnapshotFailure)
@@ -181,7 +183,7 @@ func (c *core) send(m *pb.Message) {
 	c.effects.messages = append(c.effects.messages, message{from: c.self.ID, to: to, acknowledged: p.acknowledged, raft: m})
 }
 
-// announce sends this member's note to all others. clock is its current time.
+// announce sends this member's status report to all others. clock is its current time.
 func (c *core) announce(report Report, clock time.Time) {
 	c.report = report
 	c.readClock(clock)

@@ -33,7 +33,8 @@ type Machine interface {
 type State struct {
 	// Leader is 0 while it is unknown.
 	Term, Self, Leader uint64
-	// Leads becomes true after Apply has returned for the term's first entry, and false as soon as Raft steps down or the member is Skewed.
+	// Leads becomes true after Apply has returned for the term's first entry, and false as soon as Raft steps down or the member's clock
+	// differs from the majority's by MaxSkew.
 	Leads bool
 	// Members are sorted by id.
 	Members []log.Member
@@ -47,7 +48,7 @@ type Report struct {
 	Position log.Position  `json:"position"`
 	Lag      time.Duration `json:"lag,omitempty"`
 	Age      time.Duration `json:"age,omitempty"`
-	// End is the end of the member's log. Members of level 1 do not send it.
+	// End is the end of the member's log. Members that run an older release (log.Level 1) do not send it.
 	End log.Position `json:"end,omitzero"`
 	// Full says that the member's free space is below its reserve, and Damage describes a file that fails its checksum.
 	Full   bool   `json:"full,omitempty"`
@@ -58,7 +59,8 @@ type Report struct {
 	Late bool `json:"late,omitempty"`
 	// Exhausted says that not even the journal can be written. This package adds it.
 	Exhausted bool `json:"exhausted,omitempty"`
-	// Unfit and Fitness are the member's Verdict on itself, which this package adds. Members of level 1 send and read only Unfit.
+	// Unfit and Fitness say why and how much the member finds itself unsuitable as a leader. This package adds them. Members that run an
+	// older release (log.Level 1) send and read only Unfit.
 	Unfit   string  `json:"unfit,omitempty"`
 	Fitness Fitness `json:"fitness,omitempty"`
 	// Notes mean nothing to this package. They do not change after they were reported.
@@ -81,13 +83,14 @@ type Options struct {
 	Former []string
 	// Report is called at each heartbeat. If it is nil, the report is empty.
 	Report func() Report
-	// Behind is called, repeatedly, while the leader lacks the entries that this member needs next. The caller must then fetch a clone.
+	// Behind is called, repeatedly, while the leader lacks the entries that this member needs next. The caller must then fetch a copy of
+	// another member's data.
 	Behind func(leader log.Member)
 	// Resigning is called on the leader when it is asked to hand over, which may still be refused. It may write.
 	Resigning func(context.Context)
 	// Warn is told of clock skew, refused connections and a full disk. Each warning is repeated at most once a minute.
 	Warn func(error)
-	// Keep is how much of the released journal stays readable for members that lag. Default 1 GiB.
+	// Keep is how much of the journal before the last checkpoint stays readable for members that lag. Default 1 GiB.
 	Keep limit.Bytes
 	// Now reads the clock that the members compare. Default time.Now.
 	Now func() time.Time

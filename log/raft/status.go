@@ -49,7 +49,7 @@ type MemberStatus struct {
 	// Skew is how far its clock is ahead of this member's.
 	Skew   time.Duration
 	Report Report
-	// Verdict is this member's verdict on it.
+	// Verdict says how suitable this member finds it as a leader.
 	Verdict Verdict
 	// Problem says why it is not reachable, or not yet a voter.
 	Problem error
@@ -76,7 +76,8 @@ func (c *core) behindFor(index uint64) time.Duration {
 	return c.ticks(c.now - c.progress[i].tick)
 }
 
-// lag returns how far the tables of another member are behind, not counting the time between two notes. The member must have sent a note.
+// lag returns how far the tables of another member are behind, not counting the time between two of its status reports. The member must
+// have sent one.
 func (c *core) lag(id uint64) time.Duration {
 	p := c.peers[id]
 	return p.note.Report.Lag + max(0, c.behindFor(p.note.Applied)-c.ticks(c.heartbeat))
