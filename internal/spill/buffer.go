@@ -112,7 +112,7 @@ func (b *buffer) cursor(prefix []byte) Cursor {
 	}
 }
 
-// sort compares whole keys once a group has at most fewPairs of them, or they share sharedBytes.
+// sort compares whole keys once at most fewPairs keys have the same beginning, or they share sharedBytes.
 const (
 	fewPairs    = 8
 	sharedBytes = 64

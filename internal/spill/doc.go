@@ -5,7 +5,7 @@
 //
 //   - A File is a sequence of checksummed blocks, which are read by their place or in order.
 //   - A Log is a sequence of records that stay in memory until their owner moves them to a File.
-//   - An Index finds a number by its key, in memory and then in sorted runs.
+//   - An Index finds a number by its key, in memory and then in sorted files (runs).
 //   - A Sorter is a stable external merge sort of keys and values. A Tally is a Sorter that sums weights.
 //   - A Map is an ordered map, for keys that are written more than once and read in between.
 //

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// groupBytes is the length of the group with which each key of an Index begins.
+	// groupBytes is the length of the group number, such as a table's id, with which each key of an Index begins.
 	groupBytes = 4
 	// smallIndex is the number of keys up to which a hash table stays in the processor's cache. A smaller Index tracks no groups.
 	smallIndex = 256
@@ -37,7 +37,7 @@ type keyGroup struct {
 	found  int
 }
 
-// find returns the value of one of the rising keys, or nil.
+// find returns the value of a key among those that were added in ascending order, or nil.
 func (g *keyGroup) find(b *buffer, key []byte) []byte {
 	compare := func(i int) int { return bytes.Compare(key, b.key(pairRef{at: g.rising[i]})) }
 	switch {
@@ -108,11 +108,11 @@ func (x *Index) beginGroups() {
 	}
 }
 
-// inMemory is buffer.find, also among the rising keys of g, which may be nil.
+// inMemory looks a key up in the hash table, and among the keys of g that were added in ascending order. g may be nil.
 func (x *Index) inMemory(g *keyGroup, full []byte) (value []byte, free uint64) {
 	b := &x.sorter.mu.buffer
 	if g != nil {
-		if len(b.refs) == 0 { // The rising keys have moved to a run.
+		if len(b.refs) == 0 { // Those keys have moved to disk.
 			return nil, hashKey(full)
 		}
 		if value := g.find(b, full); value != nil {
@@ -183,7 +183,8 @@ func (x *Index) Set(group uint32, key []byte, number uint64) {
 	b.add(full, encoded[:], int(s.o.Memory))
 }
 
-// MakeRoom writes a run if the memory is over its limit or the pool is short. An error leaves the entries as they were.
+// MakeRoom moves the entries in memory to a sorted file if the memory is over its limit or the pool is short. An error leaves the entries
+// as they were.
 func (x *Index) MakeRoom() error {
 	s := &x.sorter
 	full, short := s.isFull()

@@ -20,7 +20,7 @@ const (
 	runFilterBytes = 32 << 20
 )
 
-// run is a file of a Sorter: blocks of pairs of key and value, in key order.
+// run is a sorted file that a Sorter has written when its buffer was full: blocks of pairs of key and value, in key order.
 type run struct {
 	file  *File
 	level int // it holds mergeWidth^level buffers

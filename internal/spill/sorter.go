@@ -6,7 +6,8 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// mergeWidth is how many runs of one level are merged into one of the next. It bounds the runs that Index.Get searches, and the open files.
+// mergeWidth is how many sorted files (runs) of one size class (level) are merged into one of the next. It bounds the runs that Index.Get
+// searches, and the open files.
 const mergeWidth = 16
 
 // SorterOptions describe a Sorter.
@@ -51,7 +52,8 @@ func (s *Sorter) newBuffer() buffer {
 	return buffer{}
 }
 
-// Add is Stage and MakeRoom. The Sorter has the entry even after an error, so a caller retries only MakeRoom.
+// Add copies an entry into memory, and writes the buffer to disk if it is full. The Sorter has the entry even after an error, so a caller
+// retries only MakeRoom.
 func (s *Sorter) Add(key, value []byte) error {
 	s.Stage(key, value)
 	return s.MakeRoom()
