@@ -55,7 +55,8 @@ type appended struct {
 	fn        func(log.Position, row.Row) error
 }
 
-// thinned is called for an append that has lost records. It fails if they may include records of this relation.
+// thinned is called for an append of which retention or compaction has removed records. It fails if they may include records of this
+// relation.
 func (a *appended) thinned(at log.Position) error {
 	topic, ok := a.log.TopicByID(a.rel.Topic)
 	for i := range topic.Partitions {

@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 )
 
-// misplaced returns the reason why a record of a table with CanonicalKeys is a fault, or "": its key or partition is not the one that SQL
+// misplaced returns the reason why a record of a table with CanonicalKeys is rejected, or "": its key or partition is not the one that SQL
 // would write. Only a replay encounters such a definition. A row whose id was generated from its offset has no key to compare.
 func (c *Codec) misplaced(r row.Row, key []byte, at Place) string {
 	n := c.Relation.CanonicalKeys

@@ -87,16 +87,18 @@ type Fault struct {
 	Key, Value []byte
 }
 
-// Decoded is the rows and faults of the records of one append. It may be attached to the append (log.Append.Attachment).
+// Decoded is the rows and the rejected records (faults) among the records of one append. It may be attached to the append
+// (log.Append.Attachment).
 type Decoded struct {
 	Changes []RecordChange
 	Faults  []Fault
 	// Columns are rows of Stream, in place of Changes.
 	Columns []arrow.Record
 	Stream  *catalog.Relation
-	// Placed is set by an Encoder. The changes then cover all batches of the append, and were validated before it.
+	// Placed is set when SQL has written the records (Encoder). The changes then cover all batches of the append, and were validated before
+	// it.
 	Placed bool
-	// Incomplete is set by an Encoder that wrote Rejections or RawRecords: their effects are known only by decoding the records.
+	// Incomplete is set when SQL has also written rejected or raw records. Their effects are known only by decoding the records.
 	Incomplete bool
 	// Retried are the records that are copies of rejected records (see Retry).
 	Retried []Retried
@@ -125,7 +127,7 @@ type Place struct {
 type Codec struct {
 	Relation *catalog.Relation
 	schema   *row.Schema
-	// One of mapped and released is set, by the relation's Mapping.
+	// mapped decodes by the current rules, and released by those of Mapping 0. Exactly one is set.
 	mapped   *mapped
 	released *released
 	// format is the type of schema that values are written with, "" for JSON.
@@ -133,11 +135,11 @@ type Codec struct {
 	rules  *Rules
 	// arrival are the columns whose default is now(). They get the record's timestamp.
 	arrival []int
-	// volatile are the columns with any other default that is not constant. A replay could not repeat it, so a record without them is a
-	// fault.
+	// volatile are the columns with any other default that is not constant. A replay could not repeat it, so a record without them is
+	// rejected.
 	volatile []int
 	rowID    int // the index of the hidden column _rowid, or -1
-	// generated says that the row decoded last got its _rowid from placeID.
+	// generated says that the row decoded last got its _rowid from the record's partition and offset.
 	generated bool
 	// borrowed is the memory of every decoded row during DecodeEncoded, and otherwise nil.
 	borrowed  row.Row
@@ -148,7 +150,7 @@ type Codec struct {
 	it        record.Iterator
 }
 
-// New compiles the codec of a relation. rules may be nil. If w is nil, records that name a schema are faults.
+// New compiles the codec of a relation. rules may be nil. If w is nil, records that need a registered schema are rejected.
 func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	if rules == nil {
 		rules = &Rules{}
@@ -184,7 +186,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	return c, nil
 }
 
-// outcome is the effect of a record that is not a fault.
+// outcome is the effect of a record that is not rejected.
 type outcome uint8
 
 const (
@@ -193,7 +195,7 @@ const (
 	skipped
 )
 
-// decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is a fault.
+// decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is rejected.
 func (c *Codec) decode(r record.Record, at Place) (row.Row, outcome, string) {
 	if c.mapped != nil {
 		return c.mapped.decode(r, at)
@@ -205,8 +207,8 @@ func (c *Codec) decode(r record.Record, at Place) (row.Row, outcome, string) {
 	return into, writes, reason
 }
 
-// missing is the placeholder for a volatile column that a record has no field for. NULL cannot serve, because it is an ordinary value that
-// SQL may have written. No column has a value of this kind.
+// missing is the placeholder for a column with a volatile default that a record has no field for. NULL cannot serve, because it is an
+// ordinary value that SQL may have written. No column has a value of this kind.
 var missing = row.NewRecord(nil)
 
 func isNow(def string) bool {
@@ -223,8 +225,8 @@ func (c *Codec) Placed() bool {
 	return c.rowID >= 0 || c.system != nil || len(c.arrival) > 0 || c.mapped != nil && c.mapped.metadata != nil
 }
 
-// Final reports whether d, which was decoded before the append, equals the result of decoding after it. It does not if the codec is Placed,
-// or if a schema that is registered in between could change the result.
+// Final reports whether d, which was decoded before the append, equals the result of decoding after it. It does not if rows depend on their
+// offsets or timestamps (Placed), or if a schema that is registered in between could change the result.
 func (c *Codec) Final(d *Decoded) bool {
 	return !c.Placed() && !d.provisional && (len(d.Faults) == 0 || c.format == "" && !c.Relation.Keyed())
 }
@@ -410,8 +412,8 @@ func arrivalTime(t row.Type, ms int64) row.Value {
 	return row.NewTimestamp(ms * 1000)
 }
 
-// placeID returns the row id for a record without a key, built from its topic, partition and offset, which never change. It is a UUID of
-// version 8 (RFC 9562), so it cannot collide with one that SQL has generated.
+// placeID returns the row id for a record of a table without a primary key, built from its topic, partition and offset, which never change.
+// It is a UUID of version 8 (RFC 9562), so it cannot collide with one that SQL has generated.
 func placeID(at Place, offset int64) row.Value {
 	var id [16]byte
 	copy(id[:4], at.Topic[:4])

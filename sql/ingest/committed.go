@@ -25,13 +25,13 @@ type Reader interface {
 // One goroutine uses it at a time.
 type Committed struct {
 	Relation *catalog.Relation
-	// text reads every column from the JSON. beside leaves out the carried columns, whose values are in valuesHeader.
+	// text reads every column from the JSON. beside leaves out the carried columns, such as enums, whose exact values are in valuesHeader.
 	text, beside *jsonrow.Decoder
 	key          *jsonrow.KeyDecoder
 	carried      []int
 	header       row.Row // scratch
 	it           record.Iterator
-	// placement is for the raw records that a transaction may have beside its rows.
+	// placement checks the partition of the raw records that a transaction may write to a sharded stream beside its rows.
 	placement placement
 	metadata  *Metadata
 	system    *systemColumns
@@ -78,7 +78,7 @@ func (c *Committed) Decode(batches []byte, at Place) (*Decoded, error) {
 	})
 }
 
-// Change returns what one record of a table does, or the reason why it is a fault.
+// Change returns what one record of a table does, or the reason why it is rejected.
 func (c *Committed) Change(r record.Record) (_ RecordChange, reason string) {
 	return c.change(r, Place{})
 }
@@ -118,8 +118,8 @@ func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, at Place) (fau
 	return faults, err
 }
 
-// row reads a record's row, or a tombstone's key columns, into memory that the next call reuses. A record is a fault only if its writer has
-// marked it as rejected, or if it comes from a release without valuesHeader.
+// row reads a record's row, or a tombstone's key columns, into memory that the next call reuses. A record is rejected if its writer has
+// marked it so, or if it cannot be read, as may happen to one from a release without valuesHeader.
 func (c *Committed) row(r record.Record, at Place) (into row.Row, reason string) {
 	if reason := rejectedByWriter(r); reason != "" {
 		return nil, reason
@@ -209,7 +209,7 @@ func (c *Committed) tombstone(key []byte) (row.Row, error) {
 	return into, nil
 }
 
-// Rejecting is the Reader of a relation whose rules cannot be compiled: each record is a fault with this reason.
+// Rejecting is the Reader of a relation whose rules cannot be compiled: each record is rejected with this reason.
 type Rejecting string
 
 // Decode implements Reader.

@@ -2,9 +2,9 @@
 //
 // A Codec belongs to one version of one relation. It decodes what Kafka clients have produced into typed rows: values as the relation's
 // columns direct, and keys in any supported format. A record that cannot become a row is a fault, and is stored with the reason in
-// t__rejected. An Encoder writes SQL's changes as records, with the canonical key. It also keeps the typed rows, so that a table's records
-// need not be decoded again. A replay has only the records, and a stream's rows need their offsets, so Committed reads SQL's records back
-// exactly, without applying any constraint or default.
+// t__rejected. An Encoder writes SQL's changes as records, with the canonical key unless the table's key_format asks for another. It also
+// keeps the typed rows, so that a table's records need not be decoded again. A replay has only the records, and a stream's rows need their
+// offsets, so Committed reads SQL's records back exactly, without applying any constraint or default.
 //
 // Avro and Protobuf values, and keys of any relation, name the schema that they were written with by an id (registered.go). The schema must
 // have been registered before the append with which the record takes effect, or else the record is a fault. Waiting for a schema would block
@@ -15,9 +15,9 @@
 //
 // Retry produces rejected records again, and Propose writes a CREATE TABLE for a topic.
 //
-// Decoding is a function of the record, its place (partition, offset, timestamp, Position) and the relation's version, and of nothing else: a
-// replay gives the same rows and the same faults. Constraints that depend on other rows (UNIQUE, FOREIGN KEY) are checked by the applier
-// (server/runner/apply), which has the rows of all earlier appends.
+// Decoding is a function of the record, its place (partition, offset, timestamp, Position), the schemas registered before it, and the
+// relation's version, and of nothing else: a replay gives the same rows and the same faults. Constraints that depend on other rows (UNIQUE,
+// FOREIGN KEY) are checked by the applier (server/runner/apply), which has the rows of all earlier appends.
 //
 // The package deliberately knows no transaction and no store.
 //

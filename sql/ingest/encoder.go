@@ -20,7 +20,7 @@ import (
 const batchBytes = 1 << 20
 
 // Encoder turns the changes of one SQL transaction into Kafka record batches, one sequence for each partition, in the order given. A row
-// becomes a JSON value under its canonical key, and a delete becomes a tombstone. Committed is the inverse.
+// becomes a JSON value, with its primary key as the record's key, and a delete becomes a tombstone. Committed is the inverse.
 type Encoder struct {
 	// Codec compresses the batches.
 	Codec record.Codec
@@ -84,7 +84,7 @@ type stream struct {
 	records   int32
 }
 
-// idleStreams pools empty streams. A builder keeps its buffer, which would otherwise grow step by step for each commit.
+// idleStreams pools the per-partition batch builders. A builder keeps its buffer, which would otherwise grow step by step for each commit.
 var idleStreams = sync.Pool{New: func() any { return new(stream) }}
 
 // NewEncoder returns an encoder whose records have the timestamp now. partitions returns a topic's partition count, and rows estimates the
@@ -114,7 +114,7 @@ func (e *Encoder) addAt(timestamp int64, p log.Partition, key, value []byte, hea
 	return s.records - 1, nil
 }
 
-// open begins a partition's next stream.
+// open begins a new sequence of batches for a partition.
 func (e *Encoder) open(p log.Partition) *stream {
 	s := idleStreams.Get().(*stream)
 	s.partition, s.builder.Codec = p, e.Codec
@@ -255,8 +255,8 @@ func (e *Encoder) Finish() ([]log.PartitionBatch, *Decoded, error) {
 // Size is about how many bytes of records there are.
 func (e *Encoder) Size() int { return e.size }
 
-// Take returns the batches so far and empties the Encoder. Each round has at most one record batch for each partition, as the log requires of
-// an idempotent producer. The rounds must be written in order.
+// Take returns the batches so far and empties the Encoder. Each element of rounds is one append, with at most one record batch for each
+// partition, as the log requires of an idempotent producer. They must be written in order.
 func (e *Encoder) Take() (rounds [][]log.PartitionBatch, err error) {
 	for _, s := range e.order {
 		p := s.partition

@@ -25,7 +25,8 @@ const (
 	revisionHeader = "miracledb.revision"
 	// ExpectedRevisionHeader has the revision that the key must have before the event, or 0 if the key must have no events.
 	ExpectedRevisionHeader = "miracle-expected-revision"
-	// ExpectNoEventsHeader has a Boundary as JSON. It may be repeated.
+	// ExpectNoEventsHeader has, as JSON, the condition that no event with some tags has arrived after a position (Boundary). It may be
+	// repeated.
 	ExpectNoEventsHeader = "miracle-expect-no-events"
 )
 
@@ -77,7 +78,7 @@ func SameEvent(stream *catalog.Relation, earlier, event row.Row) bool {
 // Receipts may be the attachment of a produced append. The admission hook then adds the receipts of each partition of a keyed stream.
 type Receipts map[log.Partition][]Receipt
 
-// Events returns the events of produced batches that have decoded into d without a fault. Errors: *log.RecordError.
+// Events returns the events of produced batches that have decoded into d without a rejected record. Errors: *log.RecordError.
 func (c *Codec) Events(batches []byte, d *Decoded) ([]Event, error) {
 	events := make([]Event, len(d.Changes))
 	return events, c.it.Each(batches, func(index int32, r record.Record) error {

@@ -13,7 +13,8 @@ import (
 const (
 	// jsonNull names a column whose value is JSON's null. Without it, the field would be read as SQL's NULL.
 	jsonNull = "miracledb.json-null"
-	// valuesHeader is a row in the heap's encoding. It has the values of a record's carried columns, or a tombstone's key.
+	// valuesHeader is a row in the heap's encoding. It has the values whose text is ambiguous, such as those of enums, or a tombstone's
+	// key.
 	valuesHeader = "miracledb.values"
 	// textKeyHeader marks a tombstone whose key is a text that looks like Kafka Connect's Struct{…}.
 	textKeyHeader = "miracledb.text-key"

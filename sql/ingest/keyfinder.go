@@ -18,7 +18,7 @@ import (
 type KeyFinder struct {
 	rel     *catalog.Relation
 	layouts []catalog.Layout
-	// readers has an element for each layout, which is nil until it is needed.
+	// readers has an element for each of the relation's past definitions in layouts, which is nil until it is needed.
 	readers []*keyReader
 	compile func(*catalog.Relation) (*Codec, error)
 	ends    map[log.Effect]int64

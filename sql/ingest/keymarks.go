@@ -43,7 +43,8 @@ func DeletesMayMiss(m log.Marks) bool {
 	return m.Has(nullValues) && (m[keyForm] == log.MixedMark || !placed)
 }
 
-// MarkKeys adds the marks of a table's produced records, in a topic of n partitions.
+// MarkKeys notes in marks how the keys and partitions of a table's produced records differ from those that SQL would write. The topic has n
+// partitions.
 func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
 	if c.mapped == nil || c.mapped.keys == nil || c.mapped.keys.Format == "none" {
 		marks.Set(KeysUnrelated)
@@ -118,7 +119,8 @@ func (m *mapped) relate(into row.Row, r *record.Record) (doubt string) {
 	return ""
 }
 
-// formOf returns the value of keyForm for the key of a row. It returns log.MixedMark if one row could have several keys of this form.
+// formOf describes how the record key of a row is encoded, such as "json" or "schema 7". It returns log.MixedMark if one row could have
+// several keys of this form.
 func (c *Codec) formOf(r row.Row, key []byte) string {
 	for _, format := range []string{"json", "binary"} {
 		if c.spells(format, r, key) {

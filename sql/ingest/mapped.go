@@ -86,7 +86,8 @@ func (m *mapped) past(at Place) bool {
 	return !at.Position.IsZero() && at.Position.Less(m.Relation.Since)
 }
 
-// begin prepares for the records of one append. History takes effect with the declaration, so it may use the schemas registered until then.
+// begin prepares for the records of one append. Records that are older than the relation take effect with its declaration, so they may use
+// the schemas registered until then.
 func (m *mapped) begin(at Place) {
 	before := at.Position
 	if m.past(at) {
@@ -151,7 +152,7 @@ func clearUnsent(v *row.Value, zeroToo bool) {
 	}
 }
 
-// direct is decode for a stream without rules and a record without headers. The row is borrowed.
+// direct is decode for a stream without checks, generated columns or computed defaults, and a record without headers. The row is borrowed.
 func (m *mapped) direct(r *record.Record, at Place) (row.Row, string) {
 	v, err := m.read(r, at.Partition, m.past(at))
 	if err != nil {
@@ -165,7 +166,7 @@ func (m *mapped) direct(r *record.Record, at Place) (row.Row, string) {
 	return v.Row, ""
 }
 
-// decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is a fault.
+// decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is rejected.
 func (m *mapped) decode(r record.Record, at Place) (_ row.Row, _ outcome, reason string) {
 	original, retried := m.retriedFrom(r)
 	if retried && m.past(at) {
@@ -264,8 +265,9 @@ func (m *mapped) tombstone(into row.Row, key []byte, at Place) string {
 	return ""
 }
 
-// identify completes the primary key from the record's key, and returns the reason for a fault or "". If the value has the whole primary key,
-// the record's key may be unreadable, since it may only serve to choose the partition. A key that names another row is a fault.
+// identify completes the primary key from the record's key, and returns the reason to reject the record, or "". If the value has the whole
+// primary key, the record's key may be unreadable, since it may only serve to choose the partition. A record whose key names another row is
+// rejected.
 func (m *mapped) identify(into row.Row, key []byte) string {
 	whole := !m.nullKey(into)
 	if key == nil || m.keys.Format == "none" {

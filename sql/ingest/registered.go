@@ -48,8 +48,8 @@ type writerSchema struct {
 	relatives []*schemas.Content
 }
 
-// compiledWriter is a cached reader. It is valid while the number of its schema's relatives (Writers.Relatives) is unchanged, as that list
-// only grows.
+// compiledWriter is a cached reader. It is valid while the number of schemas that are related to its own (Writers.Relatives) is unchanged,
+// as that list only grows.
 type compiledWriter struct {
 	*mapping.Writer
 	relatives int

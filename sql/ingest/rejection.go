@@ -8,8 +8,8 @@ import (
 )
 
 // Rejections is a pseudo-relation through which a transaction adds rows to t__rejected (see Rejection). It is in no catalog. An Encoder
-// writes each of its rows as a record of the table's topic with log.RejectedHeader, which decodes as a Fault and so commits with the
-// transaction.
+// writes each of its rows as a record of the table's topic with log.RejectedHeader, which the applier puts into t__rejected, so the
+// rejection commits with the transaction.
 var Rejections = &catalog.Relation{ID: 1, Name: "rejections", Kind: catalog.Rejected, Columns: []catalog.Column{
 	{Name: "topic", Type: row.T(row.Bytea)},
 	{Name: "reason", Type: row.T(row.Text)},

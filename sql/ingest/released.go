@@ -51,7 +51,7 @@ func newReleased(c *Codec, opts jsonrow.Options, w Writers) *released {
 	return r
 }
 
-// direct is decode for a stream without rules and a record without headers. The row is borrowed.
+// direct is decode for a stream without checks, generated columns or computed defaults, and a record without headers. The row is borrowed.
 func (c *released) direct(r *record.Record, at Place) (row.Row, string) {
 	borrowed, err := c.value(r.Value, at, r.Timestamp)
 	if err != nil {
@@ -60,7 +60,7 @@ func (c *released) direct(r *record.Record, at Place) (row.Row, string) {
 	return borrowed, ""
 }
 
-// decode reads one record: the row (for a tombstone only its key columns), or the reason why it is a fault.
+// decode reads one record: the row (for a tombstone only its key columns), or the reason why it is rejected.
 func (c *released) decode(r record.Record, at Place) (row.Row, string) {
 	c.generated = false
 	if reason := rejectedByWriter(r); reason != "" {
@@ -108,7 +108,7 @@ func (c *released) decode(r record.Record, at Place) (row.Row, string) {
 	return into, c.Invalid(into)
 }
 
-// withKey fills the primary key from the record's key. A value that names another key than the record's key is a fault.
+// withKey fills the primary key from the record's key. A value that names another key than the record's key is rejected.
 func (c *released) withKey(into row.Row, key []byte, at Place, tombstone bool) (row.Row, string) {
 	if key == nil {
 		for _, i := range c.Relation.Key {
@@ -246,7 +246,7 @@ func (c *released) value(value []byte, at Place, timestamp int64) (row.Row, erro
 	return d.Decode(payload)
 }
 
-// keyValues decodes a record's key: in any spelling of JSON, or in a frame.
+// keyValues decodes a record's key: in any spelling of JSON, or with a schema id in front.
 func (c *released) keyValues(key []byte, at Place) (row.Row, error) {
 	if _, _, ok := schema.Frame(key); !ok {
 		return c.key.Decode(key)

@@ -21,9 +21,10 @@ import (
 // appends the others on condition that the topic has not grown since the search.
 
 const (
-	// retryMemory bounds the rejected records that one round holds. Each round of a table reads the topic from its oldest record on.
+	// retryMemory bounds the rejected records that are in memory at a time. For a table, each such set (a round) costs a read of the topic
+	// from the oldest of them on.
 	retryMemory = int(64 * limit.MiB)
-	// candidateBytes is about the memory of a candidate in addition to its record's bytes.
+	// candidateBytes is about the memory of a record that waits to be copied, in addition to its record's bytes.
 	candidateBytes = 256
 	// retryBatch is the size limit of a batch of copies, well below a topic's own limit.
 	retryBatch = int(96 * limit.KiB)
@@ -41,7 +42,8 @@ type Retries struct {
 
 // Retry produces a copy of each rejected record that passes the rules of the codec's relation. rejected has their offsets, ascending, for
 // each partition. A copy is an ordinary record, so views, subscribers and replays need no rule for it. It must not undo a later change of its
-// row: for a table, the topic is read to its end, and the append is conditional on that end. truncated is catalog.Relation.Truncated.
+// row: for a table, the topic is read to its end, and the append is conditional on that end. truncated is the sequence of the last
+// TRUNCATE.
 //
 // Errors: 40001 when other writers keep appending first, and those of the log. The copies made until then stay.
 func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64) (Retries, error) {
@@ -78,8 +80,9 @@ type retry struct {
 	it        record.Iterator
 	done      Retries
 
-	// These fields belong to one round. newest is the last accepted record of each candidate's row, read is how far each partition has been
-	// searched for such records, and oldest is the append of the oldest candidate. rewritten has the rows that ALTER TABLE has copied since.
+	// These fields belong to one set of candidates: the rejected records that pass now and fit into retryMemory. newest is the last
+	// accepted record of each candidate's row, read is how far each partition has been searched for such records, and oldest is the append
+	// of the oldest candidate. rewritten has the rows that ALTER TABLE has copied since.
 	candidates []candidate
 	newest     map[string]order
 	rewritten  map[string]bool
@@ -177,7 +180,7 @@ func (r *retry) isRejected(o order) bool {
 	return found && !r.copied[o.partition][o.offset]
 }
 
-// gather finds the candidates of the next round.
+// gather collects the next rejected records that pass now, up to retryMemory.
 func (r *retry) gather(ctx context.Context) (err error) {
 	r.candidates, r.newest, r.read, r.oldest = nil, map[string]order{}, make([]int64, len(r.next)), r.log.End()
 	r.rewritten, r.commits = map[string]bool{}, map[producerIn]commit{}
@@ -227,7 +230,8 @@ func (r *retry) candidate(o order, rec record.Record, key []byte) candidate {
 	return c
 }
 
-// search reads the rest of the topic for accepted records of the candidates' rows. A copy counts at the place of its original.
+// search reads the rest of the topic for accepted records of the rows that the rejected records would change. A copy counts at the place of
+// its original.
 func (r *retry) search(ctx context.Context) (err error) {
 	for i := int32(0); int(i) < len(r.read) && err == nil; i++ {
 		r.read[i], err = r.each(ctx, i, r.read[i], r.oldest, func(o order, rec record.Record) (bool, error) {

@@ -11,8 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The rows of a sharded stream are spread over nodes by partition, and a row's partition follows from its shard key column. Queries rely on
-// that, so a produced record in any other partition is rejected. This file computes the partition, and checks records against it.
+// The rows of a sharded stream are spread over nodes by partition, and a row's partition follows from its shard key column. While queries
+// may rely on that (catalog.Relation.PlacedByKey), a produced record in any other partition is rejected. This file computes the partition,
+// and checks records against it.
 
 // CanShard reports whether a type can be that of a shard key: equal values have one text, in every session.
 func CanShard(t row.Type) bool {

@@ -54,7 +54,7 @@ func (s *systemColumns) options(column int) map[string]string {
 	return map[string]string{mapping.Metadata: "none"}
 }
 
-// fill sets the columns of a record's row, or returns why the record is a fault.
+// fill sets the columns of a record's row, or returns why the record is rejected.
 func (s *systemColumns) fill(into row.Row, r *record.Record, at Place) (reason string) {
 	if s == nil {
 		return ""
