@@ -158,8 +158,8 @@ func (s *Server) mayCreate(r *request, name string) bool {
 	return s.may(r, access.Create, access.Cluster, access.ClusterName) || s.may(r, access.Create, access.Topic, name)
 }
 
-// mayDelete reports whether the sender may drop a topic. Delete on the cluster is not granted by itself, but All on the cluster includes
-// it.
+// mayDelete reports whether the sender may drop a topic. That takes Delete on the topic or on the cluster. An ACL with All on the cluster
+// grants the latter.
 func (s *Server) mayDelete(r *request, name string) bool {
 	return s.may(r, access.Delete, access.Cluster, access.ClusterName) || s.mayTopic(r, name) && s.may(r, access.Delete, access.Topic, name)
 }

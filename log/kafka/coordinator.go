@@ -179,7 +179,7 @@ func (c *coordinator) deliver(effects []group.Effect) (store group.Store, ok boo
 }
 
 // ask steps the machine with the input that is built for a new token. It waits for the reply, and then until the membership that the reply
-// reflects is durable. It returns false if ctx ends, the server stops or the leadership ends first.
+// reflects is durable, or the log has refused to save it. It returns false if ctx ends, the server stops or the leadership ends first.
 func (c *coordinator) ask(ctx context.Context, input func(group.Token) group.Input) (any, bool) {
 	reply, ok := c.awaitReply(ctx, input)
 	return reply, ok && c.saveMembers(ctx) == nil

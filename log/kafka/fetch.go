@@ -14,9 +14,9 @@ import (
 )
 
 // This file serves Fetch. A fetch resolves its partitions, reads each of them, and answers if it has enough bytes. Otherwise it waits for
-// the log to report new records, and reads all partitions again. Records in a segment file are only located, and later sent with sendfile.
-// Other records are read into pooled buffers, which count against the server's memory budget until the answer is sent. fetch_session.go
-// handles incremental requests, fetch_response.go encodes the answer, and send.go writes it.
+// the log to report new records, and reads all partitions again. Large ranges of a segment file are only located, and later sent with
+// sendfile. Other records, and all for a TLS connection, are read into pooled buffers, which count against the server's memory budget until
+// the answer is sent. fetch_session.go handles incremental requests, fetch_response.go encodes the answer, and send.go writes it.
 
 // fetchBytes bounds one answer, like the broker setting fetch.max.bytes. The first batch is returned even if it is larger (KIP-74).
 const fetchBytes = 8 << 20

@@ -20,7 +20,8 @@ import (
 )
 
 // Only the leader of a cluster can change topics, ACLs and settings, but Kafka clients send such requests to any broker. A follower
-// therefore forwards them to the leader with the sender's identity, and waits until it has applied the result itself.
+// therefore forwards them to the leader with the sender's identity, and then waits up to catchUpWithin until it has applied the result
+// itself.
 
 const (
 	// forwardWithin bounds a forwarded request, including the wait for a leader. forwardPause is the pause between two attempts.

@@ -12,8 +12,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// This file stores the members of groups in the compacted topic log.MembersTopic, so that they keep their membership over a restart or a
-// failover. group.Machine encodes the records and tracks which of them have changed. The coordinator saves those before it sends a reply.
+// This file stores the members of classic and consumer groups, but not of share groups, in the compacted topic log.MembersTopic, so that
+// they keep their membership over a restart or a failover. group.Machine encodes the records and tracks which of them have changed. The
+// coordinator saves those before it sends a reply, unless the log refuses writes.
 
 const (
 	// memberKeyVersion is the first byte of a key in log.MembersTopic.
