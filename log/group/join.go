@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// This file handles JoinGroup, the first phase of a classic group's rebalance. A join starts a rebalance (prepareRebalance), in which every
-// member must join again. The replies are held back until all have joined or the rebalance timeout has passed. completeJoin then starts the
-// next generation, and sends the leader the list of members. membership.go has the second phase, SyncGroup.
+// This file handles JoinGroup, the first phase of a classic group's rebalance. Unless a known member repeats its join unchanged
+// (answerUnchangedJoin), a join starts a rebalance (prepareRebalance), in which every member must join again. The replies are held back
+// until all have joined or the rebalance timeout has passed. completeJoin then starts the next generation, and sends the leader the list of
+// members. membership.go has the second phase, SyncGroup.
 
 func (m *Machine) join(in Join) {
 	g, member, code := m.admit(in)

@@ -8,7 +8,8 @@ import (
 )
 
 // This file validates commits of offsets, and keeps the offsets that are durable. A Commit takes two steps. The first checks that the
-// sender is a current member, and asks the driver for a Store. The second, Stored, makes the offsets visible and replies.
+// sender is a current member, or that the group has no members, and asks the driver for a Store. The second, Stored, makes the offsets
+// visible and replies.
 
 // Offset is a group's committed offset in one partition.
 type Offset struct {

@@ -86,8 +86,8 @@ func (k *consumers) free(gone map[TopicPartition]int32) {
 	}
 }
 
-// ownsAny reports whether a member may still have any of the partitions in those. owned is the member's report. Without a report (nil), it
-// may.
+// ownsAny reports whether a member may still have one of the given partitions. owned is what the member reports to have. Without a report
+// (nil), the answer is true.
 func ownsAny(those map[TopicPartition]int32, owned []TopicPartition) bool {
 	if owned == nil {
 		return true
