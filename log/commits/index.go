@@ -61,7 +61,8 @@ type Index struct {
 	}
 }
 
-// file is a pair of files: the slots, and their overflow. The parameter which selects one of them, with 0 and 1.
+// file is a pair of files: the slots, and their overflow. Where a function has a parameter named which, 0 selects the slots and 1 the
+// overflow.
 type file struct {
 	state FileState // flushed
 	dirty bool
