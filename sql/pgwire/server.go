@@ -75,7 +75,7 @@ func New(o Options) *Server {
 const acceptPause = 50 * time.Millisecond
 
 // Serve accepts connections until ctx ends, and returns when all of them have ended. At shutdown each client first gets the outcome of its
-// commit in progress, and then error 57P01, or the cause of ctx if that has a SQLSTATE.
+// commit in progress, if that is known within Options.Parting, and then error 57P01, or the cause of ctx if that has a SQLSTATE.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
 	defer func() {
