@@ -104,7 +104,7 @@ type Options struct {
 	Replication Replication
 	// Standby makes the sessions those of a follower, which only read. It needs Replication.
 	Standby bool
-	// Frozen says that the database is read-only, and its log never grows.
+	// Frozen says that the log never grows, so nothing need wait for later appends.
 	Frozen bool
 	// Shard says which partitions of each sharded relation this node stores.
 	Shard log.Shard
