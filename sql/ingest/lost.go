@@ -20,7 +20,7 @@ type Lost struct {
 
 // FindLost returns the changes that SQL committed and that an earlier release wrongly put among a relation's rejected records, in the log's
 // order. rejected has their offsets, ascending, for each partition. It reads the log from the oldest of them to its end. truncated is the
-// sequence of the last TRUNCATE.
+// sequence of the last append before the table's last TRUNCATE.
 func FindLost(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64) ([]Lost, error) {
 	f := lostFinder{codec: c, committed: NewCommitted(c.Relation), rejected: rejected, newest: map[string]int{}}
 	at, end := l.End(), l.End()

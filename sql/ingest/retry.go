@@ -42,8 +42,8 @@ type Retries struct {
 
 // Retry produces a copy of each rejected record that passes the rules of the codec's relation. rejected has their offsets, ascending, for
 // each partition. A copy is an ordinary record, so views, subscribers and replays need no rule for it. It must not undo a later change of its
-// row: for a table, the topic is read to its end, and the append is conditional on that end. truncated is the sequence of the last
-// TRUNCATE.
+// row: for a table, the topic is read to its end, and the append is conditional on that end. truncated is the sequence of the last append
+// before the table's last TRUNCATE.
 //
 // Errors: 40001 when other writers keep appending first, and those of the log. The copies made until then stay.
 func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64) (Retries, error) {
