@@ -68,7 +68,9 @@ type flusher struct {
 	working sync.Mutex
 	stores  map[log.Partition]*segment.Store
 	touched map[log.Partition]*segment.Store
-	newDirs bool
+	// unclaimed has the partition directories that recovery has found without a store. Their first batches came after the snapshot.
+	unclaimed map[string]bool
+	newDirs   bool
 	// wantsFence asks for snapshots of fenceVersion, which keeps out releases that cannot read a journal with references to segments
 	// (once.go). fenced says that the last snapshot has that version.
 	wantsFence, fenced bool
@@ -383,7 +385,12 @@ func (f *flusher) store(p log.Partition) (*segment.Store, error) {
 	if s := f.stores[p]; s != nil {
 		return s, nil
 	}
-	s, err := segment.Open(f.opts.segments(f.dirs, p), segment.State{})
+	options := f.opts.segments(f.dirs, p)
+	s, err := segment.Open(options, segment.State{})
+	if err == nil && f.unclaimed[options.Dir] {
+		err = s.SweepBeforeReplay()
+		delete(f.unclaimed, options.Dir)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -85,6 +85,42 @@ func TestLargeBatchIsWrittenOnce(t *testing.T) {
 	}
 }
 
+// An erasure rewrites only the files of a partition's store, so it would miss the records in any other file.
+func TestRecoveryRemovesTheFilesOfPartitionsAfterTheSnapshot(t *testing.T) {
+	dir := t.TempDir()
+	b, _ := start(t, Options{Dir: dir, CleanInterval: time.Hour})
+	p := log.Partition{Topic: logtest.CreateTopic(t, b, "t", 2, nil).ID}
+	want := []string{"before the seal", "after the seal"}
+	for _, value := range want {
+		commit(t, b, log.Append{Batches: []log.PartitionBatch{{Partition: p, Batch: logtest.Batch(t, time.Now().UnixMilli(), value)}}})
+		seal := func() error {
+			b.flusher.stores[p].Seal()
+			return nil
+		}
+		if err := b.flusher.do(t.Context(), seal); err != nil {
+			t.Fatal(err)
+		}
+	}
+	opts := Options{Dir: t.TempDir(), CleanInterval: time.Hour}.withDefaults()
+	unreplayed := opts.segments(opts.directories(), log.Partition{Topic: p.Topic, Index: 1}).Dir
+	err := b.flusher.do(t.Context(), func() error {
+		if err := os.CopyFS(opts.Dir, os.DirFS(dir)); err != nil {
+			return err
+		}
+		return os.CopyFS(unreplayed, os.DirFS(opts.segments(opts.directories(), p).Dir))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, _ = start(t, opts)
+	if err := b.Sweep(t.Context()); err != nil || !slices.Equal(logtest.ReadAll(t, b, p), want) {
+		t.Fatalf("other records are read: %v", err)
+	}
+	if n := filesWith(t, opts.directories().partitions, want[1]); n != 1 {
+		t.Errorf("%d files have the last record after the recovery", n)
+	}
+}
+
 func TestRecoveryRemovesAnUncommittedBatch(t *testing.T) {
 	opts, _, _, last := crashedAfterLargeBatches(t)
 	first := filepath.Join(filepath.Dir(last), fmt.Sprintf("%020d.log", 0))

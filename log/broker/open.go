@@ -149,6 +149,9 @@ func (b *Broker) endReplay() error {
 		}
 		b.flusher.obsolete = append(b.flusher.obsolete, removeFuncs(gone)...)
 	}
+	if err := b.flusher.removeUnclaimed(); err != nil {
+		return err
+	}
 	b.durable.mu.flushed = b.durable.mu.state.sequence
 	b.sequence = newSequencer(b.durable.mu.state.clone(), b.opts.Clock, b.keys, b.durable.flushedTo)
 	b.sequence.mu.pending.broker = b
@@ -232,6 +235,9 @@ func (b *Broker) openFiles(snap *snapshot) (err error) {
 		if err := store.SweepBeforeReplay(); err != nil {
 			return err
 		}
+	}
+	if err := b.flusher.findUnclaimed(); err != nil {
+		return err
 	}
 	b.flusher.touchAborted()
 	if err := b.keys.recover(b.durable.mu.state); err != nil {

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -86,6 +87,40 @@ func (f *flusher) remove(ctx context.Context) {
 		f.mu.toRemove = append(failed, f.mu.toRemove...)
 		f.mu.Unlock()
 	}
+}
+
+// partitionDirName matches the names that Options.segments gives.
+var partitionDirName = regexp.MustCompile(`^[0-9a-f]{32}-[0-9]+$`)
+
+// findUnclaimed lists the partition directories that the snapshot does not name. A replay may divide their records into other files than
+// before, and an erasure would never reach the files that are left over. So each directory is swept when the replay opens its store, or else
+// removed at the end of the replay.
+func (f *flusher) findUnclaimed() error {
+	names, err := f.opts.FS.List(f.dirs.partitions)
+	if err != nil {
+		return fmt.Errorf("log: %w", err)
+	}
+	f.unclaimed = map[string]bool{}
+	for _, name := range names {
+		if partitionDirName.MatchString(name) {
+			f.unclaimed[f.opts.FS.PathJoin(f.dirs.partitions, name)] = true
+		}
+	}
+	for p := range f.stores {
+		delete(f.unclaimed, f.opts.segments(f.dirs, p).Dir)
+	}
+	return nil
+}
+
+// removeUnclaimed deletes the directories that the replay has not written to. A member that applies more of its journal later writes them again.
+func (f *flusher) removeUnclaimed() error {
+	for dir := range f.unclaimed {
+		if err := f.opts.FS.RemoveAll(dir); err != nil {
+			return fmt.Errorf("log: %w", err)
+		}
+	}
+	f.unclaimed = nil
+	return nil
 }
 
 // removeTopic deletes all that is left of a topic's files.
