@@ -13,6 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// A Backfill is the first computation of a new or replaced view, in a task of its own, before the definition commits. The rows of a new
+// view are staged: they are stored, but hidden from queries. A replacement instead collects its difference from the old view's rows. When
+// the definition commits, the view's own task adopts the circuit and those rows.
+
 // catchUpSteps is the number of steps after which a backfill counts as caught up, even if more ticks have come.
 const catchUpSteps = 8
 
@@ -31,8 +35,8 @@ type Backfill struct {
 	// from holds the version that the first step reads, until that step has ended. since is that version's Position.
 	from  *views.Held[*version.Version]
 	since log.Position
-	// outdated is set when an input has lost rows without a retraction since the backfill began, because they expired or the input was
-	// restarted. The result is then not adopted.
+	// outdated is set when an input has lost rows without a retraction since the backfill began, because they expired or because all rows of
+	// an append-only input were replaced. The result is then not adopted.
 	outdated bool
 	// staged has the computed rows, which queries do not see until they are adopted. It is nil if replaces is set.
 	staged viewstore.Rows
@@ -53,7 +57,7 @@ func (o *Env) NewBackfill(rel *catalog.Relation, snap *catalog.Snapshot) (*Backf
 		return nil, nil
 	}
 	v := new(view).open(o, rel, snap)
-	if v.broken != nil || v.isRecomputed() { // A recomputed view runs its query in the step anyway.
+	if v.broken != nil || v.isRecomputed() { // Without an incremental form, each step runs the whole query anyway.
 		return nil, v.broken
 	}
 	if committed, ok := o.Catalog.Current().ByID(rel.ID); ok && v.computes(committed) { // A REVOKE must not wait for a slow view.
@@ -63,8 +67,8 @@ func (o *Env) NewBackfill(rel *catalog.Relation, snap *catalog.Snapshot) (*Backf
 	return &Backfill{view: v, Rel: rel, Ready: make(chan error, 1)}, nil
 }
 
-// Begin starts the backfill in the new task k. Its first step reads the version from, and Begin takes over that hold. donor is the view whose
-// state may be reused, or nil. replaces says that a running view has the same id.
+// Begin starts the backfill in the new task k. Its first step reads the version from, and Begin takes over the caller's reference to it.
+// donor is the view whose state may be reused, or nil. replaces says that a running view has the same id.
 func (b *Backfill) Begin(ctx context.Context, k, donor *Task, from *views.Held[*version.Version], replaces bool) {
 	b.ctx, b.Cancel = context.WithCancel(ctx)
 	b.task, b.donor, b.replaces = k, donor, replaces
@@ -267,8 +271,9 @@ func (b *Backfill) keep(d delta.Delta) error {
 // MustComputeInStep reports whether a view must be computed in the step of its definition instead of by a backfill. same is the task of the
 // view with its id, and old that of the view which it replaces; either may be nil. The reasons are:
 //   - The rows of a temporal join depend on the Position at which it begins.
-//   - The members of a cluster must agree on which buckets of a finer tier had expired.
-//   - A view that preserves history needs the stored rows of old, and a final view needs its progress.
+//   - The members of a cluster must agree on which buckets of a finer tier (a downsampling view that this view reads) had expired.
+//   - A view that keeps the results of expired input needs the stored rows of old. A final view (emit = 'on_window_close') needs to know
+//     how much input old has taken.
 //   - Stored rows that are kept, or that are in an order or have fewer columns, cannot be compared in the background.
 //   - A state machine behind the watermark would keep all stored rows, since the rows that come meanwhile may not be late.
 //   - The coarser tiers that read old may have to be computed again in the same tick: see followFill.

@@ -9,6 +9,11 @@ import (
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 )
 
+// This file does the circuit's share of a step. stepCircuit passes the step's changes to a running circuit. compute fills an empty circuit,
+// which means that it computes the state from all rows of the inputs. Both give their output to emit, which writes it to the view's stored
+// rows and queues it for the views that read this one. The batch b has the step's writes to the heap of views. It is nil in a replay of a
+// step that the heap already contains.
+
 // stepCircuit steps a running circuit with the changes of a step, and emits its output. b is nil when the heap already contains the step.
 func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
@@ -27,8 +32,8 @@ func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 	})
 }
 
-// runQuery is stepCircuit for a view without an incremental form. Its query needs all relations as of the end of the step, so without a
-// version the view loses its state, and is computed at the next stop.
+// runQuery is stepCircuit for a view without an incremental form. Its query needs all relations as of the end of the step, so if the step
+// has no version to read them from, the view loses its state, and is computed in the next step that has one.
 func (k *Task) runQuery(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	if b == nil || !t.isReadable() {
@@ -84,7 +89,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	return k.emit(ctx, d, t, b)
 }
 
-// addOutput takes over a delta and queues it for the view's readers. It ignores the delta if no task reads the view.
+// addOutput takes over a delta and queues it for the views that read this view. It ignores the delta if no task reads the view.
 func (t *Step) addOutput(d delta.Delta) {
 	if d.Len() == 0 || !t.IsRead {
 		return
@@ -163,7 +168,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 	return pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
 }
 
-// makeRoom frees memory before a fill, because a fill can evict only its own state.
+// makeRoom evicts state to disk before the circuit is computed from its inputs, because that computation can evict only its own state.
 func (k *Task) makeRoom() {
 	k.Describe()
 	k.fitState(true)

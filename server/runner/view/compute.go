@@ -19,6 +19,10 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
+// This file runs a view's query over all rows of its inputs, as opposed to their changes. That fills an empty circuit with its state, and
+// is each step of a view that has no incremental form. The inputs are read through a viewstore.Reading, which shows them as of one
+// Position.
+
 // read calls fn with the relations as of the end of a step, which must have a version. own supplies the rows of the task's view.
 func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error {
 	columns, err := k.o.Columnar.DerivedSnapshot()

@@ -69,8 +69,8 @@ func (v *view) ordinaryChange() limit.Bytes {
 	return proportion * size
 }
 
-// needsSmallTicks reports whether few appends should be merged into a step of this view. That is so if a sudden rise in the rows that it
-// produces per input row could exhaust its memory, and so stop the view or a reader permanently.
+// needsSmallTicks reports whether only few appends should be merged into one step of this view. That is so if the step's memory grows with
+// the rows that joins and table functions produce, and running out of memory would stop the view, or a view that reads it, permanently.
 func (v *view) needsSmallTicks() bool {
 	return v.phase != stopped && (v.hasOrderedReader || v.isIrreplaceable()) && v.program.HoldsFanOut()
 }

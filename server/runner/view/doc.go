@@ -19,7 +19,7 @@
 //   - A recomputed view has no incremental form, so each step runs its whole query.
 //   - A final view shows each row once, when its window closes, and never changes it. A temporal join joins each event with a table as it was
 //     when the event arrived. Both depend on the order of their inputs' changes.
-//   - A tier is a view that aggregates into time buckets. A coarser tier reads a finer tier and outlives its buckets (tiers.go).
+//   - A tier is a view that downsamples its input into time buckets. A coarser tier reads a finer tier and outlives its buckets (tiers.go).
 //   - A staged view merges the partial results that its parts, which are internal views, compute in each shard.
 //   - A step is readable if all relations can be queried as of its end. In a replay they cannot while some store is ahead.
 //

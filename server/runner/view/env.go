@@ -28,9 +28,9 @@ type Env struct {
 
 	storeCache storeCache
 	routes     routes
-	// repaired says that a start without views happened after the newest checkpoint.
+	// repaired says that the server has run with --without-views since the newest checkpoint.
 	repaired bool
-	// stops has the recorded stops of each view, which the replay repeats (stops.go).
+	// stops has, for each view that was replaced after it had stopped, the Positions at which a replay must stop it again (stops.go).
 	stops map[delta.RelationID][]recordedStop
 }
 
@@ -52,7 +52,7 @@ func (o *Env) SharedMemory() limit.Bytes { return o.storeCache.size() }
 type Place interface {
 	// NoteCompiled reports that the task has compiled a Definition, and whether the view has no incremental form.
 	NoteCompiled(isRecomputed bool)
-	// LetGo releases the input views that the task holds, so that they no longer wait for it.
+	// LetGo lets the task's input views take their next steps. Until then, an input view whose state the task inspects waits for the task.
 	LetGo()
 	// IsNewest reports whether a tick is the newest.
 	IsNewest(schedule.Tick) bool

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// inheritUnerased speeds up the computation that follows the erasure of a key: the new circuit takes over the groups of all other keys from
-// the view old, which may be nil. This is only an optimization, so it is skipped if anything besides the erasure has happened.
+// inheritUnerased speeds up the computation that follows the erasure of a key: the new circuit takes over the GROUP BY groups of all other
+// keys from the view old, which may be nil. This is only an optimization, so it is skipped if anything besides the erasure has happened.
 func (k *Task) inheritUnerased(old *view, t *Step, b *viewstore.Batch) {
 	v := k.v
 	if len(t.Frame.Erasures) == 0 || b == nil || !t.isReadable() || old == nil || !old.isDue(t.To) || v.phase != empty {

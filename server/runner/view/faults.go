@@ -13,8 +13,8 @@ import (
 )
 
 // A fault is a row on which a view's query fails. The circuit reports faults and their retractions during a step, and this file stores them
-// in the heap with the view's rows. A view that skips faults stays readable without the failing rows. Otherwise queries of the view and of
-// its readers fail while it has a fault, which the relation version.Failures records.
+// in the heap with the view's rows. A view that skips faults stays readable as long as it has only faults of the class version.RowFault.
+// Any other fault makes queries of the view, and of the views that read it, fail. The relation version.Failures records that.
 
 // newFaults holds the changes to a view's faults that are not in the heap yet. settleFaults writes them at the end of
 // the step.
@@ -88,9 +88,9 @@ func (v *view) readsExpiring() bool {
 	return slices.ContainsFunc(v.task.catalog.WithSources(v.rel), expires)
 }
 
-// expireFaults removes the skipped faults that tick.Orders.Faults says have expired. A fault's age counts from the first such order that
-// finds it, because the members of a cluster meet the fault in steps that end at different times. A fault in a result, such as a group, stays
-// for as long as the view would have had that result's row.
+// expireFaults removes the skipped faults (rows on which the query has failed) that are older than the time in the tick's Orders.Faults. A
+// fault's age counts from the first such tick that finds it, because the members of a cluster meet the fault in steps that end at different
+// times. A fault in a computed result, such as a group of GROUP BY, stays for as long as the view would have had that result's row.
 func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 	id := k.v.rel.ID
 	until, ordered := t.Frame.Orders.Faults[id]
@@ -125,13 +125,13 @@ func (k *Task) hasResults(id delta.RelationID) bool {
 	return ok && !in.OnlyAdds()
 }
 
-// hasFaults reports whether the heap has faults of a view.
+// hasFaults reports whether the heap has faults of a view, which are rows on which its query has failed.
 func (o *Env) hasFaults(id delta.RelationID) bool {
 	return o.Views.Stats(version.FaultsOf(id)).Rows != 0
 }
 
-// settleFaults writes the changes to the view's faults, and reports whether the view must be computed again. b is nil when the heap already
-// contains the step.
+// settleFaults writes the changes to the view's faults (the rows on which its query fails), and reports whether the view must be computed
+// again. b is nil when the heap already contains the step.
 func (k *Task) settleFaults(t *Step, b *viewstore.Batch) (again bool, err error) {
 	v := k.v
 	defer v.faults.close()
@@ -151,7 +151,7 @@ func (k *Task) settleFaults(t *Step, b *viewstore.Batch) (again bool, err error)
 	return t.isReadable(), nil
 }
 
-// mayChangeFailure reports whether an input view may have begun or ceased to fail during a step.
+// mayChangeFailure reports whether an input view may have become unreadable because of a failing row, or readable again, during a step.
 func (k *Task) mayChangeFailure(t *Step) bool {
 	return slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Outcome != nil }) && k.o.Views.ChangedSince(version.Failures, t.From)
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// When rows expire from a view's inputs, the view keeps the results that it has computed from them. Such a view preserves history, and a fill
-// from the remaining input would lose rows. This file decides, when a circuit is empty, which stored rows must be kept, and fills the circuit
-// so that it continues from them.
+// When rows expire from a view's inputs, the view keeps the results that it has computed from them. Such a view preserves history, and
+// computing it from the remaining input would lose rows. This file decides, when a circuit is empty, which stored rows must be kept, and
+// computes the circuit's state so that it continues from them.
 
 // origin is the reason why a view has no state.
 type origin uint8
@@ -26,11 +26,11 @@ const (
 	stateLost origin = iota
 	// created means that the view is new and has no rows yet.
 	created
-	// replaced means that the view's query, or the query of a finer tier that it reads, changed while the view was running.
+	// replaced means that the view's query, or that of a downsampling view (a finer tier) that it reads, changed while the view was running.
 	replaced
 	// replacedStopped means that the view's query changed while the view was stopped.
 	replacedStopped
-	// rebased means that the finer tier which the view reads was just computed again.
+	// rebased means that the downsampling view (the finer tier) which the view reads was just computed again.
 	rebased
 )
 

@@ -13,8 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file feeds a step's changes to the circuit. The changes.Buffer has them as chunks, and a circuit usually takes all chunks of a step at
-// once. A change that is too large for that is fed in parts. Only the last part advances the circuit's Position.
+// This file feeds a step's changes to the circuit. The changes.Buffer has them as chunks, each with one relation's change in one tick, or
+// some of it. A circuit usually takes all chunks of a step in one call. A change that is too large for that is fed in several calls, which
+// are called the parts of the step. Only the last part advances the circuit's Position.
 
 // changedInput is an input of a view with its chunks in one step.
 type changedInput struct {
@@ -39,7 +40,8 @@ func (t *Step) findChanged(v *view) (list []changedInput) {
 		for _, c := range chunks {
 			size, parts = size+c.Bytes, parts || c.Part
 		}
-		// The source bounds the size of the ticks that one step merges, but not the size of the output that an input view produces from them.
+		// The scheduler bounds the size of the ticks that one step merges, but not the size of the output that an input view produces from
+		// them.
 		grown := rel.Kind == catalog.MaterializedView && len(chunks) > 1 && size > v.o.QueueBytes() && !v.program.DependsOnOrder()
 		list = append(list, changedInput{rel, chunks, parts || grown})
 	}
@@ -69,7 +71,8 @@ func (k *Task) hasNoInput(t *Step, v *view) (bool, error) {
 	return true, nil
 }
 
-// moment returns the time and the related context for one step of the circuit. to is t.To, or t.From for any part but the last.
+// moment returns the time and the related context for one call of the circuit. to is t.To, or t.From if the step's input is too large for
+// one call and more calls follow.
 func (t *Step) moment(to delta.Position) ivm.Moment {
 	m := t.Frame.Moment
 	if to != t.To {
@@ -87,8 +90,8 @@ func (t *Step) moment(to delta.Position) ivm.Moment {
 	return m
 }
 
-// heldProgram returns the program of a running input view that this step holds, or nil. A held view waits for the step, so its state may be
-// inspected. heldProgram is an ivm.Running.
+// heldProgram returns the program of an input view, or nil unless that view is running and waits for this step (Input.Held), so that its
+// state may be inspected. heldProgram is an ivm.Running.
 func (t *Step) heldProgram(id delta.RelationID) *ivm.Program {
 	for _, in := range t.Inputs {
 		if in.Relation == id && in.Held && in.Outcome.Running {
@@ -98,7 +101,7 @@ func (t *Step) heldProgram(id delta.RelationID) *ivm.Program {
 	return nil
 }
 
-// errNotRunning ends the parts of a step in which the view has stopped or lost its state.
+// errNotRunning ends the feeding of a step's input early, when the view has stopped or lost its state.
 var errNotRunning = errors.New("the view is no longer running")
 
 // feed steps a view's circuit with the changes of its inputs, in several parts if they are large. After each part it calls took, which finds
@@ -145,7 +148,8 @@ func unlessStopped(err error) error {
 	return err
 }
 
-// feedExpiry steps a tier without input until it has hidden the expired groups that are in its evicted state.
+// feedExpiry steps a tier (a downsampling view) without input until it has removed from its result the expired time buckets whose state is
+// on disk. Those buckets may not fit into memory together.
 func (t *Step) feedExpiry(v *view, run func(changes.Deltas, delta.Position, ivm.Moment) error) error {
 	if v.store == nil {
 		return nil
@@ -161,8 +165,8 @@ func (t *Step) feedExpiry(v *view, run func(changes.Deltas, delta.Position, ivm.
 	return nil
 }
 
-// addInput adds consecutive chunks of one relation to deltas. It leaves out the rows that the view's filter would drop, where routes knows
-// them.
+// addInput adds consecutive chunks of one relation to deltas. It leaves out the rows that the view's filter would drop, if Env.routes can
+// divide the rows among the views by the filter's column.
 func (t *Step) addInput(deltas changes.Deltas, v *view, chunks []*changes.Chunk) error {
 	j, err := t.task.o.Changes.Join(chunks)
 	if err != nil {
@@ -179,9 +183,9 @@ func (t *Step) addInput(deltas changes.Deltas, v *view, chunks []*changes.Chunk)
 	return nil
 }
 
-// feedParts feeds the chunks of the large inputs one at a time, those of append-only inputs last, and returns the chunks that are left for the
-// last part. That is the last chunk of each large input and all of each small one, unless a temporal join must see its whole table before the
-// first event.
+// feedParts passes the chunks of the large inputs to part one at a time, those of append-only inputs last. It returns the chunks that are
+// left for the circuit's last call in the step: the last chunk of each large input, and all chunks of each small one. If the events of a
+// temporal join are large, it passes on all chunks of the joined table first, because the join must see them before the first event.
 func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Deltas) error) (rest []changedInput, _ error) {
 	eventsInParts := slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge && in.rel.OnlyAdds() })
 	for _, events := range []bool{false, true} {
@@ -212,8 +216,8 @@ func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Delta
 	return rest, nil
 }
 
-// describeChange returns what kind of change an input has in a step with several parts. The chunks of an input view may have rows that
-// existed only within that view's own step.
+// describeChange returns what kind of change an input has in a step that is fed to the circuit in several calls. The chunks of an input
+// view may have rows that existed only within that view's own step.
 func describeChange(inputs []changedInput, id delta.RelationID) circuit.Change {
 	i := slices.IndexFunc(inputs, func(in changedInput) bool { return in.rel.ID == id })
 	switch {

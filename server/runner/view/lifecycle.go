@@ -17,7 +17,7 @@ type lifePhase uint8
 const (
 	// empty says that the circuit has no state. The next step that can read the inputs computes it.
 	empty lifePhase = iota
-	// awaitingParts is like empty, for a staged view that must wait for the partial results of the shards.
+	// awaitingParts is like empty, for a view that merges the partial results of the shards and has yet to receive them.
 	awaitingParts
 	// running says that the circuit has its state, and takes each step.
 	running

@@ -26,7 +26,7 @@ var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, 
 // hasPast reports whether a view's rows may depend on when it was computed, and not only on the current rows of its
 // inputs.
 func (v *view) hasPast(snap *catalog.Snapshot) bool {
-	if v.rel.Staged() { // The history is in the view's parts, and not in the view itself.
+	if v.rel.Staged() { // Only the internal views in the shards depend on the past, not the view that merges their results.
 		return false
 	}
 	return v.rel.DefinedByPast() || v.program != nil && !v.isRecomputed() && slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
@@ -101,9 +101,9 @@ func (k *Task) retryLater(cause error) {
 
 func (k *Task) isRetryDue(now time.Time) bool { return k.v.retries && !now.Before(k.retry.at) }
 
-// mustRetry reports whether the view must be computed again in a step. It must if its retry is due. In a cluster, a recomputed view must also
-// if the step expires rows of a stream that it reads. Its query would otherwise see the expiration whenever this member next runs it, which
-// may differ between members.
+// mustRetry reports whether the view must be computed again in a step. It must if its retry is due. In a cluster, a view without an
+// incremental form must also be computed if the step expires rows of a stream that it reads. Its query would otherwise see the expiration
+// whenever this member next runs it, which may differ between members.
 func (k *Task) mustRetry(t *Step) bool {
 	return k.isRetryDue(k.o.Clock.Now()) || k.o.Replicated && k.v.isDue(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
 }

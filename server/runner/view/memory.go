@@ -6,6 +6,10 @@ import (
 	"sync/atomic"
 )
 
+// The circuits of all views share one pool of memory, and each view has an account in it for its state and for the working memory of its
+// step. This file keeps the account up to date, publishes its sizes for the scheduler, and decides what a step does when the pool is empty
+// (relieve). The scheduler calls Evict, Suspend and StopForMemory to free memory.
+
 // settle ends a step: it frees the working memory in the view's account, and records the size of the view's state. It
 // reports whether the state of all views fits into the pool.
 func (v *view) settle() (fits bool) {
@@ -29,10 +33,11 @@ func (v *view) releaseMemory() {
 
 // memoryUse is what other goroutines know of a task's memory, as of its last step. The sizes are in bytes.
 type memoryUse struct {
-	// State is the state in memory, Evictable the part that Evict would free, and Releasable what Suspend would free. Worked and Loaded are
-	// view.worked and view.loaded.
+	// State is the state in memory, Evictable the part that Evict would free, and Releasable what Suspend would free. Worked estimates the
+	// working memory of recent steps, and Loaded is the size that the state had when it was loaded from a checkpoint.
 	State, Evictable, Releasable, Worked, Loaded atomic.Int64
-	// Evicted says that some state is on disk. Spared is the result of isSpared. Partitioned says that the circuit has partitioned operators.
+	// Evicted says that some state is on disk. Spared says that the view is the last to be stopped for lack of memory. Partitioned says that
+	// the circuit has partitioned operators.
 	Evicted, Spared, Partitioned atomic.Bool
 	// needsSmallTicks belongs to the task's owner.
 	needsSmallTicks bool
@@ -56,8 +61,8 @@ func (k *Task) noteMemory() {
 }
 
 // relieve tries to free memory for a step that has run out of it, and reports whether the step should ask the pool again. It first moves
-// idle state to disk, and then waits for another step to end. If neither helps, a view that is not serving gives up. A serving view
-// overdraws the pool if it may, or else tries again for as long as some other step is not waiting for memory.
+// idle state to disk, and then waits for another step to end. If neither helps, a backfill or a verification gives up. A view that serves
+// queries exceeds the pool if it may, or else tries again for as long as some other step is not waiting for memory.
 func (v *view) relieve(ctx context.Context) (again bool) {
 	defer v.watched.Pause()()
 	s := v.o.Neighbours

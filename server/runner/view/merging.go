@@ -72,8 +72,8 @@ func (m *merging) noteBatch(fullness float64, records int64) {
 }
 
 // recoverFromMerge handles a merged step that ran out of memory: it empties the view's circuit, so that the view is computed from its
-// inputs. It reports false for any other failure, if the view or a reader would lose history by that, and in a replicated database, which
-// uses retryLater instead.
+// inputs. It reports false for any other failure. It also does if the view or a view that reads it could get other rows that way, and in a
+// replicated database, which uses retryLater instead.
 func (k *Task) recoverFromMerge(t *Step) bool {
 	v := k.v
 	if !t.isMerged() || !exec.OutOfMemory(v.failed) || v.isRecomputed() || k.o.Replicated {

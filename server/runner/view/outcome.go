@@ -14,24 +14,28 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// At the end of a step a task reports on its view twice. The Outcome is for the tasks of the views that read this view, which are called
+// its readers. The version.State, together with snapshots of the stored rows, is for queries: arrive adds them to the step's version.
+
 // Outcome describes a view to the tasks that read it. It is valid from the end of the step to Tick until the view's next Outcome, so a reader
 // that is behind sees the view as it was at the reader's own tick.
 type Outcome struct {
 	Tick schedule.Tick
 	Rel  *catalog.Relation
 	// Program is nil if the view has stopped. compiled is the same program even then, and is nil only if the query does not compile. Only a
-	// task that holds this view (schedule.Input.Held) may inspect the program's state.
+	// task for which this view waits (schedule.Input.Held) may inspect the program's state.
 	Program, compiled *ivm.Program
 	// Running says that the circuit has its state.
 	Running bool
 	// gap says why the stored rows are out of date, and is 0 if they are up to date.
 	gap heap.Cause
-	// unrecorded says that the changes which a replay reads from the heap do not suffice for the readers.
+	// unrecorded says that the circuit is not running, and that a replay cannot supply the views which read this view with its changes from
+	// the heap instead: see readsUnrecorded.
 	unrecorded bool
-	// Broken and readable have the meaning of the fields of version.State.
+	// Broken is the reason why the view is not maintained, or nil. readable says that queries may read its stored rows all the same.
 	Broken   error
 	readable bool
-	// filled is set if the step has computed the view in a way that concerns its readers.
+	// filled is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
 	filled *filled
 }
 
@@ -41,7 +45,7 @@ func (k *Task) Latest() *Outcome { return k.newest.Load() }
 // SetLatest makes the outcome of a step known.
 func (k *Task) SetLatest(o *Outcome) { k.newest.Store(o) }
 
-// ConcernsReaders reports whether the view's readers may have to be computed again at the end of the step.
+// ConcernsReaders reports whether the views that read this view may have to be computed again at the end of the step.
 func (o *Outcome) ConcernsReaders() bool { return o.filled != nil }
 
 // conclude sets the step's Result, and adds the view to the step's version. An Outcome that equals the previous one is left out.

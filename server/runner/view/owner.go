@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file has the methods that the scheduler calls on a Task outside its steps: at the server's start and stop, and while the task is
+// idle.
+
 // NewTask returns a task without a view. It gets one from Open, from a Definition, or from Backfill.Begin.
 func (o *Env) NewTask(place Place) *Task {
 	k := &Task{o: o, place: place}
@@ -60,7 +63,7 @@ func (k *Task) RunningProgram() *ivm.Program {
 func (k *Task) Computed() log.Position { return k.v.computed }
 
 // NeedsTick reports whether a tick without rows would change the view at a time. A view that has stopped between steps needs one to be
-// published as stopped. isRested allows a tick for a view that is recomputed whenever the time advances.
+// published as stopped. isRested says that enough time has passed for another tick of a view that is recomputed whenever the time advances.
 func (k *Task) NeedsTick(now time.Time, isRested bool, others ivm.Running) bool {
 	v := k.v
 	switch {

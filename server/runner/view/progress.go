@@ -18,7 +18,7 @@ import (
 // newest is the zero Position, under which the heap has the progress that belongs to the view's newest rows.
 var newest log.Position
 
-// saveProgress writes the view's progress at the end of a step. b is nil when the heap already contains the step.
+// saveProgress stores the view's watermarks and failing events at the end of a step. b is nil when the heap already contains the step.
 func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 	v, id := k.v, k.v.rel.ID
 	if !v.isRunning() {
@@ -143,8 +143,8 @@ func countMissed(ctx context.Context, from *viewstore.Reading, in *catalog.Relat
 	return from.CountAfter(ctx, in, after)
 }
 
-// resumption is a stored progress, together with what the inputs have received since. missed, lost and empty become the fields of
-// ivm.Resumption with those names.
+// resumption is a stored progress, together with what the inputs have received since. missed counts those rows for each input, and lost
+// says that some of them are no longer stored. empty becomes ivm.Resumption.Empty.
 type resumption struct {
 	*viewstore.Progress
 	missed      map[delta.RelationID]int
@@ -152,7 +152,7 @@ type resumption struct {
 }
 
 // prefersResuming reports whether a view that could be computed again should resume from r instead, because only its progress has its
-// watermarks. It does not resume if that would make it forget a fault.
+// watermarks. It does not resume if that would make it forget a row on which its query has failed.
 func (k *Task) prefersResuming(t *Step, r *resumption) bool {
 	v := k.v
 	if v.origin != stateLost || r.Redefined || r.lost || t.lostState {
@@ -175,7 +175,7 @@ func (k *Task) resume(ctx context.Context, t *Step, from *viewstore.Reading, r *
 	return err
 }
 
-// passResumed gives the readers the watermarks that follow the rows of a view which has resumed in the step.
+// passResumed passes the view's watermarks to the views that read it, if it has resumed from its stored progress in this step.
 func (k *Task) passResumed(t *Step) error {
 	if t.resumed == nil || !k.v.isRunning() {
 		return nil
@@ -184,5 +184,6 @@ func (k *Task) passResumed(t *Step) error {
 	return k.flushOutput(t)
 }
 
-// awaitsCorrection is ivm.Moment.AwaitsCorrection. The query of a shard's part cannot be corrected.
+// awaitsCorrection reports whether an event on which the query fails waits for a corrected query instead of being skipped. It does not in
+// the internal views that compute a shard's partial results, because their queries cannot be corrected.
 func (v *view) awaitsCorrection() bool { return !v.rel.SkipsFaults() && v.rel.PartOf == 0 }

@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
-// A checkpoint's manifest has the progress of each view whose rows depend on when its events came. If the view's own file is lost, its first
-// step rebuilds the circuit as of the checkpoint. The replay then gives the same rows at the same Positions as the run before the crash, which
-// readers and publications may have seen.
+// A checkpoint's manifest has the progress (the watermarks) of each view whose rows depend on when its events came. If the view's own file
+// is lost, its first step rebuilds the circuit as of the checkpoint. The replay then gives the same rows at the same Positions as the run
+// before the crash, which readers and publications may have seen.
 
 // savedProgress is the progress of a view at a checkpoint.
 type savedProgress struct {

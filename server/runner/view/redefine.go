@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file brings a task's view in line with the catalog at the start of a step. redefine handles a step that creates, alters, replaces or
+// drops the view. adapt runs in every step that is not skipped, and handles what has happened to the view's inputs. Either may leave the
+// circuit empty (open), and Task.compute then computes its state from all input rows.
+
 // redefine gives the task the definition of a step. A view that is new or has a new query takes over the circuit of its backfill, or starts
 // with an empty circuit if there is no backfill.
 func (k *Task) redefine(ctx context.Context, t *Step, b *viewstore.Batch) error {
@@ -99,8 +103,8 @@ func (k *Task) takeStored(rel *catalog.Relation) (err error) {
 // noteCompiled tells the scheduler that a definition has been compiled. It must be called once for each definition.
 func (k *Task) noteCompiled() { k.place.NoteCompiled(k.v.broken == nil && k.v.isRecomputed()) }
 
-// open gives the view an empty circuit for the definition rel, or stops it if the query cannot be compiled. compute fills the circuit in the
-// step of its definition, or else in the next step that is readable.
+// open gives the view an empty circuit for the definition rel, or stops it if the query cannot be compiled. compute fills the circuit in
+// the step of its definition, or else in the next step at whose end all relations can be read.
 func (k *Task) open(rel *catalog.Relation) {
 	v := k.v
 	k.o.routes.remove(v.program)

@@ -7,8 +7,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// With Options.WithoutViews, tables and the column store advance, but the heap of views, the checkpoint and the log's
-// pin stay where they are, and streams do not expire. A crash can leave the same state, so the next normal start is an
+// With Options.WithoutViews, tables and the column store advance, but the heap of views, the checkpoint and the pin that keeps the log's
+// records for a replay stay where they are, and streams do not expire. A crash can leave the same state, so the next normal start is an
 // ordinary replay.
 
 // ErrWithoutViews is the reason why every view is stopped under Options.WithoutViews.

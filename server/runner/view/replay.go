@@ -14,15 +14,16 @@ import (
 // such steps: it supplies the view's changes from its store (emitStoredChanges), and fills its circuit without writing rows again (refill).
 
 // readsUnrecorded reports whether v reads a view that has no running circuit, and whose changes emitStoredChanges cannot supply. That
-// concerns a tier, because the heap lacks its expired buckets.
+// concerns a downsampling view with a retention, whose expired time buckets the heap lacks, and any view without a running circuit that
+// reads one.
 func (t *Step) readsUnrecorded(v *view) bool {
 	return slices.ContainsFunc(t.Inputs, func(in Input) bool {
 		return in.Outcome != nil && in.Outcome.unrecorded && slices.Contains(v.inputs, in.Relation)
 	})
 }
 
-// emitStoredChanges passes a view's changes to its readers in a replayed step in which its circuit is not running. It reads the changes from
-// the view's stored rows, which already include the step.
+// emitStoredChanges passes a view's changes to the views that read it, in a replayed step in which its circuit is not running. It reads the
+// changes from the view's stored rows, which already include the step.
 func (k *Task) emitStoredChanges(t *Step) error {
 	t.output = nil
 	k.o.Changes.Revoke(k.v.rel.ID, t.Ticks.To)
@@ -50,8 +51,8 @@ func (k *Task) emitStoredChanges(t *Step) error {
 //
 // Streams and append-only views do not expire between such a definition and the checkpoint that follows it.
 
-// isDefinedIn reports whether a definition in this step has emptied the view's circuit, and the circuit can be filled again even if the step
-// is not readable.
+// isDefinedIn reports whether a definition in this step has emptied the view's circuit, and the circuit can be filled again even if some
+// store is already ahead of the step.
 func (k *Task) isDefinedIn(t *Step) bool {
 	v := k.v
 	return v.isEmpty() && !v.isRecomputed() && v.agreed == t.To && t.Version != nil
@@ -100,8 +101,8 @@ func (k *Task) refill(ctx context.Context, t *Step) error {
 	return nil
 }
 
-// failFill handles the error of a fill as fail does, with one exception: if a replay can no longer read the inputs as of the step, the view
-// is computed at the next readable step instead.
+// failFill handles an error in computing the circuit from its inputs as fail does, with one exception. If a replay can no longer read the
+// inputs as of the step, the view is computed later instead, in the next step at which all relations can be read.
 func (k *Task) failFill(ctx context.Context, err error) error {
 	if !errors.Is(err, viewstore.ErrPastLost) {
 		return k.fail(ctx, err)

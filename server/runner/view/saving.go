@@ -8,6 +8,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file connects a view to package checkpoint. Restore loads the circuit's state at the server's start, and Save adds it to a new
+// checkpoint. A saved state fits only the plan that wrote it, so after a mismatch (errs.Conflict) Restore tries the plans of earlier
+// definitions and of earlier releases.
+
 // Restore loads the view's circuit from a checkpoint, which may be nil. A circuit whose file is missing, damaged or written for another
 // plan stays empty, and is computed from its inputs later.
 func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
@@ -101,8 +105,8 @@ func (k *Task) NameOperators(w *checkpoint.Writer) {
 	}
 }
 
-// Save adds the view to a checkpoint whose Position and catalog it has reached. w is nil if the circuit is saved there already. cleanup is
-// that of viewstore.Rows.Checkpoint.
+// Save adds the view to a checkpoint whose Position and catalog it has reached. w is nil if the circuit is saved there already. cleanup
+// must be called once the checkpoint is durable.
 func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapshot) (cleanup func() error, _ error) {
 	v := k.v
 	cleanup = k.rows.Checkpoint(at)

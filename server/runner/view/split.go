@@ -36,8 +36,8 @@ const (
 	computeAgain inheritance = iota
 	// byKey means that every child keeps the state, and emits only the rows of its own keys.
 	byKey
-	// toHeir is for a view that is correct however the events are divided. The heir keeps the state, and the other children begin without
-	// events.
+	// toHeir is for a view that is correct however the events are divided. One new shard, the heir, keeps the state, and the other children
+	// begin without events.
 	toHeir
 )
 
@@ -94,8 +94,8 @@ func lacksEvents(v *view, from *viewstore.Reading) bool {
 	})
 }
 
-// findHeirObstacle returns the reason why the heir cannot keep a view's state, or "". The heir must be able to retract the input rows that
-// move to its siblings, because the siblings may retract those rows later.
+// findHeirObstacle returns the reason why the heir, the one new shard that inherits undivided state, cannot keep a view's state, or "". The
+// heir must be able to retract the input rows that move to the other new shards, because those shards may retract the rows later.
 func (o *Env) findHeirObstacle(v *view, ways map[delta.RelationID]inheritance) string {
 	for _, id := range v.inputs {
 		k := o.Neighbours.Find(id)
@@ -123,8 +123,8 @@ func (o *Env) withColumns(from viewstore.Reading, fn func(viewstore.Reading) err
 	return errors.Join(fn(from), columns.Close())
 }
 
-// CheckSplit fails if the views, which must be idle, could not be divided among smaller shards. uneven reports that one child would inherit
-// the whole state of some view. Errors: 0A000.
+// CheckSplit fails if the views, which must be idle, could not be divided among smaller shards. uneven reports that one new shard would
+// inherit the whole state of some view. Errors: 0A000.
 func (o *Env) CheckSplit(snap *catalog.Snapshot, now time.Time) (uneven bool, err error) {
 	err = o.withColumns(viewstore.Reading{Catalog: snap, Now: now}, func(from viewstore.Reading) error {
 		ways, err := o.planSplit(&from)
@@ -134,7 +134,8 @@ func (o *Env) CheckSplit(snap *catalog.Snapshot, now time.Time) (uneven bool, er
 	return uneven, err
 }
 
-// Division divides the views of a parent shard. Its caller owns all tasks.
+// Division reduces the views that a new shard has copied from a larger shard, its parent, to the new shard's share. Its caller owns all
+// tasks.
 type Division struct {
 	o    *Env
 	ways map[delta.RelationID]inheritance
@@ -261,8 +262,8 @@ func (d *Division) writePending(ctx context.Context, k *Task) error {
 	})
 }
 
-// passToReaders passes a change of a divided view to the readers that keep all their state, so that they retract the rows which their input
-// loses.
+// passToReaders passes a change of a divided view to the views that read it and keep all of the parent shard's state, so that they retract
+// the rows which their input loses.
 func (d *Division) passToReaders(ctx context.Context, change delta.Delta) error {
 	for _, k := range d.o.Neighbours.List() {
 		reader := k.v
@@ -319,7 +320,7 @@ func (o *Env) splitStreams(from *viewstore.Reading) error {
 
 var errKeysMoved = errs.New(errs.Unavailable, "its state is inherited from a larger shard by the shard key, and the stream's topic has got more partitions: create it again")
 
-// restrictInherited keeps a view that may have the parent's state from emitting the rows of other shards' keys.
+// restrictInherited keeps a view that may have inherited the state of a larger shard from emitting the rows of other shards' keys.
 func (k *Task) restrictInherited() {
 	v := k.v
 	if k.o.Split.At.IsZero() || v.broken != nil || v.rel.Spread == nil || v.rel.Spread.Partitions == 0 || v.program.Stateless ||

@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file reports a view's rates, usage and size, for the view's status and for EXPLAIN. Only the task's owner may touch the circuit, so
+// the owner copies the numbers in Describe, and other goroutines read that copy. Rates are computed from marks, which are samples of the
+// counters.
+
 const (
 	// flowWindow is the period over which rates are averaged, and markEvery is how often the counts are sampled.
 	flowWindow = 10 * time.Second

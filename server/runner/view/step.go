@@ -18,18 +18,26 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file defines what the scheduler (package maintain) and a view's Task exchange. The scheduler fills in a Step, which covers one or
+// more ticks and ends at a Frame. Task.Take passes the inputs' changes in those ticks to the view's circuit, writes the view's rows, and
+// sets the Step's Result. The changes themselves are not in the Step: the task reads them from the changes.Buffer, and adds its own output
+// there for the views that read it.
+
 // Frame is the end of a tick, as the steps that end there need it. The tick's changes are in the changes.Buffer.
 type Frame struct {
 	At      log.Position
 	Catalog *catalog.Snapshot
-	// Moment is the time of the tick. Its Appends are left out, because they are in the changes.Buffer under Arrivals.
+	// Moment is the time of the tick. Its Appends, the order in which the streams' rows arrived, are left out because they are in the
+	// changes.Buffer under the id Arrivals.
 	Moment ivm.Moment
+	// Orders are the decisions that the log's writer has recorded in the tick's last append, such as which rows expire.
 	Orders tick.Orders
 	// Arrival is the time, in Unix microseconds, from which the rows that views append in the tick age.
 	Arrival int64
-	// Expirations are the expirations of rows of append-only views. Every step ends at a frame that has some.
+	// Expirations are the expirations of rows of append-only views. No step passes a frame that has some.
 	Expirations []columnar.RelationChange
-	// Ordered has the views that a final view or a temporal join reads, directly or not.
+	// Ordered has the views whose order of changes matters, because a temporal join or a view with emit = 'on_window_close' reads them,
+	// directly or not.
 	Ordered map[delta.RelationID]bool
 	// Erasures are the tick's erasures of keys. They are set only if the tick changes no definitions other than those of materialized views.
 	Erasures []*catalog.Erasure
@@ -48,7 +56,7 @@ type Step struct {
 	Frame    *Frame
 	From, To log.Position
 	Records  int64
-	// Version is a hold on the version at To, or nil if there is none.
+	// Version is a counted reference to the version (the catalog and the stores) at To, or nil if there is none.
 	Version *views.Held[*version.Version]
 	Inputs  []Input
 	// Definition is nil unless the step changes the view's definition.
@@ -62,16 +70,19 @@ type Step struct {
 	Result
 
 	task *Task
-	// reprieve caches ivm.Moment.Reprieve. It must be the same in all parts of the step, so that the buckets of a tier expire in the first
-	// part.
+	// reprieve is when the log was resumed after a restore to the past, or when its clock jumped. Nothing expires for one retention period
+	// after that. It is read once, and hasReprieve is then set. A large step calls the circuit several times, and all calls must see the same
+	// value, so that the time buckets of a downsampling view expire in the first call.
 	reprieve    time.Time
 	hasReprieve bool
 	// output is the part of the view's change that is not in the changes.Buffer yet.
 	output changes.Deltas
-	// runs are the watermarks of the rows that are not in the output yet.
-	runs   ivm.Runs
+	// runs has the watermarks that go with the view's new rows, for the views that read it, until they are moved to output.
+	runs ivm.Runs
+	// filled is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
 	filled *filled
-	// emitted counts the rows of the whole change, and resumed is the progress from which the step has filled the circuit, or nil.
+	// emitted counts the rows of the whole change, and resumed is set if the step has rebuilt the circuit from the watermarks that were
+	// stored with the view's rows.
 	emitted int64
 	resumed *viewstore.Progress
 	// lostState says that the circuit was emptied although the view has not stopped, so that an older checkpoint of it must not be used.
@@ -103,7 +114,7 @@ func (k *Task) RelationAfter(t *Step) delta.RelationID {
 // isReadable reports whether all relations can be read as of the end of the step, with their indexes.
 func (t *Step) isReadable() bool { return t.Version != nil && !t.Frame.Past }
 
-// expires reports whether the step expires rows or faults of a view.
+// expires reports whether the step expires rows of a view, or its records of rows on which its query has failed.
 func (t *Step) expires(v *view) bool {
 	return t.Frame.Orders.Faults[v.rel.ID] != 0 || slices.ContainsFunc(t.Frame.Expirations, func(c columnar.RelationChange) bool { return c.Relation == v.rel.ID })
 }

@@ -13,9 +13,9 @@ import (
 )
 
 // When a stopped view is replaced, the events that it has missed get the new query. The cause of a stop, such as a lack of memory, need not
-// recur in a replay, which would then give those events to the old query, and so compute other final rows. The record of the replacement
-// therefore says where the view had stopped, and a replay stops it there too. Only a single node does this: a member of a cluster copies a
-// stopped view from the others.
+// recur in a replay, which would then give those events to the old query, and so compute other rows than those that were published. The
+// record of the replacement therefore says where the view had stopped, and a replay stops it there too. Only a single node does this: a
+// member of a cluster copies a stopped view from the others.
 
 // recordedStop says that the definitions of a view below a version have taken no input after a Position.
 type recordedStop struct {

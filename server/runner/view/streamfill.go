@@ -9,6 +9,10 @@ import (
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 )
 
+// This file computes an append-only view whose circuit is empty, as after a replacement or a lost checkpoint. Other views and publications
+// may have seen its stored rows, so it tries to append only the rows that are missing. Where the stored rows cannot be continued, it
+// replaces them all, and the views that read them are computed again too.
+
 // errRowsLost stops a view whose stored rows are gone and cannot be computed again.
 var errRowsLost = errs.New(errs.Unavailable, "the column store has lost some of its rows, which cannot be computed again: restore a backup, or create the view again")
 
@@ -35,7 +39,7 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	if !replace {
 		return result.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
 	}
-	// The readers are computed again when they reach the step's end.
+	// The views that read this view are computed again when they reach the step's end.
 	t.noteFilled(v, true)
 	isLost := v.defined != t.To || t.hasRows(v) // A publication could not tell the new events from those that it has sent.
 	if err := k.rows.Restart(ctx, b, isLost); err != nil {
@@ -49,8 +53,8 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 }
 
 // computeStream computes an append-only view into result, and reports whether the result must replace the stored rows. If the stored rows
-// must be kept, it resumes from the view's progress or continues after those rows. Otherwise it computes all rows, and matches them against
-// the stored rows so that only new rows are appended.
+// must be kept, it resumes from the watermarks that are stored with them (the view's progress), or continues after those rows. Otherwise it
+// computes all rows, and matches them against the stored rows so that only new rows are appended.
 func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) (replace bool, err error) {
 	v := k.v
 	h, err := from.HeadOf(v.rel.ID)
@@ -97,8 +101,8 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	return others || result.IsInterleaved(), err // new rows among the stored rows must keep their place
 }
 
-// continueStream computes the state of an append-only view that keeps its stored rows and has no progress, as earlier releases did. Only
-// windows after the stored ones are new.
+// continueStream computes the state of an append-only view that keeps its stored rows and has no stored watermarks, as earlier releases
+// did. Only windows after the stored ones are new.
 func (k *Task) continueStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) error {
 	v := k.v
 	if err := v.beginContinuing(t, from); err != nil {

@@ -13,8 +13,13 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
+// This file has the course of one step. Take calls advance, which skips a step that brings the view nothing. Otherwise apply does the work
+// in one batch of the heap of views: it applies a new definition, steps a running circuit or computes an empty one, and stores the rows,
+// the faults (rows on which the query fails) and the watermarks. Take then makes the rows readable, and reports the result. In a replay the
+// heap may already contain the step, and there is then no batch.
+
 // Task maintains one materialized view, or runs one backfill. It has one owner at a time: the worker that takes its step, or whoever has
-// claimed it. Only the owner may call a method, unless the method says otherwise.
+// claimed it from the scheduler between two steps. Only the owner may call a method, unless the method says otherwise.
 type Task struct {
 	o     *Env
 	place Place
@@ -33,10 +38,11 @@ type Task struct {
 	// or nil: see noteGap.
 	changed log.Position
 	unknown *heap.Unknown
-	// batch has the changes from the division of a shard, until the first step commits them. It is nil otherwise.
+	// batch has the changes that remove other shards' rows after a shard was split, until the first step commits them. It is nil otherwise.
 	batch *viewstore.Batch
 	retry retry
-	// saved is the view's progress from the checkpoint, for rebuild. It is set only between Restore and the first step.
+	// saved has the view's watermarks from the checkpoint, from which rebuild computes a state whose file is lost. It is set only between
+	// Restore and the first step.
 	saved savedProgress
 	// unreported says that the view has stopped since its last step.
 	unreported bool
@@ -86,8 +92,8 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	if err := k.conclude(t); err != nil {
 		return err
 	}
-	// Publish the status of a new definition now. A reader of the status may be unable to claim the task for a long time, and would otherwise
-	// not find the view at all.
+	// Publish the status of a new definition now. A reader of the status may be unable to get at a busy task for a long time, and would
+	// otherwise not find the view at all.
 	if t.Definition != nil {
 		k.Describe()
 	}
@@ -135,7 +141,7 @@ func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 		return false, nil
 	}
 	if v.broken != nil {
-		return writes || k.o.WithoutViews, nil // in a replay its readers may need its stored changes
+		return writes || k.o.WithoutViews, nil // in a replay the views that read it may need its stored changes
 	}
 	if v.isEmpty() || v.isRecomputed() {
 		return false, nil
@@ -265,7 +271,7 @@ func (k *Task) beginBatch(t *Step) (_ *viewstore.Batch, err error) {
 	return b, err
 }
 
-// expire applies the expirations of a step: those of a view's faults, and of the rows of an append-only view.
+// expire applies the expirations of a step: those of a view's skipped failing rows, and of the rows of an append-only view.
 func (k *Task) expire(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	if err := k.expireFaults(t, b); err != nil {
 		return err

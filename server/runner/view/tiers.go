@@ -16,9 +16,9 @@ import (
 var ErrStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed from have expired, and its rows are neither groups nor events that can be continued: "+
 	"restore a backup, or copy its rows with CREATE TABLE AS and create it again")
 
-// A tier is a view that aggregates into time buckets, and a coarser tier keeps the results of buckets that have expired from the finer tier
-// which it reads. Ordinary changes do not carry that history. This file therefore links the programs of such views, and has a reader computed
-// again when its input has been.
+// A tier is a view that downsamples its input into time buckets, and a coarser tier keeps the results of buckets that have expired from the
+// finer tier which it reads. Ordinary changes do not carry that history. This file therefore links the programs of such views, and decides
+// whether the coarser tier must be computed again after the finer tier was.
 
 // linkFinerTiers gives a view's program the programs of the inputs whose expired rows the view keeps. An input that has stopped is linked
 // as nil.
@@ -42,7 +42,8 @@ func (t *Step) prepare(ctx context.Context, v *view, at *version.Version) error 
 	return v.program.TakeHidden(ctx)
 }
 
-// filled describes how a view was computed from its inputs. It is for the readers that the change of the view's stored rows cannot update.
+// filled describes how a view was computed from its inputs. It is for the views that read it, where the change of its stored rows is not
+// enough to update them.
 type filled struct {
 	at log.Position
 	// restarted says that all rows of an append-only view were replaced.
@@ -53,8 +54,9 @@ type filled struct {
 	agreed, defined   log.Position
 }
 
-// noteFilled tells the readers that the step has computed the view, unless the resulting change is all that they need. For a tier it is not
-// enough: the change does not show what happened to expired buckets, and partial states that should only grow may have shrunk.
+// noteFilled tells the views that read v that the step has computed v from its inputs, unless the resulting change is all that they need.
+// For a tier (a downsampling view) it is not enough: the change does not show what happened to expired buckets, and partial states that
+// should only grow may have shrunk.
 func (t *Step) noteFilled(v *view, restarted bool) {
 	f := &filled{at: t.To, restarted: restarted, origin: v.origin, continued: v.continued, missed: v.missed, agreed: v.agreed, defined: v.defined}
 	if restarted || !v.rel.AppendOnly && (v.rel.Expires() && !v.continued || f.isRedefined() && v.rel.Growing()) {
@@ -73,7 +75,8 @@ func (in Input) filledAt(t *Step) *filled {
 }
 
 // followFill empties the circuit, if necessary, after its input in was computed as f describes, so that the view is computed again in the
-// same step. That is always necessary after a restart, because a circuit over an append-only view cannot take retractions.
+// same step. That is always necessary after all rows of an append-only input were replaced, because a circuit over an append-only view
+// cannot take retractions.
 func (k *Task) followFill(in *catalog.Relation, f *filled) {
 	v := k.v
 	if f.restarted {

@@ -18,8 +18,8 @@ func (b *Backfill) NeedsTrial(old *Task) bool {
 	return was.Running && was.Rel.Query != b.Rel.Query
 }
 
-// Try computes the view at a version in the caller's goroutine, in place of Begin. It discards the rows and the faults, and returns an
-// error that would stop the view.
+// Try computes the view at a version in the caller's goroutine, in place of Begin. It discards the result and the failing rows, and returns
+// an error that would stop the view.
 func (b *Backfill) Try(ctx context.Context, at *version.Version) error {
 	v := b.view
 	v.role, v.account.Spared = verifying, true

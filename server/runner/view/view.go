@@ -35,7 +35,8 @@ type view struct {
 	// instead of computing them.
 	origin    origin
 	continued bool
-	// keepsClosed is set when the stored rows, if the view is final, are closed windows that filling the circuit must keep.
+	// keepsClosed is set when the stored rows, if the view has emit = 'on_window_close', are closed windows that filling the circuit must
+	// keep.
 	keepsClosed bool
 	// defined is the Position of the tick in which a new definition emptied the circuit. missed is set when the stored
 	// rows that were kept may lack some input: see mayMissInput.
@@ -47,28 +48,27 @@ type view struct {
 	computed log.Position
 	// history caches preservesHistory: the view has rows that may not be computable from its inputs again.
 	history bool
-	// hasOrderedReader is set when a final view or a temporal join reads the view, directly or not.
+	// hasOrderedReader is set when a temporal join or a view with emit = 'on_window_close' reads the view, directly or not.
 	hasOrderedReader bool
 	// pending is the circuit's result minus the stored rows. It is nil when the two agree, as they do between ticks.
 	pending *viewstore.Difference
 	// broken is the reason why the view has stopped, and nil in all other phases.
 	broken  error
-	retries bool // see retryLater
-	// faults holds the changes to the view's faults that are not in the heap yet. When strict is set, the first fault
-	// makes the circuit fail instead.
+	retries bool // another attempt to compute the stopped view is scheduled: see retryLater
+	// faults holds the changes to the view's faults (rows on which its query fails) that are not in the heap yet. When strict is set, the
+	// first fault makes the circuit fail instead.
 	faults newFaults
 	strict bool
-	// hadFaults is set when the view that this view replaces had faults and did not skip them.
+	// hadFaults is set when the view that this view replaces had rows on which its query failed, and did not skip them.
 	hadFaults bool
-	// savedTimes is the last ivm.Progress.Times that the circuit has stored.
+	// savedTimes is the encoding of the watermarks (ivm.Progress.Times) that was last stored with the view's rows.
 	savedTimes []byte
-	// reading is what the query of a recomputed view reads while its circuit runs.
+	// reading is what the query of a view without an incremental form reads while its circuit runs.
 	reading *viewstore.Reading
 
 	// worked estimates the working memory of recent steps.
 	worked limit.Bytes
-	// unrelieved is set once a view that is not serving has waited in vain for other steps to free memory. It does not ask
-	// again.
+	// unrelieved is set once a backfill or a verification has waited in vain for other steps to free memory. It does not ask again.
 	unrelieved bool
 	// lacksExpired is set when the view has lost its state, and was computed again from inputs that have lost rows.
 	lacksExpired bool
@@ -80,7 +80,7 @@ type view struct {
 	loaded  limit.Bytes
 	// watched is the running step, or else the last one.
 	watched *watchdog.Step
-	// store has the state that the circuit has evicted. It is nil while all state fits into memory.
+	// store has the state that the circuit has evicted. It is nil until the circuit first needs the disk.
 	store *lsm.Map
 	// edition grows whenever the circuit's state may have changed, so that a checkpoint can reuse the file of an unchanged view.
 	edition int64
@@ -136,7 +136,8 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 	v.account.ResetPeak()
 	v.failed = v.runGuarded(ctx, func(ctx context.Context) (err error) {
 		m.Ahead = v.role == backfilling
-		// Steps up to the view's definition are not shared, because a member without a backfill does not take them.
+		// Steps up to the view's definition do not count as steps that all members of a cluster take, because a member without a backfill does
+		// not take them.
 		m.Shared = m.Shared && !m.Ahead && v.agreed != to
 		m.AwaitsCorrection = v.awaitsCorrection() && !m.Ahead && v.agreed != to
 		v.program.At(m, v.rel.Timing)
