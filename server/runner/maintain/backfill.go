@@ -16,8 +16,12 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// A backfill computes a new or replaced view in a task of its own, before the definition commits, so that the computation holds up no other
+// work. This file starts that task for the defining statement and waits until it has caught up. The tick with the definition hands the
+// result to the view's own task (takeBackfill). If the transaction fails instead, the backfill is abandoned.
+
 const (
-	// releasePatience is how long a statement waits for the source to clean up after its backfill.
+	// releasePatience is how long a statement waits for the goroutine that applies the ticks to clean up after its backfill.
 	releasePatience = time.Second
 	// replacePatience is how long the backfill of a replacement waits behind a step of the view that it replaces.
 	replacePatience = 5 * time.Second
@@ -72,8 +76,8 @@ func (r *Views) tryFill(ctx context.Context, fill *view.Backfill) error {
 	return fill.Try(ctx, current.Value)
 }
 
-// release abandons a backfill unless its definition has been committed. If the source is busy for longer than releasePatience, release
-// returns and the cleanup happens later.
+// release abandons a backfill unless its definition has been committed. If the goroutine that applies the ticks is busy for longer than
+// releasePatience, release returns and the cleanup happens later.
 func (r *Views) release(k *task) {
 	if k == nil {
 		return
@@ -154,7 +158,7 @@ func (s *scheduler) takeBackfill(rel *catalog.Relation) *task {
 	return k
 }
 
-// abandon stops a backfill and removes its staged rows. It ignores nil, and a backfill that was already taken or abandoned.
+// abandon stops a backfill and removes the rows that it has stored. It ignores nil, and a backfill that was already taken or abandoned.
 func (s *scheduler) abandon(k *task) error {
 	if k == nil || s.findBackfill(k.Fill.Rel.ID) != k {
 		return nil

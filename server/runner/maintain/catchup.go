@@ -7,19 +7,20 @@ import (
 	"github.com/miracledb/miracledb/processors/schedule"
 )
 
-// A view that is behind takes each SQL commit in a step of its own, so that its subscribers and miracledb.as_of see every state. It merges
-// commits into one step only when it would not catch up otherwise.
+// A view that is behind takes each SQL commit in a step of its own, so that its subscribers and miracledb.as_of see every state. It begins
+// to merge commits into one step when it would not catch up otherwise. This file measures that. Backfills and views without an incremental
+// form always merge.
 const (
 	// After its first step, a view's pace is measured over trialSteps steps or over trialTime, whichever ends first. The view is too slow if,
 	// at that pace, it would not catch up within longestCatchUp.
 	trialSteps     = 32
 	trialTime      = time.Second
 	longestCatchUp = 5 * time.Second
-	// maxCommits bounds the number of frames that are remembered as ends of commits.
+	// maxCommits bounds the number of ticks that are remembered as the ends of commits.
 	maxCommits = 1 << 16
 )
 
-// catchingUp measures how fast a task that is awake gains on the log.
+// catchingUp measures how fast a task that is behind gains on the log.
 type catchingUp struct {
 	since time.Time
 	// backlog is how many ticks the task was behind at the time since, and steps counts its steps from then on.
@@ -47,8 +48,8 @@ func (c *catchingUp) noteStep(now time.Time, backlog schedule.Tick) {
 	c.since, c.backlog, c.steps = now, backlog, 0
 }
 
-// addPreferredEnd makes a frame a preferred end, so that tasks which are behind do not merge the ticks on its two sides. The caller holds the
-// mutex.
+// addPreferredEnd asks the tasks that are behind to end a step at the tick of f, which borders on a SQL commit, unless they merge commits.
+// The caller holds the mutex.
 func (s *scheduler) addPreferredEnd(f *frame) {
 	if s.mu.plan.IsIdle() {
 		return
@@ -61,7 +62,7 @@ func (s *scheduler) addPreferredEnd(f *frame) {
 	s.mu.commits = append(s.mu.commits, &kept)
 }
 
-// findCommit returns the first preferred end after a tick. It implements schedule.Options.PreferredAfter.
+// findCommit returns the first tick after the given one that addPreferredEnd has recorded. It implements schedule.Options.PreferredAfter.
 func (s *scheduler) findCommit(after schedule.Tick) (schedule.Tick, bool) {
 	i, _ := findFrame(s.mu.commits, after+1)
 	if i == len(s.mu.commits) {

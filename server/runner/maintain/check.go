@@ -16,8 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A check compares the relations of a cluster's members. The leader appends a shared cut (Check), each member keeps its version at that cut,
-// and DigestsAt summarizes the kept version so that the caller can compare the summaries.
+// A check compares the relations of a cluster's members. Check has the leader append a shared cut, a Position at which every member has a
+// version. Each member keeps its version at that cut, and DigestsAt summarizes the kept version so that the caller can compare the
+// summaries.
 
 // A member keeps the versions of the last maxChecks checks, each for the time checkKept. Both are bounded because a
 // kept version prevents compaction from removing files.
@@ -43,7 +44,7 @@ type Checked struct {
 	Stopped string `json:"stopped,omitempty"`
 }
 
-// Check appends a shared cut, whose version every member keeps for DigestsAt. Errors: log.ErrNotLeader.
+// Check appends a marker to the log, and every member keeps its version at the marker's Position for DigestsAt. Errors: log.ErrNotLeader.
 func (r *Views) Check(ctx context.Context) (log.Position, error) {
 	ticket, err := r.o.submit(ctx, r.o.term.Load(), tick.Orders{Check: true})
 	if err != nil {
@@ -52,8 +53,8 @@ func (r *Views) Check(ctx context.Context) (log.Position, error) {
 	return ticket.Position, ticket.Wait(ctx)
 }
 
-// DigestsAt waits until the cut that Check returned is applied, and summarizes all relations as of that cut. Errors:
-// NotFound after a minute or a restart.
+// DigestsAt waits until the Position that Check returned is applied, and summarizes all relations as of that Position. Errors: NotFound
+// after a minute or a restart.
 func (r *Views) DigestsAt(ctx context.Context, at log.Position) (list []Checked, err error) {
 	reached, err := r.o.Versions.AcquireFor(ctx, views.Need{At: at})
 	if err != nil {

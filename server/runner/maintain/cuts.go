@@ -14,8 +14,9 @@ import (
 )
 
 // The members of a cluster divide the log into ticks independently, but a subscriber must be able to resume on any of them. A shared cut is
-// therefore an append at which every member ends a tick: an append to catalog.TimeTopic or to the catalog. The leader appends cuts regularly.
-// A cut also carries the leader's decisions (tick.Orders), such as which rows expire, so that all members act alike.
+// therefore an append at which every member ends a tick: an append to catalog.TimeTopic or to the catalog. The leader appends cuts
+// regularly. A cut in catalog.TimeTopic also carries the leader's decisions (tick.Orders), such as which rows expire, so that all members
+// act alike.
 const (
 	// cutEvery is the least time between two cuts that the leader appends.
 	cutEvery = 100 * time.Millisecond
@@ -33,13 +34,13 @@ type term struct{ log log.Log }
 
 // cutting is what a leader needs to append cuts.
 type cutting struct {
-	// wanted is set when the source is not at a cut, or when the passing of time alone changes a view.
+	// wanted is set when the last tick did not end at a cut for all views, or when the passing of time alone changes a view.
 	wanted bool
 	// pending is the last cut that was submitted, and of is the term in which it was submitted.
 	pending *log.Ticket
 	of      *term
-	// submitted and applied are the times at which a cut was last submitted and last applied. whole is the time at which the last cut without
-	// exemptions was submitted.
+	// submitted and applied are the times at which a cut was last submitted and last applied. whole is when the last cut was submitted that
+	// all views must compute, even the slow ones.
 	submitted, applied, whole time.Time
 	// expired has the last tick.Orders.Expire of each relation.
 	expired map[delta.RelationID]int64
@@ -61,7 +62,7 @@ func (r *Views) Follows() bool { return r.o.MayFollow() && r.o.term.Load() == ni
 // Replicated reports whether other members compute the same relations.
 func (r *Views) Replicated() bool { return r.o.Replicated }
 
-// submit appends a cut, and does not wait for it.
+// submit appends a shared cut (a Position at which all members end a tick) with the leader's decisions, and does not wait for it.
 func (o *options) submit(ctx context.Context, in *term, orders tick.Orders) (*log.Ticket, error) {
 	topic, ok := o.Log.Topic(catalog.TimeTopic)
 	if in == nil || !ok {
@@ -87,7 +88,8 @@ func (c *cutting) noteTick(t *tick.Tick) {
 	}
 }
 
-// cut appends a cut if this node leads and one is wanted. If it is too early for that, it returns how long to wait.
+// cut appends a shared cut, at which all members end a tick, if this node leads and one is wanted. If it is too early for that, it returns
+// how long to wait.
 func (c *source) cut(ctx context.Context) (wait time.Duration) {
 	cuts, in := &c.cuts, c.o.term.Load()
 	if in == nil || !cuts.wanted || cuts.pending != nil && cuts.of == in && c.pos.Less(cuts.pending.Position) && log.Failed(cuts.pending) == nil {
@@ -107,7 +109,7 @@ func (c *source) cut(ctx context.Context) (wait time.Duration) {
 		cuts.whole = time.Now()
 	}
 	cuts.submitted, cuts.of = time.Now(), in
-	cuts.pending, _ = c.o.submit(ctx, in, orders) // the log has reported why, and the next beat tries again
+	cuts.pending, _ = c.o.submit(ctx, in, orders) // the log has reported why, and a later call tries again
 	return 0
 }
 

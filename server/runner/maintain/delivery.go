@@ -33,7 +33,7 @@ func (d *delivery) PassOn(id delta.RelationID, rows delta.Delta, appends int) er
 }
 
 // startRest applies, in the background, the large table changes that the newest tick has put off, and then lets the readers of those tables
-// take the tick. made is a hold on the tick's version, or nil.
+// take the tick. made is a counted reference to the tick's version, or nil.
 func (c *source) startRest(ctx context.Context, rest *columnwriter.Rest, made held) {
 	if rest == nil {
 		return

@@ -10,11 +10,12 @@ import (
 	"github.com/miracledb/miracledb/processors/schedule"
 )
 
-// A view whose every step is slow would never catch up if it had to end a step at each shared cut. The leader therefore exempts the view and
-// its readers from most cuts. No member gives a subscriber a resume token for the view at such a cut, so each member can decide by itself
-// whether the view passes the cut, which means that its step does not end there.
+// A view whose every step is slow would never catch up if it had to end a step at each shared cut, a Position at which all members of a
+// cluster end a tick. The leader therefore exempts the view, and the views that read it, from most cuts. No member gives a subscriber a
+// resume token for the view at such a cut, so each member can decide by itself whether the view passes the cut, which means that its step
+// does not end there.
 
-// slowViews describes the views that are awake and whose steps are slow.
+// slowViews describes the views that are behind and whose steps are slow.
 type slowViews struct {
 	// exempt are the slow views that can be exempted, with their readers. step is the duration of the slowest step among those slow views.
 	exempt []delta.RelationID
@@ -76,8 +77,9 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	return true
 }
 
-// findPassing returns the tasks that may pass the newest frame, a cut whose orders exempt the given views. It checks the list again, because
-// definitions may have changed since the leader decided, and returns nil if the list is no longer valid as a whole.
+// findPassing returns the tasks that need not end a step at the newest tick, a shared cut from which the leader has exempted the given
+// views. It checks the list again, because definitions may have changed since the leader decided, and returns nil if the list is no longer
+// valid as a whole.
 func (s *scheduler) findPassing(exempt []delta.RelationID) (passing []*task) {
 	found := map[delta.RelationID]bool{}
 	for _, id := range exempt {
@@ -93,7 +95,8 @@ func (s *scheduler) findPassing(exempt []delta.RelationID) (passing []*task) {
 	return passing
 }
 
-// passes reports whether a task is exempt from the cut at a boundary. It implements schedule.Options.Passes.
+// passes reports whether a task is exempt from ending a step at a tick at which other tasks must end theirs. It implements
+// schedule.Options.Passes.
 func (s *scheduler) passes(k *task, boundary schedule.Tick) bool {
 	i, found := findFrame(s.mu.boundaries, boundary)
 	return found && slices.Contains(s.mu.boundaries[i].passing, k)

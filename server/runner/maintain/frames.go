@@ -14,12 +14,16 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A query needs all its views at one Position, although each view advances by itself. This file achieves that by making every tick whose
-// version is open a stop of the schedule, at which all tasks end a step. A version is open while anybody holds it:
+// A query needs all its views at one Position, although each view advances by itself, in steps over ranges of ticks. This file decides
+// where those steps can end. It keeps a frame, the record of a tick's end, for each such tick, and tells the schedule.Schedule about two
+// kinds that a step must not pass unless its view is exempt (exempt.go).
+//
+// A boundary ends a group, which is a series of ticks that may be merged into one step (groups.go). A stop is a tick whose version is open,
+// so that a query may read it. A version is open while anybody holds a counted reference to it:
 //
 //   - Readers hold the versions that they read, and views.Latest the newest.
-//   - A task that is awake holds the last version that has its view, so that there is always one to read, and the version at the end of
-//     its step.
+//   - A task that is awake (behind the newest tick) holds the last version that has its view, so that there is always one to read, and the
+//     version at the end of its step.
 //   - A task holds each version that it will have to read, such as that of its definition.
 //
 // A reader that waits for several views therefore always gets a version with all of them: the slowest view holds a version at which the
@@ -44,11 +48,11 @@ type frame struct {
 	records int64
 	// commits says that the tick has more than events from producers, such as a SQL commit.
 	commits bool
-	// group describes the ticks since the last boundary. isProvisional says that the frame is a boundary only because the next tick did not fit
-	// into the group, so widenGroup may remove the boundary later.
+	// group describes the ticks up to this one that a view may merge into one step. isProvisional says that steps must end at this frame only
+	// because the next tick did not fit into that group, so widenGroup may lift the requirement later.
 	group         group
 	isProvisional bool
-	// passing are the tasks that are exempt from the cut at this frame, and need not end a step here.
+	// passing are the tasks of slow views that need not end a step here, although the frame is a shared cut of the cluster: see exempt.go.
 	passing []*task
 	// version is nil if the relations cannot be read at the tick, or if the version has closed. The field does not keep the version open.
 	version held
@@ -65,7 +69,7 @@ func (f *frame) forgetClosed() bool {
 	return f.version == nil
 }
 
-// pin is a hold on a version that is released once the tick until has been taken.
+// pin is a reference that keeps a version open. It is released once the tick until has been taken.
 type pin struct {
 	until schedule.Tick
 	held  held
@@ -74,10 +78,10 @@ type pin struct {
 // frames has the frames at which a step can end.
 type frames struct {
 	newest *frame
-	// stops are the frames whose versions were open when last checked, boundaries those that no step may pass, and commits the preferred ends
-	// (see catchup.go). All three lists are sorted by tick.
+	// stops are the frames whose versions were open when last checked, boundaries those whose ticks must not be merged with the next tick,
+	// and commits those that border on a SQL commit (see catchup.go). All three lists are sorted by tick.
 	stops, boundaries, commits []*frame
-	// last is a hold on the newest version. candidate is a hold on the version of the stop that findStop has last returned.
+	// last keeps the newest version open, and candidate the version of the tick that findStop has last returned.
 	last, candidate held
 	// pins last until all tasks have passed their ticks.
 	pins []pin
@@ -110,13 +114,14 @@ func (s *scheduler) releaseCandidate() {
 	s.mu.candidate = nil
 }
 
-// endsGroup reports whether the newest frame is a boundary. The caller holds the mutex, as for all methods in this file.
+// endsGroup reports whether the newest frame is a boundary, so that no step merges its tick with the next. The caller holds the mutex, as
+// for all methods in this file.
 func (s *scheduler) endsGroup() bool {
 	n := len(s.mu.boundaries)
 	return n > 0 && s.mu.boundaries[n-1] == s.mu.newest
 }
 
-// endGroup makes the newest frame a boundary.
+// endGroup makes the newest frame a boundary, so that no step merges its tick with the next.
 func (s *scheduler) endGroup() {
 	f := s.mu.newest
 	f.passing = nil
@@ -130,8 +135,9 @@ func (s *scheduler) endGroup() {
 }
 
 // pinForQueries keeps the newest frame's version open for the views that have no incremental form, and so need a version to run their whole
-// query. It does so only where others depend on their result: at a cut, or if a reader depends on the order of changes. Elsewhere such a view
-// skips to the next stop. At a cut it also pins the version for a view that was exempt from the cut before.
+// query. It does so only where others depend on their result: at a cut, where a tick must end, or if a view that reads them depends on the
+// order of changes. Elsewhere such a view skips to the next open version. At a cut it also pins the version for a view that was exempt from
+// the cut before.
 func (s *scheduler) pinForQueries(isCut bool, passing []*task) {
 	f := s.mu.newest
 	for k := range s.eachAwake {
@@ -171,8 +177,8 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 	f.number, s.mu.newest = s.mu.plan.Newest(), f
 }
 
-// addVersion completes v with snapshots of the stores, marks the views that are awake as missing, and makes v the version of the newest
-// frame. past is Frame.Past. It returns the hold on the previous version, which the caller must release.
+// addVersion completes v with snapshots of the stores, marks the views that have yet to take the tick as missing, and makes v the version
+// of the newest frame. past is Frame.Past. It returns the reference to the previous version, which the caller must release.
 func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, err error) {
 	v.Missing = map[delta.RelationID]struct{}{}
 	for k := range s.eachAwake {
@@ -253,8 +259,8 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	return t
 }
 
-// complete records the results of a successful step, and wakes the readers that wait for the view. It returns the holds that are no longer
-// needed, which the caller releases after unlocking.
+// complete records the results of a successful step, and wakes the readers that wait for the view. It returns the references to versions
+// that are no longer needed, which the caller releases after unlocking.
 func (s *scheduler) complete(t *step) (unused []held) {
 	k := t.planned.Task.Value
 	if t.Outcome != nil {
@@ -300,7 +306,8 @@ func (s *scheduler) complete(t *step) (unused []held) {
 	return unused
 }
 
-// forgetPassed frees the frames, pins and buffered changes that no task needs any more. It returns the holds that the caller must release.
+// forgetPassed frees the frames, pins and buffered changes that no task needs any more. It returns the references to versions that the
+// caller must release.
 func (s *scheduler) forgetPassed() (unused []held) {
 	before := s.mu.plan.Passed()
 	complete := s.mu.plan.Complete()
@@ -323,7 +330,7 @@ func (s *scheduler) forgetPassed() (unused []held) {
 	return unused
 }
 
-// dropVersions gives up all holds of the scheduler after its last step, and returns them for the caller to release.
+// dropVersions gives up all of the scheduler's references to versions after its last step, and returns them for the caller to release.
 func (s *scheduler) dropVersions() []held {
 	unused := []held{s.mu.last}
 	for k := range s.eachAwake {
@@ -336,7 +343,8 @@ func (s *scheduler) dropVersions() []held {
 	return unused
 }
 
-// dropVersions gives up the holds of a task that is idle or abandoned, and returns them for the caller to release.
+// dropVersions gives up the references to versions of a task that has caught up or was abandoned, and returns them for the caller to
+// release.
 func (k *task) dropVersions() []held {
 	unused := []held{k.shown}
 	for _, p := range k.pins {
@@ -357,8 +365,8 @@ func (s *scheduler) findComplete() log.Position {
 	return at
 }
 
-// repeatFrame adds a frame without changes at the newest Position, with a boundary on either side, and wakes the tasks in wanted. This gives
-// a visit, or the start of a backfill, a tick of its own.
+// repeatFrame adds a tick without changes at the newest Position, which no step merges with its neighbours, and wakes the tasks in wanted.
+// The tick is for v, a function that each view runs there as for a checkpoint, or for the start of a backfill.
 func (s *scheduler) repeatFrame(v *visit, wanted []*task) {
 	s.endGroup()
 	before := s.mu.newest

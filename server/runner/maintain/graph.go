@@ -88,8 +88,8 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 	}
 }
 
-// inputsOf returns the inputs of the view rel: the relations whose changes it takes, and the views whose circuits it inspects, which it
-// holds. read are the relations that its query reads.
+// inputsOf returns the inputs of the view rel: the relations whose changes it takes, and the views whose circuits it inspects. The latter
+// are Held, which means that they wait for its steps. read are the relations that its query reads.
 func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read []*catalog.Relation) (inputs []schedule.Input[*task]) {
 	add := func(id delta.RelationID, held bool) {
 		in := schedule.Input[*task]{Relation: id}
@@ -114,7 +114,7 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 		if in.Kind == catalog.View {
 			continue
 		}
-		add(in.ID, in.Expires() && !in.AppendOnly) // a coarser tier asks which buckets the finer tier still has
+		add(in.ID, in.Expires() && !in.AppendOnly) // the view asks a downsampling input which time buckets it still has
 		if in.Kind == catalog.Stream {
 			add(view.Arrivals, false)
 		}
@@ -123,7 +123,7 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 		}
 	}
 	// A stream without new events borrows the event time of the view's other streams. That time is found in the circuits of the append-only
-	// views between those streams and this view, so the view holds them.
+	// views between those streams and this view, so they must wait for this view's steps.
 	for i := 0; i < len(events) && len(events) > 1 && (rel.Final || len(rel.EventTimes) > 0); i++ {
 		for _, in := range snap.WithSources(events[i]) {
 			if in.AppendOnly && len(in.EventTimes) > 0 {
@@ -156,7 +156,8 @@ func (s *scheduler) listTasks(defined ...*task) {
 	s.tasks.Store(&list)
 }
 
-// findOrdered returns the views whose order of changes matters, because a final view or a temporal join reads them, directly or not.
+// findOrdered returns the views whose order of changes matters, because a temporal join or a view with emit = 'on_window_close' reads them,
+// directly or not.
 func (s *scheduler) findOrdered() map[delta.RelationID]bool {
 	ordered := map[delta.RelationID]bool{}
 	for _, k := range slices.Backward(*s.tasks.Load()) {

@@ -28,8 +28,9 @@ func (g *group) extend(o *options, next group, now time.Time) bool {
 	return true
 }
 
-// widenGroup joins the group that follows the tick after with later groups, by removing provisional boundaries. That is possible when the
-// limit on merged records has grown while the ticks waited. The caller holds the mutex.
+// widenGroup lets the step that begins after a tick cover more ticks. It removes the forced ends of steps (boundaries) that exist only
+// because a group of ticks was full. That is possible when the limit on merged records has grown while the ticks waited. The caller holds
+// the mutex.
 func (s *scheduler) widenGroup(after schedule.Tick) {
 	i, _ := findFrame(s.mu.boundaries, after+1)
 	for i+1 < len(s.mu.boundaries) && s.mu.boundaries[i].isProvisional {

@@ -41,8 +41,8 @@ func (r *Views) HistoryStart() time.Time {
 	return now.Add(-o.Window)
 }
 
-// moveWindow moves the beginning of the --history window to start, and gives up older undo records. The Position is looked up in the log,
-// which knows the times of appends, so a restart does not shorten the history.
+// moveWindow moves the beginning of the --history window to start, and gives up the undo records (previous values of rows) from before it.
+// The Position is looked up in the log, which knows the times of appends, so a restart does not shorten the history.
 func (c *source) moveWindow(start time.Time) {
 	if start.IsZero() {
 		return
@@ -84,7 +84,8 @@ func (c *source) registerHolds() {
 	holders.Register(viewsHolder, views.WaitingChanges, c.o.scheduler.listBehind)
 }
 
-// listBehind returns a hold for each view that is behind. If id is not 0, it considers only that view.
+// listBehind returns the Position of each view that is behind, after which it still needs the changes of its inputs. If id is not 0, it
+// considers only that view.
 func (s *scheduler) listBehind(id delta.RelationID) (holds []views.HistoryHold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +126,7 @@ type leftovers struct {
 	// retired is the result of columnar.Store.Retired just before the newest version was created. Files that were retired later stay on disk
 	// while that version is open.
 	retired uint64
-	// undo is the end of the last tick that may have written undo records, or zero once a later tick has found them below the undo floor. The
+	// undo is the end of the last tick that may have written undo records, or zero once a later tick has found that nobody needs them. The
 	// heaps remove such records only as part of a write.
 	undo log.Position
 }

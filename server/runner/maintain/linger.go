@@ -3,9 +3,9 @@ package maintain
 import "time"
 
 // A step rewrites each row of a view that its events touch, however many events touch that row. A fast view would take a burst of events in
-// many small steps, and write intermediate states that nobody reads. During such a load the heavy steps therefore linger, as a Kafka producer
-// does, and then take all the waiting ticks together. The wait ends as soon as a reader finds a view missing from its version, so it delays
-// no subscriber and no statement.
+// many small steps, and write intermediate states that nobody reads. During such a load the steps that are expected to be slow (heavy)
+// therefore linger, as a Kafka producer does, and then take all the waiting ticks together. The wait ends as soon as a reader finds a view
+// missing from its version, so it delays no subscriber and no statement.
 
 // maxLinger bounds the wait. A longer time without ticks ends a load.
 const maxLinger = 200 * time.Millisecond
@@ -18,8 +18,8 @@ type load struct {
 	ended chan struct{}
 }
 
-// linger is called after a tick with the given number of records has been added. It withholds the heavy steps if the load has become large
-// enough. The caller holds the mutex.
+// linger is called after a tick with the given number of records has been added. It delays the slow steps, so that they merge more ticks,
+// once enough records have arrived without a break. The caller holds the mutex.
 func (s *scheduler) linger(records int64) {
 	l, now := &s.mu.load, time.Now()
 	if now.Sub(l.lastTick) > maxLinger {
@@ -41,7 +41,8 @@ func (s *scheduler) linger(records int64) {
 	go s.timeLinger(ended, missed)
 }
 
-// timeLinger lets the withheld steps begin after maxLinger, or when a reader misses a view. It does nothing if ended is closed first.
+// timeLinger lets the delayed steps begin after maxLinger, or as soon as a query has to wait for a view. It does nothing if ended is closed
+// first.
 func (s *scheduler) timeLinger(ended, missed <-chan struct{}) {
 	select {
 	case <-time.After(maxLinger):

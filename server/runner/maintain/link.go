@@ -18,6 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file serves backups and the tools for a stopped server: it writes checkpoints on request, hard-links the stores' files as of a
+// checkpoint, and reads a version from stores that are not running.
+
 // Folders are the directories of the stores that a Runner drives.
 type Folders struct{ Tables, Views, Columnar, Circuits string }
 

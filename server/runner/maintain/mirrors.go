@@ -53,7 +53,7 @@ func (r *Views) Mirror(ctx context.Context, id delta.RelationID) error {
 	return nil
 }
 
-// holdCurrent returns the newest version that has the stored rows of a claimed task, or nil.
+// holdCurrent returns the newest version that has the stored rows of a task that the caller owns between two steps, or nil.
 func (k *task) holdCurrent() held {
 	s := k.s
 	s.mu.Lock()

@@ -11,10 +11,11 @@ import (
 	"github.com/miracledb/miracledb/server/runner/watchdog"
 )
 
-// This file applies backpressure. Ticks wait in a short queue for the source, and their changes then wait in the changes.Buffer for the
-// views. When the queue is full the applier waits, and when the Buffer is full the source waits, so a burst stays in the log. The source
-// waits only briefly, and not at all once a client is waiting for it. The Buffer then spills to disk. Only when the spilled changes have
-// reached maxBacklog does a slow view hold up the others.
+// This file applies backpressure. Ticks wait in a short queue for the source, the goroutine that passes them on to the views, and their
+// changes then wait in the changes.Buffer for the views. When the queue is full the applier waits, and when the Buffer is full the source
+// waits, so a burst stays in the log. The source waits only briefly, and not at all once a client is waiting for it. The Buffer then spills
+// to disk. A slow view holds up the others for longer only when the spilled changes have reached maxBacklog, or the Buffer's memory is far
+// over its budget.
 const (
 	// queuedTicks is the usual length of the queue, and maxTicks its length while the source is blocked.
 	queuedTicks = 64
@@ -81,8 +82,8 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) err
 	return nil
 }
 
-// hasRoom reports whether the queue accepts a tick of the given size. While the source is blocked and a statement is waiting, the queue grows
-// beyond its usual length, so that statements can still free a full disk or drop a slow view.
+// hasRoom reports whether the queue accepts a tick of the given size. While no tick is taken from it and a statement is waiting, the queue
+// grows beyond its usual length, so that statements can still free a full disk or drop a slow view.
 func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	q := &r.queue
 	length, bytes := len(q.ticks), q.bytes.Load()+size
@@ -115,8 +116,9 @@ func (q *queue) noteTaken(t *tick.Tick) {
 	}
 }
 
-// awaitsRoom returns nil if the source may take the next tick. Otherwise the source should wait for the views, and the returned channel is
-// closed when they have freed some buffered changes. If the backlog stays full, awaitsRoom interrupts a slow step.
+// awaitsRoom returns nil if the source, the goroutine that passes ticks on to the views, may take the next tick. Otherwise the source
+// should wait for the views, and the returned channel is closed when they have freed some buffered changes. If the backlog stays full,
+// awaitsRoom interrupts a slow step.
 func (r *Views) awaitsRoom() <-chan struct{} {
 	c, budget := r.source, r.o.QueueBytes()
 	memory, disk, freed := r.o.Changes.Usage()

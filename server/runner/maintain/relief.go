@@ -11,7 +11,7 @@ import (
 
 // The state of all views shares one pool of memory. A task that finds the pool short frees memory in three stages:
 //
-//  1. It claims the tasks with the most state, and evicts that state to disk.
+//  1. It evicts the state of the largest views that are not in a step to disk.
 //  2. It suspends views, which also moves small states to disk and closes their stores of evicted state.
 //  3. If suspending cannot free enough, it stops one view (chooseVictim).
 
@@ -22,8 +22,8 @@ const reliefPatience = 3 * time.Second
 const smallShare = 64
 
 // FitState evicts state to disk until the state in memory fits into the pool, and stops the views that chooseVictim selects if that fails.
-// Once half of the pool is used, it also evicts in advance to make room for the next steps. A caller whose step is not heavy does that only
-// if it has the most evictable state itself.
+// Once half of the pool is used, it also evicts in advance to make room for the next steps. A caller whose step is expected to be quick
+// (not isHeavy) does that only if it has the most evictable state itself.
 func (k *task) FitState(isHeavy bool) {
 	pool, s := k.s.o.Memory, k.s
 	for pool != nil && pool.Used() > pool.Size/2 && (isHeavy || s.hasMostEvictable(k)) && s.NeedsRoom() && s.evictLargest(k) {
@@ -39,7 +39,7 @@ func (k *task) FitState(isHeavy bool) {
 		if s.evictLargest(k) {
 			continue
 		}
-		// A task that is in a step cannot be claimed. It calls FitState itself afterwards, and may have state to evict then.
+		// The state of a task that is in a step is out of reach. That task calls FitState itself afterwards, and may have state to evict then.
 		if list := s.findSuspendable(all - pool.MaxState()); list != nil {
 			if !s.suspendFirst(list, k) {
 				return
@@ -53,8 +53,8 @@ func (k *task) FitState(isHeavy bool) {
 	}
 }
 
-// withTask claims the task k, calls do and ends the claim. It reports false without calling do if k is in use. self is the caller's own task,
-// which needs no claim, or nil.
+// withTask takes exclusive use of the task k, calls do and gives the task back. It reports false without calling do if k is in use. self is
+// the caller's own task, which the caller has already, or nil.
 func (s *scheduler) withTask(k, self *task, do func()) bool {
 	if k != self {
 		if !s.tryClaim(k) {

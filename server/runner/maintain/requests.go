@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// do runs a request in the source's goroutine, between two ticks. The request receives the context of Follow; ctx only bounds the wait for it
-// to start.
+// do runs a request in the goroutine that applies the ticks (Follow), between two ticks. The request receives the context of Follow; ctx
+// only bounds the wait for it to start.
 func (r *Views) do(ctx context.Context, request func(running context.Context) error) error {
 	done := make(chan error, 1)
 	select {
@@ -27,8 +27,9 @@ func (r *Views) do(ctx context.Context, request func(running context.Context) er
 // levelPatience is how long doLevel first keeps the ticks waiting.
 const levelPatience = 100 * time.Millisecond
 
-// doLevel runs a request as do does, but only when the views are level: all idle at the source's Position. Ticks wait meanwhile, so doLevel
-// first lets slow views catch up outside the source's goroutine. If they have fallen behind again, it retries with twice the patience.
+// doLevel runs a request as do does, but only when the views are level: all have taken the newest tick. Ticks must wait for that, so
+// doLevel first lets slow views catch up without holding the ticks back. If they have fallen behind again, it retries with twice the
+// patience.
 func (r *Views) doLevel(ctx context.Context, request func() error) error {
 	s := r.o.scheduler
 	for patience, ran := levelPatience, false; ; patience *= 2 {

@@ -16,8 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A checkpoint saves the state of every circuit at one Position, its cut, so that a restart replays the log only from there. It is written in
-// four phases, during all of which ticks go on:
+// A checkpoint saves the state of every circuit at one Position, its cut, so that a restart replays the log only from there. It is written
+// in up to four phases, of which the first two are only for large states. Ticks go on meanwhile, unless the source, the goroutine that
+// applies them, has to wait for the checkpoint itself (completeCheckpoint).
 //
 //  1. Each view lists its partitioned operators, which hold most of any large state.
 //  2. A goroutine stores an image, which is a serialized copy, of the partitions of these operators.
@@ -34,7 +35,7 @@ const checkpointPause = 10
 // longSteps triggers a checkpoint when the steps since the last one have taken this long in total, however few records they had.
 const longSteps = 2 * time.Second
 
-// farBehind is the lag, in records, beyond which images of a view's state are not worth storing: see gainsFromImages.
+// farBehind is the lag, in records, beyond which it is not worth copying a view's state ahead of a checkpoint: see gainsFromImages.
 const farBehind = 200_000
 
 // checkpoints is what the source knows of the checkpoints.
@@ -52,7 +53,7 @@ type checkpoints struct {
 	requests         []checkpointRequest
 }
 
-// checkpointRequest waits for a checkpoint. inspect, unless it is nil, is called with each task at the cut.
+// checkpointRequest waits for a checkpoint. inspect, unless it is nil, is called with each task at the checkpoint's Position.
 type checkpointRequest struct {
 	inspect func(*task)
 	done    chan<- error
@@ -81,7 +82,7 @@ type saving struct {
 	requests []checkpointRequest
 	// writer is nil if the newest checkpoint has the same Position. That is not overwritten, because a crash could then leave none.
 	writer *checkpoint.Writer
-	// catalog, at and cutTick are the source's catalog, Position and tick at the checkpoint's cut.
+	// at is the Position at which the checkpoint saves all views, its cut. catalog and cutTick are the catalog and the tick there.
 	catalog *catalog.Snapshot
 	at      log.Position
 	cutTick schedule.Tick
@@ -173,7 +174,8 @@ func (c *source) completeCheckpoint() (err error) {
 	return err
 }
 
-// awaitSaved waits for a checkpoint before a tick whose orders expire rows, if a replay would have to compute a view from those rows.
+// awaitSaved waits for a checkpoint before a tick in which rows expire on the leader's order, if a replay would have to compute a view from
+// those rows.
 func (c *source) awaitSaved(t *tick.Tick) error {
 	if len(t.Orders.Expire) == 0 || !c.o.ReplayEnd.Less(t.To) || !c.o.scheduler.readsUnsaved(t.Orders.Expire) {
 		return nil
@@ -222,8 +224,9 @@ func (c *source) beginCheckpoint() error {
 	return nil
 }
 
-// gainsFromImages reports whether the first two phases are worthwhile, which they are if a view with partitioned state is near the newest
-// tick. The images of a view that is far behind would be outdated before the cut, and its readers wait anyway.
+// gainsFromImages reports whether it is worth storing images, which are copies of the partitions of large operators, before the
+// checkpoint's Position is chosen. It is if a view with partitioned state is near the newest tick. The images of a view that is far behind
+// would be outdated by then, and its readers wait anyway.
 func (s *scheduler) gainsFromImages() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -233,7 +236,7 @@ func (s *scheduler) gainsFromImages() bool {
 }
 
 // visit has each view's task call do when it reaches the source's Position. It returns a channel that is closed when all have done so, and
-// the tick of the visit.
+// the tick at which they do it.
 func (c *source) visit(do func(*task)) (<-chan struct{}, schedule.Tick) {
 	s := c.o.scheduler
 	if c.isClosed {
@@ -337,7 +340,7 @@ func (s *saving) commit(ctx context.Context) (err error) {
 }
 
 // endCheckpoint waits for the goroutine of the running phase. It then releases what a durable checkpoint no longer needs, or removes an
-// unfinished checkpoint. No task may be in one of its visits.
+// unfinished checkpoint. No task may still be working for the checkpoint.
 func (c *source) endCheckpoint() error {
 	k := &c.checkpoints
 	s := k.saving
@@ -371,7 +374,7 @@ func (c *source) endCheckpoint() error {
 	return err
 }
 
-// noteSavedThrough calls noteSaved for each task whose unsaved definition is at or before the tick.
+// noteSavedThrough calls noteSaved for each task whose newest definition, which no checkpoint had so far, is at or before the tick.
 func (s *scheduler) noteSavedThrough(tick schedule.Tick) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

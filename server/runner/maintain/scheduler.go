@@ -15,9 +15,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// The scheduler runs steps on worker goroutines. Light steps run one after the other in one goroutine, because most take less time than
-// waking another goroutine would. Heavy steps run in parallel, one on each core. A step cannot be preempted, so once it has run for longer
-// than the patience of its kind, it no longer counts against these limits, and the next step begins beside it.
+// The scheduler runs steps on worker goroutines. A step is heavy if it is expected to be slow, and light otherwise. Light steps run one
+// after the other in one goroutine, because most take less time than waking another goroutine would. Heavy steps run in parallel, one on
+// each core, or one at a time while memory is short. A step cannot be preempted, so once it has run for longer than the patience of its
+// kind, it no longer counts against these limits, and the next step begins beside it.
 const (
 	lightPatience = 5 * time.Millisecond
 	heavyPatience = 100 * time.Millisecond
@@ -57,7 +58,8 @@ type scheduler struct {
 		backfills    []*task
 		// unsaved are the tasks whose newest definition is in no checkpoint yet.
 		unsaved map[*task]struct{}
-		// claims counts the claimed tasks, and starved the running steps that wait for memory.
+		// claims counts the tasks that some goroutine is using between two steps (tryClaim), and starved the running steps that wait for
+		// memory.
 		claims, starved int
 		// ended is closed when a step or a claim next ends. It exists only while somebody waits for it.
 		ended chan struct{}
@@ -85,8 +87,8 @@ func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
 	if k.wasSlow || len(k.definitions) > 0 || !k.Latest().Running && k.Latest().Broken == nil {
 		return true
 	}
-	// When memory is short, any step of a view with much state is heavy. A few rows can read or release much of that state, and light steps
-	// would begin one after another while they all wait for memory.
+	// When memory is short, any step of a view with much state counts as slow. A few rows can read or release much of that state, and steps
+	// that count as quick would begin one after another while they all wait for memory.
 	if pool := s.o.Memory; pool.Busy() && (k.Memory.Evicted.Load() || limit.Bytes(k.Memory.State.Load()) > pool.Size/smallShare) {
 		return true
 	}
@@ -207,8 +209,8 @@ func (s *scheduler) fail(err error) {
 	s.cancel(err)
 }
 
-// noteEnded is called when a step or a claim of a task has ended. It hands the task to its first claimant, and wakes the callers of nextEnd.
-// The caller holds the mutex.
+// noteEnded is called when a step of a task, or a use of it between steps (a claim), has ended. It hands the task to the first waiting
+// caller of claim, and wakes the callers of nextEnd. The caller holds the mutex.
 func (s *scheduler) noteEnded(k *task) {
 	if len(k.claimants) > 0 && s.claimLocked(k) {
 		close(k.claimants[0])
@@ -274,7 +276,7 @@ func (s *scheduler) claimLocked(k *task) bool {
 	return true
 }
 
-// claim is like tryClaim, but waits until the task is free.
+// claim waits until a task is between two steps, and makes the caller its owner until unclaim.
 func (s *scheduler) claim(ctx context.Context, k *task) error {
 	s.mu.Lock()
 	if s.claimLocked(k) {

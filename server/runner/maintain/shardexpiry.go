@@ -34,7 +34,7 @@ func (c *source) expirableInShards(rel *catalog.Relation, until int64, now time.
 	if due || until < ordered+step {
 		return until, due
 	}
-	written, err := l.TimeOf(last) // the stores round an order down by a fraction of its age
+	written, err := l.TimeOf(last) // the stores round the instant of an expiration down by a fraction of its age
 	return until, err == nil && ordered < written.Add(max(rel.Retention, 5*time.Second)).UnixMicro()
 }
 

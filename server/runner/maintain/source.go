@@ -23,7 +23,8 @@ import (
 )
 
 // source applies the ticks to the column store, passes their changes on to the tasks, and publishes a version for each. It belongs to the
-// goroutine that runs Views.Follow, and never waits for a view's step.
+// goroutine that runs Views.Follow, and goes on to the next tick without waiting for the views' steps, unless their backlog is full or a
+// checkpoint must be completed first.
 type source struct {
 	o *options
 	// pos, catalog and moment are those of the last tick.
@@ -54,7 +55,7 @@ type source struct {
 	isClosed bool
 }
 
-// pendingFrame collects the frame of the tick in progress.
+// pendingFrame collects what the tick in progress gives the views, until addFrame passes it to the scheduler.
 type pendingFrame struct {
 	delivery
 	// owed are the tables whose changes are delivered in the background.
@@ -203,8 +204,8 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	return c.conclude(t, made)
 }
 
-// advance brings the stores and the schedule to the end of a tick, apart from the tables in owed, which follow in the background. It returns
-// a hold on the tick's version, or nil if the tick has none.
+// advance brings the stores and the schedule to the end of a tick, apart from the tables in owed, which follow in the background. It
+// returns a counted reference to the tick's version, or nil if the tick has none.
 func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []delta.RelationID) (held, error) {
 	s := c.o.scheduler
 	c.noteArrival(ctx, t)
@@ -224,7 +225,7 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []d
 		}
 	}
 	if !t.Span.Open {
-		s.endGroup() // This holds for the views that are exempt from a cut too.
+		s.endGroup() // No view may merge this tick with the last, not even a slow one that is exempt from shared cuts.
 	}
 	c.pending = pendingFrame{delivery: delivery{o: c.o, number: s.mu.plan.Newest() + 1}, owed: owed}
 	if len(t.Changed) > 0 {
@@ -290,8 +291,8 @@ func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
 	return c.columns.Apply(ctx, t, c.passViewExpirations(append(c.dueExpirations(), orderedExpirations(t)...)))
 }
 
-// addFrame adds a tick's frame and version to the schedule, and starts the steps that it allows. wanted and defined are the results of
-// redefine. It returns a hold on the tick's version, or nil if the tick has none.
+// addFrame adds a tick and its version to the schedule, and starts the steps that it allows. wanted are tasks that must take the tick, and
+// defined those whose definitions it changes. It returns a counted reference to the tick's version, or nil if the tick has none.
 func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err error) {
 	o, s := c.o, c.o.scheduler
 	f := &frame{commits: t.Span.Commits, group: c.group}
@@ -343,9 +344,9 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 		}
 		unused, made = append(unused, previous), s.mu.last.Retain()
 	}
-	// Pin the versions of the first two readable ticks for all tasks that are awake. A view that has lost its state must be computed as early
-	// as possible, because it may assume that the results of all earlier events are stored. One tick is not enough, because at the first the
-	// view may have nothing to write.
+	// Keep open, for all tasks that are behind, the versions of the first two ticks at which all relations can be read. A view that has lost
+	// its state must be computed as early as possible, because it may assume that the results of all earlier events are stored. One tick is
+	// not enough, because at the first the view may have nothing to write.
 	if !f.Past && c.readable < 2 {
 		c.readable++
 		defined = append(defined, slices.Collect(s.eachAwake)...)

@@ -32,13 +32,14 @@ type task struct {
 	definitions  []pendingDefinition
 	uncompiled   int
 	isRecomputed bool
-	// outcomes has the view's past outcomes that a reader which is behind may still ask for, oldest first.
+	// outcomes describes the view as it was after its past steps, for as long as a view that reads it and is behind may ask, oldest first.
 	outcomes []*view.Outcome
-	// shown holds the last version that has the view while the task is awake, so that readers always have one. pins hold the versions that the
-	// task will have to read.
+	// While the task is behind, shown keeps open the last version that has the view, so that queries always have one. pins keep open the
+	// versions that the task will have to read.
 	shown held
 	pins  []pin
-	// visitAhead is a visit that the task has yet to reach, and visitDue one that must precede its next step.
+	// visitAhead and visitDue are work that a checkpoint asks of the view (visit.go). The task has yet to reach the tick of visitAhead, and
+	// must do visitDue before its next step.
 	visitAhead, visitDue *visit
 	// claimants has a channel for each caller of claim that waits for the task. Closing the channel grants the claim.
 	claimants []chan struct{}
@@ -46,12 +47,13 @@ type task struct {
 	unsaved schedule.Tick
 	// wroteAt is the tick that was newest when the task last finished a write. Later versions have that write in their own snapshots.
 	wroteAt schedule.Tick
-	// wasSlow says that the last step took too long for a light step. took has the durations of the last two steps that wrote and ended at a
-	// shared cut, the later one last.
+	// wasSlow says that the last step took too long for a step that counts as quick. took has the durations of the last two steps that wrote
+	// and ended where all members of a cluster end a tick, the later one last.
 	wasSlow    bool
 	took       [2]time.Duration
 	catchingUp catchingUp
-	// hasPassed says that the view was exempt from the last cut. It keeps the version of its next cut open for its subscribers.
+	// hasPassed says that the view, being slow, was exempt from the cluster's last shared cut (exempt.go). It keeps the version of its next
+	// cut open for its subscribers.
 	hasPassed bool
 	// rested is the earliest time at which the passing of time alone may cause another step of a view without an incremental form.
 	rested time.Time
@@ -99,7 +101,7 @@ type step struct {
 	visitDue *visit
 }
 
-// take runs the step in a worker, after any visit that is due. An error stops all views.
+// take runs the step in a worker, after any work for a checkpoint that is due. An error stops all views.
 func (t *step) take(ctx context.Context) error {
 	k := t.planned.Task.Value
 	if t.visitDue != nil {
@@ -142,7 +144,7 @@ func (k *task) IsNewest(t schedule.Tick) bool {
 	return t == k.s.mu.plan.Newest()
 }
 
-// stepInPlace returns an empty step of an idle task, which begins and ends at the newest frame. The views that the task reads must be idle
+// stepInPlace returns an empty step of an idle task, which begins and ends at the newest tick. The views that the task reads must be idle
 // too.
 func (k *task) stepInPlace() *view.Step {
 	s := k.s

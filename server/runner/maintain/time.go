@@ -13,9 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// The time of a view is the commit time of the last append, so time stands still while nothing is appended. The source therefore checks at
-// each beat whether the passing of time would change a view, expire rows or free their files. If so, it appends an event that carries the
-// current time.
+// The time of a view is the commit time of the last append, so time stands still while nothing is appended. The goroutine that applies the
+// ticks therefore checks regularly (beat) whether the passing of time would change a view, expire rows or free their files. If so, it
+// appends an event that carries the current time.
 const (
 	// beatEvery is how often the source checks whether such an event is needed.
 	beatEvery = 200 * time.Millisecond
@@ -31,12 +31,12 @@ type timekeeping struct {
 	expired  time.Time
 	// wasHeld says that the last expiration was put off because a view still needed the rows: see holdsExpiry.
 	wasHeld bool
-	// arrival is view.Frame.Arrival of the current tick, or of the last tick.
+	// arrival is the time, in Unix microseconds, from which the rows age that views append in the current or the last tick.
 	arrival int64
 	streams *ivm.StreamTracker
 }
 
-// loadStreams takes the progress of the streams from the newest checkpoint, if the source is at its Position.
+// loadStreams takes the event times that the streams have reached from the newest checkpoint, if the source is at its Position.
 func (c *source) loadStreams(at delta.Position) {
 	if saved := c.checkpoints.newest; saved != nil && saved.Position() == at {
 		c.time.streams = ivm.NewStreamTracker(c.catalog, saved.Time(), saved.Streams())
@@ -47,7 +47,7 @@ func (c *source) loadStreams(at delta.Position) {
 
 func (c *source) notePart(rows delta.Delta) { c.time.streams.TakePart(c.catalog, c.moment.Now, rows) }
 
-// trackStreams gives a tick the progress that the streams have at its end.
+// trackStreams gives a tick the event times that the streams have reached at its end.
 func (c *source) trackStreams(t *tick.Tick) {
 	c.time.streams.Take(t.Catalog, &t.Moment, t.Deltas)
 	c.loadStreams(t.To) // A replay that has begun before the checkpoint may lack expired records.
@@ -58,8 +58,8 @@ func (c *source) listExpiring() {
 	c.time.expiring = slices.DeleteFunc(c.catalog.WithInternal(), func(r *catalog.Relation) bool { return !r.OnlyAdds() || r.Retention == 0 })
 }
 
-// noteArrival sets the time from which the rows age that views append in a tick. The members of a cluster must expire the same rows although
-// their ticks differ, so there it is the time of the first append after the last shared cut.
+// noteArrival sets the time from which the rows age that views append in a tick. The members of a cluster must expire the same rows
+// although their ticks differ, so there it is the time of the first append after the last shared cut, where all members end a tick.
 func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
 	switch {
 	case !c.o.Replicated:
@@ -89,7 +89,8 @@ func (c *source) findFirstAfterCut(ctx context.Context) time.Time {
 	return entries[0].Time
 }
 
-// beat appends an event or asks for a cut, if advancing the log's time would change something.
+// beat appends an event with the current time, if advancing the log's time would change something. In a cluster the leader asks for a
+// shared cut (cuts.go) instead.
 func (c *source) beat(ctx context.Context) {
 	now, s := c.o.Clock.Now(), c.o.scheduler
 	switch {
@@ -108,13 +109,13 @@ func (c *source) markTime(ctx context.Context, freesSpace bool) {
 	_ = c.o.MarkTime(ctx, freesSpace) // a log that refuses appends has reported why, and the next beat tries again
 }
 
-// idle reports whether the log's time has stood still for a beat.
+// idle reports whether the log's time has stood still for beatEvery.
 func (c *source) idle(now time.Time) bool {
 	return now.Sub(c.moment.Now) >= beatEvery && c.pos == c.o.Log.End()
 }
 
 // needsEmptyTick reports whether a tick without rows would change an idle view. It may inspect the circuits of idle tasks, because only the
-// source, which calls it, wakes tasks, and nobody can claim a task while it holds the mutex.
+// source, which calls it, wakes tasks, and nobody can take a task over while it holds the mutex.
 func (s *scheduler) needsEmptyTick(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -116,8 +116,8 @@ func (r *Views) Cuts() []log.Position { return r.cuts }
 
 // findCuts returns Views.Cuts, given the Positions of all stores and those at which views have stopped.
 func (o *options) findCuts(stores, stops []log.Position) ([]log.Position, error) {
-	// A subscriber may have a resume token for any marked Position. A view that has yet to pass such a Position must end a step there, or
-	// record that it has not.
+	// A subscriber may have a resume token for any Position that the heap of views has marked as readable. A view that has yet to pass such a
+	// Position must end a step there, or record that it has not.
 	marks, err := o.Views.MarksAfter(o.Views.Complete())
 	last := slices.MaxFunc(stores, log.Position.Compare)
 	cuts := slices.Concat(stores, stops, marks, o.findRestoredCuts(last))

@@ -2,9 +2,10 @@ package maintain
 
 import "github.com/miracledb/miracledb/processors/schedule"
 
-// visit is a function that each view runs, with the state that it has at one frame. A checkpoint uses visits to save all views at one
-// Position. A task that is awake runs the function in its step to that frame. An idle task has that state already, and is not woken, because
-// its readers would then have to wait for it. Its next owner runs the function instead: visitIdle, or a step if that comes first.
+// visit is a function that each view runs, with the state that it has at one frame (the end of a tick). A checkpoint uses visits to save
+// all views at one Position. A task that is behind runs the function in its step to that frame. An idle task has that state already, and is
+// not woken, because its readers would then have to wait for it. Its next owner runs the function instead: visitIdle, or a step if that
+// comes first.
 type visit struct {
 	tick schedule.Tick
 	do   func(*task)
@@ -75,8 +76,8 @@ func (k *task) doVisit(v *visit) {
 	v.countDown()
 }
 
-// passVisit counts the task's pending visit as done if its step to the tick at has reached the visit, or if the task has become idle. The
-// caller holds the mutex.
+// passVisit counts the task as done with its pending visit if its step, which has ended at the tick at, has reached the visit's tick, or if
+// the task has become idle. The caller holds the mutex.
 func (k *task) passVisit(at schedule.Tick) {
 	if v := k.visitAhead; v != nil && (v.tick <= at || !k.place.Awake()) {
 		k.visitAhead = nil
