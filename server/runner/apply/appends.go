@@ -14,7 +14,7 @@ import (
 // A tick merges the rows of many appends. This file records, for each stream, which append and partition brought which rows. Views need
 // that to advance their watermarks, and the column store needs it to read a stream's changes between two Positions.
 
-// notePart attributes the rows that a stream with a watermark has received since the last call to a partition.
+// notePart records that the rows which a stream with a watermark has received since the last call came from the given partition.
 func (a *Applier) notePart(id delta.RelationID, partition int32) {
 	if c := a.open[id]; c != nil && c.Len() > a.noted[id] {
 		a.noted[id] = c.Len()
@@ -36,7 +36,7 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	}
 	a.parts = appendTxnEvents(a.appendAbandoned(a.parts, e), a.o.Catalog.Current(), e)
 	for i, part := range a.parts {
-		part.Time, part.More = e.Time, i < len(a.parts)-1 || part.Txn != 0 && len(t.Bulk.Commits) > 0 // the rows of a bulk follow its parts
+		part.Time, part.More = e.Time, i < len(a.parts)-1 || part.Txn != 0 && len(t.Bulk.Commits) > 0 // a large transaction's rows follow
 		t.Moment.Appends = append(t.Moment.Appends, part)
 	}
 	a.parts = a.parts[:0]

@@ -20,6 +20,10 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
+// This file has the applier's work on one tick. The runner calls Next to read appends from the log, Cut to choose how many of them form a
+// tick, and Apply. Apply writes the changes of tables in one batch of their heap, and gathers the rows of streams for the tick. In a replay
+// the heap may have the appends already. There is then no batch, and the changes of tables come from the heap's undo records.
+
 // ReadBytes is about how much of the log the applier reads for one tick. It is large enough that a tick's fixed cost is negligible when the
 // applier is behind, and small enough that a tick is applied in tens of milliseconds.
 const ReadBytes = 4 << 20
@@ -43,7 +47,8 @@ type Applier struct {
 	touched map[delta.RelationID]*catalog.Relation
 	// batch is nil in a replay of appends that the heap already has.
 	batch *heap.Batch
-	// runs hold the changes that are not in the batch yet, and gathered is their approximate size in bytes. edits are the tick's Edits.
+	// runs hold each table's changes that wait to be sorted and written to the batch, and gathered is their approximate size in bytes. edits
+	// are the tick's Edits.
 	runs     map[delta.RelationID]*tableRun
 	gathered int
 	edits    map[delta.RelationID][]heap.Edit
@@ -69,7 +74,7 @@ type Applier struct {
 	// referring is the net number of referencing rows that the batch has added, by foreign key and referenced key.
 	referring map[string]int
 	// waiting are the append's changes that a constraint has blocked so far, and waits finds them by row: see constraints.go. While settle
-	// runs, settling is set and freed collects the places at which something has changed.
+	// runs, settling is set and freed collects the rows, unique values and references that have changed, which may unblock a waiting change.
 	waiting  []waiting
 	waits    map[string]int
 	settling bool
@@ -80,7 +85,7 @@ type Applier struct {
 	loading map[string]bool
 	it      record.Iterator
 	filling atomic.Pointer[filling] // the index that is being filled, or nil
-	// staged may be used from any goroutine.
+	// staged has the indexes that sessions are building ahead of their definitions. It may be used from any goroutine.
 	staged stagedIndexes
 	// newUnique are the unique indexes that the append has filled from stored rows.
 	newUnique []newUnique
@@ -91,7 +96,7 @@ type Applier struct {
 	background *background
 }
 
-// New returns an applier that continues after start, and ends a tick at each of the cuts.
+// New returns an applier that continues after start, and ends a tick at each of the Positions in cuts.
 func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
 	a := newApplier(o)
 	a.pos, a.cuts = start, cuts

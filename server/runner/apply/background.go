@@ -17,8 +17,8 @@ import (
 
 // A large append must not hold up the appends after it. So its tables fall behind: a second Applier writes them in the background, while
 // the first continues with all other relations. The second Applier also takes the later changes of those tables, until it has caught up. A
-// catalog change that concerns them waits for that. The heap makes the readers of those tables wait, and records what a crash would lose:
-// see heap.Omission.
+// catalog change that concerns them waits for that, and so does an expiration of rejected records. The heap makes the readers of those
+// tables wait, and records what a crash would lose: see heap.Omission.
 
 // tableSet has tables and rejected relations by their ids.
 type tableSet map[delta.RelationID]*catalog.Relation
@@ -46,7 +46,7 @@ func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 		a.behind = nil
 	}
 	// A replay writes nothing in the background, because nothing waits for its individual appends. Nor does a cluster with a member of an
-	// earlier release, which may copy the heap and would overlook an omission.
+	// earlier release, which may copy the heap and would not know that it lacks the unfinished writes.
 	begins := a.large && a.background.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked
 	if a.behind == nil && !begins {
 		return false, nil
@@ -173,7 +173,7 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	return nil
 }
 
-// writeOmitted is Apply of the second Applier.
+// writeOmitted writes the tables in o, which the first Applier has left out of its batch. It is the Apply of the background's Applier.
 func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []log.Entry) (err error) {
 	a.edits, a.behind, a.large = map[delta.RelationID][]heap.Edit{}, tableSet{}, a.isLarge(&entries[0])
 	for _, id := range o.IDs {
@@ -193,7 +193,8 @@ func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []l
 	return a.commit()
 }
 
-// replayOmitted writes what the heap lacks of a replayed tick. A replay ends a tick at both ends of each omission.
+// replayOmitted writes what the heap lacks of a replayed tick. A replay ends a tick at both ends of each heap.Omission, the record of
+// background writes that a crash has interrupted.
 func (a *Applier) replayOmitted(ctx context.Context, entries []log.Entry) error {
 	g := a.background
 	if len(g.omitted) == 0 || a.pos.Less(g.omitted[0].From) {

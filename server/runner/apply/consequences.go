@@ -12,9 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file carries out the actions of foreign keys (CASCADE, SET NULL, SET DEFAULT) when a produced record deletes a referenced row or
-// changes a referenced unique value. All effects are computed and checked in memory first, so the record is either applied with all of them
-// or not at all. The effects have no records of their own: like the rows, they follow from the log's prefix.
+// This file carries out the actions of foreign keys (CASCADE, SET NULL, SET DEFAULT) when a record from a Kafka producer, as opposed to
+// SQL, deletes a referenced row or changes a referenced unique value. All effects are computed and checked in memory first, so the record
+// is either applied with all of them or not at all. The effects have no records of their own: like the rows, they follow from the log's
+// prefix.
 
 // effect is one change. old is the row that it replaces, and now is the row to which references to old should point afterwards, or nil.
 type effect struct {
@@ -22,14 +23,14 @@ type effect struct {
 	old, now row.Row
 }
 
-// effects are the changes that one produced change causes, beginning with that change itself.
+// effects are the changes that a producer's change of one row causes through foreign keys, beginning with that change itself.
 type effects struct {
 	a    *Applier
 	list []effect
-	at   map[string]int // the index in list of the last effect on each row, by place
+	at   map[string]int // the index in list of the last effect on each row, by relation and key
 	// kept are the references through NO ACTION or RESTRICT foreign keys. They are checked when all effects are known.
 	kept []kept
-	// vacated are the unique values that no row has after all effects, by their places. removes fills it.
+	// vacated are the unique values that no row has after all effects, by index and value. removes fills it.
 	vacated map[string]bool
 }
 
@@ -40,7 +41,8 @@ type kept struct {
 	by    int // the index of the effect that removed the key
 }
 
-// consequences returns the changes that a produced change causes in referencing rows, or the obstacle that forbids it.
+// consequences returns the changes that a producer's change of a row causes in referencing rows, or the violation of a constraint that
+// forbids it.
 func (a *Applier) consequences(c *ingest.RecordChange) ([]ingest.RecordChange, *obstacle, error) {
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), c.Relation) {
@@ -81,7 +83,7 @@ func (e *effects) add(f effect) {
 	e.list = append(e.list, f)
 }
 
-// spread finds the rows that reference a key which effect i removes, and applies the actions of their foreign keys.
+// spread finds the rows that reference a key which effect i removes, and applies the ON DELETE or ON UPDATE actions of their foreign keys.
 func (e *effects) spread(i int) (*obstacle, error) {
 	f := e.list[i]
 	if f.old == nil {
@@ -123,7 +125,7 @@ func (e *effects) spread(i int) (*obstacle, error) {
 	return nil, nil
 }
 
-// stopped is the error with which children returns an obstacle.
+// stopped is the error with which children returns the violation of a constraint that its callback has found.
 type stopped struct{ *obstacle }
 
 func (s stopped) Error() string { return s.reason }
@@ -171,7 +173,8 @@ func (e *effects) children(child *catalog.Relation, fk *catalog.ForeignKey, key 
 	return nil
 }
 
-// follow applies the action of fk to the child row r, whose key is at. now is the new parent row, or nil if the parent was deleted.
+// follow applies the ON DELETE or ON UPDATE action of fk to the child row r, whose key is at. now is the new parent row, or nil if the
+// parent was deleted.
 func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) (*obstacle, error) {
 	next, err := write.Consequence(child, parent, fk, r, now, func(column int) (row.Value, error) {
 		c := &child.Columns[column]
@@ -210,7 +213,7 @@ func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey
 	return nil, nil
 }
 
-// checkAll checks the effects as a whole, and returns the first obstacle.
+// checkAll checks the rows that all cascading changes leave behind, and returns the first violation of a constraint.
 func (e *effects) checkAll() (*obstacle, error) {
 	for _, k := range e.kept {
 		by := &e.list[k.by]
@@ -242,7 +245,8 @@ func (e *effects) checkAll() (*obstacle, error) {
 	return nil, nil
 }
 
-// checkRow checks a row that a foreign key's action has written against the constraints of its table, and returns the first obstacle.
+// checkRow checks a row that an ON DELETE or ON UPDATE action has written against the constraints of its table, and returns the first
+// violation.
 func (e *effects) checkRow(f *effect) (*obstacle, error) {
 	codec, err := e.a.codec(f.Relation)
 	if err != nil {

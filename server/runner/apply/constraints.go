@@ -15,12 +15,12 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file checks produced records against UNIQUE and FOREIGN KEY constraints. The outcome depends only on the log's prefix. The records
-// of one append may depend on each other in any order, and all records of a Kafka transaction take effect with the append that commits it.
-// So a change that violates a constraint is not rejected at once. It waits until the end of the append, where settle tries it again, and
-// rejects it only if the violation remains.
+// This file checks produced records, which come from Kafka producers and the like and not from SQL, against UNIQUE and FOREIGN KEY
+// constraints. The outcome depends only on the log's prefix. The records of one append may depend on each other in any order, and all
+// records of a Kafka transaction take effect with the append that commits it. So a change that violates a constraint is not rejected at
+// once. It waits until the end of the append, where settle tries it again, and rejects it only if the violation remains.
 
-// waiting is a produced change that a constraint has blocked.
+// waiting is a producer's change of a row that a constraint has blocked.
 type waiting struct {
 	change    *ingest.RecordChange
 	partition int32
@@ -28,8 +28,8 @@ type waiting struct {
 	over      bool         // the change was applied, or superseded by a later change of the same row
 }
 
-// settle applies the waiting changes that are now valid, and rejects the others. It tries each change once, and again whenever something
-// changes at the place of its obstacle.
+// settle applies the waiting changes that are now valid, and rejects the others. It tries each change once, and again whenever the row,
+// unique value or reference that has blocked it changes.
 func (a *Applier) settle() error {
 	if len(a.waiting) == 0 {
 		return nil
@@ -92,7 +92,8 @@ func (a *Applier) supersede(c *ingest.RecordChange) {
 	}
 }
 
-// admitOrWait applies a produced change, or adds it to the waiting changes if it violates a constraint.
+// admitOrWait applies a producer's change of a row. If that violates a constraint, the change waits for another try at the end of the
+// append.
 func (a *Applier) admitOrWait(c *ingest.RecordChange, partition int32) (err error) {
 	if c.Row != nil && len(c.Row) == 0 {
 		c = new(*c) // a copy, because the sequencer shares the original
@@ -109,7 +110,8 @@ func (a *Applier) admitOrWait(c *ingest.RecordChange, partition int32) (err erro
 	return nil
 }
 
-// obstacle is what blocks a change: a referenced row that is missing, or a unique entry or a reference that exists. at is its place.
+// obstacle is what blocks a change: a referenced row that is missing, or a unique entry or a reference that exists. at identifies that row,
+// entry or reference (see place).
 type obstacle struct{ at, reason string }
 
 // place returns a map key for a row of a relation, an entry of a unique index, or the references to one key through a foreign key.
@@ -117,15 +119,16 @@ func place(id delta.RelationID, key []byte) string {
 	return string(append(binary.BigEndian.AppendUint32(nil, uint32(id)), key...))
 }
 
-// free records that a row was added, or that an index entry or a reference changed. settle retries the changes that were blocked at that
-// place.
+// free records that a row was added, or that an index entry or a reference changed. settle retries the changes that were blocked by that
+// row, entry or reference.
 func (a *Applier) free(id delta.RelationID, key []byte) {
 	if a.settling {
 		a.freed = append(a.freed, place(id, key))
 	}
 }
 
-// copyRecords copies the records of waiting changes into their faults, in case they are rejected. All of ws come from b, in its order.
+// copyRecords copies the records of waiting changes into their ingest.Faults, which are stored if the changes are rejected. All of ws come
+// from b, in its order.
 func (a *Applier) copyRecords(ws []waiting, b log.PartitionBatch) error {
 	index := int32(0)
 	for h, err := range record.Batches(b.Batch) {
@@ -148,7 +151,7 @@ func (a *Applier) copyRecords(ws []waiting, b log.PartitionBatch) error {
 	return nil
 }
 
-// admit applies a change with all its consequences, or returns the obstacle that blocks it.
+// admit applies a change with the ON DELETE and ON UPDATE actions that it causes, or returns the violation of a constraint that blocks it.
 func (a *Applier) admit(c *ingest.RecordChange) (*obstacle, error) {
 	if err := a.writeRuns(); err != nil {
 		return nil, err
@@ -201,7 +204,7 @@ func (a *Applier) conflict(c *ingest.RecordChange, coming func(to rows.Reference
 	return nil, nil
 }
 
-// placeOf returns the place of the row or unique entry that a foreign key references.
+// placeOf returns the map key (see place) of the row or unique entry that a foreign key references.
 func placeOf(fk *catalog.ForeignKey, to rows.Reference) string {
 	if to.Index != 0 {
 		return place(to.Index, to.Key)

@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A keyed stream numbers the events of each key, and an event's number is its revision. Its events go to the column store like those of any
+// stream. This file also stores them in the heap of tables, by key and revision, so that transactions and index scans can read them.
+
 // events applies a batch of a keyed stream: to the tick as the rows of a stream, and to the heap as those of a table.
 func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBatch) error {
 	d, err := a.reader(rel).Decode(b.Batch, a.place(b))
@@ -18,7 +21,7 @@ func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBat
 	for i := range d.Changes {
 		c := &d.Changes[i]
 		c.Relation = rel.AsTable()
-		if c.Row != nil && len(t.Bulk.Commits) == 0 { // the rows of a bulk append are read from the log later
+		if c.Row != nil && len(t.Bulk.Commits) == 0 { // the rows of a large transaction are read from the log later
 			a.changes(rel).Add(c.Row, 1)
 		}
 		if a.batch != nil {

@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file builds a new index from its table's stored rows, when the applier reaches the definition and no session has built the entries
+// ahead of it (staged.go). The index is filled before the row changes of the same append are applied.
+
 // filling is the progress of building a new index.
 type filling struct {
 	relation, index delta.RelationID

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// CREATE TABLE or CREATE STREAM can declare a relation over a topic that already has records. This file reads those earlier records when
+// the applier reaches the definition, and applies them in the order of the log.
+
 // history applies the records that a topic already had when the append at pos declared a relation over it. The relation gets the same rows
 // as if it had existed since the oldest remaining record.
 func (a *Applier) history(t *tick.Tick, rel *catalog.Relation, pos log.Position) error {
@@ -102,8 +105,8 @@ type pastRecords struct {
 	effect  log.Effect // describes the last batch that may have had erased records
 }
 
-// without returns the current batch without its erased records, as a purge would leave it. The log may still have them, because each member
-// purges at its own time, and a backup has the records from before the erasure.
+// without returns the current batch without its erased records, as the log will have it once it has removed their bytes. The log may still
+// have them, because each member removes them at its own time, and a backup has the records from before the erasure.
 func (p *pastRecords) without(erased *ingest.ErasedRecords) (log.PartitionBatch, error) {
 	left := *p.current
 	if erased.Last.IsZero() || erased.Last.Less(p.at) {

@@ -14,7 +14,7 @@ import (
 // Watermarks need two facts besides the rows of a stream: whether an append ends a period in which the server was stopped or waiting, and
 // which Kafka transactions are open. Each fact is derived from one append alone.
 
-// endsWait returns the ivm.Moment.Waited of an append.
+// endsWait reports whether an append ends a period in which the server was stopped or waiting: see ivm.Moment.Waited.
 func (a *Applier) endsWait(e *log.Entry) bool { return a.ordersOf(e).Waited }
 
 // findPreviousTime returns the time of the last append that was applied, even if that was before a restart. It is zero if the log does not

@@ -10,8 +10,14 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// attachedTables applies the changes of tables from the typed rows that SQL has attached to an append, and reports whether it could. The
-// rows of streams are always read from the records, because only the log knows their partitions and offsets. attached may be nil.
+// SQL has its rows in typed form when it commits, and attaches them to its append (log.Entry.Attachment), which saves the applier from
+// decoding the records again. This file applies the three forms of attachment: a large transaction's write buffer (load), a list of row
+// changes (attachedRows), and a stream's columns from COPY (attachedColumns). Attachments exist only in memory, so a replay and a follower
+// decode the records instead. An Applier skips the relations that it does not own, which are those that another Applier writes
+// (background.go).
+
+// attachedTables applies the changes of tables from the typed rows that SQL has attached to an append, and reports whether it could. It
+// leaves out the rows of streams, because the attachment lacks their partitions and offsets. attached may be nil.
 func (a *Applier) attachedTables(e *log.Entry, attached *ingest.Decoded) (done bool, err error) {
 	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil && !slices.Contains(tx.Relations(), ingest.Rejections.ID) {
 		return true, a.load(tx)
@@ -31,7 +37,7 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 	for _, id := range tx.Relations() {
 		switch rel, ok := snap.ByID(id); {
 		case !ok, !rel.Keyed(), !a.owns(id):
-		case a.large && a.touched[id] == nil: // otherwise the batch already has rows from the history of the table's topic
+		case a.large && a.touched[id] == nil: // otherwise the batch already has rows from the topic's earlier records
 			err = a.loadSorted(tx, rel)
 		default:
 			err = tx.Each(id, func(key, encoded []byte) error {

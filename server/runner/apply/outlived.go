@@ -12,14 +12,15 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// These constants limit the rejected records of a stream that one order (tick.Orders.Rejected) removes, because a tick holds them in
-// memory. The node that writes the log repeats its order for the rest. Both numbers decide what a replay stores, so they must never change.
+// These constants limit the rejected records of a stream that one order to expire them (tick.Orders.Rejected, an event in the log) removes,
+// because a tick holds them in memory. The node that writes the log repeats its order for the rest. Both numbers decide what a replay
+// stores, so they must never change.
 const (
 	mostExpired      = 20_000
 	mostExpiredBytes = 8 << 20
 )
 
-// expireRejected carries out tick.Orders.Rejected.
+// expireRejected removes the rejected records of streams that lie below the given offset in each partition (tick.Orders.Rejected).
 func (a *Applier) expireRejected(streams map[delta.RelationID]map[int32]int64) error {
 	for id, ends := range streams {
 		rejected, ok := a.o.Catalog.Current().RejectedOf(id)
@@ -45,13 +46,13 @@ func (a *Applier) expireRejected(streams map[delta.RelationID]map[int32]int64) e
 	return nil
 }
 
-// Expiring collects the rejected records of a stream that one order removes.
+// Expiring collects the rejected records of a stream that one expiration removes.
 type Expiring struct {
 	Keys  [][]byte
 	bytes int
 }
 
-// IsFull reports whether the order removes no further record.
+// IsFull reports whether the expiration removes no further record.
 func (x *Expiring) IsFull() bool { return len(x.Keys) >= mostExpired || x.bytes >= mostExpiredBytes }
 
 // Add adds the records of a partition below an offset.

@@ -14,6 +14,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file applies one append: first its definitions, then its records, each by the kind of its relation. Records that SQL wrote are
+// applied unchecked. Those of Kafka producers and the like, called produced, are checked first. A record that fails is a fault, and is
+// stored in the relation's table of rejected records. When a.batch is nil, the tick is a replay of appends that the heap already has, so
+// the changed tables are only noted (touch).
+
 // entry applies one append. Its catalog records come first: they may create what its other batches fill.
 func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	for _, b := range e.Batches {
@@ -25,7 +30,7 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	if err := a.define(t, e); err != nil {
 		return err
 	}
-	a.fromSQL = false             // the records that a topic had before its relation count as produced
+	a.fromSQL = false             // the records that a topic had before its relation are checked like a producer's
 	for _, d := range t.Changed { // only the last append of a tick changes definitions
 		if d.Before != nil {
 			continue
@@ -233,7 +238,7 @@ func (a *Applier) unindex(x *catalog.Index, entry, key []byte) error {
 	return a.batch.DeleteIndex(x.ID, entry)
 }
 
-// reject stores faults in the relation of rel's rejected records.
+// reject stores the records that could not enter rel, each with its reason, in the relation of rel's rejected records.
 func (a *Applier) reject(snap *catalog.Snapshot, rel *catalog.Relation, partition int32, faults []ingest.Fault) error {
 	if len(faults) == 0 {
 		return nil

@@ -9,7 +9,8 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// runBytes bounds the rows that wait in runs. It matters for a tick that is too large for memory.
+// runBytes bounds the size of the row changes that wait to be sorted and written (see tableRun). It matters for a tick that is too large
+// for memory.
 const runBytes = 16 << 20
 
 // tableRun holds changes of a table that are not in the batch yet. Changes that no constraint can reject wait in it until the end of the
@@ -20,7 +21,7 @@ type tableRun struct {
 	rel *catalog.Relation
 }
 
-// gather adds a change to the run of its table.
+// gather adds a change to those of its table that writeRuns will sort and write together.
 func (a *Applier) gather(c *ingest.RecordChange) error {
 	r := a.runs[c.Relation.ID]
 	if r != nil && r.rel.Version != c.Relation.Version || a.gathered > runBytes {
@@ -43,7 +44,7 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 	return nil
 }
 
-// mayReject reports whether a constraint between rows could reject a produced change, or make it change other rows.
+// mayReject reports whether a constraint between rows could reject a producer's change, or make it change other rows.
 func (a *Applier) mayReject(c *ingest.RecordChange) bool {
 	return c.Relation.Constrained() || c.Row == nil && len(a.o.Catalog.Current().Referring(c.Relation.ID)) > 0
 }
@@ -66,7 +67,7 @@ func (a *Applier) writeRuns() error {
 	return nil
 }
 
-// row writes one change to the batch at once. Its relation must have no run.
+// row writes one change to the batch at once. Its relation must have no gathered changes that are still unwritten.
 func (a *Applier) row(c *ingest.RecordChange) (err error) {
 	e := heap.Edit{Key: c.Key, Row: c.Encoded}
 	if e.Row == nil {

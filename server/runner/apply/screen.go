@@ -10,11 +10,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Checking a produced record by itself (admitOrWait) costs a read for each of its constraints, and a separate write. A batch is therefore
-// screened first, with reads in key order. A change that passes whatever happens to the batch's other changes joins its table's sorted run.
-// Only the remaining changes are checked one by one.
+// Checking a Kafka producer's record against constraints by itself (admitOrWait) costs a read for each of its constraints, and a separate
+// write. A batch is therefore screened first, with reads in key order. A change that passes whatever happens to the batch's other changes
+// is written with its table's other changes, in key order. Only the remaining changes are checked one by one.
 
-// leastScreened is the number of changes from which screening is cheaper than judging.
+// leastScreened is the number of changes from which screening is cheaper than checking each change by itself.
 const leastScreened = 8
 
 // lookups are the keys that one constraint looks up for a batch.
@@ -27,7 +27,7 @@ type lookups struct {
 	changes []int // for each key, the change that needs it
 }
 
-// screen reports for each change of one produced batch whether it is certain to pass its table's constraints, and to change no other row.
+// screen reports for each change of one producer's batch whether it is certain to pass its table's constraints, and to change no other row.
 // It returns nil if the batch cannot be screened, or is too small for that to pay.
 func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
 	if len(cs) < leastScreened || !cs[0].Relation.Constrained() || !a.screenable(cs) {

@@ -13,8 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// commonEnds finds the appends at which all members of a replicated database must end a tick, so that their views agree. These are each
-// shared cut, and each append to a stream that is among the ivm.Program.Triggers of a view.
+// commonEnds finds the appends at which all members of a replicated database must end a tick, so that their views agree. These are the
+// shared cuts, which the leader appends to catalog.TimeTopic for that purpose, and the appends to a stream that is among the
+// ivm.Program.Triggers of a view. Appends to the table of the shards' partial results count too, if a view takes its rows as events.
 type commonEnds struct {
 	of     *catalog.Snapshot
 	time   log.TopicID
@@ -70,7 +71,8 @@ func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot)
 	return streams
 }
 
-// noteCut records in t whether its last append is a shared cut, and the leader's orders there.
+// noteCut records in t whether its last append is a shared cut, at which all members of a cluster end a tick, and the decisions that the
+// leader has recorded there.
 func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	t.Moment.Replicated = a.o.Replicated
 	if !a.o.Replicated {
@@ -104,7 +106,7 @@ func (a *Applier) hasPublishedView(at log.Position) bool {
 	})) > 0
 }
 
-// ordersOf returns the orders of an append to catalog.TimeTopic, and none for any other append.
+// ordersOf returns the leader's decisions in an append to catalog.TimeTopic, such as which rows expire, and none for any other append.
 func (a *Applier) ordersOf(e *log.Entry) (orders tick.Orders) {
 	if a.timeTopic.IsZero() {
 		topic, _ := a.o.Log.Topic(catalog.TimeTopic)
@@ -121,7 +123,8 @@ func hasPartials(snap *catalog.Snapshot) bool {
 	return ok
 }
 
-// noteAnnouncements is noteCut for a node outside a cluster, whose views may have been defined for shards.
+// noteAnnouncements records in t the watermarks that its last append announces for views over sharded streams. It is for a node outside a
+// cluster, whose views may have been defined for shards.
 func (a *Applier) noteAnnouncements(t *tick.Tick, last *log.Entry) error {
 	for _, b := range last.Batches {
 		if b.Partition.Topic == a.common.time {

@@ -10,8 +10,8 @@ import (
 // A tick does not record the order of its changes, and a temporal join processes the changes of its table before its events. So a tick must
 // end between an event and a later change of the table. This file finds the topics to which that rule applies.
 
-// temporalTopics are the topics of the streams and tables that temporal joins and final views read, also through other views.
-// Their rows depend on whether an event came before or after a change of a table.
+// temporalTopics are the topics of the streams and tables that temporal joins and views with emit = 'on_window_close' read, also through
+// other views. Their rows depend on whether an event came before or after a change of a table.
 type temporalTopics struct {
 	of             *catalog.Snapshot
 	events, tables map[log.TopicID]bool

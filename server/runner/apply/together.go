@@ -8,7 +8,7 @@ import (
 // admitCycles applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
 // at first that all waiting rows exist, then repeatedly excludes the rows that would still violate a constraint, and applies the rest.
 func (a *Applier) admitCycles() error {
-	at := map[string]int{} // the waiting change that supplies each row or unique value, by place
+	at := map[string]int{} // the waiting change that supplies each row or unique value
 	in := make([]bool, len(a.waiting))
 	for i := range a.waiting {
 		w := &a.waiting[i]
@@ -74,8 +74,8 @@ func (a *Applier) admitCycles() error {
 }
 
 // takesReferredValue reports whether a change replaces a unique value that a foreign key may reference. Only admit checks the referencing
-// rows and applies their actions, so such a change must not be applied as part of a cycle. Releases with Mapping 0 allowed that, and so
-// must their replay.
+// rows and applies their ON UPDATE actions, so such a change must not be applied as part of a cycle. Releases with Mapping 0 allowed that,
+// and so must their replay.
 func (a *Applier) takesReferredValue(c *ingest.RecordChange) (bool, error) {
 	if c.Relation.Mapping == 0 {
 		return false, nil
