@@ -14,12 +14,12 @@ import (
 // cutHeader is the header in which a record of catalog.TimeTopic has its Orders: docs/internals/format/cut.md.
 const cutHeader = "miracledb.cut"
 
-// Orders are the decisions that the leader makes for all members at a shared cut, a Position at which every member of a cluster computes
-// all views. They travel in the log, so all members act on them at the same Position.
+// Orders are the decisions that the leader makes for all members at a shared cut. That is a Position at which every member of a cluster
+// ends a tick, and computes all views except those in Exempt. Orders travel in the log, so all members act on them at the same Position.
 type Orders struct {
 	// Expire has, for some streams, the instant in Unix microseconds up to which their rows may expire.
 	Expire map[delta.RelationID]int64 `json:"expire,omitempty"`
-	// Exempt are the views that need not be computed at this cut.
+	// Exempt are slow views, and the views that read them, which need not be computed at this cut.
 	Exempt []delta.RelationID `json:"exempt,omitempty"`
 	// Check asks the members to keep their version of the cut for a comparison.
 	Check bool `json:"check,omitempty"`
@@ -27,11 +27,13 @@ type Orders struct {
 	Announcements []ivm.Announcement `json:"announcements,omitempty"`
 	// Rejected has, for some streams, the offset in each partition below which rejected records expire.
 	Rejected map[delta.RelationID]map[int32]int64 `json:"rejected,omitempty"`
-	// Faults has, for some views, the instant in Unix microseconds up to which their skipped faults expire.
+	// Faults has, for some views, the instant in Unix microseconds up to which the records of their skipped faults (rows on which the query
+	// failed) expire.
 	Faults map[delta.RelationID]int64 `json:"faults,omitempty"`
 	// Start is set for the first cut of a leader. It is derived from the record's key.
 	Start bool `json:"-"`
-	// Waited is ivm.Moment.Waited. It is also derived from the record's key.
+	// Waited says that the cut ends a period in which the server was stopped or waiting: see ivm.Moment.Waited. It is also derived from the
+	// record's key.
 	Waited bool `json:"-"`
 }
 

@@ -14,7 +14,8 @@ import (
 // Span says whether a view may process a tick in one step with its neighbours. That is allowed only if the applier could have made them one
 // tick, had it read their appends at once. The zero Span forbids merging.
 type Span struct {
-	// Open says that the tick may be merged at all. Closes says that it ends at a cut, so that no later tick may be merged with it.
+	// Open says that the tick may be merged at all. Closes says that it ends where the applier must end a tick, so that no later tick may be
+	// merged with it.
 	Open, Closes bool
 	// Events and Tables say that the tick has rows for that side of a temporal join. An event must not see a later change of the joined
 	// table, so a tick with Tables is not merged into an earlier tick with Events.

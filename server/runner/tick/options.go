@@ -47,7 +47,8 @@ type Options struct {
 	// Replicated says that other members apply the same log and must give the same answers. The runner then appends only through the handle
 	// that Lead gives it.
 	Replicated bool
-	// Frozen says that a Replicated log never grows, and ends at the same Position on all members. Its end then counts as a shared cut.
+	// Frozen says that a Replicated log never grows, and ends at the same Position on all members. Its end then counts as a shared cut, a
+	// Position at which all members have a version.
 	Frozen bool
 	// Shard is the node's shard. Split says from which larger shard its stores were copied.
 	Shard log.Shard
@@ -81,7 +82,8 @@ type Options struct {
 	Window time.Duration
 	// Holders has the other readers that need history. The runner adds its own holds, and removes what nobody needs.
 	Holders *views.Holders
-	// Cuts are the Positions from which the relations in publications resume. A replay ends a tick at each of them.
+	// Cuts has, for each relation in a publication, the Positions from which the sending of its changes resumes. A replay ends a tick at each
+	// of them.
 	Cuts map[delta.RelationID][]log.Position
 
 	// Memory is the pool that the state and the steps of all views share. If it is nil, there is no limit.
@@ -161,7 +163,8 @@ const retryAfter = time.Second
 // ScratchName is the folder beside the checkpoints that holds evicted state and unfinished checkpoints. It is emptied at each start.
 const ScratchName = "scratch"
 
-// Tally returns a tally for work that must not fail on a full disk. The tally waits for space until the runner stops.
+// Tally returns a spill.Tally, a multiset that can spill to disk, for work that must not fail on a full disk. The tally waits for space
+// until the runner stops.
 func (o *Options) Tally() *spill.Tally {
 	return o.Spill.With(spill.Terms{Retry: o.RetryScarce}).NewTally()
 }

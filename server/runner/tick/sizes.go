@@ -13,7 +13,7 @@ const (
 // PieceRows is the number of rows that are held in memory at once while a whole relation is read.
 func (o *Options) PieceRows() int { return int(min(PartRows, o.LargeTick)) }
 
-// PieceBytes is the size at which a piece ends even if it has fewer than PieceRows rows.
+// PieceBytes is the size at which a piece of a relation that is being read ends, even if it has fewer than PieceRows rows.
 func (o *Options) PieceBytes() int { return int(min(MaxPieceBytes, o.Memory.Limit()/32)) }
 
 // QueueBytes is the memory limit of the ticks that wait between the applier and runner/maintain. The changes that wait for the views have a

@@ -22,8 +22,8 @@ type Tick struct {
 	Deltas map[delta.RelationID]delta.Delta
 	// Edits has the changes of tables and rejected relations, in their order, with the rows as the heap stores them.
 	Edits map[delta.RelationID][]heap.Edit
-	// Streams has the rows of streams, in pieces, until JoinStreams moves them to Deltas. A piece may be a row.Loan, which JoinStreams
-	// returns.
+	// Streams has the rows of streams, in pieces, until JoinStreams moves them to Deltas. A piece may be a row.Loan, whose buffers
+	// JoinStreams gives back to their builder for reuse.
 	Streams map[delta.RelationID][]arrow.Record
 	// Appends divides the rows of a stream's delta among the appends that brought them.
 	Appends map[delta.RelationID][]columnar.Append
@@ -31,7 +31,8 @@ type Tick struct {
 	Large []*catalog.Relation
 	// Bulk is the append of a large tick, if SQL has committed it in pieces. The rows that it adds to streams must be read from the log.
 	Bulk log.Entry
-	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change tables that are behind.
+	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table whose writes have moved to
+	// the background because of a large append.
 	Rest *Rest
 	// Catalog is the catalog at To. Changed lists the definitions that the tick changes. Only its last append can change any.
 	Catalog *catalog.Snapshot
@@ -39,7 +40,8 @@ type Tick struct {
 	// Erasures are the erasures among the tick's catalog records. OnlyErases says that all its other catalog records define materialized views.
 	Erasures   []*catalog.Erasure
 	OnlyErases bool
-	// Declared says that a new relation got rows from the records that its topic already had. Nothing pins those records for a replay.
+	// Declared says that a new relation got rows from the records that its topic already had. Nothing keeps those records in the log for a
+	// replay.
 	Declared bool
 	// Tables is a snapshot of the tables at To. It is nil during a replay in which the heap is already past the tick.
 	Tables  *heap.Snapshot
@@ -50,7 +52,7 @@ type Tick struct {
 	Began  time.Time
 	Span   Span
 	Moment ivm.Moment
-	// Orders are those of the shared cut at which the tick ends.
+	// Orders are the decisions that the log's writer has recorded in the tick's last append, such as which rows expire.
 	Orders Orders
 }
 
@@ -62,8 +64,8 @@ type Rest struct {
 	// Tables are the relations that it may change, and Bytes estimates its memory.
 	Tables []delta.RelationID
 	Bytes  int64
-	// IsLarge says that the Rest will have Large instead of Edits. Both have the same meaning as in a Tick, and are set when Job has
-	// succeeded.
+	// IsLarge says that the changes do not fit into memory, so that Large will list the changed tables instead of Edits having their rows.
+	// Both are set when Job has succeeded.
 	IsLarge bool
 	Job     *workers.Job
 	Edits   map[delta.RelationID][]heap.Edit
