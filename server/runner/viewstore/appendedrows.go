@@ -28,7 +28,8 @@ import (
 type appendedRows struct {
 	// indexed keeps a copy of the rows in the heap while the view has indexes, because their entries refer to rows in the heap.
 	indexed
-	// head includes the changes of the open batch. exists is false before the first batch, and after Drop.
+	// head is the range of ordinals (row numbers) that the view has, and includes the changes of the open batch. exists is false before the
+	// first batch, and after Drop.
 	head   head
 	exists bool
 	// isIncomplete is set when the column store has lost rows that are not in the journal.
@@ -40,7 +41,8 @@ type appendedRows struct {
 	chunk             []byte
 }
 
-// change must be called before each change of the head. It creates the head if necessary, and notes that the column store is behind.
+// change must be called before each change of a.head, the range of rows that the view has. It creates the head if necessary, and notes that
+// the column store is behind.
 func (a *appendedRows) change(at log.Position) {
 	if !a.exists {
 		a.o.Columnar.Discard(a.rel.ID)
@@ -236,7 +238,8 @@ func (a *appendedRows) Stage(ctx context.Context, since log.Position, d delta.De
 	return a.extend(ctx, e)
 }
 
-// Adopt flushes the staged rows, because they are in no journal and must be durable before Define writes the head.
+// Adopt flushes the rows that a backfill has put into the column store, because they are in no journal and must be durable before Define
+// writes the head.
 func (a *appendedRows) Adopt(ctx context.Context, b *Batch) error {
 	if !a.exists {
 		return nil

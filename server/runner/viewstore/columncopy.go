@@ -15,7 +15,8 @@ import (
 )
 
 // This file copies the committed rows of an append-only view to the column store: from memory after a small step, and otherwise from the
-// journal.
+// view's journal in the heap of views, to which each step writes its rows first. Rows are identified by their ordinals, which count the
+// view's rows in order.
 
 // columnCopy says what the column store has of an append-only view.
 type columnCopy struct {
@@ -122,7 +123,8 @@ func columnSchema(rel *catalog.Relation) *row.Schema {
 	return schema
 }
 
-// findAppended loads the heads of the append-only views at the start, and removes the rows of backfills that never became a view.
+// findAppended loads the range of rows (the head) of each append-only view at the start, and removes the rows of backfills that never
+// became a view.
 func (s *Store) findAppended() error {
 	o := s.o
 	o.Columnar.DeriveFrom(o.Views.Flush)

@@ -10,9 +10,9 @@
 //
 // # What DuckDB reads
 //
-// Tables and streams are in the column store. A large view gets a mirror, which is a copy in a second column store, when DuckDB first reads
-// it (mirror.go), so other views pay nothing. The view's task feeds the circuit's output to the mirror, and copies the older rows from the
-// heap once, between steps. Mirrors take no part in a replay: a checkpoint marks each with a Position that the heap has on disk, and after
-// a restart the mirror catches up from there through the heap's undo records. Small views and temporary tables are sent with the query
-// (sql/route/image.go). The row executor reads raw topics straight from the log.
+// Tables and streams are in the column store. A large view whose rows can change gets a mirror, which is a copy in a second column store,
+// when DuckDB first reads it (mirror.go), so other views pay nothing. The view's task feeds the circuit's output to the mirror, and copies
+// the older rows from the heap once, between steps. Mirrors take no part in a replay: a checkpoint marks each with a Position that the heap
+// has on disk, and after a restart the mirror catches up from there through the heap's undo records. Small views and temporary tables are
+// sent with the query (sql/route/image.go). The row executor reads raw topics straight from the log.
 package viewstore

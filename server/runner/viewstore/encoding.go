@@ -106,11 +106,11 @@ func (enc *encoder) encode(d delta.Delta) error {
 	return nil
 }
 
-// encodedChunk is the size at which a run starts a new buffer. Growing one buffer instead would keep every outgrown
-// copy alive, because earlier edits point into it.
+// encodedChunk is the size at which a worker starts a new buffer. Growing one buffer instead would keep every outgrown copy alive, because
+// earlier edits point into it.
 const encodedChunk = 2 << 20
 
-// encodeRun fills one run of enc.unsorted.
+// encodeRun encodes one slice of encodedRun rows of d into enc.unsorted. run is the slice's number.
 func (enc *encoder) encodeRun(d delta.Delta, run int) {
 	buf, keyed, reader := enc.encoded[run][:0], enc.rel.Keyed(), newRowReader(d.Rows, enc.schema)
 	for i, end := run*encodedRun, min((run+1)*encodedRun, d.Len()); i < end; i++ {

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// RemoveFaults removes the faults of a view whose keys the filter accepts.
+// RemoveFaults removes the faults of a view (the stored records of rows on which it fails) whose keys the filter accepts.
 func RemoveFaults(b *Batch, view delta.RelationID, which func(key []byte) bool) error {
 	return VisitFaults(b, view, which, func(key []byte, f version.Fault) error {
 		_, _, err := b.AddWeight(version.FaultsOf(view), key, nil, -f.Count)

@@ -15,7 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// heapRows are the Rows of a view whose rows can change. They are in the heap of views, and may have a mirror.
+// heapRows are the Rows of a view whose rows can change. They are in the heap of views, and may have a mirror, which is a copy by column
+// for the analytical engine.
 type heapRows struct {
 	indexed
 	mirrors   *mirrors

@@ -85,7 +85,8 @@ func (r *indexed) buildIndexes(ctx context.Context, b *Batch, before *catalog.Re
 	})
 }
 
-// dropIndexes removes the indexes that only the previous definition, before, has. It removes their faults too.
+// dropIndexes removes the indexes that only the previous definition, before, has. It also removes the view's faults that they caused, such
+// as duplicates in a unique index.
 func (r *indexed) dropIndexes(b *Batch, before *catalog.Relation) error {
 	for _, x := range subtractIndexes(before, r.rel) {
 		if err := dropEntries(b, x); err != nil {

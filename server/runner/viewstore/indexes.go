@@ -19,8 +19,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A view cannot refuse a row, so its indexes accept every row: each entry ends with the row's key, even in a unique
-// index. A duplicate in a unique index is a fault of the view, and so is a row on which an index expression fails.
+// A view cannot refuse a row, so its indexes accept every row: each entry ends with the row's key, even in a unique index. A duplicate in a
+// unique index is a fault of the view, and so is a row on which an index expression fails. Such a fault is stored, and queries of the view
+// fail while it lasts.
 
 // countsOf returns the id under which the heap counts the rows of each value of a unique index.
 func countsOf(index delta.RelationID) delta.RelationID { return version.FaultsOf(index) }

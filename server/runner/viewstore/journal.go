@@ -17,14 +17,15 @@ import (
 // The journal of an append-only view holds the view's newest rows in the heap of views, until the column store has made them durable. This
 // file implements its format, which docs/internals/format/heap.md specifies.
 
-// headsIndex is the index of the heap that has the head of each append-only view.
+// headsIndex is the index of the heap that has the head (the range of rows) of each append-only view.
 const headsIndex = version.Failures
 
-// head says which rows an append-only view has. Rows are identified by their ordinals: see columnar.Derived.
+// head says which rows an append-only view has. Rows are identified by their ordinals, which count them in order: see columnar.Derived.
 type head struct {
 	// First is the ordinal of the oldest row that has not been removed, and Next that of the next row.
 	First, Next int64
-	// Birth and Restarted are as in columnar.Derived. The changes up to Lost cannot be read.
+	// Birth tells the view from an earlier one with the same id whose definition never committed. Restarted is where all its rows were last
+	// replaced. The changes up to Lost cannot be read.
 	Birth, Restarted, Lost log.Position
 }
 

@@ -16,9 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// mirrors holds the mirrors of all views (see mirror). Each is changed only by the goroutine that currently owns its view's task. Their
-// column store takes no part in a replay: its Positions are not the log's, and only count its own writes. The heap has all rows, so a
-// mirror can simply be dropped after an error.
+// mirrors holds the mirrors of all views (see mirror), which are copies by column for the analytical engine. Each is changed only by the
+// goroutine that currently owns its view's task. Their column store takes no part in a replay: its Positions are not the log's, and only
+// count its own writes. The heap has all rows, so a mirror can simply be dropped after an error.
 type mirrors struct {
 	o    *tick.Options
 	byID sync.Map
@@ -114,8 +114,8 @@ func (f *MirrorFill) Continue(of Rows, turn time.Duration) bool {
 	return false
 }
 
-// AddIdleMirrors adds to a new version the mirrors of the views that are already up to date in it. A damaged mirror is skipped, and is
-// dropped when its view next runs.
+// AddIdleMirrors adds to a new version the mirrors of the views that are already up to date in that version. A damaged mirror is skipped,
+// and is dropped when its view next runs.
 func (s *Store) AddIdleMirrors(to *version.Version) {
 	for id, m := range s.mirrors.byID.Range {
 		if _, missing := to.Missing[id.(delta.RelationID)]; !missing {
@@ -140,7 +140,7 @@ func (s *Store) FlushMirrors() {
 	}
 }
 
-// findSaved returns the mark of each mirror in the store.
+// findSaved returns, for each mirror in the store, the Position at which a checkpoint has marked it as valid.
 func (ms *mirrors) findSaved(ids ...delta.RelationID) (map[delta.RelationID]log.Position, error) {
 	if err := ms.write(); err != nil {
 		return nil, err

@@ -31,7 +31,8 @@ type Stop struct {
 	// At is the Position up to which the view has processed all input. Beyond counts the rows that it has emitted for later input.
 	At     log.Position
 	Beyond int64
-	// Interrupted and Failing are as in ivm.Resumption. Redefined says that the view's query has been replaced since the stop.
+	// Interrupted says that the view has missed more than the tick of a definition, and Failing that it had failing rows which it did not
+	// skip. Redefined says that the view's query has been replaced since the stop.
 	Interrupted, Failing, Redefined bool
 }
 
@@ -45,8 +46,8 @@ const (
 
 func progressIndex(view delta.RelationID) delta.RelationID { return view | 3<<29 }
 
-// timesKey returns the key of the Stop and the Times from which a view resumed at a Position. The zero Position gives the key of the
-// newest.
+// timesKey returns the key of the Stop and the encoded watermarks (Times) from which a view resumed at a Position. The zero Position gives
+// the key of the newest.
 func timesKey(at log.Position) []byte {
 	if at.IsZero() {
 		return []byte{newestEntry}
@@ -54,7 +55,7 @@ func timesKey(at log.Position) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32([]byte{definedEntry}, at.Epoch), at.Sequence)
 }
 
-// ReadTimes returns a Progress without its crossings and failing events, or nil if the view has none. For at, see WriteTimes.
+// ReadTimes returns a Progress with only its Stop and its watermarks (Times), or nil if the view has none. For at, see WriteTimes.
 func ReadTimes(from heap.Reader, view delta.RelationID, at log.Position) (*Progress, error) {
 	value, found, err := from.GetIndex(progressIndex(view), timesKey(at))
 	if err != nil || !found {
@@ -69,7 +70,8 @@ func ReadTimes(from heap.Reader, view delta.RelationID, at log.Position) (*Progr
 	return p, nil
 }
 
-// ReadEvents adds the crossings and the failing events.
+// ReadEvents reads the rest of p that ReadTimes leaves out: the events on which the view has failed, and the crossings, which are the
+// points in its input at which late rows followed.
 func (p *Progress) ReadEvents(from heap.Reader, view delta.RelationID) error {
 	p.Crossings, p.Failed = map[uint16][]byte{}, map[ivm.EventID]int64{}
 	it := from.IndexScan(progressIndex(view), nil, nil, false)
@@ -93,7 +95,7 @@ func (p *Progress) WriteTimes(b *Batch, view delta.RelationID, at log.Position) 
 	return b.SetIndex(progressIndex(view), timesKey(at), append(value, p.Times...))
 }
 
-// AddEvents adds the crossings and the failing events to those that are stored.
+// AddEvents adds the failing events of p, and its crossings (the points at which late rows followed), to those that are stored.
 func (p *Progress) AddEvents(b *Batch, view delta.RelationID) error {
 	for slot, crossing := range p.Crossings {
 		if err := b.SetIndex(progressIndex(view), binary.BigEndian.AppendUint16([]byte{crossingEntry}, slot), crossing); err != nil {

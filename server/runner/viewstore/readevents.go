@@ -18,11 +18,15 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
+// This file reads streams and append-only views as of a Reading's Position. Their stores have no undo records, so when a store is ahead, as
+// in a replay, the later rows are recognized by their Positions and left out. The newest rows of an append-only view may be only in its
+// journal in the heap of views, and not yet in the column store.
+
 // ErrPastLost says that a replay cannot read a view as it was at an earlier Position.
 var ErrPastLost = errors.New("the rows of an append-only view have been replaced since")
 
-// HeadOf returns the head that an append-only view has at the reading's Position. It can leave out later rows because they are all still in
-// the journal.
+// HeadOf returns the head, which is the range of row numbers, that an append-only view has at the reading's Position. It can leave out
+// later rows because they are all still in the journal.
 func (r *Reading) HeadOf(id delta.RelationID) (head, error) {
 	h, err := readHead(r.RowsOf(id), id)
 	if err != nil || !r.Ahead {

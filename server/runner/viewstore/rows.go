@@ -22,7 +22,7 @@ type Batch struct {
 	// microseconds.
 	At      log.Position
 	Arrival int64
-	// ChangesFaults is set once the view's faults have been written.
+	// ChangesFaults is set once the view's faults (the records of rows on which it fails) have been written.
 	ChangesFaults bool
 }
 
@@ -43,7 +43,8 @@ type Rows interface {
 	// Drop removes the rows, indexes and faults.
 	Drop(b *Batch) error
 
-	// Stage is Write for a view that has no definition yet. since is the same in all calls. Adopt or Unstage ends the staging.
+	// Stage is Write for a view whose definition has not committed yet, so queries do not see the rows. since is the same in all calls. Adopt
+	// then makes them the view's rows, or Unstage removes them.
 	Stage(ctx context.Context, since log.Position, d delta.Delta) error
 	Adopt(ctx context.Context, b *Batch) error
 	Unstage() error
