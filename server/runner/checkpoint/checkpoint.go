@@ -85,7 +85,7 @@ func (c *Checkpoint) Progress(id delta.RelationID) []byte {
 // Time returns the log's time at the checkpoint's Position, as given to Writer.SetStreams.
 func (c *Checkpoint) Time() time.Time { return time.UnixMicro(c.manifest.Time) }
 
-// Streams returns the progress of the streams, as given to Writer.SetStreams. Earlier releases saved none.
+// Streams returns the event times that the streams had reached, as given to Writer.SetStreams. Earlier releases saved none.
 func (c *Checkpoint) Streams() ivm.Streams { return c.manifest.Streams }
 
 // Read passes the saved state of a view to load, which must restore it into the program into. The next checkpoint reuses the file if that
@@ -131,8 +131,8 @@ func (c *Checkpoint) RemoveOthers(kept string) error {
 	return err
 }
 
-// removeCheckpoint removes a checkpoint's folder. It frees the packs gradually, because the log's syncs wait while the file system frees a
-// large file.
+// removeCheckpoint removes a checkpoint's folder. It frees the files of large states (packs) gradually, because the log's syncs wait while
+// the file system frees a large file.
 func removeCheckpoint(fs vfs.FS, dir string) error {
 	folders, _ := vfs.Matching(fs, dir, "*"+packsSuffix) // RemoveAll meets each error again
 	for _, folder := range folders {

@@ -22,8 +22,8 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
-// A view's file in a checkpoint normally holds the circuit's serialized state. For a large state it holds an index
-// instead, which refers to two folders next to the file: the packs, and the store of evicted state. See
+// A view's file in a checkpoint normally holds the circuit's serialized state. For a large state it holds an index instead, which refers to
+// two folders next to the file: the packs, which are files with pieces of the serialized state, and the store of evicted state. See
 // docs/internals/format/circuit.md.
 const (
 	indexMagic               = "MIRACLEP\x01"
@@ -53,7 +53,8 @@ type circuitFile struct {
 	// previous is the view's file in the last checkpoint. unchanged says that the state is the same, so the new file is a link to previous.
 	previous  savedFile
 	unchanged bool
-	// A small state is in state, and a large state in packs. evicted says that a copy of the view's store is beside the file.
+	// A small state is in state, and a large state goes to the writer packs, which splits it into pieces. evicted says that a copy of the
+	// view's store is beside the file.
 	state   bytes.Buffer
 	packs   *pieceWriter
 	evicted bool
@@ -112,7 +113,7 @@ func (f *circuitFile) movedTo(path string) savedFile {
 	return moved
 }
 
-// finishIndex makes the packs durable, and puts their index into f.state.
+// finishIndex makes the files with the pieces of a large state durable, and puts the list of those pieces into f.state.
 func (f *circuitFile) finishIndex(fs vfs.FS) (err error) {
 	if err := f.packs.finish(); err != nil {
 		return err

@@ -195,8 +195,8 @@ func (p *pieces) countLiveBytes() map[string]int64 {
 }
 
 // findReusable returns the pieces in the packs that are worth linking into the next checkpoint. A pack is worth it if at least half of its
-// bytes are in use, or if half of the bytes of all packs together are. The second rule exists because an image that loses one piece must be
-// stored again.
+// bytes are in use, or if half of the bytes of all packs together are. The second rule exists because the saved copy of an operator's
+// partition must be stored again as a whole if it loses one piece.
 func (p *pieces) findReusable(fs vfs.FS) map[[2]uint64]piece {
 	known, live := map[[2]uint64]piece{}, p.countLiveBytes()
 	var most, used, total int64

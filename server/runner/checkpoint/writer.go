@@ -31,7 +31,7 @@ type Circuit struct {
 	// IsForOlderMembers asks for the plain serialized state, without the features of a processors.Splicer, because a cluster member that runs
 	// an earlier release may copy the checkpoint.
 	IsForOlderMembers bool
-	// LargeFrom takes the place of indexFrom in tests.
+	// LargeFrom lets tests lower the size (indexFrom) from which only the changed pieces of a state are written.
 	LargeFrom limit.Bytes
 }
 
@@ -45,8 +45,8 @@ type Writer struct {
 	streams  ivm.Streams
 	mu       struct {
 		sync.Mutex
-		// images has the writer of each program that NameOperators was called for. operators maps each partitioned operator to its program's
-		// writer.
+		// images has, for each program that NameOperators has registered, the writer of its serialized state. operators maps each partitioned
+		// operator to its program's writer.
 		images      map[*ivm.Program]*pieceWriter
 		operators   map[*op.Partitioned]*pieceWriter
 		files       []*circuitFile
@@ -93,10 +93,13 @@ func (w *Writer) NameOperators(c Circuit) {
 	}
 }
 
-// SaveImages stores images of the named operators while their circuits go on. Add then serializes only what the images lack.
+// SaveImages stores an image, which is a serialized copy, of each partition of the operators that NameOperators has registered, while their
+// circuits go on. Add then serializes only what the images lack.
 func (w *Writer) SaveImages(ctx context.Context) error {
 	for p, packs := range w.mu.operators {
-		// A panic is ignored here. A view whose step has panicked meanwhile is not in the checkpoint, and Add meets any other panic again.
+		// An image only saves time, so a panic while one is copied can be ignored: the partition is left without an image, and Add serializes
+		// it instead. If the panic recurs there, Add returns it as an error, which stops only that view. A view whose step has panicked
+		// meanwhile is not added at all.
 		packs.syncsEarly = true
 		err := errs.Guard(func() error { return p.SaveImages(ctx, packs) })
 		packs.syncsEarly = false
@@ -107,7 +110,7 @@ func (w *Writer) SaveImages(ctx context.Context) error {
 	return nil
 }
 
-// SetStreams stores the log's time and the progress of the streams at the checkpoint's Position.
+// SetStreams stores the log's time and the event times that the streams have reached at the checkpoint's Position.
 func (w *Writer) SetStreams(now time.Time, streams ivm.Streams) {
 	w.now, w.streams = now.UnixMicro(), streams
 }
