@@ -80,8 +80,8 @@ func New(o Options) *Buffer {
 	return b
 }
 
-// Add appends a chunk to a relation's changes, and sets its Rows, Retracts and Bytes. The Buffer keeps the deltas, which must not be
-// released or changed afterwards. Readers must not ask for a tick before its last chunk has been added.
+// Add appends a chunk, the change in one tick or some of it, to a relation's changes, and sets its Rows, Retracts and Bytes. The Buffer
+// keeps the deltas, which must not be released or changed afterwards. Readers must not ask for a tick before its last chunk has been added.
 func (b *Buffer) Add(relation delta.RelationID, c Chunk, deltas Deltas) error {
 	c.relation, c.Rows = relation, deltas[relation].Len()
 	c.Retracts = slices.ContainsFunc(deltas[relation].Weights, func(w int64) bool { return w < 0 })

@@ -4,8 +4,8 @@
 // views are treated alike. A reader asks for the changes of one relation over any range of ticks. The code that schedules the views calls
 // Trim with the ticks that all readers have passed.
 //
-// Chunks stay in memory up to a budget. Further chunks go to temporary files, so a view that is far behind costs disk space, but neither
-// memory nor the other views' time. Nothing here survives a restart; the replay of the log produces the same changes again.
+// Chunks stay in memory up to a budget. Further chunks go to temporary files, so a view that is far behind costs disk space, but little
+// memory. Nothing here survives a restart; the replay of the log produces the same changes again.
 //
 // The package deliberately knows no catalog, no circuit and no store.
 package changes

@@ -132,7 +132,8 @@ func Concatenate(records []arrow.Record) (arrow.Record, error) {
 	return array.NewRecord(records[0].Schema(), columns, rows), nil
 }
 
-// JoinArrivals returns the Arrivals of consecutive chunks, with their row numbers adjusted to the joined rows of each stream.
+// JoinArrivals returns the Arrivals of consecutive chunks, which say which append brought which rows, with their row numbers adjusted to
+// the joined rows of each stream.
 func JoinArrivals(chunks []*Chunk) []ivm.Append {
 	if len(chunks) == 1 {
 		return chunks[0].Arrivals
