@@ -29,8 +29,8 @@ type Rest struct {
 // Background returns the last background job. Once it has ended, the column store has all ticks so far.
 func (c *Writer) Background() *workers.Job { return c.queue.Last() }
 
-// Divide removes the tables that are behind from a tick and returns them, or nil if the tick has none. It is called before Apply. The
-// caller must pass a result that is not nil to Start.
+// Divide removes from a tick the changes of the tables that are written in the background, and returns them, or nil if the tick has none.
+// It is called before Apply. The caller must pass a result that is not nil to Start.
 func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
 	isBehind := func(rel *catalog.Relation) bool { return rel != nil && c.behind[rel.ID] }
 	if slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isBehind(d.Before) }) {

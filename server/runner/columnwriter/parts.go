@@ -22,7 +22,7 @@ func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
 	return c.applyStreamParts(ctx, t)
 }
 
-// applyTableParts does the work of applyParts for tables.
+// applyTableParts applies the changes of the tables in t.Large, which it reads from the heap's undo records a part at a time.
 func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap.Snapshot) error {
 	if len(t.Large) == 0 {
 		return nil

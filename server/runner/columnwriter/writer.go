@@ -38,7 +38,8 @@ type Writer struct {
 	background *columnar.Background
 }
 
-// New returns a writer of o.Columnar. notePart is called with each part of a stream's rows that are too many for the Deltas of their tick.
+// New returns a writer of o.Columnar. If a tick has too many rows of a stream for memory, they are applied in parts, and notePart is called
+// with each part but the last.
 func New(o *tick.Options, replay tick.Replay, readers Readers, notePart func(delta.Delta)) *Writer {
 	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, notePart: notePart,
 		behind: map[delta.RelationID]bool{}, queue: workers.NewQueue(o.QueueBytes())}
