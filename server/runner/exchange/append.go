@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// appendPart adds the new rows of an append-only part to the table, and then its watermarks. The second stage treats each insert as an
-// event, so no row may be copied twice. The view's Progress therefore records how far the rows are copied, for any later writer and any
-// number of shards.
+// appendPart copies the new rows of an append-only part (the internal view that each shard computes) to the table of partial results, and
+// then its watermarks. The view that combines the shards' results treats each insert as an event, so no row may be copied twice. The view's
+// Progress therefore records how far the rows are copied, for any later writer and any number of shards.
 func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before version.Progress, now *version.Progress) error {
 	v, id := c.survey.Version, int64(part.ID)
 	if v.At.Less(before.Copied) {
@@ -24,7 +24,7 @@ func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before 
 		count, now.Copied = count+1, v.At
 		return c.put(partial{table: c.partials, part: id, key: binary.BigEndian.AppendUint64(prefix, count), row: change.After})
 	})
-	if errs.Is(err, errs.NotFound) { // no later round could read the rows either, so the view must not hold up the others
+	if errs.Is(err, errs.NotFound) { // no later attempt could read the rows either, so the view must not hold up the others
 		return errs.New(errs.Corrupt, "a shard does not know its rows since position %v: %v", before.Copied, err)
 	}
 	if err == nil && part.Expires() {

@@ -9,8 +9,8 @@ import (
 )
 
 // Only committed records of a sharded stream reach the log, so the shards would mistake a partition with an open transaction for an idle
-// one, and move the watermark past its records. The writer therefore asks the Kafka cluster which partitions have such records. Its
-// announcements of watermarks are in the log, so a replay need not ask.
+// one, and move the watermark past its records. The node that writes the log therefore asks the Kafka cluster which partitions have such
+// records. Its announcements of watermarks are in the log, so a replay need not ask.
 
 // awaitingLog is a log over a Kafka cluster: see external.Log.UpdateAwaited.
 type awaitingLog interface {
@@ -21,12 +21,12 @@ type awaitingLog interface {
 type awaited struct {
 	offsets map[log.Partition]int64
 	asked   time.Time
-	// hasArrived says that awaited records have arrived, so the next survey needs a new cut that includes them.
+	// hasArrived says that awaited records have arrived, so the shards must next be asked at a new shared cut that includes them.
 	hasArrived bool
 }
 
-// updateAwaited refreshes e.awaited before the survey of a round. A writer's first round also awaits the records that were produced while
-// there was no writer.
+// updateAwaited refreshes e.awaited before the exchange asks the shards for their state. A writer's first call also awaits the records that
+// were produced while there was no writer.
 func (e *exchange) updateAwaited(ctx context.Context) error {
 	a := &e.awaited
 	if l, ok := e.Log.(awaitingLog); ok && time.Since(a.asked) >= clockEvery {

@@ -19,8 +19,12 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// copyViews brings the partial results of some groups up to the survey's cut, in one transaction. If that fails, it copies each view in its
-// own transaction, so that a view whose rows the log refuses fails alone.
+// This file commits the shards' results to the log. A part is an internal view that each shard computes from its own partitions. A copier
+// reads the changes of a view's parts from the shards, as of the shared cut of a survey (survey.go), and writes them to the tables of
+// partial results in one transaction. The same transaction stores the view's Progress, which says how far it has been copied.
+
+// copyViews brings the partial results of some groups of views up to the Position at which s has asked the shards, in one transaction. If
+// that fails, it copies each view in its own transaction, so that a view whose rows the log refuses fails alone.
 func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, through map[int64]log.Position) error {
 	partials, ok := s.Version.Catalog.Partials()
 	if !ok {
@@ -107,7 +111,7 @@ func (c *copier) commit(ctx context.Context, views []*catalog.Relation) error {
 	return err
 }
 
-// copyView copies the parts of one view, unless a shard cannot compute them, and updates the view's Progress.
+// copyView copies the shards' partial results of one view, unless a shard cannot compute them, and updates the view's Progress.
 func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 	snap, id := c.survey.Version.Catalog, version.ProgressPart(view)
 	before, err := version.ProgressOf(snap, c.Tables, view)

@@ -21,6 +21,11 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file has the exchange's loop, which runs on the node that writes the log. Each iteration is a round. It asks the shards about their
+// views at one shared cut, a Position at which all nodes have a version, announces the watermarks that have moved, and commits the shards'
+// partial results to the log. The state of such an inquiry is a survey (survey.go). A part is an internal view that each shard computes
+// from its own partitions.
+
 const (
 	// lookEvery is how often an idle exchange checks whether a view needs it, and how long it pauses after a failed round.
 	lookEvery = 200 * time.Millisecond
@@ -58,15 +63,16 @@ type Options struct {
 
 type exchange struct {
 	Options
-	// copied has, for each part, the cut at which its rows were last copied to the table. shards is the number of shards at that time.
+	// copied has, for each internal view that the shards compute, the Position at which its rows were last copied to the table of partial
+	// results. shards is the number of shards at that time.
 	copied map[delta.RelationID]log.Position
 	shards int
 	// refused has the views whose rows the log has recently refused, by version.ProgressPart.
 	refused map[int64]refusal
 	// swept is the last catalog for which the table had no rows of dropped views.
 	swept *catalog.Snapshot
-	// at is the cut of the last round, and written counts that round's rows. waits says that the passing of time alone may move a
-	// watermark.
+	// at is the Position at which the shards were last asked, and written counts the rows that the last iteration of Run has written. waits
+	// says that the passing of time alone may move a watermark.
 	at      log.Position
 	written int
 	waits   bool
@@ -76,7 +82,7 @@ type exchange struct {
 	// groups is the result of findGroups for the catalog snapshot grouped.
 	groups  []group
 	grouped *catalog.Snapshot
-	// behind are the surveys that wait for slow views.
+	// behind are the earlier shared cuts that the shards keep open because a slow view has yet to be exchanged there.
 	behind []*survey
 }
 
@@ -112,8 +118,8 @@ func Run(ctx context.Context, o Options) error {
 	return nil
 }
 
-// awaitNews returns when there is a cut after e.at, or when it is time to check the slow views. It appends a cut itself if a watermark
-// waits for time to pass.
+// awaitNews returns when there is a shared cut (a Position at which all nodes have a version) after e.at, or when it is time to check the
+// slow views. It appends a cut itself if a watermark waits for time to pass.
 func (e *exchange) awaitNews(ctx context.Context) {
 	patience := clockEvery
 	if len(e.behind) > 0 {
@@ -160,7 +166,8 @@ func AppendCut(ctx context.Context, l log.Log, now time.Time, orders tick.Orders
 	return ticket.Position, err
 }
 
-// round exchanges the slow views that have reached their cuts, and then all others at the newest cut.
+// round commits the shards' partial results once: first of the slow views that have reached the earlier shared cuts kept for them, and then
+// of all other views at the newest cut.
 func (e *exchange) round(ctx context.Context) error {
 	e.written, e.waits = 0, false
 	if err := e.updateAwaited(ctx); err != nil {
@@ -188,8 +195,8 @@ func (e *exchange) forgetBehind() {
 	e.behind = nil
 }
 
-// findThrough returns, by version.ProgressPart, the Position up to which the first stage of each Exchanged view has received its input. For
-// a view that reads another Exchanged view, that may be before the version's Position.
+// findThrough returns, by version.ProgressPart, the Position up to which the shards' computation of each view with partial results
+// (Relation.Exchanged) has received its input. For a view that reads another Exchanged view, that may be before the version's Position.
 func (e *exchange) findThrough(v *version.Version) (map[int64]log.Position, error) {
 	all := map[int64]log.Position{}
 	for _, view := range v.Catalog.Relations() {

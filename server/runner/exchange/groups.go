@@ -7,7 +7,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// group is a set of views that are exchanged at the same cuts, so that a reader of several never sees an event in only some of them.
+// group is a set of views that have their shards' partial results committed at the same Positions, so that a reader of several never sees
+// an event in only some of them.
 type group []delta.RelationID
 
 func (g group) overlaps(other group) bool {

@@ -16,6 +16,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// A part is an internal view that each shard computes from its own partitions. This file keeps a table of partial results equal to the rows
+// that a part has in all shards. It normally copies the changes since the last copy. A writer that does not know that Position compares all
+// rows instead.
+
 // copyPart writes the changes of a part since its last copy. If this writer has not copied the part yet, it compares all rows instead.
 // committed is the view's stored Progress.
 func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined catalog.ViewPart, committed version.Progress) error {
@@ -32,7 +36,7 @@ func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined c
 	return err
 }
 
-// readPart calls fn with each shard's changes of a part after the cut from, each with its value for the table's column "key". Both
+// readPart calls fn with each shard's changes of a part after the Position from, each with its value for the table's column "key". Both
 // arguments are valid only during the call.
 func (c *copier) readPart(ctx context.Context, part *catalog.Relation, from log.Position, fn func(key []byte, change feed.ShardChange) error) (err error) {
 	var key []byte
@@ -121,7 +125,7 @@ func (c *copier) comparePart(ctx context.Context, part *catalog.Relation, to *de
 	return c.putDifference(partial{table: to.table, part: id}, difference.Each)
 }
 
-// checkCutHas fails unless the shards' tables, which are read at the survey's cut, have the last commit of a part's rows.
+// checkCutHas fails unless the shards' tables, as of the Position at which this exchange reads them, have the last commit of a part's rows.
 func (c *copier) checkCutHas(part *catalog.Relation, committed version.Progress) error {
 	v := c.survey.Version
 	then, err := version.ProgressOf(v.Catalog, v.Tables, part)

@@ -12,7 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// partial is a row of a table of partial results: see docs/internals/format/external.md.
+// partial is a row of a table of partial results, which holds the rows that the shards have computed for views: see
+// docs/internals/format/external.md.
 type partial struct {
 	table *catalog.Relation
 	part  int64

@@ -22,7 +22,8 @@ import (
 )
 
 // This file reads the rows that the tables of partial results already have: from the local heap for the unsharded table, and from the
-// shards for the sharded table. The exchange needs them to compare a part with its table, and to delete the rows of dropped views.
+// shards for the sharded table. The exchange compares them with the shards' current results (the rows of a part, an internal view that each
+// shard computes), and deletes the rows of dropped views.
 
 // messageBytes is the size at which a shard sends the stored rows that it has gathered.
 const messageBytes = 256 << 10
@@ -57,7 +58,8 @@ func scanRanges(tables heap.Reader, table *catalog.Relation, parts []partRange, 
 	return nil
 }
 
-// scanParts calls fn with a table's rows for some parts. The rows of the sharded table come from the shards, as of the survey's cut.
+// scanParts calls fn with a table's rows for some parts. The rows of the sharded table come from the shards, as of the Position at which
+// this exchange reads them.
 func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partial) error) error {
 	if _, sharded := table.ShardKey(); sharded {
 		return c.askShards(ctx, table, parts, fn)
@@ -112,7 +114,7 @@ func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts 
 	}
 	var message []byte
 	add := func(p partial, stored []byte) error {
-		if !shard.Holds(p.partition) { // A new shard has the rows of its siblings for a moment.
+		if !shard.Holds(p.partition) { // A new shard has the rows of the other shards of its split for a moment.
 			return nil
 		}
 		message = binary.AppendUvarint(message, uint64(len(stored)))

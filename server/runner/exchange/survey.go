@@ -13,21 +13,23 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// survey is a cut whose version all shards keep open until some views have been exchanged at it. A slow view stays with its survey while
-// the other views move on to later surveys, because the slow view might never reach the newest cut.
+// survey is a shared cut, a Position at which all nodes have a version, that the shards keep open until the partial results of some views
+// have been copied as of that cut. A slow view stays with its survey while the other views move on to later surveys, because the slow view
+// might never reach the newest cut.
 type survey struct {
 	*dist.Team
 	// groups have the views that are yet to be exchanged, and status is the shards' last answer about them.
 	groups []group
 	status map[delta.RelationID]dist.ViewStatus
-	// awaited is a copy of exchange.awaited at the cut. Records that have arrived since then are not in the status.
+	// awaited has the partitions that, at the cut, had records on their way to the log. Records that have arrived since then are not in the
+	// status.
 	awaited awaited
 	// through is nil until the watermarks of the groups have been announced. It is then the result of findThrough for the earlier survey
 	// from which those watermarks came, because the input has taken effect only that far.
 	through map[int64]log.Position
 }
 
-// convene returns a survey of the newest cut, without views.
+// convene has the shards keep their version at the newest shared cut open, and returns a survey of it that has no views yet.
 func (e *exchange) convene(ctx context.Context) (*survey, error) {
 	team, err := e.Shards.Convene(ctx, e.Versions, e.at)
 	if err != nil {
@@ -100,8 +102,8 @@ func (s *survey) takeReady(ctx context.Context, c *catalog.Catalog, patience tim
 	return ready, nil
 }
 
-// exchangeReady copies the rows of some groups. If their watermarks have moved, it first announces the watermarks in a new cut, and copies
-// the rows in a survey of that cut.
+// exchangeReady copies the shards' partial results of some groups of views. If their watermarks have moved, it first announces the
+// watermarks in a new cut, and copies the rows in a survey of that cut.
 func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) error {
 	if s.through != nil {
 		return e.copyViews(ctx, s, ready, s.through)
