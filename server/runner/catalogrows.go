@@ -8,15 +8,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// catalogRows tells the log's cleaner how to compact the catalog's topic, for one round. It gives each record a name (see log.Rows), and
-// the cleaner keeps the newest record of each name.
+// catalogRows tells the log's cleaner how to compact the catalog's topic, for one of its passes. It gives each record a name (see
+// log.Rows), and the cleaner keeps the newest record of each name.
 //
-// The newest record of each counter stays. The record's key is unsuitable as its name, because the key identifies the sequence, which has a
-// second counter after a RESTART that may be rolled back.
+// The newest record of each sequence's counter stays. The record's key is unsuitable as its name, because the key identifies the sequence,
+// which has a second counter after a RESTART that may be rolled back.
 //
 // A prune is a record that removes dropped definitions. All prunes, and the records that they cover, share one name, so the newest prune
-// replaces the rest. A round names all its new batches before it removes any record. It therefore obeys only the prunes that every store
-// and backup has passed.
+// replaces the rest. A pass names all its new batches before it removes any record. It therefore obeys only the prunes that every store and
+// backup has passed.
 type catalogRows struct{ pruned catalog.Pruned }
 
 // Names implements log.Rows.

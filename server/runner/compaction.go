@@ -47,7 +47,7 @@ type definitionAt struct {
 	from        log.Position
 	rel         *catalog.Relation
 	constrained bool
-	era         uint32 // prefixes the row names, so that records of different eras never replace each other
+	era         uint32 // grows when the key changes or constraints come or go; records replace each other only within an era
 }
 
 // NewCompaction returns a Compaction, which reads the catalog's topic on first use. codec returns a codec for one version of a table, which
@@ -70,7 +70,7 @@ func (c *Compaction) Rows(ctx context.Context, t log.Topic) (rows log.Rows, ok b
 	if err := c.advanceLocked(ctx); err != nil {
 		return nil, false
 	}
-	if t.ID == log.CatalogTopicID { // The drops that the round removes have been read.
+	if t.ID == log.CatalogTopicID { // The drops that this pass of the cleaner removes have been read.
 		return catalogRows{catalog.Pruned{}}, true
 	}
 	table := c.mu.topics[t.ID]
@@ -201,7 +201,7 @@ func keyTypes(rel *catalog.Relation) (columns []catalog.Column) {
 	return columns
 }
 
-// tableRows are the rows of a table's topic, for one round of the cleaner.
+// tableRows are the rows of a table's topic, for one pass of the cleaner.
 type tableRows struct {
 	definitions []definitionAt
 	readers     map[readerKey]ingest.Reader // created on demand
@@ -250,7 +250,7 @@ func (r *tableRows) reader(i int, bySQL bool) (_ ingest.Reader, err error) {
 	return reader, nil
 }
 
-// Names implements log.Rows.
+// Names implements log.Rows. A record's name identifies the row that it changes, and is nil if the record must not be compacted.
 func (r *tableRows) Names(p log.Partition, batch []byte, at log.Position, bySQL bool) ([][]byte, error) {
 	header, err := record.ParseHeader(batch)
 	if err != nil {

@@ -25,7 +25,8 @@ func (r *Runner) Hurry() {
 }
 
 // pause waits for Options.Pace, so that the next appends form one tick. It does so if mayGather holds for all entries just applied, and on
-// a follower after any entries. Readers of the heap and of versions end the pause with Hurry.
+// a follower after entries of any kind. It does not wait if the entries were so many that more may be waiting. Readers of the heap and of
+// versions end the pause with Hurry.
 func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 	size, follows := 0, r.Follows()
 	for i := range applied {

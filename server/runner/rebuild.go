@@ -20,7 +20,8 @@ import (
 )
 
 // A store that is missing or outdated is rebuilt by replaying the log. That gives wrong rows if the log has lost records, through
-// retention, compaction or a dropped topic. The checks in this file run before such a replay, and refuse it if it would lose rows.
+// retention, compaction or a dropped topic. An append that has lost records to retention or compaction is called thinned. The checks in
+// this file run before such a replay, and refuse it if it would lose rows.
 
 // ErrIncompleteLog is wrapped in the error of a rebuild that would lose rows.
 var ErrIncompleteLog = errors.New("the log no longer has all records that the rows came from")

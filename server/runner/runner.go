@@ -189,7 +189,8 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 	}
 }
 
-// Close writes a last checkpoint, so that the next start replays nothing. Run must have returned.
+// Close writes a last checkpoint, so that the next start replays nothing. It writes none after a failure, or if a view is behind. Run must
+// have returned.
 func (r *Runner) Close() error {
 	if r.mu.err != nil && !errs.Is(r.mu.err, errs.Canceled) && r.mu.err != context.Canceled {
 		r.Views.Discard()
