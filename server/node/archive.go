@@ -21,6 +21,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// The continuous archive uploads the log, and a snapshot of the stores from time to time, to a backup repository. Package backup does that
+// work. This file runs the archiver while the node leads, and reports its alarms and metrics. It also decides which old records the topics
+// of tables may lose (cutOf), because that must wait for an archived snapshot.
+
 const (
 	defaultArchiveEvery  = 5 * time.Second
 	defaultSnapshotEvery = 6 * time.Hour
@@ -77,7 +81,7 @@ func (n *Node) openArchive() (err error) {
 	return err
 }
 
-// runArchive runs the archiver for one term as a leader.
+// runArchive runs the archiver for as long as the node leads without a break.
 func (n *Node) runArchive(ctx context.Context) error {
 	c, store := n.config.Archive, n.archive.store
 	if store == nil {
@@ -230,7 +234,7 @@ func (n *Node) collectArchive(to chan<- prometheus.Metric) {
 //   - The catalog's topic gives up its pruned definitions and outdated values of sequences.
 //   - The time topic follows the tables, because only a replay reads its events.
 //
-// The log itself keeps what the running stores, publications and holds need.
+// The log itself keeps what the running stores, publications and backups need.
 func (n *Node) cutOf(topic log.TopicID) (cut log.Position) {
 	if log.Recovering(n.recovered) != nil {
 		return cut

@@ -85,7 +85,8 @@ func BackupStopped(ctx context.Context, data string, o backup.CreateOptions) (m 
 	return m, err
 }
 
-// WithStoppedHolds calls f with the backup holds of a stopped server. Errors: those of BackupStopped and of f.
+// WithStoppedHolds calls f with the holds of a stopped server, by which backup repositories keep records in its log. Errors: those of
+// BackupStopped and of f.
 func WithStoppedHolds(ctx context.Context, data string, f func(log.Holder) error) error {
 	return withStopped(ctx, data, func(l *broker.Broker, _ *datadir.Dir) error { return f(l) })
 }

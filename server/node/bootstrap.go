@@ -7,7 +7,8 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// bootstrapUser creates the user of --bootstrap-user if there are no users yet, so that the server never answers unauthenticated clients.
+// bootstrapUser creates the user of --bootstrap-user if there are no users yet, unless an operator has disabled that role's login. It runs
+// before the first client is served, so that authentication is in force from the start.
 func (n *Node) bootstrapUser(ctx context.Context) error {
 	name := n.config.BootstrapUser
 	users := n.gate.Store

@@ -12,8 +12,9 @@ import (
 	"github.com/miracledb/miracledb/server/node/datadir"
 )
 
-// Branch builds a paused copy of the database, with its own identity, in the directory data. It copies the present state if target is nil,
-// and otherwise restores target from the archive. Errors: Invalid, Unsupported, and those of backup.Restore.
+// Branch builds a copy of the database, with its own identity, in the directory data. The copy is paused: it runs no subscriptions,
+// publications or archive. Branch copies the present state if target is nil, and otherwise restores target from the archive. Errors:
+// Invalid, Unsupported, and those of backup.Restore.
 func (n *Node) Branch(ctx context.Context, data string, target *backup.Target) (r *backup.Result, err error) {
 	switch inside, _ := filepath.Rel(n.dir.Path, data); {
 	case n.traits.ExternalLog:

@@ -14,8 +14,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// openChanges opens the change feed, and the bus and the publisher that use it. It must precede the runner, which asks the publisher what
-// history it needs.
+// openChanges opens the change feed, and the two components that use it: the bus, which serves the SQL function changes(), and the
+// publisher, which runs the publications. It must precede the runner, which asks the publisher what history it needs.
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live,
 		Shards: n.shards, Frozen: n.traits.Frozen, Split: n.dir.Meta.Split,

@@ -101,7 +101,8 @@ type Config struct {
 	AdvertisePort uint16
 	// ClusterTLS is the certificate that members present to each other. Its ClientCA is the cluster's certificate authority.
 	ClusterTLS certs.Options
-	// ClusterKeep is how much of its released journal a member keeps for others that lag; beyond it they need a clone. Default 1 GiB, or a sixteenth of a small volume.
+	// ClusterKeep is how much old journal a member keeps only for other members that lag. A member that lags further must copy a snapshot.
+	// The default is 1 GiB, or a sixteenth of a small volume.
 	ClusterKeep limit.Bytes
 	// Version names the release to the other members.
 	Version string

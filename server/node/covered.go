@@ -17,14 +17,14 @@ import (
 // The history of tables is "covered" once a snapshot's stores contain its effects, so that a restore from that snapshot does not need it.
 // This file finds the log segments and the files of undo records in a snapshot that hold only such history: see backup.Covered.
 
-// coverage says up to where no store or publication needs the history of tables any more.
+// coverage says up to where the history of tables (their log records and undo records) is needed by no store or publication any more.
 type coverage struct {
 	at, undo log.Position      // see backup.Covered
 	catalog  *catalog.Snapshot // as of at
 }
 
-// catchUp is how long a snapshot waits for the stores to reach the log's end. It waits because a segment is not covered if the stores lack
-// even one of its records.
+// catchUp is how long a snapshot waits for the stores to reach the log's end. It waits because a restore needs a whole log segment if the
+// stores lack even one of its records.
 const catchUp = 5 * time.Second
 
 // coverage returns the current coverage. It must be called before the snapshot that it describes is taken.
@@ -47,7 +47,8 @@ func (n *Node) coverage(ctx context.Context) (coverage, error) {
 	return c, held.Release()
 }
 
-// markCovered records which files of a snapshot hold only covered history. They are log segments of tables, and files of undo records.
+// markCovered records which files of a snapshot hold only history that a restore from it does not need. They are log segments of tables,
+// and files of undo records.
 func (n *Node) markCovered(s *datadir.Snapshot, c coverage) error {
 	if !s.Log || s.From.Less(c.at) { // the views are behind under --without-views
 		return nil

@@ -22,6 +22,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// A digest is a relation's row count and a hash of its rows. A backup stores the digests of all relations, so that `miracledb backup
+// verify` can restore it and compare. This file computes them for a running node and for a stopped one.
+
 // digestCache remembers the digests of the last backup, so that the next one reads only the relations that have changed.
 type digestCache struct {
 	sync.Mutex

@@ -21,6 +21,10 @@ import (
 	"github.com/miracledb/miracledb/views"
 )
 
+// This file deals with a full disk and with damaged stores. It tells sessions whether there is room, raises the alarms, and bounds the
+// waits for a store that cannot write. It also keeps the ballast, a file that only reserves space, and deletes it when the work that would
+// free space cannot run otherwise.
+
 const (
 	// ballastName is a file whose only purpose is to reserve space. It is removed when another program has filled the disk and space is
 	// needed for a start, a DROP, or the checkpoint after which expired records can be removed.
@@ -28,7 +32,7 @@ const (
 	ballastSize = 32 * limit.MiB
 	// startSpace is about what the stores write when they open.
 	startSpace = limit.MiB
-	// watchEvery is how often the stores are asked for damage, and the ballast is put back.
+	// watchEvery is how often the stores are asked for damage, and the file that reserves space is put back.
 	watchEvery = time.Second
 	// resumeWithin is how long the log's writers, which wait for space, take to notice that it has been freed.
 	resumeWithin = 500 * time.Millisecond
@@ -48,7 +52,8 @@ type disk struct {
 	ballast  sync.Mutex
 }
 
-// findStartSpace removes the ballast if space is short, and refuses to start if the log and the stores still have too little space to open.
+// findStartSpace removes the ballast file, which only reserves space, if space is short, and refuses to start if the log and the stores
+// still have too little space to open.
 func (n *Node) findStartSpace() error {
 	n.disk.removeBallast()
 	if u, err := n.dir.FS.GetDiskUsage(n.dir.Path); err == nil && limit.Bytes(u.AvailBytes) < startSpace {
@@ -57,13 +62,13 @@ func (n *Node) findStartSpace() error {
 	return nil
 }
 
-// Room implements session.Disk.
+// Room implements session.Disk. It is negative when the log refuses appends for lack of space.
 func (d *disk) Room() limit.Bytes { return d.n.parts.Files.Room() }
 
 // RefusesAppends implements session.Disk.
 func (d *disk) RefusesAppends() bool { return d.n.parts.Files.CheckRoom() != nil }
 
-// Release implements session.Disk.
+// Release implements session.Disk. If the disk is nearly full, it deletes the file that reserves space, and gives the log time to notice.
 func (d *disk) Release() {
 	if d.removeBallast() {
 		time.Sleep(resumeWithin)
@@ -104,7 +109,8 @@ func (d *disk) roomOfFiles() limit.Bytes {
 	return limit.Bytes(u.AvailBytes) - 2*ballastSize
 }
 
-// AwaitStores implements session.Disk.
+// AwaitStores implements session.Disk. It calls wait, and cancels it once stallPatience has passed and a store cannot write for lack of
+// space.
 func (d *disk) AwaitStores(ctx context.Context, wait func(context.Context) error) error {
 	bounded, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -136,7 +142,7 @@ func (d *disk) boundStop(serving, running context.Context) {
 	}
 }
 
-// removeBallast removes the ballast if less space than its size is free.
+// removeBallast removes the ballast, the file that reserves space, if less space than its size is free.
 func (d *disk) removeBallast() (removed bool) {
 	d.ballast.Lock()
 	defer d.ballast.Unlock()
@@ -144,8 +150,8 @@ func (d *disk) removeBallast() (removed bool) {
 	return err == nil && limit.Bytes(u.AvailBytes) < ballastSize && d.n.dir.FS.Remove(d.n.dir.Join(ballastName)) == nil
 }
 
-// createBallast creates the ballast if it is missing and there is room to spare. On a file system that cannot preallocate, it reserves
-// nothing.
+// createBallast creates the file that reserves space, if it is missing and there is room to spare. On a file system that cannot
+// preallocate, it reserves nothing.
 func (d *disk) createBallast() {
 	d.ballast.Lock()
 	defer d.ballast.Unlock()
@@ -158,8 +164,8 @@ func (d *disk) createBallast() {
 	}
 }
 
-// tendBallast removes the ballast if the log could free space after a checkpoint, but the stores have no space for that checkpoint.
-// Otherwise it puts the ballast back.
+// tendBallast removes the ballast, the file that reserves space, if the log could free space after a checkpoint, but the stores have no
+// space for that checkpoint. Otherwise it puts the ballast back.
 func (d *disk) tendBallast() {
 	isHeld := func(u broker.Usage) bool { return u.Held > 0 }
 	if d.isStalled() && slices.ContainsFunc(d.n.parts.Files.Usage(), isHeld) {
@@ -194,7 +200,8 @@ func (d *disk) FindDamagedStore() string {
 	return ""
 }
 
-// Remedy returns the hint for damage. In a cluster it is the repair from the other members, which have the data. Otherwise it is alone.
+// Remedy returns the hint for damage. In a cluster it is the repair from the other members, which have the data. A node without other
+// members gets the hint that the caller passes in alone.
 func (d *disk) Remedy(alone string) string {
 	if !d.n.traits.ExternalLog && len(d.n.roles.Members()) > 1 {
 		return broker.RepairHint
@@ -213,7 +220,7 @@ func (d damage) remedy(path string) string {
 	return "Run `miracledb check --repair`; a restart then clears this alarm. If it cannot repair the damage: " + views.Remedy(path)
 }
 
-// watch logs a full disk, and damage once for each store and partition. It also keeps the ballast in place.
+// watch logs a full disk, and damage once for each store and partition. It also keeps the file that reserves space in place.
 func (d *disk) watch(ctx context.Context) error {
 	logged, wasFull := map[string]bool{}, false
 	for {

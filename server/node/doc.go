@@ -31,5 +31,5 @@
 //
 // # The first version
 //
-// Each start appends an event to the topic __time. From then on there is a version to read, even in an empty database.
+// Each start of a node that leads appends an event to the topic __time. From then on there is a version to read, even in an empty database.
 package node

@@ -11,10 +11,12 @@ import (
 	"github.com/miracledb/miracledb/server/runner/exchange"
 )
 
-// exchangeAlarm is how long the exchange (server/runner/exchange) may fail before an alarm is raised.
+// exchangeAlarm is how long the exchange, which commits the shards' partial results of views to the log, may fail before an alarm is
+// raised.
 const exchangeAlarm = 5 * time.Second
 
-// exchangeFault has the error of the exchange's last round, and the time since which its rounds have been failing.
+// exchangeFault has the error of the last attempt to commit the shards' partial results, and the time since which the attempts have been
+// failing.
 type exchangeFault struct {
 	sync.Mutex
 	err   error

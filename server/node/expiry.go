@@ -17,8 +17,8 @@ func (n *Node) pruneCatalog(ctx context.Context, t *term) error {
 		Clock: clock.OrSystem(n.config.Log.Clock), Logger: n.slog, History: n.config.History, MayWrite: n.mayPrune})
 }
 
-// mayPrune reports whether the catalog may be pruned now. It may not while the archive fails or another server has taken it over, because a
-// restore would mistake the prune's record for a client's write to a superseded server.
+// mayPrune reports whether the records of dropped objects may be pruned from the catalog's topic now. It may not while the archive fails or
+// another server has taken it over, because a restore would mistake the prune's record for a client's write to a superseded server.
 func (n *Node) mayPrune() bool {
 	a := n.archiver()
 	if a == nil {

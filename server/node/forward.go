@@ -21,8 +21,8 @@ import (
 // ownTopics are the topics in which every node records what its clients do, with their retention.
 var ownTopics = map[string]time.Duration{AuditTopic: auditKept, httpapi.HistoryTopic: httpapi.HistoryKept}
 
-// appendOwn appends a batch to one of ownTopics, through the leader. It retries until ctx ends, so a change of leader may duplicate a
-// batch, but loses none.
+// appendOwn appends a batch to one of ownTopics, through the leader. While there is no leader to take the batch, it retries until ctx ends.
+// A change of leader may therefore duplicate a batch.
 func (n *Node) appendOwn(ctx context.Context, topic string, batch []byte) error {
 	for {
 		var err error

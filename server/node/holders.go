@@ -16,7 +16,8 @@ func (n *Node) registerHolders() {
 	n.Columnar.Hold(func(id delta.RelationID) (log.Position, bool) { return n.holders.Floor(views.ExpiringRows, id) })
 }
 
-// listUncopiedParts returns the holds of the exchange, which must copy the rows of the views' parts before they expire.
+// listUncopiedParts returns, for each internal view that a shard computes (a part of a user's view), the Position up to which its rows have
+// been copied to the table of partial results. Later rows must not expire before they are copied.
 func (n *Node) listUncopiedParts(id delta.RelationID) (holds []views.HistoryHold) {
 	snap := n.Catalog.Current()
 	var candidates []*catalog.Relation
@@ -34,7 +35,8 @@ func (n *Node) listUncopiedParts(id delta.RelationID) (holds []views.HistoryHold
 	return holds
 }
 
-// historyHolds is session.Options.HistoryHolds. The log itself stores the holds of backups, because they outlive the process.
+// historyHolds lists who keeps old data from being removed, and from which Position. The log itself stores the holds of backups, because
+// they outlive the process.
 func (n *Node) historyHolds() (list []pgcatalog.HistoryHold) {
 	holds := n.holders.Find("", 0)
 	if backups, ok := n.Log.(log.Holder); ok {

@@ -14,8 +14,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A backup repository's hold keeps expired records in the log. It raises an alarm when it is older than staleHold, which leaves room for
-// daily backups, when it keeps more than largeHold, or when its repository is gone.
+// A backup repository's hold keeps expired records in the log until the next backup. It raises an alarm when it keeps more than largeHold.
+// It also does when it keeps any records, and its repository is gone or it is older than staleHold, which leaves room for daily backups.
 const (
 	staleHold = 26 * time.Hour
 	largeHold = limit.GiB
@@ -30,7 +30,8 @@ type backupState struct {
 	running  atomic.Int32
 }
 
-// keeps is broker.Options.Keeps: a stream without a retention keeps its log. Until recovery ends, any topic may belong to such a stream.
+// keeps reports whether a topic is exempt from the log's default retention, as that of a stream without a retention is. Until recovery
+// ends, any topic may belong to such a stream.
 func (n *Node) keeps(topic log.TopicID) bool {
 	if log.Recovering(n.recovered) != nil {
 		return true

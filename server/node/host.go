@@ -15,13 +15,14 @@ type Host struct {
 	FS vfs.FS
 	// Listen opens a TCP listener.
 	Listen func(address string) (Listener, error)
-	// Uptime is broker.Options.Uptime.
+	// Uptime returns an id of the machine's last boot, and the time since then.
 	Uptime func() (boot string, uptime time.Duration)
 	// Exit ends the process after a fatal error. It does not return.
 	Exit func()
 }
 
-// Listener is a net.Listener whose Accept can be interrupted by a deadline. The socket can therefore stay open between terms: see lend.go.
+// Listener is a net.Listener whose Accept can be interrupted by a deadline. The socket can therefore stay open while the node changes its
+// role: see lend.go.
 type Listener interface {
 	net.Listener
 	SetDeadline(time.Time) error

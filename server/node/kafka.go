@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/server/node/tasks"
 )
 
-// serveKafka serves Kafka clients for one term. With an external Kafka cluster it does nothing, because clients connect to that cluster.
+// serveKafka serves Kafka clients until the node's role changes or the node stops. With an external Kafka cluster it does nothing, because
+// clients connect to that cluster.
 func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
 	l, ok := t.Log.(kafka.Log)
 	if !ok {

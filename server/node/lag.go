@@ -15,8 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// recoveryPatience is runner.Options.RecoveryPatience. Only an ordinary start of a single node serves clients before its views have
-// recovered. Other nodes rely on the views of a node that is ready, and a rebuild, a repair or a restore is incomplete without them.
+// recoveryPatience returns how long a start waits for the views before it serves clients, or 0 if it waits until they have recovered. Only
+// an ordinary start of a single node serves clients before its views have recovered. Other nodes rely on the views of a node that is ready,
+// and a rebuild, a repair or a restore is incomplete without them.
 func (n *Node) recoveryPatience() time.Duration {
 	forks := n.Log.History().Forks
 	restored := len(forks) > 0 && forks[len(forks)-1].Resumed.IsZero()

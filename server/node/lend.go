@@ -8,14 +8,16 @@ import (
 	"time"
 )
 
-// lentListener is a listener for the server of one term. Closing it leaves the socket open, so clients that connect between two terms wait in the backlog.
+// lentListener is a listener for the server of one term, a period in which the node keeps its role as leader or follower. Closing it leaves
+// the socket open, so clients that connect between two terms wait in the backlog.
 type lentListener struct {
 	Listener
 	closed atomic.Bool
 	once   sync.Once
 }
 
-// lend returns a lentListener for ln. The previous lentListener of ln must be closed, and its Accept must have returned.
+// lend wraps ln in a listener whose Close leaves the socket open. The previous wrapper of ln must be closed, and its Accept must have
+// returned.
 func lend(ln net.Listener) net.Listener {
 	l := &lentListener{Listener: ln.(Listener)}
 	_ = l.SetDeadline(time.Time{}) // Accept reports a closed socket

@@ -30,6 +30,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file assembles the HTTP handler from the node's components, once for each term, a period in which the node keeps its role as leader
+// or follower. It also sets the connection limits of all listeners, and registers the node's general metrics.
+
 // The connection limit of each listener. A Kafka or HTTP connection costs two goroutines and their buffers, and a PostgreSQL one a session.
 const (
 	maxKafka = 10_000
@@ -43,7 +46,8 @@ const (
 // listeners together leave two fifths for files.
 func connections(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
 
-// clientLimits returns the limits of the HTTP listener.
+// clientLimits returns the limits of the HTTP listener. parting is how long clients get to receive their last responses when the listener
+// stops.
 func clientLimits(parting time.Duration) httpserver.Limits {
 	return httpserver.Limits{Connections: connections(maxHTTP), Header: 10 * time.Second, Idle: 2 * time.Minute, Stall: time.Minute, Parting: parting}
 }
@@ -82,7 +86,7 @@ func (n *Node) routes(t *term) http.Handler {
 		Subscribe: websocket.Handler(n.Bus.Feed, t.hub)})
 }
 
-// unready is httpapi.Options.Unready.
+// unready returns the reason why the node should get no requests now, or nil. With leader, being a follower is such a reason.
 func (n *Node) unready(leader bool) error {
 	role, _ := n.role()
 	switch t := n.term(); {

@@ -22,6 +22,10 @@ import (
 	"github.com/miracledb/miracledb/sql/settings"
 )
 
+// A mode is one way to keep the log: in the data directory, replicated by Raft, or in a Kafka cluster. Each is a package that implements
+// mode.Mode and does not import this one. This file chooses the mode from the flags, and builds its options, which include the callbacks
+// through which it reaches the node.
+
 // Log is the node's log: its own, or a Kafka cluster.
 type Log = mode.Log
 
@@ -57,7 +61,7 @@ func (n *Node) openLog(ctx context.Context) error {
 	return nil
 }
 
-// soleLeader is the log.Replicated of a node that always leads, and so has only one term.
+// soleLeader is the log.Replicated of a node that always leads, so that its role never changes.
 type soleLeader struct{ log Log }
 
 func (s soleLeader) Role() (log.Role, <-chan struct{}) {
@@ -93,7 +97,7 @@ func (n *Node) newSingle() *single.Mode {
 	return single.New(single.Options{Env: n.env(), Log: options, Throttle: n.markingWaits(n.newThrottle()), Replicate: n.config.Replicate})
 }
 
-// findHistoryStart is broker.Options.HistoryStart.
+// findHistoryStart tells the log the oldest moment that --history covers. It is zero until recovery has ended.
 func (n *Node) findHistoryStart() time.Time {
 	if log.Recovering(n.recovered) != nil {
 		return time.Time{}
@@ -148,7 +152,7 @@ func (n *Node) newTrial() overkafka.Trial {
 	return overkafka.Trial{Follower: f.mode, Open: open, Run: f.runTrial, Close: f.Close}
 }
 
-// runTrial is overkafka.Trial.Run.
+// runTrial calls fn while the stores of a node from newTrial follow the log. It implements overkafka.Trial.Run.
 func (n *Node) runTrial(ctx context.Context, fn func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -168,7 +172,8 @@ func (n *Node) runTrial(ctx context.Context, fn func(context.Context) error) err
 	return err
 }
 
-// replayRestored is overkafka.ShardOptions.Replay.
+// replayRestored opens the restored backup of a shard as a second node that serves no clients, and calls fn while its stores follow the
+// restored log. It implements overkafka.ShardOptions.Replay.
 func (n *Node) replayRestored(ctx context.Context, fn func(context.Context, overkafka.Replay) error) error {
 	replay := newNode(n.config, n.slog, n.dir)
 	replay.useMode(shardset.NewReplaying(replay.env(), replay.newSingle()))

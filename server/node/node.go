@@ -79,7 +79,7 @@ type Node struct {
 	backups    backupState
 	archive    archiveState
 
-	// present is the current term.
+	// present has everything that writes or serves clients in the node's current role: see roles.go.
 	present atomic.Pointer[term]
 	// formerLeader is the member that this node has last followed, or nil.
 	formerLeader atomic.Pointer[log.Member]
@@ -337,8 +337,8 @@ func (n *Node) openSQL() (err error) {
 	return nil
 }
 
-// markTime appends an event with the current time to the time topic. While the term is recovering, the event also marks a wait: see
-// waits.go.
+// markTime appends an event with the current time to the time topic. Until the node serves clients in its current role, the event also says
+// that producers are being kept waiting, so that their streams do not count as idle: see waits.go.
 func (n *Node) markTime(ctx context.Context, freesSpace bool) error {
 	t, key := n.term(), "tick"
 	if log.Recovering(t.Ready) != nil {
@@ -365,8 +365,9 @@ func (n *Node) compile(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.
 	return schemachange.CompileStored(rel, snap, query)
 }
 
-// defined is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches for a table
-// pass the sequencer, and batches for a topic that validates schemas pass the schema registry.
+// defined is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches for a table, a
+// keyed stream or a relation with on_fault = 'refuse' pass the sequencer, which orders them among SQL's commits, and batches for a topic
+// that validates schemas pass the schema registry.
 func (n *Node) defined(before, after *catalog.Relation) {
 	if after == nil {
 		n.disk.removeBallast() // The session of a DROP does this only on the node that writes.
@@ -379,7 +380,8 @@ func (n *Node) defined(before, after *catalog.Relation) {
 	n.setHook(after, after.AsTable().Kind == catalog.Table || after.Options["on_fault"] == "refuse")
 }
 
-// orderStream makes the batches of a stream's topic pass the sequencer, until the stream's next definition: see txn.Options.OrderStream.
+// orderStream makes the batches of a stream's topic pass the sequencer, which orders them among SQL's commits, until the stream's next
+// definition: see txn.Options.OrderStream.
 func (n *Node) orderStream(ctx context.Context, stream *catalog.Relation) error {
 	n.setHook(stream, true)
 	behindEarlier, err := n.term().Database.MarkTime(ctx, "tick")
@@ -435,8 +437,8 @@ func (n *Node) Ready() <-chan struct{} { return n.ready }
 
 // Run serves until ctx ends or a component fails, and returns that failure.
 //
-// The goroutines run in groups, which stop from the top down: first the current term with its clients, then the writers of audit records
-// and erasures (records), then the stores and views (stores), and last the log (ground).
+// The goroutines run in groups, which stop from the top down: first the listeners, clients and background writers of the node's current
+// role, then the writers of audit records and erasures (records), then the stores and views (stores), and last the log (ground).
 func (n *Node) Run(ctx context.Context) error {
 	n.running = time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -19,8 +19,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Replay applies the node's log up to a Position to empty stores in dir, as a start without stores would, and returns the digests
-// of the result. It changes neither the log nor the node's own stores.
+// Replay applies the node's log up to a Position to empty stores in dir, as a start without stores would, and returns the row count and
+// hash of each resulting relation. It changes neither the log nor the node's own stores.
 func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[delta.RelationID]inspect.Digest, err error) {
 	var opened Node // used only for its list of closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
@@ -58,7 +58,8 @@ func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[d
 	return inspect.Digests(ctx, held.Value)
 }
 
-// logPrefix is a log as a restart at a Position would read it: without attachments. It takes no pins.
+// logPrefix is a log as a restart at a Position would read it: without the typed rows that SQL attaches in memory. It ignores requests to
+// keep records (Pin).
 type logPrefix struct {
 	log.Log
 	end log.Position

@@ -17,7 +17,8 @@ import (
 	"github.com/miracledb/miracledb/sql/pgwire"
 )
 
-// replication adds what only the node knows to its Replica. It implements session.Replication and httpapi.Follower.
+// replication adds what only the node knows to its Replica, which tracks how far the node is behind the leader. It implements
+// session.Replication and httpapi.Follower.
 type replication struct {
 	*replica.Replica
 	n *Node

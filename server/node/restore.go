@@ -33,7 +33,8 @@ func (n *Node) reportLeftOutErasures(context.Context) error {
 	return n.dir.WriteMeta()
 }
 
-// unlessPaused returns run, or on a paused copy a function that only waits.
+// unlessPaused returns run, unless the node is a paused copy: a restored database that must not affect the outside world. It then returns a
+// function that only waits.
 func (n *Node) unlessPaused(run func(context.Context) error) func(context.Context) error {
 	if !n.dir.Paused {
 		return run
@@ -44,7 +45,8 @@ func (n *Node) unlessPaused(run func(context.Context) error) func(context.Contex
 	}
 }
 
-// Verify is backup.Verify with a sandbox (see inSandbox) that opens the restored copy to compute its digests.
+// Verify is backup.Verify with a node without listeners (see inSandbox) that opens the restored copy, to compute the row count and hash of
+// each relation.
 func Verify(ctx context.Context, s backup.Store, level backup.Level, progress func(done, total int64)) (backup.Report, error) {
 	return backup.VerifyWith(ctx, backup.VerifyOptions{Store: s, Level: level, Progress: progress, Restore: Restore, Digest: sandboxDigests})
 }

@@ -30,10 +30,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A node runs as a sequence of terms. For each term, openTerm builds the sequencer and the SQL database over that term's handle of the log.
-// serveTerm then starts the HTTP listener, waits for recovery (startTerm), and starts the other listeners and, on a leader, the background
-// writers (serveClients). When the node's role changes or the node stops, serveTerm waits until all of these have ended. Only then does the
-// next term begin.
+// A node runs as a sequence of terms, in each of which it either leads or follows. For each term, openTerm builds the sequencer and the SQL
+// database over that term's handle of the log. serveTerm then starts the HTTP listener, waits for recovery (startTerm), and starts the
+// other listeners and, on a leader, the background writers (serveClients). When the node's role changes or the node stops, serveTerm waits
+// until all of these have ended. Only then does the next term begin.
 
 // These are how long clients get to receive their last responses when a term ends.
 const (
@@ -253,7 +253,7 @@ func (n *Node) startTerm(ctx context.Context, t *term) error {
 	return n.mode.BeginTerm(ctx, &t.Term)
 }
 
-// leadViews lets the runner append the shared cuts, at which publications read views.
+// leadViews lets the runner append the shared cuts: the Positions at which all members end a tick, and at which publications read views.
 func (n *Node) leadViews(context.Context) error {
 	if n.traits.FailsOver {
 		n.Runner.Lead(n.term().Log)
@@ -339,8 +339,8 @@ func (t *term) role() string {
 	return "follower"
 }
 
-// resign ends a leadership cleanly. It saves the counters, so that sequences continue without a gap; a counter that cannot be saved only
-// causes a gap. A cluster accepts no writes meanwhile, so resign does not wait for slow clients there.
+// resign ends a leadership cleanly. It saves the counters of sequences, so that they continue without a gap; a counter that cannot be saved
+// only causes a gap. A cluster accepts no writes meanwhile, so resign does not wait for slow clients there.
 func (n *Node) resign(t *term, drained <-chan struct{}) {
 	var late <-chan time.Time
 	if n.traits.FailsOver {

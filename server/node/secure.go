@@ -107,7 +107,8 @@ func (n *Node) openings() (open []httpapi.Alarm, shared bool) {
 	return open, users.AnyPassword() || len(inClear) > 0 || public(l.kafkaTLS) || len(n.config.Trust) > 0
 }
 
-// healthOfAccess adds the alarms about certificates for every viewer. For a role that may monitor the server it also adds the openings.
+// healthOfAccess adds the alarms about certificates for every viewer. For a role that may monitor the server it also adds what a client can
+// do without credentials or TLS.
 func (n *Node) healthOfAccess(h *httpapi.Health, v httpapi.Viewer) {
 	h.Alarms, h.Open = append(h.Alarms, n.certificateAlarms()...), []httpapi.Alarm{}
 	if !v.Monitors() {

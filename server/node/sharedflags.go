@@ -17,7 +17,8 @@ import (
 )
 
 // localFields are the fields of Config that may differ between members: where a node listens and stores its data, its identity, and the
-// size of its machine. Every other field is compared, so a new flag is compared until it is listed here.
+// size of its machine. Every other exported field is compared, apart from functions and interfaces, so a new flag is compared until it is
+// listed here.
 var localFields = strings.Fields(`Data Kafka KafkaTLS PG PGLeader HTTP HTTPHosts Advertise AdvertisePort TLS.Cert TLS.Key TLS.Clock
 	BootstrapUser BootstrapPassword ClusterAddress ClusterTLS ClusterKeep Shard Join Follow Version Brokers Cluster
 	Log Memory EngineMemory EngineCommand WarmEngine MaxTransaction Spill Pace MaxAge LogMinDuration`)

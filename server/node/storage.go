@@ -24,7 +24,7 @@ var otherFiles = []struct {
 	{"features", []string{datadir.FeaturesFolder}},
 }
 
-// storage is session.Options.Storage.
+// storage returns the disk usage of each relation, topic and folder, for the system catalogs.
 func (n *Node) storage() (all []pgcatalog.Stored) {
 	topics := n.parts.Files.Usage()
 	snap, byTopic := n.Catalog.Current(), map[log.TopicID]int{}

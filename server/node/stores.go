@@ -22,6 +22,10 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
+// This file opens the heaps and the column store at a start, and decides what to do if one of them is missing or outdated. Such a store is
+// rebuilt by a replay of the log, or from the heap of tables. If that would lose rows, the start is refused, unless the operator has
+// accepted the loss.
+
 // openRowStores opens the stores that are computed from the log. If a missing store cannot be rebuilt alone, it empties all of them.
 func (n *Node) openRowStores() error {
 	before := len(n.closers)
@@ -124,7 +128,8 @@ func (n *Node) dropUnfinishedColumns() error {
 	return n.dir.RemoveStores("columnar")
 }
 
-// checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. For together, see runner.CheckStores.
+// checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. together says that the stores which exist
+// must be emptied and rebuilt too.
 func (n *Node) checkStores() (together bool, err error) {
 	o := runner.Options{FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Clock: clock.OrSystem(n.config.Log.Clock), Catalog: mode.NewCatalog(),
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar}

@@ -16,7 +16,7 @@ func (n *Node) announceLosses() {
 	n.streams.Announce(n.Catalog, n.dir.Meta.Lost, alone)
 }
 
-// noteRejected is runner.Options.Rejected.
+// noteRejected counts the records that could not enter a relation, for the metrics and the alarms.
 func (n *Node) noteRejected(rel *catalog.Relation, records int) {
 	n.metrics.rejected(rel, records)
 	n.streams.NoteRejected(rel, records)

@@ -14,7 +14,8 @@ import (
 // logoutSubject takes the place of a topic when a follower forwards a logout.
 const logoutSubject = "/logout"
 
-// openLogins prepares the authentication of web pages: the identity provider and the login sessions. Both outlive terms.
+// openLogins prepares the authentication of web pages: the identity provider and the login sessions. Both outlive changes of the node's
+// role.
 func (n *Node) openLogins() {
 	store := termWriter{n.Log, n}
 	n.provider = identity.NewProvider(n.config.JWT, n.slog)

@@ -18,7 +18,7 @@ import (
 // A follower relays some client connections to the leader, through a tunnel between the two members. The leader serves a tunnel like a
 // connection to its own PostgreSQL or HTTP listener.
 
-// relaySession is pgwire.Options.Relay.
+// relaySession opens a tunnel to the leader for a PostgreSQL client of this follower.
 func (n *Node) relaySession(ctx context.Context, o pgwire.Origin) (net.Conn, error) {
 	c, err := n.parts.DialLeader(ctx, tunnel.Describe(pgwire.Door, o))
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// faultAlarms returns an error for a view that cannot be read because of faults, and a warning for a view that has skipped failing rows.
+// faultAlarms returns an error for a view that cannot be read because its query fails on some rows (faults), and a warning for a view that
+// has skipped failing rows.
 func faultAlarms(at *version.Version, rel *catalog.Relation, v httpapi.Viewer) []httpapi.Alarm {
 	if reason := v.Failure(at, rel); reason != "" {
 		return []httpapi.Alarm{{Severity: "error", Message: fmt.Sprintf("view %q has an error: %s", rel.Name, reason),

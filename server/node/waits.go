@@ -11,15 +11,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Watermarks are derived from the log alone, so the log must distinguish a producer that is kept waiting from one that is idle. An event
-// with catalog.WaitKey marks such a wait. The event of a start marks the end of a shutdown or a failover. This file marks the other waits:
-// the rest of the start, a pause of the process, the time for which a former leader hangs, and the time for which a lock or --max-view-lag
-// holds a produced batch back.
+// A stream whose producers send nothing for its idle_timeout counts as idle, and its watermark then moves on. That must not happen while
+// the server keeps the producers waiting, or their rows would be late. Watermarks are derived from the log alone, so each wait is recorded
+// there, as events with catalog.WaitKey in the time topic.
+//
+// When a node begins to lead, it first appends a start event, which covers the downtime or the failover before it. This file records the
+// other waits: the time from that event until the node serves clients, a pause of the process, the time for which a former leader hangs,
+// and the time for which a lock or --max-view-lag holds a produced batch back.
 
 // waitMarkEvery is the time between two events with catalog.WaitKey during a wait. It is well below any useful idle_timeout.
 const waitMarkEvery = 250 * time.Millisecond
 
-// beginWait appends a mark every waitMarkEvery, until the caller calls end because the producers no longer wait.
+// beginWait records in the log, every waitMarkEvery, that producers are being kept waiting, until the caller calls end because the
+// producers no longer wait.
 func (n *Node) beginWait(ctx context.Context) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -37,7 +41,7 @@ func (n *Node) beginWait(ctx context.Context) (end func()) {
 	}
 }
 
-// markWait appends one mark for all producers that wait, if any stream has a watermark.
+// markWait appends one event that records the wait of all producers, if any stream has a watermark.
 func (n *Node) markWait(ctx context.Context) {
 	last, now := n.waitMarked.Load(), time.Now()
 	if last != nil && now.Sub(*last) < waitMarkEvery/2 || !n.waitMarked.CompareAndSwap(last, &now) {
@@ -48,7 +52,8 @@ func (n *Node) markWait(ctx context.Context) {
 	}
 }
 
-// markingWaits returns the first hook of every produced append. throttle follows it, and may be nil.
+// markingWaits returns the first hook of every produced append, which records a wait in the log for as long as the append is held back.
+// throttle follows it, and may be nil.
 func (n *Node) markingWaits(throttle log.AdmissionHook) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		defer n.beginWait(ctx)()
@@ -63,7 +68,8 @@ func (n *Node) hasWatermarks() bool {
 	return slices.ContainsFunc(n.Catalog.Current().Relations(), func(r *catalog.Relation) bool { return r.Options["watermark"] != "" })
 }
 
-// markPause is broker.Options.AfterPause.
+// markPause returns the event that the log appends first after the process was paused, so that the pause counts as a wait. batch is nil if
+// no stream has a watermark.
 func (n *Node) markPause(now time.Time) (topic string, batch []byte) {
 	if n.hasWatermarks() {
 		batch, _ = session.TimeEvent(catalog.WaitKey, now) // One small record cannot fail.
@@ -71,7 +77,8 @@ func (n *Node) markPause(now time.Time) (topic string, batch []byte) {
 	return catalog.TimeTopic, batch
 }
 
-// takeFormerLeader is raftmember.Options.TakeFormerLeader.
+// takeFormerLeader returns and forgets the member that this node has last followed, whose producers may still be waiting for it. It returns
+// nil if no stream has a watermark.
 func (n *Node) takeFormerLeader() *log.Member {
 	former := n.formerLeader.Swap(nil)
 	if former == nil || !n.hasWatermarks() {
