@@ -11,7 +11,8 @@ import (
 )
 
 // This file is the readers' side of Latest. A version is published before its materialized views are computed, and each view "arrives" in
-// it later. A reader names the views that it needs, and waits for those views only. latest.go defines shared versions and exempt views.
+// it later. A reader names the views that it needs, and waits for those views only. In a cluster, a version is shared if every replica has
+// one at the same Position. A slow view may be exempt from it, so that other replicas may lack the view there.
 
 // Need describes the versions that a reader can use. Every version has all tables and streams.
 type Need struct {
@@ -74,8 +75,8 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 	}
 }
 
-// suits reports whether the version can satisfy n once its views have arrived: none of them is withdrawn, and the version is shared if n
-// requires that.
+// suits reports whether the version can satisfy n once its views have arrived: none of them has rows there that were erased since
+// (Withdraw), and, if n requires it, all replicas have the version with those views.
 func (h *Held[V]) suits(n Need) bool {
 	if slices.ContainsFunc(h.withdrawn, func(id delta.RelationID) bool { return slices.Contains(n.Views, id) }) {
 		return false
@@ -145,8 +146,8 @@ func (h *Held[V]) findArrival(n Need, waits bool) chan struct{} {
 	return m.arrived[n.Views[i]]
 }
 
-// Await waits until the version has the given views. A view never skips a version that is held. Errors: those of AcquireFor, and 40001 if
-// an exempt view was allowed to skip the version before the caller held it: see TryPass.
+// Await waits until the version has the given views. A view does not skip a version while a reader holds it. Errors: those of AcquireFor,
+// and 40001 if a slow view was allowed to skip the version before the caller held it: see TryPass.
 func (h *Held[V]) Await(ctx context.Context, views ...delta.RelationID) error {
 	return h.await(ctx, Need{Views: views})
 }

@@ -43,7 +43,7 @@ type Latest[V Snapshot] struct {
 	}
 }
 
-// kept is a shared version that has been replaced, and that stays open for Latest.Keep.
+// kept is a shared version (one that all replicas have) that a newer one has replaced. It stays open for Latest.Keep.
 type kept[V Snapshot] struct {
 	held  *Held[V]
 	until time.Time
@@ -61,7 +61,7 @@ type Held[V Snapshot] struct {
 	exempt  []delta.RelationID
 	// withdrawn are the views that no new reader gets in this version.
 	withdrawn []delta.RelationID
-	// isPassed is set once TryPass has allowed the exempt views to skip this version.
+	// isPassed is set once TryPass has allowed the slow views in exempt to skip this version.
 	isPassed bool
 }
 
@@ -174,8 +174,8 @@ func (h *Held[V]) TryRetain() bool {
 	return h.refs > 0
 }
 
-// TryPass reports whether the exempt views may skip the version, which they may if it is open only because of Keep. Once the result is
-// true, it stays true.
+// TryPass reports whether the slow views that Publish has named as exempt may skip the version, which they may if it is open only because
+// of Keep. Once the result is true, it stays true.
 func (h *Held[V]) TryPass() bool {
 	h.latest.mu.Lock()
 	defer h.latest.mu.Unlock()
