@@ -13,8 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A fault is a row on which a materialized view's query fails (faults.go). Reading a view that has faults returns a Failure. A fault may
-// quote data that the reader has no privilege for, so its row and message are hidden unless the reader may read all its sources.
+// A fault is a row on which a materialized view's query fails (faults.go). Reading a view that has faults returns a Failure, unless
+// on_fault = 'skip' lets the view ignore them. A fault may quote data that the reader has no privilege for, so its row and message are
+// hidden unless the reader may read all its sources.
 
 // ReadsAll reports whether a role may read every row and column of a relation. A nil ReadsAll stands for a role that may read nothing.
 type ReadsAll func(*catalog.Relation) bool

@@ -83,7 +83,8 @@ func DecodeFault(view delta.RelationID, key, value []byte) (Fault, error) {
 	return f, nil
 }
 
-// Faults returns up to most faults of a view. Faults of the operators nearest to the view's inputs come first.
+// Faults returns up to most faults of a view. They are ordered by FaultClass, and within a class those of the operators nearest to the
+// view's inputs come first.
 func Faults(from heap.Reader, view delta.RelationID, most int) (list []Fault, err error) {
 	it := from.Scan(FaultsOf(view), nil, nil, false)
 	defer func() { err = errors.Join(err, it.Err(), it.Close()) }()

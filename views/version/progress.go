@@ -24,14 +24,14 @@ import (
 
 // Progress says how far the writer has exchanged the partial results and watermarks of a view. It is a row of the table of partial results.
 type Progress struct {
-	// Through is the Position up to which the view's inputs have taken effect, or have caused its Trouble.
+	// Through is the Position up to which the view's inputs have taken effect, or have made it unreadable (Trouble).
 	Through log.Position `json:"through"`
-	// Copied is the Position up to which the rows of append-only parts, or of a Repartitioned view, have been copied to their tables. It
-	// advances only when a row is copied.
+	// Copied is the Position up to which the shards' append-only results, or their results for a Repartitioned view, have been copied to the
+	// tables of partial results. It advances only when a row is copied.
 	Copied log.Position `json:"copied,omitzero"`
 	// Paused is set by the writer of an earlier release while it copies no rows. The stored rows may then be of any age.
 	Paused bool `json:"paused,omitempty"`
-	// Filled is set once all rows of the view's parts have been copied to the tables.
+	// Filled is set once all the shards' partial results for the view have been copied to the tables.
 	Filled  bool    `json:"filled,omitempty"`
 	Trouble Trouble `json:"trouble,omitzero"`
 }
@@ -67,7 +67,8 @@ func (v *Version) TroubleOf(view *catalog.Relation) Trouble {
 	return Trouble{}
 }
 
-// ProgressPart is the value of the column part in the row that has a view's Progress. A view with new parts begins without such a row.
+// ProgressPart is the value of the column part in the row that has a view's Progress. A view whose internal views in the shards (its parts)
+// are new begins without such a row.
 func ProgressPart(view *catalog.Relation) int64 {
 	if view.Stage != nil {
 		return -int64(view.Stage.Parts[0].ID)
@@ -92,7 +93,8 @@ func ProgressOf(snap *catalog.Snapshot, tables heap.Reader, view *catalog.Relati
 	return p, err
 }
 
-// exchangedFailure returns the Trouble that the writer has recorded for the first stage of a view, or of a view that it reads.
+// exchangedFailure returns the error that the node which writes the log has recorded for the shards' computation of a view, or of a view
+// that it reads.
 func (v *Version) exchangedFailure(view *catalog.Relation) error {
 	for _, source := range v.Catalog.ExchangedSources(view) {
 		p, err := ProgressOf(v.Catalog, v.Tables, source)

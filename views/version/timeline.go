@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// A token is the text from which a client resumes reading: a Position, followed by optional marks. Two restores of one backup assign the
-// same Positions to different appends, so the tokens of a restored database have a mark that names its timeline.
+// A token is the text from which a client resumes reading: a Position, followed by optional suffixes, called marks. Two restores of one
+// backup assign the same Positions to different appends, so the tokens of a restored database have a mark that names its timeline.
 
 // MarkSeparator begins each of the marks that may follow the Position in a token.
 const MarkSeparator = "~"

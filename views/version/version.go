@@ -27,8 +27,8 @@ type Version struct {
 	// States describes the views that were up to date. Missing names the other views, which arrive later.
 	States  map[delta.RelationID]*State
 	Missing map[delta.RelationID]struct{}
-	// Replicated reports that other members compute the same relations. The past of views is then read only at shared cuts, the Positions
-	// at which all members compute them.
+	// Replicated reports that other members compute the same relations. The past of views is then read only at shared cuts, the Positions at
+	// which all members end a tick.
 	Replicated bool
 	// Of is set only in a version of the past (see AsOf). It is the version whose snapshots this version reads.
 	Of *views.Held[*Version]
@@ -111,7 +111,7 @@ func AsOf(base *views.Held[*Version], at log.Position) (_ *Version, err error) {
 	return v, nil
 }
 
-// LastMark is heap.Snapshot.LastMark of the heap of views.
+// LastMark returns the newest Position at or before pos that the heap of views has marked as known on all members, with that mark.
 func (v *Version) LastMark(pos log.Position) (log.Position, heap.Mark, error) {
 	return v.heap.LastMark(pos)
 }

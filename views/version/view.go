@@ -23,7 +23,7 @@ type State struct {
 	Readable bool
 	// HasPast says that a Broken view may have rows that do not follow from the present rows of its inputs.
 	HasPast bool
-	// Closing is what this shard has seen, for a sharded view that waits for a watermark.
+	// Closing has the event times that this shard has seen, for a sharded view that waits for a watermark.
 	Closing Closing
 	// Watermarks are those of the inputs of a view with final rows, and Exported those of its own event-time columns.
 	Watermarks []int64
