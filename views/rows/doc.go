@@ -2,8 +2,9 @@
 // indexes. Writers, readers and locks all use it, so that they agree on the bytes.
 //
 // A row's key is its primary key columns, encoded with row.AppendKey, which preserves their order. An index entry is the index's columns in
-// the same encoding. The row's key follows them, unless the index is unique and no column is NULL. The row itself is row.EncodeRow of all
-// its columns. A row that was written before ADD COLUMN is shorter: Decode and Widen fill in the values that the new columns got then.
+// the same encoding. The row's key follows them, unless the entry must be unique: in a table's unique index, with no NULL or with NULLS NOT
+// DISTINCT. The row itself is row.EncodeRow of all its columns. A row that was written before ADD COLUMN is shorter: Decode and Widen fill
+// in the values that the new columns got then.
 //
 // The package knows no transaction, no log record and no constraint beyond which entry or key a row has.
 //

@@ -41,7 +41,8 @@ func appendTags(tags []string, v row.Value) []string {
 	return tags
 }
 
-// ArrivalEntry returns an entry of the index catalog.Events.Arrivals. key is the event's key in the heap, or nil for a bound.
+// ArrivalEntry returns an entry of the index catalog.Events.Arrivals, which has a keyed stream's events by tag and then by position. key is
+// the event's key in the heap, or nil for a bound.
 func ArrivalEntry(tag string, position uint64, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(row.AppendKey(nil, row.T(row.Text), row.NewText(tag), false), position), key...)
 }

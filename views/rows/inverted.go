@@ -125,7 +125,7 @@ const (
 	locatorColumn = 0xfe
 )
 
-// Locator returns the index entry whose value is the row key that has a digest.
+// Locator returns the extra index entry that leads from the digest of a row's key to the key itself: see Digested.
 func Locator(digest []byte) []byte { return append([]byte{locatorColumn}, digest...) }
 
 // EntryValue returns the value that the heap stores with one of a row's Entries: the row's key, or the key's digest.

@@ -52,7 +52,7 @@ func Entry(rel *catalog.Relation, x *catalog.Index, r row.Row) (entry []byte, ok
 }
 
 // Entries returns all entries of the row at key in an index of any kind, as the heap stores them, distinct and in ascending order. An entry
-// ends with the key, unless it is in a table's unique index and has no NULL.
+// of an ordered index ends with the key, unless it is in a table's unique index and can conflict there (see Entry).
 func Entries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []byte) [][]byte {
 	if x.Inverted {
 		return invertedEntries(rel, x, r, key)
