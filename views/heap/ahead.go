@@ -174,8 +174,9 @@ func (b *Batch) notePosition() {
 	}
 }
 
-// orderIngest keeps a spilled batch from becoming durable before the earlier batches. Pebble flushes its memtables before an ingestion only
-// if they share a key with the ingested files, so orderIngest deletes the same unused key in both.
+// orderIngest keeps a batch that has spilled to disk, and so enters Pebble as files, from becoming durable before the earlier batches.
+// Pebble flushes its memtables before an ingestion only if they share a key with the ingested files, so orderIngest deletes the same unused
+// key in both.
 func (b *Batch) orderIngest() error {
 	out := b.store.db.NewBatch()
 	defer func() { _ = out.Close() }()
@@ -185,8 +186,8 @@ func (b *Batch) orderIngest() error {
 	return b.store.apply(out)
 }
 
-// pruneAhead removes the own Position of each empty relation once the floor and the complete Position have passed it. Otherwise the
-// Positions of dropped relations would stay forever.
+// pruneAhead removes the own Position of each empty relation once the undo floor (below which history is discarded) and the complete
+// Position have passed it. Otherwise the Positions of dropped relations would stay forever.
 func (b *Batch) pruneAhead(floor delta.Position) (err error) {
 	s := b.store
 	s.mu.Lock()

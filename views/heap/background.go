@@ -66,7 +66,8 @@ func (s *Store) loadOmissions() error {
 	return errors.Join(err, wrap("open", it.Close()))
 }
 
-// Omissions returns the omissions that the store had when it was opened, oldest first. No read waits for them.
+// Omissions returns the background writes that were unfinished when the store was last closed or crashed, oldest first. No read waits for
+// them.
 func (s *Store) Omissions() []Omission { return slices.Clone(s.omissions) }
 
 // Background is an Omission that a background batch is to write, and for which readers wait.
@@ -97,8 +98,8 @@ func (b *Batch) Leave(ids []delta.RelationID) *Background {
 	return g
 }
 
-// BeginOmitted starts the background batch for the appends from first through last. These must be the first appends of o, which must be the
-// earliest Omission.
+// BeginOmitted starts the background batch for the appends from first through last. It writes the changes that an earlier batch has left
+// out (Leave). The appends must be the first of o, which must be the earliest Omission.
 func (s *Store) BeginOmitted(o Omission, first, last delta.Position) (*Batch, error) {
 	b, err := s.BeginFor(first, []delta.RelationID{}...)
 	if err != nil {

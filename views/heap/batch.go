@@ -14,6 +14,11 @@ import (
 	"github.com/miracledb/miracledb/internal/spill"
 )
 
+// A Batch collects its writes in a Pebble batch, and keeps the newest value of each key in a map, the overlay, so that it can read them
+// back. A full key is a Pebble key: a keyspace byte, the id of a relation or index, and the caller's key. With the first change of a row in
+// an append, the batch also writes an undo record, which has the previous row. Commit adds the Position and the statistics, and applies all
+// of it at once. A batch that outgrows Options.Batch spills to disk (largebatch.go).
+
 // Batch is the writes of one or several appends, committed together. Its reads see its own writes. It belongs to one
 // goroutine. Key, row and entry bytes given to it are copied; bytes it returns must not be changed and are valid until
 // the batch ends.
@@ -21,7 +26,7 @@ type Batch struct {
 	store *Store
 	b     *pebble.Batch
 	pos   delta.Position
-	// owners is nil unless BeginFor has made the batch. complete is nil unless SetComplete was called.
+	// owners are the relations that a batch of BeginFor advances, and nil in a batch of Begin. complete is nil unless SetComplete was called.
 	owners   []delta.RelationID
 	complete *delta.Position
 	buffers  *undoBuffers
@@ -368,7 +373,8 @@ func (b *Batch) wrote(err error) error {
 	return b.fail(err)
 }
 
-// read returns the value of a full key as the batch sees it, or nil if the key is absent. It also returns the key's overlay entry, if any.
+// read returns the value of a Pebble key as the batch sees it, or nil if the key is absent. It also returns the key's entry in b.overlay,
+// if the batch has written the key.
 func (b *Batch) read(full []byte) ([]byte, *written, error) {
 	if len(b.runs) > 0 && full[0] == spaceRow {
 		b.overlayRun(delta.RelationID(binary.BigEndian.Uint32(full[1:])))
@@ -388,7 +394,7 @@ func (b *Batch) read(full []byte) ([]byte, *written, error) {
 	return v, nil, err
 }
 
-// put returns the overlay entry of a full key, and creates it if necessary.
+// put returns the entry of a Pebble key in b.overlay, the map of the batch's writes, and creates it if necessary.
 func (b *Batch) put(full []byte) *written {
 	w, ok := b.overlay[string(full)]
 	if !ok {

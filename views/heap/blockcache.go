@@ -60,7 +60,7 @@ func (s *Store) Frugal() (release func()) {
 // Cached returns the size of the blocks in the cache.
 func (s *Store) Cached() limit.Bytes { return limit.Bytes(s.cache.Size()) }
 
-// Lend lets the block cache exceed Options.Cache by loan, up to Options.MaxLoan. It replaces the previous loan.
+// Lend lets the block cache exceed Options.Cache by the amount loan, up to Options.MaxLoan. It replaces the previous loan.
 func (s *Store) Lend(loan limit.Bytes) {
 	s.cache.resize(func() { s.cache.mu.loan = min(loan, s.opts.MaxLoan) })
 }

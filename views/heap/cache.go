@@ -51,7 +51,7 @@ type cacheShard struct {
 	hand   int // the chunk that takes new entries
 }
 
-// cacheEntry begins with the fields below. The full key and the room for its value follow.
+// cacheEntry begins with the fields below. The Pebble key and the room for its value follow.
 type cacheEntry []byte
 
 const (
@@ -91,7 +91,8 @@ func (c *rowCache) lock(key []byte) (*cacheShard, uint32, cacheEntry) {
 	return s, h, nil
 }
 
-// get appends to dst the value that a key has for a reader of an epoch. value is nil if the key is known to be absent.
+// get appends to dst the value that a key has for a reader that sees the writes up to an epoch. value is nil if the key is known to be
+// absent.
 func (c *rowCache) get(dst, key []byte, epoch uint64) (value []byte, known bool) {
 	if c.limit == 0 {
 		return nil, false

@@ -2,8 +2,8 @@ package heap
 
 import "hash/maphash"
 
-// cacheSlots finds the entries of a shard by their hashes. It is a hash table with linear probing, of which at most half is used. A search
-// costs one miss of the processor's cache, where a Go map costs three or four, and consecutive hashes share that miss.
+// cacheSlots finds the entries of one shard of the row cache by their hashes. It is a hash table with linear probing, of which at most half
+// is used. A search costs one miss of the processor's cache, where a Go map costs three or four, and consecutive hashes share that miss.
 type cacheSlots struct {
 	table []cacheSlot // its length is a power of two
 	used  int
@@ -59,7 +59,7 @@ func (s *cacheSlots) remove(hash uint32) {
 	s.table[gap], s.used = cacheSlot{}, s.used-1
 }
 
-// cacheHash returns the shard of a full key, and its hash there. Eight consecutive keys share a shard and have consecutive hashes.
+// cacheHash returns the shard of a Pebble key, and its hash there. Eight consecutive keys share a shard and have consecutive hashes.
 func cacheHash(key []byte) (shard, hash uint32) {
 	const spread = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 	last := key[len(key)-1]

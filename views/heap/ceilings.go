@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// ceilingMisses is the number of reads of absent keys between two attempts to find a ceiling.
+	// ceilingMisses is the number of reads of absent keys between two attempts to find a ceiling, the start of a key range in which nothing
+	// is stored.
 	ceilingMisses = 31
 	// maxCeilings limits the number of a store's ceilings, and ceilingKeyBytes the length of a new ceiling's keys.
 	maxCeilings, ceilingKeyBytes = 2048, 512
@@ -25,7 +26,7 @@ const (
 
 // ceilings caches key ranges in which nothing is stored. A ceiling is the key at which such a range begins. An insert with an ascending
 // key, such as the next value of a sequence or the next number of one tenant, then learns that its key is free without a read from Pebble.
-// The ceilings are a part of the row cache, and use its epochs.
+// The ceilings are a part of the row cache, and use its epoch, a counter of the store's writes.
 type ceilings struct {
 	misses atomic.Uint64
 	mu     struct {
@@ -35,7 +36,7 @@ type ceilings struct {
 	}
 }
 
-// ceiling says that nothing has been stored above key and below end since an epoch. Both are full keys.
+// ceiling says that nothing has been stored above key and below end since an epoch. Both are Pebble keys.
 type ceiling struct {
 	key, end []byte
 	since    uint64
@@ -57,7 +58,8 @@ func (c *ceilings) check(full []byte, epoch uint64) (absent, known bool) {
 	return above && list[i].since <= epoch, above
 }
 
-// raise moves a ceiling up to a full key that lies in its empty range. It is called before the key is written.
+// raise shrinks the known empty range that contains a Pebble key, if any, so that it begins at that key. It is called before the key is
+// written.
 func (c *ceilings) raise(full []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +74,7 @@ func (c *ceilings) clear() {
 	c.mu.byPrefix, c.mu.count = nil, 0
 }
 
-// add inserts a ceiling, shortened so that it overlaps no other ceiling. The caller holds mu.
+// add records an empty range, shortened so that it overlaps no other. The caller holds mu.
 func (c *ceilings) add(top *ceiling) {
 	if c.mu.count == maxCeilings {
 		c.evict()

@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// This file writes many changes of one relation at once. A Run collects them in the order of their appends. Batch.Write sorts them by key,
+// reads the old rows in one ascending pass, and writes only the last row of each key. Each append still gets its own undo records, which
+// have the rows from before it.
+
 // Run gathers changes of one keyed relation in the order of their appends, for Batch.Write. A key may change several times.
 type Run struct {
 	Edits   []Edit

@@ -13,6 +13,10 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
+// This file computes how a relation differs between two Positions, and its rows at an earlier Position. Both come from the undo records,
+// each of which has the row that a key had before one append. The earliest record of a key after a Position therefore has its row at that
+// Position. The records are stored by Position, so eachUndone sorts them by key, on disk if they are many.
+
 // Difference is how one key's row differs between two Positions; Old or New is nil where the key is absent.
 type Difference struct {
 	Key, Old, New []byte

@@ -40,8 +40,8 @@ func (b *Batch) Edit(rel delta.RelationID, edits []Edit) (err error) {
 }
 
 // Rewrite is a faster Edit for edits that are sorted by key and have each key once. For a relation with a key, the caller supplies the Old
-// rows, and nothing is read from the store. For a relation without a key, Rewrite sets them. Undo records and rows are written as two
-// sorted runs, which a memtable inserts with little searching.
+// rows, which saves reading them. For a relation without a key, Rewrite sets them. It falls back to Edit if the batch has already written
+// the relation. Undo records and rows are written as two sorted runs, which a memtable inserts with little searching.
 func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 	if _, again := b.undone[rel]; again { // some keys may have their undo record already
 		return b.Edit(rel, edits)
@@ -95,7 +95,7 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 	return nil
 }
 
-// metaStage, followed by a relation's id, is the key that marks the relation's rows as staged: see Store.Stage.
+// metaStage, followed by a relation's id, is the key that marks the relation's rows as written ahead of its definition: see Store.Stage.
 var metaStage = []byte{spaceMeta, 'g'}
 
 func metaKey(name []byte, rel delta.RelationID) []byte {
@@ -134,7 +134,7 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 			return wrap("stage", err)
 		}
 	}
-	// The mark is part of every write, so the batch that removes it cannot reach the disk before any of them.
+	// The marker key is part of every write, so the batch that removes it cannot reach the disk before any of them.
 	err := errors.Join(out.Set(metaKey(metaStage, rel), nil, nil), out.Set(metaKey(metaStats, rel), stats.append(nil), nil))
 	if err == nil {
 		err = s.apply(out)
@@ -167,13 +167,14 @@ func (e *Edit) over(buf, old []byte) (value []byte, rows int64, err error) {
 	return value, e.Weight, err
 }
 
-// Adopt makes a relation's staged rows ordinary ones when the batch commits.
+// Adopt takes over the rows that Store.Stage has written ahead of a relation's definition. They become ordinary rows when the batch
+// commits.
 func (b *Batch) Adopt(rel delta.RelationID) error {
 	b.undone[rel] = struct{}{}
 	return b.fail(b.b.Delete(metaKey(metaStage, rel), nil))
 }
 
-// Unstage removes a relation's staged rows. Its id may be used again.
+// Unstage removes the rows that Stage has written for a relation whose definition did not commit. Its id may be used again.
 func (s *Store) Unstage(rel delta.RelationID) error {
 	out := s.db.NewBatch()
 	defer func() { _ = out.Close() }()
@@ -191,7 +192,7 @@ func (s *Store) Unstage(rel delta.RelationID) error {
 	return wrap("unstage", err)
 }
 
-// UnstageAll removes the staged rows and index entries that a crash has left.
+// UnstageAll removes the rows and index entries that were written ahead of definitions which a crash has kept from taking effect.
 func (s *Store) UnstageAll() error {
 	unstageIndex := func(index delta.RelationID) error { return s.StageIndex(index, false).Discard() }
 	return errors.Join(s.unstageEach(metaStage, s.Unstage), s.unstageEach(metaStagedIndex, unstageIndex))

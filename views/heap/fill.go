@@ -67,7 +67,7 @@ func (w *EntryWriter) IsFull() bool { return w.out != nil && w.out.Len() >= fill
 // Flush passes the changes to the store.
 func (w *EntryWriter) Flush() error { return w.flush(nil) }
 
-// flush is Flush that stores progress in the mark.
+// flush is Flush that stores progress as the value of the marker key.
 func (w *EntryWriter) flush(progress []byte) error {
 	defer w.close()
 	if err := w.batch().Set(w.mark, progress, nil); err != nil {
@@ -94,7 +94,8 @@ func (w *EntryWriter) Discard() error {
 	return wrap("unstage", w.store.apply(w.out))
 }
 
-// AdoptIndex makes the staged entries of an index, which have been flushed, ordinary ones when the batch commits.
+// AdoptIndex takes over the entries that the writer of StageIndex has written, which must have been flushed. They become ordinary entries
+// when the batch commits.
 func (b *Batch) AdoptIndex(index delta.RelationID) error {
 	return b.fail(b.b.Delete(metaKey(metaStagedIndex, index), nil))
 }

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// maxGaps bounds the gaps of a store. Beyond it the older half is forgotten, and found again by the scans that need it.
+	// maxGaps bounds the number of gaps (remembered ranges of deleted keys) of a store. Beyond it the older half is forgotten, and found
+	// again by the scans that need it.
 	maxGaps = 4096
 	// gapStages is how many earlier extents a growing gap keeps, for snapshots from before it grew.
 	gapStages = 4
@@ -30,7 +31,7 @@ type gaps struct {
 	known   atomic.Pointer[[]*gap] // disjoint and in key order; never changed in place
 }
 
-// extent is a range that has had no key since a version.
+// extent is a key range that is empty. since is the store's count of writes (gaps.version) from which on it has been empty.
 type extent struct {
 	span
 	since uint64
@@ -104,8 +105,8 @@ func (g *gaps) within(s span) []*gap {
 	return list[:firstFrom(list, s.hi)]
 }
 
-// write shrinks the gaps for the keys of b, and then calls apply, which makes those keys visible. A nil b means that apply may write any
-// key. Every write of rows or index entries goes through this function.
+// write takes the keys of b out of the ranges that are remembered as empty, and then calls apply, which makes those keys visible. A nil b
+// means that apply may write any key. Every write of rows or index entries goes through this function.
 func (g *gaps) write(b *pebble.Batch, apply func() error) error {
 	g.writing.Lock()
 	defer g.writing.Unlock()

@@ -65,8 +65,8 @@ type spillingMap struct {
 	disk   *spill.Map // nil until memory is full
 }
 
-// link fills the map by reading the undo records backwards. Meanwhile it keeps each row's most recently read record under the row's own
-// key.
+// link fills the map by reading the undo records backwards. Meanwhile it keeps the record that it has last read for each row under the
+// row's own key.
 func (n *successors) link(it *pebble.Iterator) error {
 	if !it.First() {
 		return wrap("read undo", it.Error())

@@ -27,7 +27,8 @@ type Iterator struct {
 	started bool
 	reverse bool
 	onBase  bool // the current entry is base's own
-	// over holds the entries that override base, in the direction of the scan. For a spilled batch, they are read one at a time from disk.
+	// over holds the entries that override the stored entries of base, in the direction of the scan: a batch's own writes, or the earlier
+	// rows of AsOf. For a batch that has spilled, they are read one at a time from disk.
 	over []overlaid
 	disk *pebble.Iterator
 

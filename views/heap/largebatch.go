@@ -21,7 +21,7 @@ const (
 	opSet    = 1
 )
 
-// span is the range [lo, hi) of full keys.
+// span is the range [lo, hi) of Pebble keys.
 type span struct{ lo, hi []byte }
 
 // spill moves the batch's writes from memory to disk, so that the batch can keep growing.
@@ -91,7 +91,7 @@ func (b *Batch) closeScratch() error {
 	return errors.Join(b.spilled.Close(), b.store.opts.FS.RemoveAll(b.scratchDir))
 }
 
-// fromDisk returns what a spilled batch has written at a full key. known is false if it has not written the key.
+// fromDisk returns what a spilled batch has written at a Pebble key. known is false if it has not written the key.
 func (b *Batch) fromDisk(full []byte) (value []byte, known bool, err error) {
 	v, known, err := b.spilled.Get(full)
 	if err != nil || !known || v[0] == opDelete {
@@ -126,7 +126,8 @@ func (b *Batch) ingest() error {
 	return err
 }
 
-// writeSorted writes the loaded index entries, the map and the range deletions in key order. No key of the batch lies in a deleted range.
+// writeSorted writes the index entries of Loader.SetIndex, the spilled writes and the range deletions in key order. No key of the batch
+// lies in a deleted range.
 func (b *Batch) writeSorted(w *sortedFiles) error {
 	slices.SortFunc(b.ranges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
 	ranges := b.ranges

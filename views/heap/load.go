@@ -78,7 +78,7 @@ func (l *Loader) SetIndex(index delta.RelationID, entry, key []byte) error {
 	return b.entries.Add(b.fullKey(spaceIndex, index, entry), l.buf)
 }
 
-// read returns the stored row of a full key, or nil if there is none.
+// read returns the stored row of a Pebble key, or nil if there is none.
 func (l *Loader) read(full []byte) ([]byte, error) {
 	it := l.stored
 	if !advance(it, full) {

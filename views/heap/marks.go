@@ -83,7 +83,8 @@ func (s *Store) Marked(pos delta.Position) (m Mark, found bool, err error) {
 	return m, found || pos.IsZero(), err
 }
 
-// LastMark returns the newest mark at or before pos that is not Local. Errors: NotFound when none is kept.
+// LastMark returns the newest Position at or before pos at which all replicas know the store's state, and its Mark. Errors: NotFound when
+// none is kept.
 func (s *Snapshot) LastMark(pos delta.Position) (delta.Position, Mark, error) {
 	at, m, err := s.findMark(delta.Position{}, pos, true)
 	if err == nil && at.IsZero() {
@@ -92,7 +93,7 @@ func (s *Snapshot) LastMark(pos delta.Position) (delta.Position, Mark, error) {
 	return at, m, err
 }
 
-// NextMark returns the oldest mark at or after pos that is not Local; its Position is zero when there is none.
+// NextMark is LastMark for the oldest such Position at or after pos; its Position is zero when there is none.
 func (s *Snapshot) NextMark(pos delta.Position) (delta.Position, Mark, error) {
 	if s.pos.Less(pos) {
 		return delta.Position{}, Mark{}, nil

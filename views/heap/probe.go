@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// probeSample is the number of keys after which a probe checks again whether the keys are scattered.
+// probeSample is the number of keys after which a probe checks again whether most keys need a seek of their own.
 const probeSample = 32
 
 // AnyRow reports whether a relation has a row at any of keys, which are in ascending order. It is much cheaper than a Get for each key.

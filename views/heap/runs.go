@@ -10,15 +10,16 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// rowRun is a range of the Pebble batch's bytes that holds rows of one relation which are not in Batch.overlay yet. They are added to it on
-// the first read. Most batches never read what Rewrite has written, and filling the overlay would cost more than the writes.
+// rowRun is a range of the Pebble batch's bytes that holds rows of one relation which are not yet in Batch.overlay, the map through which a
+// batch reads its own writes. They are added to it on the first read. Most batches never read what Rewrite has written, and filling the
+// overlay would cost more than the writes.
 type rowRun struct {
 	from, to int
 	at       delta.Position   // the Position of the rows' undo records
 	each     []delta.Position // if not nil, that Position for each row, instead of at
 }
 
-// overlayRun puts a relation's run, if it has one, into the overlay.
+// overlayRun adds the rows of a relation's rowRun, if it has one, to b.overlay, so that the batch can read them.
 func (b *Batch) overlayRun(rel delta.RelationID) {
 	run, ok := b.runs[rel]
 	if !ok {

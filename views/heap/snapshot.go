@@ -40,7 +40,7 @@ type getter interface {
 	NewIter(*pebble.IterOptions) (*pebble.Iterator, error)
 }
 
-// get appends the value of a full key to dst.
+// get appends the value of a Pebble key to dst.
 func get(g getter, dst, full []byte) ([]byte, bool, error) {
 	v, closer, err := g.Get(full)
 	if err == pebble.ErrNotFound {
@@ -93,8 +93,8 @@ func (s *Store) scan(space byte, id delta.RelationID, lower, upper []byte, rever
 // Snapshot is the store at one Position. It is safe for several goroutines.
 type Snapshot struct {
 	s     *pebble.Snapshot
-	state state  // s, with the version of the gaps at which it was taken
-	epoch uint64 // the row cache's epoch just before s was taken
+	state state  // s, with the store's count of writes when it was taken: see gaps.go
+	epoch uint64 // the row cache's count of writes just before s was taken
 	pos   delta.Position
 	// past is set for a result of AsOf. It has the earlier rows that differ from s.
 	past *past
@@ -248,8 +248,8 @@ func (b *Batch) iterator(space byte, id delta.RelationID, lower, upper []byte, r
 	return it
 }
 
-// writes collects what the batch wrote to one relation or index. It passes over the whole overlay, which is acceptable because scans within
-// a batch are rare.
+// writes collects what the batch wrote to one relation or index. It passes over all of the batch's writes, which is acceptable because
+// scans within a batch are rare.
 func (b *Batch) writes(space byte, id delta.RelationID) map[string][]byte {
 	prefix := string(appendPrefix(nil, space, id))
 	over := map[string][]byte{}

@@ -29,7 +29,7 @@ type Options struct {
 
 	Cache    limit.Bytes // the block cache, not counting the memtables; 64 MiB by default
 	MemTable limit.Bytes // the size of one memtable; 64 MiB by default
-	// MaxLoan is how much Store.Lend may add to Cache.
+	// MaxLoan is how far Store.Lend may let the block cache grow beyond Cache.
 	MaxLoan limit.Bytes
 	// Rows is the size of the cache of rows and index entries that are read by key. 0 disables that cache.
 	Rows limit.Bytes
@@ -49,7 +49,8 @@ type Options struct {
 	SingleUndo func() bool
 	// UndoInFiles keeps the large blocks of undo records that Batch.Rewrite makes outside Pebble: see undofile.go.
 	UndoInFiles bool
-	// UndoBatch is the most undo records that are written between two removals of the records below the floor, 100,000 by default.
+	// UndoBatch is the number of written undo records after which those that nobody needs any more (see SetUndoFloor) are removed, 100,000 by
+	// default.
 	UndoBatch int
 
 	// Fatal is called, from any goroutine, when Pebble cannot continue, for example because its MANIFEST could not be synced. The process
@@ -113,8 +114,8 @@ type Store struct {
 		opened  delta.Position
 		// background are the background batches that have not succeeded, in their order.
 		background []*Background
-		// wanted is the undo floor that SetUndoFloor last asked for. floor is the Position up to which undo records have actually been
-		// removed.
+		// wanted is the Position below which nobody needs undo records, as SetUndoFloor has last declared. floor is the Position up to which
+		// undo records have actually been removed.
 		wanted, floor delta.Position
 		failed        error // the error of a failed commit, after which memory and disk may disagree
 	}

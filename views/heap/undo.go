@@ -33,11 +33,13 @@ func (s *Store) UndoFloor() delta.Position {
 	return s.mu.wanted
 }
 
-// Under a light load, Options.UndoBatch/lightUndoShare undo records are enough for a removal, once the floor has passed all of them.
+// Under a light load, Options.UndoBatch/lightUndoShare undo records are enough for a removal, once nobody needs any of them.
 const lightUndoShare = 50
 
-// prune adds the removal of the undo records below the floor to the batch, if enough records have been written since the last removal. That
-// keeps range deletions few and wide, which Pebble handles best. It returns the floor that holds after the batch.
+// prune adds the removal of the undo records below the floor to the batch. The floor is the oldest Position that readers need. A removal
+// happens only if many records have been written since the last one, if the floor has passed the records that the last one left, or if an
+// undo file can be freed. That keeps range deletions few and wide, which Pebble handles best. It returns the floor that holds after the
+// batch.
 func (b *Batch) prune() (floor delta.Position, err error) {
 	s := b.store
 	s.mu.RLock()
@@ -223,7 +225,7 @@ type past struct {
 	}
 }
 
-// relation returns the earlier rows of rel by full key. A nil row means that the key was absent.
+// relation returns the earlier rows of rel by Pebble key. A nil row means that the key was absent.
 func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -282,7 +284,7 @@ func (s *Snapshot) checkKept(pos delta.Position) error {
 	return nil
 }
 
-// undo maps the full key of each row that changed in (from, to] to the row at from, which is nil if the key was absent.
+// undo maps the Pebble key of each row that changed in (from, to] to the row at from, which is nil if the key was absent.
 func (s *Snapshot) undo(rel delta.RelationID, from, to delta.Position) (map[string][]byte, error) {
 	it, err := s.s.NewIter(&pebble.IterOptions{
 		LowerBound: appendUndoKey(nil, rel, after(from), nil),

@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// The undo records of a sorted run of keys are stored in blocks, because Pebble's cost is mostly per entry. A block is stored under the
-// undo key of its first record. Its value is undoBlockTag, followed by each record as a pair of the row's key and the record's value.
-// Blocks and single records of one append may overlap in their ranges of keys, but no key occurs twice.
+// The undo records (previous rows) of keys that are written in ascending order are stored in blocks, because Pebble's cost is mostly per
+// entry. A block is stored under the undo key of its first record. Its value is undoBlockTag, followed by each record as a pair of the
+// row's key and the record's value. Blocks and single records of one append may overlap in their ranges of keys, but no key occurs twice.
 const (
 	undoBlockTag = 2
 	// undoBlockBytes is the size at which a block ends.

@@ -64,7 +64,8 @@ func (s *Store) loadUndoFiles() error {
 	return wrap("open", err)
 }
 
-// retireUndo deletes the keys of sealed files that have no references, and calls flush. It then removes the files that nobody can read.
+// retireUndo deletes the keys of finished undo files to which nothing refers any more, and calls flush. It then removes the files that
+// nobody can read.
 func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) error {
 	f, b := &s.files, s.db.NewBatch()
 	defer func() { _ = b.Close() }()
@@ -109,8 +110,8 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 	return nil
 }
 
-// freesUndoFile reports whether raising the floor allows an undo file to be removed. prune asks because the number of records says little
-// about the size of these files.
+// freesUndoFile reports whether raising the undo floor, below which records are discarded, allows an undo file to be removed. prune asks
+// because the number of records says little about the size of these files.
 func (s *Store) freesUndoFile(floor, raised delta.Position) bool {
 	s.files.mu.Lock()
 	defer s.files.mu.Unlock()

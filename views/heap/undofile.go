@@ -22,8 +22,8 @@ import (
 )
 
 // Large blocks of undo records are appended to undo files, and Pebble stores only a reference to each, so that no memtable, flush or
-// compaction handles their bytes. Every flush first seals the open undo file. A durable reference therefore leads to a durable file that no
-// longer changes. undoexpiry.go removes the files.
+// compaction handles their bytes. Every flush first seals the open undo file, which means that it syncs and closes it. A durable reference
+// therefore leads to a durable file that no longer changes. undoexpiry.go removes the files.
 const (
 	undoReferenceTag = 3
 	undoSuffix       = ".undo"
@@ -78,7 +78,8 @@ type undoFiles struct {
 
 func (s *Store) undoPath(id undoFileID) string { return s.opts.FS.PathJoin(s.opts.Dir, id.name()) }
 
-// framedBlock is a block of a batch, whose frame begins at an offset of Batch.frames.
+// framedBlock is a block of undo records that waits in a batch. Its frame, the compressed block after a checksum and a length, begins at an
+// offset of Batch.frames.
 type framedBlock struct {
 	key    []byte
 	offset int
@@ -113,7 +114,7 @@ func (b *Batch) inlineFramed() (err error) {
 }
 
 // fileFramed appends the waiting blocks to the open undo file, and adds their references to the batch. Pebble takes the blocks instead if
-// the file cannot be written, or if they are not above the floor, at which files are removed.
+// the file cannot be written, or if they are not above the undo floor, up to which files are removed.
 func (b *Batch) fileFramed(floor delta.Position) error {
 	if len(b.framed) == 0 {
 		return nil

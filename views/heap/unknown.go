@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A relation that advances separately (ahead.go) may skip marks (marks.go), or be out of date for a while. Its undo records do not give its
-// true rows in such an interval of Positions. Each interval is stored as an undo record of a pseudo-relation, under the Position of the
-// interval's end, so that it is removed with the other undo records of that time.
+// A relation that advances separately (ahead.go) may skip some of the Positions that the store has marked as readable (marks.go), or be out
+// of date for a while. Its undo records do not give its true rows in such an interval of Positions. Each interval is stored as an undo
+// record of a pseudo-relation, under the Position of the interval's end, so that it is removed with the other undo records of that time.
 
 func unknownOf(rel delta.RelationID) delta.RelationID { return rel | 1<<29 }
 
@@ -31,7 +31,8 @@ type Unknown struct {
 type Cause uint8
 
 const (
-	// Passed means that the relation skipped the interval's marks, and its changes are all stored at the end of the interval.
+	// Passed means that the relation was not computed at the Positions in the interval, and its changes are all stored at the end of the
+	// interval.
 	Passed Cause = 1 + iota
 	// Stale means that the relation was computed from an input that was out of date.
 	Stale
@@ -50,7 +51,7 @@ func decodeUnknown(b []byte) (u Unknown, err error) {
 	return u, err
 }
 
-// NoteUnknown records an interval that ends before the batch's Position.
+// NoteUnknown records an interval in which the relation's rows are unknown, and that ends before the batch's Position.
 func (b *Batch) NoteUnknown(rel delta.RelationID, u Unknown) error {
 	return b.putUnknown(rel, b.pos, u)
 }
@@ -90,7 +91,8 @@ func (s *Store) LastingUnknown(rel delta.RelationID) (*Unknown, error) {
 	return &u, err
 }
 
-// FindUnknown returns the interval that contains the mark m, which is at pos. It returns nil if the relation's rows are known there.
+// FindUnknown returns the interval around pos in which the relation's rows are unknown, or nil if they are known there. m is the Mark at
+// pos.
 func (s *Store) FindUnknown(rel delta.RelationID, pos delta.Position, m Mark) (*Unknown, error) {
 	return findUnknown(s.db, rel, pos, m)
 }
@@ -135,7 +137,7 @@ func (s *Store) WasLost(rel delta.RelationID, pos delta.Position) (lost bool, er
 	return lost, errors.Join(err, wrap("read marks", it.Close()))
 }
 
-// MarksAfter returns the Positions of all marks after pos.
+// MarksAfter returns all Positions after pos that Batch.Mark has recorded as readable.
 func (s *Store) MarksAfter(pos delta.Position) (list []delta.Position, err error) {
 	_, hi := bounds(spaceUndo, marks, nil, nil)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, marks, after(pos), nil), UpperBound: hi})

@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// gapSteps is how many steps of Pebble one move must take for its range to be noted as a gap.
+	// gapSteps is how many steps of Pebble one move must take for its range to be noted as a gap, a range of deleted keys that later scans
+	// jump over.
 	gapSteps = 64
 	// jumpSteps is about what a seek over a gap costs in steps. Many small gaps in a row are thereby joined.
 	jumpSteps = 8
