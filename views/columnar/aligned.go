@@ -8,10 +8,10 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Replicas must expire the same rows, although their ticks and segments differ. An aligned store therefore divides time into cells whose
-// sizes are powers of two. An arrival (a group of rows that expire together: see expire.go) stays within one cell, and rows expire only up
-// to the start of a cell. Older rows use larger cells, but the cells of arrivals grow more slowly than the cells of expiry. So no arrival
-// has rows on both sides of an instant up to which rows may expire.
+// Replicas must expire the same rows, although their ticks and segments differ. A replica's store is therefore aligned (Store.Align): it
+// divides time into cells whose sizes are powers of two. An arrival (a group of rows that expire together: see expire.go) stays within one
+// cell, and rows expire only up to the start of a cell. Older rows use larger cells, but the cells of arrivals grow more slowly than the
+// cells of expiry. So no arrival has rows on both sides of an instant up to which rows may expire.
 const (
 	// finestCell is the size of the smallest cell as a power of two of microseconds: 131 ms.
 	finestCell = 17
@@ -37,8 +37,8 @@ func (s *Store) Align() {
 	s.apply.aligned = true
 }
 
-// Expirable lowers until to what Hold allows. It also reports whether a RelationChange with that Expire and the Time now would have any
-// effect on an aligned store.
+// Expirable lowers until, the instant up to which rows would expire, so that the rows which readers still need (Hold) stay. It also reports
+// whether a RelationChange with that Expire and the Time now would have any effect on a store for which Align was called.
 func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due bool) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -55,7 +55,8 @@ func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due b
 	return until, r.expiring(AlignedExpiry(until, now), unheld)
 }
 
-// addAligned is add for an aligned store.
+// addAligned is add for a replica's store. It joins two arrivals only if they lie in one cell of time, so that all replicas expire the same
+// rows.
 func (list arrivals) addAligned(a arrival) arrivals {
 	if last := len(list) - 1; last >= 0 && list[last].sharesCell(a, finestCell) {
 		list[last] = list[last].with(a)
@@ -83,7 +84,8 @@ func (a arrival) sharesCell(b arrival, size int) bool {
 	return min(a.First, b.First)>>size == max(a.Last, b.Last)>>size
 }
 
-// arriveAligned records the arrivals of the rows of c, which enter the tail at row first. through is their last append.
+// arriveAligned records when the rows of c arrived, in ranges that each lie in one cell of time. The rows enter the tail at row first.
+// through is their last append.
 func (t *tail) arriveAligned(c *RelationChange, first int64, through delta.Position) {
 	note := func(rows arrow.Record, end int64, from, to Append) {
 		t.arrivals = t.arrivals.addAligned(arrival{first + end, from.Time, to.Time, to.At, newestOf(rows)})

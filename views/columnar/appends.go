@@ -19,7 +19,7 @@ import (
 type Append struct {
 	At  delta.Position
 	End int
-	// Time is when the append was committed, in Unix microseconds. Only an aligned store needs it.
+	// Time is when the append was committed, in Unix microseconds. Only a replica's store needs it: see Align.
 	Time int64
 }
 
@@ -109,7 +109,8 @@ func (t *tail) place(tick delta.Position, c *RelationChange, skip int64) delta.P
 	return appends[len(appends)-1].At
 }
 
-// appendsFile is the manifest's entry for the file with a segment's runs. First and Last are the lowest and highest Position of the runs.
+// appendsFile is the manifest's entry for the file with a segment's runs, which are the ranges of rows that each came with one append.
+// First and Last are the lowest and highest Position of the runs.
 type appendsFile struct {
 	fileSum
 	First delta.Position `json:"first,omitzero"`
@@ -121,7 +122,7 @@ type appendsFile struct {
 // appendsHeader is the magic, the version and three zero bytes.
 const appendsHeader = "MDBA\x01\x00\x00\x00"
 
-// writeAppends writes the runs of the living rows of a job's sources.
+// writeAppends writes the file that says which append brought each row of a flush's new segment.
 func (s *Store) writeAppends(j *job) error {
 	g, file := j.segment, &appendsFile{First: delta.Position{Epoch: math.MaxUint32}}
 	b, last := []byte(appendsHeader), uint64(0)
@@ -159,8 +160,8 @@ func (s *Store) runsOf(c *source) ([]run, error) {
 	return s.readAppends(c.segment.segment)
 }
 
-// readAppends returns the runs of a segment, in the order of its rows. Errors: Corrupt with the path, Unavailable while the process is out
-// of file descriptors.
+// readAppends returns the ranges of a segment's rows that each came with one append, in the order of its rows. Errors: Corrupt with the
+// path, Unavailable while the process is out of file descriptors.
 func (s *Store) readAppends(g *segment) ([]run, error) {
 	if g.appends == nil {
 		return []run{{rows: uint32(g.rows)}}, nil

@@ -10,6 +10,11 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// This file applies a tick's changes, under the mutex Store.apply. New rows go to the relation's tail, its rows in memory that no Parquet
+// segment has yet. A replaced, deleted or expired row is only marked dead. All changes are checked and the new tails are created first, so
+// that a shortage of file descriptors or disk space changes nothing, and the tick can be retried. After the tick's last change a new
+// version is published for readers. After a restart, a relation skips the ticks that it has on disk.
+
 // maxSegmentRows bounds a segment: rows are numbered by uint32, and rewriting one must stay cheap.
 const maxSegmentRows = 16 << 20
 
@@ -48,14 +53,14 @@ type RelationChange struct {
 // relation that has the tick from before a restart.
 //
 // Errors: Invalid if a replayed tick crosses the Position of a relation (see Positions). Unsupported for an incompatible schema.
-// Unavailable if there is no file descriptor or disk space; the caller then applies the same tick again. Unavailable also if a tail file
-// that has been begun cannot be written; the store is then Stopped, and must be reopened.
+// Unavailable if there is no file descriptor or disk space; the caller then applies the same tick again. After an error in the middle of
+// the changes the store is Stopped, and must be reopened.
 func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
 	full, err := s.applyTick(pos, true, changes)
 	if err != nil || !full {
 		return err
 	}
-	// The tails hold twice their budget, so Run is behind or is not running.
+	// The unflushed rows take twice their budget of memory, so Run is behind or is not running.
 	return s.flush(false)
 }
 
@@ -75,7 +80,8 @@ func (s *Store) ApplyPart(pos delta.Position, changes ...RelationChange) error {
 	return err
 }
 
-// applyTick applies changes, and publishes the tick if they are its last part. full reports that the tails hold twice their budget.
+// applyTick applies changes, and publishes the tick if they are its last part. full reports that the unflushed rows take twice their budget
+// of memory.
 func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChange) (full bool, err error) {
 	a := &s.apply
 	a.Lock()
@@ -149,8 +155,8 @@ func (s *Store) noteChange(r *relation) {
 // full says that the tails hold twice their budget. Caller holds apply.
 func (s *Store) full() bool { return s.apply.memory >= 2*int64(s.opts.AllTails) }
 
-// newTails are the tails that a tick starts, by relation. They are created before anything is changed, because creating their files fails
-// when the process is out of file descriptors.
+// newTails are the tails (buffers of unflushed rows) that a tick starts, by relation. They are created before anything is changed, because
+// creating their files fails when the process is out of file descriptors.
 type newTails map[delta.RelationID]*tail
 
 func (s *Store) newTails(pos delta.Position, changes []RelationChange) (newTails, error) {

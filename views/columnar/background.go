@@ -103,7 +103,8 @@ func (s *Store) positionOf(r *relation) delta.Position {
 	return s.apply.position
 }
 
-// show returns a new reference to the form in which the next version publishes r. Caller holds apply.
+// show returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a Background is
+// changing r. Caller holds apply.
 func (s *Store) show(r *relation) *Relation {
 	if len(r.background) == 0 {
 		return r.owe(s.view(r))

@@ -8,7 +8,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 )
 
-// backlogEdits is the number of edits at which a backlog is fed to the columns. It is limited because ticks wait during the feeding.
+// backlogEdits is the number of edits at which a backlog is decoded and added to the columns. It is limited because ticks wait meanwhile.
 const backlogEdits = 16 << 10
 
 // Edit is the change of one key, with its row in the caller's encoding.
@@ -31,7 +31,7 @@ type backlog struct {
 	decode Decoder
 	edits  []waitingEdit
 	rows   []byte
-	// owed are the published forms of the relation that lack edits, oldest first.
+	// owed are the copies of the relation in published versions that lack some of the edits, oldest first.
 	owed []*Relation
 }
 
@@ -44,13 +44,14 @@ type waitingEdit struct {
 
 func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
 
-// debt says that a published Relation lacks the first edits of its relation's backlog. Its reader uses paid instead: see Relation.complete.
+// debt says that a published Relation lacks the first edits of its relation's backlog. Its reader uses paid, a copy that has them, instead:
+// see Relation.complete.
 type debt struct {
 	of    *relation
 	edits int
 	// ended is set if the relation lacks a Background instead of edits. It is closed when the Background ends.
 	ended chan struct{}
-	// paid is the relation including what it lacked. It is nil until the edits are fed.
+	// paid is the relation including what it lacked. It is nil until the edits are decoded and added.
 	paid atomic.Pointer[Relation]
 }
 
@@ -70,7 +71,7 @@ func (s *Store) postpone(r *relation, c *RelationChange) error {
 	return nil
 }
 
-// owe notes that w, the newest published form of a relation, lacks the backlog. Caller holds apply.
+// owe notes that w, the relation's copy for the newest version, lacks the edits that are not decoded yet. Caller holds apply.
 func (r *relation) owe(w *Relation) *Relation {
 	if b := &r.backlog; len(b.edits) > 0 {
 		w.debt = &debt{of: r, edits: len(b.edits)}
@@ -79,8 +80,8 @@ func (r *relation) owe(w *Relation) *Relation {
 	return w
 }
 
-// feed empties a relation's backlog into its columns. It pauses at the Position of each snapshot that is still open, so that the snapshot
-// gets exactly its own rows. An error stops the store. Caller holds apply.
+// feed decodes the edits that wait in a relation's backlog, and adds them to its columns. It pauses at the Position of each snapshot that
+// is still open, so that the snapshot gets exactly its own rows. An error stops the store. Caller holds apply.
 func (s *Store) feed(r *relation) (err error) {
 	b, fed := &r.backlog, 0
 	if len(b.edits) == 0 {
@@ -136,7 +137,7 @@ func (s *Store) feedEdits(r *relation, edits []waitingEdit) error {
 	return t.append(rec)
 }
 
-// complete returns the relation including the changes that it lacks. It feeds the backlog or waits for the Background if necessary.
+// complete returns the relation including the changes that it lacks. It decodes the waiting edits or waits for the Background if necessary.
 func (r *Relation) complete() *Relation {
 	if r == nil || r.debt == nil {
 		return r

@@ -13,8 +13,12 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Origin identifies a row of a relation without keys: the append that brought it, and its index among that append's rows.
-// In a derived relation Index is the row's ordinal.
+// This file reads the rows of a relation without keys, such as a stream, in the order of their appends, or only those of some appends. Each
+// Parquet segment, and each tail of unflushed rows, lists its runs, which are the ranges of its rows that came with one append. A flush may
+// put older rows behind newer ones, so visit merges the runs of all of them.
+
+// Origin identifies a row of a relation without keys: the append that brought it, and its index among that append's rows. In an append-only
+// view Index is the row's number among all its rows.
 type Origin struct {
 	At    delta.Position
 	Index int64
@@ -76,8 +80,8 @@ type cursor struct {
 	first int64
 }
 
-// visit merges the runs in [from, through] of all segments and tails. A merge is needed because a flush that folds segments does not keep
-// their order.
+// visit merges the runs in [from, through] of all segments and tails. A merge is needed because a flush that combines segments does not
+// keep their order.
 func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip int64, fn Visitor) error {
 	waiting := cursors(r, from, through)
 	var open []*cursor

@@ -19,6 +19,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// This file encodes one column of a Parquet row group, which Parquet calls a column chunk. The values are gathered into pages, each of
+// which is encoded, and compressed if that pays. The encoding follows from the column's distribution (encodings.go). The encoder also
+// collects the column's bounds, and a HyperLogLog sketch of its distinct values, for the footer.
+
 // valuesAtOnce is how many values are handled together. A page ends between such slices.
 const valuesAtOnce = 1024
 

@@ -2,7 +2,7 @@ package columnar
 
 import "github.com/miracledb/miracledb/internal/errs"
 
-// noteDamage remembers a Corrupt error of a segment, and returns it. The segment is not read or folded again.
+// noteDamage remembers a Corrupt error of a segment, and returns it. The segment is not read or merged into another segment again.
 func (s *Store) noteDamage(g *segment, err error) error {
 	if errs.Is(err, errs.Corrupt) {
 		g.damage.CompareAndSwap(nil, &err)

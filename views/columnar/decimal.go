@@ -59,8 +59,8 @@ func (r *segmentReader) nanColumns() (columns []int, unsigned bool) {
 	return slices.Compact(columns), unsigned
 }
 
-// outdated reports whether a flush should rewrite the segment, because a query has found unsigned bounds in it or because Purge waits for
-// it.
+// outdated reports whether a flush should rewrite the segment. It should if Purge waits for that, or if a query has found in it the wrong
+// bounds of decimals that earlier releases wrote.
 func (g *placed) outdated() bool {
 	s := g.statistics.Load()
 	return s != nil && s.unsigned || g.purging

@@ -13,7 +13,7 @@ import (
 // and Trim do, at any Position of the store. Its rows are numbered from 0 in the order of their arrival, and these ordinals make both calls
 // idempotent after a crash. Segments and tails stay in that order, and rows are removed only from the front.
 
-// Derived describes a derived relation.
+// Derived describes a derived relation, which holds the rows of an append-only materialized view.
 type Derived struct {
 	// Birth distinguishes the relation from an earlier relation with the same id, whose definition was never committed.
 	Birth delta.Position `json:"birth"`
@@ -47,8 +47,8 @@ func (s *Store) DeriveFrom(flushSource func() error) {
 	s.apply.flushSource = flushSource
 }
 
-// flushSource calls the function of DeriveFrom if a derived relation has changed. A flush calls it after its cut, and before it writes the
-// manifest.
+// flushSource calls the function of DeriveFrom if a derived relation has changed. A flush calls it after it has frozen the rows to write,
+// and before it writes the manifest.
 func (s *Store) flushSource() error {
 	a := &s.apply
 	a.Lock()
@@ -155,8 +155,8 @@ func (s *Store) Trim(id delta.RelationID, before int64, restarted, lost delta.Po
 // first is the ordinal of the first living row of a derived relation.
 func (r *relation) first() int64 { return r.derived.Next - r.live }
 
-// eachArrival calls f for the arrivals of a derived relation that have living rows, oldest first, until f returns false. The living rows
-// of an arrival begin at from.
+// eachArrival calls f for the arrivals (ranges of rows that expire together) of a derived relation that have living rows, oldest first,
+// until f returns false. The living rows of an arrival begin at from.
 func (r *relation) eachArrival(f func(dead *deadRows, from int64, a arrival) bool) {
 	visit := func(list arrivals, dead *deadRows) bool {
 		for _, a := range list {

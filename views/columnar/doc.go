@@ -4,7 +4,7 @@
 // records. Every 2,048 rows are sealed as one batch, which the first query that needs it writes to the tail file, for the analytical
 // engine's process to map. The few rows that are not sealed yet are sent inline with a query. A flush turns a tail into a segment in the
 // background: the tail is frozen, a new tail takes over, the live rows of the frozen tail are written, the manifest is replaced, and only
-// then is the frozen tail released. Readers are never blocked: they hold versions, and a file is removed when no version names it.
+// then is the frozen tail released. A flush blocks no reader: readers hold versions, and a file is removed when no version names it.
 //
 // A row that is replaced or deleted is marked dead in a bitmap of its segment or tail; no row is updated in place. A key's row is found
 // through the tail's hash map or the segments' key files, which hold sorted hashes and are memory-mapped. A key file is written with its

@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Rows of streams expire by the time at which they arrived. That time is not stored per row: each tail and segment has a short list of
-// arrivals, each of which covers a range of rows. An arrival expires as a whole, by marking its rows dead.
+// Rows of streams expire by the time at which they arrived. That time is not stored per row: each segment, and each tail of unflushed rows,
+// has a short list of arrivals, each of which covers a range of rows. An arrival expires as a whole, by marking its rows dead.
 
 // arrival says that a range of rows in a tail or segment arrived between the instants First and Last, in Unix microseconds. The range is
 // from the previous arrival's End up to End.
@@ -117,8 +117,8 @@ func arrivalsOf(sources []source, aligned bool) (list arrivals) {
 	return list
 }
 
-// expired calls f for each arrival that ended by the instant until and still has live rows. It leaves out arrivals with rows of appends
-// after held.
+// expired calls f for each arrival (a range of rows that expire together) that ended by the instant until and still has live rows. It
+// leaves out arrivals with rows of appends after held.
 func (r *relation) expired(until int64, held delta.Position, f func(dead *deadRows, from int64, a arrival)) {
 	visit := func(list arrivals, dead *deadRows) {
 		from := int64(0)

@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// A flush turns the tails of relations into segments, in four steps:
+// A flush turns the tails of relations, which have their newest rows in memory, into Parquet segments, in four steps:
 //  1. cut, under Store.apply, freezes the tails, and chooses the old segments to fold (merge) into each relation's new segment.
 //  2. write writes the new files, without that lock. Meanwhile Apply fills new tails, and may mark more rows dead.
 //  3. commit replaces the manifest, which makes the flush durable.
@@ -19,7 +19,8 @@ import (
 //
 // If a step fails before the manifest can have been replaced, abandon keeps the frozen tails for the next flush.
 
-// source is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the cut are copied.
+// source is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the cut, the start of the flush, are
+// copied.
 type source struct {
 	segment *placed // either segment or tail is set
 	tail    *tail
@@ -37,7 +38,7 @@ func (c *source) living() int64 {
 	return c.rows - int64(c.dead.GetCardinality())
 }
 
-// place returns the number in the new segment of a row that was live at the cut.
+// place returns the number in the new segment of a row that was live when the flush began.
 func (c *source) place(row uint32) uint32 {
 	if c.dead == nil {
 		return uint32(c.base) + row
@@ -45,7 +46,7 @@ func (c *source) place(row uint32) uint32 {
 	return uint32(c.base) + row - uint32(c.dead.Rank(row))
 }
 
-// job is the flush of one relation: the inputs that the cut chose, and the files written from them.
+// job is the flush of one relation: the inputs that its first step (cut) chose, and the files written from them.
 type job struct {
 	r      *relation
 	schema *arrow.Schema
@@ -54,7 +55,7 @@ type job struct {
 	sources   []source
 	kept      []*placed // segments that stay
 	vectors   []vector  // the dead rows of kept at the cut
-	// arrivals has the arrivals of each kept segment at the cut, followed by the arrivals of the new segment.
+	// arrivals has the rows' times of arrival for each kept segment, as of the start of the flush, and then for the new segment.
 	arrivals []arrivals
 
 	segment *segment // the new segment, or nil if all rows of sources are dead
@@ -112,7 +113,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 		return nil, nil, nil, a.failed
 	}
 	if a.position.Less(a.readable) {
-		return nil, nil, nil, nil // during a replay the relations are at different Positions, so a cut would be inconsistent
+		return nil, nil, nil, nil // during a replay the relations are at different Positions, so a flush would be inconsistent
 	}
 	m = &manifest{Seed: a.seed, Position: a.position}
 	for _, r := range a.relations {
@@ -214,7 +215,8 @@ func livingRows(sources []source) (n int64) {
 const largeFileBytes = 2 << 20
 
 // foldable chooses the segments to merge with the rows of the frozen tails, which are fresh rows of width bytes each. It chooses segments
-// in which a quarter of the rows are dead, one outdated segment, and small segments where that lowers the number of files.
+// in which a quarter of the rows are dead, one segment that must be rewritten (outdated), and small segments where that lowers the number
+// of files.
 //
 // A small segment of wide rows waits until the new segment has as many rows, or else each flush would rewrite it. busy means that a table
 // changes fast enough to fill its tail. More rows of a segment are then about to die, so the segment waits until three quarters are dead.
@@ -383,7 +385,7 @@ func (s *Store) readSegment(g *segment, columns []int, fn func(first int64, rec 
 	return r.read(columns, fn)
 }
 
-// commit writes the manifest that names the jobs' files. For tried, see writeManifest.
+// commit writes the manifest that names the jobs' files. After an error, tried reports that the old manifest may have been replaced.
 func (s *Store) commit(jobs []*job, m *manifest) (tried bool, err error) {
 	for _, j := range jobs {
 		schemas := map[*arrow.Schema]int{}
@@ -470,8 +472,8 @@ func (j *job) dropsExpired() bool {
 // Retired counts the flushes that have replaced files with expired rows. Such a file stays until every earlier Snapshot is closed.
 func (s *Store) Retired() uint64 { return s.retired.Load() }
 
-// installRelation is install for one job, and returns the files that the manifest no longer names. Rows that have died since the cut are
-// marked dead in the new segment.
+// installRelation is install for one job, and returns the files that the manifest no longer names. Rows that were deleted, replaced or
+// expired during the flush are marked dead in the new segment.
 func (s *Store) installRelation(j *job) (old []*counted) {
 	r := j.r
 	if d := r.saved.Deleted; d != nil {

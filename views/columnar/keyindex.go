@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
+// Each segment of a keyed relation has a key file, which maps the hash of each key to its row, so that an update or a deletion can mark the
+// old row dead. The entries are sorted by hash, and the file is mapped into memory. This file writes, opens and searches key files.
+
 // keyHash stands for a key, which itself would take several times the memory. It has 96 bits, so the probability of a collision among 10^9
 // keys of a relation is 10^-11.
 type keyHash struct {
@@ -168,7 +171,7 @@ func (k *keyIndex) search(h keyHash) keySearch {
 	return keySearch{in: k, hash: h, hi: k.len(), hiHash: ^uint64(0)}
 }
 
-// findAll completes searches. Hashes are spread evenly, so a few rounds of interpolation search find a key. Later rounds bisect, so that a
+// findAll completes searches. Hashes are spread evenly, so a few steps of interpolation search find a key. Later steps bisect, so that a
 // crafted file costs no more than a binary search. The searches advance in lockstep, so that their cache misses overlap.
 func findAll(searches []keySearch) {
 	for round, open := 0, true; open; round++ {

@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// A slot of a locator has a segment's number in its low bits, and a part of a key's hash above them. An unused slot is zero.
+	// A locator is a hash table that finds the segment of a key. A slot has a segment's number in its low bits, and a part of a key's hash
+	// above them. An unused slot is zero.
 	locatorBits = 12
 	locatorMask = 1<<locatorBits - 1
 	// fewSegments is the number of segments up to which searching each in turn is as fast as using a locator.
@@ -21,7 +22,7 @@ const (
 type locator struct {
 	slots []uint32
 	used  int64
-	// segments are indexed by the numbers in slots, from 1. A segment that was folded is nil.
+	// segments are indexed by the numbers in slots, from 1. A segment that a flush has merged into another is nil.
 	segments []*placed
 	// outside are the segments that are not in the table, oldest first. wasted counts the searches of them that found nothing.
 	outside []*placed

@@ -74,7 +74,8 @@ type manifestFile struct {
 const (
 	manifestMagic   = "MDBM"
 	manifestVersion = 1
-	// derivedVersion is the version of a manifest with derived relations, which earlier releases must not open: they would show empty views.
+	// derivedVersion is the version of a manifest with the rows of append-only views, which earlier releases must not open: they would show
+	// empty views.
 	derivedVersion = 2
 	// compressedVersion is the version of a manifest with a compressed body. A body of at least compressFrom bytes may be compressed,
 	// because each flush lists all relations again, and most of that text is repetitive.

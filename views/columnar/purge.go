@@ -48,7 +48,7 @@ func (s *Store) erase(r *relation, selected *Selection) error {
 	return nil
 }
 
-// livingRuns divides runs at their dead rows, so that each living row keeps its Origin.
+// livingRuns divides runs (the ranges of rows that came with one append) at their dead rows, so that each living row keeps its Origin.
 func livingRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 	if dead == nil {
 		return runs
@@ -76,7 +76,8 @@ func livingRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 func (s *Store) Purge(ctx context.Context) error {
 	err := s.Flush()
 	s.eachSegment(func(r *relation, g *placed) {
-		// A derived relation loses all its rows at once. Its other dead rows have expired, and cannot be folded out of order.
+		// An erasure removes all rows of an append-only view at once. Its other dead rows have expired, and rewriting their segment would
+		// change the order of the rows.
 		g.purging = g.dead.count() > 0 && (r.derived == nil || g.dead.count() == g.rows)
 	})
 	for left := true; left && err == nil; {

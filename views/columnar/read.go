@@ -13,9 +13,10 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// Read calls fn with the live rows, oldest first, in records of at most about 120,000 rows. columns are indexes into Schema; nil selects
-// all columns, and an empty slice selects none, for counting. rec is released after the call, unless fn retains it. Errors: Corrupt with
-// the path of a damaged segment, Unavailable while the process is out of file descriptors, Canceled, and what fn returns.
+// Read calls fn with the live rows, segment by segment and then those in memory, in records of at most about 120,000 rows. columns are
+// indexes into Schema; nil selects all columns, and an empty slice selects none, for counting. rec is released after the call, unless fn
+// retains it. Errors: Corrupt with the path of a damaged segment, Unavailable while the process is out of file descriptors, Canceled, and
+// what fn returns.
 func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Record) error) error {
 	if columns == nil {
 		columns = allOf(r.Schema)

@@ -89,7 +89,7 @@ type segment struct {
 	statistics atomic.Pointer[statistics]
 }
 
-// placed is a segment together with its mutable state, which Store.apply guards.
+// placed is a segment of a relation together with its mutable state, such as its dead rows, which Store.apply guards.
 type placed struct {
 	*segment
 	dead     deadRows
@@ -106,8 +106,8 @@ type relation struct {
 	schema *arrow.Schema
 
 	segments    []*placed
-	frozen      []*tail // being flushed, oldest first
-	tail        *tail   // nil until the first row after a flush
+	frozen      []*tail // the earlier tails, which are being flushed, oldest first
+	tail        *tail   // the newest rows, in memory; nil until the first row after a flush
 	backlog     backlog
 	locator     locator
 	pendingDead []keyHash // keys that markDeadInSegments has yet to look for in the segments
@@ -126,7 +126,7 @@ type relation struct {
 	background []*Background
 	unfinished unfinished
 	history    History
-	derived    *Derived // nil unless the relation is derived
+	derived    *Derived // nil unless the relation is an append-only view
 }
 
 // tails gives all tails with rows.

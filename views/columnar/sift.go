@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Sift rewrites a derived relation with the rows that keep selects from each record, or with no rows if keep is nil. The rows get new
-// ordinals from Derived.Next on, and keep their order, Positions and age. Sift returns their number. As with Remove, the caller must
-// discard the store after a crash before the next Flush.
+// Sift rewrites an append-only view (a derived relation) with the rows that keep selects from each record, or with no rows if keep is nil.
+// The rows get new row numbers (ordinals) from Derived.Next on, and keep their order, Positions and age. Sift returns their number. As with
+// Remove, the caller must discard the store after a crash before the next Flush.
 func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.Record) arrow.Record) (kept int64, err error) {
 	snap, err := s.DerivedSnapshot()
 	if err != nil {

@@ -14,6 +14,11 @@ import (
 	"github.com/miracledb/miracledb/views"
 )
 
+// After each tick the store publishes a version, which has an immutable Relation for each relation, and a Snapshot is a reference to one
+// version. A Relation consists of Parquet segments and of tails, which have the newest rows in memory. A tail's rows are sealed into
+// batches of up to 2,048, and the rest are open. Deleted and replaced rows stay where they are, and are marked dead in bitmaps. Reference
+// counts keep a file until the last version that has it is released.
+
 var _ views.Snapshot = (*Snapshot)(nil)
 
 // Snapshot is all relations at one Position. It is safe for concurrent use, and its files are kept until Close.
@@ -70,10 +75,10 @@ type Relation struct {
 	Mark   delta.Position // the RelationChange.Mark of the last change
 	// History bounds Appended and RowsAt.
 	History History
-	// Derived is nil unless the relation is derived.
+	// Derived is nil unless the relation is an append-only view.
 	Derived *Derived
-	// Segments and Tails are in the order in which their rows arrived, oldest first. There is usually at most one tail; during a flush
-	// there is also the frozen tail.
+	// Segments and Tails are in the order in which they were created, oldest first. That need not be the order of their rows: see InOrder.
+	// There is usually at most one tail; during a flush there is also the tail that is being written.
 	Segments []Segment
 	Tails    []Tail
 
@@ -97,8 +102,8 @@ type Segment struct {
 	Rows    int64 // including dead rows
 	Bytes   int64
 	Deleted *roaring.Bitmap // the numbers of the dead rows in the file, or nil
-	// Schema is the file's schema, which has a prefix of the relation's columns. Columns that were added later are null in its rows, and
-	// columns that were renamed later have their old names.
+	// Schema is the file's schema, which has a prefix of the relation's columns. In its rows, a column that was added later is NULL or has
+	// the default of that time (row.Absent). Columns that were renamed later have their old names.
 	Schema *arrow.Schema
 
 	segment *segment

@@ -30,11 +30,13 @@ var _ views.Store = (*Store)(nil)
 type Options struct {
 	FS  vfs.FS // nil means the operating system's file system
 	Dir string
-	// TailDir holds the tail files, which Open removes. The default is Dir/tail. A directory in memory (/dev/shm) is faster and just as
-	// safe, because tails are rebuilt after a restart.
+	// TailDir holds the tail files, through which the analytical engine reads a tail: the rows of a relation that are not flushed yet. Open
+	// removes them. The default is Dir/tail. A directory in memory (/dev/shm) is faster and just as safe, because tails are rebuilt after a
+	// restart.
 	TailDir string
 
-	// RelationTail is the tail memory at which a relation is flushed, and the most memory that a row group takes. The default is 32 MiB.
+	// RelationTail is the memory of a relation's unflushed rows at which they are flushed, and the most memory that a row group takes. The
+	// default is 32 MiB.
 	RelationTail limit.Bytes
 	// AllTails is the memory of all tails at which the largest tails are flushed, 128 MiB by default. At twice as much, Apply waits for the
 	// flush.
@@ -124,8 +126,8 @@ type Store struct {
 		flushSource    func() error // see DeriveFrom
 		derivedChanges uint64       // counts the changes of derived relations
 
-		// These sets spare a tick from visiting every relation. They hold the relations that differ from the newest version, whose tails
-		// are due for a flush, and that may have unfinished rows.
+		// These sets spare a tick from visiting every relation. They hold the relations that differ from the newest version, whose tails are
+		// due for a flush, and that may have rows of a tick whose last part has not been applied.
 		changed, due, unfinished relationSet
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// sealRows is the size of a sealed batch. It is DuckDB's vector size; a larger chunk crashes DuckDB's joins.
+// sealRows is the number of rows from which a tail's newest rows are sealed, which means joined into one batch that no longer changes. It
+// is DuckDB's vector size; a larger chunk crashes DuckDB's joins.
 const sealRows = 2048
 
 // openChunks bounds how many small records the open remainder of a tail is made of.

@@ -12,9 +12,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// tailFile has a tail's sealed batches as an Arrow IPC stream without an end marker: the schema, then whole messages. Only the analytical
-// engine reads it. It is never synced, and is removed at a restart. Queries write it on demand, so rows that no query reads before their
-// flush are never written here.
+// tailFile has the finished batches of a tail (a relation's unflushed rows) as an Arrow IPC stream without an end marker: the schema, then
+// whole messages. Only the analytical engine reads it. It is never synced, and is removed at a restart. Queries write it on demand, so rows
+// that no query reads before their flush are never written here.
 type tailFile struct {
 	path string
 	file vfs.File

@@ -2,7 +2,8 @@ package columnar
 
 import "math/bits"
 
-// tailKeys has the key of each row of a tail. Its hash table is brought up to date by the first search, so new rows do not pay for it.
+// tailKeys has the key of each row of a tail, the unflushed rows of a relation. Its hash table is brought up to date by the first search,
+// so new rows do not pay for it.
 type tailKeys struct {
 	hashes []keyHash // by row
 	// slots has the newest row of each key among the first indexed rows, plus one. At most half of the slots are used.
