@@ -15,7 +15,7 @@ import (
 // own versions, and every object that those versions refer to.
 type Collector struct {
 	objects map[delta.RelationID]*object
-	// topics are the topics that exist.
+	// topics has the hash of the id of each topic that exists.
 	topics map[word]bool
 	// offset is where the next read begins, and records counts the records read so far.
 	offset, records int64
@@ -24,7 +24,7 @@ type Collector struct {
 // object summarizes all records of one id.
 type object struct {
 	id delta.RelationID
-	// parts are the ids that it has used for parts of a view.
+	// parts are the ids that it has used for the internal views (parts) of a view over shards.
 	parts []delta.RelationID
 	// first and last are the numbers of its first and last record, and at is the Position of the last.
 	first, last int64

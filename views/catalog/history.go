@@ -19,7 +19,8 @@ type history struct {
 	reshaped map[delta.RelationID]log.Position
 	// created is when a materialized view got its first definition.
 	created map[delta.RelationID]log.Position
-	// widths has, for each view that is not Canonical, the number of columns that each of its relations had when the query was stored.
+	// widths has, for each view whose query an earlier release has stored (it is not Canonical), the number of columns that each of its
+	// relations had when the query was stored.
 	widths map[delta.RelationID]map[delta.RelationID]int
 	// pruned is the last Prune.Until. Up to that Position, vacated lacks the names that no relation had at the time of the prune.
 	pruned log.Position

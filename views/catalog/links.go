@@ -18,7 +18,7 @@ import (
 // package cannot parse. Every word in a record therefore counts as a reference. That covers new fields automatically, and a false match
 // only keeps a record from being pruned.
 type links struct {
-	// mentions are the words of the object's records.
+	// mentions are the hashes of all words (names, numbers and topic ids) in the object's records.
 	mentions []word
 	// keys are the words that always identify the object, such as its id. names are the words that identified it only while it existed.
 	keys, names []word
@@ -43,7 +43,8 @@ func wordOfID(prefix string, id delta.RelationID) word {
 	return wordOf(prefix + strconv.FormatUint(uint64(id), 10))
 }
 
-// wordOfName returns the longest word of a name. For a name without words it returns the empty word, which every record mentions.
+// wordOfName returns the hash of the longest word (run of letters, digits and underscores) in a name. For a name without words it returns
+// the empty word, which every record mentions.
 func wordOfName(prefix, name string) word {
 	words := append(splitWords(name), "")
 	return wordOf(prefix + slices.MaxFunc(words, func(a, b string) int { return len(a) - len(b) }))

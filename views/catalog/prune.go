@@ -19,7 +19,8 @@ type Prune struct {
 	Until log.Position `json:"until"`
 	// Next is Snapshot.NextID.
 	Next delta.RelationID `json:"next"`
-	// Vacated are the names that stopped naming a relation by Until, and that a query of an existing relation may look up.
+	// Vacated are the names that stopped naming a relation by Until, through a drop, rename or rewrite, and that a query of an existing
+	// relation may look up.
 	Vacated []VacatedName `json:"vacated,omitempty"`
 }
 

@@ -19,7 +19,7 @@ const ClassPublication Class = 'P'
 // ProgressTopic records how far each publication has come: see docs/internals/format/publication.md.
 const ProgressTopic = "__publications"
 
-// Publication sends the changes of its members to topics, and from there to a webhook.
+// Publication sends the changes of its members, which are relations, to topics, and from there to a webhook.
 type Publication struct {
 	ID delta.RelationID `json:"id"`
 	// Database is the publication's database, or 0 for DatabaseName.

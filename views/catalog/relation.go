@@ -65,7 +65,7 @@ type Column struct {
 	Owns []delta.RelationID `json:"owns,omitempty"`
 	// ACL are the grants on the column alone.
 	ACL ACL `json:"acl,omitzero"`
-	// Partial is set for a downsampled column of a materialized view.
+	// Partial is set for a column of a downsampling view whose partial aggregate is stored, so that a coarser view can merge it.
 	Partial *Partial `json:"partial,omitempty"`
 }
 
@@ -78,7 +78,7 @@ type Index struct {
 	Unique  bool  `json:"unique,omitempty"`
 	// NullsEqual is NULLS NOT DISTINCT: a unique index treats NULL as one more value.
 	NullsEqual bool `json:"nulls_equal,omitempty"`
-	// Where is the negative place of a partial index's predicate, or 0 if all rows are in the index.
+	// Where is the negative number that refers to a partial index's predicate in Relation.Exprs, or 0 if all rows are in the index.
 	Where int `json:"where,omitempty"`
 	// Include are the columns of INCLUDE. They are only part of the definition, because here an entry leads to the whole row.
 	Include []int `json:"include,omitempty"`
@@ -91,8 +91,8 @@ type Index struct {
 	Collations []string `json:"collations,omitempty"`
 	// Method is the access method that was asked for. Empty means btree.
 	Method string `json:"method,omitempty"`
-	// Inverted is set for a gin index that has entries, one for each term of a value (rows.Match). The gin indexes of earlier releases have
-	// no entries until a server start replaces them.
+	// Inverted is set for a gin index that has entries, one for each array element or jsonb key or scalar of a value (rows.Match). The gin
+	// indexes of earlier releases have no entries until a server start replaces them.
 	Inverted bool `json:"inverted,omitempty"`
 	// Constraint is set when the index belongs to a UNIQUE constraint.
 	Constraint bool `json:"constraint,omitempty"`
@@ -202,7 +202,8 @@ type Relation struct {
 	// Exprs are the expressions that indexes use instead of columns. Place -1 is the first of them, -2 the second, and so on. None is ever
 	// removed, because that would renumber the later ones.
 	Exprs []Expr `json:"exprs,omitempty"`
-	// LazyIndexes says that a produced record need only have values for the expressions of the indexes that it is in. Earlier releases computed all Exprs.
+	// LazyIndexes says that a Kafka producer's record need only have values for the expressions of the indexes that it is in. Earlier
+	// releases computed all Exprs.
 	LazyIndexes bool `json:"lazy_indexes,omitempty"`
 	// Program computes Exprs. A Catalog sets it.
 	Program     Program           `json:"-"`
@@ -212,7 +213,8 @@ type Relation struct {
 	Comment     string            `json:"comment,omitempty"`
 	// Triggers are in the order of their names, in which they fire.
 	Triggers []TriggerDef `json:"triggers,omitempty"`
-	// ActionsDisabled is set by DISABLE TRIGGER ALL: SQL's changes of this table do not run the actions of foreign keys.
+	// ActionsDisabled is set by DISABLE TRIGGER ALL: SQL's changes of this table do not run the ON DELETE and ON UPDATE actions of foreign
+	// keys.
 	ActionsDisabled bool `json:"actions_disabled,omitempty"`
 	// Comments are the comments on its indexes and constraints, under the keys "index NAME" and "constraint NAME".
 	Comments map[string]string `json:"comments,omitempty"`
@@ -264,13 +266,13 @@ type Relation struct {
 	Temporal bool `json:"temporal,omitempty"`
 	// Partitioner is Placement.Partitioner of a sharded stream. Earlier releases stored the option partitioner, and ignored it.
 	Partitioner string `json:"partitioner,omitempty"`
-	// Spread is set for a materialized view of which each shard stores a part.
+	// Spread is set for a materialized view of which each shard stores some of the rows.
 	Spread *Spread `json:"spread,omitempty"`
-	// Stage is set for a materialized view that merges the results of the shards, and for its parts. In a part, PartOf is the id of that
-	// view.
+	// Stage is set for a materialized view that merges the results of the shards, and for its parts, the internal views that compute those
+	// results. In a part, PartOf is the id of that view.
 	Stage  *Stage           `json:"stage,omitempty"`
 	PartOf delta.RelationID `json:"part_of,omitempty"`
-	// SharedTime says that the watermarks of a view over sharded streams move only when the writer announces them.
+	// SharedTime says that the watermarks of a view over sharded streams move only when the node that writes the log announces them.
 	SharedTime bool `json:"shared_time,omitempty"`
 	// Replaces is the relation whose place this relation has taken because the rows had to be rewritten, for example for another key or
 	// type. The topic's earlier records belong to that relation.
@@ -327,7 +329,7 @@ func (r *Relation) Value(place int, of row.Row) row.Value {
 	return r.Program.Value(-1-place, of)
 }
 
-// TypeOf returns the type of the column or expression at a place.
+// TypeOf returns the type of a column, or of an expression of Exprs if place is negative.
 func (r *Relation) TypeOf(place int) row.Type {
 	if place >= 0 {
 		return r.Columns[place].Type
@@ -335,7 +337,7 @@ func (r *Relation) TypeOf(place int) row.Type {
 	return r.Exprs[-1-place].Type
 }
 
-// NameOf returns the name of the column, or the text of the expression, at a place.
+// NameOf returns the name of a column, or the text of an expression of Exprs if place is negative.
 func (r *Relation) NameOf(place int) string {
 	if place >= 0 {
 		return r.Columns[place].Name

@@ -7,7 +7,7 @@ type Semantics int
 
 const (
 	// ReleasedSemantics is the version of a definition that records none. A view with it stores its rows in the heap, and all windows of a
-	// final view follow one watermark.
+	// view with emit = 'on_window_close' follow one watermark.
 	ReleasedSemantics Semantics = iota
 	// RecordSemantics reads records of all formats by the rules of internal/row/mapping.
 	RecordSemantics

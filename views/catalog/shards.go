@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// ShardKeyOption names the column by which the rows of a stream or a merged view are placed in partitions, and so in shards.
+// ShardKeyOption names the column by which the rows of a stream or of a view that merges the shards' results are placed in partitions, and
+// so in shards.
 const ShardKeyOption = "shard_key"
 
 // ShardKey returns the column that places the records of a relation with a sharded topic; ok is false for any other relation.

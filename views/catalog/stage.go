@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// Stage describes a materialized view that is computed in two stages. The shards maintain its parts, the writer copies their rows into the
-// tables of partial results, and every node computes the view from its rows of those tables. See sql/dist/DESIGN.md.
+// Stage describes a materialized view that is computed in two stages. The shards maintain its parts, which are internal views. The node
+// that writes the log copies their rows into the tables of partial results, and every node computes the view from its rows of those tables.
+// See sql/dist/DESIGN.md.
 type Stage struct {
 	Parts []ViewPart `json:"parts"`
 	// Unplaced are the relations on whose shard key the division into stages does not rely, because partitions had been added to their
@@ -25,7 +26,8 @@ type Stage struct {
 	EventTimes []int `json:"event_times,omitempty"`
 }
 
-// ViewPart is the first stage of one sub-plan. A Snapshot has it as a materialized view that cannot be found by name.
+// ViewPart is one piece of a view's query that each shard computes from its own partitions. A Snapshot has it as a materialized view that
+// cannot be found by name.
 type ViewPart struct {
 	ID      delta.RelationID `json:"id"`
 	Columns []Column         `json:"columns"`
@@ -38,7 +40,8 @@ type ViewPart struct {
 	ShardKey *int `json:"shard_key,omitempty"`
 }
 
-// PartsOf returns the definitions of a view's parts; none for a relation without a Stage, which may be nil.
+// PartsOf returns the definitions of a view's parts, the internal views that the shards compute for it; none for a relation without a
+// Stage, which may be nil.
 func (s *Snapshot) PartsOf(view *Relation) (parts []*Relation) {
 	if !view.Staged() {
 		return nil
@@ -71,7 +74,7 @@ func (s *Snapshot) InShards(view *Relation) (all []*Relation) {
 // Repartitioned reports whether each shard computes the second stage of a view for its own values of the view's shard key.
 func (r *Relation) Repartitioned() bool { return r.Staged() && r.Spread != nil }
 
-// Staged reports whether a relation, which may be nil, is the second stage of a view.
+// Staged reports whether a relation, which may be nil, is a view that merges partial results which the shards compute: see Stage.
 func (r *Relation) Staged() bool { return r != nil && r.Stage != nil && r.PartOf == 0 }
 
 // Exchanged reports whether a view receives partial results, or watermarks that decide its rows, from the node that writes the log. Such a
@@ -119,7 +122,8 @@ const (
 // ViewPartitions is the number of partitions of ShardedPartialsTopic. It is divisible by the usual numbers of shards.
 const ViewPartitions = 48
 
-// WatermarksKey is the value of the column "key" in the row that has the watermarks of an append-only part. It sorts after the part's rows.
+// WatermarksKey is the value of the column "key" in the row that has the watermarks of an append-only part (an internal view that the
+// shards compute). It sorts after the part's rows.
 const WatermarksKey = "\xff"
 
 // NewPartials returns the definition of the table of partial results, without an id and a topic id.

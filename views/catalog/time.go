@@ -9,7 +9,7 @@ import (
 // Timing holds the effective values of the options retention and emit, whose text is in Relation.Options. A definition that an earlier
 // release stored has only the text, which has no effect until ALTER ... SET sets it again.
 type Timing struct {
-	// Retention is how long a stream or an append-only view keeps a row, or a tier keeps a bucket. 0 means forever.
+	// Retention is how long a stream or an append-only view keeps a row, or a downsampling view keeps a time bucket. 0 means forever.
 	Retention time.Duration `json:"retention,omitempty"`
 	// Expired is the instant, in Unix microseconds, up to which an earlier Retention has removed rows. They do not come back.
 	Expired int64 `json:"expired,omitempty"`
@@ -33,7 +33,7 @@ func (t Timing) Horizon(now time.Time) int64 {
 }
 
 // Reprieved reports whether expiration is suspended at the time now. It is suspended for one Retention after since, the time at which a
-// server resumed after a restore to the past: see log.History.
+// server resumed after a restore to the past, or at which its clock jumped: see log.History.
 func (t Timing) Reprieved(since, now time.Time) bool {
 	return !since.IsZero() && !now.Before(since) && now.Sub(since) < t.Retention
 }
@@ -49,7 +49,7 @@ type Partial struct {
 	Growing bool `json:"growing,omitempty"`
 }
 
-// Growing reports whether a view has partial states that only grow.
+// Growing reports whether a view has partial aggregates from which no value is ever retracted.
 func (r *Relation) Growing() bool {
 	return slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Partial != nil && c.Partial.Growing })
 }
@@ -79,7 +79,7 @@ func (r *Relation) SameRows(other *Relation) bool {
 		r.TimeZone == other.TimeZone && r.Semantics == other.Semantics && r.Generation == other.Generation
 }
 
-// Shown are the columns of a view without its partial states.
+// Shown are the columns of a view without the hidden columns that hold its partial aggregates.
 func (r *Relation) Shown() []Column {
 	return slices.DeleteFunc(slices.Clone(r.Columns), func(c Column) bool { return c.Hidden })
 }
