@@ -6,8 +6,9 @@
 // input deltas to an output delta and updates its state. The sum of all output deltas is therefore always what the query would return over
 // the log up to the last tick.
 //
-// A row on which the query fails, as in a division by zero, does not end the step. The circuit leaves the row out and reports a Fault. The
-// facilities of a step travel in its context: the FaultSink, a Meter that bounds memory, Workers, and an Overflow for large outputs.
+// A row on which the query fails, as in a division by zero, is reported as a Fault to the step's FaultSink. If the sink accepts the fault,
+// the circuit leaves the row out and continues. If there is no sink, or the sink returns an error, the step fails. The facilities of a step
+// travel in its context: the FaultSink, a Meter that bounds memory, Workers, and an Overflow for large outputs.
 //
 //	processors          the contract: Batch, Operator, Circuit
 //	processors/state    keyed state: flat hash tables, byte arenas, ordered multisets, checkpoints of them
@@ -16,7 +17,7 @@
 //	processors/schedule the choice of which view takes which ticks next
 //
 // Everything here is a state machine that the caller steps. It has no goroutine, clock, file or random source, so the same log gives the same
-// view however it is divided into ticks, and across restarts. Time reaches a circuit as rows of a relation. The caller may lend Workers,
+// view however it is divided into ticks, and across restarts. Time reaches a circuit as rows of a relation. The caller may supply Workers,
 // which step the partitions of a large operator in parallel.
 //
 // It deliberately knows no SQL and no storage: computations of a query (expressions, conditions) enter operators as

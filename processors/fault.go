@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Fault reports input on which a view's query fails, or retracts such a report. A circuit's faults are a Z-set beside its rows: an operator
-// leaves out what it cannot compute and adds a fault, and it retracts the fault when that input is retracted.
+// Fault reports input on which a view's query fails, or retracts such a report. Faults have weights, as rows do: an operator leaves out
+// what it cannot compute and adds a fault, and it retracts the fault when that input is retracted.
 type Fault struct {
 	// Operator and Identity identify the fault, and are equal in its retraction. The error message is not part of the identity, so its wording
 	// may change.

@@ -12,7 +12,7 @@ type Replayer interface {
 	Replay(yield func(Batch) error) error
 }
 
-// Loader is a Replayer that can take its first input without computing any output.
+// Loader is a Replayer that can build its state from the existing rows of its input without computing any output.
 type Loader interface {
 	Replayer
 	// Load adds input that has no retractions to the state. The caller must call Replay after the last Load, before any Step or Checkpoint.

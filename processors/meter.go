@@ -19,7 +19,7 @@ type Meter struct {
 	share   *share // nil unless other workers of the step use the account too
 }
 
-// share is one worker's part of a step's working memory.
+// share counts the working memory of one of the workers that run a step in parallel.
 type share struct {
 	sync.Locker
 	account *limit.Account
@@ -124,7 +124,7 @@ func (m Meter) Reset(taken int) {
 	}
 }
 
-// Portion adapts a Meter for a user that reports its total working memory instead of increments.
+// Portion adapts a Meter for code that reports its total working memory instead of increments.
 type Portion struct {
 	Meter Meter
 	// Err is the result of the last Meter.Take, and so the reason why SetWork has reported a shortage.

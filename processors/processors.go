@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// Batch is a Z-set on a wire of a circuit: the change of one operator's output in one tick.
+// Batch is the change of one operator's output in one tick. It is a Z-set: rows with weights, where +1 inserts a row and -1 retracts it.
 type Batch struct {
 	// Rows has one row per change, and is nil in an empty Batch. A caller that receives a Batch as a result owns one reference to Rows.
 	Rows arrow.Record

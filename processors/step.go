@@ -53,7 +53,7 @@ type Overflow struct {
 
 type overflowKey struct{}
 
-// WithOverflow returns the context for the step of a circuit or an operator whose output may overflow.
+// WithOverflow returns a context under which a circuit or an operator may pass its output to o.Take in pieces while it steps.
 func WithOverflow(ctx context.Context, o Overflow) context.Context {
 	return context.WithValue(ctx, overflowKey{}, o)
 }
