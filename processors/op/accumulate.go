@@ -14,10 +14,11 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// This file has the simple accumulators of an Aggregate (see accumulator in call.go). Each keeps a fixed number of int64 words for a group,
-// and adds every value times its weight, so a retraction undoes an insertion without the group's rows being stored.
+// This file computes count, integer sums, bool_and, bool_or and caller-defined sums for GROUP BY (see accumulator in call.go). Each
+// accumulator keeps a few int64 counters per group, called its words: slab.of(g) returns those of group g. It adds every value times its
+// weight (+1 for an insertion, -1 for a retraction), so a retraction undoes an insertion without the group's rows being stored.
 
-// counter is the accumulator of count. Its one word is the count.
+// counter is the accumulator of count. Its state for a group is one int64, the count.
 type counter struct{}
 
 func (counter) words() int { return 1 }
@@ -46,8 +47,8 @@ func (counter) result(s *slab, groups []uint32) (arrow.Array, error) {
 	return b.NewArray(), nil
 }
 
-// intSum is the accumulator of SumInt. Its words are the low and the high half of the 128-bit sum, the number of values, and the number of
-// NaNs. narrow is set if the result is an int64 rather than a decimal.
+// intSum is the accumulator of SumInt. Its state for a group is four int64s: the low and the high half of the 128-bit sum, the number of
+// values, and the number of NaNs. narrow is set if the result is an int64 rather than a decimal.
 type intSum struct {
 	narrow bool
 	out    *arrow.Decimal128Type
@@ -152,7 +153,7 @@ func (a *intSum) result(s *slab, groups []uint32) (arrow.Array, error) {
 	return b.NewArray(), nil
 }
 
-// truth is the accumulator of BoolAnd and BoolOr. Its words are the numbers of true and of false values.
+// truth is the accumulator of BoolAnd and BoolOr. Its state for a group is two int64s: the numbers of true and of false values.
 type truth struct{ and bool }
 
 func (truth) words() int { return 2 }
@@ -189,7 +190,8 @@ func (t truth) result(s *slab, groups []uint32) (arrow.Array, error) {
 	return b.NewArray(), nil
 }
 
-// additive is the accumulator of an Additive call. The caller's Sum defines what its words mean.
+// additive computes an aggregate that the caller defines with a Sum. It keeps sum.Words int64s per group, which only sum.Add and sum.Result
+// interpret.
 type additive struct {
 	sum *Sum
 	typ arrow.DataType

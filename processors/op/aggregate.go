@@ -19,15 +19,15 @@ type AggregateSpec struct {
 	// Keys are the GROUP BY columns, in normal form (equal values have equal bytes). Without keys there is one group, which has a row even
 	// when the input is empty.
 	Keys []int
-	// Show are the key columns as the output shows them. Where equal keys are written differently, such as 1.0 and 1.00, the least spelling
-	// among the group's rows is shown. If Show is nil, the output has Keys.
+	// Show are the key columns as the output shows them. Where equal keys are written differently, such as 1.0 and 1.00, the form with the
+	// least bytes among the group's rows is shown. If Show is nil, the output has Keys.
 	Show  []int
 	Calls []Call
 }
 
-// Aggregate is GROUP BY. Its output has the shown keys, then one column per call. For each group whose result a tick changes, it emits a
-// retraction of the old row and then the new row; all retractions come first. It stores the rows that it has emitted, so a retraction is
-// exactly the row that was inserted.
+// Aggregate is GROUP BY. Its output has the group's keys, then one column per aggregate call. For each group whose result a tick changes,
+// it emits a retraction of the old row and then the new row; all retractions come first. It stores the rows that it has emitted, so a
+// retraction is exactly the row that was inserted.
 //
 // A step has two phases: load adds the input to the accumulators of the groups, and emit (emit.go) computes the results of the touched
 // groups. A group is identified by its id in the table groups, which indexes the slices that are marked "by group".
@@ -45,16 +45,16 @@ type Aggregate struct {
 	outCodec  *state.Codec // of the calls' results
 
 	groups   state.Table
-	words    []int64 // by group: the number of rows, then the calls' words
+	words    []int64 // by group: the number of rows, then the state of each accumulator
 	shown    []place // by group, in bytes
-	emitted  []place // by group, in bytes: the results last emitted; zero or faulted if it has no output row
+	emitted  []place // by group: the results last emitted, in the arena bytes; zero or faulted if there is no row
 	distinct []*distinctSet
 	bytes    state.Arena
 	started  bool
 	store    store
 
 	spellings spellings
-	respelled map[uint32][]byte // during emit: the previous spelling of each group whose shown key has changed
+	respelled map[uint32][]byte // during emit: the old form of each key whose form has changed, as from 1.00 to 1.0
 
 	touchedIn []uint32 // by group: the tick that touched it last
 	tick      uint32
@@ -188,12 +188,12 @@ func (a *Aggregate) load(in []processors.Batch, emits bool) error {
 			return err
 		}
 	}
-	a.groups.Touch(a.touched...) // The group without keys needs no Upsert.
+	a.groups.Touch(a.touched...) // The journal must learn of the group without keys too, which skips Upsert.
 	a.store.schedule(a.touched)
 	return nil
 }
 
-// checked returns a batch without the rows that the Check of a call refuses.
+// checked returns b without the rows whose argument fails an aggregate's Call.Check, and reports those rows as faults.
 func (a *Aggregate) checked(b processors.Batch) (_ processors.Batch, err error) {
 	if b.Len() == 0 || !slices.ContainsFunc(a.spec.Calls, func(c Call) bool { return c.Check != nil }) {
 		return b.Retain(), nil
@@ -214,7 +214,7 @@ func (a *Aggregate) checked(b processors.Batch) (_ processors.Batch, err error) 
 	return out, err
 }
 
-// rowWeight returns 0 if a call skips row i, because of its filter or a null argument, and otherwise 1.
+// rowWeight returns 0 if an aggregate call skips row i, because of its filter or a null argument, and otherwise 1.
 func (a *Aggregate) rowWeight(c *Call, rec arrow.Record, i int) int64 {
 	if w := a.callWeights(c, rec, i, 1, nil); w != nil {
 		return w[0]
@@ -301,7 +301,7 @@ func (a *Aggregate) update(rec arrow.Record, from, n int, weights []int64) error
 	return nil
 }
 
-// callWeights returns the weights of a chunk's rows for one call: 0 where the filter is not true or the argument is null.
+// callWeights returns the weights of rows [from, from+n) for one aggregate call: 0 where the filter is not true or the argument is null.
 func (a *Aggregate) callWeights(c *Call, rec arrow.Record, from, n int, weights []int64) []int64 {
 	var arg arrow.Array
 	if c.Arg >= 0 && rec.Column(c.Arg).NullN() > 0 {

@@ -75,8 +75,8 @@ func (a *AsOf) changeLeft(g uint32, changes []change, retractions bool) {
 	}
 }
 
-// changeRight applies changes of the right side. A change can give a new partner only to the left rows that lie between the changed entry
-// and the preceding right entry, old or new.
+// changeRight applies changes of the right side. A left row's partner is the next right row in the order, so a change can give a new
+// partner only to the left rows that lie between the changed entry and the preceding right entry, old or new.
 func (a *AsOf) changeRight(g uint32, changes []change) {
 	left, right := a.inputs[0], a.inputs[1]
 	if left.roots[g] == 0 {

@@ -78,8 +78,8 @@ func (b *Buckets) Retract(from, to int64) { b.retracted = b.timers.between(from,
 // HasEvicted reports whether a group on disk has a time in [from, to).
 func (b *Buckets) HasEvicted(from, to int64) bool { return b.timers.hasEvicted(from, to) }
 
-// RetractPart is Retract for a range with groups on disk (see HasEvicted). Each call selects the next groups, of about size bytes in all.
-// While it reports that more groups are left, the operator must get no input.
+// RetractPart is like Retract, for a range that has groups on disk (see HasEvicted). Each call selects the next groups, of about size bytes
+// in all. While it reports that more groups are left, the operator must get no input.
 func (b *Buckets) RetractPart(from, to int64, size int) (more bool) {
 	next := b.unretracted
 	if next == nil {

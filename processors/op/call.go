@@ -34,9 +34,10 @@ const (
 	BoolAnd
 	BoolOr
 	// Fold keeps all values of a binary column as an ordered multiset per group, and runs Call.Fold over the values of each touched group.
-	// It implements every aggregate that has no kind of its own. A tick costs the size of the groups that it touches.
+	// It is the fallback for aggregates that fit no other kind. Without Resume or Ranked, a tick reads every value of the groups that it
+	// touches.
 	Fold
-	// Additive keeps a sum in each group that the caller defines with Call.Sum.
+	// Additive is an aggregate that the caller defines with Call.Sum. It keeps a fixed-size state per group, and no values.
 	Additive
 )
 
@@ -57,14 +58,15 @@ type Sum struct {
 	Result func(b array.Builder, words []int64) error
 }
 
-// Call is one aggregate of an Aggregate.
+// Call is one aggregate function call of a GROUP BY, such as sum(x) FILTER (WHERE y).
 type Call struct {
 	Kind CallKind
 	// Arg is the argument's column, -1 for count(*).
 	Arg int
 	// Filter is the boolean column of the FILTER clause, or -1 if there is none.
 	Filter int
-	// Distinct counts each value once; DistinctArg is the argument in normal form (usually Arg).
+	// Distinct counts each value once; DistinctArg is the column of the argument in a form in which equal values have equal bytes (usually
+	// Arg).
 	Distinct    bool
 	DistinctArg int
 	// AppendOnly promises that the input has no retractions: Min and Max keep the extreme alone.
@@ -78,7 +80,8 @@ type Call struct {
 	InOrder bool
 	// Elements, when set, splits value i of a column of any type into the elements, each with a count, that a Fold keeps in its place.
 	Elements func(col arrow.Array, i int, add func(element []byte, count int64)) error
-	// Check, when set, fails for the values of a binary column on which Elements would fail. All calls skip such a row.
+	// Check, when set, returns an error for a value of a binary column on which Elements would fail. Such a row becomes a fault, and is
+	// left out of every aggregate of its group.
 	Check func(col arrow.Array, i int) error
 	// Result is the output column. The caller sets its Name, and for Fold and Additive its Type. NewAggregate sets the Type of other kinds.
 	Result arrow.Field
@@ -104,24 +107,27 @@ func (c *Call) String() string {
 	return s
 }
 
-// accumulator computes one call for all groups. Its state for a group is a fixed number of int64 words in a slab.
+// accumulator computes one aggregate call for all groups. Its state for a group is a fixed number of int64s, called words, which slab.of
+// finds.
 type accumulator interface {
-	// words is how many words a group has.
+	// words returns the number of int64s of state per group.
 	words() int
-	// add puts rows [from, from+len(groups)) of col into their groups' words; weights nil is 1 each. A null value has
-	// weight 0 already.
+	// add adds rows [from, from+len(groups)) of col to the state of their groups. If weights is nil, each row has weight 1. The caller has
+	// set the weight of a null value to 0.
 	add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error
 	// result builds the column for groups.
 	result(s *slab, groups []uint32) (arrow.Array, error)
 }
 
-// heavy is an accumulator that keeps the values of each group in an ordered multiset. The group's first word is that multiset's root.
+// heavy is an accumulator that keeps the values of each group in an ordered multiset. The first int64 of the group's state is the root node
+// of that multiset.
 type heavy interface {
 	drop(words []int64)
 	set() *state.Ordered
 }
 
-// slab is one call's view of the words of all groups. The call's words for group g begin at words[g*stride+at].
+// slab locates one accumulator's state in the array that holds the state of all groups and accumulators. Its state for group g begins at
+// words[g*stride+at].
 type slab struct {
 	words      []int64
 	stride, at int

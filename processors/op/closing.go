@@ -14,8 +14,8 @@ import (
 // Watermark is the event time that an input has reached before (Old) and after (New) a step of a circuit. The circuit's owner sets it.
 type Watermark struct{ Old, New int64 }
 
-// Waiting is an operator that defers work until it has seen all input of a step. If it follows a Watermark, Step uses the old watermark to
-// recognize late rows, and Release does the work that the new watermark makes due.
+// Waiting is an operator that defers work until it has seen all input of a step. If it follows a Watermark, Step uses the watermark from
+// before the step to recognize late rows, and Release does the work that the new watermark makes due.
 type Waiting interface {
 	processors.Operator
 	// Release follows the last Step of a circuit's step. It does about size bytes of the work that is due, and is
@@ -32,13 +32,13 @@ type Closing struct {
 	KeepLate bool
 }
 
-// Window is a key of a Closing.
+// Window is a GROUP BY key of a Closing that is the time of a window.
 type Window struct {
 	*Buckets
 	Watermark *Watermark
 	// Open returns the time of the earliest window that is still open at a watermark.
 	Open func(watermark int64) int64
-	// parts holds the state while the operator is partitioned, and is otherwise nil.
+	// parts holds the state while it is divided by key for parallel steps, and is otherwise nil.
 	parts *Partitioned
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// copyGroups copies some groups to the operators that targetOf returns for their keys, by way of their encoding on disk. The result maps
-// each group's id in from to its id in the target, or to state.None if it was not copied.
+// copyGroups copies the state of some groups (keys) of an operator to the operators that targetOf returns for their keys, by way of their
+// encoding on disk. The result maps each group's id in from to its id in the target, or to state.None if it was not copied.
 func copyGroups(from grouped, groups []uint32, targetOf func(key []byte) grouped) (ids []uint32) {
 	ids = slices.Repeat([]uint32{state.None}, from.table().IDs())
 	var key state.Rows

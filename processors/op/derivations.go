@@ -22,7 +22,7 @@ import (
 type Derivations struct {
 	codec *state.Codec
 	rows  state.Table
-	// words has derivationWords words for each row: its counts in the two inputs, and 1 while it is put out.
+	// words has three numbers for each row: its counts in the first two inputs, and 1 while the row is in the output.
 	words []int64
 	store store
 

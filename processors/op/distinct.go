@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// distinctSet implements DISTINCT for one call of an Aggregate. It counts how often each value of the argument occurs in each group, so
-// that the call's accumulator sees a value only when it first appears and when it finally disappears.
+// distinctSet implements DISTINCT for one aggregate call, as in count(DISTINCT x). It counts how often each value of the argument occurs in
+// each group, so that the call's accumulator sees a value only when it first appears and when it finally disappears.
 type distinctSet struct {
 	codec   *state.Codec
 	values  state.Table // group id and value
@@ -17,7 +17,7 @@ type distinctSet struct {
 	rows    state.Rows
 	ids     []uint32
 	weights []int64
-	// zero lists the values whose count has reached 0 since the last sweep.
+	// zero lists the values whose count has reached 0. The method sweep removes them at the end of the step.
 	zero    []uint32
 	counted []int32 // the rows of a chunk whose weight is not 0
 	cold    state.Cold

@@ -58,7 +58,7 @@ func (a *Aggregate) emit() (processors.Batch, error) {
 	return out, nil
 }
 
-// resultsOf computes the calls for some groups.
+// resultsOf computes the aggregates' results for some groups, one column per aggregate.
 func (a *Aggregate) resultsOf(groups []uint32) ([]arrow.Array, error) {
 	cols := make([]arrow.Array, 0, len(a.accs))
 	for i, acc := range a.accs {
@@ -113,7 +113,8 @@ func (a *Aggregate) differing(present []uint32, cols []arrow.Array) (old []uint3
 	return old, changed
 }
 
-// shownKeys decodes the output keys of groups. groups[:retracted] get the spelling that they had before this step.
+// shownKeys decodes the output keys of groups. Equal keys may be written differently, such as 1.0 and 1.00, and groups[:retracted] get the
+// form that they showed before this step.
 func (a *Aggregate) shownKeys(groups []uint32, retracted int) ([]arrow.Array, *arrow.Schema) {
 	if a.showCodec == nil {
 		return a.keyCodec.Decode(len(groups), func(i int) []byte { return a.groups.Key(groups[i]) }), a.keyCodec.Schema()
@@ -127,7 +128,7 @@ func (a *Aggregate) shownKeys(groups []uint32, retracted int) ([]arrow.Array, *a
 	}), a.showCodec.Schema()
 }
 
-// changes builds the batch: the old rows of groups old, then the new rows of present[changed].
+// changes builds the output: retractions of the emitted rows of the groups in old, then the new row of present[i] for each i in changed.
 func (a *Aggregate) changes(old, present []uint32, changed []int32, cols []arrow.Array) processors.Batch {
 	n := len(old) + len(changed)
 	if n == 0 {

@@ -35,7 +35,7 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 	meter, overflow := processors.MeterOf(ctx), processors.OverflowOf(ctx)
 	weights, size, total, held := slices.Sorted(maps.Keys(byWeight)), chunkRows, 0, 0
 	if overflow.Take != nil {
-		slices.Reverse(weights) // no piece may retract a row that a later piece inserts
+		slices.Reverse(weights) // Insertions come first, so early output never retracts a row before inserting it.
 	}
 	for _, w := range weights {
 		if overflow.Take != nil {
@@ -64,7 +64,7 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 			}
 			if overflow.Take == nil || held < overflow.Bytes {
 				err = meterOutput(meter, b)
-			} else { // from now on nothing is kept
+			} else { // From now on every result is passed on at once.
 				for ; len(out) > 0 && err == nil; out = out[1:] {
 					err = lend(out[0], overflow.Take)
 				}
@@ -86,7 +86,8 @@ func NextSlice(rows, bytes, wanted int) int {
 	return max(1, min(2*rows, wanted/(1+bytes/rows)))
 }
 
-// ceilingFactor bounds the result of a slice, as a multiple of Overflow.Bytes. A slice that exceeds it is retried with fewer rows.
+// ceilingFactor bounds the output for one slice of input rows, as a multiple of Overflow.Bytes. A slice that exceeds it is retried with
+// fewer rows.
 const ceilingFactor = 4
 
 type ceilingKey struct{}

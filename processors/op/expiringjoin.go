@@ -9,6 +9,10 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
+// This file joins two streams under a time bound, as in ON a.time BETWEEN b.time AND b.time + interval '1 minute'. Once one side's
+// watermark has passed the last time that a stored row of the other side could match, that row has expired. Expired rows are removed by
+// occasional scans, called sweeps: one over the rows in memory, and an incremental one over the rows that were evicted to disk.
+
 // Expiry says when the rows of one side of an ExpiringJoin can match no further row of the other side.
 type Expiry struct {
 	// Own and Other are the time columns of this side and of the other side. Own must be a key column or a kept column.
@@ -19,12 +23,12 @@ type Expiry struct {
 	Watermark *Watermark
 	Open      func(watermark int64) int64
 
-	// kept is the number of rows that the last sweep has left in memory, and middle is their median time.
+	// kept is the number of rows that the last scan for expired rows has left in memory, and middle is their median time.
 	kept   int
 	middle int64
-	// evicted bounds the times of the rows on disk. The sweep of those rows is spread over many steps: each new row adds to credit, which
-	// is the number of rows that the sweep may examine. The sweep has reached cursor. surviving bounds the times of the rows that it has
-	// kept, and of the rows that were evicted since it began.
+	// evicted bounds the times of the rows on disk. The scan that removes the expired ones is spread over many steps: each new row adds to
+	// credit, which is the number of rows that the scan may examine. The scan has reached cursor. surviving bounds the times of the rows
+	// that it has kept, and of the rows that were evicted since it began.
 	evicted, surviving timeRange
 	cursor             []byte
 	credit             int
@@ -33,7 +37,7 @@ type Expiry struct {
 const (
 	// sweptPerRow is how many evicted rows are examined for each new row. It bounds the share of expired rows on disk.
 	sweptPerRow = 3
-	// leastSwept is the least credit for which a read from disk is worthwhile.
+	// leastSwept is how many evicted rows are examined at a time. A read from disk for fewer rows is not worthwhile.
 	leastSwept = 1024
 )
 
@@ -63,12 +67,12 @@ func (x *Expiry) limit(watermark int64) int64 {
 }
 
 // ExpiringJoin is a Join of inputs without retractions that forgets the rows which cannot match any future row. It drops late rows that might
-// match a forgotten one, so its output does not depend on when it sweeps. Its checkpoint is the Join's.
+// match a forgotten one, so its output does not depend on when it removes the expired rows. Its checkpoint is the Join's.
 type ExpiringJoin struct {
 	*Join
 	// Expiry is that of the left and the right side; nil for a side that keeps its rows.
 	Expiry [2]*Expiry
-	// parts holds the state while the operator is partitioned, and is otherwise nil.
+	// parts holds the state while it is divided by key for parallel steps, and is otherwise nil.
 	parts *Partitioned
 }
 
@@ -117,7 +121,7 @@ func (j *ExpiringJoin) Release(ctx context.Context, _ int) (_ processors.Batch, 
 	return processors.Batch{}, more, context.Cause(ctx)
 }
 
-// Due reports whether a Release would sweep a side when the other side has a watermark.
+// Due reports whether Release would remove expired rows of an input if the other input had the given watermark.
 func (j *ExpiringJoin) Due(input int, watermark int64) bool {
 	if j.parts != nil {
 		return anyPartition(j.parts, func(part *ExpiringJoin) bool { return part.Due(input, watermark) })
@@ -127,8 +131,8 @@ func (j *ExpiringJoin) Due(input int, watermark int64) bool {
 	return x.isWorthSweeping(j.side(input), limit) || x.evicted.isBefore(limit)
 }
 
-// isWorthSweeping reports whether the rows in memory have grown by half since the last sweep, or half of them have expired. A sweep reads
-// all rows, so it must not run in every step.
+// isWorthSweeping reports whether the rows in memory have grown by half since the last sweep, or half of them have expired. Removing the
+// expired rows means reading all rows, so it must not run in every step.
 func (x *Expiry) isWorthSweeping(s *side, limit int64) bool {
 	rows := s.rows.Len()
 	return limit != Before && (rows > x.kept+x.kept/2 || rows > 0 && limit > x.middle)
@@ -199,7 +203,8 @@ func (j *ExpiringJoin) Attach(d Disk) {
 	}
 }
 
-// Evict implements Evictor. More rows of the running step may follow, so it sweeps by the old watermark.
+// Evict implements Evictor. More rows of the running step may follow, so it removes only the rows that had expired at the watermark from
+// before the step.
 func (j *ExpiringJoin) Evict() {
 	for x, s := range j.eachSide {
 		for _, t := range x.sweep(s, x.limit(x.Watermark.Old)) {

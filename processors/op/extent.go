@@ -1,8 +1,9 @@
 package op
 
-// extent decides how many neighbours of a changed row a Regroup must recompute in one direction. The changed rows with those neighbours are
-// a cut. The cut takes the rows that are near the change (RegroupSpec.Near), then margin further rows, and then the rows that are near the
-// last of these. That suffices for a result that reads both a number of rows and a range of values.
+// extent decides how many neighbours of a changed row a Regroup must recompute in one direction. Regroup computes window functions with a
+// bounded frame. The changed rows with those neighbours are called a cut. The cut takes the rows that are near the change
+// (RegroupSpec.Near), then margin further rows, and then the rows that are near the last of these. That suffices for a result that reads
+// both a number of rows and a range of values.
 type extent struct {
 	margin int64
 	near   func(a, b []byte) bool // nil if the function reads no range of values
@@ -14,7 +15,7 @@ type extent struct {
 // restart begins again at a changed entry.
 func (e *extent) restart(entry []byte) { e.anchor, e.left = orderOf(entry), e.margin }
 
-// take returns how many of the count rows of the next unchanged entry belong to the cut, and whether further entries may.
+// take returns how many of the count rows of the next unchanged entry must be recomputed, and whether further entries may have to be.
 func (e *extent) take(entry []byte, count int64) (taken int64, more bool) {
 	if e.near == nil {
 		taken = min(count, e.left)

@@ -13,9 +13,9 @@ import (
 
 // This file has the accumulators of an Aggregate that compare values. peak is min or max of fixed-width values without retractions. extreme
 // is min or max in general: it keeps a group's values in order, so that the next value is known when the extreme is retracted. fold keeps
-// them likewise for any other aggregate.
+// the values likewise for a call of kind Fold, whose result a function of the caller computes from them.
 
-// orderedForm converts a column's values to and from words or bytes that sort as the values do.
+// orderedForm converts a column's values to and from uint64s or bytes that sort as the values do.
 type orderedForm struct {
 	width  int // bytes of a fixed value, 0 for strings
 	signed bool
@@ -40,7 +40,7 @@ func newOrderedForm(t arrow.DataType) (orderedForm, bool) {
 	return orderedForm{}, false
 }
 
-// word returns value i of a fixed-width column as a word whose unsigned order is that of the values. NaN is greatest, and -0 equals 0.
+// word returns value i of a fixed-width column as a uint64 whose order is that of the values. NaN is greatest, and -0 equals 0.
 func (o orderedForm) word(src []byte, i int) uint64 {
 	var raw uint64
 	switch o.width {
@@ -104,7 +104,8 @@ func newExtreme(c *Call, t arrow.DataType) accumulator {
 	return &extreme{orderedForm: o, typ: t, max: c.Kind == Max, appendOnly: c.AppendOnly}
 }
 
-// peak is min or max of fixed-width values without retractions. Its words are the extreme in ordered form, and 1 if there is a value.
+// peak is min or max of fixed-width values without retractions. Its state for a group is two integers: the extreme, as orderedForm.word
+// encodes it, and 1 if there is a value.
 type peak struct {
 	orderedForm
 	typ arrow.DataType
@@ -135,7 +136,7 @@ func (p *peak) result(s *slab, groups []uint32) (arrow.Array, error) {
 	}), nil
 }
 
-// build makes a fixed-width column of words.
+// build makes a fixed-width column from n values that orderedForm.word has encoded. A value for which word returns false is null.
 func (o orderedForm) build(t arrow.DataType, n int, word func(i int) (uint64, bool)) arrow.Array {
 	data := make([]byte, n*o.width)
 	valid := make([]byte, (n+7)/8)
@@ -154,7 +155,8 @@ func (o orderedForm) build(t arrow.DataType, n int, word func(i int) (uint64, bo
 	return array.MakeFromData(d)
 }
 
-// extreme keeps all values of a group (one when there are no retractions) in order; its word is the multiset's root.
+// extreme is min or max. It keeps all values of a group in an ordered multiset, or only the extreme if there are no retractions. A group's
+// state is the root node of its multiset.
 type extreme struct {
 	orderedForm
 	typ             arrow.DataType
@@ -256,7 +258,8 @@ func (e *extreme) result(s *slab, groups []uint32) (arrow.Array, error) {
 	return b.NewArray(), nil
 }
 
-// fold keeps all values of a group; its word is the multiset's root.
+// fold keeps all values of a group in an ordered multiset, and computes the result by passing them to f. A group's state is the root node
+// of its multiset.
 type fold struct {
 	f        FoldFunc
 	elements func(col arrow.Array, i int, add func([]byte, int64)) error

@@ -13,8 +13,8 @@ import (
 )
 
 // A fault is a row on which a view's query fails, for example by a division by zero. The operator leaves the row out of its output and
-// reports it, so one bad row does not stop the view. Faults have weights like rows: retracting the row retracts its fault, which is
-// recognized by a hash of the row or of its group's key.
+// reports it to the step's sink, which decides whether the step continues. Faults have weights like rows: retracting the row retracts its
+// fault, which is recognized by a hash of the row or of its group's key.
 
 // Fallible is an operator that computes expressions, which can fail on a row.
 type Fallible interface {
@@ -75,7 +75,8 @@ func (f *Faults) isFault(err error) bool {
 	return f.Step != nil && f.Step.Sink != nil && processors.DataError(err) != nil
 }
 
-// mute discards the faults of the rest of the step. It is for a step that repeats rows whose faults have been reported already.
+// mute discards the faults (reports of failing rows) of the rest of the step. It is for a step that repeats rows whose faults have been
+// reported already.
 func (f *Faults) mute() {
 	if f.Step != nil {
 		f.Step.Sink = func(processors.Fault) error { return nil }

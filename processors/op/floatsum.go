@@ -13,10 +13,11 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// floatSum keeps the exact sum of the finite values, and rounds it once. Its words are three floats that add up to that sum, and the
-// numbers of finite values, NaNs, infinities and negative infinities.
+// floatSum keeps the exact sum of the finite values, and rounds it once. Its state for a group is seven int64 words: three floats that add
+// up to that sum, and the numbers of finite values, NaNs, infinities and negative infinities.
 //
-// A sum that three floats cannot hold is a wide integer in the arena: the first word is then wideSum, and the second its place.
+// A sum that three floats cannot hold is a wide integer in the arena: the first word is then wideSum, the second locates the integer, and
+// the third is its sign.
 type floatSum struct{}
 
 const (
@@ -84,8 +85,8 @@ func setParts(words []int64, parts [3]float64) {
 	words[0], words[1], words[2] = int64(math.Float64bits(parts[0])), int64(math.Float64bits(parts[1])), int64(math.Float64bits(parts[2]))
 }
 
-// addPart adds x to the first part, and the rounding error of each addition to the next part. exact is false if an error is left over,
-// after an overflow, and for a wide sum.
+// addPart adds x to a sum that is held as three floats: x to the first part, and the rounding error of each addition to the next part.
+// exact is false if an error is left over, after an overflow, and if the sum is held as a big integer (wideSum).
 func addPart(parts [3]float64, x float64) (_ [3]float64, exact bool) {
 	parts[0], x = twoSum(parts[0], x)
 	parts[1], x = twoSum(parts[1], x)
@@ -100,7 +101,8 @@ func twoSum(a, b float64) (sum, rounded float64) {
 	return sum, (a - (sum - c)) + (b - c)
 }
 
-// unitsOf returns a float in the unit of a wide sum. A part that overflowed in an earlier release counts as a sum beyond the range.
+// unitsOf returns f as an integer multiple of 2^leastExponent. A partial sum that overflowed in an earlier release counts as a sum beyond
+// the range.
 func unitsOf(f float64) *big.Int {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return new(big.Int).Lsh(big.NewInt(1), 1100-leastExponent)

@@ -39,8 +39,8 @@ const maxJoinRows = 1 << 26
 // JoinSpec describes a Join.
 type JoinSpec struct {
 	Kind JoinKind
-	// LeftKeys and RightKeys are the key columns of the two inputs, in normal form and of equal Arrow types. A row with a
-	// null key matches nothing. Without keys every pair matches.
+	// LeftKeys and RightKeys are the key columns of the two inputs. They have equal Arrow types, and equal values have equal bytes. A row
+	// with a null key matches nothing. Without keys every pair matches.
 	LeftKeys, RightKeys []int
 	// LeftColumns and RightColumns are kept and put out, left ones first.
 	LeftColumns, RightColumns []int
@@ -72,7 +72,7 @@ type Join struct {
 	overflow      processors.Overflow
 	held, counted int
 	// unpaired collects the changes of right rows without a partner while holdsUnpaired is set. Most of them cancel out by the end of the
-	// step, so they must not overflow.
+	// step, so they must not be passed on early.
 	unpaired      []processors.Batch
 	holdsUnpaired bool
 	// The pending pairs are matches by key that flush has not emitted yet. Pair i is the stored entry entries[i], whose weight is
@@ -81,7 +81,7 @@ type Join struct {
 	takes   []int32
 	weights []int64
 	bytes   int     // of the pending pairs
-	gained  []int64 // by row of the chunk: its degree
+	gained  []int64 // by row of the chunk: the total weight of the rows that it matches
 }
 
 // side is one input of a Join.
@@ -93,14 +93,15 @@ type side struct {
 	rowCodec   *state.Codec
 	sums       *Consolidator // of the input
 	rows       state.Arrangement
-	// preserved is set if the side emits its rows that lack a partner or, in a semi join, that have one. Its entries then have degrees.
+	// preserved is set if the side emits its rows that lack a partner or, in a semi join, that have one. Each of its stored rows then has a
+	// degree: the total weight of the rows that it matches.
 	preserved bool
 	// transient says that the side keeps no rows.
 	transient bool
 	isRight   bool
 
-	// touched lists the entries whose degree the current pass has changed, and was has their earlier degrees. touchedIn has, by entry, the
-	// tick of the last change.
+	// touched lists the stored rows whose degree the current pass has changed, and was has their earlier degrees. tick numbers the passes,
+	// and touchedIn has, for each stored row, the pass that last changed its degree.
 	touchedIn []uint32
 	tick      uint32
 	touched   []uint32
@@ -186,7 +187,8 @@ func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	return j.finish(left, 0, right)
 }
 
-// finish makes the last two passes: all changes of the right, and the changes of the left from row from on. It returns the tick's output.
+// finish makes the last two of a tick's three passes (see Join): it joins all changes of the right, and the changes of the left from row
+// from on. It returns the tick's output.
 func (j *Join) finish(left processors.Batch, from int, right processors.Batch) (processors.Batch, error) {
 	if err := j.pass(&j.right, &j.left, right, 0, right.Len()); err != nil {
 		return processors.Batch{}, err
@@ -246,7 +248,7 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 	s.keyCodec.Encode(columns(b.Rows, s.keys), 0, n, &s.keyRows)
 	s.ids = extend(s.ids[:0], n)
 	var large [][]byte
-	if s.transient && n > 1 { // the pairs of a large key would come out of order
+	if s.transient && n > 1 { // Reading a key's evicted rows in blocks would emit the pairs out of order.
 		other.rows.Lookup(&s.keyRows, s.ids)
 	} else {
 		large = other.rows.Probe(&s.keyRows, s.ids)
@@ -359,7 +361,7 @@ func (j *Join) matchEvicted(s, other *side, b processors.Batch, key []byte) erro
 	})
 }
 
-// flush checks the condition on the pending pairs, counts degrees and puts the pairs out.
+// flush checks the condition on the pairs that match has found by key, adds to each row's count of matches, and emits the pairs.
 func (j *Join) flush(s, other *side, b processors.Batch) error {
 	n := len(j.entries)
 	if n == 0 {
@@ -428,7 +430,7 @@ func (j *Join) pairs(s, other *side, b processors.Batch) arrow.Record {
 	return newRecord(j.pairSchema, append(arranged, changing...), n)
 }
 
-// addDegree adds w to an entry's degree, and notes the earlier degree for emitTransitions.
+// addDegree adds w to a stored row's degree (the weight of its matches), and notes the earlier degree for emitTransitions.
 func (s *side) addDegree(e uint32, w int64) {
 	s.touchedIn = extend(s.touchedIn, int(e)+1)
 	d := s.rows.Degree(e)
@@ -439,7 +441,7 @@ func (s *side) addDegree(e uint32, w int64) {
 	s.rows.SetDegree(e, d+w)
 }
 
-// emitTransitions emits or retracts the rows of s whose degree has left or reached zero.
+// emitTransitions emits or retracts the rows of s that have gained their first match or lost their last one.
 func (j *Join) emitTransitions(s *side) error {
 	var entries []uint32
 	var weights []int64
@@ -490,7 +492,7 @@ func allNull(t arrow.DataType, n int) arrow.Array {
 	return array.MakeArrayOfNull(memory.DefaultAllocator, t, n)
 }
 
-// put adds rows to the step's output, and passes the output so far to the overflow once it is large enough.
+// put adds rows to the step's output, and passes the output so far on to the next operator (j.overflow) once it is large enough.
 func (j *Join) put(rec arrow.Record, weights []int64) error {
 	if len(weights) == 0 {
 		weights = nil

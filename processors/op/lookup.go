@@ -17,7 +17,7 @@ type Lookup struct{ *Join }
 // Step implements processors.Operator.
 func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
 	overflow := processors.OverflowOf(ctx)
-	ctx = processors.WithOverflow(ctx, processors.Overflow{}) // the pieces of a Join have no order
+	ctx = processors.WithOverflow(ctx, processors.Overflow{}) // Output that a Join passes on early has no order.
 	none, err := l.Join.Step(ctx, to, []processors.Batch{{}, in[1]})
 	none.Release()
 	if err != nil || in[0].Len() == 0 {

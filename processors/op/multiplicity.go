@@ -16,7 +16,7 @@ import (
 type MultiplicitySpec struct {
 	// Inputs is the number of inputs; all have the same columns.
 	Inputs int
-	// Keys are the columns that make rows equal, in normal form; Show are those put out.
+	// Keys are the columns that make rows equal, in a form in which equal values have equal bytes. Show are the output's columns.
 	Keys, Show []int
 	// Spelling decides which form is shown of equal rows that are written differently, such as 1.0 and 1.00: the least form among the rows
 	// of the first Spelling inputs. With 0, the first form seen is kept.

@@ -162,7 +162,8 @@ func (p *Partitioned) stepPartition(ctx context.Context, part *partition, to del
 	return out, err
 }
 
-// work changes a partition during a step of the circuit, whose meter and faults it shares with the other partitions.
+// work calls do to change a partition during a step. The partitions share the step's memory meter and fault sink, so work guards both with
+// p.lock.
 func (p *Partitioned) work(ctx context.Context, part *partition, do func(context.Context, *partition) error) error {
 	ctx = processors.WithSharedMeter(ctx, &p.lock)
 	part.step = Reporting{Meter: processors.MeterOf(ctx)}
@@ -204,7 +205,7 @@ func (p *Partitioned) Replays() bool {
 	return ok && r.Replays()
 }
 
-// Replay implements processors.Replayer. Only inherited state is replayed, which is all in memory.
+// Replay implements processors.Replayer. Only state taken over from an older circuit is replayed, and that state is all in memory.
 func (p *Partitioned) Replay(yield func(processors.Batch) error) error {
 	return p.each(func(part *partition) error {
 		if p.faults.Step != nil {

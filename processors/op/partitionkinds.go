@@ -47,7 +47,7 @@ func CanPartition(o processors.Operator) bool {
 	return false
 }
 
-// moveGroups is scatter for an operator whose whole state is its groups.
+// moveGroups moves each group of an operator into the partition of its key. It implements scatter for an operator that has no other state.
 func moveGroups(from grouped, to *Partitioned) {
 	copyGroups(from, from.table().Used(), func(key []byte) grouped { return to.operatorOf(key).(grouped) })
 	from.clearGroups()

@@ -17,7 +17,7 @@ type timedPartition interface {
 	// findDue returns about how many groups or rows a Release would process. If the output must be in time order and more work is due than
 	// fits size, until is the time up to which this partition can get. Otherwise until is Never.
 	findDue(size int) (count int, until int64)
-	// releaseBefore is Release for what is due before the least until of all partitions.
+	// releaseBefore is like Release, but stops at until, the earliest time that findDue has returned for any partition.
 	releaseBefore(ctx context.Context, until int64, size int) (out processors.Batch, more bool, err error)
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/memory"
 )
 
-// Ranked is a fold that reads only a few values of a group, by their ranks, as a percentile does.
+// Ranked is an aggregate that reads only a few values of a group, by their ranks, as a percentile does.
 type Ranked struct {
-	// Cursors is the number of places in the order that it reads.
+	// Cursors is the number of ranks that Result reads.
 	Cursors int
 	// Result appends the result of a group of n values to b. at moves a cursor to a rank, counted from 0, and returns the value at that
 	// rank, which is valid until the next call.
@@ -20,9 +20,9 @@ type Ranked struct {
 // rankedFold is the accumulator of a Ranked call. It stores the position of each cursor between steps, so a change costs only the values
 // that the cursor moves over, and not the whole group.
 //
-// A group's words are its multiset's root, the number of its values, and for each cursor the number of values before it. A cursor is stored
-// as one more key of the multiset: progressTag, the cursor's index, and the key of the value that it points to. A cursor without such a key
-// is before all values.
+// A group's values are in an ordered multiset. Its int64 words of state are that multiset's root, the number of its values, and for each
+// cursor the number of values before it. A cursor is stored as one more key of the multiset: progressTag, the cursor's index, and the key
+// of the value that it points to. A cursor without such a key is before all values.
 type rankedFold struct {
 	fold
 	*Ranked

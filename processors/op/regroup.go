@@ -55,17 +55,18 @@ type Regroup struct {
 	spec          RegroupSpec
 	outCodec      *state.Codec
 	before, after []cuts   // by input
-	cutGroups     []uint32 // the group of each cut
+	cutGroups     []uint32 // the group of each run of rows in before and after
 	out           []processors.Batch
-	// near is set while the cuts are only parts of groups. applied counts the changes applied in that mode, so that stepSingle can undo
-	// them.
+	// near is set while the function gets only the rows near a change, and not whole groups. applied counts the changes applied in that
+	// mode, so that stepSingle can undo them.
 	near    bool
 	applied int
 	// runRows is about how many rows the function gets at once.
 	runRows int
 }
 
-// cuts are Groups before they are decoded.
+// cuts collects the input of one call of the function, as encoded rows. Each cut is a run of consecutive rows of one group, and cut i ends
+// at ends[i].
 type cuts struct {
 	rows [][]byte
 	ends []int
@@ -77,7 +78,7 @@ type cuts struct {
 // for a row, and runs for several views at once.
 const poolPerRunRow = 64 << 10
 
-// cutRowBytes is about what a row of a cut takes beside its values.
+// cutRowBytes estimates the memory that a row collected for processing takes beside its values.
 const cutRowBytes = 48
 
 func (c *cuts) add(entry []byte, count int64) {
@@ -123,7 +124,7 @@ func (r *Regroup) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 	return concat(r.out)
 }
 
-// startCuts begins a step's work with no cuts and no output.
+// startCuts discards the collected rows and the output, and sizes the function's input to the memory pool.
 func (r *Regroup) startCuts(ctx context.Context) {
 	releaseAll(r.out)
 	r.before, r.after, r.cutGroups, r.out = make([]cuts, len(r.inputs)), make([]cuts, len(r.inputs)), r.cutGroups[:0], nil
@@ -177,8 +178,9 @@ func (r *Regroup) stepSingle(ctx context.Context) error {
 	return run(WholeGroup)
 }
 
-// stepGroup applies the changes of one group. With a margin, a large change is divided into pieces, which bounds the function's memory. A
-// range (Near) may span the whole group, so a piece has at least as many changes as the previous piece has read unchanged rows.
+// stepGroup applies the changes of one group. If results depend only on nearby rows, a large change is divided into pieces, which bounds
+// the function's memory. A range (Near) may span the whole group, so a piece has at least as many changes as the previous piece has read
+// unchanged rows.
 func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, margin int64) error {
 	for size := int(max(margin, int64(r.runRows))); len(changes) > 0; {
 		piece, earlier := changes[:min(size, len(changes))], len(r.before[0].rows)
@@ -224,8 +226,8 @@ func (r *Regroup) stepDependent(ctx context.Context, slot int, g uint32) error {
 	return r.flush(ctx, r.runRows)
 }
 
-// cut adds one cut of input i to r.before and r.after. The cut begins one extent before the first change, and ends once a whole extent has
-// no change. It returns the changes that lie beyond the cut.
+// cut adds one run of consecutive rows of input i to r.before and r.after: the first change with the neighbours that it can affect (see
+// extent), and any further changes among those rows with their neighbours. It returns the changes that lie beyond the run.
 func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change {
 	in, before, after := r.inputs[i], &r.before[i], &r.after[i]
 	var start []byte
@@ -278,8 +280,8 @@ func (r *Regroup) endCut(g uint32) {
 	}
 }
 
-// flush runs the function on the collected cuts and emits the difference. It does nothing while they have fewer than least rows and fewer
-// than chunkBytes.
+// flush runs the function on the rows collected in r.before and r.after, and emits the difference. It does nothing while they have fewer
+// than least rows and fewer than chunkBytes.
 func (r *Regroup) flush(ctx context.Context, least int) error {
 	meter, bytes := processors.MeterOf(ctx), 0
 	for i := range r.inputs {
@@ -332,7 +334,7 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 	return meterOutput(meter, r.out[len(r.out)-1])
 }
 
-// run calls the function on the cuts in inputs, passes its results to take, and empties the cuts. Faults get the weight sign.
+// run calls the function on the rows collected in inputs, passes its results to take, and empties inputs. Faults get the weight sign.
 func (r *Regroup) run(ctx context.Context, inputs []cuts, sign int64, take func(arrow.Record)) error {
 	all, first := make([]Groups, len(inputs)), inputs[0].rows
 	for i, c := range inputs {
@@ -367,7 +369,7 @@ func (r *Regroup) run(ctx context.Context, inputs []cuts, sign int64, take func(
 	})
 }
 
-// noteFailing remembers, where the function has a margin, which groups must be computed whole.
+// noteFailing remembers the groups on which the function fails. They must be computed whole, even if a result depends only on nearby rows.
 func (r *Regroup) noteFailing(g uint32, failing bool) {
 	switch {
 	case !failing || r.spec.Margin == WholeGroup:

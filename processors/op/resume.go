@@ -12,12 +12,12 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// ResumeFunc is a FoldFunc that can continue from a saved state. from is nil at the start, and to is the state after the values that each
-// yields. With a nil builder it computes no result.
+// ResumeFunc computes an aggregate from a group's sorted values, like a FoldFunc, but can continue from a saved state. from is nil at the
+// start, and to is the state after the values that each yields. With a nil builder it computes no result.
 type ResumeFunc func(b array.Builder, from []byte, each func(f func(value []byte, count int64) bool)) (to []byte, err error)
 
-// resumingFold is a fold that saves its progress, so that values which sort after all folded values cost only themselves. After any other
-// change, the group is folded again from the start.
+// resumingFold computes an aggregate over a group's sorted values (it folds them), and saves its progress, so that values which sort after
+// all folded values cost only themselves. After any other change, the group is folded again from the start.
 //
 // A group's progress is one more key of its multiset, so checkpoints and eviction carry it along. That key consists of progressTag, the
 // length of the last folded key in four bytes, that key, and the state.
@@ -31,7 +31,7 @@ type resumingFold struct {
 	failing map[uint32]bool
 }
 
-// The first byte of a key.
+// The first byte of a key in a group's multiset tells saved progress from a value.
 const (
 	progressTag = iota
 	valueTag
@@ -105,8 +105,8 @@ func (f *resumingFold) advance(s *slab, g uint32, b array.Builder) error {
 	return nil
 }
 
-// foldAhead folds the last chunk's values into the calls that are InOrder, so that a backfill or a large change never stores more than one
-// chunk's values.
+// foldAhead adds the values of the last chunk of input to the saved state of each aggregate whose values arrive sorted (Call.InOrder), and
+// drops them, so that a backfill or a large change never stores more than one chunk's values.
 func (a *Aggregate) foldAhead() error {
 	for i, acc := range a.accs {
 		f, ok := acc.(*resumingFold)

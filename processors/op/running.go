@@ -22,9 +22,9 @@ type RunningSpec struct {
 	ByPeers bool
 }
 
-// RunningFunc computes one result for each row, from that row and a carry: the state that summarizes the rows before it. It must be pure,
-// and allow concurrent calls. It also returns the rows on which it has failed, in order. Those rows have no result, and do not affect the
-// carry.
+// RunningFunc computes one result for each row, from that row and a carry: the state that summarizes the rows before it, such as their sum.
+// It must be pure, and allow concurrent calls. It also returns the rows on which it has failed, in order. Those rows have no result, and do
+// not affect the carry.
 type RunningFunc func(ctx context.Context, runs *Runs) (arrow.Record, []RowFault, error)
 
 // Runs is the input of a RunningFunc: consecutive rows of some groups, in blocks.
@@ -37,8 +37,8 @@ type Runs struct {
 	Blocks []Block
 }
 
-// Block is the rows from the end of the previous block up to End. Carry is nil at the start of a group. The function replaces it by the
-// carry after the block.
+// Block is the rows from the end of the previous block up to End. Carry is the function's state before the block, or nil at the start of a
+// group. The function replaces it by the carry after the block.
 type Block struct {
 	End   int
 	Carry []byte
@@ -56,29 +56,30 @@ type Running struct {
 	faults
 	sortedGroups
 	spec RunningSpec
-	// A mark is the position of its block, a zero, the carry before the block, and the length of the position in 4 bytes.
+	// marks has the saved states of the function. Each is encoded as the position (sort key) from which it applies, a zero, the carry, and
+	// the length of the position in 4 bytes.
 	rows, marks *sortedRows
 	sums        *Consolidator
 
 	old, now runs
 	sweeps   []*sweep
 
-	// inChunks is set between BeginChunks and EndChunks. paused is the sweep that the last chunk has left unfinished, or nil.
+	// inChunks is set between BeginChunks and EndChunks. paused is the recomputation that the last chunk has left unfinished, or nil.
 	inChunks bool
 	paused   *pause
 }
 
-// pause records where a sweep has stopped early: a mark at which the carry has changed from before to after. The results from that mark on
-// have not been updated yet.
+// pause records where the recomputation of a group has stopped early. At position, the function's state has changed from before to after,
+// and the results from there on have not been updated yet.
 type pause struct {
 	key, position []byte
 	before, after []byte
 }
 
 const (
-	// blockRows is the least number of rows between two marks, when they are set.
+	// blockRows is the least number of rows between two saved states of the function (marks), at the time when they are saved.
 	blockRows = 16
-	// lastRoundChanges bounds the changes of a round that reaches the end of a group, where no later mark bounds them.
+	// lastRoundChanges bounds how many changes are applied at once after a group's last saved state, where no later one ends the range.
 	lastRoundChanges = 512
 	// roundBytes is about the size of the rows that are computed at once. That takes several copies of them.
 	roundBytes = 512 << 10
@@ -95,7 +96,8 @@ func NewRunning(spec RunningSpec) (r *Running, err error) {
 	return r, err
 }
 
-// sweep is the work on one group in a step. Each round takes the rows from one mark to a later one.
+// sweep is the recomputation of one group in a step. It proceeds in rounds. Each round covers the rows from one mark, which is a saved
+// state (carry) of the function, to a later mark.
 type sweep struct {
 	// g is invalid while the group is evicted. It is then found by evictedKey.
 	g          uint32
@@ -107,7 +109,8 @@ type sweep struct {
 	blocks   int
 	// before and after are the old and the new carry at from.
 	before, after []byte
-	// ahead is the pause of an earlier sweep, until this one reaches it. mayPause says that the next chunk may have more of the group.
+	// ahead is where the previous chunk has stopped recomputing this group, until this sweep reaches that point. mayPause says that the
+	// next chunk may have more of the group.
 	ahead    *pause
 	mayPause bool
 	// The round has the block oldBlock of the old rows, and new blocks from firstBlock on, which begin at the positions starts.
@@ -129,7 +132,7 @@ func (r *Running) BeginChunks() { r.inChunks = true }
 // EndChunks is called after the empty step that completes the change, or after a failure.
 func (r *Running) EndChunks() { r.inChunks, r.paused = false, nil }
 
-// listSweeps returns a sweep for each group that has staged changes or has paused.
+// listSweeps returns the groups to recompute: each group that this step changes, and the group that the previous chunk has left unfinished.
 func (r *Running) listSweeps() (list []*sweep) {
 	for slot, g := range r.touched {
 		if changes := r.rows.changes(slot); len(changes) > 0 {
@@ -202,7 +205,7 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 	return concat(out)
 }
 
-// positionOf returns the bytes by which an entry is compared with marks.
+// positionOf returns the bytes that locate a stored row among the saved states of the function. With ByPeers, peers have the same position.
 func (r *Running) positionOf(entry []byte) []byte {
 	if r.spec.ByPeers {
 		return orderOf(entry)
@@ -212,7 +215,8 @@ func (r *Running) positionOf(entry []byte) []byte {
 
 func carryOf(mark []byte) []byte { return rowOf(mark)[1:] }
 
-// findStart makes a sweep begin at the last mark before its next change, or at a pause that comes first.
+// findStart chooses where the recomputation of a group continues: at the last saved state (mark) before its next change, or where the
+// previous chunk has stopped if that comes first.
 func (r *Running) findStart(s *sweep) {
 	if p := s.ahead; p != nil && (len(s.changes) == 0 || bytes.Compare(s.changes[0].entry, p.position) >= 0) {
 		s.from, s.before, s.after = p.position, p.before, p.after
@@ -229,7 +233,8 @@ func (r *Running) findStart(s *sweep) {
 	s.after = s.before
 }
 
-// removeMarks removes the marks of a round, and finds its end.
+// removeMarks deletes the saved states (marks) of the next s.blocks blocks of rows, which are about to be recomputed. It sets s.to to the
+// end of those blocks.
 func (r *Running) removeMarks(s *sweep) {
 	var passed []change
 	count := s.blocks
@@ -253,14 +258,16 @@ func (s *sweep) isPausedAt(position []byte) bool {
 	return s.ahead != nil && bytes.Equal(position, s.ahead.position)
 }
 
-// mustEndAt reports whether a round ends at a mark, because an earlier sweep has paused there or this one may.
+// mustEndAt reports whether the range to recompute must end at a position: because the previous chunk has stopped there, or because the
+// position follows the last change and the next chunk may continue from it.
 func (s *sweep) mustEndAt(position []byte) bool {
 	return s.isPausedAt(position) || s.mayPause && len(s.changes) > 0 && bytes.Compare(s.changes[len(s.changes)-1].entry, position) < 0
 }
 
 func (s *sweep) covers(entry []byte) bool { return s.to == nil || bytes.Compare(entry, s.to) < 0 }
 
-// begin applies the changes of a sweep's next round, and adds the round's rows to the old and the new runs.
+// begin chooses the next range of a group's rows to recompute (a round), and applies the changes in that range. It adds the range's rows to
+// r.old as they were before the changes, and to r.now as they are afterwards.
 func (r *Running) begin(s *sweep, meter processors.Meter) error {
 	if s.evictedKey != nil {
 		s.g, s.evictedKey = r.fetchGroup(s.evictedKey), nil
@@ -274,13 +281,13 @@ func (r *Running) begin(s *sweep, meter processors.Meter) error {
 		return err
 	}
 	covered, most := 0, len(s.changes)
-	if s.to == nil { // the next round finds the marks that this one sets
+	if s.to == nil { // The remaining changes can start from the states that this range saves.
 		most = min(most, lastRoundChanges)
 	}
 	for covered < most && s.covers(s.changes[covered].entry) {
 		covered++
 	}
-	// A later round would compute all peers again.
+	// The changes of rows with equal sort keys (peers) are applied together, because each later part would recompute all the peers.
 	for r.spec.ByPeers && covered > 0 && covered < len(s.changes) && bytes.Equal(orderOf(s.changes[covered].entry), orderOf(s.changes[covered-1].entry)) {
 		covered++
 	}
@@ -291,7 +298,8 @@ func (r *Running) begin(s *sweep, meter processors.Meter) error {
 	return err
 }
 
-// collect adds the rows of a round to runs, in blocks of at least size rows. It returns the position of each block that has rows.
+// collect appends the group's rows in [s.from, s.to) to the function's input. It begins a new block after size rows, but never among peers.
+// carry is the function's state before the first row. It returns the position at which each block with rows begins.
 func (r *Running) collect(s *sweep, to *runs, carry []byte, size int, meter processors.Meter) (starts [][]byte, err error) {
 	to.Blocks = append(to.Blocks, Block{End: len(to.rows), Carry: carry})
 	first := len(to.rows)
@@ -322,7 +330,7 @@ func (r *Running) collect(s *sweep, to *runs, carry []byte, size int, meter proc
 	return starts, err
 }
 
-// compute returns the new results of the rounds minus the old results.
+// compute runs the function over the collected old and new rows, and returns the new results minus the old results.
 func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
 	var results [2]processors.Batch
 	defer releaseAll(results[:])
@@ -346,7 +354,8 @@ func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
 	return r.sums.Consolidate(both), err
 }
 
-// end sets the marks of a round, and reports whether the sweep needs another round.
+// end saves the function's state (a mark) at the start of each block that was just recomputed. It reports whether more of the group must be
+// recomputed in this step.
 func (r *Running) end(s *sweep) bool {
 	blocks := r.now.Blocks[s.firstBlock:]
 	for i, position := range s.starts {
@@ -359,7 +368,7 @@ func (r *Running) end(s *sweep) bool {
 		s.after = blocks[i].Carry
 	}
 	s.from, s.before = s.to, r.old.Blocks[s.oldBlock].Carry
-	if s.isPausedAt(s.to) { // The later results are still those from before the earlier sweep.
+	if s.isPausedAt(s.to) { // The later results are still those from before the previous chunk.
 		s.before, s.ahead = s.ahead.before, nil
 	}
 	isDone := len(s.changes) == 0 && s.ahead == nil
@@ -376,14 +385,14 @@ func (r *Running) end(s *sweep) bool {
 	return true
 }
 
-// evictBetweenRounds frees what the rounds so far have read from disk, because one change can affect more rows than memory holds.
+// evictBetweenRounds moves the state back to disk in the middle of a step, because one change can affect more rows than memory holds.
 func (r *Running) evictBetweenRounds(waiting []*sweep) {
 	for _, s := range waiting {
 		if s.evictedKey == nil {
 			s.evictedKey = append([]byte{}, r.groups.Key(s.g)...)
 		}
 	}
-	r.rows.scratch, r.marks.scratch = scratch{}, scratch{} // The sweeps still refer to the old bytes.
+	r.rows.scratch, r.marks.scratch = scratch{}, scratch{} // The waiting groups' changes still refer to the old bytes.
 	r.settle(true)
 	r.Evict()
 }

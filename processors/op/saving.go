@@ -15,10 +15,11 @@ import (
 // that have changed since. The records are those that an eviction writes. Later checkpoints use the same image, until the journal has
 // become too long. docs/internals/format/circuit.md has the format.
 
-// journaledMagic begins an image with a journal. A bare image begins with a small number.
+// journaledMagic begins an image with a journal. An image without a journal begins with a small number.
 const journaledMagic = "MIRACLEJ"
 
-// A journal may cost 1/journalShare of its operator's memory, or leastJournal bytes if that is more.
+// The journal of the changes since an operator's last full image may cost 1/journalShare of its operator's memory, or leastJournal bytes if
+// that is more.
 const (
 	journalShare = 4
 	leastJournal = 16 << 10
@@ -38,7 +39,8 @@ type Saver struct {
 	most int
 }
 
-// Checkpoint writes the state of an operator that has evicted nothing. It writes a bare image unless out is a processors.Splicer.
+// Checkpoint writes the state of an operator that has evicted nothing. If out is a processors.Splicer, it writes a reference to a stored
+// image of the operator and a journal of the changes since. Otherwise it writes the whole state.
 func (s *Saver) Checkpoint(operator processors.Stateful, out io.Writer) (err error) {
 	o, isJournaled := operator.(journaled)
 	to, isSplicer := out.(processors.Splicer)
@@ -63,7 +65,8 @@ func (s *Saver) Checkpoint(operator processors.Stateful, out io.Writer) (err err
 	return w.Close()
 }
 
-// reusesImage brings the journal up to date, and reports whether it and the image can go into a checkpoint.
+// reusesImage updates the journal of the changes since the stored image. It reports whether that image still exists and the journal costs
+// at most most bytes, so that no new image is needed.
 func (s *Saver) reusesImage(o journaled, to processors.Splicer, most int) bool {
 	return to.Has(s.image) && o.journals().Update(most)
 }
@@ -74,7 +77,7 @@ func (s *Saver) writeImage(o journaled, w io.Writer) error {
 	return o.Checkpoint(w)
 }
 
-// journalBound returns Saver.most for an operator that equals its image.
+// journalBound returns how large the journal may grow after an image of the operator's present state.
 func journalBound(o journaled) int {
 	_, memory := o.Size()
 	return max(int(memory)/journalShare, leastJournal)

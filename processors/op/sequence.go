@@ -33,14 +33,14 @@ type SequenceSpec struct {
 	Machine Machine
 }
 
-// Machine is the state machine that a Sequence runs. One call handles several partitions, each of which has a Turn. Group i of rows has the
-// released rows of turns[i], in order: the rows whose time the watermark has passed. The Machine returns its output with an event time for
-// each row. It must be deterministic, and allow concurrent calls.
+// Machine is the state machine that a Sequence runs over each partition (PARTITION BY group) of a query. One call handles several
+// partitions, each of which has a Turn. Group i of rows has the released rows of turns[i], in order: the rows whose time the watermark has
+// passed. The Machine returns its output with an event time for each row. It must be deterministic, and allow concurrent calls.
 type Machine func(ctx context.Context, rows Groups, turns []Turn, watermark int64) (out arrow.Record, times []int64, err error)
 
 // Turn is one partition during one call of a Machine.
 type Turn struct {
-	// Times has the event time of each released row. The first Seen rows were kept from earlier turns.
+	// Times has the event time of each released row. The first Seen rows were kept from earlier calls.
 	Times []int64
 	Seen  int
 	// Carry is the Machine's state for the partition apart from the rows, or nil. The Machine may replace it.
@@ -48,11 +48,13 @@ type Turn struct {
 
 	// The Machine sets the remaining fields. Drop is the number of leading rows that it no longer needs.
 	Drop int
-	// Wake asks for another turn once the watermark has passed this time, even if no row is released. It is Never unless it is set.
+	// Wake asks for another call for this partition once the watermark has passed this time, even if no row is released. It is Never unless
+	// it is set.
 	Wake int64
 	// Faults are the rows on which the Machine has failed, and which it has skipped.
 	Faults []RowFault
-	// Err makes the partition a fault. The partition then starts again without its released rows.
+	// Err reports that the Machine has failed on the partition as a whole. The partition then starts again, without its state and without
+	// the rows of this call.
 	Err error
 }
 
@@ -71,7 +73,7 @@ type Sequence struct {
 	sortedGroups
 	spec        SequenceSpec
 	rows, notes *sortedRows
-	// due has the time that the watermark must pass for each partition's next turn.
+	// due has, for each partition, the time that the watermark must pass before the Machine is called for it again.
 	due      *timers
 	arrivals uint64
 	// span is the range of event time that the last Release has covered if it stopped short of its target, and otherwise 0. The next
@@ -79,7 +81,8 @@ type Sequence struct {
 	span uint64
 }
 
-// note is what a Sequence stores about a partition's last turn. The rows with a time before through have been released.
+// note is what a Sequence stores about the Machine's last call for a partition. The Machine has seen the rows with a time before through.
+// wake and carry are Turn.Wake and Turn.Carry.
 type note struct {
 	through, wake int64
 	carry         []byte
@@ -138,7 +141,7 @@ func (s *Sequence) admit(b processors.Batch) processors.Batch {
 	return processors.Batch{Rows: array.NewRecord(b.Rows.Schema(), cols, int64(b.Len())), Weights: b.Weights}
 }
 
-// round is the turns that one call of the Machine takes.
+// round is the input of one call of the Machine: some partitions, each with a Turn and its rows.
 type round struct {
 	partitions []uint32
 	turns      []Turn
@@ -181,7 +184,7 @@ func (s *Sequence) Release(ctx context.Context, size int) (_ processors.Batch, m
 
 // gather collects the rows of partitions that are below a watermark. If the new rows exceed size bytes, it gives up and reports false, so
 // that the caller lowers the watermark. With isLeast the watermark cannot be lowered, and gather leaves out the remaining partitions
-// instead. The Machine reads the kept rows again in each round, so the new rows may also be as large as the kept rows.
+// instead. The Machine reads the kept rows again in each call, so the new rows may also be as large as the kept rows.
 func (s *Sequence) gather(partitions []uint32, watermark int64, size int, isLeast bool) (r *round, whole bool) {
 	r = &round{watermark: watermark}
 	isFull := func() bool { return r.fresh > max(size, r.seen) }
@@ -222,7 +225,7 @@ func (r *round) medianTime() int64 {
 	return times[len(times)/2]
 }
 
-// run gives each partition of a round its turn.
+// run calls the Machine for the partitions in r, stores their new states, and returns the output in time order.
 func (s *Sequence) run(ctx context.Context, r *round) (processors.Batch, error) {
 	turns, encoded := r.turns, make([][]byte, len(r.entries))
 	for i, entry := range r.entries {
@@ -252,7 +255,7 @@ func (s *Sequence) run(ctx context.Context, r *round) (processors.Batch, error) 
 	return inTimeOrder(out, times), nil
 }
 
-// checkTurn reports a failed turn as a fault, and makes the partition start again.
+// checkTurn reports a fault if the Machine has failed on a partition, and then makes the partition start again.
 func (s *Sequence) checkTurn(g uint32, turn *Turn, rows Groups, i int) error {
 	cause := turn.Err
 	if cause == nil || !s.isFault(cause) {
@@ -300,7 +303,8 @@ func (s *Sequence) noteOf(g uint32) note {
 	return n
 }
 
-// nextTurn returns the time of a partition's next turn: that of its first waiting row, or the time that its Machine has asked for.
+// nextTurn returns the time at which the Machine must next run for a partition: that of its first waiting row, or the time that its Machine
+// has asked for.
 func (s *Sequence) nextTurn(g uint32) int64 {
 	last := s.noteOf(g)
 	next := max(last.wake, last.through)
@@ -328,7 +332,7 @@ func inTimeOrder(rec arrow.Record, times []int64) processors.Batch {
 	return processors.Batch{Rows: TakeRecord(rec, order)}
 }
 
-// Due reports whether a watermark may give a partition a turn.
+// Due reports whether a watermark may make the Machine run for a partition.
 func (s *Sequence) Due(watermark int64) bool { return s.due.has(Before, watermark) }
 
 // Monotone implements processors.Monotone.

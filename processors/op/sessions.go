@@ -15,7 +15,8 @@ import (
 
 // SessionsSpec describes Sessions.
 type SessionsSpec struct {
-	// Keys name the group, in normal form. Time is a column of finite timestamps. Columns are put out.
+	// Keys are the columns that identify the group, in a form in which equal values have equal bytes. Time is a column of finite
+	// timestamps. Columns are put out.
 	Keys    []int
 	Time    int
 	Columns []int
@@ -38,7 +39,7 @@ type Sessions struct {
 	rows, starts *sortedRows
 	// ends has the last time of each group's first session. It is nil without a watermark.
 	ends *timers
-	// parts holds the state while the operator is partitioned, and is otherwise nil.
+	// parts holds the state while it is divided by key for parallel steps, and is otherwise nil.
 	parts *Partitioned
 
 	out        [][]byte
@@ -143,8 +144,8 @@ func (s *Sessions) within(g uint32, from, to int64) (rows []change) {
 // time belonged before.
 type boundary struct{ at, was int64 }
 
-// apply changes a group's rows and starts, and returns the boundaries in order. Only the time of a changed row and the next time after it
-// can be a boundary.
+// apply changes a group's rows and session starts. It returns, in order, the times that have become a start or have ceased to be one. That
+// can happen only to the time of a changed row and to the next time after it.
 func (s *Sessions) apply(g uint32, changes []change) (moved []boundary) {
 	s.rows.apply(g, changes)
 	var times []int64

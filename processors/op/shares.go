@@ -15,7 +15,7 @@ import (
 // parallel, they divide the groups of one call into shares for the workers, and concatenate the results in order. So their state need not
 // be partitioned, and the output is that of a single call.
 
-// share is the groups [from, to) of a call.
+// share is the groups [from, to) of one call of the function, which one worker computes.
 type share struct{ from, to int }
 
 // divideCall returns shares with about equal numbers of rows, given where each group ends. mayBegin, unless it is nil, says whether a group
@@ -55,7 +55,7 @@ func computeShares(ctx context.Context, rows arrow.Record, shares int, compute f
 	return all.Rows, err
 }
 
-// inShares calls f in parallel on shares of the groups.
+// inShares divides the groups among workers, and calls f for each worker's groups.
 func (f GroupFunc) inShares(ctx context.Context, in []Groups) (arrow.Record, error) {
 	shares := divideCall(ctx, in[0].Ends, nil)
 	if len(shares) == 1 {
@@ -66,7 +66,7 @@ func (f GroupFunc) inShares(ctx context.Context, in []Groups) (arrow.Record, err
 	})
 }
 
-// inShares calls m in parallel on shares of the partitions.
+// inShares divides the partitions among workers, and calls m for each worker's partitions.
 func (m Machine) inShares(ctx context.Context, rows Groups, turns []Turn, watermark int64) (arrow.Record, []int64, error) {
 	shares := divideCall(ctx, rows.Ends, nil)
 	if len(shares) == 1 {
@@ -81,7 +81,8 @@ func (m Machine) inShares(ctx context.Context, rows Groups, turns []Turn, waterm
 	return all, slices.Concat(times...), err
 }
 
-// inShares calls f in parallel on shares of the blocks. A block that continues another block stays in the same share.
+// inShares divides the blocks of rows among workers, and calls f for each worker's blocks. A block that needs the state after the previous
+// block goes to the same worker.
 func (f RunningFunc) inShares(ctx context.Context, runs *Runs) (arrow.Record, []RowFault, error) {
 	var blocks Groups
 	for _, b := range runs.Blocks {

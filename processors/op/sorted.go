@@ -17,8 +17,8 @@ import (
 // SortedInput describes an input whose rows an operator keeps by group and in order.
 type SortedInput struct {
 	Schema *arrow.Schema
-	// Keys are the columns that identify the group, in normal form and of the same Arrow types in all inputs. Nulls are equal. Without keys
-	// there is one group.
+	// Keys are the columns that identify the group. They have the same Arrow types in all inputs, and equal values have equal bytes. Nulls
+	// are equal. Without keys there is one group.
 	Keys []int
 	// Order is a binary column whose bytes order the rows; no value is a prefix of another (row.AppendKey). Rows of equal order are sorted by
 	// their bytes, so no answer depends on history.
@@ -35,7 +35,8 @@ type sortedGroups struct {
 	inputs  []*sortedRows
 	touched []uint32
 	slots   []uint32 // by group: its index in touched plus 1, or 0
-	// failing has the groups on which the function of a Regroup with a margin fails. A checkpoint appends them to the first input's roots.
+	// failing has the groups on which the function of a Regroup fails, if that Regroup otherwise computes only the rows near a change. A
+	// checkpoint appends them to the first input's roots.
 	failing map[uint32]bool
 	store   store
 
@@ -121,7 +122,8 @@ func (s *sortedGroups) stageChunk(r *sortedRows, b processors.Batch, from, to in
 	}
 }
 
-// changes returns the changes of touched[slot] in order, equal entries added up. It may be called once for a slot.
+// changes returns this tick's changes of the group touched[slot], sorted, with the weights of equal rows added up. It may be called only
+// once for a slot.
 func (r *sortedRows) changes(slot int) []change {
 	list := r.staged[r.starts[slot]:r.starts[slot+1]]
 	slices.SortFunc(list, func(a, b change) int { return bytes.Compare(a.entry, b.entry) })
@@ -148,7 +150,7 @@ func (r *sortedRows) entry(node uint32) []byte {
 	return r.rows.AppendKey(r.scratch.take(r.rows.KeyLen(node)), node)
 }
 
-// touch makes settle look at a group that has changed without a staged row.
+// touch adds a group to those that this tick has changed, so that settle updates its timers, or deletes it if it is empty.
 func (s *sortedGroups) touch(g uint32) {
 	s.slots = extend(s.slots, s.groups.IDs())
 	if s.slots[g] == 0 {
@@ -217,7 +219,7 @@ func (s *sortedGroups) Restore(in io.Reader) error {
 	return r.Close()
 }
 
-// restored checks what was read, and drops what a failed tick has staged.
+// restored checks what was read, and drops the changes that a failed tick has gathered.
 func (s *sortedGroups) restored(r *state.Reader) {
 	s.store.restored()
 	s.settle(false)
@@ -257,16 +259,16 @@ func decodeRows(codec *state.Codec, rows [][]byte) arrow.Record {
 	return newRecord(codec.Schema(), codec.DecodeRows(rows), len(rows))
 }
 
-// Sorting says in which order an operator should get the chunks of a large change of one input. In any other order, every chunk would
+// Sorting says in which order an operator should get the chunks of a large change of one input. In any other order, every chunk could
 // change the same results again. A row's place is its sort key in that order (see Places).
 type Sorting struct {
 	input SortedInput
 	// ByGroup says that the operator reads each touched group whole, so that the order within a group does not matter.
 	ByGroup bool
-	// Together says that a change of one row makes the operator compute all rows with the same place, so the changes of a place belong in
-	// one chunk.
+	// Together says that a change of one row makes the operator compute all rows with the same sort key (place), so the changes of those
+	// rows belong in one chunk.
 	Together bool
-	// Causal says that the result of a row depends on no row at a later place.
+	// Causal says that the result of a row depends on no row with a later sort key.
 	Causal bool
 }
 
@@ -282,8 +284,8 @@ func SortingOf(o processors.Operator, input int) (_ Sorting, ok bool) {
 	return Sorting{}, false
 }
 
-// Places returns a function that encodes the places of rows [from, to), whose bytes are in the order of the Sorting. With ByGroup, the rows
-// of a group have one place.
+// Places returns a function that encodes the sort keys of rows [from, to), whose bytes are in the order of the Sorting. With ByGroup, the
+// rows of a group have one sort key.
 func (s Sorting) Places() (func(rec arrow.Record, from, to int, into *state.Rows), error) {
 	in := s.input
 	codec, err := state.NewKeyCodec(pick(in.Schema, in.Keys), 0)

@@ -41,8 +41,8 @@ func (s *spellings) forget(g uint32) {
 	}
 }
 
-// choose updates the spelling that each touched group shows. rows returns the number of a group's rows. The result has the previous
-// spelling of each group whose spelling has changed.
+// choose updates the spelling (1.0 or 1.000) in which each touched group shows its key. rows returns the number of a group's rows. The
+// result has the previous spelling of each group whose spelling has changed.
 func (s *spellings) choose(touched []uint32, shown []place, arena *state.Arena, rows func(g uint32) int64) (replaced map[uint32][]byte) {
 	if len(s.others) == 0 {
 		return nil
@@ -69,10 +69,11 @@ func (s *spellings) choose(touched []uint32, shown []place, arena *state.Arena, 
 	return replaced
 }
 
-// moreSpellings is a sentinel in a checkpoint. It ends the list of shown keys if the counts of other spellings follow.
+// moreSpellings is a sentinel in a checkpoint. It ends the list of the keys as the output shows them, if the counts of their other forms
+// (such as 1.00 for 1.0) follow.
 var moreSpellings = place{math.MaxUint32, math.MaxUint32}
 
-// checkpoint writes the places of the shown keys, and the other spellings if there are any.
+// checkpoint writes where each group's shown key is in the arena, and then the counts of the keys' other forms if there are any.
 func (s *spellings) checkpoint(w *state.Writer, shown []place) {
 	if len(s.others) == 0 {
 		writePlaces(w, shown)

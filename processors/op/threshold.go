@@ -28,7 +28,7 @@ type ThresholdSpec struct {
 	// while that input has no row.
 	CutOf func(rec arrow.Record, i int) []byte
 	None  []byte
-	// Rising promises that the cut never moves down, so the rows below it are not kept.
+	// Rising promises that the dividing sort key never moves down, so the rows below it are not kept.
 	Rising bool
 }
 
@@ -43,7 +43,7 @@ type Threshold struct {
 	rows  state.Ordered // entries as those of sortedRows
 	root  uint32
 	disk  Disk
-	// limits has the weights of the cuts that the second input has brought since the cut last moved.
+	// limits has the weight of each limit, as a sort key, that the second input has inserted or retracted since the cut last moved.
 	limits map[string]int64
 	// moving is the range of rows that the cut has moved over and that are not all emitted yet, or nil.
 	moving *crossing
@@ -52,7 +52,8 @@ type Threshold struct {
 	entry   []byte
 }
 
-// crossing is the range of rows between two cuts, which are emitted with the given sign. The rows before the entry next have been emitted.
+// crossing is the range of rows between the filter's old and new limit, which are emitted with the given sign. The rows before the entry
+// next have been emitted.
 type crossing struct {
 	from, to, next []byte
 	sign           int64
@@ -75,7 +76,7 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 	if err := t.noteLimits(in[1]); err != nil {
 		return processors.Batch{}, err
 	}
-	// A later piece of the same change may retract this limit, so the cut does not move yet.
+	// A later piece of the same change may retract this limit, so the limit does not take effect yet.
 	if t.spec.CutOf != nil && in[0].Len() == 0 && in[1].Len() > 0 {
 		return processors.Batch{}, nil
 	}
@@ -107,14 +108,14 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 	return out.batch(t.codec), nil
 }
 
-// Release implements Waiting. It moves the cut of a step that has brought no rows.
+// Release implements Waiting. It applies a new limit that Step has put off, because only the subquery's result had changed.
 func (t *Threshold) Release(ctx context.Context, size int) (_ processors.Batch, more bool, _ error) {
 	var out weightedRows
 	more = t.move(processors.MeterOf(ctx), &out, size)
 	return out.batch(t.codec), more, nil
 }
 
-// noteLimits records a change of the second input in t.limits. If Cut fails for a time, that is a fault, and the cut stays where it was.
+// noteLimits records a change of the second input in t.limits. If Cut fails for a time, that is a fault, and the limit stays where it was.
 func (t *Threshold) noteLimits(b processors.Batch) error {
 	for i := range b.Len() {
 		if t.spec.CutOf != nil {
@@ -153,7 +154,7 @@ func (w *weightedRows) batch(codec *state.Codec) processors.Batch {
 	return processors.Batch{Rows: decodeRows(codec, w.rows), Weights: w.weights}
 }
 
-// between returns the current cut and the given cut in ascending order.
+// between returns the current limit (t.cut) and the given limit in ascending order.
 func (t *Threshold) between(cut []byte) (from, to []byte) {
 	if bytes.Compare(t.cut, cut) > 0 {
 		return cut, t.cut
@@ -161,7 +162,7 @@ func (t *Threshold) between(cut []byte) (from, to []byte) {
 	return t.cut, cut
 }
 
-// beginMove sets the cut to the net result of t.limits, and sets t.moving to the rows between the old and the new cut.
+// beginMove sets the filter's limit (t.cut) to the net result of t.limits, and sets t.moving to the rows between the old and the new limit.
 func (t *Threshold) beginMove() {
 	cut := t.cut
 	for limit, weight := range t.limits {
@@ -182,7 +183,8 @@ func (t *Threshold) beginMove() {
 	t.cut, t.moving.next = cut, t.moving.from
 }
 
-// move puts out about size bytes of the rows that the cut moves over, and reports whether more may follow.
+// move emits about size bytes of the rows that enter or leave the result because the limit has changed, and reports whether more may
+// follow.
 func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (more bool) {
 	if len(t.limits) > 0 {
 		t.beginMove()
@@ -197,7 +199,7 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 		if bytes.Compare(orderOf(entry), m.to) >= 0 {
 			return false
 		}
-		// The sort key is a prefix of the cut, and only the row's bytes after the key have made the entry sort above the cut.
+		// The row's sort key is below the range, as a prefix of its start. Only the row's bytes after the key have made the search find it.
 		if bytes.Compare(orderOf(entry), m.from) < 0 {
 			return true
 		}

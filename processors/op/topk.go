@@ -57,7 +57,7 @@ type TopK struct {
 	list      []byte
 }
 
-// ranked is an entry that occurs count times in the output. rank is 0 unless the output has a rank column.
+// ranked is a stored row (entry) that occurs count times in the output. rank is 0 unless the output has a rank column.
 type ranked struct {
 	entry       []byte
 	count, rank int64
@@ -159,7 +159,7 @@ func (t *TopK) candidates(slot int) []change {
 	return list[least : least+1]
 }
 
-// load reads what was put out for a group into old.
+// load reads the rows last emitted for a group into t.old.
 func (t *TopK) load(g uint32) {
 	t.old = leaders{list: t.old.list[:0]}
 	e := t.emitted[g]
@@ -175,7 +175,7 @@ func (t *TopK) load(g uint32) {
 	}
 }
 
-// remember keeps now as what was put out for a group.
+// remember stores t.now as the rows last emitted for a group.
 func (t *TopK) remember(g uint32) {
 	freePlace(&t.bytes, &t.emitted[g])
 	t.list = t.list[:0]
@@ -188,7 +188,7 @@ func (t *TopK) remember(g uint32) {
 	}
 }
 
-// merge fills now from old and the inserted entries.
+// merge computes a group's new first rows (t.now) from its previous first rows (t.old) and the inserted rows.
 func (t *TopK) merge(inserted []change) {
 	for old, more := t.old.list, true; more && len(old)+len(inserted) > 0; {
 		var next ranked
@@ -204,7 +204,8 @@ func (t *TopK) merge(inserted []change) {
 	}
 }
 
-// diff adds the difference of old and now to lost and won, and reports whether there is one.
+// diff compares a group's previous and new first rows, adds the retractions to t.lost and the insertions to t.won, and reports whether
+// there are any.
 func (t *TopK) diff() (changed bool) {
 	for old, now := t.old.list, t.now.list; len(old)+len(now) > 0; {
 		order := len(now) - len(old) // The sign is correct if one of the lists is empty.
