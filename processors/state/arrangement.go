@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// RowPrefix is the length of an arranged row's prefix: the id of its key.
+// RowPrefix is the length of the prefix of each row in an Arrangement. The prefix is the id of the row's key.
 const RowPrefix = 4
 
 // Arrangement stores one side of a join: a multimap from key to weighted rows. Equal rows of a key are one entry, and the entries of a key
@@ -94,7 +94,7 @@ func (a *Arrangement) link(key, e uint32) {
 // First returns the first entry of a key id, or None if the key has no entry.
 func (a *Arrangement) First(key uint32) uint32 { return unlink(a.heads[key]) }
 
-// Next returns the entry after e in its key's chain, or None.
+// Next returns the next entry with the same key as e, or None.
 func (a *Arrangement) Next(e uint32) uint32 { return unlink(a.next[e]) }
 
 func unlink(l uint32) uint32 {
@@ -113,10 +113,10 @@ func (a *Arrangement) Drop(e uint32) { a.weights[e], a.zero = 0, append(a.zero, 
 // Weight is the weight of entry e.
 func (a *Arrangement) Weight(e uint32) int64 { return a.weights[e] }
 
-// Degree is the degree of entry e.
+// Degree returns the total weight of the rows on the join's other side that entry e matches.
 func (a *Arrangement) Degree(e uint32) int64 { return a.degrees[e] }
 
-// SetDegree sets the degree of entry e.
+// SetDegree sets the value that Degree returns for entry e.
 func (a *Arrangement) SetDegree(e uint32, d int64) {
 	a.degrees[e] = d
 	a.rows.Touch(e)
@@ -138,7 +138,7 @@ func (a *Arrangement) Sweep() {
 
 func (a *Arrangement) keyOf(e uint32) uint32 { return binary.LittleEndian.Uint32(a.rows.Key(e)) }
 
-// detach removes an entry from the chain of its key, and reports whether the chain is then empty.
+// detach removes an entry from the linked list of its key, and reports whether the list is then empty.
 func (a *Arrangement) detach(key, e uint32) (isEmpty bool) {
 	next, prev := a.next[e], a.prev[e]
 	a.next[e], a.prev[e] = 0, 0
@@ -158,7 +158,8 @@ func (a *Arrangement) detach(key, e uint32) (isEmpty bool) {
 	return false
 }
 
-// Journals returns the keys and the entries with their encoding. An entry's record is its weight and its degree.
+// Journals tells an incremental checkpoint how to encode and restore changed keys and entries. An entry is encoded as its weight and its
+// degree.
 func (a *Arrangement) Journals() Journals {
 	keys := Records{
 		Table:  &a.keys,
@@ -198,7 +199,7 @@ func (a *Arrangement) Memory() int64 {
 	return a.keys.Memory() + a.rows.Memory() + a.fetched.Memory() + int64(cap(a.heads)+cap(a.next)+cap(a.prev))*4 + int64(cap(a.weights)+cap(a.degrees))*8
 }
 
-// Checkpoint writes the Arrangement; it must have been swept.
+// Checkpoint writes the Arrangement; Sweep must have removed its entries of weight zero.
 func (a *Arrangement) Checkpoint(w *Writer) {
 	a.keys.Checkpoint(w)
 	WriteWords(w, a.heads)
@@ -227,7 +228,7 @@ func (a *Arrangement) Restore(r *Reader) {
 		r.fail("an arrangement's parts have different lengths")
 		return
 	}
-	// Walking every chain once proves that each entry is in the chain of its own key and that no chain is a ring.
+	// Walking the linked list of every key once proves that each entry is in the list of its own key, and that no list has a cycle.
 	seen := 0
 	for key, l := range a.heads {
 		prev := uint32(chainEnd)

@@ -26,7 +26,7 @@ const wordBuffer = 4 << 10
 // writeBuffer is how much of a long slice is written or read at once.
 const writeBuffer = 64 << 10
 
-// NewWriter begins a section on w.
+// NewWriter begins a checksummed section of a checkpoint on w.
 func NewWriter(w io.Writer) *Writer {
 	return &Writer{w: w, sum: xxh3.New(), buf: make([]byte, 0, wordBuffer)}
 }
@@ -39,7 +39,7 @@ func (w *Writer) flush() {
 	w.buf = w.buf[:0]
 }
 
-// Uint writes one word.
+// Uint writes a number in 8 bytes.
 func (w *Writer) Uint(u uint64) {
 	if len(w.buf)+8 > cap(w.buf) {
 		w.flush()
@@ -129,7 +129,7 @@ type Reader struct {
 	buf []byte
 }
 
-// NewReader begins a section on r, from which it reads exactly the section.
+// NewReader returns a Reader of the checkpoint section that comes next in r. It reads no byte beyond that section's checksum.
 func NewReader(r io.Reader) *Reader { return &Reader{r: r, sum: xxh3.New()} }
 
 // Err returns the first error.
@@ -156,7 +156,7 @@ func (r *Reader) read(b []byte) bool {
 	return true
 }
 
-// Uint reads a word of at most limit.
+// Uint reads an 8-byte number, and fails if it exceeds limit.
 func (r *Reader) Uint(limit uint64) uint64 {
 	if !r.read(r.b[:]) {
 		return 0
@@ -169,7 +169,7 @@ func (r *Reader) Uint(limit uint64) uint64 {
 	return u
 }
 
-// Int reads a signed word.
+// Int reads a signed 8-byte number.
 func (r *Reader) Int() int64 {
 	if !r.read(r.b[:]) {
 		return 0

@@ -23,7 +23,8 @@ type journal struct {
 // entryCost is the fixed cost of restoring an entry at startup, expressed as the number of bytes that take as long to read.
 const entryCost = 16
 
-// Touch notes that the owner has changed the values of some ids. Upsert and Delete do that themselves.
+// Touch notes that the owner has changed the values of some ids, so that the next incremental checkpoint includes them. Upsert and Delete
+// do that themselves.
 func (t *Table) Touch(ids ...uint32) {
 	j := t.journal
 	if j == nil {
@@ -53,7 +54,8 @@ type Records struct {
 	Read func(id uint32, record []byte)
 }
 
-// Journals are all Records of one operator.
+// Journals are the Tables of one operator, each with its encoding. A Table's journal lists its changes since the operator's last full
+// image.
 type Journals []Records
 
 // Begin starts empty journals. The caller writes an image at the same time.
@@ -127,7 +129,8 @@ func (all Journals) Checkpoint(w *Writer) {
 	}
 }
 
-// Restore reads the rest of a section, which has what Checkpoint wrote, and applies it to the restored images.
+// Restore reads the journals that Checkpoint wrote, verifies the checksum after them, and applies their changes to the Tables, which have
+// been restored from a full image.
 func (all Journals) Restore(in *Reader) error {
 	journals := make([][]byte, len(all))
 	for i := range all {

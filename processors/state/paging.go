@@ -13,7 +13,7 @@ import (
 // turn, so the pages form a tree. A search or a traversal that meets a stub moves its page back into memory.
 
 const (
-	// stubsBelow is above the count of every stub, which is math.MinInt64 plus the page's id.
+	// stubsBelow tells stubs from ordinary entries: a stub's count, which is math.MinInt64 plus the page's id, is below it.
 	stubsBelow = math.MinInt64 / 2
 	// The id of a page is a serial number, followed by levelBits bits with its height in the tree.
 	levelBits = 6
@@ -49,7 +49,7 @@ func pageKey(stub int64) []byte {
 	return binary.BigEndian.AppendUint64(nil, ^uint64(stub-math.MinInt64))
 }
 
-// levelOf returns the height of the page that an entry stands for, or 0 if the entry is no stub.
+// levelOf returns the height of the page on disk that an entry with this count stands for, or 0 for an ordinary entry.
 func levelOf(count int64) int {
 	if count >= stubsBelow {
 		return 0
@@ -57,7 +57,7 @@ func levelOf(count int64) int {
 	return int(count & (1<<levelBits - 1))
 }
 
-// take removes the page of a stub.
+// take reads and deletes the page on disk that a stub entry stands for. stub is that entry's count.
 func (p *Pages) take(stub int64) []byte {
 	key := p.cold.full(pageKey(stub))
 	page, err := p.cold.backing.Get(key)
@@ -69,7 +69,7 @@ func (p *Pages) take(stub int64) []byte {
 	return page
 }
 
-// drop removes the page of a stub, and the pages below it.
+// drop deletes the page on disk that a stub entry stands for, and the pages to which that page refers.
 func (p *Pages) drop(stub int64) {
 	for page := p.take(stub); len(page) > 0; {
 		var count int64
@@ -92,8 +92,8 @@ func cutEntry(entries []byte) (count int64, key, rest []byte) {
 	return count, entries[:length], entries[length:]
 }
 
-// pack writes each run of encoded entries below a level to pages of that level. It returns the entries with stubs in the place of those
-// runs, and their number.
+// pack writes each run of encoded entries below a level to pages of that level. It returns the entries with each page replaced by a stub,
+// which is one entry that refers to the page, and their number.
 func (p *Pages) pack(entries []byte, level int) (packed []byte, left int) {
 	var ends []int // of the entries of a run that begins at start
 	start := 0
@@ -126,7 +126,8 @@ func (p *Pages) pack(entries []byte, level int) (packed []byte, left int) {
 	return packed, left
 }
 
-// appendPage writes n entries as a page, and appends its stub to dst. A single entry needs no page, and is appended itself.
+// appendPage writes n entries as a page, and appends to dst the entry that refers to that page (its stub). A single entry needs no page,
+// and is appended itself.
 func (p *Pages) appendPage(dst, entries []byte, n, level int) []byte {
 	if n == 1 {
 		return append(dst, entries...)
@@ -206,9 +207,9 @@ func (o *Ordered) readEntries(entries []byte) (root uint32, rest []byte) {
 
 func (o *Ordered) isStub(n uint32) bool { return o.nodes[n].count < stubsBelow && o.pages != nil }
 
-// open reads a stub's page into memory. The stub's node becomes the page's first entry, which may be a stub again. The other entries form a
-// subtree, which open attaches directly after that node in the order, and returns. No other node moves, so the roots and the traversals in
-// progress stay valid.
+// open reads into memory the page on disk that a stub node stands for. The stub's node becomes the page's first entry, which may be a stub
+// again. The other entries form a subtree, which open attaches directly after that node in the order, and returns. No other node moves, so
+// the roots and the traversals in progress stay valid.
 func (o *Ordered) open(stub uint32) (others uint32) {
 	page, before := o.pages.take(o.nodes[stub].count), o.live
 	count, _, rest := cutEntry(page)
@@ -239,7 +240,7 @@ func (o *Ordered) seek(t uint32, key []byte) (below, next uint32) {
 	return below, next
 }
 
-// openAround opens the pages that may have entries on both sides of a key.
+// openAround reads from disk the pages that may have entries on both sides of a key.
 func (o *Ordered) openAround(root uint32, key []byte) {
 	for o.pages != nil {
 		below, _ := o.seek(root, key)
