@@ -28,7 +28,8 @@ const (
 	accumulatedRows = 4096
 	// chunkRowBytes is about what a row of a chunk takes beside its values.
 	chunkRowBytes = 16
-	// regroupFactor is how many times larger than usual a piece may be, if the operator would otherwise compute a group again for each piece.
+	// regroupFactor is how many times larger than usual a batch of input may be, if the operator would otherwise compute a group again for
+	// each batch.
 	regroupFactor = 8
 )
 
@@ -47,10 +48,10 @@ type accumulator struct {
 	place func(rec arrow.Record, from, to int, into *state.Rows)
 	// sorting is the zero value unless place is set.
 	sorting op.Sorting
-	// A unit is one row, or all rows of one place if sorting.Together is set. A chunk never divides a unit, unless the unit is very large. most
-	// bounds the number of units in the next chunk, and 0 means no bound. last is the number of units in the latest chunk.
+	// A unit is one row, or all rows with one sort key if sorting.Together is set. A chunk never divides a unit, unless the unit is very
+	// large. most bounds the number of units in the next chunk, and 0 means no bound. last is the number of units in the latest chunk.
 	most, last int
-	// dividesPlace says that the latest chunk has ended among the rows of one place.
+	// dividesPlace says that the latest chunk has ended among rows with the same sort key.
 	dividesPlace bool
 }
 
@@ -139,8 +140,8 @@ func (a *accumulator) spill(open func() Tally) error {
 }
 
 // each passes the net change to yield in chunks, which are valid only during the call. It selects the rows whose weight has the given sign,
-// or all rows if sign is 0. A chunk has about size bytes, or accumulatedRows rows if size is 0. Without places, the rows of an accumulator
-// that has never spilled or lost a row are in the order of their arrival.
+// or all rows if sign is 0. A chunk has about size bytes, or accumulatedRows rows if size is 0. Without sort keys, the rows of an
+// accumulator that has never spilled or lost a row are in the order of their arrival.
 func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.Batch) error) error {
 	var c chunk
 	flush := func(dividesPlace bool) error {
@@ -188,11 +189,12 @@ type chunk struct {
 	ends    []int
 	weights []int64
 	units   int
-	// lastPlace is the place of the last unit.
+	// lastPlace is the sort key of the last row.
 	lastPlace []byte
 }
 
-// isFull reports whether the next row should begin another chunk.
+// isFull reports whether the next row should begin another chunk. joinsUnit says that the row should stay with the previous row, which has
+// the same sort key.
 func (c *chunk) isFull(joinsUnit bool, mostUnits int, size limit.Bytes) bool {
 	footprint := limit.Bytes(len(c.values) + chunkRowBytes*len(c.ends))
 	switch {

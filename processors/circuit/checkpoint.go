@@ -14,8 +14,8 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// magic begins a checkpoint; formatVersion follows it. A change of any operator's section, of the hash of keys or of the
-// row codec is a new version.
+// magic begins a checkpoint; formatVersion follows it. A change of any operator's saved state, of the hash of keys or of the row codec is a
+// new version.
 const (
 	magic         = "MIRACLEC"
 	formatVersion = 1
@@ -24,7 +24,8 @@ const (
 	withEvicted = 2
 )
 
-// hash identifies the plan by its variant, labels, wires and output columns. A checkpoint is valid only for a circuit with the same hash.
+// hash identifies the plan by Graph.Variant, the descriptions (labels) of the operators, their connections, and the output columns. A
+// checkpoint is valid only for a circuit with the same hash.
 func (c *Circuit) hash() uint64 {
 	h := xxh3.New()
 	_, _ = h.WriteString(c.variant)
@@ -73,7 +74,7 @@ func (c *Circuit) Checkpoint(w io.Writer) error {
 }
 
 // checkpoint writes the state of a node. An operator with evicted state bypasses op.Saver and its journal of changes, because a mere read
-// moves state between the operator's memory and its disk.
+// moves state from disk into the operator's memory.
 func (n *node) checkpoint(w io.Writer) error {
 	s, ok := n.operator.(processors.Stateful)
 	switch {

@@ -17,14 +17,15 @@ type Wire int
 
 // Graph is a circuit being built. The zero Graph is empty.
 type Graph struct {
-	// Variant names what the results depend on beside the labels, such as a time zone. Circuits of different variants share no state.
+	// Variant names what the results depend on beside the operators' descriptions (labels), such as a time zone. Circuits of different
+	// variants share no state.
 	Variant string
 
 	nodes  []node
 	labels int
 }
 
-// LabelBytes is the size of the labels of all operators.
+// LabelBytes is the total size of the texts (labels) that describe the operators.
 func (g *Graph) LabelBytes() int { return g.labels }
 
 // node is an operator of the circuit, or an input that supplies the changes of a relation.
@@ -46,19 +47,20 @@ type node struct {
 	read      int         // the bytes that it has read from disk
 	resident  limit.Bytes // what stayed in memory at the last eviction
 	saver     op.Saver
-	// firstRow is the index, within the input's batch, of the slice that the operator is processing: see stepPaced.
+	// firstRow is the index of the first row being processed, while the operator takes a batch of input a few rows at a time: see
+	// stepPaced.
 	firstRow int
-	// needsWhole says that the node's output must not be divided into pieces, because a later operator needs the whole tick at once.
-	// reachesState says that some later operator has state.
+	// needsWhole says that the node's output must not be passed on in several pieces, because a later operator needs the whole tick at
+	// once. reachesState says that some later operator has state.
 	needsWhole, reachesState bool
 	// comesFirst says that the node computes an input which an operator takes before its others: see takesRightFirst.
 	comesFirst bool
-	// loop is the end of the loop that the node belongs to, or 0: see loop.go.
+	// loop is the last node of the recursive query to which the node belongs, or 0: see loop.go.
 	loop Wire
 	// stepping is set during the operator's Step, when its state cannot be evicted.
 	stepping bool
-	// hasRight is set once the operator has received its right input together with a piece of the running step, so that it does not receive
-	// that input twice: see takesRightFirst.
+	// hasRight is set once the operator has received its right input together with a part of its left input in the running step, so that it
+	// does not receive that input twice: see takesRightFirst.
 	hasRight bool
 }
 
@@ -112,7 +114,7 @@ type Circuit struct {
 	tail        tail
 }
 
-// New returns an empty circuit for a view. The view's rows are those on the wire output, and have the given schema.
+// New returns an empty circuit for a view. The view's rows are the output of the node output, and have the given schema.
 func New(g *Graph, output Wire, view delta.RelationID, schema *arrow.Schema) (*Circuit, error) {
 	merge, err := op.NewConsolidator(schema)
 	if err != nil {

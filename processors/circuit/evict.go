@@ -30,7 +30,7 @@ type Disk struct {
 	Always bool
 }
 
-// UseDisk lets the circuit evict state. evicted says that the circuit was just restored, and that the Backing has the rest of the
+// UseDisk lets the circuit move state to disk. evicted says that the circuit was just restored, and that the Backing has the rest of the
 // checkpoint's state.
 func (c *Circuit) UseDisk(d Disk, evicted bool) error {
 	c.disk = d

@@ -33,9 +33,9 @@ func (g *Graph) Describe(w Wire, describe op.Describer) {
 	g.nodes[w].operator.(op.Fallible).Faults().Describe = describe
 }
 
-// tail is the run of maps and filters with which a circuit ends. The rows that enter it are its results.
+// tail is the sequence of maps and filters with which a circuit ends. The rows that enter it are called the circuit's results.
 type tail struct {
-	// first is -1 if there is no such run.
+	// first is the first of those operators, or -1 if there is none.
 	first Wire
 	// gate is the function that SelectResults has set. rows is the last batch that has entered the tail in the running step.
 	gate func(processors.Batch) processors.Batch
@@ -45,7 +45,8 @@ type tail struct {
 // SelectResults makes the following steps compute their last maps and filters only for the rows that gate returns, or for all if it is nil.
 func (c *Circuit) SelectResults(gate func(processors.Batch) processors.Batch) { c.tail.gate = gate }
 
-// enter records the batch that enters the tail, and returns the rows of it that the gate selects. The caller releases them.
+// enter returns the rows of a batch for which the circuit's last maps and filters run (see SelectResults), and remembers them for
+// describing faults. The caller releases the result.
 func (t *tail) enter(b processors.Batch) processors.Batch {
 	t.rows.Release()
 	if t.gate == nil {
@@ -56,7 +57,8 @@ func (t *tail) enter(b processors.Batch) processors.Batch {
 	return t.rows.Retain()
 }
 
-// connectFaults finds the circuit's tail, and gives each operator that can fail the functions that trace its rows.
+// connectFaults finds the maps and filters with which the circuit ends, and gives each operator that can fail the functions that trace its
+// rows.
 func (c *Circuit) connectFaults() {
 	c.tail.first = -1
 	for w, origin := c.output, c.findOrigin(c.output); w != origin; w = c.nodes[w].inputs[0] {
@@ -143,9 +145,9 @@ func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
 	return op.Origin{Relation: n.relation, Key: keys.Rows, Index: row, Describe: n.key.describe}, true
 }
 
-// locate implements op.Faults.Locate. For an operator in the tail that follows another operator, it returns the row that entered the
-// tail. Otherwise it returns the row of the input relation. It returns the zero value if the row does not come from an input through
-// maps and filters alone, or if an earlier operator of the circuit holds rows back.
+// locate implements op.Faults.Locate. For one of the circuit's last maps and filters, if an operator of another kind precedes them, it
+// returns the row that entered the first of them. Otherwise it returns the row of the input relation. It returns the zero value if the row
+// does not come from an input through maps and filters alone, or if an earlier operator of the circuit holds rows back.
 func (c *Circuit) locate(operator, row int) processors.InputRow {
 	n, row := c.followBack(c.nodes[operator].inputs[0], c.nodes[operator].firstRow+row)
 	if n.operator != nil && c.tail.first >= 0 && Wire(operator) >= c.tail.first {

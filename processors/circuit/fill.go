@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// heldPiece bounds the pieces in which a fill passes on the rows that it has held.
+// heldPiece bounds the size of the batches in which Fill passes on output that it has held back until it could no longer be retracted.
 const heldPiece = 256 * limit.KiB
 
 // Source yields all rows of a relation in pieces that have the given columns, or all columns if columns is nil. A piece is valid only during
@@ -39,7 +39,7 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 	defer c.accumulated.close()
 	c.beginStep(ctx)
 	defer c.endStep()
-	for _, n := range c.nodes { // a wire with several readers could bring events to a lookup before its table
+	for _, n := range c.nodes { // A lookup's table comes first, because an input shared with other operators could bring events earlier.
 		if _, ok := n.operator.(*op.Lookup); ok {
 			if err := f.complete(ctx, n.inputs[1]); err != nil {
 				return err
@@ -83,12 +83,13 @@ type filler struct {
 	meter processors.Meter
 	// wanted marks the nodes whose whole output is needed, and done those that have delivered it.
 	wanted, done []bool
-	// divided marks the operators that take even their last input in slices, so that their output is not final.
+	// divided marks the operators that take even their last input in several steps, so that a later step may retract their output.
 	divided []bool
-	// held has the output of operators that is not final yet. waiting has the input that feed collects for an operator whose steps are costly.
+	// held has the output that later input may still retract. waiting has the input that feed collects for an operator whose steps are
+	// costly.
 	held    map[Wire]*accumulator
 	waiting map[Wire]*pieces
-	// paces has, for each input of an operator, the number of rows in its next slice: see stepPaced.
+	// paces has, for each input of an operator, the number of rows to feed in its next step: see stepPaced.
 	paces map[inputOf]int
 }
 
@@ -143,7 +144,8 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 	return nil
 }
 
-// feedRest steps an operator whose inputs are complete with the rows that have waited until then.
+// feedRest is called once all inputs of an operator are complete. It steps the operator with the rows that were collected for it until
+// then.
 func (f *filler) feedRest(ctx context.Context, w Wire) error {
 	n := &f.nodes[w]
 	if !f.sorts(n) { // Constants and aggregates without groups have an output without any input.
@@ -283,7 +285,7 @@ func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int
 	return max(out.Bytes(), 8*out.Len()), f.pass(ctx, w, out)
 }
 
-// pass gives an operator's output to its readers, or holds it until it is final.
+// pass gives an operator's output to its readers, or holds it back while later input may still retract it.
 func (f *filler) pass(ctx context.Context, w Wire, out processors.Batch) error {
 	if out.Len() == 0 || f.held[w] == nil && f.final(w) && !f.divided[w] {
 		return f.push(ctx, w, out)

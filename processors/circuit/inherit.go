@@ -13,8 +13,9 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// Inherit copies into a new circuit the state of every sub-plan that old has too, unless that state is on disk. old is not changed. The
-// caller must then call Fill at the Position of old.
+// Inherit copies into a new circuit the state of the sub-plans that old has too. It skips state that is on disk, and sub-plans with an
+// operator that cannot reproduce its output from its state (processors.Replayer). old is not changed. The caller must then call Fill at the
+// Position of old.
 func (c *Circuit) Inherit(old *Circuit) error {
 	if old.broken != nil {
 		return nil

@@ -31,14 +31,14 @@ const (
 // loopEnd marks the node at a loop's end. The circuit handles that node's input itself, in runLoop and fillLoop.
 type loopEnd struct{ op.Union }
 
-// Head adds the head of a loop: op.Union for UNION ALL, or an op.Derivations.
+// Head adds the first node (head) of the loop of a recursive query: op.Union for UNION ALL, or an op.Derivations.
 func (g *Graph) Head(operator processors.Operator, label string) Wire {
 	return g.Add(operator, label)
 }
 
-// EndLoop completes a loop, and returns the wire of its result. derived is computed from the head, and base is not. It reports false if the
-// loop cannot be maintained incrementally: if the body may lose a row when its inputs gain one, or if it does not derive from each row
-// independently.
+// EndLoop completes the loop of a recursive query, and returns the wire of its result. base is the non-recursive term, and derived is the
+// recursive term, which reads head. It reports false if the loop cannot be maintained incrementally: if the recursive term may lose a row
+// when its inputs gain one, or if it does not derive from each row independently.
 func (g *Graph) EndLoop(head, base, derived Wire, label string) (Wire, bool) {
 	end := g.Add(loopEnd{}, label, base, derived, head)
 	g.nodes[head].loop, g.nodes[end].loop = end, end
@@ -78,8 +78,8 @@ func (c *Circuit) takeWaiting(w Wire, input int) *accumulator {
 	return a
 }
 
-// These bound the work of a loop in one step. A hierarchy has many rows but few iterations, and a chain has many iterations but few rows. A
-// recursion that does not end has many of both, so rows and bytes count only after the first freeIterations iterations.
+// These bound the work of a recursive query in one step. A hierarchy has many rows but few iterations, and a chain has many iterations but
+// few rows. A recursion that does not end has many of both, so rows and bytes count only after the first freeIterations iterations.
 const (
 	maxIterations  = 1_000_000
 	freeIterations = 20
@@ -89,11 +89,11 @@ const (
 	maxWeight = 1 << 40
 )
 
-// ErrEndless is the error of a loop that has exceeded one of those bounds.
+// ErrEndless is the error of a recursive query that has exceeded one of those bounds.
 var ErrEndless = errs.New(errs.Limit, "%w", errs.SQL(codes.StatementTooComplex, "a recursion has not ended within its limits").
 	WithHint("If the rows form a cycle, use UNION, or bound the depth."))
 
-// iterate gives the head of a loop the derived rows, until no more come.
+// iterate feeds the rows that the recursive term has derived back into the recursion, until an iteration derives none.
 func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch) error) error {
 	var deepRows, deepBytes int
 	var earlier uint64
@@ -103,8 +103,9 @@ func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch)
 		if frontier == nil {
 			return nil
 		}
-		// Under UNION ALL the next iteration's rows depend only on this frontier, so a frontier that repeats will repeat for ever. Comparing each
-		// with the frontier of the last iteration that was a power of two finds a cycle of any length (Brent, 1980).
+		// Under UNION ALL the next iteration's rows depend only on this iteration's rows (the frontier), so a frontier that repeats will
+		// repeat for ever. Comparing each with the frontier of the last iteration that was a power of two finds a cycle of any length
+		// (Brent, 1980).
 		if keepsAll && iteration > freeIterations && frontier.spilled == nil {
 			digest := frontier.digest()
 			if digest != 0 && digest == earlier {
@@ -131,8 +132,8 @@ func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch)
 	}
 }
 
-// feedLoop handles the input of a node in a loop. It accumulates the batches that must wait, which are those from outside the loop and all
-// that reach the loop's end, and removes them from in. It reports whether rows remain for the node to step.
+// feedLoop handles the input of a node in the loop of a recursive query. It accumulates the batches that must wait, which are those from
+// outside the loop and all that reach the loop's end, and removes them from in. It reports whether rows remain for the node to step.
 func (s *stepper) feedLoop(i int, in []processors.Batch) (steps bool, err error) {
 	n, waiting := &s.nodes[i], make([]processors.Batch, len(in))
 	for k := range in {
@@ -144,8 +145,8 @@ func (s *stepper) feedLoop(i int, in []processors.Batch) (steps bool, err error)
 	return steps, s.accumulate(i, waiting)
 }
 
-// runLoop runs a loop on the changes that have accumulated for it: first the retractions, then the insertions. It returns the part of the
-// result's change that it has not pushed to the readers already.
+// runLoop runs a recursive query on the changes that have accumulated for it: first the retractions, then the insertions. It returns the
+// part of the result's change that it has not pushed to the readers already.
 func (s *stepper) runLoop(ctx context.Context, end Wire) (processors.Batch, error) {
 	type outside struct {
 		node, input int
@@ -184,7 +185,8 @@ func (s *stepper) runLoop(ctx context.Context, end Wire) (processors.Batch, erro
 	return s.passResult(ctx, end)
 }
 
-// rederive passes the rows that the head of a loop has retracted back to the head, which emits again those that still have a derivation.
+// rederive passes the rows that a recursive UNION has retracted back to its op.Derivations, which emits again those that still have a
+// derivation.
 func (s *stepper) rederive(end Wire, feedHead func(input int, b processors.Batch) error) error {
 	if _, counts := s.nodes[s.headOf(end)].operator.(*op.Derivations); !counts {
 		return nil
@@ -202,7 +204,7 @@ func (s *stepper) rederive(end Wire, feedHead func(input int, b processors.Batch
 	})
 }
 
-// passResult passes on the net change of a loop's result, the retractions first.
+// passResult passes on the net change of a recursive query's result, the retractions first.
 func (s *stepper) passResult(ctx context.Context, end Wire) (processors.Batch, error) {
 	result := s.takeWaiting(end, resultRows)
 	if result == nil {
@@ -226,8 +228,8 @@ func (s *stepper) passResult(ctx context.Context, end Wire) (processors.Batch, e
 	return op.Union{}.Step(ctx, s.to, kept)
 }
 
-// feedEnd gives the end of a loop one piece of input during a fill. A fill only inserts, so each row of the head is final and is passed on at
-// once.
+// feedEnd gives the last node of a recursive query one batch of input during Fill. Fill only inserts, so no result row is retracted later,
+// and each is passed on at once.
 func (f *filler) feedEnd(ctx context.Context, end Wire, in []processors.Batch) error {
 	if err := f.accumulate(int(end), []processors.Batch{in[baseRows], in[derivedRows], {}}); err != nil {
 		return err
@@ -235,7 +237,7 @@ func (f *filler) feedEnd(ctx context.Context, end Wire, in []processors.Batch) e
 	return f.push(ctx, end, in[resultRows])
 }
 
-// fillLoop runs a loop whose inputs are complete.
+// fillLoop runs a recursive query during Fill, once its inputs are complete.
 func (f *filler) fillLoop(ctx context.Context, end Wire) error {
 	feedHead := func(input int, b processors.Batch) error {
 		in := make([]processors.Batch, input+1)

@@ -11,10 +11,10 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// Between the pieces of a large change, an operator passes through states that exist neither before nor after the step. That costs little
-// unless an operator multiplies rows: the new rows of one side of a join may have far more partners among the old rows of the other than the
-// join ever has. Such an operator therefore accumulates its inputs until they are complete, and then takes their net change in chunks. Each
-// pair that it forms existed before the step, or exists after it.
+// A large change passes through the circuit in pieces, to bound memory. Between two pieces, an operator passes through states that exist
+// neither before nor after the step. That costs little unless an operator multiplies rows: the new rows of one side of a join may have far
+// more partners among the old rows of the other than the join ever has. Such an operator therefore accumulates its inputs until they are
+// complete, and then takes their net change in chunks. Each pair that it forms existed before the step, or exists after it.
 //
 // A window function or a correlated subquery accumulates its input too, and takes it sorted by group. A chunk in any other order would touch
 // rows all over the groups, and change the results around each of those rows.
@@ -33,9 +33,9 @@ const (
 	Transient
 )
 
-// accumulation has the operators' inputs that wait until a change is complete. The change may span several parts.
+// accumulation has the operators' inputs that wait until a change is complete. The change may span several calls of Step (see BeginParts).
 type accumulation struct {
-	// waits is nil until the first piece. It says which nodes accumulate their inputs.
+	// waits says which nodes accumulate their inputs. It is nil until a change is divided.
 	waits []bool
 	// inputs has, by node, an accumulator for each input that has had rows. bytes is their memory.
 	inputs map[int][]*accumulator
@@ -75,7 +75,7 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 			changes[i] = changeOf(n.relation)
 			continue
 		}
-		if n.loop != 0 { // a loop orders its changes itself, and passes on their net change
+		if n.loop != 0 { // A recursive query orders its changes itself, and passes on their net change.
 			changes[i] = Retracts
 			continue
 		}
@@ -112,8 +112,9 @@ func (n *node) reverses(input int) bool {
 	return stateful && (monotone == nil || !monotone.Monotone(input))
 }
 
-// accumulates reports whether the rows that reach node i must wait in an accumulator. whole says that they are the step's own rows and not a
-// piece. A node that gets a whole change at once orders it by itself, and need not wait.
+// accumulates reports whether the rows that reach node i must wait in an accumulator. whole is false for a piece of a large change that is
+// pushed through the circuit early, and true for the step's final pass over all nodes. A node that gets a whole change at once orders it by
+// itself, and need not wait.
 func (s *stepper) accumulates(i int, whole bool) bool {
 	a := &s.accumulated
 	if whole {
@@ -179,8 +180,8 @@ func (c *Circuit) newInput(n *node, input int, schema *arrow.Schema) (*accumulat
 	return a, err
 }
 
-// sortsSmallChange reports whether a node takes even a change that fits into one piece in sorted chunks. It does if it would otherwise take
-// that change in slices, or if the results of its groups may be as large as its state.
+// sortsSmallChange reports whether a node takes even a small change in sorted chunks. It does if it has state on disk and would divide that
+// change anyway, or if the results of its groups may be as large as its state.
 func (s *stepper) sortsSmallChange(n *node, in []processors.Batch) bool {
 	if !s.sorts(n) || !s.takesPieces(n) {
 		return false
@@ -240,8 +241,9 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 	return nil
 }
 
-// drainSorted feeds a node the sorted rows of a turn, in chunks that are sized so that its reads from disk fill about one piece. If the node
-// computes whole groups, its output is bounded in the same way. The results of other rows overlap, so smaller chunks would only repeat them.
+// drainSorted feeds a node the accumulated rows that t selects, in sorted chunks. A chunk is sized so that the node reads about Sizes.Piece
+// bytes from disk for it. If the node computes whole groups, its output is bounded in the same way. For other nodes, smaller chunks would
+// only compute overlapping results again.
 func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t turn) error {
 	n := &s.nodes[i]
 	running, isRunning := n.operator.(*op.Running)

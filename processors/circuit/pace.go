@@ -18,9 +18,9 @@ type inputOf struct {
 	input int
 }
 
-// stepPaced feeds a piece to an operator during a fill. An operator that may turn one row into many, or that reads from disk, takes the piece
-// in slices so that no step needs much memory. The first slice has one row, and the slices grow as long as a step stays near pacedBytes. In a
-// self-join both inputs have the piece.
+// stepPaced feeds a piece to an operator during Fill. An operator that may turn one row into many, or that reads from disk, takes the piece
+// in slices so that no step needs much memory. The first slice has one row, and the slices grow as long as a step stays near pacedBytes. In
+// a self-join both inputs have the piece.
 func (f *filler) stepPaced(ctx context.Context, w Wire, in []processors.Batch) error {
 	k := slices.IndexFunc(in, func(b processors.Batch) bool { return b.Len() > 0 })
 	node := &f.nodes[w]
@@ -38,7 +38,7 @@ func (f *filler) stepPaced(ctx context.Context, w Wire, in []processors.Batch) e
 			return err
 		}
 		next := node.nextSlice(n, node.read-read, output, min(pacedBytes, cmp.Or(int(f.sizes.Piece), pacedBytes)))
-		if n == f.paces[input] || next < 2*n { // A short slice at the end of a piece says nothing about the limit.
+		if n == f.paces[input] || next < 2*n { // A short slice at the end of a batch says nothing about the limit.
 			f.paces[input] = next
 		}
 		from += n
@@ -46,8 +46,8 @@ func (f *filler) stepPaced(ctx context.Context, w Wire, in []processors.Batch) e
 	return nil
 }
 
-// nextSlice returns the number of rows for the node's next slice. rows is the size of its last slice, for which read and output count the
-// bytes read from disk and emitted. wanted is the target in bytes.
+// nextSlice returns how many input rows the node should take in its next step. rows is the number in its last step, for which read and
+// output count the bytes read from disk and emitted. wanted is the target in bytes.
 func (n *node) nextSlice(rows, read, output, wanted int) int {
 	if n.multiplies() {
 		return op.NextSlice(rows, max(read, output), wanted)

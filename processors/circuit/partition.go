@@ -29,14 +29,15 @@ func (c *Circuit) SetSizes(s Sizes) {
 	}
 }
 
-// sorts reports whether a node takes a large change in the order of an op.Sorting. A circuit that keeps the order of its rows sorts
-// nothing, because a watermark might pass the rows that wait.
+// sorts reports whether a node, such as a window function, takes a large change sorted by group (op.Sorting). A circuit that keeps the
+// order of its rows sorts nothing, because a watermark might pass the rows that wait.
 func (c *Circuit) sorts(n *node) bool {
 	_, ok := op.SortingOf(n.operator, 0)
 	return ok && !c.sizes.KeepsOrder
 }
 
-// partitionLarge partitions the operators whose state has become large, if the pool has room for the second copy that this needs temporarily.
+// partitionLarge divides the state of large operators by key, so that they can step in parallel. It skips an operator if the memory pool
+// has no room for the second copy that this needs temporarily.
 func (c *Circuit) partitionLarge() error {
 	for i := range c.nodes {
 		n, pool := &c.nodes[i], c.step.Meter.Pool()

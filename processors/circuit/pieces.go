@@ -7,8 +7,8 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// planPieces chooses the order in which the nodes are stepped, and decides which nodes may push their output in pieces. It sets needsWhole
-// and reachesState, which describe what comes after each node.
+// planPieces chooses the order in which the nodes are stepped, and decides which nodes may pass a large output on to their readers in
+// pieces, before their step is complete. It sets needsWhole and reachesState, which describe what comes after each node.
 func (c *Circuit) planPieces() {
 	places := c.orderNodes()
 	follows := make([]int, len(c.nodes)) // for each node, the last place in the order that must be stepped before it may push a piece

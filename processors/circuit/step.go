@@ -24,7 +24,8 @@ type stepper struct {
 	inputs   map[delta.RelationID]delta.Delta
 	meter    processors.Meter
 	overflow processors.Overflow
-	// wires has each node's output for the tick itself. A piece that is pushed has wires of its own.
+	// wires has each node's output in the main pass over the circuit. A piece that is pushed through the circuit early has a list of its
+	// own.
 	wires []processors.Batch
 	// outputs is the result so far, and held its footprint. compacted is the footprint that was left when it was last consolidated.
 	outputs         []processors.Batch
@@ -117,8 +118,8 @@ func release(batches []processors.Batch) {
 	}
 }
 
-// takesPieces reports whether the output of a node may be pushed in pieces. That needs a FaultSink, because a fault that exists only between
-// two pieces must not fail the step.
+// takesPieces reports whether the output of a node may be passed to its readers in several pieces. That needs a FaultSink, because a fault
+// that exists only between two pieces must not fail the step.
 func (s *stepper) takesPieces(n *node) bool {
 	return s.sizes.Piece > 0 && !n.needsWhole && s.step.Sink != nil
 }
@@ -168,7 +169,8 @@ func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.
 	}
 }
 
-// stepOperator gives node i its inputs from the wires, and returns the output that it has not pushed. whole is as in run.
+// stepOperator gives node i its inputs from the wires, and returns the output that it has not yet passed to the node's readers. whole is as
+// in run.
 func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Batch, whole bool) (processors.Batch, error) {
 	n := &s.nodes[i]
 	in := make([]processors.Batch, len(n.inputs))
@@ -202,14 +204,16 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 	return out, err
 }
 
-// awaitsParts reports whether a node must hold back its output because more parts of the change will follow. That concerns loops and
-// op.Folding. Other waiting operators release in each part, because watermarks move in each part.
+// awaitsParts reports whether a node must hold back its output because further calls of Step will bring more parts of the change
+// (BeginParts). That concerns recursive queries and op.Folding. Other waiting operators release in each part, because watermarks move in
+// each part.
 func (s *stepper) awaitsParts(n *node) bool {
 	_, folds := n.operator.(*op.Folding)
 	return (folds || n.loop != 0) && s.accumulated.incomplete && !n.comesFirst
 }
 
-// feed gives a node its input, and returns the output that it has not pushed.
+// feed gives a node its input, or accumulates that input until it is complete. It returns the output that it has not yet passed to the
+// node's readers.
 func (s *stepper) feed(ctx context.Context, i int, in []processors.Batch, whole bool) (processors.Batch, error) {
 	n, rows, sides := &s.nodes[i], 0, 0
 	for _, b := range in {
@@ -244,7 +248,7 @@ func (s *stepper) stepSide(ctx context.Context, i, side int, all processors.Batc
 	if s.readsEvicted(n) {
 		size = op.FirstSlice
 	}
-	in := make([]processors.Batch, max(len(n.inputs), side+1)) // the head of a loop has no wires
+	in := make([]processors.Batch, max(len(n.inputs), side+1)) // The first node of a recursive query lists no inputs.
 	for from := 0; from < all.Len(); {
 		read, count := n.read, min(size, all.Len()-from)
 		in[side] = all.Slice(from, from+count)
@@ -274,7 +278,7 @@ func (s *stepper) passOn(ctx context.Context, i int, out processors.Batch) error
 }
 
 // releaseDue calls Release of an op.Waiting that has received all its input, until it has no more output. first is the output of the node's
-// Step, which releaseDue takes over. It returns the output that it has not pushed.
+// Step, which releaseDue takes over. It returns the output that it has not yet passed to the node's readers.
 func (s *stepper) releaseDue(ctx context.Context, i int, first processors.Batch) (processors.Batch, error) {
 	n, outputs := &s.nodes[i], []processors.Batch{first}
 	defer func() { release(outputs) }()
@@ -303,10 +307,12 @@ func (s *stepper) releaseDue(ctx context.Context, i int, first processors.Batch)
 	}
 }
 
-// kept returns the working memory that outlasts a piece: the result so far, and the accumulated inputs.
+// kept returns the working memory that stays in use after a piece of a large change has passed through the circuit: the result so far, and
+// the accumulated inputs.
 func (s *stepper) kept() int { return s.held + s.accumulated.bytes }
 
-// stepOnce calls an operator's Step, and also returns the footprint of the output that has been pushed already.
+// stepOnce calls an operator's Step, and also returns the footprint of the output that the operator has passed to its readers during that
+// call.
 func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch) (out processors.Batch, pushed int, err error) {
 	n, own := &s.nodes[i], ctx
 	if n.overflows() && s.takesPieces(n) {
@@ -357,7 +363,7 @@ func (s *stepper) fitState() error {
 	return nil
 }
 
-// compactOutput consolidates the result so far whenever it has doubled, and lets it overflow if it stays large.
+// compactOutput consolidates the result so far whenever it has doubled, and passes it to the caller's Overflow if it stays large.
 func (s *stepper) compactOutput() error {
 	if s.held < 2*max(s.compacted, int(s.outputPiece)) {
 		return nil

@@ -38,7 +38,7 @@ func startLaps(ctx context.Context) (l laps) {
 	return l
 }
 
-// charge adds the time since the last lap to a node.
+// charge adds the time since the previous reading of the stopwatch to a node.
 func (l *laps) charge(n *node) {
 	if l.read != nil {
 		now := l.read()

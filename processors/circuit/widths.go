@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// An expression may make a row far wider than it is in its relation. The size of an input's pieces therefore also depends on the width that
-// its rows last had after the maps that follow the input.
+// A large input passes through the circuit in pieces of a bounded size. An expression may make a row far wider than it is in its relation,
+// so the number of rows in a piece also depends on the width that the input's rows last had after the maps that follow the input.
 const (
 	// unknownWidth is assumed until rows have reached those maps.
 	unknownWidth = 2 << 10
@@ -46,7 +46,7 @@ func (c *Circuit) noteWidth(w Wire, bytes, rows int) {
 	}
 }
 
-// mostRows returns how many rows of an input fill one piece once the maps have widened them.
+// mostRows returns how many rows of an input take Sizes.Piece bytes once the maps have widened them.
 func (c *Circuit) mostRows(n *node) int {
 	if c.sizes.Piece == 0 || n.width.expected == 0 {
 		return math.MaxInt32
