@@ -24,7 +24,7 @@ func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 	s.unpark()
 }
 
-// Withhold delays every heavy step that would begin with the tick first or a later tick, until Release.
+// Withhold delays every heavy (slow) step that would begin with the tick first or a later tick, until Release.
 func (s *Schedule[T]) Withhold(first Tick) { s.withheld = first }
 
 // Release ends Withhold.

@@ -24,7 +24,7 @@ type Input[T any] struct {
 	Held bool
 }
 
-// edge is an input of a task during the ticks in (after, through].
+// edge is an input of a task, which the task reads during the ticks in (after, through].
 type edge[T any] struct {
 	Input[T]
 	reader         *Task[T]
@@ -40,15 +40,16 @@ type Task[T any] struct {
 	// or never until EndWith sets it.
 	at, last Tick
 	awake    bool
-	// busy is set during a step or a claim, and queued while the task is in a queue or among the blocked tasks of another task.
+	// busy is set during a step and between Claim and Unclaim, and queued while the task is in a queue or among the blocked tasks of
+	// another task.
 	busy, queued bool
-	// inputs are the edges that this task reads, and holders the edges of the readers that hold it. blocked are the tasks whose next step waits
-	// for this task.
+	// inputs are the edges that this task reads, and holders the edges of the readers that inspect its state (Input.Held). blocked are the
+	// tasks whose next step waits for this task.
 	inputs  []*edge[T]
 	holders []*edge[T]
 	blocked []*Task[T]
-	// merged has the tick ranges of the task's steps that have passed a preferred end, oldest first. Its readers cannot end a step inside such
-	// a range.
+	// merged has the tick ranges of the task's steps that have passed a preferred end, such as the end of a SQL commit, oldest first. Its
+	// readers cannot end a step inside such a range.
 	merged []span
 }
 
@@ -61,7 +62,7 @@ func (t *Task[T]) Awake() bool { return t.awake }
 // Busy reports whether the task is in a step or is claimed.
 func (t *Task[T]) Busy() bool { return t.busy }
 
-// Holds reports whether the task holds a producer for which EndWith has not been called.
+// Holds reports whether the task inspects the state of a producer (Input.Held) for which EndWith has not been called.
 func (t *Task[T]) Holds() bool {
 	return slices.ContainsFunc(t.inputs, func(e *edge[T]) bool { return e.Held && e.Producer.last == never })
 }
@@ -75,15 +76,16 @@ type Step[T any] struct {
 
 // Options connect a Schedule to its driver.
 type Options[T any] struct {
-	// StopAfter returns the task's first stop after the given tick, which is never the newest tick.
+	// StopAfter returns the first tick after the given one at which a query may want to read the task's view (a stop). The argument is
+	// never the newest tick.
 	StopAfter func(T, Tick) Tick
-	// PreferredAfter returns the first preferred end after the given tick, if there is one. A tick must not become a preferred end once a step
-	// has passed it.
+	// PreferredAfter returns the first tick after the given one at which steps should preferably end, such as the end of a SQL commit, if
+	// there is one. A tick must not become a preferred end once a step has passed it.
 	PreferredAfter func(Tick) (Tick, bool)
 	// Merges reports whether a task's steps ignore the preferred ends.
 	Merges func(T) bool
-	// Passes, if set, reports whether a task ignores the boundary at a tick. The task's readers must then ignore it too, and the task must
-	// neither hold a producer nor be held.
+	// Passes, if set, reports whether a task's steps may continue past a tick that EndGroup has made a boundary. The task's readers must
+	// then ignore it too, and the task must be on neither side of an Input with Held.
 	Passes func(T, Tick) bool
 	// IsHeavy reports whether a step is expected to be slow.
 	IsHeavy func(Step[T]) bool
@@ -119,15 +121,17 @@ func NewTask[T any](value T) *Task[T] { return &Task[T]{Value: value, last: neve
 // Newest returns the number of the last tick.
 func (s *Schedule[T]) Newest() Tick { return s.newest }
 
-// EndGroup makes the newest tick a boundary. A group is the ticks between two boundaries, which one step may merge.
+// EndGroup makes the newest tick a boundary: a tick at which steps end, so that it is not merged with later ticks. A group is the ticks
+// between two boundaries.
 func (s *Schedule[T]) EndGroup() {
 	if n := len(s.boundaries); n == 0 || s.boundaries[n-1] != s.newest {
 		s.boundaries = append(s.boundaries, s.newest)
 	}
 }
 
-// DropBoundary removes the boundary at a tick, and reports whether it has done so. It keeps the boundary if an awake task is exactly there,
-// because a held task would wait there for ever. The caller must not drop a boundary at which a running step will end.
+// DropBoundary lets steps continue past a tick that EndGroup has marked, and reports whether it has done so. It keeps the boundary if an
+// awake task is exactly there, because a task that waits for a reader (Input.Held) would wait there for ever. The caller must not drop a
+// boundary at which a running step will end.
 func (s *Schedule[T]) DropBoundary(at Tick) bool {
 	i, found := slices.BinarySearch(s.boundaries, at)
 	for t := range s.awake {
@@ -139,8 +143,8 @@ func (s *Schedule[T]) DropBoundary(at Tick) bool {
 	return found
 }
 
-// SetInputs replaces a task's inputs from the next tick on. The newest tick must be a boundary. If EndWith has been called for a producer,
-// that input lasts only for the next tick, which must become a boundary too.
+// SetInputs replaces a task's inputs from the next tick on. The newest tick must be a boundary (see EndGroup). If EndWith has been called
+// for a producer, that input lasts only for the next tick, which must become a boundary too.
 func (s *Schedule[T]) SetInputs(t *Task[T], inputs []Input[T]) {
 	for _, e := range t.inputs {
 		e.through = min(e.through, s.newest)
@@ -205,9 +209,9 @@ func keys[T any](set map[*Task[T]]struct{}) iter.Seq[*Task[T]] {
 	}
 }
 
-// Advance adds a tick in which the relations in changed have changed. It wakes their readers, the tasks in wanted and the timed tasks, and
-// then all direct and indirect readers of those tasks. wanted must include each task that has new inputs. relationOf returns the relation
-// that a task computes. Advance returns the tasks that it has woken, without those that were already awake.
+// Advance adds a tick in which the relations in changed have changed. It wakes their readers, the tasks in wanted and those marked by
+// SetTimed, and then all direct and indirect readers of those tasks. wanted must include each task that has new inputs. relationOf returns
+// the relation that a task computes. Advance returns the tasks that it has woken, without those that were already awake.
 func (s *Schedule[T]) Advance(changed []delta.RelationID, wanted []*Task[T], relationOf func(T) delta.RelationID) (woken []*Task[T]) {
 	wake := func(t *Task[T]) {
 		if !t.awake && t.last > s.newest {
@@ -238,7 +242,7 @@ func (s *Schedule[T]) Advance(changed []delta.RelationID, wanted []*Task[T], rel
 	return woken
 }
 
-// EndWith makes a tick the last that a task takes. That tick must be, or become, a boundary.
+// EndWith makes a tick the last that a task takes. That tick must be, or become, a boundary (see EndGroup).
 func (s *Schedule[T]) EndWith(t *Task[T], last Tick) {
 	t.last = last
 	delete(s.timed, t)
@@ -268,11 +272,11 @@ func (s *Schedule[T]) enqueue(t *Task[T]) {
 	}
 }
 
-// Waiting reports whether Next may return a light step, and whether it may return a heavy step.
+// Waiting reports whether Next may return a light step, and whether it may return a heavy step, which is one that is expected to be slow.
 func (s *Schedule[T]) Waiting() (light, heavy bool) { return len(s.ready) > 0, len(s.heavy) > 0 }
 
-// Next begins a step, if one can run now. light and heavy say which kinds of step are allowed, and light steps come first. If the step ends
-// at a stop, the caller must keep that tick a stop until it calls Finish.
+// Next begins a step, if one can run now. light and heavy say whether quick and slow steps are allowed, and quick steps come first. If the
+// step ends at a tick that Options.StopAfter has returned, that tick must remain a stop until the caller calls Finish.
 func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 	for {
 		queue := &s.ready
@@ -302,7 +306,8 @@ func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 	}
 }
 
-// findEnd returns the tick at which the task's next step ends, by the rules in the package comment.
+// findEnd returns the tick at which the task's next step ends, which is the first of these: a tick at which a query may read the view, a
+// boundary (see EndGroup), or a preferred end, such as that of a SQL commit, which no producer has passed within a step.
 func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 	end := s.o.StopAfter(t.Value, t.at)
 	for i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) && s.boundaries[i] < end; i++ {
@@ -310,7 +315,8 @@ func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 			end = s.boundaries[i]
 		}
 	}
-	// A held task ignores the preferred ends: its holder may be unable to end a step there, and the task would then wait for ever.
+	// A task whose state a reader inspects ignores the preferred ends: that reader may be unable to end a step there, and the task would
+	// then wait for ever.
 	if s.o.Merges(t.Value) || len(t.holders) > 0 {
 		return end
 	}
@@ -342,8 +348,8 @@ func (t *Task[T]) findMerged(tick Tick) Tick {
 	return 0
 }
 
-// findObstacle returns a task that must advance before the step can begin, or nil. That is a producer which has not reached the step's end, a
-// held producer that is busy, or a holder which has not reached the step's start.
+// findObstacle returns a task that must advance before the step can begin, or nil. That is a producer which has not reached the step's end,
+// a busy producer whose state this task inspects, or a reader that inspects this task's state and has not reached the step's start.
 func (s *Schedule[T]) findObstacle(step Step[T]) *Task[T] {
 	for _, e := range step.Task.inputs {
 		if e.Producer == nil || step.To <= e.after || step.To > e.through {
@@ -405,7 +411,7 @@ func (s *Schedule[T]) unblock(t *Task[T]) {
 	t.blocked = t.blocked[:0]
 }
 
-// LetGo ends the task's holds on its producers, which then no longer wait for it.
+// LetGo records that the task no longer inspects the state of its producers (Input.Held), which then no longer wait for it.
 func (s *Schedule[T]) LetGo(t *Task[T]) {
 	for _, e := range t.inputs {
 		if e.Held {
@@ -417,7 +423,7 @@ func (s *Schedule[T]) LetGo(t *Task[T]) {
 }
 
 // Claim gives the caller exclusive use of a task between two of its steps, until Unclaim. It reports false if the task is busy, or if a
-// reader that holds it is busy.
+// reader that inspects its state is busy.
 func (s *Schedule[T]) Claim(t *Task[T]) bool {
 	if t.busy || slices.ContainsFunc(t.holders, func(e *edge[T]) bool { return e.reader.busy }) {
 		return false
@@ -446,7 +452,7 @@ func (s *Schedule[T]) Consumed(id delta.RelationID) Tick {
 	return floor
 }
 
-// Complete returns the newest tick that all tasks have taken, and forgets the boundaries up to that tick.
+// Complete returns the newest tick that all tasks have taken, and forgets the boundaries (see EndGroup) up to that tick.
 func (s *Schedule[T]) Complete() Tick {
 	floor := s.newest
 	for t := range s.awake {
