@@ -22,13 +22,14 @@ type grouping struct {
 	c    *compiler
 	in   *stream
 	node *plan.Aggregate
-	// ofTier says that the groups are the buckets of the view's tier.
+	// ofTier says that the groups are time buckets that the view's retention can remove (tier.go).
 	ofTier bool
-	// shown and keys have the index on the input wire of each group expression and of its normal form.
+	// shown and keys have, for each GROUP BY expression, the input column of its value and that of its normal form, in which equal values
+	// have equal bytes.
 	shown, keys []int
 	calls       []op.Call
 	names       map[string]int // calls by what they compute
-	folds       []string       // what the folds compute, for the label
+	folds       []string       // descriptions of the calls of kind op.Fold, for the operator's label
 	results     []result
 }
 
@@ -106,7 +107,7 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 	}
 	for i := range spec.Calls {
 		t, _ := row.FieldType(spec.Calls[i].Result)
-		for _, c := range g.node.Calls { // an Arrow field names an enum, but does not bind it
+		for _, c := range g.node.Calls { // An Arrow field has an enum's OID, but not its definition.
 			if t.EnumOID() != 0 && c.Typ.OID == t.OID {
 				t = c.Typ
 			}
@@ -131,7 +132,7 @@ func (g *grouping) wire(a *op.Aggregate, set []int, label string) (s *stream, er
 		if len(set) == 0 {
 			g.c.readsAll = "an aggregate without groups that is computed from all its values"
 		}
-	// The view's checkpoint has this stream's watermark, although it closes nothing here.
+	// A view of an earlier release has this stream's watermark in its checkpoint, although the watermark closes nothing here.
 	case t.closer != nil && !g.c.derived.streams && hasReleasedWindow(g.node):
 		_, line := windowKey(g.node, isWatermarked)
 		t.closer.follow(line)
@@ -165,7 +166,7 @@ func (g *grouping) finish(s *stream, set []int, mask bool) (*stream, error) {
 	for k, r := range g.results {
 		cols := make([]expr.Expr, len(r.calls))
 		for i, call := range r.calls {
-			if t := g.node.Calls[k].Typ; t.HoldsRecords() && t.OID == s.types[len(set)+call].OID { // an Arrow field does not have the fields
+			if t := g.node.Calls[k].Typ; t.HoldsRecords() && t.OID == s.types[len(set)+call].OID { // Arrow's type lacks the record's fields.
 				s.types[len(set)+call] = t
 			}
 			cols[i] = s.column(len(set) + call)
@@ -200,7 +201,7 @@ func (g *grouping) add(c op.Call) int {
 	return len(g.calls) - 1
 }
 
-// columns adds expressions over the plan's input columns to the input stream, and returns their indexes on its wire.
+// columns adds expressions over the plan's input columns to the input stream, and returns their indexes among that stream's columns.
 func (g *grouping) columns(es ...expr.Expr) ([]int, error) {
 	local := make([]expr.Expr, len(es))
 	for i, e := range es {

@@ -1,7 +1,7 @@
 package ivm
 
-// IsStream reports whether the view can be stored as a stream: it never retracts a row, and its rows are events or closed windows, which
-// a circuit without state can continue.
+// IsStream reports whether the view can be stored as a stream: it never retracts a row, and its rows are events or closed windows, so that
+// a circuit which has lost its state can still append to them.
 func (p *Program) IsStream() bool {
 	if !p.AppendOnly {
 		return false

@@ -12,9 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A final view over sharded streams runs in two stages. Each shard computes append-only parts of the query, and the second stage is an
-// ordinary final view over those parts. The rows and watermarks of the parts reach it as inserts into one table of partial results, and this
-// file unpacks them. A delete from that table only frees its space, and is ignored here.
+// A final view (emit = 'on_window_close') over sharded streams may run in two stages. With catalog.Stage.Streams, each shard computes
+// append-only sub-queries, called parts, and the second stage is an ordinary final view over those parts. The rows and watermarks of the
+// parts reach it as inserts into one table of partial results, and this file unpacks them. A delete from that table only frees its space,
+// and is ignored here.
 
 // Arrivals names the table of partial results, and the relations that a plan reads from it.
 type Arrivals struct {
@@ -23,7 +24,7 @@ type Arrivals struct {
 	Parts []*catalog.Relation
 }
 
-// Arrived returns the relation that has the rows of an append-only part from all shards. It is in no catalog.
+// Arrived returns the relation that has the rows that all shards have computed for one append-only sub-query (part). It is in no catalog.
 func Arrived(part *catalog.Relation) *catalog.Relation {
 	return &catalog.Relation{ID: part.ID | arrivedBit, Name: "partial results", Kind: catalog.MaterializedView, Columns: part.Columns,
 		AppendOnly: true, Interleaved: true, EventTimes: part.EventTimes}
@@ -70,7 +71,7 @@ func (a *Arrivals) unpack(changes delta.Delta) (map[delta.RelationID]delta.Delta
 	return deltas, nil
 }
 
-// withArrived makes a fill read the parts from the table, and gives their watermarks to the view.
+// withArrived makes a backfill read the shards' rows from the table of partial results, and gives their watermarks to the view.
 func (t *timed) withArrived(read circuit.Source) circuit.Source {
 	if t.arrivals == nil {
 		return read

@@ -78,7 +78,7 @@ func (p *Program) Evict() error { return p.graph.Evict() }
 // MayExceed is circuit.Circuit.MayExceed.
 func (p *Program) MayExceed() bool { return p.graph.MayExceed(p.time.history.memory()) }
 
-// Discard frees the state of a program that will not be stepped again. What describes the program stays.
+// Discard frees the state of a program that will not be stepped again. Its descriptive fields remain valid.
 func (p *Program) Discard(reason error) {
 	p.graph.Discard(reason)
 	p.time.thresholds, p.time.history = nil, nil

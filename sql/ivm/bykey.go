@@ -10,8 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// An aggregate that groups the events of a keyed stream by their key has two properties. Each group gets its events in the order of their
-// revisions, and an erasure removes whole groups.
+// A keyed stream numbers the events of each key with revisions. An aggregate that groups such events by their key has two properties, which
+// this file uses. Each group gets its events in the order of their revisions, so they need not be stored for sorting. And the erasure of a
+// key removes whole groups, so the other groups need not be computed again.
 
 // findEventColumn returns the keyed stream and its column that an expression over a node shows, if only projections and filters of single
 // rows are between them. Otherwise the stream is nil.

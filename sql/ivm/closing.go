@@ -11,11 +11,11 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// This file compiles the aggregates and session windows of final views. A group closes when the frontier (the watermark inside the plan) of
-// one of its window columns has passed it, and op.Closing then emits the group once. The deriver's methods decide which groups can close, and
-// the compiler's methods connect the operators to the view's watermarks.
+// This file compiles the aggregates and session windows of final views (emit = 'on_window_close'). A group closes when the frontier (the
+// watermark inside the plan) of one of its window columns has passed it, and op.Closing then emits the group once. The deriver's methods
+// decide which groups can close, and the compiler's methods connect the operators to the view's watermarks.
 
-// onClose ends the label of an operator that waits for the watermark.
+// onClose ends the description (label) of an operator that waits for the watermark.
 const onClose = ", on window close"
 
 // closes reports whether each group of an Aggregate is emitted once, when a watermark closes it.
@@ -37,7 +37,7 @@ func (d *deriver) closes(n *plan.Aggregate) bool {
 	if !d.streams {
 		windowed = hasReleasedWindow(n)
 	}
-	if windowed && n.Panes { // a late row is a group of its own, which nothing could retract
+	if windowed && n.Panes { // Here a late row forms a group of its own, which nothing could retract.
 		return d.of(n.Input).appendOnly()
 	}
 	return windowed
@@ -48,7 +48,7 @@ func inAllSets(n *plan.Aggregate, group int) bool {
 	return !slices.ContainsFunc(n.Sets, func(set []int) bool { return !slices.Contains(set, group) })
 }
 
-// groupsSessions is findSessions for the groups that all sets of an Aggregate have.
+// groupsSessions returns the session windows by which every grouping set of an Aggregate groups, or nil if there are none.
 func (d *deriver) groupsSessions(n *plan.Aggregate) *sessionGroups {
 	if d.overWholeSessions(n) {
 		return &sessionGroups{sessions: n.Input, start: len(n.Groups) - 1}
@@ -62,11 +62,12 @@ func (d *deriver) groupsSessions(n *plan.Aggregate) *sessionGroups {
 	return d.findSessions(n.Input, groups)
 }
 
-// closingGroups returns the groups of an Aggregate whose frontiers close it. Times of single events count only where there is no window.
+// closingGroups returns the indexes of the GROUP BY expressions whose watermarks close the groups of an Aggregate. Those are its time
+// windows or, if it has none, the plain event times among them.
 func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 	in := d.of(n.Input)
 	var windows, instants []int
-	first := -1 // the base of the first window
+	first := -1 // the event time from which the first window is computed
 	for i, g := range n.Groups {
 		time, ok := in.find(n.Input, g)
 		switch loose := ok && in.bases[time.base].loose; {

@@ -14,7 +14,8 @@ import (
 )
 
 // comparisonOf recognizes a join that only compares each left row with the one row of an uncorrelated subquery, as in WHERE x > (SELECT
-// avg(x) ...). It returns nil for any other join.
+// avg(x) ...). It returns nil for any other join, in a final view or a view of an earlier release, and unless the comparison is <, <=, > or
+// >= of numbers or times whose subquery side cannot fail on ordinary values (see mayFail).
 func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
 	width := len(n.Left.Columns())
 	call, isCall := n.Cond.(*expr.Call)
@@ -60,8 +61,8 @@ func hasFixedSize(n plan.Node) bool {
 	return hasOneRow(n)
 }
 
-// mayFail reports whether an operation can fail on ordinary values. Such a limit is not compiled as a threshold, because a query computes its
-// limit, and fails, only if it has a row to compare.
+// mayFail reports whether an operation can fail on ordinary values. A comparison with such an expression of a subquery must not become an
+// op.Threshold. That would always compute the expression, whereas the query computes it, and fails, only if it has a row to compare.
 func mayFail(e expr.Expr) bool {
 	switch e := e.(type) {
 	case *expr.Column, *expr.Const, *expr.Coalesce:

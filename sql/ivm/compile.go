@@ -93,7 +93,8 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 		}
 		s, err := c.over(n, need)
 		if _, calls := sidesOf(need, len(n.Input.Columns())); len(calls) == 0 && !c.derived.streams {
-			// In circuits of earlier releases, the labels treat a window whose results nobody reads as its input.
+			// Earlier releases gave a window whose results nobody reads the properties of its input. Those affect the plan's hash, which
+			// must not change.
 			c.derived.known[n] = c.derived.of(n.Input)
 		}
 		return s, err
@@ -265,7 +266,7 @@ func (c *compiler) projection(n *plan.Project, need map[int]bool) (*stream, erro
 	return &s, nil
 }
 
-// cte compiles a common table expression once; its readers share the wire.
+// cte compiles a common table expression once. All its references read the same operator's output.
 func (c *compiler) cte(n *plan.CTEScan) (*stream, error) {
 	if s := c.bindings[n.Binding]; s != nil {
 		return s, nil

@@ -10,9 +10,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A view may have to go on with an empty circuit, for example after CREATE OR REPLACE, although its inputs have expired and its rows cannot
-// be computed again. It then keeps its stored rows and continues them. This file decides whether a query allows that, and whether a new query
-// is compatible with the rows of an old one. history.go and resume.go do the continuing.
+// A view may have to start again with an empty circuit, for example after CREATE OR REPLACE, although some of its input has expired and its
+// rows cannot be computed again. It then continues its stored rows: it keeps them, and applies only later changes to them. This file
+// decides whether a query allows that, and whether a new query is compatible with the rows of an old one. history.go and resume.go do the
+// continuing.
 
 // shape says how a circuit without state can continue the rows that a view has stored.
 type shape uint8
@@ -30,9 +31,11 @@ const (
 // continuation has the shape of a view, and the facts about its columns that are needed to continue its rows.
 type continuation struct {
 	shape shape
-	// keys name the groups of groupedRows. They are the times by which finalRows are ordered.
+	// keys are columns of the view. With the shape groupedRows they identify a group, and with finalRows they are the times by which the
+	// rows are ordered.
 	keys []int
-	// bucket is the column among keys that rises with the time of line, or -1 if there is none.
+	// bucket is the column among keys that is a time bucket, or -1 if there is none. line says from which input column that bucket is
+	// computed.
 	bucket int
 	line   *timeline
 	// columns are the view's columns as expressions over top, the node that forms the groups. They are nil if there is more than projections
@@ -197,7 +200,8 @@ func (p *Program) Continues(old *Program, columns int) error {
 	return nil
 }
 
-// describeKeys tells what the keys mean, in texts that do not depend on the rest of the query.
+// describeKeys returns a text for each key column that says how it is computed. The texts do not depend on the rest of the query, so those
+// of two queries can be compared.
 func (c *continuation) describeKeys(p *Program) (texts []string) {
 	for _, i := range c.keys {
 		text := ""

@@ -1,9 +1,10 @@
 // Package ivm turns the plan of a materialized view into a circuit.
 //
-// No query is refused. A plan whose operators all have an incremental form becomes a circuit of them (Incremental). Window functions over
-// whole partitions and subqueries that are not joins are run by the row executor for the groups that a tick touches (ByGroup). Any other
-// plan is run as a whole again after each change of its relations, by a function that the caller supplies, and compared with its last
-// result (Recompute). Program says which and why, and Explain shows the operators.
+// A query is not refused for lacking an incremental form, unless the view is final or uses lookup() or late_rows(). A plan whose operators
+// all have an incremental form becomes a circuit of them (Incremental). Window functions over whole partitions and subqueries that are not
+// joins are run by the row executor for the groups that a tick touches (ByGroup). Any other plan is run as a whole again after each change
+// of its relations, by a function that the caller supplies, and compared with its last result (Recompute). Program says which and why, and
+// Explain shows the operators.
 //
 // The compiler descends the plan, and each operator asks its inputs only for the columns that it needs. Cheap functions of one side of a join
 // (date_trunc, time_bucket, extract...) are computed below the join, so that its state has hours and not instants. Operators get their keys
@@ -46,13 +47,14 @@
 // definition records which partitions were active (holds.go). While nothing is written, an event is appended to the topic __time only if the
 // passing of time changes something.
 //
-// A join whose state watermarks free drops late rows, so its output does not depend on when the state is freed. A temporal join applies a
-// tick's table changes before its events, and the applier ends a tick where that order would be wrong (server/runner/apply/temporal.go). A
-// bucket b of any function f has ended at a time T when b < f(T). Both the closing of windows and expiry use that rule.
+// Some joins forget a row once a watermark shows that it can find no more partners. Such a join drops late rows, so its output does not
+// depend on when it forgets. A temporal join applies a tick's table changes before its events, and the applier ends a tick where that order
+// would be wrong (server/runner/apply/temporal.go). A bucket b of any function f has ended at a time T when b < f(T). Both the closing of
+// windows and expiry use that rule.
 //
 // # Retention is outside the circuit
 //
-// A tier's expired rows leave the heap, and later changes to them reach coarser tiers as a second delta (keeps.go). ALTER can therefore
-// change a retention without touching the circuit's state. Streams expire in the column store alone. A tier whose input expires cannot be
-// computed again, so a checkpoint is taken right after its definition.
+// A tier is a view that groups by time buckets, which can expire. Its expired rows leave the heap, and later changes to them reach coarser
+// tiers as a second delta (keeps.go). ALTER can therefore change a retention without touching the circuit's state. Streams expire in the
+// column store alone. A tier whose input expires cannot be computed again, so a checkpoint is taken right after its definition.
 package ivm

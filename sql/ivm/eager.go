@@ -10,9 +10,9 @@ import (
 )
 
 // aggregateEagerly applies eager aggregation to an Aggregate over a stream that is joined with tables: it aggregates once below the joins and once
-// above, so that the joins keep groups instead of events. It returns nil if the Aggregate must stay as it is. That holds in a final view,
-// which judges each event by its time, and in a view of an earlier release, which must keep its circuit. It also holds if the input only adds
-// rows, because a tier can then forget its expired buckets.
+// above, so that the joins keep groups instead of events. It returns nil if the Aggregate must stay as it is. That is so in a final view,
+// which must see each event's time, and in a view of an earlier release, which must keep its circuit. It is also so if the input only adds
+// rows: a view with a retention can then forget its expired buckets, which a second aggregate below it would prevent.
 func (d *deriver) aggregateEagerly(n *plan.Aggregate) *plan.Project {
 	if !d.streams || d.final {
 		return nil

@@ -15,14 +15,15 @@ import (
 )
 
 // Once a final view has emitted a session or a pattern match without a failing event, no correction of the query can change that row. So an
-// event that is certain to fail after the watermark has passed it is made to fail when it arrives. It then holds the watermark back until the
-// query is corrected (failedevents.go).
+// event that is certain to fail after the watermark has passed it is made to fail when it arrives. In a view that awaits corrections, the
+// event then holds the watermark back until the query is corrected (failedevents.go).
 
 // earlyCheck has expressions over the input of an operator that waits for the watermark. A row fails if an expression in computed fails on
 // it, unless one of the conditions in excuses is true for it.
 type earlyCheck struct{ computed, excuses []expr.Expr }
 
-// noteSessionChecks records what a node computes of each event of the final sessions below it.
+// noteSessionChecks finds the expressions that an aggregate or window function computes for each event of the session windows below it. It
+// records them, so that they are also computed when the event arrives, before its session closes.
 func (c *compiler) noteSessionChecks(n plan.Node) {
 	computed := argumentsOf(n)
 	for c.derived.isolates && len(computed) > 0 && !plan.HasSubquery(n) {
@@ -84,8 +85,8 @@ func argumentsOf(n plan.Node) (list []expr.Expr) {
 	return list
 }
 
-// checkOfMatch returns the check of a pattern whose conditions read only the current row. An attempt begins at each row that no other
-// variable takes.
+// checkOfMatch returns the check of a pattern whose conditions read only the current row. The condition of the pattern's first variable is
+// certain to be computed for each row that satisfies no other variable's condition.
 func checkOfMatch(n *plan.Match) (check earlyCheck) {
 	first := slices.IndexFunc(n.Steps, func(s plan.PatternStep) bool { return s.Kind != plan.StepEnter })
 	if first < 0 || n.Steps[first].Kind != plan.StepRow || slices.Contains(n.Define, nil) {

@@ -25,12 +25,12 @@ const (
 	// defaultPatience is how long a silent partition holds the watermark back. It covers the batches that one producer sends to several
 	// partitions at once, and delays a window little.
 	defaultPatience = 3 * time.Second
-	// marksPerPatience bounds the length of streamState.marks. In return, a silent partition may be waited for longer by one such fraction of
-	// the patience.
+	// marksPerPatience is how many samples of a stream's progress (streamState.marks) are kept per idle timeout. In return for that bound,
+	// a silent partition may be waited for longer, by this fraction of the timeout.
 	marksPerPatience = 16
 )
 
-// streamRules are a stream's options, in microseconds.
+// streamRules are a stream's options, with times in microseconds. maxFuture is max_future, and patience is idle_timeout or its default.
 type streamRules struct {
 	// partitions is 0 where all partitions count as one.
 	partitions, maxFuture, patience int64
@@ -52,8 +52,8 @@ func rulesOf(r *catalog.Relation) streamRules {
 	return rules
 }
 
-// released reports whether the rules are those before catalog.WatermarkSemantics. Under them a partition counts as silent whenever it has no
-// row that is on time, and nothing in holds.go applies.
+// released reports whether the rules are those before catalog.WatermarkSemantics. Under them a partition counts as silent whenever it has
+// no row that is on time, even during an open transaction or an outage of the server (holds.go).
 func (r streamRules) released() bool { return r.semantics == 0 }
 
 // progress has the newest event time seen, and the log's time (heard) at which it was reached or last confirmed.
@@ -65,19 +65,19 @@ var noProgress = progress{op.Before, op.Before}
 type streamState struct {
 	whole      progress
 	partitions []progress
-	// settled is the event time that silent partitions count as having reached. marks are recent values of whole, each of which raises settled
-	// once it is one patience old.
+	// settled is the event time that silent partitions count as having reached. marks are recent samples of whole, each of which raises
+	// settled once it is older than the idle timeout.
 	settled int64
 	marks   []progress
-	// open are the Kafka transactions that hold their partitions.
+	// open are the open Kafka transactions, each of which keeps its partition's time from advancing.
 	open []openTxn
 }
 
 var noState = streamState{whole: noProgress, settled: op.Before}
 
 // eventStream tells how far the event time of one stream has come: to the least of its partitions' newest times. A silent partition
-// counts as being where the whole stream was one patience ago. So the first batch of a backlog does not make the other partitions late,
-// however long they have been silent. holds.go says what is not silence.
+// counts as being where the whole stream was one idle timeout ago. So the first batch of a backlog does not make the other partitions late,
+// however long they have been silent. An open transaction or an outage of the server does not count as silence (holds.go).
 //
 // The result only rises between appends, so it is the same whether or not a tick ends there.
 type eventStream struct {
@@ -91,7 +91,7 @@ type eventStream struct {
 	// stage says that the input is a view, which reports its own watermark. announced is the latest watermark that it has reported.
 	stage     bool
 	announced int64
-	// shared says that only an Announcement moves reached.
+	// shared says that the stream is sharded, so that only an Announcement for all shards moves reached.
 	shared bool
 	// readsLate says that the graph reads the stream's late rows.
 	readsLate bool
@@ -111,7 +111,8 @@ type eventStream struct {
 	pinned *int64
 	// failed is the earliest time of an event that awaits a corrected query, or op.Never.
 	failed int64
-	// taken counts the rows that have been read, and crossed is the watermark at the last crossing (progress.go).
+	// taken counts the rows that have been read, and crossed is the watermark that was last recorded for a replay of late rows (see
+	// crossing in progress.go).
 	taken   counted
 	crossed int64
 
@@ -123,9 +124,9 @@ type eventStream struct {
 
 	// staged is the newest time in each partition of the append that is being read.
 	staged []stagedTime
-	// early are event times that were too far in the future during a fill, but may be plausible when the view's definition commits.
+	// early are event times that were too far in the future during a backfill, but may be plausible when the view's definition commits.
 	early []int64
-	// earliest has, during a fill by time, the earliest stored time from each block of rows on.
+	// earliest has, during a backfill in time order (timedfill.go), the earliest stored time from each block of rows on.
 	earliest []int64
 	// rows is the tick's delta. The rows before index seen have been read, and those before index given have been passed to the graph.
 	rows        delta.Delta
@@ -159,7 +160,7 @@ func (s *eventStream) follow(snap *catalog.Snapshot, now int64, filling bool) {
 			s.advance(now)
 		}
 		if rules.patience < s.rules.patience && !rules.released() {
-			// The times of marks are rounded up to a part of the old patience, which may be hours ahead.
+			// The samples' times were rounded up to a fraction of the old idle timeout, so they may be hours ahead.
 			for i := range s.marks {
 				s.marks[i].heard = min(s.marks[i].heard, now)
 			}
@@ -172,7 +173,8 @@ func (s *eventStream) follow(snap *catalog.Snapshot, now int64, filling bool) {
 	}
 }
 
-// settledAt returns the value of settled at a time of the log, and the number of marks that this value includes.
+// settledAt returns the event time that silent partitions count as having reached at a time of the log. It also returns how many of the
+// samples in s.marks are older than the idle timeout by then.
 func (s *eventStream) settledAt(now int64) (settled int64, marks int) {
 	for settled = s.settled; marks < len(s.marks) && s.marks[marks].heard+s.rules.patience <= now; marks++ {
 		settled = max(settled, s.marks[marks].newest)
@@ -182,7 +184,7 @@ func (s *eventStream) settledAt(now int64) (settled int64, marks int) {
 
 func (s *eventStream) isSilent(p progress, now int64) bool { return p.heard+s.rules.patience <= now }
 
-// isIdle reports whether the stream's time goes on with the log's.
+// isIdle reports whether the whole stream has been silent for its idle_timeout, so that its event time advances with the log's time.
 func (s *eventStream) isIdle(now int64) bool {
 	return s.rules.idle > 0 && s.whole.heard+s.rules.idle <= now
 }
@@ -219,7 +221,7 @@ func (s *eventStream) partitionsAt(now int64) int64 {
 	return max(s.reached, least)
 }
 
-// reachedAt returns the value that reached will have at a time of the log, if no more rows arrive.
+// reachedAt returns the event time that the stream will have reached at a time of the log, if no more rows arrive.
 func (s *eventStream) reachedAt(now int64) int64 {
 	if s.isIdle(now) && !s.shared && s.whole.newest != op.Before {
 		return max(s.reached, min(s.whole.newest+now-s.whole.heard, s.heldAt(now)))
@@ -233,7 +235,8 @@ func (s *eventStream) advance(now int64) {
 	s.reached, s.settled, s.marks = s.reachedAt(now), settled, s.marks[marks:]
 }
 
-// watermarkFor returns the watermark for a value of reached: the stream's delay earlier, and not beyond a failing event.
+// watermarkFor returns the watermark of a stream that has reached an event time: that time minus the stream's delay, but not beyond an
+// event on which the query has failed.
 func (s *eventStream) watermarkFor(reached int64) int64 {
 	if s.pinned != nil {
 		return *s.pinned
@@ -278,7 +281,8 @@ func (s *eventStream) pass(a Append) {
 	}
 }
 
-// commit applies the times that see has staged for an append. Rows that SQL has inserted advance all silent partitions.
+// commit advances the partitions to the event times that see has collected for an append. Rows that SQL has inserted advance all silent
+// partitions.
 func (s *eventStream) commit(now int64) {
 	for _, t := range s.staged {
 		if s.isWhole(t.partition) {
@@ -333,9 +337,9 @@ func (s *eventStream) reachedByOld(streams Streams, now int64) int64 {
 	return begun.partitionsAt(now)
 }
 
-// begin is called once seeStored has read all rows of a fill, and copies the stream's progress from the StreamTracker's result. Stored rows
-// which that progress does not reflect count for each partition after its timeout. The value of reached is not copied, so that a new view
-// waits for a partition that is already late for older views.
+// begin is called once seeStored has read all rows of a backfill, and copies the stream's progress from the StreamTracker's result. Stored
+// rows which that progress does not reflect count for each partition after its timeout. The event time that older views have reached is not
+// copied, so that a new view waits for a partition that is already late for older views.
 func (s *eventStream) begin(streams Streams, now int64) {
 	stored := s.settled
 	for _, t := range s.early {

@@ -11,8 +11,8 @@ import (
 )
 
 // This file tracks which columns of each plan node are event times, so that the deriver knows what a watermark can close. Each such column is
-// a rising function of a base, which is usually the event time of an input. Each base has a frontier, and the functions here say how an
-// operator changes the frontiers of its input. DESIGN.md has a table of these rules.
+// a rising function of a base, which is usually the event time of an input. Each base has a frontier, which is its watermark at that point
+// of the plan, and the functions here say how an operator changes the frontiers of its input. DESIGN.md has a table of these rules.
 
 // frontier is the watermark of a value inside a plan: a row that comes later and has a smaller value is late. It is a function of the
 // watermarks of the view's inputs, and never falls.
@@ -36,7 +36,8 @@ func (f *frontier) lagging(micros int64) *frontier {
 	return &frontier{of: []*frontier{f}, lag: micros}
 }
 
-// eventTimes are the columns of a node that have a frontier. Each rises with a base, such as the time of the event that the row comes from.
+// eventTimes are the columns of a plan node that have a watermark (frontier). Each rises with a base, such as the time of the event that
+// the row comes from.
 type eventTimes struct {
 	columns map[int]eventTime
 	bases   []timeBase
@@ -52,8 +53,8 @@ type eventTime struct {
 
 type timeBase struct {
 	frontier *frontier
-	// loose says that rows fall behind the frontier also when no event is late, as when a joined table changes. Windows drop such rows.
-	// No other operator waits for a loose frontier.
+	// loose says that rows may fall behind this watermark although no event is late, as when a joined table changes. Windows drop such
+	// rows. No other operator waits for a loose watermark.
 	loose bool
 	// gaps maps the index of another base to the most microseconds by which this base can precede it in one row.
 	gaps map[int]int64
@@ -73,7 +74,7 @@ func eventTimesOf(n *plan.Scan) (t eventTimes) {
 	return t
 }
 
-// add makes a column a base of its own.
+// add records a column as an event time with its own watermark, which is not computed from another column.
 func (t *eventTimes) add(column int, typ row.Type, base timeBase, raw bool) {
 	if t.columns == nil {
 		t.columns = map[int]eventTime{}
@@ -99,13 +100,13 @@ func (t *eventTimes) find(n plan.Node, e expr.Expr) (eventTime, bool) {
 	return eventTime{base: in.base, least: least, raw: in.raw && !line.bucketed}, true
 }
 
-// exact reports whether an expression has a frontier behind which only late events fall.
+// exact reports whether an expression has a watermark behind which only late events fall.
 func (t *eventTimes) exact(n plan.Node, e expr.Expr) bool {
 	time, ok := t.find(n, e)
 	return ok && !t.bases[time.base].loose
 }
 
-// frontierOf returns the frontier of an expression over the columns of n; nil if it has none.
+// frontierOf returns the watermark (frontier) of an expression over the columns of n; nil if it has none.
 func (t *eventTimes) frontierOf(n plan.Node, e expr.Expr) *frontier {
 	if time, ok := t.find(n, e); ok {
 		return t.frontierAt(time)
@@ -144,7 +145,7 @@ func (t *eventTimes) loosened() eventTimes {
 	return out
 }
 
-// closedBy returns the event times of groups that are emitted as soon as one of the given columns falls behind its frontier.
+// closedBy returns the event times of groups that are emitted as soon as one of the given columns falls behind its watermark.
 func (t *eventTimes) closedBy(columns []int) eventTimes {
 	out := eventTimes{columns: map[int]eventTime{}, bases: slices.Clone(t.bases)}
 	for _, column := range columns {
@@ -154,7 +155,7 @@ func (t *eventTimes) closedBy(columns []int) eventTimes {
 	return out
 }
 
-// releasedAt returns the event times of rows that wait until the frontier of an expression has passed their value by lag.
+// releasedAt returns the event times of rows that wait until the watermark of an expression has passed their value by lag.
 func (t *eventTimes) releasedAt(n plan.Node, e expr.Expr, lag int64) eventTimes {
 	awaited, _ := t.find(n, e)
 	bucket, _ := withoutShift(awaited.least)
@@ -184,7 +185,8 @@ func computedFrom(e, part expr.Expr) bool {
 	return len(columnsOf(nil, rest)) == 0
 }
 
-// awaiting returns the event times of rows that may also be emitted later, as long as an expression is not behind another frontier.
+// awaiting returns the event times of rows that may be emitted late, but only until the watermark other has passed their value of e. An
+// example is a row of a join that waits for partners.
 func (t *eventTimes) awaiting(n plan.Node, e expr.Expr, other *frontier) eventTimes {
 	out := t.loosened()
 	awaited, ok := t.find(n, e)
@@ -200,7 +202,7 @@ func (t *eventTimes) awaiting(n plan.Node, e expr.Expr, other *frontier) eventTi
 	return out
 }
 
-// aheadOfBase returns by how many microseconds a function of a base can exceed the base.
+// aheadOfBase returns by how many microseconds a function of an event time, such as the end of its window, can exceed that time.
 func aheadOfBase(least expr.Expr) (micros int64, bounded bool) {
 	if least == nil || least.Type().OID == row.Date {
 		return 0, false
@@ -273,7 +275,8 @@ func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTime
 	return out
 }
 
-// addGap notes that one base precedes another by at most gap, and what follows from that for the other bases.
+// addGap notes that, within a row, one event time (base) precedes another by at most gap microseconds. It adds the bounds that follow for
+// the other event times.
 func (t *eventTimes) addGap(earlier, later int, gap int64) {
 	beyond := maps.Clone(t.bases[later].gaps)
 	beyond[later] = 0
@@ -287,7 +290,7 @@ func (t *eventTimes) addGap(earlier, later int, gap int64) {
 	}
 }
 
-// exported returns the columns of timestamps, and optionally of dates, whose frontiers hold for the readers of a view.
+// exported returns the columns of timestamps, and optionally of dates, whose watermarks hold for the readers of a view.
 func (t *eventTimes) exported(dates bool) []int {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.columns)), func(column int) bool {
 		time := t.columns[column]

@@ -15,10 +15,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// An event of a stream cannot be corrected, so a view that fails on one waits for a corrected query. Until then the event holds the view's
-// watermark back, which keeps the event's window open in this view and in the views that read it. Where rows do not wait for that watermark,
-// the view remembers the ids of the events that have produced no rows yet, and the corrected query computes them (resume.go). It also
-// remembers a result on which only the view's last expressions fail, since nothing else depends on that result.
+// An event of a stream cannot be corrected, so an append-only view that fails on one waits for a corrected query, unless it skips its
+// faults or is one shard's part of a larger view (see Moment.AwaitsCorrection). Until then the event holds the view's watermark back, which
+// keeps the event's window open in this view and in the views that read it. Where rows do not wait for that watermark, the view remembers
+// the ids of the events that have produced no rows yet, and the corrected query computes them (resume.go). It also remembers a result on
+// which only the view's last expressions fail, since nothing else depends on that result.
 
 // EventID identifies an event or a result. Equal rows of a view have the same id. The zero value counts the failures that no corrected query
 // can repair.
@@ -106,7 +107,8 @@ func (t *timed) noteFault(f processors.Fault) {
 	}
 }
 
-// hasClosed reports whether the window of an event has been emitted already. It is for views with timed.tumbles.
+// hasClosed reports whether the window of an event has been emitted already. It is for views in which each event belongs to one window
+// (timed.tumbles).
 func (c *closer) hasClosed(event processors.InputRow) bool {
 	s := c.streams[0]
 	time, watermark := op.TimeAt(event.Rows.Column(s.column), event.Index), s.watermark.Old
@@ -183,7 +185,8 @@ func (c *closer) holdAt(event processors.InputRow) (held bool) {
 	return held
 }
 
-// noteEvents completes a compiled view with what its Progress needs to know of the plan.
+// noteEvents records how the view's rows depend on the events of its inputs. The view needs that to resume from its stored Progress, and to
+// repair faults.
 func (t *timed) noteEvents(node plan.Node, top *properties, o Options) {
 	t.scans = map[delta.RelationID]int{}
 	t.countScans(node, map[*plan.Binding]int{})

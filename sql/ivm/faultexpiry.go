@@ -11,7 +11,7 @@ import (
 // A fault that concerns a result of a view, and not an input row, is obsolete once the view's retention has removed that result. The caller
 // dates such a fault with DateResults, and asks HasOutlived whether it has become obsolete.
 
-// longestLead bounds the search for a tier's newest bucket.
+// longestLead bounds how far into the future DateResults searches for the view's newest time bucket.
 const longestLead = 100 * 365 * 24 * time.Hour
 
 // FindResultOperators is circuit.Circuit.FindResultOperators.
@@ -20,7 +20,7 @@ func (p *Program) FindResultOperators(hasResults func(delta.RelationID) bool) ma
 }
 
 // DateResults returns a time, in Unix microseconds, such that none of the view's present results is left once HasOutlived holds for it.
-// That is later than now if a tier has buckets of the future.
+// That is later than now if the view has time buckets in the future.
 func (p *Program) DateResults(now time.Time) int64 {
 	t, date := p.time.tier, now.UnixMicro()
 	for lead := time.Second; t != nil && lead < longestLead; lead *= 2 {

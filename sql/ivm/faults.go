@@ -16,10 +16,10 @@ import (
 )
 
 // A fault is a row on which a view's query fails. This file lets a fault name its row by some column values, and computes arguments early so
-// that a failure is blamed on one row and not on its whole partition. None of that may change an operator's label, and with it the plan's
-// hash, because the state is the same as in the checkpoints of earlier releases.
+// that a failure is blamed on one row and not on its whole partition. Neither may change an operator's description (label), because that
+// would change the plan's hash, and the checkpoints of earlier releases would no longer load.
 
-// naming lists the columns of a wire by which a fault names a row.
+// naming lists the columns of an operator's output by which an error message identifies a failing row.
 type naming []namedColumn
 
 type namedColumn struct {
@@ -39,7 +39,8 @@ func (n naming) describe(rec arrow.Record, i int) string {
 	return rows.Describe(names, types, values)
 }
 
-// named returns the stream with the names of a plan operator's columns: those of its key if the wire has them, else the first ones.
+// named returns a copy of s whose faults identify a row by the plan node's key, if s has all its columns, and otherwise by the first
+// columns.
 func (s *stream) named(cols []plan.Column) *stream {
 	shown := func(col int) bool {
 		place, ok := s.at[col]
@@ -58,7 +59,7 @@ func (s *stream) named(cols []plan.Column) *stream {
 	return &out
 }
 
-// namingOf names the rows of a record that has some columns of an operator.
+// namingOf returns the naming for records that have only the columns some of cols, in that order.
 func namingOf(cols []plan.Column, some []int) (n naming) {
 	for place, col := range some {
 		if cols[col].Name != rows.IDColumn && len(n) < maxNamed {

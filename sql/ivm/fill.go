@@ -16,7 +16,8 @@ func (p *Program) Inherit(old *Program) error {
 	return p.graph.Inherit(old.graph)
 }
 
-// hasAllGroups reports whether the graph's state covers all of the view's rows: no bucket has expired, and no row is only in a history.
+// hasAllGroups reports whether the graph's state covers all of the view's rows: no time bucket has expired, and no stored row was kept from
+// an earlier computation (history.go).
 func (p *Program) hasAllGroups() bool { return !p.time.expiring() && p.time.history == nil }
 
 // Unread lists the relations that Fill will read. A relation is listed once for each time that it is read.

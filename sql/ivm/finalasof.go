@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles an as-of join of two streams in a final view (emit = 'on_window_close'). The rows of both sides are merged, held until
+// the watermark has passed them, and given in time order to a state machine for each join key (sequence.go). A join that looks back
+// remembers only the latest right row. A join that looks ahead keeps each left row until the next right row comes.
+
 // joinsAtEventTime reports whether an as-of join compares the event times of two streams, so that each row can wait for its partner.
 func (d *deriver) joinsAtEventTime(n *optimize.NearestJoin) bool {
 	if !d.waits() {
@@ -116,7 +120,7 @@ func (j *asOfMachine) emit(p *partition, out row.Row, i int, right row.Row) erro
 	return p.emit(p.Times[i], out)
 }
 
-// joinLatest joins each left row with the latest right row before it, which is the carry.
+// joinLatest joins each left row with the latest right row before it, which p.carry keeps between calls.
 func (j *asOfMachine) joinLatest(_ context.Context, p *partition) error {
 	out, latest := make(row.Row, j.columns), op.Never
 	for i, r := range p.rows {
@@ -134,7 +138,7 @@ func (j *asOfMachine) joinLatest(_ context.Context, p *partition) error {
 	return nil
 }
 
-// joinNext keeps each left row until the next right row is released, or the watermark has passed its tolerance.
+// joinNext keeps each left row until the next right row in time order arrives, or the watermark has passed its tolerance.
 func (j *asOfMachine) joinNext(_ context.Context, p *partition) error {
 	out := make(row.Row, j.columns)
 	for {

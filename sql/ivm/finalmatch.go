@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles MATCH_RECOGNIZE in a final view (emit = 'on_window_close'). Rows are held until the watermark has passed them, and the
+// matcher then continues its search over them in time order (sequence.go). A match is therefore emitted once, and never retracted.
+
 // whyMatchRetracts names what keeps the watermark from making the matches of a pattern final; "" if nothing does.
 func (d *deriver) whyMatchRetracts(n *plan.Match) string {
 	switch in, time := d.of(n.Input), n.OrderBy[0]; {
@@ -56,7 +59,7 @@ func repeatsWithoutBound(n *plan.Match) bool {
 	return false
 }
 
-// plainRead returns the read that a measure consists of, or nil if the measure computes more than that.
+// plainRead returns the row reference, such as LAST(a.price), that a measure consists of, or nil if the measure computes more than that.
 func plainRead(n *plan.Match, measure expr.Expr) *plan.PatternRead {
 	if column := columnOf(measure); column >= n.ReadColumn(0) {
 		return &n.Reads[column-n.ReadColumn(0)]
@@ -90,7 +93,7 @@ func eventTimesOfMatches(n *plan.Match, in *properties) eventTimes {
 	times := in.releasedAt(n.Input, n.OrderBy[0].Expr, n.Within.Microseconds())
 	for i, measure := range n.Measures {
 		if read := plainRead(n, measure); read != nil && read.Shift == 0 && read.Aggregate == nil {
-			// Each measure may come from another row, so it is a base of its own.
+			// Each measure may come from another row, so it is a separate event time.
 			if time, ok := times.columns[columnOf(read.Value)]; ok && columnOf(read.Value) < n.ClassifierColumn() {
 				base := timeBase{frontier: times.frontierAt(time), loose: times.bases[time.base].loose}
 				times.add(n.ClassifierColumn()+i, measure.Type(), base, time.raw)

@@ -21,7 +21,7 @@ import (
 
 // finalWindow says how the window functions over one window are computed behind the watermark.
 type finalWindow struct {
-	// time is the expression whose frontier releases the rows, normally the first key of ORDER BY. If whole is set, it is a time window in
+	// time is the expression whose watermark releases the rows, normally the first key of ORDER BY. If whole is set, it is a time window in
 	// PARTITION BY instead, and all functions are computed when that window closes.
 	time  expr.Expr
 	whole bool
@@ -73,7 +73,8 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	return w
 }
 
-// reach widens the reach of w to include the frame of a call. It reports false if the call reads later rows without a bound.
+// reach extends the distances in w, by time and by rows, so that they cover the frame of a call. It reports false if the call reads later
+// rows without a bound.
 func (w *finalWindow) reach(call *plan.WindowCall, zoned bool) bool {
 	name, frame := call.Func.Name, call.Frame
 	bounds := []plan.Bound{frame.Start, frame.End}
@@ -186,8 +187,8 @@ func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) 
 	return c.sequence(q)
 }
 
-// windowMachine computes the window functions of one partition. carry[0] is the number of kept rows that have been emitted, and the
-// states of the running functions follow it.
+// windowMachine computes the window functions of one partition. In the state that a partition keeps between calls, carry[0] is the number
+// of kept rows that have been emitted. The states of the running functions, such as running totals, follow it.
 type windowMachine struct {
 	*finalWindow
 	width, columns int
@@ -238,8 +239,8 @@ func (m *windowMachine) run(ctx context.Context, p *partition) error {
 	return nil
 }
 
-// rejectFramed rejects each row with which the framed functions fail, although they do not fail over the rows before it. done is the number of
-// rows that have been emitted, and the result is that number among the remaining rows.
+// rejectFramed removes, as a fault, each row with which the window functions that the row executor computes fail, although they do not fail
+// over the rows before it. done is the number of rows that have been emitted, and the result is that number among the remaining rows.
 func (m *windowMachine) rejectFramed(ctx context.Context, p *partition, done int) (int, error) {
 	for good, more := 0, 1; good < len(p.rows); {
 		more = min(more, len(p.rows)-good)
@@ -280,7 +281,8 @@ func (m *windowMachine) emit(p *partition, first int, out []row.Row) (next int, 
 	return first + complete, err
 }
 
-// computeRunning fills in the running functions, and returns the number of rows that have them. It stops before the peers of a row that it rejects.
+// computeRunning fills in the running functions, and returns the number of rows that have them. If a row fails, it removes that row as a
+// fault, and stops before the row's peers.
 func (m *windowMachine) computeRunning(p *partition, first int, out []row.Row) (complete int, _ error) {
 	if len(m.running) == 0 {
 		return len(out), nil
@@ -349,7 +351,8 @@ func (m *windowMachine) endOfPeers(env *expr.Ctx, rows []row.Row, start int) (in
 	return len(rows), nil
 }
 
-// forget drops the rows that the frames from row next on do not reach. It asks for another turn at the watermark that can emit or drop more.
+// forget drops the rows that the frames from row next on do not reach. It sets p.Wake to the next watermark at which more rows can be
+// emitted or dropped.
 func (m *windowMachine) forget(p *partition, next int) {
 	count, from := len(p.rows), p.watermark
 	if next < count {
@@ -386,7 +389,7 @@ func (m *windowMachine) forgetClosed(p *partition) {
 		clear(p.carry)
 		return
 	}
-	// One row stays, since it tells the next turn which window this is.
+	// One row stays, since it tells the next call which window this is.
 	p.Drop = min(p.Drop, len(p.rows)-1)
 	p.carry[0] = row.NewInt(int64(len(p.rows) - p.Drop))
 	p.Wake = m.lastOfWindow(p.watermark)

@@ -18,9 +18,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// fold compiles an aggregate that has no incremental form. The operator stores the arguments of each row as an element, and computes the
-// aggregate again from all elements of each group that a tick changes. An element consists of the sort key for the aggregate's ORDER BY, the
-// encoded arguments, and the length of the key in four bytes. Without ORDER BY the elements are in the order of their bytes.
+// fold compiles an aggregate that has no incremental form. The operator stores the arguments of each row as an element, and in general
+// computes the aggregate again from all elements of each group that a tick changes. Percentiles (byRank) and user-defined aggregates
+// (resuming) can avoid reading all of them. An element consists of the sort key for the aggregate's ORDER BY, the encoded arguments, and
+// the length of the key in four bytes. Without ORDER BY the elements are in the order of their bytes.
 func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	direct := make([]row.Value, len(c.Direct))
 	types := make([]row.Type, 0, len(c.Direct)+len(c.Args))
@@ -75,7 +76,7 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	return nil
 }
 
-// widen appends the column of elements to the input stream.
+// widen appends the column of elements, each of which encodes a row's sort key and arguments, to the input stream.
 func (g *grouping) widen(e *elements, label string) *stream {
 	out := *g.in
 	out.types = append(append([]row.Type(nil), g.in.types...), row.T(row.Bytea))
@@ -95,7 +96,7 @@ func pick(s *arrow.Schema, cols []int) *arrow.Schema {
 	return arrow.NewSchema(fields, nil)
 }
 
-// elements makes the column of elements.
+// elements encodes the sort key and the aggregate's arguments of each row into one binary column.
 type elements struct {
 	codec     *state.Codec
 	args      []int
@@ -252,8 +253,8 @@ func addRepeated(ctx *expr.Ctx, acc expr.Accumulator, args []row.Value, count in
 	return err
 }
 
-// describeDirect returns the direct arguments of an aggregate as its label has them. The label is part of a checkpoint's identity, so a list
-// must not be printed as its address.
+// describeDirect returns the direct arguments of an aggregate as the operator's description (label) has them. The label is part of a
+// checkpoint's identity, so a list must not be printed as its address.
 func describeDirect(direct []row.Value) []any {
 	shown := make([]any, len(direct))
 	for i, v := range direct {

@@ -72,7 +72,7 @@ func references(n plan.Node) (columns []expr.Expr) {
 	return columns
 }
 
-// describeGapFill returns the part of a GapFill's label that its expressions do not show.
+// describeGapFill returns the part of a GapFill's description that its expressions do not show.
 func describeGapFill(n *plan.GapFill) string {
 	text := fmt.Sprintf(" series %v bucket %d", n.Series, n.Bucket)
 	for _, b := range n.Bounds {

@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// A view that resumes from its stored Progress (resume.go) cannot always reproduce its former state, for example because events have expired.
-// That is a gap. This file detects gaps, which the view then shows as warnings.
+// A view that starts with an empty circuit and resumes from its stored Progress (resume.go) cannot always reproduce its former state, for
+// example because events have expired. That is a gap. This file detects gaps, which the view then shows as warnings.
 
 // noteGaps gives the view a warning if its rows may differ from those of a view that has never lost its state. Those rows are never
 // corrected, so the warning is stored as a part of the Progress.
@@ -88,8 +88,8 @@ func (r *resumer) lacksOpenRows() bool {
 	return r.c.awaitsTime(expired, stay) || slices.ContainsFunc(r.c.streams, func(s *eventStream) bool { return expired >= r.watermarkOf(s) })
 }
 
-// HoldsExpired reports whether a view that can be corrected still holds events in its state that have expired from their stream. watermarks
-// is a result of InputWatermarks, and the events are those that it has not passed yet.
+// HoldsExpired reports whether a view whose failing query can be corrected still holds events in its state that have expired from their
+// stream. watermarks is a result of InputWatermarks, and the events are those that it has not passed yet.
 func (p *Program) HoldsExpired(watermarks []int64, expiry Expiry) bool {
 	c := p.time.closer
 	if c == nil || !p.time.correctable || len(watermarks) != len(c.streams) {

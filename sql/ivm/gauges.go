@@ -26,7 +26,8 @@ type gauge struct {
 	due []func(watermark int64) bool
 }
 
-// gaugeOf returns the gauge of a frontier, and makes the view follow the watermarks that it depends on.
+// gaugeOf returns the gauge that holds the current value of a watermark inside the plan, and makes the view follow the watermarks that it
+// depends on.
 func (c *closer) gaugeOf(f *frontier) (_ *gauge, err error) {
 	if g := c.gaugesByFrontier[f]; g != nil {
 		return g, nil
@@ -73,7 +74,7 @@ func risingFunction(least expr.Expr, zone *time.Location) (func(int64) int64, er
 	}, err
 }
 
-// measure returns the value of each gauge, given the watermark of each input.
+// measure computes all watermarks inside the plan, one for each gauge, given the watermark of each input.
 func (c *closer) measure(watermark func(*eventStream) int64) []int64 {
 	values := make([]int64, len(c.gauges))
 	for i, g := range c.gauges {
@@ -99,7 +100,7 @@ func (c *closer) measure(watermark func(*eventStream) int64) []int64 {
 	return values
 }
 
-// moveGauges sets the gauges for the next step of the graph.
+// moveGauges sets the old and new watermarks that the operators read in the next step of the graph.
 func (c *closer) moveGauges() {
 	old := c.measure(func(s *eventStream) int64 { return s.watermark.Old })
 	for i, now := range c.measure(func(s *eventStream) int64 { return s.watermark.New }) {
@@ -107,7 +108,7 @@ func (c *closer) moveGauges() {
 	}
 }
 
-// wakesAt registers an operator that waits for g. due reports whether the operator has work at a value of g.
+// wakesAt registers an operator that waits for the watermark g. due reports whether the operator has work at a value of g.
 func (c *closer) wakesAt(g *gauge, due func(watermark int64) bool) { g.due = append(g.due, due) }
 
 // gaugesDue reports whether an operator would have work at a time of the log, without any more rows.
@@ -115,7 +116,7 @@ func (c *closer) gaugesDue(now int64, running Running) bool {
 	return c.dueAt(c.measureAt(now, running))
 }
 
-// dueAt reports whether an operator would have work at some values of the gauges.
+// dueAt reports whether an operator would have work if the watermarks inside the plan had the given values, one for each gauge.
 func (c *closer) dueAt(values []int64) bool {
 	for i, v := range values {
 		if slices.ContainsFunc(c.gauges[i].due, func(due func(int64) bool) bool { return due(v) }) {
@@ -125,12 +126,12 @@ func (c *closer) dueAt(values []int64) bool {
 	return false
 }
 
-// measureAt returns the value of each gauge at a time of the log, if no more rows arrive.
+// measureAt returns the value of each watermark inside the plan at a time of the log, if no more rows arrive.
 func (c *closer) measureAt(now int64, running Running) []int64 {
 	return c.measure(func(s *eventStream) int64 { return s.watermarkFor(s.foresee(now, running)) })
 }
 
-// awaitSources notes the inputs whose watermarks close the windows of a gauge.
+// awaitSources marks the inputs from whose watermarks g is computed as inputs for which the view's windows wait.
 func (c *closer) awaitSources(g *gauge, seen map[*gauge]bool) {
 	if seen[g] {
 		return

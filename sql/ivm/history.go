@@ -37,13 +37,15 @@ type history struct {
 	sorted     bool
 	timeColumn int // -1 unless the view is a tier
 	bytes      int
-	// floors are the greatest stored values of the keys of finalRows. Only a view without a Progress has them, as earlier releases left it.
+	// floors has, in a final view, the greatest stored value of each window column. Rows that do not exceed one of them were emitted
+	// before. Only a view that an earlier release has left without a Progress has floors.
 	floors []int64
 	// gap is the log's time when the view resumed after a stop, or 0 if it has missed nothing. setAside counts the changes that could not be
 	// applied to stored rows.
 	gap, setAside int64
 
-	// These fields are used until the fill. incomplete reports whether a row's group lacks input, and first is the earliest stored bucket.
+	// These fields are used until the backfill. incomplete reports whether a row's group lacks input, and first is the earliest stored
+	// bucket.
 	incomplete func(row.Row) bool
 	first      int64
 	// closes says that the view is final and has windows that wait for a stream.
@@ -75,8 +77,8 @@ func newHistory(p *Program) *history {
 	return h
 }
 
-// missing reports whether rows have expired from the view's inputs, and the newest time on line that those rows had. op.Never means that they
-// may have had any time.
+// missing reports whether rows have expired from the view's inputs, and the newest value that those rows had in the time column of line.
+// op.Never means that they may have had any time.
 func (p *Program) missing(expiry Expiry, line *timeline) (newest int64, some bool) {
 	newest = op.Before
 	if p.node == nil {
@@ -126,7 +128,8 @@ func (p *Program) missingFrom(s *plan.Scan, column int, expiry Expiry) (newest i
 	return before - 1, true
 }
 
-// Lacks reports whether a Fill would miss rows from which the view was computed. The caller must have called StandOn.
+// Lacks reports whether a Fill would miss rows from which the view was computed. The caller must have connected the view to its input views
+// with StandOn.
 func (p *Program) Lacks(expiry Expiry) bool {
 	_, some := p.missing(expiry, nil)
 	return some
@@ -255,7 +258,7 @@ func (h *history) isNew(b processors.Batch, i int) bool {
 	return false
 }
 
-// onlyNewRows wraps the yield function of a fill, so that it gets only the rows that are new.
+// onlyNewRows wraps the yield function of a backfill, so that it gets only the rows that the kept rows do not cover.
 func (h *history) onlyNewRows(yield func(processors.Batch) error) func(processors.Batch) error {
 	return func(b processors.Batch) error {
 		rows := op.Where(b, func(i int) bool { return h.isNew(b, i) })
@@ -341,7 +344,7 @@ func (h *history) batch(rows [][]byte, weight int64) processors.Batch {
 	return processors.Batch{Rows: b.NewRecord(), Weights: slices.Repeat([]int64{weight}, len(rows))}
 }
 
-// between returns the stored groups of a tier's buckets in [from, to).
+// between returns the stored groups whose time bucket is in [from, to).
 func (h *history) between(from, to int64) []*storedGroup {
 	if h == nil {
 		return nil
@@ -379,8 +382,8 @@ func (h *history) forget(before int64) {
 	}
 }
 
-// oldest returns the earliest stored bucket before a fill. The fill must not hide that bucket as expired, because coarser tiers would see
-// that as a delete.
+// oldest returns the earliest time bucket that the view had stored before a backfill. The backfill must not leave that bucket out as
+// expired, because the views over this one would see that as a delete.
 func (h *history) oldest() int64 {
 	if h == nil {
 		return op.Never

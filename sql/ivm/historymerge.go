@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// merger applies changes to a stored row of a history, whose group has lost a part of its input. The circuit aggregates only the remaining
-// part. When its result changes from the row old to the row now, merger applies the difference to the stored row. old or now is all NULL if
-// the remaining part is empty.
+// merger applies changes to a stored row of an aggregate view, after a part of that group's input has expired and the circuit's state was
+// lost. The circuit aggregates only the remaining part. When its result changes from the row old to the row now, merger applies the
+// difference to the stored row. old or now is all NULL if the remaining part is empty.
 type merger struct {
 	// rules has a rule for each column that is an aggregate. derived computes the other columns, except the keys, from those columns.
 	rules   map[int]mergeRule
@@ -144,7 +144,7 @@ func extreme(column, sign int, by []int, types []row.Type) mergeRule {
 	}
 }
 
-// errRetracted says that a stored extreme may be a value which the input has taken back. The next one is not known.
+// errRetracted says that the input may have retracted the stored minimum or maximum. The next value is not known.
 var errRetracted = errors.New("the extreme was retracted")
 
 // binned adds to a histogram what its bins have gained.
@@ -161,7 +161,7 @@ func binned(column int) mergeRule {
 				continue
 			}
 			err := states.Bins(r.state, func(bin uint64, count int64) {
-				if r.sign == 0 { // a register that a higher rank has replaced must not leave the stored state
+				if r.sign == 0 { // A HyperLogLog register that a higher rank has replaced must stay in the stored state.
 					counts[bin] = max(counts[bin], 0) + count
 				} else {
 					counts[bin] += r.sign * count

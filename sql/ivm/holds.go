@@ -12,14 +12,14 @@ import (
 // while. The log records both. Flink's FLIP-471 has the second rule.
 
 const (
-	// longestHold ends the hold of a transaction that writes no more, in case the log has lost its end.
+	// longestHold bounds how long a transaction that writes no more holds its partition's time back, in case the log has lost its end.
 	longestHold = int64(24 * time.Hour / time.Microsecond)
 	// clockTolerance is how far a producer's clock may be ahead of the log's without being taken for wrong.
 	clockTolerance = int64(time.Minute / time.Microsecond)
 )
 
-// openTxn is a Kafka transaction in one partition. Its records follow all that had taken effect there when it began, so it holds the
-// partition at newest, the progress of that moment. heard is its last write.
+// openTxn is a Kafka transaction in one partition. Its records follow all that had taken effect there when it began, so it keeps the
+// partition's event time at newest, the value of that moment. heard is the log's time of its last write.
 type openTxn struct {
 	partition, producer int64
 	progress
@@ -116,7 +116,8 @@ func (s *eventStream) forgetWrongClock(t stagedTime, now int64) {
 	}
 }
 
-// excuse applies Moment.Waited to all streams. Each first catches up with the previous append, at which it may have been skipped.
+// excuse applies Moment.Waited to all streams. Each stream first advances to the time of the previous append, because the view may have
+// skipped that tick.
 func (c *closer) excuse(now int64) {
 	streams := slices.DeleteFunc(slices.Clone(c.streams), func(s *eventStream) bool { return s.rules.released() })
 	for _, s := range streams {

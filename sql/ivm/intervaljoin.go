@@ -98,7 +98,7 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 	return low, high, slack
 }
 
-// expiring wraps a join of a final view so that watermarks free its state. keys has the indexes of each side's keys on its wire.
+// expiring wraps a join of a final view so that watermarks free its state. keys has the indexes of each side's key columns.
 func (c *compiler) expiring(n *plan.Join, j *op.Join, sides [2]*stream, keys [2][]int) (processors.Operator, error) {
 	w, bounds := c.time.closer, c.derived.joinBounds(n)
 	if w == nil || !sides[0].appendOnly || !sides[1].appendOnly || bounds == [2]*joinBound{} {
@@ -130,7 +130,7 @@ func (c *compiler) expiring(n *plan.Join, j *op.Join, sides [2]*stream, keys [2]
 	return expiring, nil
 }
 
-// partnersOf returns the frontier of the times of the partners that one side of a join waits for.
+// partnersOf returns the watermark of the other side's time, which tells one side of a join when no more partners can come.
 func (d *deriver) partnersOf(n *plan.Join, side int, b *joinBound) *frontier {
 	other := n.Inputs()[1-side]
 	return d.of(other).frontierOf(other, b.otherTime)

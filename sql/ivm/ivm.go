@@ -63,11 +63,12 @@ type Options struct {
 	// Arrivals is set for the second stage of a Final view with catalog.Stage.Streams, which merges the results of shards. See arrivals.go.
 	Arrivals *Arrivals
 
-	// released leaves out the corrections that change the hash of a plan: see Program.Released.
+	// released compiles the plan as earlier releases did, without later corrections that change its hash: see Program.Released.
 	released bool
 }
 
-// variant returns the circuit.Graph.Variant of a view: the options that belong in the plan's hash although no label shows them.
+// variant returns the circuit.Graph.Variant of a view: the options that belong in the plan's hash although no operator's description shows
+// them.
 func (o Options) variant() string {
 	if o.Zone == nil && o.Generation == 0 {
 		return ""
@@ -148,8 +149,8 @@ func unsupported(format string, args ...any) error {
 	return &notIncremental{fmt.Sprintf(format, args...)}
 }
 
-// Compile builds the Program of a plan. It fails if the plan has parameters or columns that circuits cannot hold, if ctx ends, or if the plan
-// must be recomputed and Options.Recompute is nil.
+// Compile builds the Program of a plan. It fails if the plan has parameters or columns that circuits cannot hold, if ctx ends, or if the
+// plan must be recomputed and Options.Recompute is nil. It also refuses an invalid use of Options.Final, lookup() or late_rows().
 func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 	p, err := compileAs(ctx, node, o)
 	if err == nil {
@@ -253,8 +254,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	return p, nil
 }
 
-// completeWatermarks finishes the view's closer once all operators are compiled. It returns the columns whose watermarks the view passes on
-// to its readers.
+// completeWatermarks finishes the view's tracking of watermarks once all operators are compiled. It returns the columns whose watermarks
+// the view passes on to its readers.
 func (c *compiler) completeWatermarks(node plan.Node, top *properties) (columns []int, err error) {
 	w := c.time.watermarks
 	if c.derived.final && len(w.gauges) == 0 && (c.derived.streams || len(w.streams) == 0) {

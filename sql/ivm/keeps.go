@@ -14,8 +14,8 @@ import (
 )
 
 // When rows expire from a relation, a view that groups them into time buckets keeps their contribution. This file handles the case in which
-// that relation is itself a tier, the "finer" one. The finer tier hides its expired buckets from queries, but still reports their changes as
-// a second delta (ExpiredOf), which cancels the deletes for the coarser tier.
+// that relation is itself a tier (a view of time buckets with a retention), the "finer" one. The finer tier hides its expired buckets from
+// queries, but still reports their changes as a second delta (ExpiredOf), which cancels the deletes for the coarser tier.
 
 // ExpiredOf returns the id of the delta that has the changes to a tier's hidden rows, which are those that its retention has removed. A
 // coarser tier adds this delta to the tier's own changes. It therefore loses nothing when a bucket expires, and gets the late rows of expired
@@ -31,11 +31,12 @@ type keptInput struct {
 	// expression. findsFloor says that the checkpoint was written by such a release.
 	floor      int64
 	findsFloor bool
-	// unseen are the hidden rows of finer, for a fill.
+	// unseen are the expired rows that finer still holds, which a backfill must read too.
 	unseen processors.Batch
 }
 
-// keptInputs returns the keptInputs of a plan. If the view is a tier, the relation whose time it follows is always among them.
+// keptInputs returns the inputs whose expired rows stay in the view's time buckets. If the view is a tier, the relation from whose time it
+// computes its buckets is always among them.
 func keptInputs(node plan.Node, of *tier) (kept []*keptInput) {
 	var scans, bucketed []*plan.Scan
 	visitNodes(node, func(n plan.Node) {
@@ -85,7 +86,8 @@ func (t *timed) keptInput(id delta.RelationID) *keptInput {
 	return nil
 }
 
-// withExpired adds the changes of the relation's hidden rows to its delta among inputs. The caller releases the result after the step.
+// withExpired adds the changes of the relation's expired (hidden) rows to its delta among inputs. The caller releases the result after the
+// step.
 func (k *keptInput) withExpired(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
 	id := k.relation.ID
 	hidden := batchOf(inputs[ExpiredOf(id)])
@@ -103,7 +105,7 @@ func (k *keptInput) withExpired(inputs map[delta.RelationID]delta.Delta) (proces
 	return all, err
 }
 
-// withUnseen adds the hidden rows of the finer tiers to what a fill reads.
+// withUnseen adds to what a backfill reads the expired rows that the input views still hold (see TakeHidden).
 func (t *timed) withUnseen(read circuit.Source) circuit.Source {
 	unseen := map[delta.RelationID]processors.Batch{}
 	for _, k := range t.kept {
@@ -122,8 +124,8 @@ func (t *timed) withUnseen(read circuit.Source) circuit.Source {
 // Keeps reports whether the rows that expire from a relation stay in the view's buckets. A view with the class Recompute keeps none.
 func (p *Program) Keeps(id delta.RelationID) bool { return p.time.keptInput(id) != nil }
 
-// StandOn connects the view to finer, the Program of a view that it Keeps. finer is nil if that view is not running. finer must take each
-// tick before this view does, and the two must never step concurrently.
+// StandOn connects the view to finer, the Program of an input view whose expired rows it keeps (see Keeps). finer is nil if that view is
+// not running. finer must take each tick before this view does, and the two must never step concurrently.
 func (p *Program) StandOn(id delta.RelationID, finer *Program) {
 	k := p.time.keptInput(id)
 	k.finer = nil
@@ -136,7 +138,7 @@ func (p *Program) StandOn(id delta.RelationID, finer *Program) {
 	k.findsFloor = false
 }
 
-// TakeHidden is called before Fill. It fetches the expired rows that the finer tiers (see StandOn) still hold and may yet retract.
+// TakeHidden is called before Fill. It fetches the expired rows that the input views (see StandOn) still hold and may yet retract.
 func (p *Program) TakeHidden(ctx context.Context) error {
 	for _, k := range p.time.kept {
 		if finer := k.finer; finer != nil && finer.expiring() {

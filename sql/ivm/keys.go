@@ -40,7 +40,8 @@ func (u *uniqueness) namedBy(exprs []expr.Expr) bool {
 	})
 }
 
-// project returns the uniqueness of expressions over the node's columns. With byTwins a twin may stand for a column of a key.
+// project returns the uniqueness of expressions over the node's columns. With byTwins, a time that differs from a key column by a constant,
+// as window_end does from window_start, may replace that column.
 func (u *uniqueness) project(exprs []expr.Expr, byTwins bool) uniqueness {
 	out, times := uniqueness{twins: map[int]int{}}, map[int]expr.Expr{}
 	first := map[string]int{}
@@ -87,7 +88,8 @@ func (u *uniqueness) firstTwin(column int) int {
 	return column
 }
 
-// unshifted returns an expression without its constant shift, and with the first twin in the place of a column.
+// unshifted returns an expression without its constant shift, and replaces a column by the first column from which it differs by a
+// constant.
 func (u *uniqueness) unshifted(e expr.Expr) expr.Expr {
 	e, _ = withoutShift(e)
 	if column := columnOf(e); column >= 0 {

@@ -22,7 +22,7 @@ type lateness struct {
 	// tallies count rows by partition: index 0 for the current period, whose number is period, and index 1 for the period before it.
 	tallies [2]map[int32]tally
 	period  int64
-	// reached has not moved since the time since, although there were newer events.
+	// The stream's event time has stayed at reached since the log's time since, although there were newer events. since is 0 otherwise.
 	reached, since int64
 }
 

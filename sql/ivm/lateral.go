@@ -70,7 +70,7 @@ func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*stream, e
 	return out, c.expandRows(out, p, n.Input, read)
 }
 
-// expandRows wires out to the stateless operator that runs p over each row of input.
+// expandRows adds the stateless operator that runs p over each row of input, and makes out its output.
 func (c *compiler) expandRows(out *stream, p *subplan, input plan.Node, read map[int]bool) error {
 	in, err := c.compile(input, read)
 	if err != nil {
@@ -128,8 +128,8 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 	return out, c.regroup(out, spec, "a subquery", p, wires...)
 }
 
-// commonKeys finds the values of the left row with which every part is looked up. It returns these keys as expressions over the left row, and
-// then over each part.
+// commonKeys finds the values of the left row with which all uncorrelated parts of a subquery are looked up. It returns these keys as
+// expressions over the left row, and then over each part.
 func commonKeys(parts []optimize.Independent) ([][]expr.Expr, error) {
 	keys := make([][]expr.Expr, 1+len(parts))
 	for _, left := range parts[0].LeftKeys {
@@ -166,7 +166,8 @@ func (c *compiler) sortedSide(n plan.Node, kept map[int]bool, keys []expr.Expr, 
 // OneGroup is in a Program.Reason after each part that is computed from all its rows for each change.
 const OneGroup = " (all rows are one group)"
 
-// regroup wires out to a Regroup, and notes for the view's class what is recomputed by whole groups.
+// regroup adds an op.Regroup, which runs p again for changed groups, and makes out its output. If it recomputes whole groups, what is added
+// to Program.Reason.
 func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *subplan, wires ...circuit.Wire) error {
 	r, err := op.NewRegroup(spec)
 	if err != nil {

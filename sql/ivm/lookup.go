@@ -86,8 +86,8 @@ func eventsIn(n plan.Node) (streams []delta.RelationID) {
 	return streams
 }
 
-// withoutJoinedEvents hides the events of temporal joins from the fill of a view that continues its stored rows. Those events have already
-// been joined with the tables as they were at the time.
+// withoutJoinedEvents hides the events of temporal joins from the backfill of a view that keeps its stored rows (history.go). Those events
+// have already been joined with the tables as they were at the time.
 func (t *timed) withoutJoinedEvents(read circuit.Source) circuit.Source {
 	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if t.history != nil && slices.Contains(t.lookingUp, id) {
@@ -97,7 +97,8 @@ func (t *timed) withoutJoinedEvents(read circuit.Source) circuit.Source {
 	}
 }
 
-// joinOperator wraps a join as a lookup, or so that watermarks free its state, where either applies. It adds that to the label.
+// joinOperator returns the operator for a hash join: an op.Lookup if later changes of the right side must not revise its rows, an
+// op.ExpiringJoin if watermarks can free its state, and otherwise j. For an op.Lookup it extends the label.
 func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*stream, keys [2][]int, label *string) (processors.Operator, error) {
 	if (!temporal(n) || c.derived.isolates) && c.derived.looksUp(n) {
 		*label = "lookup: " + *label

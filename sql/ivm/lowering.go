@@ -121,7 +121,8 @@ func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 	return &plan.Project{Output: n.Output, Input: top, Exprs: exprs}
 }
 
-// withFinalRowsLeft exchanges the sides of a join whose right side has final rows that look up its left side.
+// withFinalRowsLeft exchanges the sides of a join of a changing relation, on the left, with rows that a watermark has made final. op.Lookup
+// needs the final rows on the left.
 func (d *deriver) withFinalRowsLeft(n *plan.Join) plan.Node {
 	if n.Lateral || n.Kind != plan.Inner && n.Kind != plan.Right || !d.fixes(n.Right, n.Left) {
 		return n
@@ -139,7 +140,8 @@ func (d *deriver) withFinalRowsLeft(n *plan.Join) plan.Node {
 	return &plan.Project{Output: n.Output, Input: j, Exprs: exchanged}
 }
 
-// rankBound is rankBoundOf, except where the ranks are final: a top-k would retract rows.
+// rankBound recognizes a filter such as WHERE row_number() <= k that should become a top-k. It returns nil if the watermark makes the ranks
+// final, because a top-k would retract rows.
 func (d *deriver) rankBound(n *plan.Filter) *rankBound {
 	if b := rankBoundOf(n); b != nil && d.finalWindow(b.window) == nil {
 		return b

@@ -38,7 +38,7 @@ func (c *compiler) match(n *plan.Match, need map[int]bool) (*stream, error) {
 	return out, c.regroup(out, spec, "MATCH_RECOGNIZE", p, s.wire)
 }
 
-// describeMatch returns the part of a Match's label that its expressions do not show.
+// describeMatch returns the part of a Match's description that its expressions do not show.
 func describeMatch(n *plan.Match) string {
 	text := fmt.Sprintf(" pattern (%s) within %v%s variables %q sets %v skip %d %d all rows %v %v %v", n.Pattern, n.Within, describeDirections(n.OrderBy),
 		n.Variables, n.Sets, n.Skip, n.SkipSet, n.AllRows, n.OmitEmpty, n.WithUnmatched)

@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A row pattern computes a condition only for the rows that its search reaches, so few rows can be checked in advance. But the search makes
-// the same attempts to match, with the same errors, however the rows are divided into steps. So the failing row is identified after an error,
-// among the rows that the failed attempt has read.
+// A row pattern (MATCH_RECOGNIZE) computes a condition only for the rows that its search reaches, so few rows can be checked in advance.
+// But the search makes the same attempts to match, with the same errors, however the rows are divided into steps. So the failing row is
+// identified after an error, among the rows that the failed attempt has read.
 
 // suspects finds the row on which an attempt of a pattern has failed.
 type suspects struct {
@@ -79,8 +79,8 @@ func readsSameRow(a, b *plan.PatternRead) bool {
 	return a.Set == b.Set && a.Final == b.Final && a.First == b.First && a.Offset == b.Offset && a.Shift == b.Shift
 }
 
-// setAside lets the search go on after the attempt at progress has failed. It rejects the row that causes the error by itself. If there is none,
-// as when a difference of two rows is a divisor, the attempt has no match, and its first row names the fault.
+// setAside lets the search go on after the attempt at progress has failed. It removes, as a fault, the row that causes the error by itself.
+// If there is none, as when a difference of two rows is a divisor, the attempt has no match, and its first row names the fault.
 func (s *suspects) setAside(env *expr.Ctx, p *partition, progress *exec.MatchProgress, cause error) {
 	end := progress.Start + progress.Mapped
 	progress.Mapped = 0

@@ -13,7 +13,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// histogram keeps the bins of a mergeable aggregate and their counts, where a fold would keep the values.
+// histogram compiles a mergeable aggregate, such as percentile_agg or hyperloglog. Each group stores bins with their counts, instead of all
+// its values.
 func (g *grouping) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeable) {
 	arg := c.Args[0].Type()
 	var key [8]byte

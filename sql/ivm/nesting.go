@@ -44,7 +44,8 @@ func (p *Program) Splits(id delta.RelationID, finer *Program) (splits bool) {
 	return splits
 }
 
-// bucketOf returns the timeline of a column of the view that names the buckets by which it groups; nil for other columns.
+// bucketOf describes how a column of the view is computed from a time, if it is a time bucket by which the view groups. It returns nil for
+// other columns.
 func (p *Program) bucketOf(column int) *timeline {
 	if t := columnTimeline(p.node, column); t != nil && t.grouped {
 		return t

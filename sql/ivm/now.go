@@ -15,9 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file makes now() incremental. The log's time is the one row of a pseudo-relation, clock, and each use of now() becomes a join with it.
-// A condition such as ts > now() - interval '1 hour' is a temporal filter: it compiles to an op.Threshold, which keeps the rows in order and
-// emits only those that the moving limit passes.
+// This file makes now() incremental. The log's time is the one row of a pseudo-relation, clock, and a use of now() in a filter, a
+// projection or an aggregate becomes a join with it. A condition such as ts > now() - interval '1 hour' is a temporal filter: it compiles
+// to an op.Threshold, which keeps the rows in order and emits only those that the moving limit passes.
 
 // clock is a relation of one row with the log's time. It is in no catalog: a Program makes its deltas itself.
 var clock = &catalog.Relation{ID: 1 << 31, Name: "clock", Kind: catalog.Table, Columns: []catalog.Column{{Name: "now", Type: row.T(row.TimestampTZ)}}}
@@ -179,7 +179,8 @@ func (t *threshold) rises() bool {
 	return false
 }
 
-// risingLimit is rising for the limit of a threshold, which may also be a time in UTC or a number made of the epoch.
+// risingLimit returns the argument of which e is a non-decreasing function, or nil. Beyond what rising recognizes, it accepts a conversion
+// to UTC and arithmetic on the epoch.
 func risingLimit(e expr.Expr) expr.Expr {
 	switch e := e.(type) {
 	case *expr.Cast:
@@ -236,7 +237,7 @@ func (t *threshold) cutAt(limit row.Value) []byte {
 	}
 	key := row.AppendKey([]byte{1}, t.limit.Type(), limit, false)
 	if t.test == ">" || t.test == "<=" {
-		key = append(key, 0) // equal values are below the cut
+		key = append(key, 0) // Values equal to the limit then sort before the result.
 	}
 	return key
 }

@@ -13,11 +13,12 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// mostFractions bounds the cursors of one percentile, since each change is compared with all of them.
+// mostFractions bounds how many positions in a group's sorted values one percentile call remembers, since each change is compared with all
+// of them.
 const mostFractions = 32
 
-// byRank returns the op.Ranked with which an exact percentile reads only the few elements that it needs, or nil for any other aggregate.
-// types has the types of the fraction and the value.
+// byRank returns the op.Ranked with which an exact percentile reads only the few values that it needs. It returns nil for any other
+// aggregate, and for a percentile that must read all values. types has the types of the fraction and the value.
 func (g *grouping) byRank(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value) *op.Ranked {
 	reads := map[string]int{"percentile_cont": 2, "percentile_disc": 1}[c.Func.Name] // for each fraction
 	if !g.c.derived.keepsOrder || reads == 0 || c.Func.Routine != nil || c.Distinct || g.c.derived.closes(g.node) {

@@ -8,14 +8,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// An append-only view stores its Progress with its rows, so that an empty circuit can resume from there (resume.go). The Progress describes
-// the input and not the query, so a replacement of the query can use it too. docs/internals/format/heap.md has the encoding.
+// An append-only view normally (see Resumable) stores its Progress with its rows, so that an empty circuit can resume from there
+// (resume.go). The Progress describes the input and not the query, so a replacement of the query can use it too.
+// docs/internals/format/heap.md has the encoding.
 
 // Progress says how far a view has got.
 type Progress struct {
 	// Times has the state of the watermarks.
 	Times []byte
-	// Crossings has the encoded crossings by their slots.
+	// Crossings has the encoded records of where late rows arrived (see crossing), by their slots.
 	Crossings map[uint16][]byte
 	// Failed counts the events that await a corrected query.
 	Failed map[EventID]int64
@@ -32,7 +33,7 @@ type crossing struct {
 	places []place
 }
 
-// place is where one eventStream is in a crossing.
+// place has, for one input of a crossing, the number of rows read and the watermark.
 type place struct {
 	relation, column int64
 	counted
@@ -90,7 +91,7 @@ func (x *crossing) watermarksFor(streams []*eventStream) func(*eventStream) int6
 	}
 }
 
-// here returns a crossing for the view's current point in its input.
+// here returns the current row count and watermark of each input.
 func (c *closer) here() crossing {
 	x := crossing{number: c.crossings}
 	for _, s := range c.streams {
@@ -99,7 +100,8 @@ func (c *closer) here() crossing {
 	return x
 }
 
-// noteLate adds a crossing before late rows of a relation, unless the last crossing has the watermarks that judge them.
+// noteLate records the current watermarks (a crossing) before late rows of a relation, so that a replay finds the same rows late. It does
+// nothing if the last record has the same watermarks.
 func (c *closer) noteLate(id delta.RelationID) {
 	moved := false
 	for _, s := range c.streams {
@@ -128,10 +130,10 @@ func (c *closer) noteCrossing() {
 // storedTimes is Progress.Times.
 type storedTimes struct {
 	clock, late, firstCrossing int64
-	// gap and setAside are those of history.
+	// gap and setAside are those of history: when the view resumed after missing rows, and how many changes it could not apply.
 	gap, setAside int64
 	end           crossing
-	// streams belong to the places of end.
+	// streams has the state of each input in end.places.
 	streams []*eventStream
 }
 
@@ -148,7 +150,7 @@ func (st *storedTimes) fields(f fields) {
 	}
 }
 
-// decode returns the times, and the crossings that lead to them in their order.
+// decode returns the stored watermarks, and the records of where late rows arrived (crossings), oldest first.
 func (p *Progress) decode() (st storedTimes, list []crossing, err error) {
 	if err := decodeWords(p.Times, st.fields); err != nil {
 		return st, nil, err
@@ -177,7 +179,7 @@ func (p *Program) Resumable() bool {
 	return p.AppendOnly && p.time.arrivals == nil && (p.options.Semantics >= catalog.StreamSemantics || p.time.closer != nil && len(c.streams) == 1)
 }
 
-// TakeProgress returns the Times after the last step, with the crossings and failing events that are new since the last call.
+// TakeProgress returns the Progress after the last step. Its Crossings and Failed have only what is new since the last call.
 func (p *Program) TakeProgress() Progress {
 	t := p.time
 	taken := Progress{Times: p.Times(), Failed: t.failed}

@@ -38,7 +38,8 @@ func (p *properties) appendOnly() bool { return p.retracts == "" }
 // deriver derives the properties of the nodes of one plan, bottom up, and caches them. The compiler asks it which operator a node needs. It
 // also collects the warnings about unbounded state (unbounded.go).
 type deriver struct {
-	// final is Options.Final. streams says that the view has at least catalog.StreamSemantics, so that event times pass through its operators.
+	// final says that the view has emit = 'on_window_close'. streams says that the view has at least catalog.StreamSemantics, so that event
+	// times pass through its operators.
 	final, streams bool
 	// zoned says that a day may not have 24 hours.
 	zoned bool
@@ -160,7 +161,7 @@ func (d *deriver) filter(n *plan.Filter) properties {
 	return p
 }
 
-// top derives the first rows of each group in an order: the rows within a rankBound, or else one row.
+// top derives the properties of a top-k, which keeps the first rows of each group in an order: as many as b allows, or one if b is nil.
 func (d *deriver) top(input plan.Node, groups []expr.Expr, order []plan.SortKey, b *rankBound) properties {
 	in := d.of(input)
 	p := properties{retracts: "a choice of the first rows in an order", held: in.held, uniqueness: in.uniqueness, eventTimes: in.loosened()}

@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// pushed lists the functions that are computed below a join if they read only one of its sides. They are strict and cheap, never fail if
-// their first argument is constant, and have fewer distinct values than their argument.
+// pushed lists the functions that are computed below a join if they read only one of its sides. They are strict and cheap, do not fail on
+// ordinary times if their first argument is a valid constant, and have fewer distinct values than their argument.
 var pushed = map[string]bool{"date_trunc": true, "time_bucket": true, "date_bin": true, "date_part": true, "extract": true}
 
 // pushFunctions rewrites aggregates over joins so that such functions in them are computed below the join, which then keeps

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// An operator's label is a part of the plan's hash, so it is complete and cannot change. EXPLAIN shows a shorter form in English.
+// An operator's label, the text that describes it, is a part of the plan's hash, so it is complete and cannot change. EXPLAIN shows a
+// shorter form in English.
 
 const columnList = `\[[\d ]*\]`
 

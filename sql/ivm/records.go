@@ -8,10 +8,11 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A value of a record type (a SQL row value, not an Arrow record) passes between operators as its stored text, and is parsed again by the
-// fields of its type.
+// This file handles SQL values of a record type, such as ROW(1, 'a'); these are not Arrow records. Such a value passes between operators as
+// text, and can be parsed again only if its type lists its fields. As a key for grouping, joining or sorting it is normally compared field
+// by field. Earlier releases compared its text, and a view that must keep their circuit (compiler.released) still does.
 
-// checkRecords refuses records that could not be read back, because their type does not have their fields.
+// checkRecords refuses an incremental plan for a node that uses a record type without known fields, whose text could not be parsed again.
 func checkRecords(n plan.Node, need map[int]bool) error {
 	var types []row.Type
 	for i := range need {
@@ -26,13 +27,14 @@ func checkRecords(n plan.Node, need map[int]bool) error {
 	return nil
 }
 
-// keyedByText reports whether t holds records that are equal only if their stored texts are. The text is then their normal form.
+// keyedByText reports whether t holds records that are equal only if their texts are, so that the text can serve as a key for equality.
+// That is not so with an unconstrained numeric field, for example, where 1.0 equals 1.00.
 func keyedByText(t row.Type) bool {
 	fields, known := t.Fields()
 	return known && !slices.ContainsFunc(fields, func(f row.Field) bool { return !exact(f.Type) && !keyedByText(f.Type) })
 }
 
-// keyInput returns the type as which a key column reads a value of type t. Earlier releases keyed every record by its text.
+// keyInput returns the type as which the key k reads a value of type t: text for a record that is compared by its text, and otherwise t.
 func (c *compiler) keyInput(k *keyColumn, t row.Type) row.Type {
 	if t.HoldsRecords() && (c.released || k.normal && keyedByText(t)) {
 		return row.T(row.Text)
@@ -40,7 +42,8 @@ func (c *compiler) keyInput(k *keyColumn, t row.Type) row.Type {
 	return t
 }
 
-// keyLabel is k in the label of an operator.
+// keyLabel describes k for an operator's label, which goes into the plan's hash. It marks a key that compares records by their fields, so
+// that a checkpoint whose keys are texts does not load.
 func (c *compiler) keyLabel(k *keyColumn) string {
 	if slices.ContainsFunc(k.exprs, func(e expr.Expr) bool { return c.keyInput(k, e.Type()).HoldsRecords() }) {
 		return k.String() + " by fields"

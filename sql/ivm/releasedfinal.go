@@ -9,8 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// This file wires the final views that have catalog.ReleasedSemantics. All windows of such a view follow one watermark, the least of
-// those of its streams. Their checkpoints and their closed rows depend on that, so the file must stay for as long as such views must open.
+// This file connects the operators of final views (emit = 'on_window_close') to their watermarks, for the views that releases before
+// catalog.StreamSemantics have created. All windows of such a view follow one watermark, the least of those of its streams. Their
+// checkpoints and their closed rows depend on that, so the file must stay for as long as such views must open.
 
 // hold says that a join may pair a row of the streams in own with a row of the stream other that is up to lag later.
 type hold struct {
@@ -19,7 +20,8 @@ type hold struct {
 	lag   int64
 }
 
-// follow makes windows wait for the stream of a timeline, and for the partners that joins below may still find for its rows.
+// follow makes windows wait for the stream from which the time t is computed, and for the partners that joins below may still find for its
+// rows.
 func (c *closer) follow(t *timeline) *op.Watermark {
 	c.await(c.add(t.relation, t.column), 0)
 	lag := int64(0)

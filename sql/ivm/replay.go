@@ -40,7 +40,7 @@ func (r *resumer) replay(ctx context.Context, crossings []crossing, yield func(p
 	return err
 }
 
-// withhold returns b without the events that had failed, and appends a copy of those events to withheld.
+// withhold returns b without the events on which the old query had failed, and appends a copy of those events to withheld.
 func (r *resumer) withhold(rel *catalog.Relation, b processors.Batch, withheld *[]arrow.Record) processors.Batch {
 	var failed []int32
 	others := op.Where(b, func(i int) bool {
@@ -72,7 +72,8 @@ func (r *resumer) claimResults(b processors.Batch) processors.Batch {
 	return processors.Batch{Rows: op.TakeRecord(b.Rows, failed)}
 }
 
-// passCrossings takes the graph from crossing to crossing, and on to the stored watermarks.
+// passCrossings feeds the graph the stored events. At each point where late rows arrived (a crossing), it sets the watermarks that were
+// recorded there. It ends at the stored watermarks.
 func (r *resumer) passCrossings(ctx context.Context, crossings []crossing) error {
 	r.c.replayEnd = func(s *eventStream) int64 {
 		if _, isWrong := r.wrong[s]; isWrong {
@@ -106,7 +107,7 @@ func (r *resumer) passCrossings(ctx context.Context, crossings []crossing) error
 	return nil
 }
 
-// replayStretch gives the graph the rows of a stretch, and then its watermarks.
+// replayStretch gives the graph the stored rows up to the end of s, and then moves the watermarks to the limits of s.
 func (r *resumer) replayStretch(ctx context.Context, s stretch) error {
 	if err := r.t.feedStored(ctx, r.at, r.inputs, s, r.replayed); err != nil {
 		return err
@@ -114,7 +115,8 @@ func (r *resumer) replayStretch(ctx context.Context, s stretch) error {
 	return r.t.stepStored(ctx, r.at, 0, processors.Batch{}, s.limit, r.replayed)
 }
 
-// indexAt returns how many stored rows of an input precede a crossing. It counts from the end, because the oldest rows may have expired.
+// indexAt returns how many stored rows of an input precede the point that x records. It counts from the end, because the oldest rows may
+// have expired.
 func (r *resumer) indexAt(x *crossing, in *storedRows) int {
 	if len(in.streams) == 0 {
 		return r.covered(in)
@@ -123,8 +125,8 @@ func (r *resumer) indexAt(x *crossing, in *storedRows) int {
 	return r.covered(in) - int(max(s.taken.rows-x.places[x.find(s)].rows, 0))
 }
 
-// keepValid returns the crossings that still follow the same row as when they were recorded. An erasure or the division of a shard removes
-// rows from the middle of a stream, which invalidates the counts.
+// keepValid returns the records of where late rows arrived (crossings) that still follow the same row as when they were recorded. An
+// erasure or the division of a shard removes rows from the middle of a stream, which invalidates the counts.
 func (r *resumer) keepValid(crossings []crossing) ([]crossing, error) {
 	for _, s := range r.c.streams {
 		crossings = slices.DeleteFunc(crossings, func(x crossing) bool { return x.find(s) < 0 || r.stored.end.find(s) < 0 })
@@ -186,8 +188,8 @@ func (r *resumer) findWrongClock(s *eventStream) error {
 	return err
 }
 
-// rewind replays the stretch in which a wrong clock has taken the watermarks into the future. They go only as far as it takes to close what
-// that jump has closed. The rows that have been late since then count again.
+// rewind replays the range of events in which a wrong clock has taken the watermarks into the future. They go only as far as it takes to
+// close what that jump has closed. The rows that have been late since then count again.
 func (r *resumer) rewind(ctx context.Context, jump stretch) error {
 	upTo := func(time int64) func(*eventStream) int64 {
 		return func(s *eventStream) int64 {

@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// local reports whether other members of a cluster may have no tick that ends at this moment. Changes that cannot be undone then wait for a
-// shared cut, unless rows cause them.
+// local reports whether other members of a cluster may have no tick that ends at this moment. Changes that time alone causes and that
+// cannot be undone, such as closing a window, then wait for a shared cut: a Position at which all members end a tick.
 func (m *Moment) local() bool { return m.Replicated && !m.Shared }
 
 // Replicable fails if the query calls a function whose result the log does not decide.

@@ -28,7 +28,7 @@ type Resumption struct {
 	Interrupted, Lost bool
 	// Failing says that the view had faults, and did not skip them.
 	Failing bool
-	// Empty says that the view has never had a row, so that the first phase emits its result too.
+	// Empty says that the view has never had a row, so that the replay of the covered events emits its result too.
 	Empty bool
 	// Repeats says that the Progress is the same query's at the same Position, and that only its state is wanted.
 	Repeats bool
@@ -66,17 +66,17 @@ type resumer struct {
 	read   circuit.Source
 	stored storedTimes
 	inputs []*storedRows
-	// watermarkOf returns the watermark at which the first phase ends.
+	// watermarkOf returns the watermark at which the replay of the covered events ends.
 	watermarkOf func(*eventStream) int64
 	// wrong has the streams whose watermark comes from a wrong clock, each with the earliest time that this clock has given.
 	wrong map[*eventStream]int64
-	// unfound counts the events and results that had failed, and that the first phase has not met yet.
+	// unfound counts the events and results that had failed, and that the replay has not met yet.
 	unfound map[EventID]int64
 	// hasEmittedLate says that a result which had failed has been emitted, behind the watermark.
 	hasEmittedLate bool
-	// lacksCrossings says that the first phase has not known all late rows.
+	// lacksCrossings says that some records of where late rows arrived were lost, so the replay may have counted such rows.
 	lacksCrossings bool
-	// replayed takes the result of the first phase.
+	// replayed takes the result of the replay.
 	replayed func(processors.Batch) error
 }
 
@@ -96,7 +96,7 @@ func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Sour
 	r.replayed = discard
 	if r.Empty {
 		r.replayed, r.Failing = yield, false
-		t.moment.AwaitsCorrection = false // As in any other fill, a failing event holds nothing.
+		t.moment.AwaitsCorrection = false // As in any backfill, a failing event does not hold the watermark back.
 	}
 	if r.Failing {
 		r.unfound = maps.Clone(r.Failed)
@@ -200,7 +200,8 @@ func (r *resumer) restore(s *eventStream) error {
 	return nil
 }
 
-// retry is the first phase of a view that computes each event by itself. It has no state to rebuild, and computes only the failing events.
+// retry replaces the replay in a view that computes each event by itself. Such a view has no state to rebuild, so retry computes only the
+// events on which the old query had failed.
 func (r *resumer) retry(ctx context.Context, yield func(processors.Batch) error) error {
 	for _, s := range r.c.streams {
 		if _, isWrong := r.wrong[s]; !isWrong {
@@ -226,7 +227,7 @@ func (r *resumer) retry(ctx context.Context, yield func(processors.Batch) error)
 	return nil
 }
 
-// claim reports whether an event is among the unfound ones, and removes it from them.
+// claim reports whether the old query had failed on an event, and removes the event from r.unfound.
 func (r *resumer) claim(id EventID) bool {
 	count := r.unfound[id]
 	if count > 1 {
@@ -237,7 +238,7 @@ func (r *resumer) claim(id EventID) bool {
 	return count > 0
 }
 
-// catchUp is the second phase: it feeds the graph the rows that the Progress does not cover. How those rows were divided into appends is not
+// catchUp follows the replay: it feeds the graph the rows that the Progress does not cover. How those rows were divided into appends is not
 // known, so only the rows behind the stored watermark are late.
 func (r *resumer) catchUp(ctx context.Context, yield func(processors.Batch) error) error {
 	if r.hasMissed() || len(r.wrong) > 0 {

@@ -111,7 +111,8 @@ func (r *running) defineMean(count step) bool {
 	return err == nil
 }
 
-// defineDeduplication keeps whether the row began a span, and the time at which the span began.
+// defineDeduplication defines the state for deduplicate(), which drops repetitions of an id within a span of time: whether the row began a
+// new span, and the time at which the current span began.
 func (r *running) defineDeduplication() {
 	r.span = r.call.Args[1].(*expr.Const).Value.Int()
 	r.steps = []step{
@@ -184,7 +185,7 @@ func keepFirst(_ *expr.Ctx, state row.Row, arg row.Value, _ bool) (row.Value, er
 	return state[0], nil
 }
 
-// compile readies the function to write a column, with its state at a place of the carry.
+// compile readies the function to write a column, with its state at the index place among the values that a partition keeps (the carry).
 func (r *running) compile(column, place int) (err error) {
 	r.column, r.place = column, place
 	var arg, filter expr.Expr = &expr.Const{Typ: row.T(row.Bool)}, &expr.Const{Value: row.NewBool(true), Typ: row.T(row.Bool)}

@@ -55,10 +55,10 @@ func (d *deriver) runningFunctions(calls []plan.WindowCall) (functions []*runnin
 	return functions
 }
 
-// longestLag is the greatest offset of a lag whose values go into the carry.
+// longestLag is the greatest offset of a call of lag that is computed as a running function, whose state then has that many values.
 const longestLag = 16
 
-// runningLag keeps the last values, the oldest first, and how many of them there are.
+// runningLag returns lag as a running function, or nil if it cannot be one. Its state is the last values, oldest first, and their number.
 func runningLag(call *plan.WindowCall) *running {
 	if call.Func.Name != "lag" || call.IgnoreNulls {
 		return nil

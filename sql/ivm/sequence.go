@@ -25,7 +25,7 @@ type sequencing struct {
 	label       string
 	input       plan.Node
 	partitionBy []expr.Expr
-	// time must have an exact frontier, behind which only late events fall. order sorts the rows of one time.
+	// time must have a watermark behind which only late events fall. order sorts the rows of one time.
 	time  expr.Expr
 	order []plan.SortKey
 	// read are the columns that the machine reads; the other columns of its rows are NULL. Rows on which checks fail are faults.
@@ -35,22 +35,24 @@ type sequencing struct {
 	// output are the columns of the rows that the machine emits, and need are those that are wanted.
 	output []plan.Column
 	need   map[int]bool
-	// sessions is finalWindow.sessions. time is then the start of a session, and needs no frontier.
+	// sessions is the node that forms session windows, if those partition the rows. time is then the start of a session, and needs no
+	// watermark.
 	sessions plan.Node
 	// bound is op.SequenceSpec.Bound. It is not in the label, because it changes no result and no format.
 	bound *op.RankBound
 	// ahead describes what a row waits for once the watermark has passed it; "" for nothing.
 	ahead string
-	// reach is what the machine adds to timed.reach.
+	// reach is how long, in event time, a row may affect other rows after the watermark has passed it. It adds to timed.reach.
 	reach int64
 	// carryWidth is the length of partition.carry.
 	carryWidth int
-	// run takes one turn of one partition. It sets failing rows aside if partition.isolates says so. Any other error that depends only on
-	// the rows makes the partition a fault.
+	// run processes the released rows of one partition. If partition.isolates says so, it reports a failing row as a fault and continues.
+	// Any other error that depends only on the rows makes the partition a fault.
 	run func(ctx context.Context, p *partition) error
 }
 
-// partition is one partition during its turn. The machine reads Times and Seen, and sets Drop and Wake.
+// partition is one partition during its turn, which is one call of the state machine. The machine reads Times and Seen, and sets Drop and
+// Wake.
 type partition struct {
 	*op.Turn
 	// rows are the kept rows and then the new rows. All are earlier than watermark, and no further row will be.
@@ -77,13 +79,13 @@ func (p *partition) notePlaces() {
 	}
 }
 
-// blame makes row i a fault, and keeps it.
+// blame reports a fault for row i, and keeps the row in the partition.
 func (p *partition) blame(i int, cause error) {
 	p.notePlaces()
 	p.Faults = append(p.Faults, op.RowFault{Row: p.places[i], Err: cause, Stays: true})
 }
 
-// reject makes row i a fault, and removes it. It takes time for the rows before i only.
+// reject reports a fault for row i, and removes the row from the partition. Its cost is proportional to i.
 func (p *partition) reject(i int, cause error) {
 	p.notePlaces()
 	p.Faults = append(p.Faults, op.RowFault{Row: p.places[i], Err: cause})
@@ -112,7 +114,7 @@ func (c *compiler) sequence(q sequencing) (*stream, error) {
 	return c.addSequence(s, q, op.SequenceSpec{ByArrival: in.ordered}, in.frontierOf(q.input, q.time))
 }
 
-// addSequence adds a state machine over a compiled input. Its rows are released by the frontier f.
+// addSequence adds a state machine over a compiled input. The machine gets each row once the watermark f has passed it.
 func (c *compiler) addSequence(s *stream, q sequencing, spec op.SequenceSpec, f *frontier) (*stream, error) {
 	s, keys, err := c.groupedBy(s, append(slices.Clip(q.partitionBy), q.time))
 	if err != nil {

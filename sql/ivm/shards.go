@@ -13,8 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A shard sees only its own partitions of a stream. The writer therefore collects what each shard has seen, applies the rules of eventStream to all
-// partitions together, and announces the result at a shared cut.
+// A view over a sharded stream runs in every shard, but a shard sees only its own partitions, and the watermark depends on all of them. So
+// each shard reports its event times (SeenTimes). The writer, which is the node that writes the log, merges the reports as if one node had
+// all partitions (Announce), and announces the result at a shared cut: a Position at which all nodes end a tick. Every shard applies the
+// announcement there (obey), so all close the same windows. The rest of this file is for splitting a shard into several.
 
 // Announcement says how far the event time of a stream has come for a view, in all shards.
 type Announcement struct {
@@ -23,7 +25,8 @@ type Announcement struct {
 	Reached int64            `json:"reached"`
 }
 
-// SeenTimes returns what the view has seen of its streams, at a time of the log.
+// SeenTimes returns this shard's report for Announce: the newest event time of each partition of the view's streams, and when it was seen,
+// as of the log's time now. It also has the count of late rows, and the watermarks that the view passes on.
 func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
 	if p.time.watermarks == nil {
 		return seen
@@ -35,15 +38,17 @@ func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
 		seen.Watermarks[e.column] = values[e.gauge.index]
 	}
 	for _, s := range c.streams {
+		// An input that is a view has no partitions to report.
 		if s.stage {
 			continue
 		}
 		t := version.EventTime{Stream: s.id, Reached: s.reached, Whole: [2]int64{s.whole.newest, s.whole.heard}}
+		// Settled is the event time that silent partitions count as having reached.
 		t.Settled, _ = s.settledAt(now.UnixMicro())
 		for _, partition := range s.partitions {
 			t.Partitions = append(t.Partitions, [2]int64{partition.newest, partition.heard})
 		}
-		for _, txn := range s.open { // its partition and the stream are not silent, whenever the writer reads this
+		for _, txn := range s.open { // An open transaction keeps its partition and the stream from counting as silent.
 			if !s.isWhole(int32(txn.partition)) && now.UnixMicro() < txn.heard+longestHold {
 				t.Whole[1] = max(t.Whole[1], txn.heard+longestHold)
 				t.Partitions[txn.partition] = [2]int64{min(t.Partitions[txn.partition][0], txn.newest), txn.heard + longestHold}
@@ -54,11 +59,13 @@ func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
 	return seen
 }
 
-// clockStep is the least advance that is announced of a time that goes on by the clock alone.
+// clockStep is the least advance that is announced while a stream is idle, and its event time advances only with the clock.
 const clockStep = int64(time.Second / time.Microsecond)
 
-// Announce merges the SeenTimes of all shards for a view, and returns the announcements that are due. A partition for which isAwaited is true
-// does not count as silent. waits reports that the passing of time may bring more announcements.
+// Announce merges the SeenTimes of all shards for a view, and computes the event time that each stream has reached at the log's time at. It
+// returns an announcement for each stream whose time is ahead of what some shard has applied, by at least clockStep if the stream is idle.
+// A partition for which isAwaited is true does not count as silent. waits reports that the passing of time alone may bring more
+// announcements.
 func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time,
 	isAwaited func(stream *catalog.Relation, partition int32) bool) (list []Announcement, waits bool) {
 	c, now := newCloser(nil), at.UnixMicro()
@@ -90,6 +97,7 @@ func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Sna
 	}
 	c.sources = c.streams
 	for _, s := range c.streams {
+		// A stream that has never had a record borrows the event time of the view's other streams (silent.go).
 		reached := max(s.reachedAt(now), c.lend(s, now))
 		if reached > lowest[s] && (reached <= s.whole.newest || reached-clockStep >= lowest[s]) {
 			list = append(list, Announcement{view, s.id, reached})
@@ -99,7 +107,7 @@ func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Sna
 	return list, waits
 }
 
-// hear ends the silence of a partition, and so of the stream.
+// hear marks a partition, and so the stream, as active at the log's time now, which restarts their idle timeouts.
 func (s *eventStream) hear(partition int32, now int64) {
 	s.whole.heard = now
 	s.recent = []progress{s.whole}
@@ -140,7 +148,7 @@ func (p *Program) TakeWatermarks(from *Program) {
 	}
 }
 
-// ForgetLate resets the count of late rows. When a shard is divided, its siblings inherit the same count.
+// ForgetLate resets the count of late rows. When a shard is divided, all new shards inherit its count, and only one of them must keep it.
 func (p *Program) ForgetLate() {
 	if c := p.time.watermarks; c != nil {
 		c.late = 0
@@ -160,7 +168,8 @@ func (t *timed) owned(b processors.Batch) processors.Batch {
 	return op.Where(b, func(i int) bool { return t.own(b.Rows, i) })
 }
 
-// HoldsHidden reports whether a tier may yet retract rows that its retention hides.
+// HoldsHidden reports whether the view's state may still have time buckets that its retention has removed from the result. Their rows may
+// yet be retracted.
 func (p *Program) HoldsHidden() bool {
 	return p.time.tier != nil && p.time.tier.forgotten < p.time.tier.horizon
 }

@@ -58,7 +58,8 @@ func (s *eventStream) borrowedAt(now int64) int64 {
 	return s.owner.lend(s, now)
 }
 
-// lend returns the event time of a silent input at the log time now. Each stream behind the input takes the latest time of the view's streams.
+// lend returns the event time that an input without any record may borrow at the log time now. Each stream behind that input takes the
+// latest event time among the view's streams.
 func (c *closer) lend(s *eventStream, now int64) int64 {
 	if s.stage {
 		return s.askView(c.running, func(view *closer) []int64 {

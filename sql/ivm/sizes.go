@@ -100,7 +100,7 @@ func (g *gatheredOutput) add(b processors.Batch) (err error) {
 	return err
 }
 
-// finish returns what has not overflowed, followed by the last result.
+// finish returns the results that were not handed to the Overflow, followed by the last result.
 func (g *gatheredOutput) finish(last processors.Batch) (processors.Batch, error) {
 	defer func() { *g = gatheredOutput{} }()
 	return concatBatches(append(g.batches, last)...)

@@ -12,8 +12,8 @@ import (
 // whether such a tick needs a Step.
 
 // Skip moves the view past a tick that has no rows for it, and reports whether it could. If it could not, the tick needs a Step. The tick
-// ends at the Position to and the moment m. The first tick after a fill, a restore, a partial tick or a change of the catalog always needs a
-// Step.
+// ends at the Position to and the moment m. The first tick after a backfill, a restore, a tick that ends inside an append, or a change of
+// the catalog always needs a Step.
 func (p *Program) Skip(m *Moment, to delta.Position) bool {
 	t := p.time
 	last := &t.moment
@@ -39,10 +39,11 @@ func (c *closer) needsStep(m *Moment) bool {
 // MoveTo says that the state which was restored is also that of a later Position.
 func (p *Program) MoveTo(at delta.Position) { p.graph.Skip(at) }
 
-// Timed reports whether a tick that changes none of the view's inputs may need a Step. Otherwise the view needs no Skip either.
+// Timed reports whether a tick that changes none of the view's inputs may need a Step. Otherwise the view needs no call of Skip for such a
+// tick either.
 func (p *Program) Timed() bool { return p.time.watermarks != nil || p.Clocked() }
 
-// Clocked is Timed without the watermarks: the view's state may depend on the time of its last tick.
+// Clocked reports whether the view may depend on the time of its last tick other than through watermarks, as with now() or a retention.
 func (p *Program) Clocked() bool {
 	t := p.time
 	last := &t.moment
@@ -56,8 +57,8 @@ const (
 	longestQuiet  = 20 * time.Second
 )
 
-// Quiet returns for how long after its last tick, whose time was now, a Timed view needs no Skip. The view still needs each tick that has
-// Moment.Waited or a TxnEvent of its streams.
+// Quiet returns for how long after its last tick, whose time was now, a Timed view need not be told of ticks that have no rows for it. The
+// view still needs each tick that has Moment.Waited or a TxnEvent of its streams.
 func (p *Program) Quiet(now time.Time) (quiet time.Duration) {
 	c := p.time.watermarks
 	if c == nil || p.Clocked() || c.shared || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.shared || len(s.sources) > 0 }) {
@@ -75,7 +76,7 @@ func (c *closer) still(now int64) bool {
 	return !c.filling && !slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.reachedAt(now) > s.reached })
 }
 
-// tierStill reports whether no bucket is to be hidden or forgotten at a moment.
+// tierStill reports whether the retention has nothing to do at a moment: no time bucket is to be removed from the result or from the state.
 func (t *timed) tierStill(m *Moment) bool {
 	tier := t.tier
 	if tier.horizonAt(t.timing, m.Now) != tier.horizon {

@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// A view that only adds rows passes the frontiers of its event times to the views that read it. They travel with the tick's deltas, as
-// the rows of a relation that is in no catalog. Each of those rows describes a run of the view's new rows: how many there are, and the
+// A view that only adds rows passes the watermarks of its event-time columns to the views that read it. They travel with the tick's deltas,
+// as the rows of a relation that is in no catalog. Each of those rows describes a run of the view's new rows: how many there are, and the
 // watermark of each event-time column when they arrived. The last run is empty, and has the watermarks at the end of the step.
 
 // Relation ids stay below these bits.
@@ -21,7 +21,7 @@ const (
 	arrivedBit    = 1 << 28
 )
 
-// watermarksOf returns the id of the pseudo-relation whose rows are the runs of a view.
+// watermarksOf returns the id of the pseudo-relation that carries a view's watermarks to its readers.
 func watermarksOf(view delta.RelationID) delta.RelationID { return view | watermarksBit }
 
 // lateOf returns the id of the pseudo-relation that has the rows which arrive behind the watermark of a relation.
@@ -30,7 +30,7 @@ func lateOf(stream delta.RelationID) delta.RelationID { return stream | lateBit 
 // Running returns the Program of a view that is running and up to date; nil for any other relation.
 type Running func(delta.RelationID) *Program
 
-// export makes the view pass on the frontiers of its event-time columns.
+// export makes the view pass on the watermarks of its event-time columns.
 func (c *closer) export(times *eventTimes, columns []int) error {
 	for _, column := range columns {
 		g, err := c.gaugeOf(times.frontierAt(times.columns[column]))
@@ -47,7 +47,7 @@ type exportedTime struct {
 	gauge  *gauge
 }
 
-// noteRun adds a run of the view's rows, with the watermarks that at selects.
+// noteRun records, for the view's readers, the watermarks that apply to the view's next rows. at selects the old or the new value of each.
 func (c *closer) noteRun(rows int, at func(op.Watermark) int64) {
 	if len(c.exported) == 0 {
 		return
@@ -59,10 +59,12 @@ func (c *closer) noteRun(rows int, at func(op.Watermark) int64) {
 	c.runs = append(c.runs, run)
 }
 
-// Runs are the watermarks of a view's new rows, for the views that read it.
+// Runs are the watermarks of a view's new rows, for the views that read it. Each run has a number of consecutive rows, followed by pairs of
+// a column and its watermark.
 type Runs []row.Row
 
-// TakeRuns returns the Runs of the last step, which include its rows that have overflowed. A view without an event time has none.
+// TakeRuns returns the Runs of the last step, which also cover the rows that it has passed to its Overflow. A view without an event time
+// has none.
 func (p *Program) TakeRuns() (runs Runs) {
 	if c := p.time.watermarks; c != nil {
 		runs, c.runs = c.runs, nil
@@ -90,8 +92,8 @@ func (r *Runs) Cut(view delta.RelationID, rows int64, all bool) delta.Delta {
 	return runsDelta(view, cut)
 }
 
-// ResumedWatermarks returns the runs for a Fill that has resumed and yielded the given number of rows. Readers get those rows before the new
-// watermarks.
+// ResumedWatermarks returns the delta of watermarks (see Runs) for a Fill that has resumed and yielded the given number of rows. Readers
+// get those rows before the new watermarks.
 func (p *Program) ResumedWatermarks(rows int) delta.Delta {
 	if c := p.time.watermarks; c != nil {
 		c.runs = nil
@@ -111,7 +113,7 @@ func runsDelta(view delta.RelationID, runs []row.Row) delta.Delta {
 	return delta.Delta{Relation: watermarksOf(view), Rows: b.NewRecord()}
 }
 
-// stageAppends converts the runs of a view that is an input into Appends, each with the watermarks under which its rows arrived.
+// stageAppends converts the Runs of an input view into Appends, each with the watermarks under which its rows arrived.
 func stageAppends(m *Moment, view delta.RelationID, runs delta.Delta) (appends []Append) {
 	value := func(run, field int) int64 { return runs.Rows.Column(field).(*array.Int64).Value(run) }
 	end := 0
@@ -144,7 +146,8 @@ func (s *eventStream) findView(running Running) *closer {
 	return nil
 }
 
-// askView returns the watermark that the view behind an input has for the input's column, among the values of that view's gauges.
+// askView returns the watermark that the view behind an input has for the input's column. measure computes all watermarks inside that
+// view's plan.
 func (s *eventStream) askView(running Running, measure func(*closer) []int64) int64 {
 	if view := s.findView(running); view != nil {
 		for _, e := range view.exported {

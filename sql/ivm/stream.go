@@ -23,7 +23,7 @@ type stream struct {
 	wire   circuit.Wire
 	types  []row.Type
 	schema *arrow.Schema
-	// at maps a column of the plan node to its place, which is its index on the wire.
+	// at maps a column of the plan node to its place, which is its index in the operator's output.
 	at map[int]int
 	// appendOnly and key are the properties of the plan operator.
 	appendOnly bool
@@ -80,8 +80,8 @@ func (s *stream) column(i int) *expr.Column { return &expr.Column{Index: i, Typ:
 // keyColumn is a computed binary column whose bytes are those of row.AppendKey over expressions.
 type keyColumn struct {
 	exprs []expr.Expr // over the stream's columns
-	// With normal, the column is the normal form of one expression, and is NULL where the expression is. Otherwise the column is a sort key
-	// over all expressions, and desc and first give DESC and NULLS FIRST for each.
+	// With normal, the column encodes one expression so that equal values have equal bytes, and is NULL where the expression is. Otherwise
+	// the column is a sort key over all expressions, and desc and first give DESC and NULLS FIRST for each.
 	normal      bool
 	desc, first []bool
 	// checks are computed too, for their errors alone.
@@ -97,7 +97,7 @@ func (k *keyColumn) String() string {
 }
 
 // extend appends computed columns to a stream: first exprs, which are over the stream's columns, and then keys. An expression that is a plain
-// column is not copied. It returns the new stream, and the indexes of exprs and of keys on its wire.
+// column is not copied. It returns the new stream, and the indexes of exprs and of keys among its columns.
 func (c *compiler) extend(s *stream, exprs []expr.Expr, keys []keyColumn) (*stream, []int, []int, error) {
 	out := *s
 	var list []expr.Expr
@@ -252,14 +252,14 @@ func (m *keyMaker) estimateBytes(rec arrow.Record) (n int) {
 	return n
 }
 
-// exact reports whether equal values of t have equal bytes in Arrow, and so need no normal form. Floats count as exact, because the key
+// exact reports whether equal values of t have equal bytes in Arrow, and so can be keys as they are. Floats count as exact, because the key
 // codecs normalize them.
 func exact(t row.Type) bool {
 	return t.Has(row.ArrowEquality) || row.ArrowType(t).ID() == arrow.DECIMAL128
 }
 
-// normal adds the values of exprs to a stream, with their normal forms, in which equal values have equal bytes. It returns the indexes on the
-// wire of the values (shown) and of their normal forms (keys).
+// normal adds the values of exprs to a stream, with their normal forms, in which equal values have equal bytes. It returns the column
+// indexes of the values (shown) and of their normal forms (keys).
 func (c *compiler) normal(s *stream, exprs []expr.Expr) (out *stream, shown, keys []int, err error) {
 	var computed []keyColumn
 	for _, e := range exprs {

@@ -12,7 +12,8 @@ import (
 )
 
 // Stored events do not tell when they were written, or which transactions are open, and a watermark depends on both. So a StreamTracker
-// follows the progress of each stream whether or not a view reads it, and an empty circuit begins with a copy of that progress.
+// follows the progress of each stream with a watermark, whether or not a view reads it, and an empty circuit begins with a copy of that
+// progress.
 
 // StreamProgress is how far the partitions of a stream have come. docs/internals/format/circuit.md has the encoding of State.
 type StreamProgress struct {

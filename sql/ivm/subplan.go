@@ -54,7 +54,8 @@ func (p *subplan) input(cols []plan.Column, read map[int]bool) plan.Node {
 	return scan
 }
 
-// prepare compiles the plan n, whose scans are results of input. It returns the stream of the needed columns, whose wire the caller sets.
+// prepare compiles the plan n, whose scans are results of input. It returns the description of the output, with the needed columns. The
+// caller adds the operator, and sets the result's wire.
 func (p *subplan) prepare(n plan.Node, need map[int]bool) (_ *stream, err error) {
 	if err := checkFunctions(n, catalog.StreamSemantics); err != nil {
 		return nil, err
@@ -205,8 +206,8 @@ func (g *groupRows) Next() (rows []row.Row, _ error) {
 
 func (*groupRows) Close() error { return nil }
 
-// sorted prepares a stream as the input of an operator that stores rows in order. The operator groups by the wire columns keys, sorts by
-// order, and stores the plan columns kept. The returned stream has an added column with the sort key, and lacks the rows on which one of
+// sorted prepares a stream as the input of an operator that stores rows in order. The operator groups by the stream's columns keys, sorts
+// by order, and stores the plan columns kept. The returned stream has an added column with the sort key, and lacks the rows on which one of
 // checks fails.
 func (c *compiler) sorted(s *stream, keys []int, order []plan.SortKey, kept []int, checks ...expr.Expr) (*stream, op.SortedInput, error) {
 	by := orderColumn(s, order)
@@ -227,7 +228,7 @@ func orderColumn(s *stream, order []plan.SortKey) (by keyColumn) {
 	return by
 }
 
-// places returns the indexes on the wire of some columns of the plan node.
+// places returns the indexes in the operator's output of some columns of the plan node.
 func (s *stream) places(cols []int) []int {
 	out := make([]int, len(cols))
 	for i, col := range cols {
@@ -236,7 +237,8 @@ func (s *stream) places(cols []int) []int {
 	return out
 }
 
-// groupedBy adds the normal forms of expressions over the plan's columns, and returns their indexes on the wire.
+// groupedBy adds grouping keys to a stream, and returns their column indexes. Each key is an expression over the plan's columns, encoded so
+// that equal values have equal bytes.
 func (c *compiler) groupedBy(s *stream, groups []expr.Expr) (*stream, []int, error) {
 	local := make([]expr.Expr, len(groups))
 	for i, g := range groups {

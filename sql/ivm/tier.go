@@ -14,8 +14,9 @@ import (
 )
 
 // tier implements the retention of a view that groups by a time bucket and has that bucket as a column. Expired buckets are first hidden:
-// they are retracted from the view, but their groups stay in the state. They are forgotten once the input can no longer retract one of their
-// rows. The retention is not part of the graph, so ALTER changes it without touching the state.
+// they are retracted from the view, but their groups stay in the state. They are forgotten, which removes them from the state, once the
+// input can no longer retract one of their rows, unless an aggregate has DISTINCT. The retention is not part of the graph, so ALTER changes
+// it without touching the state.
 type tier struct {
 	node *plan.Aggregate
 	// key is the bucket's place among the groups, column its place in the view.
@@ -44,7 +45,8 @@ func tierOf(n plan.Node) *tier {
 			fits := func(group int, t *timeline) bool {
 				return slices.Contains(shown, group) && t.relation != clock && !t.unordered && isTime(n.Groups[group].Type())
 			}
-			// Buckets that are not loose are preferred, because existing checkpoints have the horizon of the first such bucket.
+			// A bucket that never falls as time rises (not timeline.loose) is preferred, because existing checkpoints record the expiry of
+			// the first such bucket.
 			key, line := windowKey(n, func(group int, t *timeline) bool { return fits(group, t) && !t.loose })
 			if line == nil {
 				key, line = windowKey(n, fits)
@@ -116,7 +118,7 @@ func negated(b processors.Batch) processors.Batch {
 	return out
 }
 
-// part returns the rows of b whose buckets are hidden, or, if hidden is false, the other rows.
+// part returns the rows of b whose buckets have expired, or, if hidden is false, the other rows.
 func (t *tier) part(b processors.Batch, hidden bool) processors.Batch {
 	return op.Where(b, func(i int) bool { return op.TimeAt(b.Rows.Column(t.column), i) < t.horizon == hidden })
 }
@@ -128,7 +130,7 @@ func (p *Program) ExpiresInParts() bool {
 	return t.tier != nil && t.tier.buckets.HasEvicted(t.tier.horizon, t.tier.horizonAt(t.timing, t.moment.Now))
 }
 
-// expirePart hides some of the expired rows. The last part moves the horizon.
+// expirePart retracts some of the expired rows from the view. The last call moves tier.horizon, the earliest bucket that is shown.
 func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta, error) {
 	tier, out := t.tier, delta.Delta{Relation: t.View(), From: t.Position(), To: to}
 	from, until := tier.horizon, tier.horizonAt(t.timing, t.moment.Now)
@@ -149,7 +151,7 @@ func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta,
 	return out, nil
 }
 
-// stepTier hides the buckets that have expired, and then takes the tick's rows.
+// stepTier retracts the buckets that have expired, and then takes the tick's rows.
 func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	tier, horizon := t.tier, t.tier.horizonAt(t.timing, t.moment.Now)
 	gone, err := t.retractions(tier.horizon, horizon, step)
@@ -162,8 +164,8 @@ func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) 
 		return changes, err
 	}
 	defer changes.Release()
-	// Groups are forgotten only at a shared cut, because a late row starts a forgotten group again and members must agree. They are not
-	// forgotten in a partial tick, because a later part may retract a row of the finer tier.
+	// In a cluster, expired groups leave the state only where all members end a tick, because a late row starts a removed group again and
+	// the members must agree. They stay during a partial tick, because a later part may retract a row of the input view.
 	if !t.moment.local() && !t.moment.Partial {
 		tier.forget(t.keptInput(tier.line.relation.ID))
 		t.history.forget(tier.forgotten)
@@ -175,7 +177,7 @@ func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) 
 	return concatBatches(gone, tier.part(changes, false))
 }
 
-// forget removes the hidden groups that no retraction can reach.
+// forget removes from the state the expired groups that no retraction can reach.
 func (t *tier) forget(in *keptInput) {
 	// The field is written only when it changes, because a coarser tier may read it concurrently if this tier has no retention.
 	if before := t.forgettable(in); before != t.forgotten {
@@ -184,7 +186,7 @@ func (t *tier) forget(in *keptInput) {
 	t.buckets.Forget(t.forgotten)
 }
 
-// forgettable returns the bucket before which no retraction can reach a hidden group.
+// forgettable returns the bucket before which no retraction can reach an expired group.
 func (t *tier) forgettable(in *keptInput) int64 {
 	switch {
 	case !t.forgets:
@@ -196,7 +198,7 @@ func (t *tier) forgettable(in *keptInput) int64 {
 	return t.forgotten
 }
 
-// shown wraps the yield function of a fill, so that it gets no hidden rows.
+// shown wraps the yield function of a backfill, so that it gets no rows of expired buckets.
 func (t *tier) shown(yield func(processors.Batch) error) func(processors.Batch) error {
 	return func(b processors.Batch) error {
 		shown := t.part(b, false)
@@ -216,7 +218,8 @@ func (p *Program) Tier() (of delta.RelationID, ok bool) {
 	return p.time.tier.line.relation.ID, true
 }
 
-// Expired returns the changes that the last Step made to the hidden rows, as the delta that ExpiredOf names. The caller owns it.
+// Expired returns the changes that the last Step made to the rows of expired buckets, as the delta that ExpiredOf names. The caller owns
+// it.
 func (p *Program) Expired() (d delta.Delta) {
 	if t := p.time.tier; t != nil {
 		t.expired = p.time.owned(t.expired)

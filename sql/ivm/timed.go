@@ -25,7 +25,7 @@ type Moment struct {
 	Appends []Append
 	// Partial says that more rows of the same append follow.
 	Partial bool
-	// Expiring says that the step only hides some rows of a tier: see Program.ExpiresInParts.
+	// Expiring says that the step only retracts some expired rows: see Program.ExpiresInParts.
 	Expiring bool
 	// Reprieve is when the server resumed after a restore to the past: see catalog.Timing.Reprieved.
 	Reprieve time.Time
@@ -44,7 +44,7 @@ type Moment struct {
 	// as silence of a partition. Such an append is a tick of its own, and Previous is the time of the previous append if that is known.
 	Waited   bool
 	Previous time.Time
-	// Announcements are those of the shared cut at which the tick ends.
+	// Announcements are the event times of sharded streams that take effect at the end of the tick: see shards.go.
 	Announcements []Announcement
 	// AwaitsCorrection says that an event which fails is not skipped: see failedevents.go.
 	AwaitsCorrection bool
@@ -63,7 +63,7 @@ type Append struct {
 	Txn      TxnEvent
 	Producer int64
 
-	// watermarks has, for a run of a view's rows, the watermark of each event-time column when they arrived.
+	// watermarks has, for consecutive rows of an input view, the watermark of each event-time column when they arrived.
 	watermarks map[int]int64
 }
 
@@ -83,13 +83,13 @@ const (
 const Everywhere = -1
 
 // timed is the processors.Circuit of a Program. It wraps the graph of operators, which reads no clock, with everything that depends on time.
-// Before a step it gives the graph the clock's row and the watermarks, and afterwards it applies a tier's retention and the view's history to
-// the output. The caller sets the time of each step with Program.At.
+// Before a step it gives the graph the clock's row and the watermarks, and afterwards it applies the view's retention (tier.go) to the
+// output, and merges it with rows kept from an earlier computation (history.go). The caller sets the time of each step with Program.At.
 type timed struct {
 	*circuit.Circuit
 	moment Moment
 	timing catalog.Timing
-	// lookingUp are the streams on the left of temporal joins.
+	// lookingUp are the streams whose events are joined with a lookup() table.
 	lookingUp []delta.RelationID
 	zone      *time.Location // Options.Zone
 	// meter is that of the running step, for the functions that the compiler has put into operators.
@@ -163,7 +163,7 @@ func (p *Program) At(m Moment, timing catalog.Timing) {
 	}
 }
 
-// Due reports whether a tick without rows would change the view at a time. It is false for what Restless covers.
+// Due reports whether a tick without rows would change the view at a time. It ignores the uses of now() that make a view Restless.
 func (p *Program) Due(now time.Time, running Running) bool {
 	t := p.time
 	return t.tier != nil && t.expires(now) || t.closer != nil && t.closer.due(now.UnixMicro(), running) || t.thresholdsDue(now.UnixMicro())
@@ -267,7 +267,7 @@ func concatBatches(batches ...processors.Batch) (processors.Batch, error) {
 // fill is circuit.Circuit.Fill at the moment. No row that is already there counts as late.
 func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	t.now, t.meter = t.moment.Now.UnixMicro(), processors.MeterOf(ctx)
-	t.moment.AwaitsCorrection = false // a member with a backfill would not note the same events
+	t.moment.AwaitsCorrection = false // Otherwise a cluster member that backfills would note other failing events than the rest.
 	read = t.withUnseen(read)
 	if t.tier != nil {
 		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.shown(yield)

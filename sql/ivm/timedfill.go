@@ -17,9 +17,9 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// An ordinary fill holds the watermark back until all stored rows are in, because none of them may be late. The operators behind the
-// watermark then keep the whole history, most of it on disk. A fill by time gives the graph its streams piece by piece instead, and moves each watermark
-// up to the earliest time among the rows that are still to come.
+// An ordinary fill (backfill) holds the watermark back until all stored rows are in, because none of them may be late. The operators behind
+// the watermark then keep the whole history, most of it on disk. A fill by time gives the graph its streams piece by piece instead, and
+// moves each watermark up to the earliest time among the rows that are still to come.
 
 // FillsByTime reports whether the view needs far less state if it is filled at the Position of its definition. A fill that starts before the
 // definition is in the log (Moment.Ahead) cannot move the watermarks.
@@ -193,8 +193,8 @@ type stretch struct {
 // stay leaves a watermark where it is.
 func stay(s *eventStream) int64 { return s.watermark.New }
 
-// feedStored steps the graph with the rows of a stretch. No watermark moves while a late row may remain, because several watermarks may
-// decide whether that row is late.
+// feedStored steps the graph with the stored rows up to the end of part, and raises the watermarks as far as the remaining rows allow. No
+// watermark moves while a late row may remain, because several watermarks may decide whether that row is late.
 func (t *timed) feedStored(ctx context.Context, at delta.Position, inputs []*storedRows, part stretch, yield func(processors.Batch) error) error {
 	isDone := func(in *storedRows) bool { return in.given >= part.rows(in) }
 	mayBeLate := func(in *storedRows) bool {

@@ -15,20 +15,21 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// This file saves and restores the state of timed: the clock, the watermarks, a tier's horizon and the history. They form a section that
-// precedes the graph's own checkpoint. Each type has one fields method that serves both for writing and for reading, so the two cannot
-// differ. The stored Progress uses the same methods with varints.
+// This file saves and restores what a view keeps outside its operators: the clock, the watermarks, how far its time buckets have expired,
+// and the rows kept from an earlier computation. A view that has any of those writes them as the first section of its checkpoint, the times
+// section, and the graph's own checkpoint follows. Each type has one fields method that serves both for writing and for reading, so the two
+// cannot differ. The stored Progress uses the same methods with varints.
 
-// timedMagic and a version begin the section that precedes the graph's checkpoint in a view that keeps times:
-// docs/internals/format/circuit.md.
+// timedMagic and a version byte begin the times section of a checkpoint. docs/internals/format/circuit.md has the format.
 const (
 	timedMagic   = "MIRACLET"
 	timedVersion = 3
-	// withoutHolds is the version of a released view whose streams all have released rules. Members of earlier releases read it.
+	// withoutHolds is the version without open transactions and failing events. It is still written for a view that uses nothing of
+	// catalog.WatermarkSemantics, so that cluster members of earlier releases can read it.
 	withoutHolds = 2
-	// graphMagic begins what follows the section.
+	// graphMagic begins the graph's checkpoint, which follows the times section.
 	graphMagic = "MIRACLEC"
-	// maxListed bounds the lists of the section.
+	// maxListed bounds the length of a list in the times section.
 	maxListed = 1 << 20
 )
 
@@ -38,7 +39,7 @@ func (t *timed) expiring() bool { return t.tier != nil && t.tier.horizon != op.B
 type fields struct {
 	w *state.Writer
 	r *state.Reader
-	// encoded and decoder are used instead of w and r where the words are varints.
+	// encoded and decoder are used instead of w and r for the stored Progress, whose numbers are varints.
 	encoded *[]byte
 	decoder *varint.Decoder
 }
@@ -99,7 +100,8 @@ func (f fields) progress(list *[]progress) {
 	}
 }
 
-// outline returns the numbers that determine the layout of the section: whether the view is a tier, its kept inputs, and its streams.
+// outline returns the numbers that determine the layout of a checkpoint's times section: whether the view has time buckets that can expire,
+// the number of inputs whose expired rows it keeps, and the number of its watermarks.
 func (t *timed) outline() [3]int64 {
 	outline := [3]int64{0, int64(len(t.kept)), -1}
 	if t.tier != nil {
@@ -111,7 +113,7 @@ func (t *timed) outline() [3]int64 {
 	return outline
 }
 
-// fields writes or reads the fields of a closer that the section has from version 3 on.
+// fields writes or reads the watermark state that a checkpoint's times section has from version 3 on.
 func (c *closer) fields(f fields) {
 	f.words(&c.now, &c.firstCrossing, &c.crossings)
 	for _, s := range c.streams {
@@ -141,7 +143,7 @@ func (s *streamState) txnFields(f fields) {
 	}
 }
 
-// version returns the least version of the section that holds the view's times.
+// version returns the oldest format of the checkpoint's times section that can hold the view's times.
 func (t *timed) version() byte {
 	if c := t.watermarks; c != nil && (c.keepsProgress || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return !s.rules.released() })) {
 		return timedVersion
@@ -214,7 +216,8 @@ func (h *history) fields(f fields) error {
 	return nil
 }
 
-// keepsMore reports whether the view keeps the expired rows of a tier that version 1 of the section took for deletes.
+// keepsMore reports whether the view keeps the expired rows of the input view k, although the release that wrote checkpoints of version 1
+// treated them as deletes.
 func (t *timed) keepsMore(k *keptInput) bool {
 	return k.isView() && (t.tier == nil || t.tier.line.loose || t.tier.line.relation.ID != k.relation.ID)
 }
@@ -247,7 +250,7 @@ func (t *timed) Restore(in io.Reader) error {
 		k.findsFloor = version < withoutHolds && t.keepsMore(k)
 	}
 	for i := 0; t.watermarks != nil && i < len(t.watermarks.streams); i++ {
-		t.watermarks.streams[i].rules.semantics = 0 // whatever the stream has by now
+		t.watermarks.streams[i].rules.semantics = 0 // A checkpoint without this field was written under the oldest rules.
 	}
 	if version == 0 {
 		return t.Circuit.Restore(buffered)
@@ -269,8 +272,8 @@ func (t *timed) Restore(in io.Reader) error {
 	return t.Circuit.Restore(buffered)
 }
 
-// restoreFirstVersion reads version 1 of the section. It has a single newest time for each stream, and no fields for a tier whose bucket
-// expression that release did not recognize.
+// restoreFirstVersion reads version 1 of a checkpoint's times section. It has a single newest time for each stream, and no fields for a
+// tier whose bucket expression that release did not recognize.
 func (t *timed) restoreFirstVersion(f fields, ahead *bufio.Reader) {
 	const clockAndSum = 16
 	next, _ := ahead.Peek(clockAndSum + len(graphMagic))

@@ -200,7 +200,7 @@ func unionTimeline(n *plan.SetOperation, i int) *timeline {
 	return t
 }
 
-// passedTimeline follows a column of an operator that puts out those of its inputs, one after the other.
+// passedTimeline follows a column of an operator, such as a join, whose output begins with the columns of its inputs.
 func passedTimeline(n plan.Node, i int) *timeline {
 	if sessionsOf(n) != nil { // a session may hold its rows back beyond their time
 		return nil

@@ -15,13 +15,14 @@ type wait struct {
 	// kind describes what else decides when the rows are emitted, such as the partitioning of sessions.
 	kind  string
 	gauge *gauge
-	// shift is the constant that the gauge adds to its window, as window_end does. A row waits for span beyond its own time.
+	// shift is the constant that the watermark in gauge adds to the start of its window, as window_end does. A row waits for span beyond
+	// its own time.
 	shift, span int64
 }
 
 // hasWaitsOf reports whether the view, if it resumes from the watermarks of old, has closed exactly the windows that old has. One window can
-// be written in many ways, so the gauges are compared by their values at sample times that are spread over many years. In the samples, each
-// input in turn is far behind the others.
+// be written in many ways, so the watermarks that the operators wait for are compared by their values at sample times that are spread over
+// many years. In the samples, each input in turn is far behind the others.
 func (c *closer) hasWaitsOf(old *closer) bool {
 	const samples, stride = 256, 3_141_592_653_589
 	points := make([]crossing, samples+len(old.streams))
@@ -38,7 +39,8 @@ func (c *closer) hasWaitsOf(old *closer) bool {
 	return slices.Equal(c.describeWaits(points), old.describeWaits(points))
 }
 
-// describeWaits returns a text for each wait that differs from the others at some points.
+// describeWaits returns a text for each operator that waits for a watermark, with that watermark's values at the points. The texts are
+// sorted, without duplicates.
 func (c *closer) describeWaits(points []crossing) []string {
 	texts := make([]string, len(c.waits))
 	for i, w := range c.waits {
@@ -58,7 +60,7 @@ func (c *closer) describeWaits(points []crossing) []string {
 func (c *closer) awaitsTime(time int64, watermark func(*eventStream) int64) bool {
 	now := c.measure(watermark)
 	return slices.ContainsFunc(c.waits, func(w wait) bool {
-		// The frontier of overlapping windows is the earliest of them, so it is compared with the event's time too.
+		// The watermark of overlapping windows is the earliest open one, so it is compared with the event's time too.
 		then := c.measure(func(*eventStream) int64 { return later(time, w.span) })[w.gauge.index]
 		return then >= now[w.gauge.index] || w.kind == byWindow && later(time, max(w.shift, 0)) >= now[w.gauge.index]
 	})
@@ -68,7 +70,7 @@ func (c *closer) hasSessions() bool {
 	return slices.ContainsFunc(c.waits, func(w wait) bool { return w.span > 0 })
 }
 
-// The kinds of windows. The frontier of those byDate is in days.
+// The kinds of windows. The watermark of those byDate is in days.
 const (
 	byWindow = "window"
 	byDate   = "date"

@@ -13,7 +13,7 @@ import (
 )
 
 // closer keeps the watermarks of a view that is final, passes event times on to its readers, or reads late rows. It has an eventStream for
-// each event-time column of the inputs, and computes from them the gauges by which operators close their windows.
+// each event-time column of the inputs, and computes from them the gauges, which are the watermarks by which operators close their windows.
 //
 // For each tick, step reads the appends in the log's order. see counts an append's late rows, commit moves the streams' times, and advance
 // steps the graph with the rows seen so far and the new watermarks. A watermark moves only between appends, and each late row meets the exact
@@ -35,11 +35,12 @@ type closer struct {
 	watermark op.Watermark
 	// late counts the rows that came behind the watermark.
 	late int64
-	// filling is set until the fill ends. Rows count as older than the view meanwhile, so none is late.
+	// filling is set until the backfill ends. Rows count as older than the view meanwhile, so none is late.
 	filling bool
 
-	// keepsProgress is set for a view with timed.correctable, and notesCrossings if such a view is final. The view's crossings (progress.go)
-	// have the numbers from firstCrossing up to crossings. unsaved has those that Program.TakeProgress has yet to return.
+	// keepsProgress is set for a view that notes its failing events (timed.correctable), and notesCrossings if such a view is final. The
+	// view's crossings, which record the watermarks where late rows arrived (progress.go), have the numbers from firstCrossing up to
+	// crossings. unsaved has those that Program.TakeProgress has yet to return.
 	keepsProgress, notesCrossings bool
 	firstCrossing, crossings      int64
 	unsaved                       map[uint16][]byte
@@ -62,8 +63,8 @@ type closer struct {
 	sources []*eventStream
 	running Running
 
-	// waiting and holds belong to releasedfinal.go. Each function in waiting reports whether an operator has work at a time of the log,
-	// without any more rows.
+	// waiting and holds are only for the views of earlier releases (releasedfinal.go). Each function in waiting reports whether an operator
+	// has work at a time of the log, without any more rows.
 	waiting []func(now int64) bool
 	holds   []hold
 }
@@ -252,7 +253,7 @@ func (c *closer) see(a Append) (late int64) {
 			continue
 		}
 		for _, each := range c.streams {
-			if !s.stage { // the runs of a view have no time of their own
+			if !s.stage { // The rows of an input view have no commit time of their own.
 				each.advance(a.Time.UnixMicro())
 			}
 		}
@@ -270,8 +271,9 @@ func (c *closer) see(a Append) (late int64) {
 	return late
 }
 
-// staged reports whether the append that is being read has rows, or ends a transaction, that may move a watermark. In a cluster, time passes
-// only at such appends and at shared cuts, because windows close at the end of a tick and every member must end one at the same place.
+// staged reports whether the append that is being read has rows, or ends a transaction, that may move a watermark. In a cluster, time
+// passes only at such appends and at the Positions where all members end a tick, because windows close at the end of a tick and every
+// member must end one at the same place.
 func (c *closer) staged() bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return len(s.staged) > 0 || s.endsTxn() })
 }

@@ -57,13 +57,13 @@ func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 	return nil
 }
 
-// frontierOfSessions returns the frontier that closes the sessions of a node.
+// frontierOfSessions returns the watermark that closes the sessions of a node.
 func (d *deriver) frontierOfSessions(n plan.Node) *frontier {
 	events := n.Inputs()[0]
 	return d.of(events).frontierOf(events, sessionsOf(n).Args[0])
 }
 
-// endOfSession returns the base of the last time of each session, from which window_end is computed.
+// endOfSession describes the last time of each session as an event time, from which window_end is computed.
 func (d *deriver) endOfSession(n plan.Node) timeBase {
 	events, args := n.Inputs()[0], sessionsOf(n).Args
 	return timeBase{frontier: d.frontierOfSessions(n).lagging(args[1].(*expr.Const).Value.Int()), loose: !d.of(events).exact(events, args[0])}
