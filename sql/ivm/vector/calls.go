@@ -62,7 +62,8 @@ func (c *boundCall) row(b *batch, args []*vec, result *vec, i int) error {
 	return b.count(x)
 }
 
-// compileBorrowing calls one of the borrowing functions for each row.
+// compileBorrowing compiles a call of a function that retains none of its arguments (see borrowing), so that each row's texts are passed
+// without a copy.
 func (p *Program) compileBorrowing(e *expr.Call) (node, error) {
 	if n, err := p.compileText(e); n != nil || err != nil {
 		return n, err

@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// This file has the specialized loops for comparison, arithmetic, casts, time truncation and IN. A loop creates no errors. It returns the
-// index of the first row that fails, and batch.fault gets the error for that row from the row-by-row evaluator.
+// This file has the specialized loops for comparison, arithmetic, casts, time truncation and IN. The loops that binary and unary run create
+// no errors. Such a loop returns the index of the first row that fails, and batch.fault gets the error for that row from the row-by-row
+// evaluator.
 
 // compileFast returns a node with a specialized loop, or nil if there is none for e.
 func (p *Program) compileFast(e expr.Expr) (node, error) {

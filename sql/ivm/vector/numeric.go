@@ -95,7 +95,7 @@ func aligned(a, b decimal) (x, y int64, ok bool) {
 	return x, b.coef, ok
 }
 
-// decimalStep sets entry i of out from two decimals that are not wide, and reports whether it could.
+// decimalStep sets entry i of out from two decimals whose coefficients fit into 64 bits, and reports whether it could.
 type decimalStep func(out *vec, i int, a, b decimal) bool
 
 func decimalSum(operator func(x, y int64) (int64, bool)) decimalStep {
@@ -130,7 +130,8 @@ var decimalSteps = func() map[string]decimalStep {
 	return steps
 }()
 
-// compileDecimal runs a step for each row. The operator itself computes the rows that 64 bits do not hold.
+// compileDecimal computes an operator on numerics by calling step for each row. The rows that 64 bits do not hold fall back to the
+// operator's ordinary implementation.
 func (p *Program) compileDecimal(e *expr.Call, step decimalStep) (node, error) {
 	call, err := p.bind(e)
 	if err != nil {

@@ -150,8 +150,9 @@ func (p *Program) InZone(zone *time.Location) { p.ctx.Location = zone }
 // Schema is the result's columns: all nullable, of row.ArrowField.
 func (p *Program) Schema() *arrow.Schema { return p.schema }
 
-// Fast reports whether no part may be computed row by row. The result appears in the labels of operators, and so in the hash of a plan. It
-// must therefore stay false for an expression that gets a loop in a later release, or existing checkpoints would not load.
+// Fast reports whether no part may be computed row by row. The result appears in the descriptions of a circuit's operators, and so in the
+// hash of a plan. It must therefore stay false for an expression that gets a loop in a later release, or existing checkpoints would not
+// load.
 func (p *Program) Fast() bool { return p.fast }
 
 func (p *Program) batch(rec arrow.Record) *batch {
