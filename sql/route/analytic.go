@@ -13,6 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file tells the analytical engine (DuckDB) where a relation's rows are. Tables, streams and mirrored views are read from the column
+// store: its segment files, its files of newer rows (tails), and the rows still in memory. A mirror is a view's copy in that store.
+// Temporary tables and views without a mirror are passed as an image, which is a copy in memory (image.go).
+
 // source describes the rows of one relation in a version to the analytical engine. It may leave out rows that are outside the bounds.
 func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Relation, bounds []duck.Bound) (*duck.Source, error) {
 	src := &duck.Source{ID: uint64(rel.ID), Name: rel.Name, Columns: rel.RowSchema().Columns}

@@ -31,7 +31,8 @@ const engineStart, engineRow = 1500, 0.005
 const engineTerm, engineTermRow, ordinaryTerms = 15, 0.001, 100
 
 // indexedAllowance is how many times the engine's cost the row executor's plan may cost and still be chosen, if it scans no large relation
-// whole. The engine has to wait for a version, and the cost of such a plan does not grow with the relations.
+// whole. The engine has to wait until the column store has the latest commits, and the cost of such a plan does not grow with the
+// relations.
 const indexedAllowance = 4
 
 // maxImage is the most rows that a relation may have for the analytical engine to get an image of it, which is a copy in memory (image.go).
@@ -54,7 +55,7 @@ type choice struct {
 	analytic   bool // the analytical engine answers the whole plan
 	reason     string
 	delegation *delegation // nil if the row executor answers alone
-	// spread says that parts run in the shards. The plan is split once its version is known.
+	// spread says that sub-plans run in the shards. The plan is split once its version is known.
 	spread bool
 }
 

@@ -50,7 +50,7 @@ func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value)
 	if err != nil {
 		return nil, nil, err
 	}
-	if src := rows.src; src.newest == nil && !src.lent { // This query reads a version, but the frame's other queries borrow newest.
+	if src := rows.src; src.newest == nil && !src.lent { // The frame's other queries share src.newest, so it must be set even with a version.
 		if err = s.o.Sequencer.AwaitAcknowledged(ctx); err == nil {
 			src.newest, err = s.o.Tables.Snapshot()
 		}

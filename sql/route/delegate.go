@@ -18,9 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// delegation is one run of a plan that the analytical engine answers in part or whole. The row executor always runs the plan, in which each
-// delegated part is an exec.Delegated leaf. If the engine declines a part at run time, the row executor computes that part instead. Both
-// executors read the same version.
+// delegation is one run of a plan that the analytical engine (DuckDB) answers in part or whole. The row executor always runs the plan, in
+// which each delegated part is an exec.Delegated leaf. If the engine declines a part at run time, the row executor computes that part
+// instead. Both executors read the same version.
 type delegation struct {
 	s       *Frame
 	r       *Route
@@ -41,7 +41,8 @@ func (s *Frame) newDelegation(r *Route, n plan.Node, args []row.Value) *delegati
 		context: duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates, Partly: r.pinned}}
 }
 
-// chooseCut chooses for a plan that the engine cannot run whole, for the given reason. It delegates the parts that scan large relations.
+// chooseCut chooses the executors for a plan that the analytical engine cannot run whole, for the given reason. It gives the engine the
+// sub-plans that scan large relations, and the row executor the rest.
 func (s *Frame) chooseCut(r *Route, args []row.Value, reason string) choice {
 	if !s.cuttable(r) {
 		return choice{reason: reason}
@@ -104,7 +105,8 @@ func projectsScan(n plan.Node) bool {
 	return ok
 }
 
-// leaf returns the leaf for a translated part. If the engine declines the part at run time, the row executor runs byRows instead.
+// leaf returns the plan node that runs a sub-plan (part) in the analytical engine. If the engine declines the part at run time, the row
+// executor runs byRows instead.
 func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
 	d.parts, d.relations = append(d.parts, part), append(d.relations, t.Relations...)
 	return &exec.Delegated{Node: part, Executor: analyticalEngine, MayDeclineLate: t.FailsLate,

@@ -7,8 +7,8 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// Direct reports whether a write may take the fast path that runs no query. That requires that the statement is not nested, reads the newest
-// rows of tables, and has no setting that asks for a version or an executor.
+// Direct reports whether a write may take the fast path that finds its row without running a query. That requires that the statement is not
+// nested, reads the newest rows of tables, and has no setting that asks for a version or an executor.
 func (s *Frame) Direct() bool {
 	m := s.session.Modes()
 	return s.outer == nil && s.around == nil && s.analysis == nil && !s.needsSnapshot() && !m.Latest && m.AsOf == "" &&

@@ -15,10 +15,10 @@
 //
 // # What a statement sees
 //
-// A query of tables alone in the row executor sees every commit that SQL has acknowledged, and the produced records that have been applied. A
-// query in DuckDB reads a version at or after the durable end of the log when the statement began. A query with a materialized view reads one
-// version at or after the session's Position. With miracledb.read = latest all of them wait for the durable end. EXPLAIN prints the route and
-// the reason for it.
+// Under READ COMMITTED, a query of tables alone in the row executor sees every commit that SQL has acknowledged, and the produced records
+// that have been applied. A query in DuckDB reads a version at or after the durable end of the log when the statement began. A query with a
+// materialized view reads one version at or after the session's Position. With miracledb.read = latest all of them wait for the durable
+// end. EXPLAIN prints the route and the reason for it.
 //
 // # A plan and its rows have the same definitions
 //

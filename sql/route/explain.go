@@ -183,7 +183,7 @@ func shardsOf(part *dist.Part) string {
 	return fmt.Sprintf("the shards of partitions %v", part.Partitions)
 }
 
-// share is what a worker has done for a numbered part.
+// share is what one shard has done for a sub-plan of a distributed query. part is that sub-plan's number in the output.
 type share struct {
 	part int
 	dist.Share

@@ -37,7 +37,7 @@ type Frame struct {
 	// around is the source of the enclosing statement, as when this frame runs a part of its WITH, or nil. All parts of one statement read the
 	// same state (PostgreSQL 7.8.4).
 	around *source
-	// moment is what the queries of a stable function and its caller read, or nil.
+	// moment is the snapshot of the tables that the queries of a stable function share with its caller, or nil.
 	moment *Moment
 	// given are the rows of the earlier data-modifying parts of that WITH.
 	given exec.Given
@@ -105,8 +105,8 @@ func (s *Frame) OpenByRow(ctx context.Context, r *Route, args []row.Value) (*Row
 	return s.runChoice(ctx, r, choice{spread: s.spreads(r)}, args, false)
 }
 
-// runChoice runs a route in the row executor, which takes the rows of delegated parts from the analytical engine.
-// With check, it fails when the plan is older than the state that it reads.
+// runChoice runs a route in the row executor, which takes the rows of delegated sub-plans from the analytical engine or the shards. With
+// check, it fails when the plan is older than the state that it reads.
 func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Value, check bool) (_ *Rows, err error) {
 	if c.delegation != nil {
 		if err := c.delegation.mirror(ctx); err != nil {
@@ -193,9 +193,9 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 	return err
 }
 
-// version acquires the version that a statement must read, and fails if one of its views cannot be read (see Following). It returns nil if
-// the newest rows of tables are enough. With miracledb.read = latest it then waits until they have everything that was durable when the
-// statement began.
+// version acquires the version that a statement must read, and fails if one of its views cannot be read (see Following). A version is the
+// state of all stores at one Position. It returns nil if the newest rows of tables are enough. In that case, with miracledb.read = latest,
+// it first waits until the tables have everything that was durable when the statement began.
 func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
 	h, err := s.exchangedVersion(ctx, r)
 	if h != nil && r.views {

@@ -32,7 +32,7 @@ const (
 var imageSerial atomic.Uint64
 
 // images caches the images of relations. An image is a copy of a relation's rows as Arrow records in memory. The analytical engine reads
-// temporary tables that way, and views that have no mirror in the column store.
+// temporary tables that way, and views that have no copy (mirror) in the column store.
 type images struct {
 	mu struct {
 		sync.Mutex

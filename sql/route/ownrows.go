@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A transaction's uncommitted changes are not in the heap. The iterators in this file overlay them on a scan: they add the rows that the
+// transaction has written, hide those that it has changed or truncated, and imitate an index that the heap does not have.
+
 // withOwn scans the heap with the transaction's own rows in the place of those that they replace.
 func (s *source) withOwn(ctx context.Context, h *exec.HeapSource, q *exec.ScanRequest) (exec.Iterator, error) {
 	rel := q.Relation

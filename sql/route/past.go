@@ -22,9 +22,9 @@ import (
 )
 
 // This file reads an earlier state, for a session that has set miracledb.as_of. Tables and views are rebuilt from the heap's undo records,
-// and raw topics are read from the log. Streams are read from the column store, without the rows that were appended since. The present
-// definitions are used, and a query fails where they do not fit the earlier rows. A view's rows are known only at a mark, which is the
-// recorded end of a tick.
+// which have the previous values of rows, and raw topics are read from the log. Streams are read from the column store, without the rows
+// that were appended since. The present definitions are used, and a query fails where they do not fit the earlier rows. A view's rows are
+// known only at a mark, which is the recorded end of a tick.
 
 // snapshotTooOld is PostgreSQL's snapshot_too_old.
 const snapshotTooOld codes.Code = "72000"
@@ -122,7 +122,8 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 	return views.Hold(v), nil
 }
 
-// endOfTick returns the last Position up to another at which the rows of views are known: in a replicated database, a shared cut.
+// endOfTick returns the last Position up to another at which the rows of views are known. In a cluster, that is one at which all members
+// end a tick.
 func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (log.Position, error) {
 	at, stopped, err := findKnown(v, r.relations, asked)
 	if err != nil {
@@ -172,8 +173,8 @@ func (s *Reader) isPassedCommit(v *version.Version, at log.Position) bool {
 	return err == nil && len(entries) > 0 && entries[0].Txn != 0
 }
 
-// findKnown returns the last mark up to a Position at which all views among some relations have ended a step, and a view that was not
-// maintained there, or nil.
+// findKnown returns the last recorded end of a tick (mark), up to asked, at which all views among relations have ended a step. stopped is a
+// view that was not maintained there, or nil.
 func findKnown(v *version.Version, relations []*catalog.Relation, asked log.Position) (at log.Position, stopped *catalog.Relation, err error) {
 	at, mark, err := v.LastMark(asked)
 	for i := 0; i < len(relations) && err == nil; i++ {
@@ -305,8 +306,8 @@ func (s *source) pastRecords(ctx context.Context, rel *catalog.Relation) (exec.I
 	return it, nil
 }
 
-// pastStream returns the rows of all without those that were appended after the Position that is read. Rows are matched by their hash, so
-// equal rows are not told apart.
+// pastStream returns the rows of the iterator all, without those that were appended after the Position that is read. Rows are matched by
+// their hash, so equal rows are not told apart.
 func (s *source) pastStream(ctx context.Context, rel *catalog.Relation, all exec.Iterator) (exec.Iterator, error) {
 	it := &withoutIterator{Iterator: all, since: map[xxh3.Uint128]int{}}
 	n := 0

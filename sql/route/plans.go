@@ -48,7 +48,7 @@ func (s *Frame) Plan(ctx context.Context, r *Route, args []row.Value) (_ *Route,
 	return planned, nil
 }
 
-// pinnedAs returns the route, pinned or not as another is.
+// pinnedAs returns r, or a copy of it, that needs a snapshot (Route.pinned) exactly if other does.
 func (r *Route) pinnedAs(other *Route) *Route {
 	if r.pinned == other.pinned {
 		return r

@@ -60,7 +60,8 @@ type Reader struct {
 	session Session
 	// seen is the newest Position that the session has written or read. Views are read at or after it.
 	seen log.Position
-	// exchanged remembers the last read of a view with two stages (stages.go): the input Position that it needed, and seen after it.
+	// exchanged remembers the last read of a view that merges the results of shards (stages.go): the input Position that it needed, and the
+	// value of seen after it.
 	exchanged struct{ needed, seen log.Position }
 	// pinned is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
 	pinned Version
@@ -68,7 +69,7 @@ type Reader struct {
 	fixed Version
 	// exports has the ids of the snapshots that the transaction has exported.
 	exports []string
-	// cuts keep the transaction's versions on the other shards.
+	// cuts keep the transaction's versions from being released on the other shards.
 	cuts []*dist.Cut
 	// places lets the session find rows by the ctid values that it has read.
 	places expr.RowPlaces
@@ -175,7 +176,7 @@ func (s *Reader) acquire(ctx context.Context, withViews bool, relations ...*cata
 }
 
 // Following fails if one of the relations is a view that has stopped following its query or has faults. Its rows are then stale or
-// incomplete, and the client could not tell.
+// incomplete, and the client could not tell. A stopped view that is marked Readable is exempt, and only causes a warning.
 func Following(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
 		if v.View(rel.ID).Readable { // warnOfStopped warns of it instead.

@@ -31,7 +31,7 @@ type Route struct {
 	paths []*physical.Path
 	// point says that the plan reads few rows, whatever the size of the relations.
 	point bool
-	// single says that one relation is read, once.
+	// single says that the plan reads one relation, in a single request.
 	single bool
 	// locks says that the plan locks rows. generates says that a series or a recursion may return any number of rows without reading one.
 	locks, generates bool

@@ -33,8 +33,8 @@ func (s *source) sight() txn.Sight {
 	return sight
 }
 
-// noteUnpinned is called after each read of a source without a snapshot. The heap has only durable appends, so the end of the log bounds what
-// was read.
+// noteUnpinned records how far a source without a snapshot may have read, after each of its reads. The heap has only durable appends, so
+// the end of the log bounds what was read.
 func (s *source) noteUnpinned() {
 	if s.unpinned() && s.s.session.Tx() != nil {
 		s.readAt = s.s.o.Log.End()

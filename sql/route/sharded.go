@@ -22,11 +22,11 @@ import (
 )
 
 // In a sharded cluster each node stores only a part of a sharded relation. The node that receives a query is its coordinator: it replaces
-// each scan of such a relation by a part, which sql/dist runs on workers in the shards (worker.go). All nodes read the same shared cut, which
-// is a Position at which every node has a version. A scan that was not replaced fails in Frame.mayScan.
+// each scan of such a relation by a sub-plan (part), which sql/dist runs on workers in the shards (worker.go). All nodes read the same
+// shared cut, which is a Position at which every node has a version. A scan that was not replaced fails in Frame.mayScan.
 
-// cutPatience is how long a follower waits for a shared cut that covers all appends that it has. No cut comes during the election of a
-// writer.
+// cutPatience is how long a follower waits for a version that all nodes have (a shared cut) and that covers all appends which it has
+// received. No such version comes while the nodes elect the writer of the log.
 const cutPatience = time.Second
 
 // partial reports whether this node has only some of a relation's rows.
@@ -92,7 +92,8 @@ type shardedStreams struct {
 	any bool
 }
 
-// snapshot takes the version of a transaction. Where streams are sharded that is a shared cut, which all nodes keep until it ends.
+// snapshot takes the version of a transaction. Where streams are sharded that is a version at a Position common to all nodes, which they
+// keep until the transaction ends.
 func (s *Reader) snapshot(ctx context.Context) (Version, error) {
 	if !s.anySharded() {
 		return s.awaitVersion(ctx, s.o.Log.End())
@@ -176,14 +177,14 @@ func (s *Frame) site(scan *plan.Scan) dist.Site {
 	return dist.Coordinator
 }
 
-// gathering is one run of a plan whose parts run in the shards.
+// gathering is one run of a distributed query on its coordinator. scattered are the sub-plans that run in the shards.
 type gathering struct {
 	*delegation
 	task      dist.Task
 	scattered []*dist.Part
 }
 
-// split divides a query into the coordinator's plan and the parts for the shards. The rows of src are not read until the plan runs.
+// split divides a query into the coordinator's plan and the sub-plans for the shards. The rows of src are not read until the plan runs.
 func (s *Frame) split(r *Route, args []row.Value, src *source) *gathering {
 	g, ectx := &gathering{delegation: s.newDelegation(r, r.optimized, args)}, s.statement.Expression(args, src.held)
 	g.task = dist.NewTask(ectx)

@@ -43,7 +43,7 @@ type source struct {
 	noted []delta.RelationID
 }
 
-// past reports whether the statement reads an earlier moment or a preview, neither of which has indexes.
+// past reports whether the statement reads an earlier state (miracledb.as_of) or a preview, neither of which has indexes.
 func (s *source) past() bool { return s.held != nil && s.held.Value.Of != nil }
 
 // fix takes a snapshot, so that the source reads the present state however late its rows are fetched. A single read by key skips the

@@ -18,17 +18,18 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A view over sharded streams may have two stages: each shard maintains partial results, the "parts", and the writer's exchange commits those
-// to a table from which the view is computed. The view's stored rows therefore follow its inputs by a later commit. A statement that could
-// notice this merges the view's parts at its own version instead. Where that is impossible or costly, it waits for the commit.
+// A view over sharded streams may have two stages: each shard maintains partial results, the "parts", and the node that writes the log
+// commits those to a table, from which the view is computed. That commit is called the exchange. The view's stored rows therefore follow
+// its inputs by a later commit. A statement that could notice this merges the view's parts at its own version instead. Where that is
+// impossible or costly, it waits for the commit.
 
-// readsExchanged reports whether a statement reads a view that depends on the writer's exchange.
+// readsExchanged reports whether a statement reads a view that depends on partial results which the shards send to the writing node.
 func (s *Frame) readsExchanged(r *Route) bool {
 	return r.views && s.effort == nil && s.o.Catalog.Current().ExchangedSources(r.relations...) != nil
 }
 
 // neededInput returns the Position up to which a view with two stages must reflect its input. Reading the view does not raise that Position,
-// since a session would otherwise wait for another exchange in each statement.
+// since each statement would otherwise wait for the shards' next partial results to be committed.
 func (s *Reader) neededInput() log.Position {
 	needed := s.wanted(true)
 	if s.o.Frozen {
@@ -39,7 +40,8 @@ func (s *Reader) neededInput() log.Position {
 	return slices.MaxFunc([]log.Position{needed, s.o.Catalog.Current().Position(), dist.Overdue(s.o.Log, s.o.Clock.Now())}, log.Position.Compare)
 }
 
-// findBehind is dist.Behind for the newest version.
+// findBehind returns a view that the route reads and that, in the newest version, lacks partial results which the statement needs
+// (dist.Behind). It returns nil if there is none.
 func (s *Frame) findBehind(ctx context.Context, r *Route) (*catalog.Relation, error) {
 	held, err := s.awaitVersion(ctx, s.o.Catalog.Current().Position(), r.relations...)
 	if err != nil {
@@ -49,7 +51,8 @@ func (s *Frame) findBehind(ctx context.Context, r *Route) (*catalog.Relation, er
 	return view, errors.Join(err, held.Release())
 }
 
-// mergedAtRead returns the route in which views are replaced by queries over their parts, as far as the statement needs that.
+// mergedAtRead returns the route in which views are replaced by queries that merge the shards' partial results, as far as the statement
+// needs that.
 func (s *Frame) mergedAtRead(ctx context.Context, r *Route) (*Route, error) {
 	if !s.readsExchanged(r) {
 		return r, nil
@@ -128,7 +131,8 @@ func (s *Frame) equalQuery(snap *catalog.Snapshot, view *catalog.Relation) (quer
 	return query
 }
 
-// readsShardedEvents reports whether a view reads a sharded relation that no exchange has merged. Its query would scan all those rows.
+// readsShardedEvents reports whether a view reads a sharded relation other than through the merged results of a view with two stages. Its
+// query would scan all those rows.
 func readsShardedEvents(snap *catalog.Snapshot, view *catalog.Relation) bool {
 	return slices.ContainsFunc(view.DependsOn, func(id delta.RelationID) bool {
 		in, ok := snap.ByID(id)
@@ -139,7 +143,7 @@ func readsShardedEvents(snap *catalog.Snapshot, view *catalog.Relation) bool {
 	})
 }
 
-// exchangedVersion is anyVersion that first waits for the exchange.
+// exchangedVersion is anyVersion that first waits until the shards' partial results, which the statement's views need, are committed.
 func (s *Frame) exchangedVersion(ctx context.Context, r *Route) (Version, error) {
 	if !s.readsExchanged(r) {
 		return s.anyVersion(ctx, r)

@@ -48,7 +48,7 @@ type Options struct {
 	Indexed func(in heap.Reader, rel *catalog.Relation, index delta.RelationID) bool
 	// ViewQuery binds the query of a materialized view.
 	ViewQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
-	// MergedQuery returns the query of a view with two stages over the scans of its parts.
+	// MergedQuery returns the query that computes a view with two stages from the partial results in the shards (stages.go).
 	MergedQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
 	// HistoryStart returns the oldest time that miracledb.as_of may name. The zero time allows any that the stores have. It may be nil.
 	HistoryStart func() time.Time

@@ -150,8 +150,8 @@ func (c *columnIterator) scan(ctx context.Context) error {
 	})
 }
 
-// hold charges the record that the scan reads to the memory pool. It fails only if scans have taken far more than was estimated when they
-// began.
+// hold charges the record that the scan reads to the memory pool. It fails only if the record is large and the pool is far overdrawn, as
+// when scans have taken much more than was estimated when they began.
 func (c *columnIterator) hold(rec arrow.Record) error {
 	size := limit.Bytes(0)
 	for _, column := range rec.Columns() {
