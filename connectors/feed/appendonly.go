@@ -16,7 +16,8 @@ import (
 )
 
 // An append-only view is read like a stream, with two differences. All its rows are replaced when it is computed again with another result.
-// And the members of a cluster agree on its rows only at shared cuts, and not always on their order.
+// And the members of a cluster agree on its rows only at shared cuts (Positions at which all members compute all views), and not always on
+// their order.
 
 // restartedAt returns the last Position at which all rows of an append-only view were replaced; zero if there is none.
 func restartedAt(v *version.Version, rel *catalog.Relation) log.Position {
@@ -39,9 +40,9 @@ func (o *Options) isViewOfEvents(rel *catalog.Relation) bool {
 	return rel.AppendOnly && parametric.CarriesEvents(o.Catalog.Current(), rel)
 }
 
-// viewEvents visits the new rows of an append-only view for a follower of its events. If the view has been computed again, the rows that
-// replaced the old ones are sent only to a follower that has received nothing. A follower that had not received all of the old rows cannot
-// continue, because the new rows do not have their Positions.
+// viewEvents visits the new rows of an append-only view for a subscriber that follows its events and keeps no rows (a follower). If the
+// view has been computed again, the rows that replaced the old ones are sent only to a follower that has received nothing. A follower that
+// had not received all of the old rows cannot continue, because the new rows do not have their Positions.
 func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
 	of, ok := v.Columns(r.rel.ID)
 	restarted := restartedAt(v, r.rel)
@@ -61,8 +62,8 @@ func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to lo
 	return r.appended(ctx, v, from, to, fn)
 }
 
-// viewHistory is history for an append-only view. Rows that have replaced earlier rows, when the view was computed again, are not new events,
-// so it leaves them out.
+// viewHistory visits the new rows of an append-only view after from, transaction by transaction. Rows that have replaced earlier rows, when
+// the view was computed again, are not new events, so it leaves them out.
 func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place, fn visitor) error {
 	of, ok := v.Columns(r.rel.ID)
 	if !ok {
@@ -81,7 +82,7 @@ func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place
 		if err != errFound {
 			return err
 		}
-		cut := from.Within // a place inside a span says where that span ends
+		cut := from.Within // A place in the middle of a cut's changes names that cut.
 		if from.Skip == 0 || cut.Less(next) {
 			if cut, err = r.nextCut(v, next, nil); err != nil {
 				return err
@@ -99,10 +100,10 @@ func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place
 // errFound ends a scan early, once it has found the row that it looks for.
 var errFound = errs.New(errs.Internal, "the scan has found a row")
 
-// inSharedOrder visits the rows of read in an order that is the same on all members of a cluster, so that a place among them stays valid
+// inSharedOrder visits the rows of read in an order that is the same on all members of a cluster, so that a token among them stays valid
 // after a failover. That is the stored order, except for a view that interleaves several inputs or closes windows: its rows are sorted by
-// their timestamps, their key and their encoding. The order of a sharded view must not depend on the number of shards either. Its rows
-// come by partition if they show the shard key, and are sorted otherwise.
+// their timestamps, their key and their encoding. The order of a sharded view must not depend on the number of shards either. Its rows come
+// by partition if they show the shard key, and are sorted otherwise.
 func (r *reader) inSharedOrder(v *version.Version, read func(visitor) error, fn visitor) error {
 	sharded := r.rel.Spread != nil
 	if !r.rel.Interleaved && !sharded || !r.atCuts(v) {

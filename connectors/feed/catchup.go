@@ -26,7 +26,7 @@ const (
 
 var errGaveWay = errors.New("the pass has given way")
 
-// catchUp sends the rest of the span that the subscriber is in, and then the changes up to a Position.
+// catchUp sends the rest of the snapshot or difference that the subscriber has received in part, and then the changes up to a Position.
 func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
 	for s.at.inSpan() || s.at.from.Less(to) {
 		if !s.at.inSpan() {
@@ -56,7 +56,7 @@ func (f *Feed) lastErasure() log.Position {
 	return erasures[len(erasures)-1].At
 }
 
-// pass reads one span from one version.
+// pass is one read of a snapshot or a range of changes (a span) for one subscriber, from one version of the stores.
 type pass struct {
 	*Subscription
 	version log.Position
@@ -64,7 +64,7 @@ type pass struct {
 	waited  time.Duration // for the client
 	batches []*Batch      // that are not sent yet
 	size    int
-	// sending has the result of a send that was still running when the pass gave way.
+	// sending has the result of a send that was still running when the pass ended early.
 	sending chan error
 }
 
@@ -105,7 +105,7 @@ func (p *pass) run(ctx context.Context, v *views.Held[*version.Version]) error {
 	return err
 }
 
-// readSpan passes the rows of a writer's span to it.
+// readSpan reads the snapshot or the range of changes that w.span names, and passes the result's rows to w.
 func (r *result) readSpan(ctx context.Context, held *views.Held[*version.Version], w *writer) error {
 	return r.query.Evaluate(ctx, held, func(compute rowsOf) error {
 		v, write := held.Value, r.rendered(compute, w.row)
@@ -136,7 +136,8 @@ func (p *pass) add(ctx context.Context, b *Batch) error {
 	return p.flush(ctx)
 }
 
-// flush sends the gathered batches. It may give way before the client has taken them.
+// flush sends the gathered batches. If the client is too slow while others wait, it returns errGaveWay, possibly before the client has
+// taken them.
 func (p *pass) flush(ctx context.Context) error {
 	batches, share := p.batches, p.feed.share
 	if len(batches) == 0 {
@@ -179,7 +180,8 @@ func (p *pass) mustGiveWay() bool {
 	return p.waited >= max(patience, waitFactor*worked) && (p.feed.share.waiting.Load() > 0 || p.delaysErasure(p.at))
 }
 
-// delaysErasure reports whether an erasure waits for the pass, and the subscriber could continue from a token afterwards.
+// delaysErasure reports whether an erasure waits for this read to release its version, and the subscriber could continue from a token
+// afterwards.
 func (p *pass) delaysErasure(at token) bool {
 	return (!p.followsEvents() || at.outlastsChanges()) && p.version.Less(p.feed.lastErasure())
 }

@@ -50,9 +50,10 @@ type Change struct {
 	Before, After row.Row
 	// Stored is After with a stream's hidden columns; nil if there are none.
 	Stored row.Row
-	// Position is that of the transaction; for a view, that of the last transaction in the tick, or of a shared cut.
+	// Position is that of the transaction; for a view, that of the last transaction in the tick. In a cluster it is one at which all
+	// members end a tick.
 	Position log.Position
-	// Resume is the place behind this change. Its Skip is 0 for the last change at a Position.
+	// Resume is the place from which reading continues after this change. Its Skip is 0 for the last change at a Position.
 	Resume Place
 }
 

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	// keptBytes is how much a channel keeps for subscribers that are behind; the newest change stays however large it is.
+	// keptBytes is how much of a query's recent changes its shared reader (channel) keeps for subscribers that are behind; the newest
+	// change stays however large it is.
 	keptBytes = 8 << 20
-	// largeBytes is the largest change of one version that a channel reads for all subscribers. Each subscriber reads a larger change by
+	// largeBytes is the largest change of one version that is read once for all subscribers. Each subscriber reads a larger change by
 	// itself, in pieces.
 	largeBytes = 4 << 20
 	// checkEvery is how often an idle channel checks its user's privileges: a change of roles publishes no version.
@@ -28,12 +29,13 @@ const (
 	readPatience    = time.Second
 )
 
-// channel reads the changes of one subject once, for all its subscribers. Its goroutine runs while there are any. It waits for each new
-// version, turns the changes into batches, and appends them to ring, which keeps the newest batches under consecutive numbers.
+// channel reads the changes of one user's query (a subject) once, for all its subscribers. Its goroutine runs while there are any. It waits
+// for each new version, turns the changes into batches, and appends them to ring, which keeps the newest batches under consecutive numbers.
 //
 // A subscriber asks place for the channel's head and the next number, catches up to that head by itself, and then calls take for the batches
 // from that number on. The channel never waits for a subscriber. If the wanted batch has left the ring, take reports that, and the subscriber
-// catches up by itself again. The ring and each subscriber hold their batches in the share until they are done with them.
+// catches up by itself again. The batches count towards the memory limit of all subscribers (share) until the ring and each subscriber have
+// released them.
 type channel struct {
 	share  *share
 	result *result
@@ -88,7 +90,8 @@ func (f *Feed) enter(ctx context.Context, of *definition) (*channel, error) {
 	return c, nil
 }
 
-// join counts one more user of a subject's running channel, and returns it. Where there is none, fresh takes its place unless it is nil.
+// join counts one more user of the running channel for a query, and returns that channel. Where there is none, fresh takes its place unless
+// it is nil.
 func (f *Feed) join(of subject, fresh *channel) *channel {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -199,7 +202,8 @@ func (c *channel) run(ctx context.Context) error {
 
 var errLarge = errors.New("too much to keep for all subscribers")
 
-// read returns what a version has changed, held in the share. large is set when that is too much to keep.
+// read returns the batches of the changes from a Position up to the version. The caller releases them in c.share, which counts their
+// memory. large is set if they are too much to keep, and each subscriber must read them by itself.
 func (c *channel) read(ctx context.Context, from log.Position, held *views.Held[*version.Version]) (batches []*Batch, large bool, err error) {
 	r, v := c.result, held.Value
 	if err := r.valid(ctx); err != nil {
@@ -299,8 +303,9 @@ func (c *channel) place(ctx context.Context, after log.Position) (head log.Posit
 	return c.mu.head, c.mu.first + uint64(len(c.mu.ring)), c.mu.err
 }
 
-// take waits for the batches from the number next on, and appends some of them to into. The caller releases them in the share. ok is false if
-// the ring no longer has them. If idle fires before a batch arrives, take returns no batches, and the channel's head.
+// take waits for the batches from the number next on, and appends some of them to into. The caller releases them in c.share, which counts
+// their memory. ok is false if the ring no longer has them. If idle fires before a batch arrives, take returns no batches, and the
+// channel's head.
 func (c *channel) take(ctx context.Context, into []*Batch, next uint64, idle <-chan time.Time) (_ []*Batch, head log.Position, ok bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

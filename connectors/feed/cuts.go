@@ -32,7 +32,8 @@ func (o *Options) findUnknown(view *catalog.Relation, at log.Position) (marked, 
 	return marked, interval != nil, err
 }
 
-// atCuts reports whether the relation's past is read at shared cuts only.
+// atCuts reports whether the relation's past is read only at the Positions where all members of the cluster compute all views (shared
+// cuts).
 func (r *reader) atCuts(v *version.Version) bool {
 	return v.Replicated && r.rel.Kind == catalog.MaterializedView
 }
@@ -42,7 +43,7 @@ func (r *reader) notKnown(at log.Position) error {
 	return errs.New(errs.NotFound, "%w: this node does not know what materialized view %q held at %v", log.ErrHistoryThinned, r.rel.Name, at)
 }
 
-// Continues fails with NotFound if this node cannot read a relation's changes from a place that another member has reached.
+// Continues fails with NotFound if this node cannot read a relation's changes from a place that another member of the cluster has reached.
 func (f *Feed) Continues(rel *catalog.Relation, from Place) error {
 	if rel.Kind != catalog.MaterializedView || from.Snapshot && from.Skip == 0 {
 		return nil
@@ -61,7 +62,8 @@ func (f *Feed) Continues(rel *catalog.Relation, from Place) error {
 	return nil
 }
 
-// nextCut returns the first shared cut at or after a Position at which the view has its result. The version is such a cut.
+// nextCut returns the first Position from at on at which all members compute all views (a shared cut), and at which this view has its
+// complete result. v.At is such a Position.
 func (r *reader) nextCut(v *version.Version, at log.Position, outages []outage) (log.Position, error) {
 	if created := r.o.Catalog.Created(r.rel); at.Less(created) { // a backfill's rows are older than their view
 		at = created

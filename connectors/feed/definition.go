@@ -11,13 +11,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// subject identifies a channel. It is equal for subscriptions that get the same frames.
+// subject identifies the reader (channel) that subscriptions can share. It is equal for subscriptions that get the same frames.
 type subject struct {
 	user, text string
 	meaning    string
 	// since is the Position from which the text has had this meaning. A token from before it describes the rows of another definition.
 	since log.Position
-	// mirror is set if the subscribers keep a copy of a view of events. Unlike its followers, they must be told when its rows are replaced.
+	// mirror is set if the subscribers keep a copy of a view of events. Unlike subscribers that only follow its new events, they must be
+	// told when its rows are replaced.
 	mirror bool
 }
 

@@ -7,13 +7,13 @@
 // the text from which a subscriber resumes. Three things ensure this:
 //
 //   - A reader (reader.go) returns the rows that were stored: those of tables and views from the heap's undo records, and those of streams
-//     and append-only views from the column store. Only a raw topic, whose rows are its records, is read from the log.
+//     and append-only views from the column store. The log is read for a raw topic, whose rows are its records.
 //   - A definition (definition.go) is a user's query under one state of the catalog and the settings. A token from an earlier definition
 //     gets must_resnapshot, and each write first checks that the definition and the user's privileges still hold.
 //   - A token (token.go) is a Position between two spans. A span is a snapshot, or the changes between two Positions. Inside a span the
 //     token names the span and the number of its rows that were sent, and a resume reads the same span again and leaves those rows out. In
-//     a keyed stream it names the last event instead. The tokens of an identity provider's user are signed, because any other token would
-//     let that user read the past.
+//     a keyed stream it names the last event instead. The tokens of an identity provider's user are signed where rows can change,
+//     because any other token would let that user read the past.
 //
 // Changes are read once for all subscribers of a definition, and encoded once in each protocol's format. A channel (channel.go) follows the
 // published versions and keeps the newest batches. A subscriber that is behind those batches reads the difference by itself (catchup.go). All

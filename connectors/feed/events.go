@@ -35,8 +35,8 @@ func (n *numbering) addChange(o origin, before, after row.Row) error {
 	return n.add(o.at, before, after)
 }
 
-// byAppend wraps next so that each append of events becomes a span of its own while a subscriber catches up. next must pass its rows to w,
-// which must not have been used yet.
+// byAppend wraps next so that the events of each append are sent as a transaction of their own while a subscriber catches up. next must
+// pass its rows to w, which must not have been used yet.
 func (r *result) byAppend(w *writer, next visitor) visitor {
 	if !r.namesEvents || w.span.sent > 0 {
 		return next
@@ -124,7 +124,7 @@ func (r *result) digest(event row.Row) uint64 {
 	return binary.BigEndian.Uint64(sum[:]) >> 8
 }
 
-// restOfAppend visits the events of an append from the one that a writer's span names.
+// restOfAppend resumes within an append: it visits the rows that follow the event, or the part of it, that the token w.span names.
 func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer, compute rowsOf) error {
 	span := &w.span
 	before := log.Position{Epoch: span.to.Epoch, Sequence: max(span.to.Sequence, 1) - 1}
@@ -162,7 +162,8 @@ func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer
 	return errs.New(errs.NotFound, "the token is among the rows of one event, which have changed (from=%v%s repeats that event)", again, r.mark)
 }
 
-// keptEvents visits a stream's events for a follower that has received none. For such a follower it is no error that the oldest have expired.
+// keptEvents visits a stream's events for a subscriber that follows events and has received none. For such a subscriber it is no error that
+// the oldest have expired.
 func (r *reader) keptEvents(ctx context.Context, v *version.Version, through log.Position, fn visitor) error {
 	if of, ok := v.Columns(r.rel.ID); ok && of.History.Unplaced.IsZero() {
 		return of.Living(ctx, log.Position{}, through, r.inserted(fn))
@@ -171,7 +172,7 @@ func (r *reader) keptEvents(ctx context.Context, v *version.Version, through log
 }
 
 // readableSince returns the first Position from which a subscriber can resume. The query's last redefinition does not matter for events:
-// their followers hold no rows that would have to change.
+// their subscribers hold no rows that would have to change.
 func (r *result) readableSince() log.Position {
 	vacated := r.o.Catalog.Vacated(r.rel)
 	if r.rel.Events != nil || r.followsView || r.request.Follow || r.since.Less(vacated) {

@@ -40,7 +40,7 @@ func (r *reader) findErasure(v *version.Version, after log.Position) (log.Positi
 	return after, nil
 }
 
-// outages returns the relation's outages that end after a Position. The view must be readable in the version v.
+// outages returns the periods in which the view had faults that end after a Position. The view must be readable in the version v.
 func (r *reader) outages(v *version.Version, after log.Position) (list []outage, err error) {
 	if r.rel.Kind != catalog.MaterializedView {
 		return nil, nil
@@ -60,7 +60,7 @@ func (r *reader) outages(v *version.Version, after log.Position) (list []outage,
 }
 
 // snapshotAt returns the Position at which to read a snapshot that was requested for at. That is at itself, or a later Position whose state
-// may be sent, such as the end of an outage.
+// may be sent, such as the end of a period in which the view had faults.
 func (r *reader) snapshotAt(v *version.Version, at log.Position) (log.Position, error) {
 	at, err := r.findErasure(v, later(at, restartedAt(v, r.rel)))
 	if err != nil {
@@ -88,8 +88,9 @@ func (r *reader) failedAt(v *version.Version, at log.Position) (bool, error) {
 	return failing.Origin != 0, err
 }
 
-// storedHistory is heap.Store.History in spans, each of which ends at a state that may be sent. A place inside a span says where that span
-// ends: it may have begun before an erasure, or on a member that has left out cuts.
+// storedHistory is like heap.Store.History, but merges the changes of several Positions until it reaches a state that may be sent to a
+// subscriber. If from is inside such a merged range, from.Within says where the range ends. That cannot be computed again, because the
+// range may have begun before an erasure, or on a cluster member that has skipped other Positions.
 func (r *reader) storedHistory(v *version.Version, from Place, fn func(log.Position, heap.Difference) error) error {
 	outages, err := r.outages(v, from.After)
 	if err != nil {

@@ -27,10 +27,11 @@ import (
 type Query interface {
 	Relation() *catalog.Relation
 	Columns() []sql.Column
-	// Evaluate calls read with a function that computes the result's rows in the version v, and is valid only during the call. Only a
-	// follower's query produces several rows from one.
+	// Evaluate calls read with a function that computes the result's rows in the version v, and is valid only during the call. Only a query
+	// with Request.Follow produces several rows from one.
 	Evaluate(ctx context.Context, v *views.Held[*version.Version], read func(rowsOf) error) error
-	// ReadsState reports whether the result's rows may depend on the version, as when the query reads tables. Only a follower's query may.
+	// ReadsState reports whether the result's rows may depend on the version, as when the query reads tables. Only a query with
+	// Request.Follow may.
 	ReadsState() bool
 	// Sort returns a text by which the result's row is ordered, or "" if the query has no ORDER BY.
 	Sort(row.Row) (string, error)
@@ -74,13 +75,13 @@ type Options struct {
 	Split  log.Split
 	// Frozen says that the log never grows.
 	Frozen bool
-	// Memory is the share of all subscribers. The default is 256 MiB.
+	// Memory bounds the memory of all subscribers together. The default is 256 MiB.
 	Memory limit.Bytes
 	// Idle is the longest silence toward a subscriber, because a proxy may close an idle connection. The default is 15 s.
 	Idle time.Duration
 }
 
-// Feed opens subscriptions. It has one channel for each query that has subscribers.
+// Feed opens subscriptions. The subscribers of the same user and query share one reader of changes, called a channel.
 type Feed struct {
 	o     Options
 	share *share

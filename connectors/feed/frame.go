@@ -83,7 +83,7 @@ type Format struct {
 type Batch struct {
 	texts  []byte
 	frames []piece
-	// after is the place of a subscriber that has received the batch. It is zero if the batch does not move the subscriber.
+	// after is the token of a subscriber that has received the batch. It is zero if the batch does not move the subscriber.
 	after   token
 	holders atomic.Int32 // see share.hold
 
@@ -117,7 +117,7 @@ func NewBatch(frames ...*Frame) *Batch {
 }
 
 // signed yields a copy of the batch for one subscriber, with a signature after each token. It yields the copy in small pieces, because they
-// are not counted in the share.
+// do not count towards the subscribers' memory limit.
 func (b *Batch) signed(signer *auth.Signer) iter.Seq[*Batch] {
 	const afterToken = `"}` // the token is the last field of a frame
 	return func(yield func(*Batch) bool) {

@@ -10,12 +10,12 @@ import (
 const (
 	// chunkBytes is about how large a batch gets.
 	chunkBytes = 256 << 10
-	// smallBytes is the size of a batch that needs no room in the share, because a connection's own buffers are as large.
+	// smallBytes is the size of a batch that is allowed even when the subscribers' memory is exhausted, because a connection's own buffers
+	// are as large.
 	smallBytes = 8 << 10
 	// frameBytes is about what a frame takes beside its text.
 	frameBytes = 64
-	// The share allows one turn for each turnBytes of its size, and at least leastTurns. A subscriber needs a turn to read the stores by
-	// itself.
+	// One subscriber at a time may read the stores by itself for each turnBytes of Options.Memory, and at least leastTurns may.
 	turnBytes  = 16 * limit.MiB
 	leastTurns = 4
 )

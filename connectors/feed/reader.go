@@ -63,7 +63,7 @@ func (r *reader) snapshot(v *version.Version) *heap.Snapshot {
 
 // running fails when the relation is a view that has stopped or has faults.
 func (r *reader) running(v *version.Version) error {
-	// The writer resumes a paused view for a member of its cluster, and for no other node.
+	// The node that writes the log resumes a paused view for a member of its cluster, and for no other node.
 	if isMember := r.o.Shards != nil && !r.o.Frozen; !isMember && !r.ownShard {
 		if err := dist.RefusePaused(v, r.rel); err != nil {
 			return err

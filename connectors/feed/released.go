@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Releases up to 0.20261225 stored a stream's rows without their Positions. For a token or a publication's place among those rows, and only for
-// that, the records are decoded again, each under the definition of its time.
+// Releases up to 0.20261225 stored a stream's rows without their Positions. For a token or a publication's progress among those rows, and
+// only for that, the records are decoded again, each under the definition of its time.
 
 // released calls fn with the rows that the appends in (from, to] brought to a stream.
 func (r *reader) released(ctx context.Context, from, to log.Position, fn func(log.Position, row.Row) error) error {

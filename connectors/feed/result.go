@@ -131,7 +131,7 @@ func (r *result) render(compute rowsOf, o origin, of row.Row, fn func(resultRow)
 			o = origin{key: rows.Key(nil, r.rel.AsTable(), of), n: of[e.Position].Int()}
 		}
 		key := r.key(o, out)
-		if earlier > 0 { // The keys of a follower are strings.
+		if earlier > 0 { // A query with several rows for one event has string keys.
 			key = fmt.Appendf(key[:len(key)-1], `:%d"`, earlier)
 		}
 		earlier++

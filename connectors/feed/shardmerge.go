@@ -121,7 +121,8 @@ func (r *reader) merge(ctx context.Context, q *shardRequest, fn visitor) error {
 	return err
 }
 
-// convenePatience bounds the wait for a shared cut and for the shards. No cut comes while there is no writer.
+// convenePatience bounds the wait for the shards, and for a version that all of them have. No such version comes while no node writes the
+// log.
 const convenePatience = 30 * time.Second
 
 func (o *Options) convene(ctx context.Context, at log.Position, relation delta.RelationID) (*dist.Team, error) {
@@ -143,7 +144,7 @@ func (r *reader) countSameRow(open []*shardAnswer) int {
 	return 2
 }
 
-// visit combines the heads of some answers into one change, and passes it to fn.
+// visit combines the next changes of some shards, which concern the same row, into one change, and passes it to fn.
 func (r *reader) visit(answers []*shardAnswer, shards int, fn visitor) (err error) {
 	a := answers[0]
 	o := origin{a.head.At, a.head.Key, a.head.N}
@@ -175,8 +176,9 @@ func (o *Options) ask(ctx context.Context, team *dist.Team, shard int, q *shardR
 	return team.Ask(ctx, shard, o.shardStream(), body, func(message []byte) error { return eachChange(message, fn) })
 }
 
-// ShardChanges calls fn with one shard's net changes of a view, from a shared cut up to the Team's version. If from is zero, it passes the
-// shard's rows instead. A change is valid until fn returns. It fails with NotFound if the shard does not know its rows at that cut.
+// ShardChanges calls fn with one shard's net changes of a view, from a Position that all nodes have computed (a shared cut) up to the
+// Team's version. If from is zero, it passes the shard's rows instead. A change is valid until fn returns. It fails with NotFound if the
+// shard does not know its rows at that cut.
 func (f *Feed) ShardChanges(ctx context.Context, team *dist.Team, shard int, view *catalog.Relation, from log.Position, fn func(ShardChange) error) error {
 	q := &shardRequest{Relation: view.ID, Columns: len(view.Columns), Kind: readDifference, From: Place{After: from}, To: team.Version.At}
 	if from.IsZero() {

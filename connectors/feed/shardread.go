@@ -112,7 +112,8 @@ func (q *shardRequest) first() log.Position {
 }
 
 // readsParent reports whether a request reaches back to before this shard was split off, when the stored rows were those of the larger parent
-// shard. It is false for the closed windows of a view's part, which keep their Positions in whichever shard inherits them.
+// shard. It is false for the closed windows that a shard computes as its part of a view, which keep their Positions in whichever shard
+// inherits them.
 func (r *reader) readsParent(q *shardRequest) bool {
 	until := r.o.Split.Until
 	return r.rel.Kind != catalog.Stream && !(r.rel.AppendOnly && r.rel.PartOf != 0) &&

@@ -16,7 +16,7 @@ type encoding struct {
 }
 
 // Shared returns a file in memory with the bytes of Encoded, or nil if there is none. A socket can send the file's pages without copying
-// them, and copying is most of the cost of a message to many subscribers. Only the batches of a channel's newest change have a file, so it
+// them, and copying is most of the cost of a message to many subscribers. Only the batches of a query's newest change have a file, so it
 // may be closed at any time.
 func (b *Batch) Shared(f *Format) *os.File {
 	b.mu.Lock()
@@ -32,7 +32,7 @@ func (b *Batch) Shared(f *Format) *os.File {
 	return e.file
 }
 
-// retire closes the files of a batch that has been a channel's newest.
+// retire closes the files of a batch that is no longer of the query's newest change.
 func (b *Batch) retire() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

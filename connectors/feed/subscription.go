@@ -22,8 +22,8 @@ type Subscription struct {
 	feed    *Feed
 	request Request
 	result  *result
-	// checked is the definition that is checked before each write. It is the result's own at first, and then the channel's equal one, so that
-	// all subscribers of a channel share one check.
+	// checked is the definition that is checked before each write. It is the result's own at first, and then the equal one of the shared
+	// reader (channel), so that all its subscribers share one check.
 	checked       *definition
 	authenticated time.Time    // when the credential was last checked
 	opened        log.Position // a Position that covers all commits before the subscription
@@ -68,7 +68,7 @@ func (s *Subscription) run(ctx context.Context, send func(...*Batch) error) erro
 	return s.follow(ctx)
 }
 
-// followsEvents reports whether the subscriber holds a place among events and no rows, so that a new definition changes nothing that it has.
+// followsEvents reports whether the subscriber only follows events and keeps no rows, so that a new definition changes nothing that it has.
 func (s *Subscription) followsEvents() bool {
 	return s.request.Follow || s.result.rel.Events != nil && !s.request.Snapshot || s.result.followsView
 }
@@ -100,8 +100,8 @@ func (s *Subscription) write(ctx context.Context, batches ...*Batch) error {
 	return s.deliver(batches)
 }
 
-// admit checks that the subscriber's credential, privileges and definition still hold, and records the batches as sent. A snapshot or a
-// backlog can take long enough for any of them to end.
+// admit checks that the subscriber's credential, privileges and definition still hold, and records the batches as sent. The credential is
+// checked at most once in checkEvery. A snapshot or a backlog can take long enough for any of the three to end.
 func (s *Subscription) admit(ctx context.Context, batches []*Batch) error {
 	if check := s.request.Authenticated; check != nil && time.Since(s.authenticated) >= checkEvery {
 		if err := check(); err != nil {
@@ -142,7 +142,7 @@ func (s *Subscription) progress() *Frame {
 // resumes reports whether the subscriber has given a token.
 func (s *Subscription) resumes() bool { return s.request.From != "" && !s.request.Snapshot }
 
-// begin sends the first frame, and the snapshot or the rest of the span that the subscriber's token is in.
+// begin sends the first frame, and the snapshot or the rest of the transaction or snapshot in which the subscriber's token lies.
 func (s *Subscription) begin(ctx context.Context) error {
 	first := s.progress()
 	if s.request.Query != "" {
@@ -215,7 +215,8 @@ func (s *Subscription) reading(ctx context.Context, at log.Position, fn func(*vi
 	return errors.Join(err, held.Release())
 }
 
-// follow sends the channel's batches, and reads by itself what the channel does not hold.
+// follow sends the batches of the reader that the query's subscribers share (channel). What that reader no longer holds, follow reads from
+// the stores by itself.
 func (s *Subscription) follow(ctx context.Context) error {
 	c, err := s.feed.enter(ctx, s.result.definition)
 	if err != nil {

@@ -11,18 +11,23 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// token is a subscriber's place in the changes. Between transactions it is just the Position from, so SQL and the other HTTP routes accept it
-// too. Inside a span its text is
+// token is a subscriber's place in the changes, from which it can resume. Between transactions its text is just the Position from, so SQL
+// and the other HTTP routes accept it too. Otherwise it is inside a span, which is the snapshot at from or the difference between two
+// Positions, and its text is FROM.TO.SENT.SUM. For example:
 //
-//	FROM.TO.SENT.SUM
+//	1/40              after all changes up to 1/40
+//	1/40.s.3.k3x9     after 3 rows of the snapshot at 1/40
+//	1/40.2.3.k3x9     after 3 rows of the difference between 1/40 and 1/42
+//	1/41.1.1.E5       after the event with index 5 in the append at 1/42
+//	1/41.1.2.E5-k3x9  after 2 of the rows that the query computes from that event
 //
-// A span is the difference between two Positions, or the snapshot at from (TO is then "s"). It has the same rows in the same order whenever
-// it is read. TO is the distance from FROM, or a Position in another epoch. SENT counts the rows of the span that the subscriber has. SUM is
-// a checksum of those rows, which detects a span that comes out differently after all.
+// TO is "s", the distance from FROM, or a Position in another epoch. A span has the same rows in the same order whenever it is read, so a
+// resume reads it again and skips SENT rows. SUM is a checksum of those rows, which detects a span that comes out differently after all.
 //
-// The rows of events can come out differently, after an erasure or under another definition. For events, TO is therefore the append of the
-// last event, and SUM is replaced by the letter of a naming and the event's name. Such a token lies after the whole event, however many rows
-// the event has now. Only a token before an event's last row has "-SUM" after the name, and SENT and SUM then describe that event's rows.
+// The rows of events can come out differently, after an erasure or under another definition. A token among events therefore names the
+// last event: TO is its append, and SUM is replaced by the letter of a naming and the event's index or digest. Such a token lies after the
+// whole event, however many rows the event has now. Only a token before an event's last row ends in "-SUM", and SENT and SUM then describe
+// that event's rows.
 type token struct {
 	from, to log.Position
 	snapshot bool
@@ -52,7 +57,7 @@ const sumMask = 1<<25 - 1
 // inSpan reports whether a snapshot, or the rest of a difference, is still to be sent.
 func (t token) inSpan() bool { return t.snapshot || t.sent > 0 }
 
-// end is where the span ends.
+// end returns the Position that the subscriber reaches once the snapshot or difference is complete.
 func (t token) end() log.Position {
 	if t.snapshot || t.to.IsZero() {
 		return t.from
@@ -94,10 +99,11 @@ const MarkSeparator = version.MarkSeparator
 // mirrorMark ends the tokens of a subscriber that has begun with the snapshot of a view of events.
 const mirrorMark = MarkSeparator + "rows"
 
-// sourceMark and a relation's ID end the tokens of a follower. Under another definition, its query may read the events of another relation.
+// sourceMark and a relation's ID end the tokens of a subscriber with Request.Follow. Under another definition, its query may read the
+// events of another relation.
 const sourceMark = MarkSeparator + "of-"
 
-// TimelineMark returns the last mark of the tokens that this node gives out.
+// TimelineMark returns the last suffix of the tokens that this node gives out. It names the database's history since its last restore.
 func (f *Feed) TimelineMark() string { return f.o.timelineMark() }
 
 func (o *Options) timelineMark() string {
@@ -121,7 +127,7 @@ func cutMark(text string) (place, mark string) {
 	return place, text[len(place):]
 }
 
-// PartialToken returns a token for the inside of a span that cannot be read again. A resume from it gets must_resnapshot.
+// PartialToken returns a token for a row in the middle of changes that cannot be read again. A resume from it gets must_resnapshot.
 func PartialToken(at log.Position) string {
 	return token{from: at, snapshot: true, sent: 1}.String() + MarkSeparator
 }

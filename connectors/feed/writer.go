@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// writer puts the frames of one span into batches, and gives each frame its token. It holds the latest frame back until it knows whether
-// another follows, because the last frame must mark the end of the span.
+// writer puts the frames of one span, which is a snapshot or the difference between two Positions, into batches, and gives each frame its
+// token. It holds the latest frame back until it knows whether another follows, because the last frame must mark the end of the span.
 type writer struct {
 	// span is what is written. Its first span.sent rows are left out, because the subscriber has them.
 	span     token
@@ -21,7 +21,7 @@ type writer struct {
 	most func() int
 	full func(*Batch) error
 
-	// event is the place of the event whose rows are written.
+	// event is the token of the event whose rows are being written.
 	event   token
 	rows    int64
 	sum     uint64
@@ -99,7 +99,7 @@ func (w *writer) put(f Frame, at token) error {
 	}
 	w.addPending(w.batch)
 	w.pending, w.place = f, at
-	// A batch never ends inside an event: a pass may end after any batch, and the next pass may find other rows for that event.
+	// A batch never ends inside an event: a read may end after any batch, and the next read may find other rows for that event.
 	if len(w.batch.texts) < w.most() || w.batch.after.inEvent {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (w *writer) addPending(b *Batch) {
 	}
 }
 
-// interrupt returns the last batch of a span whose read has stopped early, after a whole event.
+// interrupt returns the last batch of a read that has stopped early, after a whole event.
 func (w *writer) interrupt() *Batch {
 	b := cmp.Or(w.batch, &Batch{})
 	w.addPending(b)
@@ -125,7 +125,7 @@ func (w *writer) interrupt() *Batch {
 	return b
 }
 
-// end closes the span, and returns what is left of it: nil when no row has changed.
+// end returns the last batch, whose last frame marks the end of the snapshot or transaction. It returns nil if no row has changed.
 func (w *writer) end() (*Batch, error) {
 	switch {
 	case w.rows < w.span.sent && w.span.naming == byCount:
