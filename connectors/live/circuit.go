@@ -75,7 +75,8 @@ func (c *collector) take() delta.Delta {
 	return d
 }
 
-// readDifferences returns the deltas that the group's circuit needs to get from one version to another, and reports whether any relation differs.
+// readDifferences returns the deltas that the query's circuit needs to get from one version to another, and reports whether any relation
+// differs.
 func (g *group) readDifferences(ctx context.Context, from, to *version.Version) (all deltas, differs bool, err error) {
 	if from == to {
 		return nil, false, nil
@@ -108,9 +109,9 @@ func (g *group) readDifferences(ctx context.Context, from, to *version.Version) 
 	return all, differs, nil
 }
 
-// circuit computes a group's results incrementally. Its program joins the query with a relation that has one row for each result: the
-// result's id and its arguments. Inserting such a row starts a result, and the last column of each output row is the id. After an error the
-// circuit must be discarded.
+// circuit computes a live query incrementally, for all values of its parameters (arguments) that have subscribers. A result is the rows for
+// one set of arguments. Its program joins the query with a relation that has one row for each result: the result's id and its arguments.
+// Inserting such a row starts a result, and the last column of each output row is the id. After an error the circuit must be discarded.
 type circuit struct {
 	group   *group
 	program *ivm.Program
@@ -177,8 +178,8 @@ func (c *circuit) read(ctx context.Context, v *version.Version, id delta.Relatio
 	return flush()
 }
 
-// metered runs work on the program, and counts its memory and its faults. Any growth of the state is charged to the roles of the results in
-// causes.
+// metered runs work on the program, and counts its memory and the rows on which it fails. Any growth of the state is charged to the
+// database roles that subscribe to the results in causes.
 func (c *circuit) metered(ctx context.Context, causes []*result, work func(context.Context) error) error {
 	defer c.account.SetWork(0)
 	ctx = processors.WithFaults(processors.WithAccount(ctx, &c.account), func(f processors.Fault) error {

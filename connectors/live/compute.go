@@ -24,9 +24,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file computes a group's results for each new version. The circuit first takes the changes of the relations (follow). The results
-// outside the circuit, which are new or have caused a failure, are then offered to it (admit). For any that remain outside and are out of
-// date, the row executor runs the whole query (runWhole).
+// This file computes a live query for each new version of the database. A group is one query with all its subscribers, and has a result for
+// each set of values of the parameters (arguments). The circuit first takes the changes of the relations (follow). The results outside the
+// circuit, which are new or have caused a failure, are then offered to it (admit). For any that remain outside and are out of date, the row
+// executor runs the whole query (runWhole).
 
 const (
 	// admitAtOnce bounds the arguments that one step adds to a circuit, and so the step's working memory.
@@ -46,7 +47,7 @@ const (
 	longestRest  = 10 * time.Second
 )
 
-// computation is how a group computes its results.
+// computation is the state with which one live query's results are computed.
 type computation struct {
 	joined  plan.Node // the plan of the circuit; nil if the query has none
 	circuit *circuit  // nil until it is needed, and after it has failed
@@ -61,7 +62,7 @@ type computation struct {
 	computed, restUntil time.Time
 }
 
-// shares reports whether the group computes results for different arguments.
+// shares reports whether the group serves all values of the query's parameters, and not just one set of them.
 func (g *group) shares() bool { return len(g.plan.Types) > 0 && g.key == groupKey{shape: g.key.shape} }
 
 // newComputation plans the circuit. arguments are those of the group's first subscriber.
@@ -113,7 +114,7 @@ func (g *group) compute(ctx context.Context, from *version.Version, to held) err
 	if len(g.outside) == 0 {
 		return nil
 	}
-	// New results are outside too, but their first computation causes no pause.
+	// New results are not in the circuit either, but only a recomputation waits for g.restUntil.
 	waiting := slices.Collect(maps.Keys(g.outside))
 	outdated := g.findOutdated(ctx, from, to.Value, changed)
 	if len(outdated) > 0 {
@@ -138,7 +139,8 @@ func (g *group) compute(ctx context.Context, from *version.Version, to held) err
 	return nil
 }
 
-// findOutdated returns the computed results outside the circuit that must be computed again. changed says that the query's own inputs have changed.
+// findOutdated returns the results that the circuit does not maintain, and for which the query must run again. changed says that the
+// query's own inputs have changed.
 func (g *group) findOutdated(ctx context.Context, from, to *version.Version, changed bool) map[*result]bool {
 	changed = changed || g.plan.NeedsSession && from.Catalog != to.Catalog // a function resolves its names when it runs
 	known := map[delta.RelationID]bool{}
@@ -158,7 +160,7 @@ func (g *group) findOutdated(ctx context.Context, from, to *version.Version, cha
 	return outdated
 }
 
-// errExpensive makes a subscription begin again in a group of its own.
+// errExpensive makes a subscription begin again with a circuit of its own, so that it does not delay the subscribers with other arguments.
 var errExpensive = errs.SQL(codes.QueryCanceled, "the result takes too much time or memory to share a circuit")
 
 // computeWithDeadline calls compute for some results. If they are all new and share the group with others, which must wait meanwhile, it gives up
@@ -175,8 +177,8 @@ func (g *group) computeWithDeadline(ctx context.Context, results []*result, comp
 	return nil
 }
 
-// follow steps the circuit from one version to the next, and reports whether results may have changed. After a failure or a fault, all
-// results are outside the circuit.
+// follow steps the circuit from one version to the next, and reports whether results may have changed. After an error, or if a row fails,
+// all results are removed from the circuit.
 func (g *group) follow(ctx context.Context, from, to *version.Version) (changed bool) {
 	inputs, differs, err := g.readDifferences(ctx, from, to)
 	defer release(inputs)
@@ -203,7 +205,7 @@ func (g *group) follow(ctx context.Context, from, to *version.Version) (changed 
 	return changed || err != nil
 }
 
-// markAllOutside marks the results of the circuit as outside it, and returns them.
+// markAllOutside records that the circuit no longer maintains any result, and returns the results that it did maintain.
 func (g *group) markAllOutside() (evicted []*result) {
 	for _, r := range g.results {
 		if !g.outside[r] {

@@ -14,7 +14,8 @@ const (
 	idleAfter = 15 * time.Second
 	// batchBytes is about how much a connection encodes before it sends.
 	batchBytes = 32 << 10
-	// maxStops bounds the versions that connections may queue at a slow group. Further connections wait, and then ask for the same version.
+	// maxStops bounds how many versions connections may ask a slow query to compute next (see align). Further connections wait, and then
+	// ask for the same version.
 	maxStops = 2
 )
 
@@ -157,9 +158,9 @@ func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
 	return c.o.Send(batch)
 }
 
-// align returns a Position that the groups of all subscriptions have computed, and dequeues the changes up to it. Each group may skip
-// versions, so align asks the groups that are behind to stop at the version of the group that is furthest. If the changes may contain rows
-// that have since been erased, they stay queued, and cancel out when they are merged with the changes of the erasure.
+// align returns a Position that the queries (groups) of all subscriptions have computed, and dequeues the changes up to it. Each group may
+// skip versions, so align asks the groups that are behind to stop at the version of the group that is furthest. If the changes may contain
+// rows that have since been erased, they stay queued, and cancel out when they are merged with the changes of the erasure.
 func (c *Connection) align(ctx context.Context) (at log.Position, failed map[*Subscription]error, err error) {
 	c.hub.mu.Lock()
 	defer c.hub.mu.Unlock()
@@ -215,7 +216,8 @@ func (c *Connection) findGroup(test func(*group) bool) *group {
 	return nil
 }
 
-// requestStop asks all groups to compute the furthest version that any of them has chosen, and returns its Position.
+// requestStop asks the queries (groups) of all subscriptions to compute the furthest version that any of them has chosen, and returns its
+// Position.
 func (c *Connection) requestStop() (at log.Position) {
 	var furthest held
 	for g := range c.groups {
@@ -232,7 +234,7 @@ func (c *Connection) requestStop() (at log.Position) {
 	return at
 }
 
-// waitWhile waits for as long as any group passes a test. It releases the mutex while it waits.
+// waitWhile waits for as long as test holds for the query (group) of any subscription. It releases the mutex while it waits.
 func (c *Connection) waitWhile(ctx context.Context, test func(*group) bool) error {
 	for g := c.findGroup(test); g != nil && ctx.Err() == nil; g = c.findGroup(test) {
 		moved := g.shared.moved

@@ -23,8 +23,8 @@
 // runs the query for those arguments in the subscriber's own session, which yields the rows or the error that SELECT would.
 //
 // A query whose functions need a session has no circuit. A run of such a query reads one version, in its functions too, and reports the
-// relations that the functions have read. The run is repeated only when one of those relations, one of the query's own relations or the
-// catalog has changed.
+// relations that the functions have read. The run is repeated when one of those relations, one of the query's own relations or the catalog
+// has changed. It is also repeated about once a second if the result depends on the time, or on something whose changes are not tracked.
 //
 // A subscriber resumes with a token, which is a Position and the digest (a hash) of the subscriber's rows. Nothing is stored for a resume.
 // The digest must match the present result, or the result of the query as of the Position; otherwise the subscriber gets must_resnapshot. For

@@ -17,7 +17,7 @@ const (
 	diskDivisor = 256
 	// A circuit is evicted when less than 1/spareDivisor of its role's limit would be left for results and for other queries.
 	spareDivisor = 4
-	// The store of a circuit takes 1/storeDivisor of that limit.
+	// The memory of a circuit's store on disk takes 1/storeDivisor of that limit.
 	storeDivisor = 8
 )
 

@@ -16,13 +16,13 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// beat is how often a group checks the clock, and a connection checks its privileges, while nothing is written.
+// beat is how often a live query checks the clock, and a connection checks its privileges, while nothing is written.
 const beat = time.Second
 
 type held = *views.Held[*version.Version]
 
-// groupKey identifies a group. shape is a hash of the query without its arguments. binding is a hash of the role and the arguments, and is
-// set only for a result that is too expensive to share a circuit, and so has a group of its own.
+// groupKey identifies a group. shape is a hash of the query without the values of its parameters (arguments). binding is a hash of the role
+// and the arguments, and is set only for a result that is too expensive to share a circuit, and so has a group of its own.
 type groupKey struct{ shape, binding [sha256.Size]byte }
 
 // group computes one query for all its subscribers. In a loop (run), it chooses the next version, takes in new subscribers, computes the
@@ -87,8 +87,8 @@ func (g *group) furthest() held {
 	return g.shared.at
 }
 
-// acquire waits for a version. The members of a cluster agree on the rows of materialized views only at shared cuts, and any group may
-// share a connection with a group that reads such a view.
+// acquire waits for a version. The members of a cluster agree on the rows of materialized views only at shared cuts, where all of them end
+// a tick. Every query uses those, because it may share a connection with a query that reads such a view.
 func (g *group) acquire(ctx context.Context, at log.Position) (held, error) {
 	return g.hub.o.Versions.AcquireFor(ctx, views.Need{At: at, Views: version.IDs(g.plan.Relations...), Shared: true})
 }
@@ -116,8 +116,8 @@ func (g *group) run(ctx context.Context, arguments row.Row) (err error) {
 	return ctx.Err()
 }
 
-// next returns the version to compute next. That is a version which a connection has asked for, or else the newest. If none is newer after a
-// nudge or a beat, it is the present version again.
+// next returns the version to compute next. That is a version which a connection has asked for, or else the newest. If nudge is called or a
+// second passes before a newer version exists, it is the present version again.
 func (g *group) next(ctx context.Context) (held, error) {
 	wait, cancel := context.WithTimeout(ctx, beat)
 	defer cancel()

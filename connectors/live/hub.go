@@ -36,7 +36,8 @@ type Options struct {
 	EvictAlways bool
 }
 
-// Hub has the groups of all live queries on a node, and enforces the limits of the roles that subscribe to them.
+// Hub runs all live queries on a node, and enforces the limits of the roles that subscribe to them. Subscriptions that differ only in the
+// values of their parameters (arguments) share one group, which computes the query for all of them.
 type Hub struct {
 	o        Options
 	resuming chan struct{}

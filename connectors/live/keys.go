@@ -86,8 +86,8 @@ func (s *keySet) release(r *result) {
 	}
 }
 
-// wasteful reports whether most of the circuit's events are unused. Building the circuit again then costs less than it has cost to read the
-// unused events.
+// wasteful reports whether most of the circuit's events belong to keys that no subscriber needs any more. Building the circuit again then
+// costs less than it has cost to read the unused events.
 func (c *circuit) wasteful() bool {
 	for _, s := range c.keySets {
 		if s.unused > max(s.size/2, leastUnused) {

@@ -23,7 +23,7 @@ type holder struct {
 	user  string // the claim sub as JSON; "" for the role itself
 }
 
-// usage is the queries and the memory that the subscriptions of one holder take, with its limits. The hub's mutex guards it.
+// usage is the queries and the memory that the subscriptions of one role or user take, with its limits. The hub's mutex guards it.
 type usage struct {
 	holder
 	role       *usage // the usage of a user's role, or nil if the holder is a role
@@ -109,9 +109,9 @@ func (g *group) charge(r *result, grown limit.Bytes) error {
 	return nil
 }
 
-// chargeCircuit records the size of the circuit's state. causes are the results whose arguments have changed that size, if any.
-// It fails if the growth exceeds the limits of all the circuit's roles, or that of a cause's role. It then records nothing, because
-// a subscriber that is told of the failure may subscribe again before the circuit is discarded.
+// chargeCircuit records the size of the circuit's state. causes are the results whose parameter values have changed that size, if any. It
+// fails if the growth exceeds the limits of all the circuit's roles, or that of a cause's role. It then records nothing, because a
+// subscriber that is told of the failure may subscribe again before the circuit is discarded.
 func (g *group) chargeCircuit(state limit.Bytes, causes []*result) error {
 	g.hub.mu.Lock()
 	defer g.hub.mu.Unlock()

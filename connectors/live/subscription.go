@@ -62,7 +62,7 @@ type Subscription struct {
 	bytes     limit.Bytes
 	notBefore log.Position // the log's end when it began, which its first rows must include
 
-	// The subscription's connection owns these fields. unsent are the changes of the next message, and digest is the digest of the rows that
+	// The subscription's connection owns these fields. unsent are the changes of the next message, and digest is the hash of the rows that
 	// the subscriber has.
 	unsent                        []*change
 	digest                        uint64
@@ -163,7 +163,8 @@ func (s *Subscription) resume(ctx context.Context, token string, at log.Position
 	if token == s.token(at, present.digest) {
 		return nil
 	}
-	// Without a valid signature the past is not read: a digest can be computed from guessed rows, and the answer would confirm the guess.
+	// A user of an identity provider needs a valid signature to read the past: a digest can be computed from guessed rows, and the answer
+	// would confirm the guess.
 	if !given {
 		return errOtherRows
 	}
@@ -197,7 +198,8 @@ func (s *Subscription) beginWith(changes ...*change) {
 	h.mu.unsent.hold(changes...)
 }
 
-// token returns the token for the rows with a digest at a Position. It is valid only for this subscription's role.
+// token returns the text from which a subscriber resumes, given a Position and the hash of its rows there. It is valid only for this
+// subscription's role.
 func (s *Subscription) token(at log.Position, digest uint64) string {
 	return at.String() + feed.MarkSeparator + strconv.FormatUint(xxh3.HashStringSeed(s.user, digest), 36)
 }
