@@ -6,9 +6,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// BeforeLead calls start, which runs SQL statements before the node serves clients. No job runs yet, and none ever does if Options.Paused is
-// set, so during the call Drain writes a publication's backlog itself. Drain then writes only to the log: it calls no webhook and exports
-// nothing.
+// BeforeLead calls start, which runs SQL statements before the node serves clients. No publication runs yet, and none ever does if
+// Options.Paused is set, so during the call Drain writes a publication's backlog itself. Drain then writes only to the log: it calls no
+// webhook and exports nothing.
 func (p *Publisher) BeforeLead(term Term, start func() error) error {
 	p.starting.Store(&term)
 	defer p.starting.Store(nil)

@@ -2,10 +2,10 @@
 // topic on to a webhook. A member is one relation of a publication. A place (feed.Place) is how far a member's changes have been read. The
 // Publisher runs on the leader, with one job for each publication (publisher.go).
 //
-// Each publication has a writer (writer.go), which reads the changes from package bus. One append holds both a batch of records and the
-// places after them (progress.go), and reading from the same place always yields the same changes, so a crash neither loses nor repeats a
-// change. The history of a table follows from the log alone. The history of a view also depends on where its steps ended, which a replay of
-// the log does not repeat. The writer therefore flushes the heap that stores the views' rows before it stores a place in a view.
+// A publication to Kafka has a writer (writer.go), which reads the changes from package bus. One append holds both a batch of records and
+// the places after them (progress.go), and reading from the same place always yields the same changes, so a crash neither loses nor repeats
+// a change. The history of a table follows from the log alone. The history of a view also depends on where its steps ended, which a replay
+// of the log does not repeat. The writer therefore flushes the heap that stores the views' rows before it stores a place in a view.
 //
 // A target (target.go) turns one member's changes into records, as schemachange.Records says: their topic, partition, key, timestamp, headers and
 // value. A published plain view has one member for each stream that it reads, whose rows go through the view's query one at a time (query.go).

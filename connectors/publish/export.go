@@ -25,6 +25,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file runs a publication with format = 'iceberg'. Every commit_every, it takes one version of the database and exports each member,
+// which is one relation of the publication, to its Iceberg table. One such export of all members is a round.
+
 // sourceProperty is the name of the log's property that stores iceberg.Source.Database, the id of this database in Iceberg tables.
 const sourceProperty = "iceberg/source"
 
@@ -40,12 +43,12 @@ func (p *Publisher) CheckExport(pub *catalog.Publication, starts bool) error {
 	return nil
 }
 
-// exporter exports a job's members to Iceberg. A member that fails does not hold up the others.
+// exporter exports the relations (members) of a publication to Iceberg. A member that fails does not hold up the others.
 type exporter struct {
 	*job
 	lake    *iceberg.Lake
 	tables  []*iceberg.Exporter // by member
-	unsaved []int64             // changes that the ledger does not count yet
+	unsaved []int64             // by member: changes that the stored progress does not count yet
 	stored  time.Time
 }
 
@@ -87,8 +90,8 @@ func (j *job) export(ctx context.Context) error {
 	}
 }
 
-// retryAfter returns how long to wait after a failed round that lasted for took. The wait is longer after a costly round, but it is bounded,
-// because the round may only have been waiting for a node or a store.
+// retryAfter returns how long to wait after a failed export that lasted for took. The wait is longer after a costly attempt, but it is
+// bounded, because the attempt may only have been waiting for a node or a store.
 func retryAfter(backoff *clock.Backoff, took, every time.Duration) time.Duration {
 	backoff.Longest = max(longestPause, every)
 	return min(backoff.Next()+took, backoff.Longest)
@@ -106,7 +109,7 @@ func (j *job) source(ctx context.Context) (s iceberg.Source, err error) {
 	return s, err
 }
 
-// round exports all members at one Position. defined is false when the job must end or start again.
+// round exports all relations of the publication at one Position. defined is false when the job must end or start again.
 func (e *exporter) round(ctx context.Context) (defined bool, err error) {
 	need := views.Need{At: e.o.Log.End(), Shared: true}
 	for _, m := range e.members {
@@ -157,8 +160,8 @@ func (p *Publisher) uploads() dist.Service {
 	}}
 }
 
-// holdShards returns, for each member whose rows are spread over several shards, a function that calls all shards. If there are such members,
-// the other nodes keep their version at v.At until release is called.
+// holdShards returns, for each published relation (member) whose rows are spread over several shards, a function that calls all shards. If
+// there are such members, the other nodes keep their version at v.At until release is called.
 func (e *exporter) holdShards(v *version.Version) (byMember map[delta.RelationID]iceberg.Shards, release func()) {
 	var cut *dist.Cut
 	byMember, release = map[delta.RelationID]iceberg.Shards{}, func() {}
@@ -198,7 +201,7 @@ func (e *exporter) exportMember(ctx context.Context, v *version.Version, i int, 
 	return nil
 }
 
-// sweepExports removes the local files of members that were dropped.
+// sweepExports removes the local files of relations that are no longer published.
 func (p *Publisher) sweepExports(snap *catalog.Snapshot) (err error) {
 	entries, _ := os.ReadDir(p.o.ExportDir) // most servers have none
 	for _, e := range entries {

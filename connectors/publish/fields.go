@@ -16,8 +16,8 @@ import (
 
 // field is a field of a published Avro record or Protobuf message.
 type field struct {
-	// column is the name of the column whose values the field has. noted says that the schema has a note with that name, which it must if
-	// column differs from name.
+	// column is the name of the column whose values the field has. noted says that the schema annotates the field with that name, which it
+	// must if column differs from name.
 	column, name string
 	noted        bool
 	// number is 0 in Avro, whose readers match fields by name.
@@ -170,9 +170,10 @@ func (a *assignment) inherit(n int, past field, name string) {
 	a.fields[n], a.inherited[n] = f, true
 }
 
-// inheritUnnoted matches columns with the fields of the newest version, if that version has no notes although its fields may be named
-// differently from their columns. Earlier releases wrote such versions, with the names and numbers that an empty history gives. If columns
-// with colliding names have been added or dropped since, their names prove nothing, and they get new fields.
+// inheritUnnoted matches columns with the fields of the newest version, if that version has no annotations (notes) of column names,
+// although its fields may be named differently from their columns. Earlier releases wrote such versions, with the names and numbers that an
+// empty history gives. If columns with colliding names have been added or dropped since, their names prove nothing, and they get new
+// fields.
 func (a *assignment) inheritUnnoted() {
 	newest := a.newest()
 	if len(newest) == 0 || slices.ContainsFunc(newest, field.isNoted) {
@@ -184,7 +185,7 @@ func (a *assignment) inheritUnnoted() {
 		for _, past := range newest {
 			byPlace := keepsPlaces && past.number == f.number && past.stem() == avroName(f.column)
 			byName := f.isNoted() && past.name == f.name && countAlike(newest, past) == countAlike(plain, f)
-			if byName && keepsPlaces { // a column that was added after a drop has the dropped one's name, but not its place
+			if byName && keepsPlaces { // A column added after a drop has the dropped one's name, but not its position.
 				byName = countAlike(plain, f) == 1 && !a.isPlaceOfDropped(past.number)
 			}
 			if (byPlace || byName) && !slices.ContainsFunc(a.matching(past), pastField.isNoted) {
@@ -210,9 +211,9 @@ func countAlike(fields []field, f field) (n int) {
 	return n
 }
 
-// inheritByColumn gives each column the newest field that it has had. If atPlace is set, the field must have the column's type, and its place
-// as number. The reason is that where an earlier release has given a column several numbers, it has last written that number, which need not
-// be in the newest version.
+// inheritByColumn gives each column the newest field that it has had. If atPlace is set, the field must have the column's type, and the
+// column's position as its number. The reason is that where an earlier release has given a column several numbers, it has last written that
+// number, which need not be in the newest version.
 func (a *assignment) inheritByColumn(atPlace bool) {
 	index := map[string]int{}
 	for n, f := range a.fields {
@@ -247,7 +248,8 @@ func (a *assignment) isPlaceOfDropped(number int) bool {
 	return number <= len(a.relation.Columns) && a.relation.Columns[number-1].Dropped
 }
 
-// inheritByFormerName lets a renamed column keep its number. With atPlace, that number must be the column's place, which proves that the field is its own.
+// inheritByFormerName lets a renamed column keep its number. With atPlace, that number must be the column's position, which proves that the
+// field is its own.
 func (a *assignment) inheritByFormerName(atPlace bool) {
 	for n, i := range a.columns {
 		former := a.relation.Columns[i].Former
@@ -269,7 +271,7 @@ func (a *assignment) inheritByFormerName(atPlace bool) {
 // Protobuf reserves these numbers for its implementations.
 const firstReservedNumber, lastReservedNumber = 19000, 19999
 
-// numberNewFields gives each field without a number its place or, if the subject has used that, the lowest number that is free.
+// numberNewFields gives each field without a number its column's position or, if the subject has used that, the lowest number that is free.
 func (a *assignment) numberNewFields() {
 	used := map[int]bool{}
 	for _, past := range a.history.fields {

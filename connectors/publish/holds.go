@@ -44,10 +44,11 @@ func (p *Publisher) listHolds(keeps views.History, id delta.RelationID) (holds [
 	return holds
 }
 
-// isWritten reports whether a member is written to a topic or to an Iceberg table.
+// isWritten reports whether a published relation is written to a topic or to an Iceberg table.
 func isWritten(m *catalog.Member) bool { return m.Topic != "" || m.Table != "" }
 
-// findSent returns the Position up to which a member's rows have been written. It is zero until the initial snapshot has been written.
+// findSent returns the Position up to which a published relation's rows have been written. It is zero until the initial snapshot has been
+// written.
 func (p *Publisher) findSent(m *catalog.Member) log.Position {
 	place := p.ledger.of(m).Place
 	if place.Snapshot {
@@ -56,8 +57,8 @@ func (p *Publisher) findSent(m *catalog.Member) log.Position {
 	return place.After
 }
 
-// follow loads the progress that the leader has stored, unless this node leads. After an error the places stay older, which only keeps more
-// history.
+// follow loads the progress that the leader has stored, unless this node leads. After an error the cached progress stays older, which only
+// keeps more history.
 func (p *Publisher) follow() {
 	if p.term.Load() == nil {
 		_ = p.ledger.load(context.Background())
@@ -65,7 +66,7 @@ func (p *Publisher) follow() {
 }
 
 // Awaits returns a publication that has yet to write a relation's rows up to the Position at, or nil if there is none. snap must be the
-// catalog at the log's end, because the progress of members that were dropped since is gone.
+// catalog at the log's end, because the progress of relations that have left a publication since is gone.
 func (p *Publisher) Awaits(snap *catalog.Snapshot, id delta.RelationID, at log.Position) *catalog.Publication {
 	behind := func(m *catalog.Member) bool {
 		place := p.ledger.of(m).Place

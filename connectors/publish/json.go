@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// encoder writes the changes of one target in one format. Its errors concern only the row: see rowFault.
+// encoder writes the changes of one published relation in one format. Its errors concern only the row: see rowFault.
 type encoder interface {
 	// key appends the record key for a row of the target's keySchema. That schema must have key columns.
 	key(dst []byte, r row.Row) ([]byte, error)

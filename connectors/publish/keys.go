@@ -64,7 +64,7 @@ func (t *target) noteKey(ctx context.Context, c *feed.Change) error {
 	return nil
 }
 
-// recallKeys restores t.written when a member resumes in the middle of a Position, by reading that Position's changes again.
+// recallKeys restores t.written when publishing resumes in the middle of a Position's changes, by reading that Position's changes again.
 func (t *target) recallKeys(ctx context.Context, from feed.Place) error {
 	if t.written == nil || from.Snapshot || from.Skip == 0 {
 		return nil

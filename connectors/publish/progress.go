@@ -17,12 +17,12 @@ import (
 
 const progressVersion = 1
 
-// progress is the value of a record of catalog.ProgressTopic: see docs/internals/format/publication.md. The key is the id of a member, or of a publication
-// for its webhook.
+// progress is the value of a record of catalog.ProgressTopic: see docs/internals/format/publication.md. The key is the id of a member,
+// which is one relation of a publication, or the id of a publication for its webhook.
 type progress struct {
 	Version int
 
-	// Place is how far a member has been written. Changes and Skipped count its rows that were sent and skipped.
+	// Place is how far the relation's changes have been written. Changes and Skipped count its rows that were sent and skipped.
 	Place            feed.Place `json:",omitzero"`
 	Changes, Skipped int64      `json:",omitzero"`
 
@@ -93,7 +93,7 @@ func (l *ledger) get(id delta.RelationID) progress {
 	return l.mu.entries[id]
 }
 
-// of returns a member's progress, or its starting point.
+// of returns the progress of one published relation, or its starting point.
 func (l *ledger) of(m *catalog.Member) progress {
 	p := l.get(m.ID)
 	if p.Version == 0 {
@@ -127,7 +127,7 @@ func (l *ledger) commit(ctx context.Context, through log.Log, out *output, made 
 	if err != nil {
 		return err
 	}
-	// The wait outlasts ctx, because the next writer of these members must know the outcome.
+	// The wait outlasts ctx, because the next writer of this publication must know the outcome.
 	if err := ticket.Wait(context.WithoutCancel(ctx)); err != nil {
 		return err
 	}

@@ -56,7 +56,7 @@ type Options struct {
 	// Allowed returns an error unless a role may send the changes of a relation to a topic. An empty topic stands for Iceberg, and checks only
 	// the relation.
 	Allowed func(role uint32, rel *catalog.Relation, topic string) error
-	// Route fails unless a member may write to a topic that one of its rows names, and creates the topic if it is missing.
+	// Route fails unless a published relation may be written to a topic that one of its rows names, and creates the topic if it is missing.
 	Route  func(ctx context.Context, records *schemachange.Records, topic string) error
 	Logger *slog.Logger
 }
@@ -99,7 +99,7 @@ type job struct {
 	hurry chan struct{}
 
 	// written is the Position up to which all changes are in the topics, and sent is the offset that the webhook has reached. Unlike the
-	// ledger, both also advance while there is nothing to store.
+	// stored progress, both also advance while there is nothing to store.
 	written atomic.Pointer[log.Position]
 	sent    atomic.Int64
 	// writeFault and sendFault are the current errors of the writer and the sender, or nil.
@@ -114,7 +114,8 @@ func Open(o Options) (*Publisher, error) {
 	return p, p.ledger.load(context.Background())
 }
 
-// Cuts returns, by member, the Positions from which publications resume. Views that are recomputed from the log must end a tick at each.
+// Cuts returns, for each published relation (member), the Positions from which publications resume. Views that are recomputed from the log
+// must end a tick at each.
 func (p *Publisher) Cuts() map[delta.RelationID][]log.Position {
 	cuts := map[delta.RelationID][]log.Position{}
 	for id, e := range p.ledger.all() {
@@ -128,7 +129,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 	return p.Lead(ctx, Term{Log: p.o.Log, Schemas: p.o.Schemas, Confirm: context.Context.Err})
 }
 
-// Lead runs the publications of the catalog until ctx ends, from the places that the log has. Recovery must be over.
+// Lead runs the publications of the catalog until ctx ends, from the progress that the log has stored. Recovery must be over.
 func (p *Publisher) Lead(ctx context.Context, term Term) error {
 	p.follow()
 	p.term.Store(&term)

@@ -25,7 +25,7 @@ const maxExpansion = 32 * limit.MiB
 // this one row, so the result is that of SELECT, and one row's results stay together and in order.
 type rowQuery struct {
 	source *catalog.Relation
-	// view is nil if the member is a stream with a row filter. filter is nil if the member is a view without a row filter.
+	// view is nil if the published relation is a stream with a row filter. filter is nil if it is a view without a row filter.
 	view    *exec.Prepared
 	filter  expr.Predicate
 	visible []int
@@ -104,7 +104,7 @@ func (q *rowQuery) keep(env *expr.Ctx, r row.Row) (err error) {
 	return err
 }
 
-// Scan implements exec.Source. The other streams of a UNION ALL have members of their own, and are empty here.
+// Scan implements exec.Source. The other streams of a UNION ALL are read and published separately, and are empty here.
 func (q *rowQuery) Scan(_ context.Context, request *exec.ScanRequest) (exec.Iterator, error) {
 	if request.Relation.ID != q.source.ID || !request.Within(q.input) {
 		return &oneRow{}, nil

@@ -43,7 +43,7 @@ func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus
 			s.Position = at
 		}
 	}
-	if p.term.Load() == nil { // A standby cannot tell the lag, because the leader stores no place while nothing is sent.
+	if p.term.Load() == nil { // A standby cannot tell the lag, because the leader stores no progress while nothing is sent.
 		s.State = "standby"
 	} else if s.Position.Less(end) {
 		s.Lag = p.ageAfter(s.Position, end)
@@ -139,8 +139,8 @@ func (p *Publisher) timeOf(at log.Position) time.Time {
 	return time.Now()
 }
 
-// Drain waits until a member's topic or Iceberg table has all that is committed, and reports whether it has. It gives up on a publication
-// that is disabled, fails or takes too long.
+// Drain waits until a published relation's topic or Iceberg table has all that is committed, and reports whether it has. It gives up on a
+// publication that is disabled, fails or takes too long.
 func (p *Publisher) Drain(ctx context.Context, m *catalog.Member) bool {
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()

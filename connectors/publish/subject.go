@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file registers the Avro or Protobuf schemas of published records in the schema registry. fields.go chooses the fields from the
+// subject's earlier versions. A field may have a note, which is an annotation that names its column. Earlier releases wrote no notes, so an
+// existing version without them is reused where it fits.
+
 // The names of the published records and messages.
 const keyRecord, valueRecord = "Key", "Value"
 

@@ -24,7 +24,8 @@ import (
 // maxRecord bounds the key, value and headers of one record: the log takes batches below 32 MiB.
 const maxRecord = int(32*limit.MiB - 64*limit.KiB)
 
-// target turns the changes of one member into records. Its rows have the visible columns of the published relation.
+// target turns the changes of one relation of a publication (a member) into Kafka records. Its rows have the visible columns of the
+// published relation.
 type target struct {
 	*job
 	records *schemachange.Records
@@ -32,7 +33,7 @@ type target struct {
 	authority *catalog.Relation
 	// planned is the latest catalog for which records is known to be valid.
 	planned *catalog.Snapshot
-	// query is nil unless the member has a view or a row filter.
+	// query is nil unless the published relation is a plain view or has a row filter.
 	query *rowQuery
 	// source has the visible columns of the relation whose changes are read, and shape those of the published relation. They differ for a plain
 	// view.
@@ -119,7 +120,7 @@ func recordHeaders(pub *catalog.Publication) []record.Header {
 	return headers
 }
 
-// newTarget plans a member by the definitions of a catalog.
+// newTarget plans the records of one published relation by the definitions of a catalog.
 func (j *job) newTarget(snap *catalog.Snapshot, m *catalog.Member) (*target, error) {
 	r, err := schemachange.PlanRecords(snap, j.publication, m)
 	if err != nil {
@@ -305,8 +306,8 @@ func sameAddress(ctx context.Context, from *target, before row.Row, to *target, 
 	return err == nil && old.topic.ID == now.topic.ID && old.partition == now.partition && bytes.Equal(from.buffer, now.key), err
 }
 
-// send adds the records for a change of the member's relation, and returns the number of rows sent. It passes each rowFault to faulty, and
-// stops if faulty returns an error.
+// send adds the records for a change of the relation that is read, and returns the number of rows sent. It passes each rowFault to faulty,
+// and stops if faulty returns an error.
 func (t *target) send(ctx context.Context, add recordWriter, c *feed.Change, now int64, faulty func(error) error) (sent int64, err error) {
 	write := func(c *feed.Change, counts int64) error {
 		err := t.write(ctx, add, c, now)

@@ -21,7 +21,7 @@ const (
 	gatherFor = 10 * time.Millisecond
 	// flushEvery replaces gatherFor after a flush of the views' heap, because each flush creates a file that has to be compacted.
 	flushEvery = 500 * time.Millisecond
-	// storeEvery is how often the positions of members without changes are stored, so that older history can be removed.
+	// storeEvery is how often the progress of published relations without changes is stored, so that older history can be removed.
 	storeEvery = time.Minute
 	// appendBytes is the size of records at which a batch of events continues in another append. A view can produce many records from each
 	// event.
@@ -39,8 +39,8 @@ const (
 // errRedefined makes a writer start again with the current definitions.
 var errRedefined = errs.New(errs.Conflict, "the relation was altered while its changes were read")
 
-// writer writes the changes of a job's members to their topics. It reads them as batches of events from package bus, has each member's target
-// encode them, and appends the records together with the members' new places.
+// writer writes the changes of a publication's relations (members) to their topics. It reads them as batches of events from package bus,
+// has each member's target encode them, and appends the records together with the members' new places, from which reading would resume.
 type writer struct {
 	*job
 	events  *bus.Subscription
@@ -49,13 +49,13 @@ type writer struct {
 	last int64
 	// warned is when a skipped row was last logged.
 	warned time.Time
-	// stored is when the places of all members were last stored, and storedAt is the Position at that time. flushed is when the views' heap was
-	// last flushed.
+	// stored is when the progress of all members was last stored, and storedAt is the Position at that time. flushed is when the views'
+	// heap was last flushed.
 	stored, flushed time.Time
 	storedAt        log.Position
 }
 
-// newWriter begins at the stored places. The caller closes its events.
+// newWriter returns a writer that resumes from the stored progress. The caller closes its events.
 func (j *job) newWriter(ctx context.Context) (*writer, error) {
 	sources := make([]bus.Source, len(j.members))
 	for i, m := range j.members {
@@ -137,7 +137,8 @@ func (w *writer) writeBatch(ctx context.Context, batch []bus.Event) error {
 	}
 }
 
-// prepare brings the targets of a batch's events up to date, and has them note the keys that get rows.
+// prepare brings the encoders (targets) of the relations in a batch up to date. They also note the record keys that get rows, whose deletes
+// must not be sent (keys.go).
 func (w *writer) prepare(ctx context.Context, batch []bus.Event) error {
 	w.last++
 	for i := range batch {
@@ -156,8 +157,8 @@ func (w *writer) prepare(ctx context.Context, batch []bus.Event) error {
 	return nil
 }
 
-// prepareTarget returns the target for the first event of a member in a batch. It plans the target again if the relation has been redefined,
-// and checks the owner's privileges for a member with a query.
+// prepareTarget returns the encoder (target) of a published relation, at that relation's first event in a batch. It plans the target again
+// if the relation has been redefined, and checks the owner's privileges for a view or a row filter.
 func (w *writer) prepareTarget(ctx context.Context, e *bus.Event) (t *target, err error) {
 	m, snap := w.members[e.Source], w.events.Catalog()
 	t = w.targets[e.Source]
@@ -233,9 +234,9 @@ func (w *writer) encode(ctx context.Context, batch []bus.Event) (part, error) {
 	return p, nil
 }
 
-// commit appends the records of p together with the new places of their members. whole says that p ends the batch that was read last.
+// commit appends the records of p together with the new progress of their relations. whole says that p ends the batch that was read last.
 func (w *writer) commit(ctx context.Context, p part, whole bool) error {
-	var erased log.Position // the purge of an erasure waits until the stored places have passed it
+	var erased log.Position // the purge of an erasure waits until the stored progress has passed it
 	if list := w.o.Catalog.Erasures(); len(list) > 0 {
 		erased = list[len(list)-1].At
 	}
