@@ -35,19 +35,6 @@ func (d *directory) locate(keys [][]byte, earliest int64) (stored [][]byte) {
 
 // sweep removes entries whose time is before that of the earliest record.
 func (d *directory) sweep(earliest int64) {
-	from := d.cursor
-	d.cursor = nil
-	d.Peek(from, nil, func(key, time []byte) bool {
-		if d.credit == 0 {
-			d.cursor = slices.Clone(key)
-			return false
-		}
-		d.credit--
-		if timeOf(time) < earliest {
-			d.Delete(key)
-		}
-		return true
-	})
+	d.cursor = d.Filter(d.cursor, d.credit, func(time []byte) bool { return timeOf(time) >= earliest })
 	d.credit = 0
-	d.Commit()
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// Most stateful operators keep their state by key, and the state of one key is called a group. This file has the store that they share. It
+// evicts all groups to disk at once, and reads a group back when a row with its key arrives. An operator that waits for a watermark also
+// has timers (timers.go), which give each group the event time at which it is due, so that the due groups can be found on disk too.
+
 // Evictor is an operator that can move its state to disk. A step reads back the keys that it touches.
 type Evictor interface {
 	processors.Stateful
@@ -33,7 +37,7 @@ var (
 	_ Evictor = (*Derivations)(nil)
 )
 
-// The parts of an operator's evicted state. A join has one for each side, and an aggregate one more for each call with DISTINCT.
+// These number the key ranges of an operator's evicted state (state.Cold.Part). An aggregate has one range for each function with DISTINCT.
 const (
 	groupsPart = iota
 	groupsByTimePart
@@ -71,9 +75,9 @@ type store struct {
 	state.Cold
 	of     grouped
 	timers []*timers
-	// directory is nil unless the groups are stored by a time that depends on their state.
+	// directory finds a group on disk by its key. It is nil unless the groups are stored under a time that the key does not determine.
 	directory *directory
-	// evictions counts how often the ids of groups have become invalid.
+	// evictions counts the evictions, each of which invalidates the ids of all groups.
 	evictions int
 
 	one state.Rows
@@ -82,7 +86,8 @@ type store struct {
 // timeBytes is the length of what appendTime appends.
 const timeBytes = 8
 
-// isByTime reports whether a group is stored under its time, followed by its key. Its record is then its first timer too.
+// isByTime reports whether each group is stored on disk under the time at which it is due, followed by its key. The first of the store's
+// timers then needs no keys of its own.
 func (c *store) isByTime() bool {
 	return c.directory != nil || len(c.timers) > 0 && c.timers[0].ofKeys != nil
 }
@@ -140,7 +145,7 @@ func (c *store) schedule(groups []uint32) {
 	}
 }
 
-// restored follows a Restore of the groups.
+// restored must be called after the groups were restored from a checkpoint. The timers then rebuild their indexes when they need them.
 func (c *store) restored() {
 	for _, t := range c.timers {
 		t.index = nil
@@ -170,7 +175,8 @@ func (c *store) fetch(keys *state.Rows, ids []uint32) {
 	c.take(missing, nil)
 }
 
-// take moves the groups of some keys into memory, and returns their size. The timers of taken, which may be nil, are gone already.
+// take moves the groups of some keys into memory, and returns their size. taken is nil, or the timers whose keys for these groups the caller
+// has already removed from disk.
 func (c *store) take(keys [][]byte, taken *timers) (bytes int) {
 	var groups []uint32
 	c.Take(c.stored(keys), func(key, b []byte) {
@@ -180,7 +186,7 @@ func (c *store) take(keys [][]byte, taken *timers) (bytes int) {
 	return bytes
 }
 
-// noteTaken moves the timers of groups into memory, where the groups have just come.
+// noteTaken moves the timers of groups that were just read back from disk into memory too. taken is as in take.
 func (c *store) noteTaken(groups []uint32, taken *timers) {
 	for _, t := range c.timers {
 		if t != taken && t.cold != &c.Cold {
@@ -237,7 +243,7 @@ func (c *store) evict() {
 	c.clear()
 }
 
-// sweepDirectory follows the loading of all groups that are due.
+// sweepDirectory removes some directory entries of groups that have left the disk. It is called once all due groups were read back.
 func (c *store) sweepDirectory() {
 	next := c.timers[0].next
 	switch {
@@ -250,7 +256,8 @@ func (c *store) sweepDirectory() {
 	}
 }
 
-// shrink evicts the pages of an operator's only group, and keeps the rest of the group in memory.
+// shrink is the eviction of an operator with a single group. It moves most of the group's large sorted sets to disk (state.Pages), and keeps
+// the rest in memory.
 func (c *store) shrink() {
 	if c.of.table().Len() == 0 {
 		return
@@ -269,8 +276,8 @@ func (c *store) clear() {
 	}
 }
 
-// replay calls emit for all groups, in memory or not, in chunks. emit may cause an eviction, so a group may come several times: first is
-// set in one of them at most, before the others.
+// replay calls emit with all groups, in memory or on disk, some at a time. emit may cause an eviction, after which groups are passed again.
+// first is set only in calls whose groups have certainly not been passed before.
 func (c *store) replay(t *state.Table, emit func(groups []uint32, first bool) error) (err error) {
 	for from, first := 0, true; from < t.IDs(); {
 		var groups []uint32
@@ -335,7 +342,7 @@ func (r *record) next(n int64) []byte {
 	return b
 }
 
-// appendPlace appends the bytes of a place. One without bytes keeps its length, which may be a mark.
+// appendPlace appends the bytes that a place refers to in an arena. A place without bytes keeps its length, which its owner may use as a flag.
 func appendPlace(dst []byte, arena *state.Arena, p place) []byte {
 	if p.ref == 0 {
 		return binary.AppendVarint(dst, -1-int64(p.length))
@@ -364,7 +371,7 @@ func (r *record) set(o *state.Ordered) (root uint32) {
 	return root
 }
 
-// appendSpellings appends the counts and bytes of a group's other spellings, and a zero.
+// appendSpellings appends the other spellings of a group's key, such as 1.0 beside 1.00, each after its count. A zero ends the list.
 func appendSpellings(dst []byte, s *spellings, g uint32) []byte {
 	for spelling, count := range s.others[g] {
 		dst = appendBytes(binary.AppendVarint(dst, count), []byte(spelling))

@@ -36,24 +36,26 @@ func appendTime(dst []byte, t int64) []byte {
 }
 func timeOf(b []byte) int64 { return int64(binary.BigEndian.Uint64(b) ^ 1<<63) }
 
-// timers orders the groups of a store by the time at which each is due. Each evicted group has a key on disk: its time, then its own key.
+// timers orders the groups of a store, which are the states of an operator's keys, by the event time at which each is due. For example, the
+// group of a window is due when the window closes. Each evicted group has a key on disk: that time, followed by the group's own key.
 type timers struct {
 	store *store
-	// One of ofKeys and ofGroup is set. A group whose time is Never is never due.
+	// One of these computes the time at which a group is due: ofKeys from its key, or ofGroup from its state. The time may be Never.
 	ofKeys  func(keys [][]byte) []int64
 	ofGroup func(g uint32) int64
 	// byKey says that groups with the same time must come in the order of their keys.
 	byKey bool
-	// followsWatermark says that first is called with ever later times, so that the groups can be stored by theirs: see directory.
+	// followsWatermark says that the method first is called with ever later times. The groups can then be stored on disk in the order in which
+	// they are due (see directory).
 	followsWatermark bool
 	// index has the groups in memory. It is nil until it is needed.
 	index *timeIndex
-	// cold has no key below next.
+	// cold has the timers on disk. None of their keys is less than next, so a search can begin there.
 	cold *state.Cold
 	next []byte
 }
 
-// addTimers completes t, and makes the store maintain it.
+// addTimers registers timers with the store, which keeps them up to date from then on.
 func (c *store) addTimers(t timers) *timers {
 	t.store, t.next = c, appendTime(nil, Never)
 	c.timers = append(c.timers, &t)
@@ -134,7 +136,8 @@ func (t *timers) eachInOrder(groups []uint32, fn func(g uint32, key []byte)) {
 // loadedKeys is how many timers are read before their groups, whose size is not known until then.
 const loadedKeys = 256
 
-// load moves the evicted groups from a key up to a time into memory, until they have a size. It returns the key of the next.
+// load moves evicted groups into memory in the order of their timers, from the key from on. It stops at the time to, or after about size
+// bytes, and returns the key of the next timer.
 func (t *timers) load(from []byte, to int64, size int) []byte {
 	for c := t.store; size > 0 && timeOf(from) < to; {
 		var groups []uint32
@@ -196,11 +199,12 @@ func (t *timers) hasEvicted(from, to int64) bool {
 	return from < to && t.cold.Any(appendTime(nil, from), appendTime(nil, to))
 }
 
-// dueGroupBytes is about what the turn of a group takes beside its state.
+// dueGroupBytes is about the working memory that an operator needs for a due group, beside the group's state.
 const dueGroupBytes = 128
 
-// first returns the earliest groups that are due before a time, for about size bytes of work, and moves them into memory. Each is due before
-// until, and no other group is due before until - 1. more says that further groups may be due before the time.
+// first returns the earliest groups that are due before a time, for about size bytes of work, and moves them into memory. Each of them is due
+// before until. No other group is due before until - 1, so only groups with the same time can be divided between two calls. more says that
+// further groups may be due before the given time.
 func (t *timers) first(before int64, size int) (groups []uint32, until int64, more bool) {
 	most := max(size/dueGroupBytes, 1)
 	groups = t.inMemory(Before, min(before, timeOf(t.next)), most+1)
@@ -227,7 +231,7 @@ func (t *timers) keepBefore(groups []uint32, time int64) []uint32 {
 	return slices.DeleteFunc(groups, func(g uint32) bool { return t.index.times[g] >= time })
 }
 
-// firstAt returns the first of the many groups that are due at the earliest time.
+// firstAt returns up to most of the groups that are due at the earliest time, when there are too many for one call of first.
 func (t *timers) firstAt(time int64, most int) []uint32 {
 	if !t.byKey {
 		return t.inMemory(time, time+1, most)

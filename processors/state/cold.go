@@ -29,8 +29,13 @@ type Backing interface {
 	Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) error
 }
 
-// Cold is the evicted state of one structure. The structure's state is the sum of what it has in memory and what is here: reading moves
-// state into memory, and eviction moves it back. Nothing is in both places, so nothing needs a dirty mark.
+// Cold is the evicted state of one structure of an operator, such as the groups of an aggregate or one side of a join. The structure's state
+// is the sum of what it has in memory and what is here: reading moves state into memory, and eviction moves it back. Nothing is in both
+// places, so nothing needs a dirty mark.
+//
+// Each structure has a part of the Backing, which is the keys that begin with the operator's index and the part's number. A part stores
+// one of two things. A record is the encoded state of one key, and is read and written whole. A counter is a pair of sums under a key and
+// a name, such as the weight of one row of a join key, and can be changed without being read.
 //
 // The zero Cold has nothing and must not be written. A failure of the Backing is a panic with an errs.Limit error, which ends the tick.
 type Cold struct {
@@ -40,8 +45,10 @@ type Cold struct {
 	// large is the size from which the state of one key is not read at once.
 	large  int
 	prefix []byte
-	used   bool
-	// unreadable is the error that has left used unknown. An operator may have chosen this Part by used, so it must not go on.
+	// used says that the part may have keys on disk.
+	used bool
+	// unreadable is the error of the search that should have set used. An operator may have chosen its part by that flag, so the next
+	// Commit fails with this error.
 	unreadable error
 	key        []byte
 }
@@ -49,7 +56,8 @@ type Cold struct {
 // PartPrefix is the number of leading bytes that the Backing's keys of one Part share.
 const PartPrefix = 4 + 2
 
-// GroupedParts is the first of 256 Parts that hold only counters, and in which the counters of a key are read together.
+// GroupedParts is the first of 256 part numbers for the sides of joins. All counters of one join key are read together, so the Backing's
+// Bloom filters hold that key without the names of its counters.
 const GroupedParts = 0xe000
 
 // GroupPrefix returns the number of leading bytes that a Backing's key in the GroupedParts shares with the other counters of its key, or 0.
@@ -69,7 +77,7 @@ func NewCold(b Backing, operator, large int, take func(bytes int) error) Cold {
 	return Cold{backing: b, take: take, large: large, prefix: binary.BigEndian.AppendUint32(nil, uint32(operator))}
 }
 
-// Part returns one of the operator's structures.
+// Part returns the evicted state of the operator's structure with the number n.
 func (c Cold) Part(n int) Cold {
 	c.prefix, c.key = binary.BigEndian.AppendUint16(slices.Clip(c.prefix), uint16(n)), nil
 	c.used, c.unreadable = c.search(nil, nil)
@@ -85,7 +93,7 @@ func must(err error) {
 	}
 }
 
-// endsTick gives an error the kind that errs.Recovered passes on.
+// endsTick gives an error the kind errs.Limit. A panic with such an error fails the step with that error, and is not reported as a bug.
 func endsTick(err error) error {
 	limited := errs.Error{Err: err}
 	if e, ok := errors.AsType[*errs.Error](err); ok {
@@ -104,7 +112,7 @@ func (c *Cold) count(bytes int) {
 	}
 }
 
-// full returns the Backing's key; it is valid until the next call.
+// full returns a key with the prefix of the part, as the Backing stores it. The result is valid until the next call.
 func (c *Cold) full(key []byte) []byte {
 	c.key = append(append(c.key[:0], c.prefix...), key...)
 	return c.key
@@ -192,14 +200,40 @@ func totalLength(keys [][]byte) (n int) {
 	return n
 }
 
-// singleDeletes is how many adjacent records are deleted one by one, because each deleted range makes later reads dearer.
+// singleDeletes is how many adjacent keys are deleted one by one, because each deleted range makes later reads more expensive.
 const singleDeletes = 64
+
+// adjacentKeys deletes keys that follow each other in a Backing: the first ones singly, and as one range if there are many.
+type adjacentKeys struct {
+	backing     Backing
+	first, last []byte
+	count       int
+}
+
+// delete removes the next key, at the latest when end is called.
+func (a *adjacentKeys) delete(full []byte) {
+	if a.count == 0 {
+		a.first = append(a.first[:0], full...)
+	}
+	a.count++
+	if a.count <= singleDeletes {
+		must(a.backing.Delete(full))
+	}
+	a.last = append(a.last[:0], full...)
+}
+
+// end must be called at each key that stays, and after the last key.
+func (a *adjacentKeys) end() {
+	if a.count > singleDeletes {
+		must(a.backing.DeleteRange(a.first, append(a.last, 0)))
+	}
+	a.count = 0
+}
 
 // TakeRange removes and yields the first records in [from, to), until yield returns false. It returns the key that follows them, in the
 // range or not, or nil if there is none.
 func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte) bool) (next []byte) {
-	var first, last []byte
-	more, taken := true, 0
+	taken, more := adjacentKeys{backing: c.backing}, true
 	must(c.backing.Scan(c.bounds(from, nil), func(_ int, full, record []byte) bool {
 		key := full[len(c.prefix):]
 		if !more || bytes.Compare(key, to) >= 0 {
@@ -207,20 +241,33 @@ func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte) bool) (
 			return false
 		}
 		c.count(len(full) + len(record))
-		if taken == 0 {
-			first = slices.Clone(full)
-		}
-		taken++
-		if taken <= singleDeletes {
-			must(c.backing.Delete(full))
-		}
-		last = append(last[:0], full...)
+		taken.delete(full)
 		more = yield(key, record)
 		return true
 	}))
-	if taken > singleDeletes {
-		must(c.backing.DeleteRange(first, append(last, 0)))
-	}
+	taken.end()
+	c.Commit()
+	return next
+}
+
+// Filter examines up to most records, beginning at the key from, and removes those for which keep returns false. It returns the key of the
+// next record, or nil if there is none.
+func (c *Cold) Filter(from []byte, most int, keep func(record []byte) bool) (next []byte) {
+	removed := adjacentKeys{backing: c.backing}
+	must(c.backing.Scan(c.bounds(from, nil), func(_ int, full, record []byte) bool {
+		if most == 0 {
+			next = slices.Clone(full[len(c.prefix):])
+			return false
+		}
+		most--
+		if keep(record) {
+			removed.end()
+		} else {
+			removed.delete(full)
+		}
+		return true
+	}))
+	removed.end()
 	c.Commit()
 	return next
 }

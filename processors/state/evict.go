@@ -6,9 +6,10 @@ import (
 	"slices"
 )
 
-// An Arrangement evicts each entry as a counter of its key: its weight, and its weight times its degree. An Update therefore reads nothing
-// from disk: the entry in memory is then a change of the one there. The two have one degree, because a join changes the degrees of a key
-// only while all its entries are in one place.
+// This file moves the rows of an Arrangement, which is one side of a join, to disk and back. Each row of a join key is stored as two sums
+// (see Cold): its weight, and its weight times its degree, which is the number of its matches on the other side. An Update therefore reads
+// nothing from disk, because the entry that it creates in memory is a change to be added to the entry there. Both entries have the same
+// degree, because a join changes the degrees of a key only while all entries of that key are in memory, or all are on disk.
 
 // Attach tells the Arrangement where its evicted entries are.
 func (a *Arrangement) Attach(c Cold) { a.cold = c }
@@ -186,16 +187,15 @@ func (a *Arrangement) FilterEvicted(cursor []byte, most int, keep func(keys, row
 		size += len(both)
 		return true
 	})
-	kept := keep(keys, rows)
-	if len(stored) > singleDeletes && !slices.Contains(kept, true) {
-		must(a.cold.backing.DeleteRange(stored[0], append(slices.Clip(stored[len(stored)-1]), 0)))
-		kept = nil
-	}
-	for i := range kept {
-		if !kept[i] {
-			must(a.cold.backing.Delete(stored[i]))
+	removed := adjacentKeys{backing: a.cold.backing}
+	for i, isKept := range keep(keys, rows) {
+		if isKept {
+			removed.end()
+		} else {
+			removed.delete(stored[i])
 		}
 	}
+	removed.end()
 	a.cold.Commit()
 	return next
 }

@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// When the views' memory runs short, a view evicts the state of its circuit to a store of its own, which is a Pebble database (lsm.Map). A
+// view that is idle can also be suspended, which closes that store until its next step. The stores of all views share one cache.
+
 // The sizes that govern eviction. A share of N stands for 1/N of the views' memory pool.
 const (
 	// leastShare is the smallest state that is worth evicting. It exceeds storeShare, the memory that the view's store
