@@ -151,7 +151,7 @@ func New(o Options) *Database {
 		o.Clock = clock.System{}
 	}
 	writes := write.New(write.Options{Catalog: o.Catalog, Sequencer: o.Sequencer, Tables: o.Tables, MaxTransaction: o.MaxTransaction})
-	d := &Database{o: o, plans: newPlanCache(), writes: writes, started: o.Clock.Now()}
+	d := &Database{o: o, plans: newPlanCache(o.Memory.Limit()), writes: writes, started: o.Clock.Now()}
 	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
 		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
 		QueryMemory: o.QueryMemory, Spill: o.Spill, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,

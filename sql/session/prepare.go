@@ -2,14 +2,11 @@ package session
 
 import (
 	"context"
-	"fmt"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
@@ -208,59 +205,6 @@ func describe(cols []plan.Column) []sql.Column {
 
 func describeQuery(n plan.Node) []sql.Column {
 	return describe((&plan.Select{Query: n}).ResultColumns())
-}
-
-// planCache keeps checked statements by text, so that the hot path neither parses nor plans.
-type planCache struct {
-	mu struct {
-		sync.Mutex
-		plans map[planKey]*prepared
-	}
-}
-
-type planKey struct {
-	database          delta.RelationID
-	text, path, types string
-	who               *auth.Who
-	strict            bool
-}
-
-// planCacheSize bounds the cache. It is several times what an application with a few hundred statements needs.
-const planCacheSize = 4096
-
-func newPlanCache() *planCache {
-	c := &planCache{}
-	c.mu.plans = map[planKey]*prepared{}
-	return c
-}
-
-func typesKey(types []row.Type) string {
-	if len(types) == 0 {
-		return ""
-	}
-	var b strings.Builder
-	for _, t := range types {
-		fmt.Fprintf(&b, "%d:%d,", t.CatalogOID(), t.Mod)
-	}
-	return b.String()
-}
-
-func (c *planCache) get(key planKey, snap *catalog.Snapshot) *prepared {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if p := c.mu.plans[key]; p != nil && p.catalog == snap {
-		return p
-	}
-	return nil
-}
-
-func (c *planCache) put(key planKey, p *prepared) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.mu.plans) >= planCacheSize {
-		clear(c.mu.plans) // This is rare, and caused by statements with literals in their text.
-	}
-	c.mu.plans[key] = p
 }
 
 // named is a prepared statement under its name.
