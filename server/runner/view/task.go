@@ -164,6 +164,7 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 		if err := k.redefine(ctx, t, b); err != nil || k.v == nil {
 			return err
 		}
+		k.repeatStop(t) // The new definition may have stopped in its first step.
 	}
 	k.adapt(t, b)
 	wasRunning := k.v.isRunning()

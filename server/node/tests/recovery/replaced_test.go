@@ -1,9 +1,15 @@
 package recovery_test
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -50,4 +56,44 @@ func TestReplacedViews(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE OR REPLACE VIEW plain AS SELECT id FROM t") // as it is
 	c = fixture.RestartFromLog(t, p, dir).Connect(t)
 	check(bag)
+}
+
+// The old query stops for memory, and again when it is replaced by itself. With more memory it would not stop, so the replay must stop it.
+func TestReplayRepeatsTheStopsOfAFinalView(t *testing.T) {
+	t.Parallel()
+	s := nodetest.StartWith(t, node.Config{Memory: 128 * limit.MiB})
+	c := s.Connect(t)
+	define := func(value string) {
+		nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW f WITH (emit = 'on_window_close') AS "+
+			"SELECT window_start, sum("+value+") AS x FROM tumble(e, ts, '1 min') GROUP BY 1")
+	}
+	insert := func(minute, n int, state string) {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO e VALUES ('2026-01-01 00:0%d:10', %d)", minute, n))
+		_, _ = nodetest.TextErr(t.Context(), c, "TABLE f") // This waits for the step, and fails if the view has stopped.
+		nodetest.Eventually(t, c, "SELECT state FROM miracledb_views", state)
+	}
+	const costly, rows, want = "length(md5(repeat('a', n)))", "SELECT string_agg(x::text, ',' ORDER BY window_start) FROM f", "32,-1,-9000000,-1,-1"
+	nodetest.Exec(t, c, "CREATE TABLE e (ts timestamptz, n int) WITH (append_only, event_time = 'ts', watermark = '1 second')")
+	define(costly)
+	insert(0, 1, "live")
+	insert(1, 1, "live")
+	insert(2, 9_000_000, "stopped")
+	insert(3, 1, "stopped")
+	define(costly)
+	insert(4, 1, "stopped")
+	define("-n")
+	insert(5, 1, "live")
+	if got := nodetest.Text(t, c, rows); got != want {
+		t.Fatalf("the original has %s, want %s", got, want)
+	}
+	s.Stop(t)
+	for _, store := range datadir.StoreFolders {
+		if err := os.RemoveAll(filepath.Join(s.Data, store)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c = nodetest.StartWith(t, node.Config{Data: s.Data, Memory: limit.GiB}).Connect(t)
+	if got := nodetest.Text(t, c, rows); got != want {
+		t.Errorf("the replay gives %s, want %s", got, want)
+	}
 }
