@@ -45,6 +45,9 @@ func (k *Task) Latest() *Outcome { return k.newest.Load() }
 // SetLatest makes the outcome of a step known.
 func (k *Task) SetLatest(o *Outcome) { k.newest.Store(o) }
 
+// isStopped reports whether the view itself has stopped. Broken is also set for a view that reads a stopped view.
+func (o *Outcome) isStopped() bool { return o.Broken != nil && o.Program == nil }
+
 // ConcernsReaders reports whether the views that read this view may have to be computed again at the end of the step.
 func (o *Outcome) ConcernsReaders() bool { return o.filled != nil }
 

@@ -26,7 +26,8 @@ type recordedStop struct {
 // FindStop returns the Position after which a view that only adds rows has stopped, for catalog.Record.StoppedAfter. It is zero if the view
 // has not stopped. Any goroutine may call it.
 func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
-	if o.Replicated {
+	// A view that is resuming has an interrupted progress too, but may well take its events before the replacement commits.
+	if k := o.Neighbours.Find(id); o.Replicated || k == nil || !k.Latest().isStopped() {
 		return log.Position{}, nil
 	}
 	snap, err := o.Views.Snapshot()
