@@ -30,7 +30,8 @@ type appendedRange struct {
 	log.Effect
 }
 
-// of returns the effect of a data batch. ended is false if its transaction has no marker in the segments.
+// of returns the effect of a data batch. ended is false if its transaction has no marker in the segments, and has not aborted either. A
+// restore aborts the open transactions without markers, and their batches count as of their own appends.
 func (e *effects) of(b record.Batch) (_ log.Effect, ended bool, err error) {
 	offset := b.LastOffset()
 	if b.Transactional() {
@@ -39,10 +40,11 @@ func (e *effects) of(b record.Batch) (_ log.Effect, ended bool, err error) {
 		}
 		markers := e.markers[b.ProducerID]
 		i, _ := slices.BinarySearch(markers, offset)
-		if i == len(markers) {
-			return log.Effect{}, false, nil
+		if i < len(markers) {
+			offset = markers[i]
+		} else if aborted, err := e.broker.hasAborted(e.partition, b.ProducerID, b.BaseOffset); err != nil || !aborted {
+			return log.Effect{}, false, err
 		}
-		offset = markers[i]
 	}
 	effect, err := e.appendOf(offset)
 	return effect, true, err
