@@ -216,7 +216,7 @@ func (v *boundedView) run(events int64) (results []string) {
 }
 
 func (v *boundedView) countEvicted() (keys int) {
-	v.must(v.store.Commit())
+	v.must(v.store.CommitDeferred())
 	v.must(v.store.Range([]byte{0}, []byte{0xff}, false, func(_, _ []byte) bool {
 		keys++
 		return true
