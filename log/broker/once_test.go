@@ -93,6 +93,9 @@ func TestRecoveryRemovesTheFilesOfPartitionsAfterTheSnapshot(t *testing.T) {
 	want := []string{"before the seal", "after the seal"}
 	for _, value := range want {
 		commit(t, b, log.Append{Batches: []log.PartitionBatch{{Partition: p, Batch: logtest.Batch(t, time.Now().UnixMilli(), value)}}})
+		for b.durable.flushedTo() < b.End().Sequence {
+			time.Sleep(time.Millisecond)
+		}
 		seal := func() error {
 			b.flusher.stores[p].Seal()
 			return nil
