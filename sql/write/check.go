@@ -1,7 +1,6 @@
 package write
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -227,7 +226,7 @@ func Describe(rel *catalog.Relation, r row.Row) string {
 		}
 		text := row.AppendText(nil, rel.Columns[i].Type, v)
 		if len(text) > 64 {
-			text = append(bytes.ToValidUTF8(text[:64], nil), "..."...) // The cut may fall inside a character.
+			text = []byte(row.Clip(string(text), 64) + "...")
 		}
 		b = append(b, text...)
 	}
