@@ -40,7 +40,15 @@ func (l *valueList) at(i int) []byte {
 	return l.data[i*l.width:][:l.width]
 }
 
+// reserve makes room for n more bytes. It doubles the buffer, whereas append grows a large one by a quarter, and so copies it five times.
+func (l *valueList) reserve(n int) {
+	if len(l.data)+n > cap(l.data) {
+		l.data = slices.Grow(l.data, max(n, len(l.data)))
+	}
+}
+
 func (l *valueList) add(value []byte) {
+	l.reserve(len(value))
 	l.data = append(l.data, value...)
 	if l.width == 0 {
 		l.offsets = append(l.offsets, int32(len(l.data)))
@@ -55,6 +63,7 @@ func (l *valueList) addAll(more valueList) {
 		}
 		more.data = more.data[more.offsets[0]:more.offsets[more.len()]]
 	}
+	l.reserve(len(more.data))
 	l.data = append(l.data, more.data...)
 }
 

@@ -232,7 +232,7 @@ func (e *chunkEncoder) worthCompressing() bool {
 	if len(e.encoded) < 4*sample || len(e.encoded) > shortValue*e.values || e.compressible { // long values may repeat beyond a sample
 		return true
 	}
-	e.compressed, _ = compression.Encode(e.compressed, e.encoded[len(e.encoded)/2:][:sample]) // an error recurs in addPage
+	e.compressed = compress(e.compressed, e.encoded[len(e.encoded)/2:][:sample])
 	e.compressible = len(e.compressed) < most
 	return e.compressible
 }
@@ -268,7 +268,9 @@ func (e *chunkEncoder) encodeValues(l *valueList, as encoding.Encoding) (err err
 		e.widen(most)
 	}
 	e.least, e.most = e.least.Clone(), e.most.Clone()
-	e.encoded, err = e.typ.Encode(e.encoded[:0], values, as)
+	// The encoders append value by value, which would copy a new buffer many times as it grows.
+	e.encoded = slices.Grow(e.encoded[:0], len(l.data)+arrow.Int32SizeBytes*len(l.offsets))
+	e.encoded, err = e.typ.Encode(e.encoded, values, as)
 	return err
 }
 
@@ -282,12 +284,10 @@ func (e *chunkEncoder) widen(v parquet.Value) {
 }
 
 // addPage completes the header h, and inserts a page with h, the levels and e.encoded at index at of e.pages.
-func (e *chunkEncoder) addPage(at int, h *format.PageHeader, levels []byte) (err error) {
+func (e *chunkEncoder) addPage(at int, h *format.PageHeader, levels []byte) error {
 	body := e.encoded
 	if h.Type == format.DictionaryPage || h.DataPageHeaderV2.V.IsCompressed.V {
-		if e.compressed, err = compression.Encode(e.compressed, e.encoded); err != nil {
-			return err
-		}
+		e.compressed = compress(e.compressed, e.encoded)
 		body = e.compressed
 	}
 	h.UncompressedPageSize, h.CompressedPageSize = int32(len(levels)+len(e.encoded)), int32(len(levels)+len(body))

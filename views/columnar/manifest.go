@@ -101,9 +101,7 @@ func encodeManifest(m *manifest) ([]byte, error) {
 	}
 	if m.mayCompress && len(body) >= compressFrom {
 		version = compressedVersion
-		if body, err = compression.Encode(nil, body); err != nil {
-			return nil, err
-		}
+		body = compress(nil, body)
 	}
 	b = append(b, version, 0, 0, 0)
 	b = binary.LittleEndian.AppendUint64(b, uint64(len(body)))

@@ -8,7 +8,6 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 	"github.com/parquet-go/parquet-go"
-	"github.com/parquet-go/parquet-go/compress/zstd"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
@@ -25,9 +24,6 @@ const (
 	// parquetMagic begins and ends a file.
 	parquetMagic = "PAR1"
 )
-
-// compression is shared by all writers, because it keeps its encoders for the next page.
-var compression = &zstd.Codec{Level: zstd.SpeedFastest}
 
 // segmentWriter writes Arrow records as one Parquet file.
 type segmentWriter struct {
