@@ -57,7 +57,7 @@ func (c *counters) check(meanwhile func()) {
 			got[string(k)], _ = binary.Varint(value)
 		}
 	}
-	must(c.t, c.Find(keys, func(i int, value []byte) { found[string(keys[i])], _ = binary.Varint(value) }))
+	must(c.t, c.Find(nil, keys, func(i int, value []byte) { found[string(keys[i])], _ = binary.Varint(value) }))
 	must(c.t, c.Scan([][2][]byte{{[]byte("a"), []byte("h")}}, func(_ int, k, value []byte) bool {
 		scanned[string(k)], _ = binary.Varint(value)
 		if c.random.IntN(100) == 0 {

@@ -42,11 +42,11 @@ func newFilter(size limit.Bytes, generation uint64) *filter {
 	return &filter{words: make([]atomic.Uint64, max(size/8, 1)), generation: generation}
 }
 
-// locate returns the word and the three bits of a key of the Map with a seed.
+// locate returns the word and the four bits of a key of the Map with a seed.
 func (f *filter) locate(key []byte, seed uint64) (*atomic.Uint64, uint64) {
 	hash := xxh3.HashSeed(key, seed)
 	index, _ := bits.Mul64(hash, uint64(len(f.words)))
-	return &f.words[index], 1<<(hash&63) | 1<<(hash>>6&63) | 1<<(hash>>12&63)
+	return &f.words[index], 1<<(hash&63) | 1<<(hash>>6&63) | 1<<(hash>>12&63) | 1<<(hash>>18&63)
 }
 
 func (f *filter) add(key []byte, seed uint64) {

@@ -55,7 +55,7 @@ func (m *filtered) search(t *testing.T, from, to int) {
 			got = append(got, i)
 		}
 	}
-	must(t, m.Find(keys, func(i int, _ []byte) { found = append(found, from+i) }))
+	must(t, m.Find(nil, keys, func(i int, _ []byte) { found = append(found, from+i) }))
 	must(t, m.Scan(groups, func(i int, key, _ []byte) bool {
 		scanned = append(scanned, from+10*i+int(key[len(key)-1]-'0'))
 		return true
@@ -123,7 +123,7 @@ func TestMissingKeysReadNoFile(t *testing.T) {
 	var reads int64
 	for range 2 {
 		before := m.db.Metrics().Filter
-		must(t, m.Find(missing, func(int, []byte) { t.Error("a missing key is found") }))
+		must(t, m.Find(nil, missing, func(int, []byte) { t.Error("a missing key is found") }))
 		after := m.db.Metrics().Filter
 		reads = after.Hits + after.Misses - before.Hits - before.Misses
 	}

@@ -6,12 +6,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -69,7 +69,7 @@ func NewCache(blocks, filter limit.Bytes, layout Layout) *Cache {
 // Close frees the Cache once its Maps are closed.
 func (c *Cache) Close() { c.blocks.Unref() }
 
-// OpenMap is the package's OpenMap for a Map that is read by key, and written in long ascending runs. The Map's own memory holds only its
+// OpenMap is the package's OpenMap for a Map that is read by key, and written in long sorted runs. The Map's own memory holds only its
 // writes. A read of a missing key is cheap as long as the filter has some bits for each key. Only the writer may read, and only
 // with Get, Find and Scan.
 func (c *Cache) OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
@@ -102,6 +102,9 @@ func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoin
 	complete.FormatMajorVersion = Format
 	complete.EnsureDefaults()
 	m.run.writer = complete.MakeWriterOptions(0, m.db.TableFormat())
+	// Pebble merges a file of many tombstones at once, even with files of forty times its size. The tombstones of a run are mostly those of
+	// keys that the next eviction writes again, so they wait for the ordinary merge.
+	m.run.writer.NumDeletionsThreshold, m.run.writer.DeletionSizeRatioThreshold = math.MaxInt, math.MaxFloat32
 	return m, nil
 }
 
@@ -191,9 +194,8 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 		m.layout.configure(o)
 		m.coverage = &coverage{cache: shared, seed: shared.maps.Add(1), sections: map[string]*section{}}
 	}
-	for i := range o.Levels {
-		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
-	}
+	o.Levels[0].FilterPolicy = digestBloom{}                                  // The other levels inherit it.
+	o.Filters = map[string]pebble.FilterPolicy{plainBloom.Name(): plainBloom} // Checkpoints of earlier releases have these filters.
 	return o
 }
 
@@ -291,7 +293,7 @@ func (m *Map) commitBatch() error {
 		return mapError(err)
 	}
 	m.out.Reset()
-	m.run.last, m.run.isBroken = m.run.last[:0], false
+	m.run.reset()
 	return m.awaitRun()
 }
 
@@ -328,9 +330,10 @@ func (m *Map) Get(key []byte) ([]byte, error) {
 	return value, mapError(closer.Close())
 }
 
-// Find yields those of some ascending keys that exist, with their indexes. It sees no write that is made meanwhile. It is much cheaper than
-// a Get for each, which opens every level again and does not use the Bloom filters of the last.
-func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) (err error) {
+// Find searches for the keys that consist of a prefix and one of some ascending suffixes, and yields those that exist, with their indexes.
+// It sees no write that is made meanwhile. It is much cheaper than a Get for each, which opens every level again and does not use the Bloom
+// filters of the last.
+func (m *Map) Find(prefix []byte, suffixes [][]byte, yield func(index int, value []byte)) (err error) {
 	if err := m.extendCoverage(); err != nil {
 		return err
 	}
@@ -340,13 +343,15 @@ func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) (err erro
 	}
 	defer func() { err = mapError(it.Close()) }()
 	deleted := m.snapshotDeleted()
-	for i := 0; i < len(keys) && it.Error() == nil; i++ {
+	key := slices.Clone(prefix)
+	for i := 0; i < len(suffixes) && it.Error() == nil; i++ {
+		key = append(key[:len(prefix)], suffixes[i]...)
 		switch {
-		case m.coverage.lacks(keys[i]) || deleted.has(keys[i]):
-		case it.SeekPrefixGE(keys[i]) && bytes.Equal(it.Key(), keys[i]):
+		case m.coverage.lacks(key) || deleted.has(key):
+		case it.SeekPrefixGE(key) && bytes.Equal(it.Key(), key):
 			yield(i, it.Value())
 		default:
-			m.coverage.noteMiss(keys[i])
+			m.coverage.noteMiss(key)
 		}
 	}
 	return nil

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
@@ -30,21 +32,73 @@ func openRuns(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (
 
 func keyIn(section byte, i int) []byte { return append([]byte{section}, key(i)...) }
 
-func TestKeysThatAscendInEachSectionAreWrittenOnce(t *testing.T) {
+func TestKeysThatAscendOrDescendInEachSectionAreWrittenOnce(t *testing.T) {
 	t.Parallel()
+	const rounds, each = 30, 1000
 	m, err := openRuns(vfs.NewMem(), "map", 0)
 	must(t, err)
 	defer func() { must(t, m.Close()) }()
-	for round := range 30 {
-		for _, section := range []byte("ab") {
-			for i := range 1000 {
-				must(t, m.Put(keyIn(section, 1000*round+i), bytes.Repeat([]byte("v"), 100)))
-			}
+	value := bytes.Repeat([]byte("v"), 100)
+	for round := range rounds {
+		for i := range each {
+			must(t, m.Put(keyIn('a', each*round+i), value))
+		}
+		for i := range each {
+			must(t, m.Put(keyIn('d', each*(rounds-round)-i), value))
 		}
 		must(t, m.Commit())
 	}
-	if got := m.db.Metrics(); got.Flush.Count != 0 || got.Levels[6].TablesIngested != 60 {
-		t.Errorf("%d flushes, and %d of 60 runs went to the last level", got.Flush.Count, got.Levels[6].TablesIngested)
+	if got := m.db.Metrics(); got.Flush.Count != 0 || got.Levels[6].TablesIngested != 2*rounds {
+		t.Errorf("%d flushes, and %d of %d runs went to the last level", got.Flush.Count, got.Levels[6].TablesIngested, 2*rounds)
+	}
+}
+
+func TestARunOfTombstonesIsNotMergedAtOnce(t *testing.T) {
+	t.Parallel()
+	const keys = 40_000
+	m, err := openRuns(vfs.NewMem(), "map", 0)
+	must(t, err)
+	defer func() { must(t, m.Close()) }()
+	for i := range keys {
+		must(t, m.Put(keyIn('a', i), []byte("value")))
+	}
+	must(t, m.Commit())
+	for i := 0; i < keys; i += 4 {
+		must(t, m.Delete(keyIn('a', i)))
+	}
+	must(t, m.CommitDeferred())
+	levels, err := m.db.SSTables(pebble.WithProperties())
+	must(t, err)
+	if len(levels[0]) == 0 {
+		t.Fatal("the tombstones have left the first level")
+	}
+	for _, table := range levels[0] {
+		if p := table.Properties; p.NumDeletions == 0 || p.NumTombstoneDenseBlocks > 0 {
+			t.Errorf("a file has %d tombstones, and %d blocks that ask for a merge", p.NumDeletions, p.NumTombstoneDenseBlocks)
+		}
+	}
+}
+
+// The checkpoints of earlier releases have Pebble's own filters.
+func TestFilesWithEitherFilterAreSearchedByIt(t *testing.T) {
+	t.Parallel()
+	const keys = 2000
+	for _, policy := range []pebble.FilterPolicy{plainBloom, digestBloom{}} {
+		m, err := openRuns(vfs.NewMem(), "map", 0)
+		must(t, err)
+		m.run.writer.FilterPolicy = policy
+		var wanted [][]byte
+		for i := range keys {
+			must(t, m.Put(keyIn('a', 2*i), bytes.Repeat([]byte("v"), 100)))
+			wanted = append(wanted, key(2*i), key(2*i+1))
+		}
+		must(t, m.Commit())
+		found := 0
+		must(t, m.Find([]byte("a"), wanted, func(int, []byte) { found++ }))
+		if saved := m.db.Metrics().Filter.Hits; found != keys || saved < keys*9/10 {
+			t.Errorf("%s: %d of %d keys are found, and the filter has ruled out %d of as many others", policy.Name(), found, keys, saved)
+		}
+		must(t, m.Close())
 	}
 }
 
@@ -63,7 +117,11 @@ func TestRunsAgainstAModel(t *testing.T) {
 	}
 	for round := range 24 {
 		gap := []int{3, 6, 300}[random.IntN(3)]
-		for i := 0; i < keys; i += 1 + random.IntN(gap) {
+		for step := 0; step < keys; step += 1 + random.IntN(gap) {
+			i := step
+			if round%4 == 1 {
+				i = keys - 1 - step
+			}
 			switch k := keyIn('g', i); {
 			case i%100 < 30: // These groups stay empty.
 			case random.IntN(10_000) == 0:

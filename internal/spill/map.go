@@ -134,8 +134,8 @@ func (m *Map) Range(lower, upper []byte, reverse bool, fn func(key, value []byte
 }
 
 // Find is lsm.Map.Find.
-func (m *Map) Find(keys [][]byte, yield func(index int, value []byte)) error {
-	return diskError(m.store.Find(keys, yield))
+func (m *Map) Find(prefix []byte, suffixes [][]byte, yield func(index int, value []byte)) error {
+	return diskError(m.store.Find(prefix, suffixes, yield))
 }
 
 // Scan is lsm.Map.Scan.

@@ -23,8 +23,8 @@ type Backing interface {
 	Commit() error
 	// Get returns nil for a key that does not exist.
 	Get(key []byte) ([]byte, error)
-	// Find yields those of some ascending keys that exist. It sees no write that is made meanwhile.
-	Find(keys [][]byte, yield func(index int, value []byte)) error
+	// Find yields the keys that exist among those with a prefix and one of some ascending suffixes. It sees no write that is made meanwhile.
+	Find(prefix []byte, suffixes [][]byte, yield func(index int, value []byte)) error
 	// Scan yields the keys in each of several ascending ranges until yield returns false. It sees no write that is made meanwhile.
 	Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) error
 }
@@ -183,21 +183,8 @@ func (c *Cold) Find(keys [][]byte, yield func(key, record []byte)) {
 	}
 	slices.SortFunc(keys, bytes.Compare)
 	keys = slices.CompactFunc(keys, bytes.Equal)
-	full := make([][]byte, len(keys))
-	block := make([]byte, 0, len(keys)*len(c.prefix)+totalLength(keys))
-	for i, key := range keys {
-		full[i] = append(append(block, c.prefix...), key...)
-		block = full[i][len(full[i]):]
-	}
-	must(c.backing.Find(full, func(i int, record []byte) { yield(keys[i], record) }))
+	must(c.backing.Find(c.prefix, keys, func(i int, record []byte) { yield(keys[i], record) }))
 	c.Commit()
-}
-
-func totalLength(keys [][]byte) (n int) {
-	for _, key := range keys {
-		n += len(key)
-	}
-	return n
 }
 
 // singleDeletes is how many adjacent keys are deleted one by one, because each deleted range makes later reads more expensive.

@@ -171,11 +171,11 @@ func (s patientStore) Get(key []byte) ([]byte, error) {
 	return s.store.Get(key)
 }
 
-func (s patientStore) Find(keys [][]byte, yield func(int, []byte)) error {
+func (s patientStore) Find(prefix []byte, suffixes [][]byte, yield func(int, []byte)) error {
 	if err := s.resume(); err != nil {
 		return err
 	}
-	return s.store.Find(keys, yield)
+	return s.store.Find(prefix, suffixes, yield)
 }
 
 func (s patientStore) Scan(ranges [][2][]byte, yield func(int, []byte, []byte) bool) error {
