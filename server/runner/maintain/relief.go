@@ -22,11 +22,11 @@ const reliefPatience = 3 * time.Second
 const smallShare = 64
 
 // FitState evicts state to disk until the state in memory fits into the pool, and stops the views that chooseVictim selects if that fails.
-// Once half of the pool is used, it also evicts in advance to make room for the next steps. A caller whose step is expected to be quick
+// Once the pool is half full, it also evicts in advance to make room for the next steps. A caller whose step is expected to be quick
 // (not isHeavy) does that only if it has the most evictable state itself.
 func (k *task) FitState(isHeavy bool) {
 	pool, s := k.s.o.Memory, k.s
-	for pool != nil && pool.Used() > pool.Size/2 && (isHeavy || s.hasMostEvictable(k)) && s.NeedsRoom() && s.evictLargest(k) {
+	for pool != nil && s.isHalfFull() && (isHeavy || s.hasMostEvictable(k)) && s.NeedsRoom() && s.evictLargest(k) {
 	}
 	for pool != nil && pool.Used() > pool.MaxState() {
 		all := s.o.SharedMemory() // backfills are not counted, because they check their own memory
@@ -51,6 +51,12 @@ func (k *task) FitState(isHeavy bool) {
 			return
 		}
 	}
+}
+
+// isHalfFull reports whether the views use half of the memory that the shared cache leaves them. If that cache counted as used, an eviction
+// would move little more than half as much, and each one adds a sorted run that the store must search and merge.
+func (s *scheduler) isHalfFull() bool {
+	return s.o.Memory.Used() > (s.o.Memory.Size+s.o.SharedMemory())/2
 }
 
 // withTask takes exclusive use of the task k, calls do and gives the task back. It reports false without calling do if k is in use. self is
