@@ -114,8 +114,8 @@ type outgrowRun struct {
 	o      OutgrowOptions
 	view   openKeysView
 	server *server
-	// day has all events but the last, which closes it.
-	day time.Time
+	// day has all events but the last, which closes it. No event so far is later than newest.
+	day, newest time.Time
 	// load has the CPU time and the written bytes of the events, and the time from a kill until the view is readable. saving has the size
 	// of a checkpoint, what the next one adds to it, and the time of a start from it.
 	load, saving Figures
@@ -136,7 +136,7 @@ func (r *outgrowRun) measure(ctx context.Context) (err error) {
 	}
 	var before, after map[uint64]int64
 	stop := func() (err error) {
-		if err := s.waitIdle(ctx, idleWindow); err != nil { // Otherwise the merges that earlier events have caused would count for later ones.
+		if err := r.settle(ctx); err != nil {
 			return err
 		}
 		if err := s.stop(); err != nil {
@@ -164,6 +164,24 @@ func (r *outgrowRun) measure(ctx context.Context) (err error) {
 	r.saving.Size, r.saving.MiB = round(float64(size)/(1<<20)), round(float64(added)/(1<<20))
 	r.load.PeakRSS = s.memory.peakAnonymousMiB()
 	return nil
+}
+
+// settle waits for the merges that the events so far have caused, so that they count for those events. It then adds one key, because the
+// checkpoint of an unchanged view would keep the files from before those merges.
+func (r *outgrowRun) settle(ctx context.Context) error {
+	if err := r.server.waitIdle(ctx, idleWindow); err != nil {
+		return err
+	}
+	conn, err := r.server.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	if _, err := conn.Exec(ctx, "INSERT INTO e VALUES (gen_random_uuid()::text, 1, false, $1)", r.newest); err != nil {
+		return err
+	}
+	_, err = answerRows(ctx, conn, "SELECT count(*) FROM v")
+	return err
 }
 
 // sizesByInode lists the files below a folder. A checkpoint links the files that it shares with the one before.
@@ -227,6 +245,7 @@ func (r *outgrowRun) openKeys(ctx context.Context, conn *pgx.Conn) error {
 			return err
 		}
 	}
+	r.newest = r.day.Add(time.Hour)
 	if err := r.o.produce(ctx, r.server.kafka, 1, r.day); err != nil {
 		return err
 	}
@@ -235,6 +254,7 @@ func (r *outgrowRun) openKeys(ctx context.Context, conn *pgx.Conn) error {
 }
 
 func (r *outgrowRun) returnKeys(ctx context.Context, conn *pgx.Conn) error {
+	r.newest = r.day.Add(2 * time.Hour)
 	if err := r.o.produce(ctx, r.server.kafka, returningShare, r.day.Add(time.Hour)); err != nil {
 		return err
 	}
