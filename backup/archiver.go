@@ -280,7 +280,7 @@ func (a *Archiver) open(ctx context.Context) (*inventory, error) {
 		if r, rerr := readRepository(ctx, before); rerr != nil {
 			return nil, rerr
 		} else if len(r.backups) > 0 {
-			return r, a.mendKey(ctx, before)
+			return r, a.repairKey(ctx, before)
 		}
 	}
 	if err != nil {

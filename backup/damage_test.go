@@ -243,7 +243,7 @@ func TestAStaleCopyOfTheKeyOpensNothing(t *testing.T) {
 	must(t, errors.Join(Rekey(ctx, store, testKey(2)), raw.Put(ctx, keyCopyObject, stale)))
 	_, err = Unlock(ctx, raw, testKey(1), true)
 	wantError(t, err, errs.Denied, "the key does not open")
-	_, err = store.(*encrypted).mendKey(ctx) // a server that has run since before the change
+	_, err = store.(*encrypted).repairKey(ctx) // a server that has run since before the change
 	must(t, errors.Join(err, raw.Delete(ctx, keyObject)))
 	_, err = Unlock(ctx, raw, testKey(2), false)
 	must(t, err)

@@ -135,7 +135,7 @@ func Unlock(ctx context.Context, s Store, key Key, create bool) (Store, error) {
 	e := &encrypted{Store: s, key: own}
 	e.mu.wrapped = wrapped
 	if create {
-		_, _ = e.mendKey(ctx) // a full volume must not keep a prune out, and the next write reports a store that fails
+		_, _ = e.repairKey(ctx) // a full volume must not keep a prune out, and the next write reports a store that fails
 	}
 	return e, nil
 }

@@ -41,9 +41,9 @@ func (k Key) unwrap(first, second []byte) (own Key, wrapped []byte) {
 	return nil, nil
 }
 
-// mendKey rewrites whichever key object is lost or damaged, and reports whether it had to rewrite the first one. It follows a Rekey
+// repairKey rewrites whichever key object is lost or damaged, and reports whether it had to rewrite the first one. It follows a Rekey
 // that has happened since the repository was unlocked.
-func (e *encrypted) mendKey(ctx context.Context) (mended bool, err error) {
+func (e *encrypted) repairKey(ctx context.Context) (repaired bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	first, second, err := readKeyObjects(ctx, e.Store)
@@ -58,11 +58,11 @@ func (e *encrypted) mendKey(ctx context.Context) (mended bool, err error) {
 			break
 		}
 	}
-	if mended = !bytes.Equal(first, e.mu.wrapped); mended {
+	if repaired = !bytes.Equal(first, e.mu.wrapped); repaired {
 		err = e.Store.Put(ctx, keyObject, e.mu.wrapped)
 	}
 	if err == nil && !bytes.Equal(second, e.mu.wrapped) {
 		err = e.Store.Put(ctx, keyCopyObject, e.mu.wrapped)
 	}
-	return mended, err
+	return repaired, err
 }

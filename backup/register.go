@@ -147,8 +147,8 @@ func (g *register) update(ctx context.Context, s Store, change func(*register) (
 	return errs.New(errs.Unavailable, "another server keeps changing the record of timelines in %s", s.URL())
 }
 
-// mend rewrites whichever of the version's two objects is missing or damaged.
-func (g *register) mend(ctx context.Context, s Store) error {
+// repair rewrites whichever of the version's two objects is missing or damaged.
+func (g *register) repair(ctx context.Context, s Store) error {
 	if g.Number == 0 || g.damage != nil {
 		return nil
 	}

@@ -16,7 +16,7 @@ func (a *Archiver) claimRepository(ctx context.Context, r *inventory) error {
 	a.mu.register = r.register
 	err := r.register.update(ctx, o.Store, func(g *register) (bool, error) { return g.claim(r, timelineOf(o.Log), a.o.Keep, a.now()), nil })
 	if err == nil {
-		err = r.register.mend(ctx, o.Store)
+		err = r.register.repair(ctx, o.Store)
 	}
 	a.publishStanding()
 	return err

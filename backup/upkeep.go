@@ -137,7 +137,7 @@ func (a *Archiver) ReadBack(ctx context.Context, share, shares int) error {
 	}
 	v, err := verifyObjects(ctx, VerifyOptions{Store: o.Store, Level: Full, reads: reads})
 	if err == nil {
-		err = errors.Join(v.repository.register.mend(ctx, o.Store), a.mendKey(ctx, o.Store))
+		err = errors.Join(v.repository.register.repair(ctx, o.Store), a.repairKey(ctx, o.Store))
 	}
 	if err == nil && len(v.Faults) > 0 {
 		if n := o.repair(ctx, v); n > 0 {
@@ -164,13 +164,13 @@ func (a *Archiver) ReadBack(ctx context.Context, share, shares int) error {
 	return nil
 }
 
-func (a *Archiver) mendKey(ctx context.Context, s Store) error {
+func (a *Archiver) repairKey(ctx context.Context, s Store) error {
 	e, ok := s.(*encrypted)
 	if !ok {
 		return nil
 	}
-	mended, err := e.mendKey(ctx)
-	if mended && err == nil {
+	repaired, err := e.repairKey(ctx)
+	if repaired && err == nil {
 		a.notice("the archive's object " + keyObject + " was missing or damaged, and has been written again")
 	}
 	return err

@@ -222,7 +222,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		err = b.commitLoop(ctx, failed, &localWriter{broker: b})
 	} else {
 		cleaned.Go(func() { b.whileLeading(cleaning, (*Broker).expireTxns) })
-		cleaned.Go(func() { b.mend(cleaning) })
+		cleaned.Go(func() { b.repairDamage(cleaning) })
 		err = b.member.run(ctx, failed)
 	}
 	stopCleaning()

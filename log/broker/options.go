@@ -79,9 +79,9 @@ type Options struct {
 	// Partitions with damage are left as they are; the others are tried again. It may be nil.
 	Uncompacted func(topic string, partition int32, err error)
 
-	// Mended is called, by one goroutine at a time, after damage in a partition was repaired: its aborted transactions were rebuilt
+	// Repaired is called, by one goroutine at a time, after damage in a partition was repaired: its aborted transactions were rebuilt
 	// from the records, or its records were copied from another member. No reader got a wrong result. It may be nil.
-	Mended func(topic string, partition int32, damage error)
+	Repaired func(topic string, partition int32, damage error)
 
 	// Cluster makes the log a member of a cluster: the first member, if it has not joined one yet. Default: a single node.
 	Cluster *Cluster

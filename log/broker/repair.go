@@ -26,8 +26,8 @@ func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []lo
 	if err := b.repairAborted(p); err != nil {
 		return nil, from, errs.New(errs.Corrupt, "%w; they cannot be rebuilt: %w", damage, err)
 	}
-	if topic, ok := b.TopicByID(p.Topic); ok && b.opts.Mended != nil {
-		b.opts.Mended(topic.Name, p.Index, damage)
+	if topic, ok := b.TopicByID(p.Topic); ok && b.opts.Repaired != nil {
+		b.opts.Repaired(topic.Name, p.Index, damage)
 	}
 	b.requestCheckpoint() // the checkpoint writes the rebuilt list to the disk
 	return b.durable.abortedIn(p, from, to, room)

@@ -25,7 +25,7 @@ func abortedFile(b *Broker, p log.Partition, first int64) string {
 }
 
 // Whatever happens to a file of aborted transactions is found by Check, is told once to the operator, and to no reader: he gets what the
-// records say. After that it is mended on the disk too.
+// records say. After that it is repaired on the disk too.
 func TestAbortedDamage(t *testing.T) {
 	for name, damage := range map[string]func(t *testing.T, name string){
 		"a slot":    func(t *testing.T, name string) { edit(t, name, func(data []byte) { data[5*aborted.SlotSize+9] ^= 1 }) },
@@ -37,7 +37,7 @@ func TestAbortedDamage(t *testing.T) {
 			opts := small(vfs.Default, t.TempDir())
 			opts.slotsPerFile = 16
 			var told []error
-			opts.Mended = func(topic string, partition int32, damage error) { told = append(told, damage) }
+			opts.Repaired = func(topic string, partition int32, damage error) { told = append(told, damage) }
 			b, stop := start(t, opts)
 			p := log.Partition{Topic: logtest.CreateTopic(t, b, "a", 1, nil).ID}
 			want, err := abortMany(b, p, 40, "aborted")
@@ -80,8 +80,8 @@ func TestAbortedDamage(t *testing.T) {
 func TestAbortedDamageUnderLoad(t *testing.T) {
 	opts := small(vfs.Default, t.TempDir())
 	opts.slotsPerFile = 16
-	mended := 0
-	opts.Mended = func(string, int32, error) { mended++ }
+	repaired := 0
+	opts.Repaired = func(string, int32, error) { repaired++ }
 	b, finish := start(t, opts)
 	p := log.Partition{Topic: logtest.CreateTopic(t, b, "a", 1, nil).ID}
 	var mu sync.Mutex
@@ -135,8 +135,8 @@ func TestAbortedDamageUnderLoad(t *testing.T) {
 	if err := finish(); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("mended %d times, %d transactions", mended, len(acked))
-	if mended < 3 {
-		t.Fatalf("mended %d times", mended)
+	t.Logf("repaired %d times, %d transactions", repaired, len(acked))
+	if repaired < 3 {
+		t.Fatalf("repaired %d times", repaired)
 	}
 }

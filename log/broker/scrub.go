@@ -16,7 +16,7 @@ import (
 )
 
 // This file finds and repairs damage in segments. The scrubber reads all segments slowly in the background and verifies their checksums. On a
-// member of a cluster, mend then replaces the damaged batches with copies that it fetches from the other members.
+// member of a cluster, repairDamage then replaces the damaged batches with copies that it fetches from the other members.
 
 const (
 	// The background pass over all segments begins firstScrub after the start, and again scrubPause after it has ended. It reads scrubPiece
@@ -29,8 +29,8 @@ const (
 	batchesMethod = "log.Batches"
 	batchesPiece  = 1 << 20
 	batchesWithin = time.Minute
-	// A member looks for damage to repair every mendEvery. After each failure it waits twice as long, up to mendPatience.
-	mendEvery, mendPatience = time.Second, 5 * time.Minute
+	// A member looks for damage to repair every repairInterval. After each failure it waits twice as long, up to repairPatience.
+	repairInterval, repairPatience = time.Second, 5 * time.Minute
 )
 
 // Verify reads every segment at full speed, and returns the first damage. Damages lists all of it afterwards.
@@ -103,9 +103,9 @@ func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error)
 	return append([]byte{0}, batches...), nil
 }
 
-// mend repairs a member's damaged segments from the other members, until ctx ends.
-func (b *Broker) mend(ctx context.Context) {
-	backoff := clock.Backoff{First: mendEvery, Longest: mendPatience}
+// repairDamage repairs a member's damaged segments from the other members, until ctx ends.
+func (b *Broker) repairDamage(ctx context.Context) {
+	backoff := clock.Backoff{First: repairInterval, Longest: repairPatience}
 	for backoff.Sleep(ctx) {
 		b.Damages() // forgets the damage in files that are gone
 		d := &b.durable.damages
@@ -114,7 +114,7 @@ func (b *Broker) mend(ctx context.Context) {
 		d.Unlock()
 		failed := false
 		for p, damage := range found {
-			if b.mendPartition(ctx, p, damage.offset) != nil {
+			if b.repairPartition(ctx, p, damage.offset) != nil {
 				failed = true
 				damage.FailedRepairs++
 				d.Lock()
@@ -125,9 +125,9 @@ func (b *Broker) mend(ctx context.Context) {
 			d.Lock()
 			delete(d.found, p)
 			d.Unlock()
-			if t, ok := b.TopicByID(p.Topic); ok && b.opts.Mended != nil {
+			if t, ok := b.TopicByID(p.Topic); ok && b.opts.Repaired != nil {
 				b.repairing.Lock()
-				b.opts.Mended(t.Name, p.Index, damage.Err)
+				b.opts.Repaired(t.Name, p.Index, damage.Err)
 				b.repairing.Unlock()
 			}
 		}
@@ -137,9 +137,9 @@ func (b *Broker) mend(ctx context.Context) {
 	}
 }
 
-// mendPartition repairs the segments of a partition, and returns nil if all are then intact. The segment that holds offset is known to be
+// repairPartition repairs the segments of a partition, and returns nil if all are then intact. The segment that holds offset is known to be
 // damaged.
-func (b *Broker) mendPartition(ctx context.Context, p log.Partition, offset int64) (err error) {
+func (b *Broker) repairPartition(ctx context.Context, p log.Partition, offset int64) (err error) {
 	store := b.durable.store(p)
 	if store == nil {
 		return nil
@@ -147,18 +147,18 @@ func (b *Broker) mendPartition(ctx context.Context, p log.Partition, offset int6
 	infos, _ := store.Segments()
 	for _, s := range infos { // the damaged segment first, so that a hopeless repair does not read all the others each time
 		if s.Base <= offset && offset < s.Next {
-			if err := b.mendSegment(ctx, p, store, s.Base); err != nil {
+			if err := b.repairSegment(ctx, p, store, s.Base); err != nil {
 				return err
 			}
 		}
 	}
 	for _, s := range infos {
-		err = errors.Join(err, b.mendSegment(ctx, p, store, s.Base))
+		err = errors.Join(err, b.repairSegment(ctx, p, store, s.Base))
 	}
 	return err
 }
 
-func (b *Broker) mendSegment(ctx context.Context, p log.Partition, store *segment.Store, base int64) error {
+func (b *Broker) repairSegment(ctx context.Context, p log.Partition, store *segment.Store, base int64) error {
 	verify := func() error { return store.Verify(base, func(int) error { return ctx.Err() }) }
 	err := verify()
 	role, _ := b.Role()
@@ -166,7 +166,7 @@ func (b *Broker) mendSegment(ctx context.Context, p log.Partition, store *segmen
 		if !errs.Is(err, errs.Corrupt) || m.ID == role.Self {
 			continue
 		}
-		_ = store.Mend(base, func(offset int64) ([]byte, bool, error) { // the next member may have what this one lacks
+		_ = store.Repair(base, func(offset int64) ([]byte, bool, error) { // the next member may have what this one lacks
 			asking, cancel := context.WithTimeout(ctx, batchesWithin)
 			defer cancel()
 			request, _ := json.Marshal(batchesRequest{p, offset})

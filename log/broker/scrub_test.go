@@ -14,8 +14,8 @@ import (
 
 // Each member has lost another record of one segment. They repair each other.
 func TestMembersRepairEachOther(t *testing.T) {
-	var mended atomic.Int32
-	c := newTestCluster(t, func(o *Options) { o.Mended = func(string, int32, error) { mended.Add(1) } })
+	var repaired atomic.Int32
+	c := newTestCluster(t, func(o *Options) { o.Repaired = func(string, int32, error) { repaired.Add(1) } })
 	topic := logtest.CreateTopic(t, c.leader(), "scans", 1, nil)
 	p := log.Partition{Topic: topic.ID}
 	for i := range 3 {
@@ -30,11 +30,11 @@ func TestMembersRepairEachOther(t *testing.T) {
 		c.must(os.WriteFile(path, bytes.Replace(data, fmt.Append(nil, "parcel-", i), []byte("damaged!"), 1), 0o600))
 	}
 	for _, m := range c.members {
-		if err := m.Verify(t.Context()); !errs.Is(err, errs.Corrupt) && mended.Load() == 0 {
+		if err := m.Verify(t.Context()); !errs.Is(err, errs.Corrupt) && repaired.Load() == 0 {
 			t.Fatalf("verifying a damaged segment: %v", err)
 		}
 	}
-	c.until("three repairs", func() bool { return mended.Load() >= 3 })
+	c.until("three repairs", func() bool { return repaired.Load() >= 3 })
 	for _, m := range c.members {
 		if err := m.Verify(t.Context()); err != nil || len(m.Damages()) > 0 {
 			t.Errorf("after the repair: %v, %v", err, m.Damages())

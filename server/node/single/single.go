@@ -64,7 +64,7 @@ func (s *Mode) OpenBroker(cluster *broker.Cluster) (*broker.Broker, mode.Parts, 
 	options.Uncompacted = func(topic string, partition int32, err error) {
 		s.o.Logger.Warn("a partition could not be compacted", "topic", topic, "partition", partition, "error", err)
 	}
-	options.Mended = func(topic string, partition int32, damage error) {
+	options.Repaired = func(topic string, partition int32, damage error) {
 		s.o.Logger.Warn("repaired damage on disk, from the records or from another member", "topic", topic, "partition", partition, "damage", damage)
 	}
 	l, err := broker.Open(options)

@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// This file verifies segments and repairs them. On a member of a cluster, the broker calls Mend for a damaged file, with a Replica that
-// fetches the same offsets from another member. Mend overwrites only the damaged batches, in place.
+// This file verifies segments and repairs them. On a member of a cluster, the broker calls Repair for a damaged file, with a Replica that
+// fetches the same offsets from another member. Repair overwrites only the damaged batches, in place.
 
 // These are positions in a batch: the end of its base offset, and its CRC. The CRC covers the bytes from crcEnd on.
 const (
@@ -38,7 +38,7 @@ func (s *Store) Verify(base int64, pace func(size int) error) error {
 	})
 }
 
-// Pad extends the files that are missing or shorter than a State says with zeros, so that Open succeeds and Mend can fill them. Until then
+// Pad extends the files that are missing or shorter than a State says with zeros, so that Open succeeds and Repair can fill them. Until then
 // reads report the zeros as damage. It returns the base of the last such file.
 func Pad(opts Options, state State) (base int64, err error) {
 	if err := opts.FS.MkdirAll(opts.Dir, 0o700); err != nil {
@@ -69,35 +69,35 @@ func Pad(opts Options, state State) (base int64, err error) {
 // Replica returns another member's verified batches from the one that holds an offset on. original says that compaction has not changed them.
 type Replica func(offset int64) (batches []byte, original bool, err error)
 
-// Mend overwrites the damaged batches of the file that begins at base with a replica's. Members store the same bytes for an offset until they
+// Repair overwrites the damaged batches of the file that begins at base with a replica's. Members store the same bytes for an offset until they
 // compact it, which each does by itself. So if either side has compacted, a batch is replaced only if its undamaged part proves that the
 // replica's batch is the same.
-func (s *Store) Mend(base int64, replica Replica) (err error) {
+func (s *Store) Repair(base int64, replica Replica) (err error) {
 	f, size := s.find(base)
 	if f == nil {
 		return nil
 	}
 	defer f.release()
-	// Mend uses its own descriptor, because the kernel reports a failed writeback once to each, and the next checkpoint must still get that
+	// Repair uses its own descriptor, because the kernel reports a failed writeback once to each, and the next checkpoint must still get that
 	// error.
 	data, err := s.opts.FS.OpenReadWrite(f.name(), vfs.WriteCategory)
 	if err != nil {
 		return fmt.Errorf("segment %s: %w", f.name(), err)
 	}
 	defer func() { err = errors.Join(err, data.SyncData(), data.Close()) }()
-	m := mending{file: f, size: size, data: data, replica: replica}
+	r := repairing{file: f, size: size, data: data, replica: replica}
 	for at, next := int64(0), f.state.Base; at < size; {
-		b, err := m.batchAt(at, next)
+		b, err := r.batchAt(at, next)
 		if err != nil {
 			return err
 		}
-		at, next, m.epoch = at+int64(len(b.Bytes)), b.LastOffset()+1, b.LeaderEpoch
+		at, next, r.epoch = at+int64(len(b.Bytes)), b.LastOffset()+1, b.LeaderEpoch
 	}
 	return nil
 }
 
-// mending is the state of one Mend, which walks the local file and the replica's batches in step.
-type mending struct {
+// repairing is the state of one Repair, which walks the local file and the replica's batches in step.
+type repairing struct {
 	file    *file
 	size    int64
 	data    vfs.File
@@ -110,20 +110,20 @@ type mending struct {
 }
 
 // batchAt returns the batch at a position, after repairing it if necessary. next is the offset after the previous batch.
-func (m *mending) batchAt(at, next int64) (record.Batch, error) {
-	own, damage := m.readOwn(at)
-	sameEpoch := at > 0 && damage == nil && own.LeaderEpoch == m.epoch
+func (r *repairing) batchAt(at, next int64) (record.Batch, error) {
+	own, damage := r.readOwn(at)
+	sameEpoch := at > 0 && damage == nil && own.LeaderEpoch == r.epoch
 	if sameEpoch && own.BaseOffset == next {
 		return own, nil
 	}
 	intact := damage == nil && own.BaseOffset >= next // a gap or a new epoch is no damage by itself: compaction or a new term causes it too
-	theirs, err := m.readTheirs(next)
-	if err == nil && at+int64(len(theirs.Bytes)) > m.size {
+	theirs, err := r.readTheirs(next)
+	if err == nil && at+int64(len(theirs.Bytes)) > r.size {
 		err = errs.New(errs.Conflict, "the replica's batch at offset %d does not fit into the file", theirs.BaseOffset)
 	}
-	same := err == nil && m.original && m.file.state.Generation == 0
+	same := err == nil && r.original && r.file.state.Generation == 0
 	if err == nil && !same && damage != nil {
-		p, unread := m.file.readAt(nil, at, int64(len(theirs.Bytes)))
+		p, unread := r.file.readAt(nil, at, int64(len(theirs.Bytes)))
 		t := theirs.Bytes
 		same = unread == nil && bytes.Equal(p[:offsetEnd], t[:offsetEnd]) && (bytes.Equal(p[crcStart:crcEnd], t[crcStart:crcEnd]) || bytes.Equal(p[crcEnd:], t[crcEnd:]))
 	} else if same && damage == nil { // only its offset or its epoch can be wrong
@@ -131,24 +131,24 @@ func (m *mending) batchAt(at, next int64) (record.Batch, error) {
 	}
 	switch {
 	case same:
-		_, err = m.data.WriteAt(theirs.Bytes, at)
+		_, err = r.data.WriteAt(theirs.Bytes, at)
 		return theirs, err
 	case intact:
 		return own, nil
 	case err == nil:
 		err = errs.New(errs.Conflict, "the replica has compacted offset %d differently", next)
 	}
-	return own, fmt.Errorf("segment %s: repairing byte %d: %w", m.file.name(), at, err)
+	return own, fmt.Errorf("segment %s: repairing byte %d: %w", r.file.name(), at, err)
 }
 
-func (m *mending) readOwn(at int64) (record.Batch, error) {
-	p, err := m.file.readAt(nil, at, min(record.HeaderSize, m.size-at))
+func (r *repairing) readOwn(at int64) (record.Batch, error) {
+	p, err := r.file.readAt(nil, at, min(record.HeaderSize, r.size-at))
 	if err != nil {
 		return record.Batch{}, err
 	}
-	b, n, err := m.file.batchAt(p, at, m.size)
+	b, n, err := r.file.batchAt(p, at, r.size)
 	if err == nil {
-		p, err = m.file.readAt(p, at, n)
+		p, err = r.file.readAt(p, at, n)
 	}
 	if err == nil {
 		b, _, err = record.Parse(p)
@@ -157,22 +157,22 @@ func (m *mending) readOwn(at int64) (record.Batch, error) {
 }
 
 // readTheirs returns the replica's first batch from an offset on.
-func (m *mending) readTheirs(offset int64) (b record.Batch, err error) {
+func (r *repairing) readTheirs(offset int64) (b record.Batch, err error) {
 	for asked := false; ; {
-		if len(m.theirs) == 0 && asked {
+		if len(r.theirs) == 0 && asked {
 			return b, errs.New(errs.NotFound, "the replica has no batch at offset %d", offset)
 		}
-		if len(m.theirs) == 0 {
+		if len(r.theirs) == 0 {
 			asked = true
-			if m.theirs, m.original, err = m.replica(offset); err != nil {
+			if r.theirs, r.original, err = r.replica(offset); err != nil {
 				return b, err
 			}
 			continue
 		}
 		var rest []byte
-		if b, rest, err = record.Parse(m.theirs); err != nil || b.BaseOffset >= offset {
+		if b, rest, err = record.Parse(r.theirs); err != nil || b.BaseOffset >= offset {
 			return b, err
 		}
-		m.theirs = rest
+		r.theirs = rest
 	}
 }

@@ -38,8 +38,8 @@ func replicaOf(t *testing.T, drop func(offset int64) bool) *Store {
 	return s
 }
 
-// Whichever byte is damaged, Mend restores it or fails. It never makes a file that verifies with other records.
-func TestMend(t *testing.T) {
+// Whichever byte is damaged, Repair restores it or fails. It never makes a file that verifies with other records.
+func TestRepair(t *testing.T) {
 	odd, second := func(offset int64) bool { return offset%2 == 1 && offset < 5 }, func(offset int64) bool { return offset == 2 }
 	for name, c := range map[string]struct {
 		own, theirs func(int64) bool
@@ -53,7 +53,7 @@ func TestMend(t *testing.T) {
 		path := own.Files()[0].Path
 		want, _ := os.ReadFile(path)
 		verify := func() error { return own.Verify(0, func(int) error { return nil }) }
-		mended := 0
+		repaired := 0
 		for at := range want {
 			damaged := bytes.Clone(want)
 			if c.always && at%50 == 49 { // a lost sector
@@ -66,15 +66,15 @@ func TestMend(t *testing.T) {
 			if err := verify(); !errs.Is(err, errs.Corrupt) {
 				t.Fatalf("%s: byte %d is damaged: %v", name, at, err)
 			}
-			err := own.Mend(0, replica)
+			err := own.Repair(0, replica)
 			if got, _ := os.ReadFile(path); bytes.Equal(got, want) {
-				mended++
+				repaired++
 			} else if c.always || verify() == nil {
 				t.Fatalf("%s: byte %d is not restored: %v", name, at, err)
 			}
 		}
-		if mended < len(want)/3 {
-			t.Errorf("%s: %d of %d bytes were restored", name, mended, len(want))
+		if repaired < len(want)/3 {
+			t.Errorf("%s: %d of %d bytes were restored", name, repaired, len(want))
 		}
 	}
 }
