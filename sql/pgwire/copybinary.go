@@ -28,26 +28,11 @@ func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
 		r.growth = row.StatementGrowth(len(data))
 	}
 	if !r.begun {
-		if len(data) < len(binarySignature) {
-			if end {
-				return errs.SQL(codes.BadCopyFileFormat, "COPY file signature not recognized")
-			}
-			return nil
+		size, err := headerSize(data, end)
+		if err != nil || size == 0 {
+			return err
 		}
-		if string(data[:11]) != binarySignature[:11] {
-			return errs.SQL(codes.BadCopyFileFormat, "COPY file signature not recognized")
-		}
-		extension := int64(binary.BigEndian.Uint32(data[15:]))
-		if extension > int64(limit.MiB) {
-			return errs.SQL(codes.BadCopyFileFormat, "invalid COPY file header (wrong length)")
-		}
-		if int64(len(data)) < 19+extension {
-			if end {
-				return errs.SQL(codes.BadCopyFileFormat, "invalid COPY file header (wrong length)")
-			}
-			return nil
-		}
-		data = data[19+extension:]
+		data = data[size:]
 		r.begun = true
 	}
 	for !r.ended && len(data) >= 2 {
@@ -75,6 +60,27 @@ func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
 	}
 	r.rest = append(r.rest[:0], data...)
 	return nil
+}
+
+// headerSize returns the size of the header with which data begins, or 0 if more bytes are needed. end says that no more will come.
+func headerSize(data []byte, end bool) (int, error) {
+	const signatureBytes, flagBytes = 11, 4
+	fixed := len(binarySignature)
+	if len(data) < fixed && !end {
+		return 0, nil
+	}
+	if len(data) < fixed || string(data[:signatureBytes]) != binarySignature[:signatureBytes] {
+		return 0, errs.SQL(codes.BadCopyFileFormat, "COPY file signature not recognized")
+	}
+	extension := int64(binary.BigEndian.Uint32(data[signatureBytes+flagBytes:]))
+	isComplete := int64(len(data)-fixed) >= extension
+	switch {
+	case extension > int64(limit.MiB), end && !isComplete:
+		return 0, errs.SQL(codes.BadCopyFileFormat, "invalid COPY file header (wrong length)")
+	case !isComplete:
+		return 0, nil
+	}
+	return fixed + int(extension), nil
 }
 
 // tuple reads the fields of one row; used is -1 when more bytes are needed.
