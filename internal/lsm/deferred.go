@@ -47,6 +47,15 @@ func (m *Map) deletionsOf(key []byte) *deletions {
 	return nil
 }
 
+// has reports whether the set has a key. d may be nil.
+func (d *deletions) has(key []byte) bool {
+	if d == nil {
+		return false
+	}
+	_, exists := d.order[string(key)]
+	return exists
+}
+
 // Deferred returns the memory that deferred deletions take, in addition to the Map's own memory.
 func (m *Map) Deferred() (sum limit.Bytes) {
 	for _, d := range m.deferred {
@@ -86,7 +95,7 @@ func (m *Map) deferDeletion(key []byte) error {
 		d = &deletions{section: bytes.Clone(key[:m.layout.Section]), order: map[string]int{}}
 		m.deferred = append(m.deferred, d)
 	}
-	if _, exists := d.order[string(key)]; !exists {
+	if !d.has(key) {
 		d.order[string(key)] = len(d.order)
 		d.bytes += limit.Bytes(len(key) + deferredKeyBytes)
 	}

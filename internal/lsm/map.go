@@ -316,7 +316,7 @@ func (m *Map) applyBatch() error {
 
 // Get returns a copy of a key's value; nil: the key does not exist.
 func (m *Map) Get(key []byte) ([]byte, error) {
-	if m.coverage.lacks(key) || m.snapshotDeleted().has(key) {
+	if m.coverage.lacks(key) || m.deletionsOf(key).has(key) {
 		return nil, nil
 	}
 	value, closer, err := m.db.Get(key)
