@@ -164,7 +164,15 @@ func (s *Session) beginBlock(st *plan.Transaction) error {
 		s.warn(codes.ActiveSQLTransaction, "there is already a transaction in progress")
 	}
 	s.begin()
+	if err := s.setModes(st); err != nil { // As in PostgreSQL, a BEGIN that fails opens no block, which the client would have to end.
+		return err
+	}
 	s.block = true
+	return nil
+}
+
+// setModes applies the options of BEGIN to the open transaction.
+func (s *Session) setModes(st *plan.Transaction) error {
 	if st.Isolation != "" {
 		if err := s.setIsolation(st.Isolation); err != nil {
 			return err
