@@ -253,14 +253,16 @@ func (m *Map) write(key []byte, add func() error) error {
 	if err := add(); err != nil {
 		return mapError(err)
 	}
-	most := m.memTable / 16
-	if !m.run.isBroken {
+	most, isRun := m.memTable/16, !m.run.isBroken
+	if isRun {
 		most = m.runSize()
 	}
 	if unprepared != nil || m.out.Len() < most {
 		return unprepared
 	}
-	return m.commitBatch()
+	err := m.commitBatch()
+	m.run.isContinuation = isRun
+	return err
 }
 
 // Commit makes the writes visible.

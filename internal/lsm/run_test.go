@@ -79,6 +79,24 @@ func TestARunOfTombstonesIsNotMergedAtOnce(t *testing.T) {
 	}
 }
 
+func TestTheShortEndOfALongRunIsARunToo(t *testing.T) {
+	t.Parallel()
+	m, err := openRuns(vfs.NewMem(), "map", 0)
+	must(t, err)
+	defer func() { must(t, m.Close()) }()
+	written := 0
+	for ; m.db.Metrics().Ingest.Count == 0; written++ {
+		must(t, m.Put(keyIn('a', written), bytes.Repeat([]byte("v"), 1000)))
+	}
+	must(t, m.Put(keyIn('a', written), nil))
+	must(t, m.Commit())
+	must(t, m.Put(keyIn('a', 0), nil))
+	must(t, m.Commit())
+	if got := m.db.Metrics().Ingest.Count; got != 2 {
+		t.Errorf("a long run with its end, and then a single key, have become %d files", got)
+	}
+}
+
 // The checkpoints of earlier releases have Pebble's own filters.
 func TestFilesWithEitherFilterAreSearchedByIt(t *testing.T) {
 	t.Parallel()
