@@ -12,7 +12,7 @@ import (
 const plainBloom = bloom.FilterPolicy(10)
 
 // digestBloom is plainBloom over the XXH3 digests of keys. Pebble's own hash function reads four bytes at a time, and runs for every file
-// that a search or a merge touches. For keys of hundreds of bytes it took a sixth of a compaction's time.
+// that a search or a merge touches. For keys of hundreds of bytes that is a sixth of a compaction's time.
 type digestBloom struct{}
 
 // Name is stored in the files. Pebble ignores a filter whose name it does not know.
