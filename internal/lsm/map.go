@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -187,7 +188,7 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 		o.L0CompactionThreshold = 32
 		o.Experimental.ReadSamplingMultiplier = -1
 		o.Experimental.EnableColumnarBlocks = func() bool { return false }
-		o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
+		o.Levels[0].Compression = snappyWhereItPays
 		o.Levels[0].IndexBlockSize = 32 << 10
 		m.layout, m.run.section = &shared.layout, shared.layout.Section
 		m.layout.configure(o)
@@ -197,6 +198,15 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 	o.Levels[0].FilterPolicy = digestBloom{}
 	o.Filters = map[string]pebble.FilterPolicy{plainBloom.Name(): plainBloom}
 	return o
+}
+
+// snappyWhereItPays compresses a tenth of the data blocks as a sample, and the others only while the samples shrink. State that consists
+// of hashes or random identifiers does not, and each merge would try again.
+func snappyWhereItPays() *sstable.CompressionProfile {
+	profile := *sstable.SnappyCompression
+	profile.OtherBlocks = sstable.NoCompression.OtherBlocks
+	profile.AdaptiveReductionCutoffPercent = profile.MinReductionPercent
+	return &profile
 }
 
 func mapError(err error) error {

@@ -97,6 +97,26 @@ func TestTheShortEndOfALongRunIsARunToo(t *testing.T) {
 	}
 }
 
+func TestRepetitiveValuesAreCompressedAfterRandomOnes(t *testing.T) {
+	t.Parallel()
+	const keys, valueBytes = 4000, 500
+	m, err := openRuns(vfs.NewMem(), "map", 8*limit.MiB)
+	must(t, err)
+	defer func() { must(t, m.Close()) }()
+	random, value := rand.NewChaCha8([32]byte{}), make([]byte, valueBytes)
+	for i := range 2 * keys {
+		clear(value)
+		if i < keys {
+			_, _ = random.Read(value)
+		}
+		must(t, m.Put(keyIn('a', i), value))
+	}
+	must(t, m.Commit())
+	if got := m.Bytes(); got < keys*valueBytes || got > keys*valueBytes*3/2 {
+		t.Errorf("the files have %d bytes, and the random values %d", got, keys*valueBytes)
+	}
+}
+
 // The checkpoints of earlier releases have Pebble's own filters.
 func TestFilesWithEitherFilterAreSearchedByIt(t *testing.T) {
 	t.Parallel()
