@@ -1,6 +1,7 @@
 package bind
 
 import (
+	"errors"
 	"cmp"
 	"slices"
 
@@ -127,12 +128,43 @@ func (a *analyzer) calls(f *expr.Func) {
 	}
 }
 
-// follows notes what a materialized view reads: its owner must still be allowed to, for the view goes on showing it.
+// follows notes what a materialized view reads: its owner must still be allowed to, for the view goes on showing it. The same holds for the
+// materialized views among its inputs, which its owner could not read otherwise.
 func (a *analyzer) follows(v *catalog.Relation) error {
 	if a.o.As == nil || v.Kind != catalog.MaterializedView || v.Owner == 0 {
 		return nil
 	}
-	return a.needsInputs(v, a.o.As.Roles.Who(v.OwnerID(), a.o.Catalog.OwnDatabase()))
+	views := []*catalog.Relation{v}
+	for i := 0; i < len(views); i++ {
+		owner := a.o.As.Roles.Who(views[i].OwnerID(), a.o.Catalog.OwnDatabase())
+		if owner == nil || owner.Super {
+			continue
+		}
+		if err := a.needsInputs(views[i], owner); err != nil {
+			return err
+		}
+		for _, id := range views[i].DependsOn {
+			in, ok := a.o.Catalog.ByID(id)
+			if ok && in.Kind == catalog.MaterializedView && in.Owner != 0 && in.PartOf == 0 && !slices.Contains(views, in) {
+				views = append(views, in)
+			}
+		}
+	}
+	return nil
+}
+
+// CheckReplaceable fails if the owner of a materialized view may no longer read its inputs. The view has gone on following them, and a new
+// query would uncover those rows: it may keep them, and they are in the past of the view and of its readers.
+func (b *Binder) CheckReplaceable(view *catalog.Relation) error {
+	a := newAnalyzer(b.a.st, b.a.o)
+	if a.follows(view) != nil { // A view whose query no longer binds must remain replaceable.
+		return nil
+	}
+	if denied, ok := errors.AsType[*errs.Error](a.allowed()); ok {
+		return denied.WithDetail("The owner of materialized view %q may no longer read what its present query reads.", view.Name).
+			WithHint("Grant the privilege again, give the view to another role, or drop it.")
+	}
+	return nil
 }
 
 // needsInputs notes that an owner must be allowed to read the inputs of a view. They include the tables below its plain views.

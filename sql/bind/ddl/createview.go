@@ -116,6 +116,11 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q would read a table whose policies hide rows from you", rel.Name).
 			WithHint("Create a plain view, or create it as a role that sees all rows.")
 	}
+	if old, exists := a.o.Catalog.Lookup(schema, rel.Name); exists && a.st.Replace {
+		if err := a.CheckReplaceable(old); err != nil {
+			return nil, err
+		}
+	}
 	return &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, Query: q, WithData: true}, a.freeName(schema, rel.Name)
 }
 
