@@ -90,6 +90,7 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 		return label, nil
 	}
 	a.trace.literal(loc, base)
+	a.traceRecord(c.Value.Str(), to, loc)
 	v, fixed, err := parseLiteral(c.Value, base)
 	if err == nil && !fixed {
 		v, fixed, err = a.sessionLiteral(c.Value, base, loc)
@@ -113,6 +114,16 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 		return &expr.Cast{Arg: &expr.Const{Value: v, Typ: base}, To: to, Context: ctx, Pos: a.pos(loc)}, nil
 	}
 	return &expr.Const{Value: fitted, Typ: to}, nil
+}
+
+// traceRecord notes the literal of a composite type, whose fields may spell the labels of enums. The query itself parses it when it runs.
+func (a *analyzer) traceRecord(text string, to row.Type, loc int32) {
+	if a.trace == nil || !to.OfRelation() {
+		return
+	}
+	if v, err := row.ParseText(to, text); err == nil {
+		a.trace.userType(typeUse{at: loc, literal: &expr.Const{Value: v, Typ: to}})
+	}
 }
 
 // moments are sessions that differ in all that a literal may depend on.

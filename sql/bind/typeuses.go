@@ -47,11 +47,8 @@ func (c TypeChange) Respell(text Text) (out Respelled, err error) {
 
 func (c TypeChange) respell(t *textedit.Editor, u typeUse) {
 	switch {
-	case u.literal != nil && u.literal.Typ.EnumOID() == c.New.OID():
-		next := row.NewEnum(row.Enum{OID: c.New.OID(), Labels: c.New.Labels}).Type()
-		if row.IsArray(u.literal.Typ.OID) {
-			next = next.Array()
-		}
+	case u.literal != nil && u.literal.Typ.UsesEnum(c.New.OID()):
+		next := u.literal.Typ.MapEnums(c.rebind)
 		if label := u.literal.Value.Text(next); label != u.literal.Value.Text(u.literal.Typ) {
 			t.Literal(u.at, label)
 		}
@@ -61,6 +58,41 @@ func (c TypeChange) respell(t *textedit.Editor, u typeUse) {
 		}
 	}
 }
+
+// rebind returns an enum or an array of enums with the labels that it has after the change.
+func (c TypeChange) rebind(t row.Type) row.Type {
+	if t.EnumOID() != c.New.OID() {
+		return t
+	}
+	next := row.NewEnum(row.Enum{OID: c.New.OID(), Labels: c.New.Labels}).Type()
+	if row.IsArray(t.OID) {
+		return next.Array()
+	}
+	return next
+}
+
+// Admits reports whether the query of a view makes values of the type from other values. The type then decides which rows fail.
+func (c TypeChange) Admits(view *catalog.Relation) (admits bool) {
+	b, err := Text{SQL: &view.Query, Of: view}.Bind(c.Catalog)
+	if err != nil {
+		return false
+	}
+	if c.New.Domain != nil {
+		return b.UsesType(c.New)
+	}
+	plan.WalkAll(b.query, func(e expr.Expr, _ int) {
+		switch e := e.(type) {
+		case *expr.Cast:
+			admits = admits || c.has(e) && !c.has(e.Arg)
+		case *expr.Call:
+			admits = admits || c.has(e) && slices.ContainsFunc(e.Args, isSpelled)
+		}
+	})
+	return admits
+}
+
+// isSpelled reports whether an expression is a text or a document, and so may have the name of a label.
+func isSpelled(e expr.Expr) bool { return e != nil && row.KindOf(e.Type().OID) == row.KindText }
 
 func (c TypeChange) has(e expr.Expr) bool { return e != nil && e.Type().UsesEnum(c.New.OID()) }
 
