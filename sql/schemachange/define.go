@@ -125,6 +125,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if r.Relation != nil && hasRecords(r.Relation) {
 			r.Relation.Mapping = d.s.db.chooseMapping(r.Relation)
 		}
+		d.s.alignWithCommitted(r.Relation)
 		if err := d.completeStages(r); err != nil {
 			return err
 		}
@@ -146,7 +147,11 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.s.session.Tx().Define(r); err != nil {
 			return err
 		}
+		before := d.s.snapshot()
 		d.s.overlay = next
+		if err := d.followNullability(before, r.Relation); err != nil {
+			return err
+		}
 		if err := d.checkStagedReaders(r); err != nil {
 			return err
 		}

@@ -132,26 +132,45 @@ func keepInputs(snap *catalog.Snapshot, view *catalog.Relation, kept map[delta.R
 	}
 }
 
-// quiesce waits until the publications of an append-only view have sent all its rows, and keeps new rows out until the commit. They could
-// not tell unsent rows from sent ones once the rows are replaced. A publication that cannot catch up refuses the erasure, or loses the view to a repeated erasure.
-func (d *definer) quiesce(view *catalog.Relation, repeated bool) error {
-	snap := d.s.snapshot()
-	members := snap.Members(func(m *catalog.Member) bool {
-		return m.Relation == view.ID && m.Topic+m.Table != "" && !m.Since.IsZero()
+// findSendingMembers returns the members that have begun to send the rows of an append-only view.
+func findSendingMembers(snap *catalog.Snapshot, view *catalog.Relation) []*catalog.Member {
+	return snap.Members(func(m *catalog.Member) bool {
+		return view.AppendOnly && m.Relation == view.ID && m.Topic+m.Table != "" && !m.Since.IsZero()
 	})
-	if !view.AppendOnly || len(members) == 0 {
+}
+
+// holdEvents keeps new events from a published append-only view until the commit replaces its rows. Its publications could not tell unsent
+// rows from sent ones afterwards.
+func (d *definer) holdEvents(view *catalog.Relation) error {
+	snap := d.s.snapshot()
+	if len(findSendingMembers(snap, view)) == 0 {
 		return nil
 	}
-	for _, source := range snap.WithSources(view) {
-		if source.Kind != catalog.Stream {
-			continue
-		}
-		if err := d.freeze(source.ID); err != nil {
+	streams := slices.DeleteFunc(snap.WithSources(view), func(r *catalog.Relation) bool { return r.Kind != catalog.Stream })
+	for _, stream := range streams {
+		if err := d.freeze(stream.ID); err != nil {
 			return err
 		}
-		d.s.session.Tx().ForbidNewRows(source.ID, errs.SQL(codes.FeatureNotSupported, "cannot erase a key and append to %q in one transaction, because view %q is published", source.Name, view.Name))
 	}
-	for _, m := range members {
+	if !d.hasEmitted(view) {
+		return nil
+	}
+	for _, stream := range streams {
+		d.s.session.Tx().ForbidNewRows(stream.ID,
+			errs.SQL(codes.FeatureNotSupported, "cannot append to %q in a transaction that computes the published view %q again", stream.Name, view.Name).
+				WithHint("Append in another transaction."))
+	}
+	return nil
+}
+
+// quiesce waits until the publications of an append-only view have sent all its rows. A publication that cannot catch up refuses the erasure,
+// or loses the view to a repeated erasure.
+func (d *definer) quiesce(view *catalog.Relation, repeated bool) error {
+	if err := d.holdEvents(view); err != nil {
+		return err
+	}
+	snap := d.s.snapshot()
+	for _, m := range findSendingMembers(snap, view) {
 		if d.s.db.o.Publisher.Drain(d.ctx, m) {
 			continue
 		}
@@ -195,7 +214,5 @@ func (d *definer) nextGeneration(view *catalog.Relation, repeated bool) error {
 	if err := d.quiesce(view, repeated); err != nil {
 		return err
 	}
-	next := clone(view)
-	next.Generation++
-	return d.add(&catalog.Record{ID: next.ID, Relation: next})
+	return d.advanceGeneration(view.ID)
 }

@@ -20,7 +20,7 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 		return nil
 	}
 	c := bind.Change{Old: old, New: clone(next), Before: d.s.snapshot()}
-	c.New.ID = old.ID
+	c.New.ID, c.New.Database = old.ID, old.Database
 	var err error
 	if c.After, err = c.Before.With(&catalog.Record{ID: old.ID, Version: c.Before.Version(old.ID) + 1, Relation: c.New}); err != nil {
 		return err

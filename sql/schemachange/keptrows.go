@@ -29,7 +29,7 @@ const versionPatience = 5 * time.Second
 // stored reports whether a test holds for what the stores have of a committed relation; columns is nil if the column store has nothing.
 // It reports true if the views are too far behind to tell.
 func (d *definer) stored(rel *catalog.Relation, test func(v *version.Version, columns *columnar.Relation) bool) bool {
-	if _, committed := d.s.db.o.Catalog.Current().ByID(rel.ID); !committed {
+	if !d.s.isCommitted(rel) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(d.ctx, versionPatience)
@@ -183,14 +183,14 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	if reliedOn && !old.AppendOnly { // its rows stay where they are
 		rel.AppendOnly, rel.Interleaved, rel.EventTimes = false, false, nil
 	}
+	rel.Generation = max(rel.Generation, old.Generation) // An earlier generation may be that of the running circuit.
 	same := *rel
-	same.Generation = max(rel.Generation, old.Generation)
 	if reliedOn {
 		same.Semantics = old.Semantics
 	}
 	if streams && same.SameRows(old) && len(old.Columns) == len(rel.Columns) && slices.Equal(old.EventTimes, rel.EventTimes) &&
 		(reliedOn || old.AppendOnly == rel.AppendOnly) {
-		rel.Generation, rel.Semantics, rel.Columns = same.Generation, same.Semantics, old.Columns
+		rel.Semantics, rel.Columns = same.Semantics, old.Columns
 		rel.AppendOnly, rel.Interleaved, rel.KeepsRows, rel.EventTimes = old.AppendOnly, old.Interleaved, old.KeepsRows, old.EventTimes
 		return true, nil
 	}

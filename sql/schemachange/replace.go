@@ -59,6 +59,9 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	}
 	if sameID {
 		rel.ID, rel.Key = old.ID, old.Key
+		if !d.s.isCommitted(old) {
+			rel.Replaces = old.Replaces
+		}
 		return closesNoLoop(snap, rel)
 	}
 	return d.succeedView(old, rel)
@@ -79,7 +82,11 @@ func (d *definer) succeedView(old, rel *catalog.Relation) error {
 	if err := d.keepsExpired(old); err != nil {
 		return err
 	}
-	rel.ID, rel.Replaces = d.id(), old.ID
+	rel.ID, rel.Replaces = d.id(), d.s.committedID(old)
+	rel.Expired = 0
+	if d.continued[old.ID] && old.Expires() { // What has expired from the old view does not come back.
+		rel.Expired = old.Horizon(d.s.db.o.Clock.Now())
+	}
 	d.renumberIndexes(rel)
 	if len(findMembers(snap, old)) > 0 {
 		d.s.warn(codes.Warning, "the publications of %q send all its rows again, but no delete for a row that only the old query gave", old.Name)

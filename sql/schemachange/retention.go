@@ -8,7 +8,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ivm"
@@ -44,13 +43,15 @@ func (d *definer) timed(r *catalog.Record) error {
 				WithHint("Use CREATE OR REPLACE MATERIALIZED VIEW without the option.")
 		}
 		if old.AppendOnly && !next.KeepsRows { // its rows may be replaced
+			if err := d.holdEvents(old); err != nil {
+				return err
+			}
 			for _, m := range findMembers(snap, old) {
 				d.drain(d.ctx, snap.PublicationByID(m.Publication), m)
 			}
 		}
 	}
 	if !altered && next.Replaces != 0 && next.Kind == catalog.MaterializedView {
-		next.Expired = d.expiredOf(next.Replaces)
 		old = &catalog.Relation{Timing: catalog.Timing{Expired: next.Expired}}
 	}
 	next.Expired = old.Expired
@@ -88,14 +89,6 @@ func (d *definer) warnOfRetention(old, next *catalog.Relation) {
 	if next.Retention > 0 && next.Retention != old.Retention {
 		d.warnOfLosses(next)
 	}
-}
-
-// expiredOf is the Expired of the successor of a view: what has expired from that one does not come back.
-func (d *definer) expiredOf(id delta.RelationID) int64 {
-	if old, ok := d.s.db.o.Catalog.Current().ByID(id); ok && d.continued[id] && old.Expires() {
-		return old.Horizon(d.s.db.o.Clock.Now())
-	}
-	return 0
 }
 
 // setRetention gives a stream's topic the stream's retention; 0 restores the log's default.

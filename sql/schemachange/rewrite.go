@@ -188,10 +188,7 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 		return err
 	}
 	d.renumber(old, next)
-	next.Replaces = old.Replaces
-	if _, committed := s.db.o.Catalog.Current().ByID(old.ID); committed {
-		next.Replaces = old.ID
-	}
+	next.Replaces = s.committedID(old)
 	if s.db.upgraded() && slices.ContainsFunc(st.Compute, func(c plan.SetColumn) bool {
 		return slices.Contains(next.Key, c.Column) && !keepsIdentity(c.Expr, c.Column)
 	}) {

@@ -66,10 +66,38 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 	for _, rel := range st.Users {
 		records = append(records, &catalog.Record{ID: rel.ID, Relation: clone(rel), Topic: s.topicOf(rel)})
 	}
-	if err := d.add(records...); err != nil || next.Domain == nil {
+	if err := d.add(records...); err != nil {
 		return err
 	}
-	return d.alterDomain(ctx, &next, st.CheckValues)
+	if next.Domain != nil {
+		if err := d.alterDomain(ctx, &next, st.CheckValues); err != nil {
+			return err
+		}
+	}
+	if admitsTheSame(st.Old, &next) {
+		return nil
+	}
+	return d.followAdmission(&next)
+}
+
+// ChangesAdmission reports whether the transaction lets an existing type admit other values.
+func (s *Changer) ChangesAdmission(defined []*catalog.Record) bool {
+	return slices.ContainsFunc(defined, func(r *catalog.Record) bool {
+		if r.Type == nil {
+			return false
+		}
+		old, exists := s.db.o.Catalog.Current().TypeByID(r.Type.OID())
+		return exists && !admitsTheSame(old, r.Type)
+	})
+}
+
+// admitsTheSame reports whether two versions of a type have as many labels, and the same constraints.
+func admitsTheSame(old, next *catalog.UserType) bool {
+	if old.Domain == nil {
+		return len(old.Labels) == len(next.Labels)
+	}
+	sameCondition := func(a, b catalog.Check) bool { return a.Expr == b.Expr }
+	return old.Domain.NotNull == next.Domain.NotNull && slices.EqualFunc(old.Domain.Checks, next.Domain.Checks, sameCondition)
 }
 
 // lockType waits for the open definitions that change a type or come to use it, and keeps further ones away.

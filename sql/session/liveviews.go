@@ -50,6 +50,9 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 	if s.tx != nil && len(s.tx.Erasures()) > 0 {
 		return nil, nil // a backfill would read the erased rows
 	}
+	if s.changer.ChangesAdmission(defined) {
+		return nil, nil // A new label cannot be used before the commit, and a view's failing rows must not refuse the change of a type.
+	}
 	for _, r := range defined {
 		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView || s.starting {
 			continue
@@ -69,10 +72,7 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 		if slices.ContainsFunc(rel.DependsOn, redefined) {
 			continue
 		}
-		old, ok := committed.Lookup(rel.Schema, rel.Name)
-		if !ok {
-			old = rel
-		}
+		old := findPredecessor(committed, rel)
 		watched, done := s.watch(ctx, s.activity().Query)
 		first, err := []*catalog.Relation{rel}, error(nil)
 		if rel.Staged() { // each shard computes partial results, which are merged later
@@ -96,6 +96,20 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 		}
 	}
 	return started, nil
+}
+
+// findPredecessor returns the committed view whose place a new definition takes, or else rel itself. The name comes last, because the
+// transaction may have renamed views. It finds a view that was dropped and created again.
+func findPredecessor(committed *catalog.Snapshot, rel *catalog.Relation) *catalog.Relation {
+	for _, id := range []delta.RelationID{rel.ID, rel.Replaces} {
+		if old, ok := committed.ByID(id); ok {
+			return old
+		}
+	}
+	if old, ok := committed.Lookup(rel.Schema, rel.Name); ok {
+		return old
+	}
+	return rel
 }
 
 // stageIndexes writes the entries of the indexes that a transaction is about to commit. The client may cancel that.

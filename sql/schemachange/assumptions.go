@@ -1,0 +1,98 @@
+package schemachange
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A circuit is compiled once, and its state rests on more than the query's text: on which columns are NOT NULL, and on which values a type
+// admits. This file has a materialized view computed again when a definition takes such an assumption away.
+
+// followNullability follows a definition that was just added to the catalog before. If it lets a column be NULL, the views whose plans
+// have relied on the constraint are computed again. next may be nil.
+func (d *definer) followNullability(before *catalog.Snapshot, next *catalog.Relation) error {
+	if next == nil {
+		return nil
+	}
+	old, altered := before.ByID(next.ID)
+	if !altered {
+		return nil
+	}
+	nullable := clone(old)
+	nullable.Columns = slices.Clone(old.Columns)
+	isChanged := false
+	for i, c := range next.Columns[:min(len(next.Columns), len(old.Columns))] {
+		if old.Columns[i].NotNull && !c.NotNull && !c.Dropped {
+			nullable.Columns[i].NotNull, isChanged = false, true
+		}
+	}
+	if !isChanged {
+		return nil
+	}
+	// The plans are compared under this change alone, since a new name or column changes their text too.
+	after, err := before.With(&catalog.Record{ID: old.ID, Version: before.Version(old.ID) + 1, Relation: nullable})
+	if err != nil {
+		return err
+	}
+	for _, view := range before.Dependents(old.ID) {
+		if view.Kind != catalog.MaterializedView || formatPlan(view, before) == formatPlan(view, after) {
+			continue
+		}
+		if err := d.advanceGeneration(view.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// formatPlan returns the optimized plan of a view, or "" if its query fails.
+func formatPlan(view *catalog.Relation, snap *catalog.Snapshot) string {
+	q, err := ViewQuery(view, snap)
+	if err != nil {
+		return ""
+	}
+	return plan.Format(optimize.Optimize(q), nil)
+}
+
+// followAdmission follows a type that admits other values than before. A row that has failed in a cast to it would no longer fail when it is
+// retracted, or the reverse, and the view would subtract a result that it never had. Rows that are only added need no retraction.
+func (d *definer) followAdmission(next *catalog.UserType) error {
+	snap := d.s.snapshot()
+	change := bind.TypeChange{Catalog: snap, New: next}
+	retracts := func(id delta.RelationID) bool {
+		in, ok := snap.ByID(id)
+		return ok && in.Kind != catalog.View && !in.OnlyAdds()
+	}
+	for _, view := range snap.Relations() {
+		if view.Kind != catalog.MaterializedView || view.PartOf != 0 || !slices.ContainsFunc(view.DependsOn, retracts) {
+			continue
+		}
+		admits := change.Admits(view) || slices.ContainsFunc(view.DependsOn, func(id delta.RelationID) bool {
+			in, ok := snap.ByID(id)
+			return ok && in.Kind == catalog.View && change.Admits(in)
+		})
+		if !admits || d.keptAs(view) != "" {
+			continue
+		}
+		if err := d.advanceGeneration(view.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// advanceGeneration has a materialized view computed again with the commit.
+func (d *definer) advanceGeneration(id delta.RelationID) error {
+	view, ok := d.s.snapshot().ByID(id)
+	if !ok {
+		return nil
+	}
+	next := clone(view)
+	next.Generation++
+	return d.add(&catalog.Record{ID: id, Relation: next})
+}
