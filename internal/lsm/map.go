@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -102,9 +101,6 @@ func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoin
 	complete.FormatMajorVersion = Format
 	complete.EnsureDefaults()
 	m.run.writer = complete.MakeWriterOptions(0, m.db.TableFormat())
-	// Pebble merges a file of many tombstones at once, even with files of forty times its size. The tombstones of a run are mostly those of
-	// keys that the next eviction writes again, so they wait for the ordinary merge.
-	m.run.writer.NumDeletionsThreshold, m.run.writer.DeletionSizeRatioThreshold = math.MaxInt, math.MaxFloat32
 	return m, nil
 }
 
@@ -263,16 +259,14 @@ func (m *Map) write(key []byte, add func() error) error {
 	if err := add(); err != nil {
 		return mapError(err)
 	}
-	most, isRun := m.memTable/16, !m.run.isBroken
-	if isRun {
+	most := m.memTable / 16
+	if !m.run.isBroken {
 		most = m.runSize()
 	}
 	if unprepared != nil || m.out.Len() < most {
 		return unprepared
 	}
-	err := m.commitBatch()
-	m.run.isContinuation = isRun
-	return err
+	return m.commitBatch()
 }
 
 // Commit makes the writes visible.

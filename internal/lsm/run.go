@@ -26,8 +26,6 @@ type run struct {
 	isBroken bool
 	// direction is 1 if the keys ascend, -1 if they descend, and 0 before the second key.
 	direction int
-	// isContinuation says that the previous batch was a run that ended only because it was full. This one then counts as long at any size.
-	isContinuation bool
 	// ingested is closed when the previous run is in the database. It is nil once that is known.
 	ingested <-chan struct{}
 }
@@ -54,15 +52,14 @@ func (r *run) extend(key []byte) {
 
 // reset describes an empty batch.
 func (r *run) reset() {
-	r.last, r.direction = r.last[:0], 0
-	r.isBroken, r.isContinuation = false, false
+	r.last, r.direction, r.isBroken = r.last[:0], 0, false
 }
 
 // runSize is the size at which a run ends.
 func (m *Map) runSize() int { return min(2*m.memTable, 8<<20) * 7 / 8 }
 
 func (m *Map) hasLongRun() bool {
-	return !m.run.isBroken && (m.run.isContinuation || m.out.Len() >= min(m.memTable, m.runSize())/4)
+	return !m.run.isBroken && m.out.Len() >= min(m.memTable, m.runSize())/4
 }
 
 // prepare precedes the write of a key, or of a range for nil. It commits a long run that the write would break. The write must follow

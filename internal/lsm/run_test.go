@@ -53,50 +53,6 @@ func TestKeysThatAscendOrDescendInEachSectionAreWrittenOnce(t *testing.T) {
 	}
 }
 
-func TestARunOfTombstonesIsNotMergedAtOnce(t *testing.T) {
-	t.Parallel()
-	const keys = 40_000
-	m, err := openRuns(vfs.NewMem(), "map", 0)
-	must(t, err)
-	defer func() { must(t, m.Close()) }()
-	for i := range keys {
-		must(t, m.Put(keyIn('a', i), []byte("value")))
-	}
-	must(t, m.Commit())
-	for i := 0; i < keys; i += 4 {
-		must(t, m.Delete(keyIn('a', i)))
-	}
-	must(t, m.CommitDeferred())
-	levels, err := m.db.SSTables(pebble.WithProperties())
-	must(t, err)
-	if len(levels[0]) == 0 {
-		t.Fatal("the tombstones have left the first level")
-	}
-	for _, table := range levels[0] {
-		if p := table.Properties; p.NumDeletions == 0 || p.NumTombstoneDenseBlocks > 0 {
-			t.Errorf("a file has %d tombstones, and %d blocks that ask for a merge", p.NumDeletions, p.NumTombstoneDenseBlocks)
-		}
-	}
-}
-
-func TestTheShortEndOfALongRunIsARunToo(t *testing.T) {
-	t.Parallel()
-	m, err := openRuns(vfs.NewMem(), "map", 0)
-	must(t, err)
-	defer func() { must(t, m.Close()) }()
-	written := 0
-	for ; m.db.Metrics().Ingest.Count == 0; written++ {
-		must(t, m.Put(keyIn('a', written), bytes.Repeat([]byte("v"), 1000)))
-	}
-	must(t, m.Put(keyIn('a', written), nil))
-	must(t, m.Commit())
-	must(t, m.Put(keyIn('a', 0), nil))
-	must(t, m.Commit())
-	if got := m.db.Metrics().Ingest.Count; got != 2 {
-		t.Errorf("a long run with its end, and then a single key, have become %d files", got)
-	}
-}
-
 func TestRepetitiveValuesAreCompressedAfterRandomOnes(t *testing.T) {
 	t.Parallel()
 	const keys, valueBytes = 4000, 500
