@@ -82,10 +82,9 @@ func withState(err error) error {
 
 // relabeled reports whether a label has been renamed since the shape from which a statement has its types.
 func relabeled(now, then *feed.Shape) bool {
+	var is, was []row.Type
 	for i, c := range then.Schema.Columns {
-		if e := now.Schema.Columns[i].Type.Enum(); e != nil && c.Type.Enum() != nil && e.Renames(c.Type.Enum()) {
-			return true
-		}
+		is, was = now.Schema.Columns[i].Type.AppendEnums(is), c.Type.AppendEnums(was)
 	}
-	return false
+	return !slices.EqualFunc(is, was, func(a, b row.Type) bool { return a.Enum() == nil || b.Enum() == nil || !a.Enum().Renames(b.Enum()) })
 }

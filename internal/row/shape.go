@@ -139,6 +139,19 @@ func (t Type) MapEnums(f func(Type) Type) Type {
 	return t
 }
 
+// AppendEnums appends each enum or array of enums that t is or has as a field.
+func (t Type) AppendEnums(list []Type) []Type {
+	if t.EnumOID() != 0 {
+		return append(list, t)
+	}
+	if t.shape != nil && t.shape.enums {
+		for _, f := range t.shape.fields {
+			list = f.Type.AppendEnums(list)
+		}
+	}
+	return list
+}
+
 // UsesEnum reports whether t is the enum or an array of it, or has such a field.
 func (t Type) UsesEnum(oid OID) bool {
 	return t.EnumOID() == oid || t.shape != nil && t.shape.enums && slices.ContainsFunc(t.shape.fields, func(f Field) bool { return f.Type.UsesEnum(oid) })

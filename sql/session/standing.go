@@ -183,10 +183,28 @@ func (s *Session) hasCircuitStyles() bool {
 	return strings.HasPrefix(s.settings.Value("DateStyle"), "ISO, MDY") && s.settings.Value("IntervalStyle") == "postgres"
 }
 
-// appendRoutineVersions describes all routines, because a function resolves the functions that it calls only when it runs.
+// appendRoutineVersions describes all routines and types, because a function resolves the names in its body only when it runs.
 func appendRoutineVersions(b []byte, snap *catalog.Snapshot) []byte {
 	for _, r := range snap.Routines() {
 		b = fmt.Appendln(b, r.ID, snap.Version(r.ID))
+	}
+	for _, t := range snap.TypesAndCollations() {
+		b = fmt.Appendln(b, t.ID, snap.Version(t.ID))
+	}
+	return b
+}
+
+// appendUserType describes what a definition can change in a type: the names of its fields, and its enums, whose labels enum_range lists and
+// sort keys rank.
+func appendUserType(b []byte, t row.Type, snap *catalog.Snapshot) []byte {
+	fields, _ := t.Fields()
+	for _, f := range fields {
+		b = strconv.AppendQuote(b, f.Name)
+	}
+	for _, used := range t.AppendEnums(nil) {
+		if enum := snap.Enums().Lookup(used.EnumOID()); enum != nil {
+			b = fmt.Appendln(b, enum.OID, enum.Version)
+		}
 	}
 	return b
 }
@@ -212,11 +230,7 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 			shape = strconv.AppendBool(shape, rel.Columns[i].NotNull)
 		}
 	}
-	plan.WalkAll(p.Plan, func(e expr.Expr, _ int) { // enum_range lists labels, and sort keys rank them
-		if enum := prep.catalog.Enums().Lookup(e.Type().EnumOID()); enum != nil {
-			shape = fmt.Appendln(shape, enum.Version)
-		}
-	})
+	plan.WalkAll(p.Plan, func(e expr.Expr, _ int) { shape = appendUserType(shape, e.Type(), prep.catalog) })
 	if len(prep.calls.Routines) > 0 {
 		shape = appendRoutineVersions(shape, prep.catalog)
 	}

@@ -145,8 +145,8 @@ func (c *Catalog) Redefined(relations []*Relation, path []string, types []row.Ty
 		}
 	}
 	enum := func(t row.Type) {
-		if oid := t.OID &^ 1; row.IsEnum(oid) { // or an array of one
-			raise(h.reshaped[delta.RelationID(oid)])
+		for _, e := range t.AppendEnums(nil) {
+			raise(h.reshaped[delta.RelationID(e.EnumOID())])
 		}
 	}
 	for _, t := range types {

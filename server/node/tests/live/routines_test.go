@@ -165,3 +165,24 @@ func TestPoliciesThatPrintAlikeShareNoCircuit(t *testing.T) {
 		t.Errorf("%d queries for two policies", n)
 	}
 }
+
+// The result is computed again when a type changes that only the body of a function names, or that is a field of a column.
+func TestResultsFollowTheirTypes(t *testing.T) {
+	for _, one := range []struct{ query, before, change, after string }{
+		{"SELECT count(*) AS n FROM t WHERE is_low(label)", `{"n":"1"}`, "DROP TYPE level; CREATE TYPE level AS ENUM ('high', 'low')", `{"n":"0"}`},
+		{"SELECT count(*) AS n FROM t WHERE label::level < 'high'", `{"n":"1"}`, "DROP TYPE level; CREATE TYPE level AS ENUM ('high', 'low')", `{"n":"0"}`},
+		{"SELECT max(pair::text) AS s FROM t", `{"s":"(sad,1)"}`, "ALTER TYPE mood RENAME VALUE 'sad' TO 'glad'", `{"s":"(glad,1)"}`},
+		{"SELECT pair::text AS s FROM t", `{"s":"(sad,1)"}`, "ALTER TYPE mood RENAME VALUE 'sad' TO 'glad'", `{"s":"(glad,1)"}`},
+	} {
+		s := nodetest.Start(t)
+		c := s.Connect(t)
+		nodetest.Exec(t, c, shop[0], "CREATE TYPE level AS ENUM ('low', 'high')", "CREATE TYPE mood AS ENUM ('sad')", "CREATE TYPE pair AS (m mood, n int)",
+			"CREATE TABLE t (label text, pair pair)", "INSERT INTO t VALUES ('low', '(sad,1)')", "GRANT SELECT ON t TO ann",
+			"CREATE FUNCTION is_low(l text) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN RETURN l::level < 'high'; END $$")
+		p := openPage(t, s.HTTP, basic("ann"))
+		r := p.subscribe(one.query)
+		p.await(r, one.before)
+		nodetest.Exec(t, c, one.change)
+		p.await(r, one.after)
+	}
+}
