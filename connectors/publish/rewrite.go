@@ -43,7 +43,7 @@ func (p *Publisher) Difference(ctx context.Context, r schemachange.Rewrite) (sch
 	if d.new, err = j.newTarget(r.After, r.Member); err != nil {
 		return nil, err
 	}
-	d.new.authority = r.Old // the privileges are the committed ones
+	d.new.authority = r.Old // The new table is not committed, so its caller has checked the privileges on it.
 	for _, t := range []*target{d.old, d.new} {
 		if !r.Member.Routes() {
 			if _, err := t.destination(ctx, r.Member.Topic); err != nil {

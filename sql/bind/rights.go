@@ -1,8 +1,8 @@
 package bind
 
 import (
-	"errors"
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"

@@ -2,7 +2,9 @@ package schemachange
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -32,6 +34,20 @@ func selectAll(snap *catalog.Snapshot, who *auth.Who, view *catalog.Relation) (p
 		return nil, parse.WithoutPosition(err)
 	}
 	return st.(*plan.Select).Query, nil
+}
+
+// MayFollow fails with 42501 unless a role may read all changes of a relation under a catalog. who is nil for a role that was dropped.
+func MayFollow(snap *catalog.Snapshot, who *auth.Who, rel *catalog.Relation) error {
+	if who == nil {
+		return bind.Denied(rel)
+	}
+	if err := who.Reaches(snap, rel); err != nil {
+		return err
+	}
+	if rel.Kind == catalog.View {
+		return MayPublishView(snap, who, rel)
+	}
+	return bind.MayFollow(rel, bind.Options{Catalog: snap, As: who})
 }
 
 // MayPublishView fails with 42501 unless a role may read a plain view, and no policy hides rows of its streams.
@@ -180,11 +196,63 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 				continue
 			}
 			err := d.followMembers(ctx, p, m, before)
+			if err == nil {
+				err = checkNamedColumns(before, s.snapshot(), m)
+			}
 			if err != nil && worked(before, m) {
 				r, _ := s.snapshot().ByID(m.Published())
 				return errs.SQL(codes.DependentObjectsStillExist, "cannot make this change because publication %q sends %s %q", p.Name, r.Kind.Word(), r.Name).
 					WithDetail("%v", err).WithHint("Change the publication first.")
 			}
+		}
+	}
+	return nil
+}
+
+// checkNamedColumns fails if a name in the options of a publication would pass to another column. The options keep the name that a column had
+// when they were set, and a new or renamed column could take it.
+func checkNamedColumns(before, after *catalog.Snapshot, m *catalog.Member) error {
+	p := after.PublicationByID(m.Publication)
+	if before.MemberByID(m.ID) == nil || before.PublicationByID(p.ID) != p {
+		return nil
+	}
+	var was, is Records
+	was.Relation, _ = before.ByID(m.Published())
+	is.Relation, _ = after.ByID(m.Published())
+	for _, option := range catalog.RecordOptions {
+		for name := range strings.SplitSeq(p.Options[option], ",") {
+			name = strings.TrimSpace(name)
+			old, err := was.column(option, name)
+			if next, _ := is.column(option, name); err == nil && next != old {
+				return errs.New(errs.Invalid, "%q in its option %s means the column %q, and would mean another one", name, option, was.Relation.Columns[old].Name)
+			}
+		}
+	}
+	return nil
+}
+
+// respellFilters rewrites the row filters that spell a renamed label. It comes before the type's own record.
+func (d *definer) respellFilters(renamed *catalog.UserType) error {
+	snap := d.s.snapshot()
+	change := bind.TypeChange{Catalog: snap, New: renamed}
+	for _, p := range snap.Publications() {
+		next := *p
+		next.Selections = maps.Clone(p.Selections)
+		for id, selection := range p.Selections {
+			rel, ok := snap.ByID(id)
+			if !ok || selection == nil || selection.Where == "" {
+				continue
+			}
+			out, err := change.Respell(bind.Text{Part: bind.CheckPart, SQL: &selection.Where, Of: selection.Scope(rel)})
+			if err == nil && out.Text != selection.Where { // A filter that fails already stays as it is.
+				next.Selections[id] = &catalog.Selection{Where: out.Text, Names: selection.Names, Columns: selection.Columns}
+			}
+		}
+		if maps.Equal(next.Selections, p.Selections) {
+			continue
+		}
+		if err := d.add(&catalog.Record{ID: p.ID, Publication: &next}); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -72,7 +72,7 @@ func PlanRecords(snap *catalog.Snapshot, p *catalog.Publication, m *catalog.Memb
 	if err := r.resolveOptions(); err != nil {
 		return nil, err
 	}
-	if err := r.resolveSelection(p.Selections[r.Relation.ID]); err != nil {
+	if err := r.resolveSelection(snap, p.Selections[r.Relation.ID]); err != nil {
 		return nil, err
 	}
 	if p.Semantics >= catalog.StreamSemantics && r.Source.OnlyAdds() {
@@ -140,7 +140,7 @@ func (r *Records) resolveOptions() (err error) {
 }
 
 // resolveSelection sets Filter and Value. s may be nil. Without a column list, the value leaves out the columns that only address the record.
-func (r *Records) resolveSelection(s *catalog.Selection) (err error) {
+func (r *Records) resolveSelection(snap *catalog.Snapshot, s *catalog.Selection) (err error) {
 	rel := r.Relation
 	for i, c := range rel.Columns {
 		if !c.Hidden && i != r.Partition && i != r.Headers && i != r.Topic {
@@ -163,7 +163,9 @@ func (r *Records) resolveSelection(s *catalog.Selection) (err error) {
 	if s.Where == "" {
 		return nil
 	}
-	if r.Filter, err = bind.AnalyzeExpr(s.Where, s.Scope(rel)); err != nil {
+	scope := s.Scope(rel)
+	scope.Enums = snap.Enums() // The relation is bound only to the types that its own definition names.
+	if r.Filter, err = bind.AnalyzeExpr(s.Where, scope); err != nil {
 		return err
 	}
 	if reason := notImmutable(&plan.Filter{Input: &plan.Values{}, Cond: r.Filter}); reason != "" {

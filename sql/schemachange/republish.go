@@ -3,7 +3,11 @@ package schemachange
 import (
 	"cmp"
 	"context"
+	"slices"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
@@ -33,18 +37,70 @@ type Difference interface {
 	Add(before, after row.Row) error
 }
 
-// PublishRewrites comes before the commit of a transaction. The history of a rewritten table ends with the commit, and its successor's begins
-// there, so the transaction itself writes the difference between the two to the topics.
-func (s *Changer) PublishRewrites(ctx context.Context) error {
+// BeginMembers comes before the commit of a transaction, and deals with its own changes of the relations that it has added to publications.
+// A member that copies its relation has them in the copy. Any other begins after the commit. The history of a rewritten table ends there,
+// so the transaction itself writes the difference between that table and its successor to the topics.
+func (s *Changer) BeginMembers(ctx context.Context) error {
 	if s.overlay == nil {
 		return nil
 	}
-	for _, m := range s.snapshot().Members(func(m *catalog.Member) bool { return m.Continues != 0 && m.Since.IsZero() }) {
-		if err := s.publishRewrite(ctx, m); err != nil {
+	for _, m := range s.snapshot().Members(func(m *catalog.Member) bool { return m.Since.IsZero() }) {
+		var err error
+		if m.Continues != 0 {
+			err = s.publishRewrite(ctx, m)
+		} else if !m.Copy && m.Topic != "" {
+			err = s.checkUnsent(m)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// checkUnsent warns if the transaction has changed the relation of a member that begins after it. It fails if the publication was sending
+// the same table or view before, because the changes would then be missing from the middle of its records.
+func (s *Changer) checkUnsent(m *catalog.Member) error {
+	snap := s.snapshot()
+	rel, _ := snap.ByID(m.Relation)
+	isSuccessor := rel.Replaces != 0 && !s.isCommitted(rel) // passPublications has warned of it.
+	if isSuccessor || !slices.ContainsFunc(snap.WithSources(rel), func(r *catalog.Relation) bool { return s.session.Tx().Changed(r.ID) }) {
+		return nil
+	}
+	p := snap.PublicationByID(m.Publication)
+	earlier := s.db.o.Catalog.Current().Members(func(other *catalog.Member) bool {
+		return other.Publication == p.ID && other.Published() == m.Published() && other.Topic != ""
+	})
+	if len(earlier) > 0 {
+		return errs.SQL(codes.FeatureNotSupported, "publication %q would not send this transaction's changes of %q", p.Name, rel.Name).
+			WithHint("Change the publication, or its view, in a transaction of its own.")
+	}
+	s.warn(codes.Warning, "publication %q begins after this transaction, and does not send its changes of %q", p.Name, rel.Name)
+	return nil
+}
+
+// prepareDifference returns the Difference of a rewrite, if the publication's owner may read the table after the transaction too.
+func (s *Changer) prepareDifference(ctx context.Context, r Rewrite) (Difference, error) {
+	owner := s.roles().Who(r.Publication.OwnerID(), r.After.OwnDatabase())
+	if err := MayFollow(r.After, owner, r.New); err != nil {
+		return nil, err
+	}
+	return s.db.o.Publisher.Difference(ctx, r)
+}
+
+// checkRecognizable fails for a rewrite whose old rows would be sent a second time. A publication of inserts alone finds the transaction's new
+// rows by their keys, which is impossible if the rewrite has changed the key.
+func (r Rewrite) checkRecognizable() error {
+	p := r.Publication
+	sameKind := func(a, b int) bool {
+		return a == b && row.KindOf(r.Old.Columns[a].Type.OID) == row.KindOf(r.New.Columns[b].Type.OID)
+	}
+	keepsKeys := slices.EqualFunc(r.Old.Key, r.New.Key, sameKind) && r.Old.KeyEra == r.New.KeyEra
+	if r.Only || keepsKeys || !p.Publishes("insert") || p.Publishes("update") || p.Publishes("delete") {
+		return nil
+	}
+	return errs.SQL(codes.FeatureNotSupported, "publication %q cannot tell new rows of %q from old ones in a transaction that changes their key", p.Name, r.New.Name).
+		WithHint("Change the rows in another transaction.")
 }
 
 func (s *Changer) publishRewrite(ctx context.Context, m *catalog.Member) (failed error) {
@@ -61,14 +117,19 @@ func (s *Changer) publishRewrite(ctx context.Context, m *catalog.Member) (failed
 			failed = s.fits()
 		}
 	}
-	difference, err := s.db.o.Publisher.Difference(ctx, r)
-	if err != nil { // the publication's writer meets and reports the same error, and must not hold up the table
+	difference, err := s.prepareDifference(ctx, r)
+	if err != nil { // A publication must not hold up its table.
+		s.warn(codes.Warning, "publication %q cannot send what this transaction changes in %q, such as deletes, and begins again: %v", r.Publication.Name, r.New.Name, err)
 		d := &definer{s: s, ctx: ctx}
 		whole := *m
 		whole.ID, whole.Continues, whole.Copy = d.id(), 0, resends(r.Publication)
 		return d.add(&catalog.Record{ID: m.ID, Member: m, Dropped: true}, &catalog.Record{ID: whole.ID, Member: &whole})
 	}
+	unrecognizable := r.checkRecognizable()
 	if err := writes.EachCommitted(ctx, r.Old, func(key []byte, before row.Row) (err error) {
+		if unrecognizable != nil { // An empty table has no row to send twice.
+			return unrecognizable
+		}
 		after, _ := tx.Own(r.New.ID, key)
 		err = difference.Retract(before, after)
 		return cmp.Or(err, failed)

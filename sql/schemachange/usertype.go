@@ -59,6 +59,9 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 	}
 	s.warnOfPublishedLabels(st)
 	next := *st.New
+	if err := d.respellFilters(&next); err != nil {
+		return err
+	}
 	records := []*catalog.Record{{ID: next.ID, Type: &next}}
 	for _, u := range st.Domains {
 		records = append(records, &catalog.Record{ID: u.ID, Type: new(*u)})

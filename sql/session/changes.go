@@ -13,7 +13,6 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
-	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/schemachange"
@@ -41,17 +40,7 @@ func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
 		rel = now
 	}
 	database, _ := snap.DatabaseByID(id)
-	who := d.roleCache.current().Who(role, database)
-	if who == nil {
-		return bind.Denied(rel)
-	}
-	if err := who.Reaches(snap, rel); err != nil {
-		return err
-	}
-	if rel.Kind == catalog.View {
-		return schemachange.MayPublishView(snap, who, rel)
-	}
-	return bind.MayFollow(rel, bind.Options{Catalog: snap, As: who})
+	return schemachange.MayFollow(snap, d.roleCache.current().Who(role, database), rel)
 }
 
 // Changes opens changes(): see exec.ChangeSource.

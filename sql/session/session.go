@@ -394,7 +394,7 @@ func (s *Session) completeChanges(ctx context.Context) error {
 	if err := s.admitSignals(); err != nil {
 		return err
 	}
-	return s.changer.PublishRewrites(ctx)
+	return s.changer.BeginMembers(ctx)
 }
 
 // append writes the transaction to the log.
