@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Layout describes the keys of a Map that is written in sorted runs.
+// Layout describes the keys of a Map that is written in ascending runs.
 type Layout struct {
 	// Section is the number of leading bytes that the keys of one file share. A file that spanned two sections would overlap all later
 	// files of the first.

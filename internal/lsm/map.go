@@ -68,7 +68,7 @@ func NewCache(blocks, filter limit.Bytes, layout Layout) *Cache {
 // Close frees the Cache once its Maps are closed.
 func (c *Cache) Close() { c.blocks.Unref() }
 
-// OpenMap is the package's OpenMap for a Map that is read by key, and written in long sorted runs. The Map's own memory holds only its
+// OpenMap is the package's OpenMap for a Map that is read by key, and written in long ascending runs. The Map's own memory holds only its
 // writes. A read of a missing key is cheap as long as the filter has some bits for each key. Only the writer may read, and only
 // with Get, Find and Scan.
 func (c *Cache) OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
@@ -299,7 +299,7 @@ func (m *Map) commitBatch() error {
 		return mapError(err)
 	}
 	m.out.Reset()
-	m.run.reset()
+	m.run.last, m.run.isBroken = m.run.last[:0], false
 	return m.awaitRun()
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -14,8 +13,8 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// A run is a batch of a Map whose keys ascend, or descend. A long run becomes a file without passing the memtable. Pebble puts that file as
-// deep as the other files allow, so keys that follow time or a counter are never compacted.
+// A run is a batch of a Map whose keys ascend. A long run becomes a file without passing the memtable. Pebble puts that file as deep as the
+// other files allow, so keys that ascend with time are never compacted.
 
 // run describes the batch of a Map. The zero run is that of a Map that writes no runs.
 type run struct {
@@ -24,8 +23,6 @@ type run struct {
 	// last is the batch's last key, and isBroken says that the batch is no run.
 	last     []byte
 	isBroken bool
-	// direction is 1 if the keys ascend, -1 if they descend, and 0 before the second key.
-	direction int
 	// ingested is closed when the previous run is in the database. It is nil once that is known.
 	ingested <-chan struct{}
 }
@@ -35,24 +32,7 @@ func (r *run) accepts(key []byte) bool {
 	if r.isBroken || r.section == 0 || len(key) < r.section {
 		return false
 	}
-	if len(r.last) == 0 {
-		return true
-	}
-	order := bytes.Compare(key, r.last)
-	return bytes.HasPrefix(key, r.last[:r.section]) && order != 0 && order != -r.direction
-}
-
-// extend notes a key that the run accepts.
-func (r *run) extend(key []byte) {
-	if r.direction == 0 && len(r.last) > 0 {
-		r.direction = bytes.Compare(key, r.last)
-	}
-	r.last = append(r.last[:0], key...)
-}
-
-// reset describes an empty batch.
-func (r *run) reset() {
-	r.last, r.direction, r.isBroken = r.last[:0], 0, false
+	return len(r.last) == 0 || bytes.HasPrefix(key, r.last[:r.section]) && bytes.Compare(r.last, key) < 0
 }
 
 // runSize is the size at which a run ends.
@@ -72,7 +52,7 @@ func (m *Map) prepare(key []byte) (err error) {
 		m.run.isBroken = !m.run.accepts(key)
 	}
 	if !m.run.isBroken {
-		m.run.extend(key)
+		m.run.last = append(m.run.last[:0], key...)
 	}
 	return err
 }
@@ -123,27 +103,13 @@ func (m *Map) writeRun(path string) (err error) {
 	}
 	w := sstable.NewRawWriter(objstorageprovider.NewFileWritable(f), m.run.writer)
 	defer func() { err = errors.Join(err, w.Close()) }()
-	type entry struct {
-		key   pebble.InternalKey
-		value []byte
-	}
-	var descending []entry
-	for entries := m.out.Reader(); len(entries) > 0; {
-		kind, key, value, _, err := entries.Next()
-		if err != nil {
+	for entries := m.out.Reader(); ; {
+		kind, key, value, ok, err := entries.Next()
+		if !ok {
 			return err
 		}
-		e := entry{pebble.MakeInternalKey(key, 0, kind), value}
-		if m.run.direction < 0 {
-			descending = append(descending, e)
-		} else if err := w.Add(e.key, e.value, false); err != nil {
+		if err := w.Add(pebble.MakeInternalKey(key, 0, kind), value, false); err != nil {
 			return err
 		}
 	}
-	for _, e := range slices.Backward(descending) {
-		if err := w.Add(e.key, e.value, false); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -32,24 +32,21 @@ func openRuns(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (
 
 func keyIn(section byte, i int) []byte { return append([]byte{section}, key(i)...) }
 
-func TestKeysThatAscendOrDescendInEachSectionAreWrittenOnce(t *testing.T) {
+func TestKeysThatAscendInEachSectionAreWrittenOnce(t *testing.T) {
 	t.Parallel()
-	const rounds, each = 30, 1000
 	m, err := openRuns(vfs.NewMem(), "map", 0)
 	must(t, err)
 	defer func() { must(t, m.Close()) }()
-	value := bytes.Repeat([]byte("v"), 100)
-	for round := range rounds {
-		for i := range each {
-			must(t, m.Put(keyIn('a', each*round+i), value))
-		}
-		for i := range each {
-			must(t, m.Put(keyIn('d', each*(rounds-round)-i), value))
+	for round := range 30 {
+		for _, section := range []byte("ab") {
+			for i := range 1000 {
+				must(t, m.Put(keyIn(section, 1000*round+i), bytes.Repeat([]byte("v"), 100)))
+			}
 		}
 		must(t, m.Commit())
 	}
-	if got := m.db.Metrics(); got.Flush.Count != 0 || got.Levels[6].TablesIngested != 2*rounds {
-		t.Errorf("%d flushes, and %d of %d runs went to the last level", got.Flush.Count, got.Levels[6].TablesIngested, 2*rounds)
+	if got := m.db.Metrics(); got.Flush.Count != 0 || got.Levels[6].TablesIngested != 60 {
+		t.Errorf("%d flushes, and %d of 60 runs went to the last level", got.Flush.Count, got.Levels[6].TablesIngested)
 	}
 }
 
@@ -111,11 +108,7 @@ func TestRunsAgainstAModel(t *testing.T) {
 	}
 	for round := range 24 {
 		gap := []int{3, 6, 300}[random.IntN(3)]
-		for step := 0; step < keys; step += 1 + random.IntN(gap) {
-			i := step
-			if round%4 == 1 {
-				i = keys - 1 - step
-			}
+		for i := 0; i < keys; i += 1 + random.IntN(gap) {
 			switch k := keyIn('g', i); {
 			case i%100 < 30: // These groups stay empty.
 			case random.IntN(10_000) == 0:
