@@ -83,12 +83,26 @@ func (c *columnWriter) encodeWaiting() error {
 	if err := e.endDictionary(); err != nil {
 		return err
 	}
-	if s := &c.meta.Statistics; !e.least.IsNull() {
-		s.MinValue, s.MaxValue = e.least.AppendBytes([]byte{}), e.most.AppendBytes([]byte{})
-	}
+	e.recordBounds()
 	c.waiting, e.columnWriter, e.least, e.most = nil, nil, parquet.Value{}, parquet.Value{}
 	chunkEncoders.Put(e)
 	return nil
+}
+
+// maxBoundBytes is the size of the longest bound that is recorded. Every reader and writer of a file holds its footer in memory, and a file
+// of long values has a row group, and so two bounds, for every few rows.
+const maxBoundBytes = 4 << 10
+
+// recordBounds puts the least and the greatest value into the chunk's description, unless one of them is long.
+func (e *chunkEncoder) recordBounds() {
+	if e.least.IsNull() {
+		return
+	}
+	if e.typ.Kind() == parquet.ByteArray && max(len(e.least.ByteArray()), len(e.most.ByteArray())) > maxBoundBytes {
+		return
+	}
+	s := &e.meta.Statistics
+	s.MinValue, s.MaxValue = e.least.AppendBytes([]byte{}), e.most.AppendBytes([]byte{})
 }
 
 func (e *chunkEncoder) begin(c *columnWriter) {

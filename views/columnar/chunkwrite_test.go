@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -62,5 +63,22 @@ func TestChunkOfSeveralPages(t *testing.T) {
 	bounds := s.pq.Metadata().RowGroups[0].Columns[0].MetaData.Statistics
 	if err != nil || !array.RecordEqual(got, rec) || string(bounds.MinValue)+string(bounds.MaxValue) != fmt.Sprintf("%0256d%0256d", 1, trialRows) {
 		t.Errorf("%v: from %s to %s", err, bounds.MinValue, bounds.MaxValue)
+	}
+}
+
+func TestFooterHasNoCopyOfALongValue(t *testing.T) {
+	schema := arrow.NewSchema([]arrow.Field{{Name: "s", Type: arrow.BinaryTypes.String}}, nil)
+	b, fs := array.NewRecordBuilder(memory.DefaultAllocator, schema), vfs.NewMem()
+	b.Field(0).(*array.StringBuilder).AppendValues([]string{"a", strings.Repeat("z", 1<<20)}, nil)
+	rec := b.NewRecord()
+	size := writeSegment(t, fs, "s", rec)
+	s, err := openSegment(fs, "s", size, schema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := s.readGroup(s.pq.RowGroups()[0], []int{0})
+	bounds := s.pq.Metadata().RowGroups[0].Columns[0].MetaData.Statistics
+	if err != nil || !array.RecordEqual(got, rec) || size > 10_000 || bounds.MinValue != nil || bounds.MaxValue != nil {
+		t.Errorf("%v: the file has %d bytes, and its bounds %d and %d", err, size, len(bounds.MinValue), len(bounds.MaxValue))
 	}
 }
