@@ -22,9 +22,9 @@ func (s *Changer) committedID(rel *catalog.Relation) delta.RelationID {
 	return rel.Replaces
 }
 
-// alignWithCommitted makes next, a new definition of a materialized view, equal to the committed one (Relation.SameRows) exactly if no
-// statement of the transaction has changed the view's rows. next may be nil.
-func (s *Changer) alignWithCommitted(next *catalog.Relation) {
+// keepDistinct gives a materialized view another Generation if the transaction has changed its rows, and next would equal the committed
+// definition again. The same text may mean something else by now, as when two columns have exchanged their names. next may be nil.
+func (s *Changer) keepDistinct(next *catalog.Relation) {
 	if next == nil || next.Kind != catalog.MaterializedView {
 		return
 	}
@@ -34,10 +34,7 @@ func (s *Changer) alignWithCommitted(next *catalog.Relation) {
 		return
 	}
 	isUnchanged := next.SameRows(old) && old.SameRows(committed)
-	switch looksUnchanged := next.SameRows(committed); {
-	case looksUnchanged && !isUnchanged: // The text may mean something else by now, as when two columns have exchanged their names.
+	if next.SameRows(committed) && !isUnchanged {
 		next.Generation = old.Generation + 1
-	case isUnchanged && !looksUnchanged: // A replacement repeats the text that a rename has given the view.
-		next.Respelled = old.Respelled
 	}
 }

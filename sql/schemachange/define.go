@@ -125,7 +125,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if r.Relation != nil && hasRecords(r.Relation) {
 			r.Relation.Mapping = d.s.db.chooseMapping(r.Relation)
 		}
-		d.s.alignWithCommitted(r.Relation)
+		d.s.keepDistinct(r.Relation)
 		if err := d.completeStages(r); err != nil {
 			return err
 		}

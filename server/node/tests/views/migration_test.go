@@ -101,14 +101,6 @@ func TestTierKeepsItsRowsThroughSeveralStatements(t *testing.T) {
 	}
 }
 
-func TestFinalViewIsUnchangedByARenameAndAReplacementWithTheNewName(t *testing.T) {
-	t.Parallel()
-	const view = "$replace v WITH (emit = 'on_window_close') AS SELECT count(*) FROM tumble(s, ts, '1 hour') WHERE n > 0 GROUP BY window_start"
-	checkMigrations(t, []migration{{"late event", []string{"CREATE TABLE s (ts timestamptz, n int) WITH (append_only, event_time = 'ts', watermark = '0 seconds')",
-		view, "INSERT INTO s VALUES ('2026-01-01 00:30Z', 1)", "INSERT INTO s VALUES ('2026-01-01 01:30Z', 1)", "INSERT INTO s VALUES ('2026-01-01 00:40Z', 1)",
-		"ALTER TABLE s RENAME n TO m; " + strings.Replace(view, "n > 0", "m > 0", 1)}, "1"}})
-}
-
 func TestViewFollowsWhatItsCircuitHasAssumed(t *testing.T) {
 	t.Parallel()
 	const counted = " WITH (on_fault = 'skip') AS SELECT label::e, count(*) FROM t GROUP BY 1"
