@@ -52,7 +52,8 @@ func (r *run) joinBackground() error {
 	return r.judge(d.sql, d.err, refusals...)
 }
 
-// defineView creates or replaces a view. With "held" its transaction stays open for a while.
+// defineView creates or replaces a view. With "held" its transaction stays open for a while. With "twice" it gives the view another query
+// first, of which nothing may show.
 func (r *run) defineView(o Operation) error {
 	name, variant := o.subject(), o.number("variant")
 	v, known := views[name]
@@ -71,7 +72,11 @@ func (r *run) defineView(o Operation) error {
 	if v.options != "" {
 		sql += " WITH (" + v.options + ")"
 	}
-	sql += " AS " + instantiate(v.query, variant)
+	sql += " AS "
+	if o.has("twice") {
+		sql += instantiate(v.query, variant+1) + "; " + sql
+	}
+	sql += instantiate(v.query, variant)
 	if held := o.duration("held"); held > 0 {
 		sql += fmt.Sprintf("; SELECT pg_sleep(%f)", held.Seconds())
 	}

@@ -318,7 +318,7 @@ func (g *generator) change() string {
 
 func (g *generator) replace() {
 	if g.chance(70) {
-		g.add("replace %s variant=%d %s", g.view(), g.IntN(4), g.maybe("background"))
+		g.add("replace %s variant=%d %s %s", g.view(), g.IntN(4), g.maybe("background"), g.maybe("twice"))
 		return
 	}
 	g.add("replace %s variant=%d held=500ms background", g.view(), g.IntN(4))
