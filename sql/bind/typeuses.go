@@ -3,6 +3,7 @@ package bind
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/bind/textedit"
@@ -77,9 +78,17 @@ func (c TypeChange) Admits(view *catalog.Relation) (admits bool) {
 	if err != nil {
 		return false
 	}
+	if len(b.a.o.Calls.Routines) > 0 && slices.ContainsFunc(c.Catalog.Routines(), c.isNamedIn) {
+		return true
+	}
 	if c.New.Domain != nil {
 		return b.UsesType(c.New)
 	}
+	plan.EachNode(b.query, func(n plan.Node) {
+		if f, ok := n.(*plan.Function); ok && !slices.ContainsFunc(plan.Exprs(f), c.mentions) {
+			admits = admits || slices.ContainsFunc(f.OutputTypes(), func(t row.Type) bool { return t.UsesEnum(c.New.OID()) })
+		}
+	})
 	plan.WalkAll(b.query, func(e expr.Expr, _ int) {
 		switch e := e.(type) {
 		case *expr.Cast:
@@ -89,6 +98,11 @@ func (c TypeChange) Admits(view *catalog.Relation) (admits bool) {
 		}
 	})
 	return admits
+}
+
+// isNamedIn reports whether the body of a routine may name the type. A body is resolved only when it runs, and may call any other routine.
+func (c TypeChange) isNamedIn(r *catalog.Routine) bool {
+	return strings.Contains(strings.ToLower(r.Body), strings.ToLower(c.New.Name))
 }
 
 // isSpelled reports whether an expression is a text or a document, and so may have the name of a label.

@@ -3,6 +3,8 @@ package schemachange
 import (
 	"slices"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/optimize"
@@ -76,7 +78,12 @@ func (d *definer) followAdmission(next *catalog.UserType) error {
 			in, ok := snap.ByID(id)
 			return ok && in.Kind == catalog.View && change.Admits(in)
 		})
-		if !admits || d.keptAs(view) != "" {
+		if !admits || view.Temporal { // A temporal join retracts no row of its table.
+			continue
+		}
+		if d.keptAs(view) != "" {
+			d.s.warn(codes.Warning, "materialized view %q casts to %s %s and cannot be computed again, so rows on which it has failed stay left out, and count negatively when they are deleted",
+				view.Name, next.Class(), next.Name)
 			continue
 		}
 		if err := d.advanceGeneration(view.ID); err != nil {
