@@ -43,8 +43,24 @@ func TestOptionKeepsItsRenamedColumn(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)", "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out', value_column = 'v')",
 		"ALTER TABLE t RENAME v TO body")
 	nodetest.Refused(t, c, "ALTER TABLE t ADD v text", "2BP01")
+	nodetest.Refused(t, c, "ALTER TABLE t ADD v text, ALTER id TYPE bigint", "2BP01")
 	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (value_column = 'body')", "ALTER TABLE t ADD v text", "INSERT INTO t VALUES (1, 'sent')")
 	nodetest.Eventually(t, c, records("out"), "1|sent")
+	nodetest.Exec(t, c, "ALTER TABLE t RENAME body TO old; ALTER TABLE t ADD body text; ALTER PUBLICATION p SET (value_column = 'body')",
+		"INSERT INTO t (id, body) VALUES (2, 'new')")
+	nodetest.Eventually(t, c, records("out"), "1|sent\n2|new")
+}
+
+func TestInsertsAreSentOnceIfNoOldRowChangesItsKey(t *testing.T) {
+	for _, transaction := range []string{
+		"DELETE FROM t; ALTER TABLE t ALTER id TYPE text", "TRUNCATE t; ALTER TABLE t ALTER id TYPE text", "ALTER TABLE t ALTER id TYPE bigint USING id + 0",
+	} {
+		c := nodetest.Start(t).Connect(t)
+		nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out', publish = 'insert')")
+		settle(t, c)
+		nodetest.Exec(t, c, transaction+"; INSERT INTO t VALUES ('2')")
+		nodetest.Expect(t, c, "SELECT _value::jsonb ->> 'id' FROM out ORDER BY _offset", "1\n2")
+	}
 }
 
 func TestRowFilterFollowsARenamedLabel(t *testing.T) {

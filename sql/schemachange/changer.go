@@ -5,6 +5,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/auth"
@@ -33,6 +34,8 @@ type pending struct {
 	defining  *roleChanges
 	roleMarks []roleMark
 	staged    StagedIndexes
+	// wasTruncated says of each rewritten table whether TRUNCATE had emptied it. The transaction forgets that as it begins to commit.
+	wasTruncated map[delta.RelationID]bool
 }
 
 // Changer returns the Changer of a new session.

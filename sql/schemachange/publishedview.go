@@ -196,9 +196,6 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 				continue
 			}
 			err := d.followMembers(ctx, p, m, before)
-			if err == nil {
-				err = checkNamedColumns(before, s.snapshot(), m)
-			}
 			if err != nil && worked(before, m) {
 				r, _ := s.snapshot().ByID(m.Published())
 				return errs.SQL(codes.DependentObjectsStillExist, "cannot make this change because publication %q sends %s %q", p.Name, r.Kind.Word(), r.Name).
@@ -209,22 +206,42 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 	return nil
 }
 
-// checkNamedColumns fails if a name in the options of a publication would pass to another column. The options keep the name that a column had
-// when they were set, and a new or renamed column could take it.
-func checkNamedColumns(before, after *catalog.Snapshot, m *catalog.Member) error {
-	p := after.PublicationByID(m.Publication)
-	if before.MemberByID(m.ID) == nil || before.PublicationByID(p.ID) != p {
+// CheckNamedColumns comes before the commit of a transaction. It fails if a name in the options of a publication passes to another column,
+// unless the transaction has altered that publication too. The options keep the name that a column had when they were set.
+func (s *Changer) CheckNamedColumns() error {
+	if s.overlay == nil {
 		return nil
 	}
-	var was, is Records
-	was.Relation, _ = before.ByID(m.Published())
-	is.Relation, _ = after.ByID(m.Published())
+	snap, committed := s.snapshot(), s.db.o.Catalog.Current()
+	for _, p := range snap.Publications() {
+		if !p.NamesColumns() || snap.Version(p.ID) != committed.Version(p.ID) {
+			continue
+		}
+		for _, m := range snap.PublishedBy(p) {
+			is, _ := snap.ByID(m.Published())
+			was, existed := committed.ByID(s.committedID(is))
+			if !existed {
+				continue
+			}
+			if err := checkSameColumns(p, was, is); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkSameColumns fails if an option of a publication names different columns in two definitions of a relation.
+func checkSameColumns(p *catalog.Publication, was, is *catalog.Relation) error {
+	before, after := Records{Relation: was}, Records{Relation: is}
 	for _, option := range catalog.RecordOptions {
 		for name := range strings.SplitSeq(p.Options[option], ",") {
 			name = strings.TrimSpace(name)
-			old, err := was.column(option, name)
-			if next, _ := is.column(option, name); err == nil && next != old {
-				return errs.New(errs.Invalid, "%q in its option %s means the column %q, and would mean another one", name, option, was.Relation.Columns[old].Name)
+			old, _ := before.column(option, name)
+			next, _ := after.column(option, name)
+			if old >= 0 && next >= 0 && next != old {
+				return errs.SQL(codes.DependentObjectsStillExist, "%q in option %s of publication %q would mean another column of %q", name, option, p.Name, is.Name).
+					WithHint("Set that option again in the same transaction.")
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -88,15 +89,22 @@ func (s *Changer) prepareDifference(ctx context.Context, r Rewrite) (Difference,
 	return s.db.o.Publisher.Difference(ctx, r)
 }
 
-// checkRecognizable fails for a rewrite whose old rows would be sent a second time. A publication of inserts alone finds the transaction's new
-// rows by their keys, which is impossible if the rewrite has changed the key.
-func (r Rewrite) checkRecognizable() error {
-	p := r.Publication
-	sameKind := func(a, b int) bool {
-		return a == b && row.KindOf(r.Old.Columns[a].Type.OID) == row.KindOf(r.New.Columns[b].Type.OID)
+// noteTruncation comes before the rewrite of a table.
+func (s *Changer) noteTruncation(table delta.RelationID) {
+	if s.wasTruncated == nil {
+		s.wasTruncated = map[delta.RelationID]bool{}
 	}
-	keepsKeys := slices.EqualFunc(r.Old.Key, r.New.Key, sameKind) && r.Old.KeyEra == r.New.KeyEra
-	if r.Only || keepsKeys || !p.Publishes("insert") || p.Publishes("update") || p.Publishes("delete") {
+	s.wasTruncated[table] = s.session.Tx().Truncated(table)
+}
+
+// checkRecognizable fails for an old row whose key the rewritten table never had, unless the transaction has deleted the row. A publication
+// of inserts alone finds the transaction's new rows by their keys, and would send that row a second time.
+func (s *Changer) checkRecognizable(r Rewrite, key []byte) error {
+	p := r.Publication
+	if r.Only || !p.Publishes("insert") || p.Publishes("update") || p.Publishes("delete") {
+		return nil
+	}
+	if own, isChanged := s.session.Tx().Own(r.Old.ID, key); isChanged && own == nil || s.wasTruncated[r.Old.ID] {
 		return nil
 	}
 	return errs.SQL(codes.FeatureNotSupported, "publication %q cannot tell new rows of %q from old ones in a transaction that changes their key", p.Name, r.New.Name).
@@ -125,12 +133,13 @@ func (s *Changer) publishRewrite(ctx context.Context, m *catalog.Member) (failed
 		whole.ID, whole.Continues, whole.Copy = d.id(), 0, resends(r.Publication)
 		return d.add(&catalog.Record{ID: m.ID, Member: m, Dropped: true}, &catalog.Record{ID: whole.ID, Member: &whole})
 	}
-	unrecognizable := r.checkRecognizable()
 	if err := writes.EachCommitted(ctx, r.Old, func(key []byte, before row.Row) (err error) {
-		if unrecognizable != nil { // An empty table has no row to send twice.
-			return unrecognizable
+		after, hasKey := tx.Own(r.New.ID, key)
+		if !hasKey {
+			if err := s.checkRecognizable(r, key); err != nil {
+				return err
+			}
 		}
-		after, _ := tx.Own(r.New.ID, key)
 		err = difference.Retract(before, after)
 		return cmp.Or(err, failed)
 	}); err != nil {

@@ -394,6 +394,9 @@ func (s *Session) completeChanges(ctx context.Context) error {
 	if err := s.admitSignals(); err != nil {
 		return err
 	}
+	if err := s.changer.CheckNamedColumns(); err != nil {
+		return err
+	}
 	return s.changer.BeginMembers(ctx)
 }
 
