@@ -63,7 +63,7 @@ func TestFaultsReachEveryReader(t *testing.T) {
 	nodetest.Exec(t, c, "UPDATE t SET v = 'heavy' WHERE id = 7", "REFRESH MATERIALIZED VIEW m")
 	bad := s.Log.End()
 	const cause = `"heavy", in row (id)=(7) of "t"`
-	for _, query := range []string{"SELECT sum(n) FROM m", "SELECT * FROM m WHERE id = 1", "TABLE plain", "TABLE total", "SELECT verify_view('m')",
+	for _, query := range []string{"SELECT sum(n) FROM m", "SELECT * FROM m WHERE id = 1", "TABLE plain", "TABLE total", "TABLE parity", "SELECT verify_view('m')",
 		"INSERT INTO copy SELECT n FROM m", "SELECT * FROM changes('total', follow => false)"} {
 		wantFault(t, c, query, cause)
 	}
