@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // staleRule is a constraint that was copied from the source and refuses one of the source's rows, so the source no longer enforces it.
@@ -38,13 +39,24 @@ func (to target) copiedRule(broken error) *staleRule {
 		if !ok {
 			continue
 		}
-		alter := "ALTER DOMAIN " + qualified(domain.Schema, domain.Name)
 		if e.State == codes.NotNullViolation {
-			return &staleRule{alter + " DROP NOT NULL"}
+			domain = lowestNotNull(to.w.replica.Catalog(), domain)
+			return &staleRule{"ALTER DOMAIN " + qualified(domain.Schema, domain.Name) + " DROP NOT NULL"}
 		}
-		return &staleRule{alter + " DROP CONSTRAINT " + sql.Quote(e.Constraint)}
+		return &staleRule{"ALTER DOMAIN " + qualified(domain.Schema, domain.Name) + " DROP CONSTRAINT " + sql.Quote(e.Constraint)}
 	}
 	return nil
+}
+
+// lowestNotNull returns the domain that must drop its NOT NULL first, because a domain cannot drop what it inherits.
+func lowestNotNull(snap *catalog.Snapshot, domain *catalog.UserType) *catalog.UserType {
+	for {
+		base, isDerived := snap.TypeByID(row.OID(domain.Domain.Of))
+		if !isDerived || !base.Domain.NotNull {
+			return domain
+		}
+		domain = base
+	}
 }
 
 func (w *worker) dropRule(ctx context.Context, r *staleRule) error {

@@ -105,7 +105,7 @@ func (a *analyzer) policies(r *catalog.Relation, command string, check bool) ([]
 
 // policyCondition checks a policy's text, in the name of who runs the statement.
 func (a *analyzer) policyCondition(r *catalog.Relation, p *catalog.Policy, text string) (expr.Expr, error) {
-	e, err := analyzeText(text, r.Enums, relationScope(r, "", nil), func(own *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
+	e, err := analyzeText(text, a.o.Catalog.Enums(), relationScope(r, "", nil), func(own *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
 		own.o, own.demands, own.expanded = a.o, a.demands, a.expanded
 		own.view = &catalog.Relation{Name: r.Name, DependsOn: p.DependsOn}
 		own.guarding = append(slices.Clip(a.guarding), r.ID)

@@ -7,6 +7,7 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plpgsql"
@@ -78,8 +79,13 @@ func (a *analyzer) noteUses(uses *catalog.BodyUses) {
 	for _, u := range a.trace.types {
 		if u.named != nil {
 			uses.Types = appendID(uses.Types, u.named.ID)
-		} else if t := a.o.Catalog.UserTypeOf(u.literal.Typ.CatalogOID()); t != nil {
-			uses.Types = appendID(uses.Types, t.ID)
+			continue
+		}
+		// The literal of a composite type spells the labels of its fields too.
+		for _, spelled := range u.literal.Typ.AppendEnums([]row.Type{u.literal.Typ}) {
+			if t := a.o.Catalog.UserTypeOf(spelled.CatalogOID()); t != nil {
+				uses.Types = appendID(uses.Types, t.ID)
+			}
 		}
 	}
 	parse.Walk(a.st.Tree.ProtoReflect(), func(m protoreflect.Message) {

@@ -89,6 +89,22 @@ func DomainTexts(u *catalog.UserType, enums catalog.Enums) (*catalog.UserType, [
 	return &next, slices.DeleteFunc(list, Text.empty)
 }
 
+// RoutineTexts is Texts for the defaults of a routine's parameters.
+func RoutineTexts(r *catalog.Routine, in *catalog.Snapshot) (*catalog.Routine, []Text) {
+	next, over := *r, &catalog.Relation{Schema: r.Schema, Name: r.Name, Kind: catalog.Table}
+	next.Params = slices.Clone(r.Params)
+	var list []Text
+	for i := range next.Params {
+		p := &next.Params[i]
+		t := Text{Part: DefaultPart, Name: p.Name, SQL: &p.Default, Of: over}
+		if !expr.Polymorphic(p.Type) {
+			t.into = &catalog.Column{Name: p.Name, Type: in.ResolveType(p.Type)}
+		}
+		list = append(list, t)
+	}
+	return &next, slices.DeleteFunc(list, Text.empty)
+}
+
 func appendChecks(list []Text, part Part, checks []catalog.Check, over *catalog.Relation) []Text {
 	for i := range checks {
 		list = append(list, Text{Part: part, Name: checks[i].Name, SQL: &checks[i].Expr, Of: over})

@@ -20,30 +20,46 @@ type TypeChange struct {
 	New     *catalog.UserType
 }
 
-// Respelled is a stored text after a TypeChange.
-type Respelled struct {
-	Text string
-	// LabelsAsText is set when the text's result may depend on how the enum's labels are spelled, as in a cast to or from text.
-	LabelsAsText bool
+// respelled is a stored text after a TypeChange.
+type respelled struct {
+	text string
+	// labelsAsText is set when the text's result may depend on how the enum's labels are spelled, as in a cast to or from text.
+	labelsAsText bool
 }
 
-// Respell rewrites a text.
-func (c TypeChange) Respell(text Text) (out Respelled, err error) {
+func (c TypeChange) rewrite(text Text) (out respelled, err error) {
 	b, err := text.Bind(c.Catalog)
 	if err != nil {
 		return out, err
 	}
 	if b.query != nil {
-		out.LabelsAsText = c.queryReadsLabels(b.query)
+		out.labelsAsText = c.queryReadsLabels(b.query)
 	} else {
-		plan.WalkExpr(b.value, 0, func(e expr.Expr, _ int) { out.LabelsAsText = out.LabelsAsText || c.readsLabels(e) })
+		plan.WalkExpr(b.value, 0, func(e expr.Expr, _ int) { out.labelsAsText = out.labelsAsText || c.readsLabels(e) })
 	}
-	out.Text, err = b.edited(func(t *textedit.Editor) {
+	out.text, err = b.edited(func(t *textedit.Editor) {
 		for _, u := range b.a.trace.types {
 			c.respell(t, u)
 		}
 	})
 	return out, err
+}
+
+// RespellAll rewrites texts in place, and returns those whose results depend on how the labels are spelled. A text that fails already is left
+// as it is.
+func (c TypeChange) RespellAll(texts ...Text) (changed bool, labelsAsText []Text) {
+	for _, t := range texts {
+		out, err := c.rewrite(t)
+		if err != nil {
+			continue
+		}
+		changed = changed || out.text != *t.SQL
+		*t.SQL = out.text
+		if out.labelsAsText {
+			labelsAsText = append(labelsAsText, t)
+		}
+	}
+	return changed, labelsAsText
 }
 
 func (c TypeChange) respell(t *textedit.Editor, u typeUse) {
@@ -84,11 +100,7 @@ func (c TypeChange) Admits(view *catalog.Relation) (admits bool) {
 	if c.New.Domain != nil {
 		return b.UsesType(c.New)
 	}
-	plan.EachNode(b.query, func(n plan.Node) {
-		if f, ok := n.(*plan.Function); ok && !slices.ContainsFunc(plan.Exprs(f), c.mentions) {
-			admits = admits || slices.ContainsFunc(f.OutputTypes(), func(t row.Type) bool { return t.UsesEnum(c.New.OID()) })
-		}
-	})
+	plan.EachNode(b.query, func(n plan.Node) { admits = admits || c.parsesLabels(n) })
 	plan.WalkAll(b.query, func(e expr.Expr, _ int) {
 		switch e := e.(type) {
 		case *expr.Cast:
@@ -98,6 +110,13 @@ func (c TypeChange) Admits(view *catalog.Relation) (admits bool) {
 		}
 	})
 	return admits
+}
+
+// parsesLabels reports whether a node is a function in FROM that returns the enum without taking it, as jsonb_to_record does.
+func (c TypeChange) parsesLabels(n plan.Node) bool {
+	f, ok := n.(*plan.Function)
+	return ok && !slices.ContainsFunc(plan.Exprs(f), c.mentions) &&
+		slices.ContainsFunc(f.OutputTypes(), func(t row.Type) bool { return t.UsesEnum(c.New.OID()) })
 }
 
 // isNamedIn reports whether the body of a routine may name the type. A body is resolved only when it runs, and may call any other routine.
@@ -147,9 +166,7 @@ func (c TypeChange) queryReadsLabels(q plan.Node) (reads bool) {
 				reads = reads || c.converts(call.Args, call.Typ) && !picks(call.Args, call.Typ)
 			}
 		case *plan.Function:
-			for _, t := range n.OutputTypes() {
-				reads = reads || t.EnumOID() == c.New.OID() && !slices.ContainsFunc(plan.Exprs(n), c.mentions)
-			}
+			reads = reads || c.parsesLabels(n)
 		}
 	})
 	return reads

@@ -204,6 +204,7 @@ func (w *nameWalker) typeName(t *pg.TypeName) {
 	}
 	switch u := w.a.userType(parse.Names(t.Names)); {
 	case u == nil || u.Schema == "":
+	case u.Name != parse.LastName(t.Names): // The type is named by its OID, which needs no schema.
 	case w.write:
 		t.Names = append([]*pg.Node{pg.MakeStrNode(u.Schema)}, t.Names...)
 	default:

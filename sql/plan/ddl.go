@@ -205,8 +205,9 @@ type AlterType struct {
 	// Users and Domains are the definitions whose texts spell what is renamed, as they are to be.
 	Users   []*catalog.Relation
 	Domains []*catalog.UserType
-	// CheckValues says that the values that are there must be checked again.
-	CheckValues bool
+	// Validate has the constraints of a domain that the stored values must be checked against, or is nil. The domain's other constraints may
+	// be NOT VALID.
+	Validate *catalog.ColumnDomain
 	// Word is the tag of COMMENT ON.
 	Word string
 }

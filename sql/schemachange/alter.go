@@ -23,7 +23,7 @@ func (s *Changer) checkAltered(ctx context.Context, st *plan.Alter, next *catalo
 		}
 	}
 	for _, col := range st.CheckDomains {
-		if err := s.checkDomain(ctx, next, col); err != nil {
+		if err := s.checkDomain(ctx, next, col, next.Columns[col].Domain); err != nil {
 			return err
 		}
 	}

@@ -25,16 +25,19 @@ func (d *definer) followNullability(before *catalog.Snapshot, next *catalog.Rela
 	if !altered {
 		return nil
 	}
-	nullable := clone(old)
-	nullable.Columns = slices.Clone(old.Columns)
-	isChanged := false
+	var released []int
 	for i, c := range next.Columns[:min(len(next.Columns), len(old.Columns))] {
 		if old.Columns[i].NotNull && !c.NotNull && !c.Dropped {
-			nullable.Columns[i].NotNull, isChanged = false, true
+			released = append(released, i)
 		}
 	}
-	if !isChanged {
+	if len(released) == 0 {
 		return nil
+	}
+	nullable := clone(old)
+	nullable.Columns = slices.Clone(old.Columns)
+	for _, i := range released {
+		nullable.Columns[i].NotNull = false
 	}
 	// The plans are compared under this change alone, since a new name or column changes their text too.
 	after, err := before.With(&catalog.Record{ID: old.ID, Version: before.Version(old.ID) + 1, Relation: nullable})

@@ -74,11 +74,9 @@ func (s *Changer) recomputeCorrected(ctx context.Context) error {
 		if !corrected {
 			continue
 		}
-		next := clone(view)
-		next.Generation++
 		d, err := s.defineAlone(ctx)
 		if err == nil && d.recomputable(view) == nil { // a view whose states a tier has merged must not fail the start
-			err = d.add(&catalog.Record{ID: view.ID, Relation: next})
+			err = d.advanceGeneration(view.ID)
 		}
 		if err == nil {
 			err = s.session.Commit(ctx)

@@ -2,7 +2,6 @@ package schemachange
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
@@ -243,33 +242,6 @@ func checkSameColumns(p *catalog.Publication, was, is *catalog.Relation) error {
 				return errs.SQL(codes.DependentObjectsStillExist, "%q in option %s of publication %q would mean another column of %q", name, option, p.Name, is.Name).
 					WithHint("Set that option again in the same transaction.")
 			}
-		}
-	}
-	return nil
-}
-
-// respellFilters rewrites the row filters that spell a renamed label. It comes before the type's own record.
-func (d *definer) respellFilters(renamed *catalog.UserType) error {
-	snap := d.s.snapshot()
-	change := bind.TypeChange{Catalog: snap, New: renamed}
-	for _, p := range snap.Publications() {
-		next := *p
-		next.Selections = maps.Clone(p.Selections)
-		for id, selection := range p.Selections {
-			rel, ok := snap.ByID(id)
-			if !ok || selection == nil || selection.Where == "" {
-				continue
-			}
-			out, err := change.Respell(bind.Text{Part: bind.CheckPart, SQL: &selection.Where, Of: selection.Scope(rel)})
-			if err == nil && out.Text != selection.Where { // A filter that fails already stays as it is.
-				next.Selections[id] = &catalog.Selection{Where: out.Text, Names: selection.Names, Columns: selection.Columns}
-			}
-		}
-		if maps.Equal(next.Selections, p.Selections) {
-			continue
-		}
-		if err := d.add(&catalog.Record{ID: p.ID, Publication: &next}); err != nil {
-			return err
 		}
 	}
 	return nil

@@ -51,16 +51,21 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 	if err != nil {
 		return err
 	}
+	if err := d.shareBases(st.Old); err != nil {
+		return err
+	}
 	if err := d.lockType(st.Old); err != nil {
 		return err
 	}
 	if now, _ := s.snapshot().TypeByID(st.Old.OID()); now != st.Old {
 		return errs.SQL(codes.SerializationFailure, "type %q was changed concurrently", st.Old.Name).WithHint("Retry the statement.")
 	}
-	s.warnOfPublishedLabels(st)
 	next := *st.New
-	if err := d.respellFilters(&next); err != nil {
-		return err
+	if renamesLabel(st.Old, &next) {
+		s.warnOfPublishedLabels(st)
+		if err := d.respell(&next); err != nil {
+			return err
+		}
 	}
 	records := []*catalog.Record{{ID: next.ID, Type: &next}}
 	for _, u := range st.Domains {
@@ -73,9 +78,7 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 		return err
 	}
 	if next.Domain != nil {
-		if err := d.alterDomain(ctx, &next, st.CheckValues); err != nil {
-			return err
-		}
+		return d.alterDomain(ctx, st.Old, &next, st.Validate)
 	}
 	if admitsTheSame(st.Old, &next) {
 		return nil
@@ -110,9 +113,6 @@ func (d *definer) lockType(t *catalog.UserType) error {
 
 // warnOfPublishedLabels names the published relations that have an enum whose label is renamed.
 func (s *Changer) warnOfPublishedLabels(st *plan.AlterType) {
-	if len(st.Old.Labels) != len(st.New.Labels) || slices.EqualFunc(st.Old.Labels, st.New.Labels, func(a, b row.Label) bool { return a.Name == b.Name }) {
-		return
-	}
 	for _, m := range s.snapshot().Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
 		rel, ok := s.snapshot().ByID(m.Relation)
 		if ok && slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return !c.Dropped && c.Type.OID == st.Old.OID() }) {

@@ -100,6 +100,7 @@ func (r *Relation) mentions(name string) bool {
 	names := func(k Check) bool { return strings.Contains(k.Expr, name) }
 	return slices.ContainsFunc(r.Checks, names) ||
 		slices.ContainsFunc(r.Exprs, func(x Expr) bool { return strings.Contains(x.Text, name) }) ||
+		slices.ContainsFunc(r.Triggers, func(t TriggerDef) bool { return strings.Contains(t.When, name) }) ||
 		slices.ContainsFunc(r.Columns, func(c Column) bool {
 			return strings.Contains(c.Expression(), name) || c.Domain != nil && slices.ContainsFunc(c.Domain.Checks, names)
 		})

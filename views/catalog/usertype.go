@@ -54,9 +54,11 @@ func (e Enums) EnumType(oid row.OID) *UserType {
 // Domain is a base type with constraints. A column of a domain has the type Base, and a copy of the domain's constraints.
 type Domain struct {
 	Base row.Type `json:"base"`
-	// Of is the domain on which this domain is based, if any. This domain has a copy of the constraints that Of had at that time.
+	// Of is the domain on which this domain is based, if any. Checks and NotNull include the constraints of Of.
 	Of      delta.RelationID `json:"of,omitempty"`
 	NotNull bool             `json:"not_null,omitempty"`
+	// InheritsNotNull is set if only Of has declared NotNull, which therefore ends when Of drops it.
+	InheritsNotNull bool `json:"inherits_not_null,omitempty"`
 	// Default and Const are as in Column.
 	Default string  `json:"default,omitempty"`
 	Const   *string `json:"const,omitempty"`

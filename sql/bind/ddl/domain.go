@@ -33,6 +33,7 @@ func (a *checker) createDomain(n *pg.CreateDomainStmt) (plan.Statement, error) {
 	if under := a.DomainOf(n.TypeName); under != nil { // it has the rules of the domain that it is made of
 		*u.Domain = *under.Domain
 		u.Domain.Checks, u.Domain.Of = slices.Clone(under.Domain.Checks), under.ID
+		u.Domain.InheritsNotNull = under.Domain.NotNull
 	}
 	if n.CollClause != nil {
 		if u.Domain.Collation, err = a.Collation(n.CollClause.Collname, n.CollClause.Location, u.Domain.Base); err != nil {
@@ -56,7 +57,9 @@ func (a *checker) domainConstraint(u *catalog.UserType, c *pg.Constraint, seen *
 			return errs.SQL(codes.Syntax, "conflicting NULL/NOT NULL constraints")
 		}
 		seen.null, seen.notNull = seen.null || !not, seen.notNull || not
-		u.Domain.NotNull = u.Domain.NotNull || not
+		if not {
+			u.Domain.NotNull, u.Domain.InheritsNotNull = true, false
+		}
 		return nil
 	case pg.ConstrType_CONSTR_DEFAULT:
 		if seen.hasDefault {
@@ -118,31 +121,71 @@ func (a *checker) alterDomain(n *pg.AlterDomainStmt) (plan.Statement, error) {
 	next.Domain = &domain
 	domain.Checks = slices.Clone(domain.Checks)
 	out := &plan.AlterType{Old: u, New: &next}
+	at := slices.IndexFunc(domain.Checks, func(k catalog.Check) bool { return k.Name == n.Name })
+	missing := errs.SQL(codes.UndefinedObject, "constraint %q of domain %q does not exist", n.Name, u.Name)
 	switch n.Subtype {
 	case "T":
 		return out, parse.WithoutPosition(a.domainDefault(&next, n.Def))
-	case "N", "O":
-		domain.NotNull = n.Subtype == "O"
-		out.CheckValues = domain.NotNull && !u.Domain.NotNull
+	case "O":
+		domain.NotNull, domain.InheritsNotNull = true, false
+		if !u.Domain.NotNull {
+			out.Validate = &catalog.ColumnDomain{NotNull: true}
+		}
+	case "N":
+		under, isDerived := a.o.Catalog.TypeByID(row.OID(domain.Of))
+		domain.NotNull = domain.NotNull && isDerived && under.Domain.NotNull
+		domain.InheritsNotNull = domain.NotNull
 	case "C":
 		c := n.Def.GetConstraint()
-		out.CheckValues = !c.SkipValidation
-		return out, parse.WithoutPosition(a.domainConstraint(&next, c, &columnState{}))
+		if err := a.domainConstraint(&next, c, &columnState{}); err != nil {
+			return nil, parse.WithoutPosition(err)
+		}
+		if !c.SkipValidation {
+			out.Validate = &catalog.ColumnDomain{NotNull: domain.NotNull, Checks: domain.Checks[len(u.Domain.Checks):]}
+		}
 	case "V":
-		out.CheckValues = true
-		return out, nil
+		if at < 0 {
+			return nil, missing
+		}
+		out.Validate = &catalog.ColumnDomain{Checks: domain.Checks[at : at+1]}
 	case "X":
-		at := slices.IndexFunc(domain.Checks, func(k catalog.Check) bool { return k.Name == n.Name })
 		if at < 0 {
 			if n.MissingOk {
 				out.Notice = "constraint \"" + n.Name + "\" of domain \"" + u.Name + "\" does not exist, skipping"
 				return out, nil
 			}
-			return nil, errs.SQL(codes.UndefinedObject, "constraint %q of domain %q does not exist", n.Name, u.Name)
+			return nil, missing
 		}
 		domain.Checks = slices.Delete(domain.Checks, at, at+1)
 	}
 	return out, nil
+}
+
+// Inherit returns a derived domain after the constraints of the domain that it is based on have changed from old to next.
+func Inherit(derived *catalog.UserType, old, next *catalog.Domain) (*catalog.UserType, error) {
+	changed, domain := *derived, *derived.Domain
+	changed.Domain = &domain
+	has := func(checks []catalog.Check, name string) bool {
+		return slices.ContainsFunc(checks, func(k catalog.Check) bool { return k.Name == name })
+	}
+	domain.Checks = slices.DeleteFunc(slices.Clone(domain.Checks), func(k catalog.Check) bool {
+		isCopy := slices.ContainsFunc(old.Checks, func(o catalog.Check) bool { return o.Name == k.Name && o.Expr == k.Expr })
+		return isCopy && !has(next.Checks, k.Name)
+	})
+	for _, k := range next.Checks {
+		if has(old.Checks, k.Name) {
+			continue
+		}
+		if has(domain.Checks, k.Name) {
+			return nil, errs.SQL(codes.DuplicateObject, "constraint %q for domain %q already exists", k.Name, derived.Name).
+				WithDetail("That domain is based on this one, and takes over its constraints.")
+		}
+		domain.Checks = append(domain.Checks, k)
+	}
+	if isOwn := domain.NotNull && !domain.InheritsNotNull; !isOwn && old.NotNull != next.NotNull {
+		domain.NotNull, domain.InheritsNotNull = next.NotNull, next.NotNull
+	}
+	return &changed, nil
 }
 
 // InDomain gives a column the rules of its domain.

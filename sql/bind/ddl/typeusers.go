@@ -20,7 +20,7 @@ func (a *checker) respell(st *plan.AlterType, label bool) error {
 			continue
 		}
 		next, texts := bind.Texts(r)
-		changed, asText := respellAll(change, texts)
+		changed, asText := change.RespellAll(texts...)
 		if changed && r.Query != "" {
 			next.Respelled = cmp.Or(r.Respelled, r.Version)
 		}
@@ -43,7 +43,7 @@ func (a *checker) respell(st *plan.AlterType, label bool) error {
 			continue
 		}
 		next, texts := bind.DomainTexts(u, a.o.Catalog.Enums())
-		if changed, _ := respellAll(change, texts); changed {
+		if changed, _ := change.RespellAll(texts...); changed {
 			st.Domains = append(st.Domains, next)
 		}
 	}
@@ -61,20 +61,4 @@ func (a *checker) holderOf(t bind.Text) string {
 		return "The query of"
 	}
 	return ""
-}
-
-// respellAll rewrites texts in place, and returns those whose results depend on how the labels are spelled. A text that fails already is left
-// as it is.
-func respellAll(change bind.TypeChange, texts []bind.Text) (changed bool, labelsAsText []bind.Text) {
-	for _, t := range texts {
-		out, err := change.Respell(t)
-		if err != nil {
-			continue
-		}
-		changed, *t.SQL = changed || out.Text != *t.SQL, out.Text
-		if out.LabelsAsText {
-			labelsAsText = append(labelsAsText, t)
-		}
-	}
-	return changed, labelsAsText
 }
