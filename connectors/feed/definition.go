@@ -74,7 +74,11 @@ func (d *definition) redefinedAt() log.Position {
 		types = append(types, c.Type)
 	}
 	relations, path := d.query.Named()
-	return d.catalog.Redefined(relations, path, types)
+	redefined, retyped := d.catalog.Redefined(relations, path, types), d.catalog.Retyped(d.query.Computed())
+	if redefined.Less(retyped) {
+		return retyped
+	}
+	return redefined
 }
 
 // valid fails when the user may not follow the query any more, and with NotFound when the query has another definition. The catalog is never

@@ -41,6 +41,8 @@ type Query interface {
 	EventKey() row.Value
 	// Named returns the relations whose definitions the query depends on, and the search path along which their names were found.
 	Named() (relations []*catalog.Relation, path []string)
+	// Computed returns the types of the values that the query computes, on whose definitions it depends too.
+	Computed() []row.Type
 	// Meaning is equal for two plans of one text that compute the same result for the same role.
 	Meaning() string
 	// Owner identifies the role if the same request can give another role other rows, and is "" otherwise.

@@ -38,7 +38,9 @@ type Live struct {
 	// named are the relations whose definitions the query depends on. Their names were resolved with the search path in path.
 	named []*catalog.Relation
 	path  []string
-	key   []int
+	// computed are the types of the query's expressions.
+	computed []row.Type
+	key      []int
 	// eventKey is NULL unless the query selects the events of one key.
 	eventKey row.Value
 	// sorted computes the result's columns and then the keys of order. It is nil without ORDER BY.
@@ -64,6 +66,9 @@ func (l *Live) Columns() []sql.Column { return l.columns }
 
 // Named returns the relation, the plain views through which the query reads it, and the search path along which their names were found.
 func (l *Live) Named() (relations []*catalog.Relation, path []string) { return l.named, l.path }
+
+// Computed returns the types of the values that the query computes.
+func (l *Live) Computed() []row.Type { return l.computed }
 
 // Key returns the result's columns that show the relation's key; nil when some part of the key is not shown.
 func (l *Live) Key() []int { return l.key }
@@ -168,7 +173,8 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 			return nil, err
 		}
 	}
-	l.key, l.grant.meaning = l.shownKey(), l.meaningIn(s)
+	l.key, l.computed = l.shownKey(), computedTypes(p.plan.Input())
+	l.grant.meaning = l.meaningIn(s) + describeShapes(l.computed)
 	if binding != "" { // a changed policy may read other claims, so only subscribers with equal claims share their checks
 		l.grant.meaning += binding + string(fingerprint[:]) + r.Claims
 	}

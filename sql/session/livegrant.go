@@ -4,12 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 	"sync"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -30,7 +35,8 @@ type liveGrant struct {
 	}
 }
 
-// Meaning is equal for two plans of one text that are for the same role, read the same relations and compute with the same settings.
+// Meaning is equal for two plans of one text that are for the same role, read the same relations, and compute the same expressions with the
+// same settings.
 func (l *Live) Meaning() string { return l.grant.meaning }
 
 func (l *Live) meaningIn(s *Session) string {
@@ -39,6 +45,37 @@ func (l *Live) meaningIn(s *Session) string {
 		parts = append(parts, r.ID)
 	}
 	return fmt.Sprintln(parts...)
+}
+
+// computedTypes returns the types of the values that a query computes, as opposed to those of the columns that it only reads.
+func computedTypes(query plan.Node) (types []row.Type) {
+	plan.WalkAll(query, func(e expr.Expr, _ int) {
+		if _, isColumn := e.(*expr.Column); !isColumn {
+			types = append(types, e.Type())
+		}
+	})
+	return types
+}
+
+// describeShapes returns the part of Meaning that follows the definitions of tables. A cast to varchar(3) is left out of a plan until its
+// column becomes wider, and a cast to a table's row type has the names of its columns.
+func describeShapes(types []row.Type) string {
+	var text []byte
+	for _, t := range types {
+		if t.TypMod() >= 0 {
+			text = fmt.Appendln(text, t.OID, t.TypMod())
+		}
+		fields, _ := t.Fields()
+		for _, f := range fields {
+			text = strconv.AppendQuote(text, f.Name)
+		}
+	}
+	return string(text)
+}
+
+// sameUserType reports whether two types are the same enum or composite type, or are neither.
+func sameUserType(a, b row.Type) bool {
+	return a.EnumOID() == b.EnumOID() && a.Composite() == b.Composite()
 }
 
 // ReadsAll reports whether the user may now read every row and column of a relation. It is safe for concurrent use.
@@ -75,8 +112,8 @@ func (l *Live) Check(ctx context.Context) error {
 	if now.grant.login != g.login {
 		return errs.SQL(codes.InvalidAuthorizationSpecification, "role %q was dropped or renamed", g.request.User)
 	}
-	if now.Meaning() != g.meaning {
-		return errs.New(errs.NotFound, "the query reads other relations or has other settings than when the subscription began")
+	if now.Meaning() != g.meaning || !slices.EqualFunc(now.computed, l.computed, sameUserType) {
+		return errs.New(errs.NotFound, "the query has other relations, types or settings than when the subscription began")
 	}
 	g.mu.roles, g.mu.catalog = roles, snap
 	return nil

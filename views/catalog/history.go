@@ -17,6 +17,9 @@ type history struct {
 	taken, vacated map[name]log.Position
 	// reshaped is when a relation's columns, a plain view's query or the name of an enum's label last changed.
 	reshaped map[delta.RelationID]log.Position
+	// retyped is when the name of a type last came to mean other values in a cast: the type has taken the name of another one, or its labels
+	// or fields have changed.
+	retyped map[delta.RelationID]log.Position
 	// created is when a materialized view got its first definition.
 	created map[delta.RelationID]log.Position
 	// widths has, for each view whose query an earlier release has stored (it is not Canonical), the number of columns that each of its
@@ -31,6 +34,7 @@ func newHistory() history {
 		taken:    map[name]log.Position{},
 		vacated:  map[name]log.Position{},
 		reshaped: map[delta.RelationID]log.Position{},
+		retyped:  map[delta.RelationID]log.Position{},
 		created:  map[delta.RelationID]log.Position{},
 		widths:   map[delta.RelationID]map[delta.RelationID]int{},
 	}
@@ -64,9 +68,7 @@ func (c *Catalog) WidthFor(id delta.RelationID, view *Relation) int {
 
 // note updates the history for the record of the object id, which has turned the snapshot old into s.
 func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
-	if was, is := old.types[id], s.types[id]; was != nil && is != nil && relabeled(was.Labels, is.Labels) {
-		h.reshaped[id] = at
-	}
+	h.noteType(old.types[id], s.types[id], at)
 	before, after := old.byID.at(id), s.byID.at(id)
 	h.noteWidths(s, before, after)
 	moved := before == nil || after == nil || before.key() != after.key() || before.Kind != after.Kind || !slices.Equal(before.Key, after.Key)
@@ -88,6 +90,39 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	case !slices.EqualFunc(before.Columns, after.Columns, readsSameValue) || after.Kind == View && before.Query != after.Query:
 		h.reshaped[id] = at
 	}
+}
+
+// noteType is note for a type. was is nil if the record creates the type, and is if it drops it. Types and relations share their names.
+func (h *history) noteType(was, is *UserType, at log.Position) {
+	nameOf := func(t *UserType) name { return nameIn(t.Database, t.Schema, t.Name) }
+	moved := was == nil || is == nil || nameOf(was) != nameOf(is)
+	if moved && was != nil && was.Locale == "" {
+		h.vacated[nameOf(was)] = at
+	}
+	switch {
+	case is == nil:
+	case moved:
+		if _, isReused := h.vacated[nameOf(is)]; isReused {
+			h.retyped[is.ID] = at
+		}
+	case relabeled(was.Labels, is.Labels):
+		h.reshaped[is.ID], h.retyped[is.ID] = at, at
+	case !slices.Equal(was.Fields, is.Fields):
+		h.retyped[is.ID] = at
+	}
+}
+
+// Retyped returns the last Position at which a query that computes values of some types got another meaning through them.
+func (c *Catalog) Retyped(types []row.Type) (last log.Position) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, t := range types {
+		last = later(last, c.mu.history.retyped[delta.RelationID(t.Composite())])
+		for _, e := range t.AppendEnums(nil) {
+			last = later(last, c.mu.history.retyped[delta.RelationID(e.EnumOID())])
+		}
+	}
+	return last
 }
 
 func relabeled(before, after []row.Label) bool {

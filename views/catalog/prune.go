@@ -82,6 +82,7 @@ func (h *history) prune(p *Prune) {
 	h.pruned = p.Until
 	for _, id := range p.IDs {
 		delete(h.reshaped, id)
+		delete(h.retyped, id)
 	}
 	maps.DeleteFunc(h.vacated, func(_ name, at log.Position) bool { return !p.Until.Less(at) })
 	for _, v := range p.Vacated {

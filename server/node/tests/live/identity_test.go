@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -177,4 +178,26 @@ func TestWritesThroughAFollowerKeepTheirUser(t *testing.T) {
 	wantStatus(t, follower.HTTP, "POST /v1/query", insert, logIn(t, follower.HTTP, "bob"), 200, `"bob"`)
 	wantStatus(t, follower.HTTP, "POST /v1/query", insert, token, 200, `"ann-u1"`)
 	wantStatus(t, follower.HTTP, "POST /v1/query", `{"sql": "ALTER ROLE ann PASSWORD 'mine'"}`, token, 403, "identity provider")
+}
+
+// A subscriber that was away while a type changed has rows of the old meaning, although no relation has changed.
+func TestTokenFromBeforeATypeChanged(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, shop[0], "CREATE TYPE level AS ENUM ('low', 'top')", "CREATE TYPE pair AS (a int, b int)",
+		"CREATE TABLE t (id int PRIMARY KEY, label text, point text)", "INSERT INTO t VALUES (1, 'low', '(3,4)')", "GRANT SELECT ON t TO ann")
+	subject := "query=" + url.QueryEscape("SELECT id, label::level < 'top' AS low, (point::pair).b FROM t")
+	for _, one := range []struct{ change, want string }{
+		{"ALTER TYPE level ADD VALUE 'none'; CREATE TYPE other AS ENUM (); DROP TYPE other", "progress"},
+		{"ALTER TYPE level RENAME TO old; CREATE TYPE level AS ENUM ('top', 'low')", "must_resnapshot"},
+		{"DROP TYPE level; ALTER TYPE old RENAME TO level", "must_resnapshot"},
+		{"ALTER TYPE level RENAME VALUE 'low' TO 'bad'; ALTER TYPE level RENAME VALUE 'none' TO 'low'", "must_resnapshot"},
+		{"ALTER TYPE pair RENAME ATTRIBUTE b TO z; ALTER TYPE pair RENAME ATTRIBUTE a TO b", "must_resnapshot"},
+	} {
+		token := firstEvent(t, s.HTTP, "ann", subject+"&snapshot=true").Token
+		nodetest.Exec(t, c, one.change)
+		if f := firstEvent(t, s.HTTP, "ann", subject+"&from="+token); f.Type != one.want {
+			t.Errorf("after %s: %+v", one.change, f)
+		}
+	}
 }
