@@ -165,7 +165,7 @@ func (o *CreateOptions) begin(ctx context.Context, m *Manifest, x *Index) (*orig
 	if o.role == folding {
 		return o.fold(ctx, m, x, r)
 	}
-	_, shared := o.Log.(log.SharedLog)
+	shared := o.Log.Shared() != nil
 	for _, prev := range r.all {
 		if o.Full || shared && prev.trimmed() { // a snapshot without the log needs all appends
 			break
@@ -283,7 +283,7 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 	defer up.stop()
 	b := builder{size: o.blockSize, cuts: from.cuts, full: up.add}
 	start := m.To.Sequence
-	_, shared := o.Log.(log.SharedLog)
+	shared := o.Log.Shared() != nil
 	offsets := renumbering{state, map[producerIn]int64{}}
 	for read := 0; m.To.Sequence < end.Sequence && (o.maxBytes == 0 || read < o.maxBytes); {
 		entries, err := o.Log.ReadFrom(up.ctx, m.To.Position, readBytes)

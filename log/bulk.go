@@ -2,13 +2,6 @@ package log
 
 import "context"
 
-// BulkLog is a Log that takes appends of any size.
-type BulkLog interface {
-	Log
-	// BeginBulk begins a Bulk, which ends with Commit or Abort, or when the process stops or loses its leadership.
-	BeginBulk(ctx context.Context) (Bulk, error)
-}
-
 // Bulk is an append that is too large for memory. Its records are written piece by piece as a Kafka transaction, interleaved with other
 // appends. They take effect with Commit, whose entry names them in Entry.Commits. Only one goroutine may call the methods.
 type Bulk interface {

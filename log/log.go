@@ -198,6 +198,9 @@ type ReadLimit struct {
 }
 
 // Log is a durable, partitioned, totally ordered log. All methods are safe for concurrent use.
+//
+// Several callers wrap a Log to restrict it. A wrapper hides the methods that this interface lacks, so whatever a reader needs belongs here,
+// and is not found by a type assertion.
 type Log interface {
 	// Submit checks and orders a, assigning its offsets and Position, and returns before it is durable: two Submits of
 	// one goroutine, or under one lock, keep their order. The Ticket is done when the write is durable.
@@ -207,6 +210,9 @@ type Log interface {
 
 	// Produce is Submit through the admission hooks of the topics that a names. Writes from outside SQL, such as Kafka's, use it.
 	Produce(ctx context.Context, a Append) (*Ticket, error)
+
+	// BeginBulk begins an append of any size. The Bulk ends with Commit or Abort, or when the process stops or loses its leadership.
+	BeginBulk(ctx context.Context) (Bulk, error)
 
 	// Admit sets the hook of a topic; nil removes it.
 	Admit(topic TopicID, hook AdmissionHook)
@@ -239,6 +245,18 @@ type Log interface {
 	PositionOf(p Partition, offset int64) (Position, error)
 	PositionAt(t time.Time) (Position, error)
 
+	// PositionOfGivenUp is PositionOf for any record that is still stored, even below the partition's start: see ReadLimit.GivenUp.
+	PositionOfGivenUp(p Partition, offset int64) (Position, error)
+
+	// TimeOf returns the commit time of an append. Errors: NotFound.
+	TimeOf(p Position) (time.Time, error)
+
+	// LastWrite returns a Position after which no append so far has records of a topic, in any shard.
+	LastWrite(topic TopicID) Position
+
+	// InHistory reports whether p is the Position of an append that no restore or reset of a cluster has undone.
+	InHistory(p Position) bool
+
 	// EndAt returns the end of a partition as it was at a Position: the offset after its last record then. In a Kafka cluster that an
 	// earlier release wrote, records that were appended later may lie below it.
 	EndAt(p Partition, at Position) (int64, error)
@@ -259,13 +277,13 @@ type Log interface {
 	// History returns the changes that are not appends, up to the durable end.
 	History() History
 
-	PropertyStore
-}
+	// Members lists the nodes of the cluster by id. A single node has none.
+	Members() []Member
 
-// GivenUpLog is a Log that keeps records below a partition's start offset for a while: see ReadLimit.GivenUp.
-type GivenUpLog interface {
-	// PositionOfGivenUp is PositionOf for any record that is still stored.
-	PositionOfGivenUp(p Partition, offset int64) (Position, error)
+	// Shared returns the same log as a SharedLog if it is kept in a Kafka cluster, and otherwise nil.
+	Shared() SharedLog
+
+	PropertyStore
 }
 
 // KeyReader is a Log with key indexes.
@@ -342,6 +360,16 @@ func Starts(l Log, t Topic) []int64 {
 		}
 	}
 	return starts
+}
+
+// TimeAfter returns the commit time of the first append after a Position. ok is false if there is none, or if its time is no longer known.
+func TimeAfter(l Log, p Position) (_ time.Time, ok bool) {
+	if !p.Less(l.End()) {
+		return time.Time{}, false
+	}
+	p.Sequence++
+	t, err := l.TimeOf(p)
+	return t, err == nil
 }
 
 // Commit is Submit and Wait.

@@ -54,12 +54,7 @@ func ClusterLevel(members []Member) int {
 }
 
 // LevelOf returns the ClusterLevel of a log's members.
-func LevelOf(l Log) int {
-	if cluster, ok := l.(interface{ Members() []Member }); ok {
-		return ClusterLevel(cluster.Members())
-	}
-	return Level
-}
+func LevelOf(l Log) int { return ClusterLevel(l.Members()) }
 
 // HasOlderMembers reports whether a member of a log's cluster runs a release whose format level is below LevelChecked. It is false for a
 // log without members.

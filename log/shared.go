@@ -22,6 +22,8 @@ type SharedLog interface {
 	Holds(Partition) bool
 	// LargestBatch is the size in bytes of the largest batch that a topic takes.
 	LargestBatch(TopicID) int
+	// ForkedAt is the Position up to which the log lacks the records of all relations, because it continues a backup. Otherwise it is zero.
+	ForkedAt() Position
 }
 
 // ClusterTopic describes a topic of a SharedLog's Kafka cluster.
@@ -79,20 +81,3 @@ func (m Marks) Set(name string) { m.Add(name, SetMark) }
 
 // Has reports whether a mark has any value.
 func (m Marks) Has(name string) bool { return m[name] != "" }
-
-// LastWrite returns a Position after which no append so far has records of a topic, in any shard.
-func LastWrite(l Log, topic TopicID) (last Position) {
-	if shared, ok := l.(interface{ LastWrite(TopicID) Position }); ok {
-		return shared.LastWrite(topic)
-	}
-	t, _ := l.TopicByID(topic)
-	for i := range t.Partitions {
-		p := Partition{Topic: topic, Index: i}
-		if b, err := l.Bounds(p); err == nil && b.Start < b.End {
-			if at, _ := l.PositionOf(p, b.End-1); last.Less(at) { // a record that is gone was written long ago
-				last = at
-			}
-		}
-	}
-	return last
-}

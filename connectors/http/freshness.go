@@ -20,32 +20,10 @@ type Freshness struct {
 // FreshnessOf reports how new a version is: as new as the moment, unless there are appends after it, or a follower may lack some.
 func FreshnessOf(ctx context.Context, l log.Log, at log.Position) Freshness {
 	f := Freshness{at.String(), notAfterCurrent(ctx, time.Now())}
-	if at.Less(l.End()) {
-		if next, ok := timeOf(ctx, l, at); ok {
-			f.FreshAt = notAfterCurrent(ctx, next.Add(-time.Microsecond))
-		}
+	if next, ok := log.TimeAfter(l, at); ok {
+		f.FreshAt = notAfterCurrent(ctx, next.UTC().Add(-time.Microsecond))
 	}
 	return f
-}
-
-// timeOf is when the first append after a Position was made.
-func timeOf(ctx context.Context, l log.Log, after log.Position) (time.Time, bool) {
-	if !after.Less(l.End()) {
-		return time.Time{}, false
-	}
-	if t, ok := l.(interface {
-		TimeOf(log.Position) (time.Time, error)
-	}); ok { // the built-in log knows it without reading what was written
-		next := after
-		next.Sequence++
-		at, err := t.TimeOf(next)
-		return at.UTC(), err == nil
-	}
-	entries, err := l.ReadFrom(ctx, after, 1)
-	if err != nil || len(entries) == 0 {
-		return time.Time{}, false
-	}
-	return entries[0].Time.UTC(), true
 }
 
 // records counts a topic's records, about: those that compaction has removed count.
@@ -74,7 +52,7 @@ type change struct {
 }
 
 // last is when a row of the relation changed last; nil: never, or nobody knows any more.
-func (c *changes) last(ctx context.Context, v *version.Version, rel *catalog.Relation) *time.Time {
+func (c *changes) last(v *version.Version, rel *catalog.Relation) *time.Time {
 	at, end := v.View(rel.ID).Changed, int64(0)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,11 +69,9 @@ func (c *changes) last(ctx context.Context, v *version.Version, rel *catalog.Rel
 	if at.IsZero() {
 		return nil
 	}
-	before := at
-	before.Sequence--
 	known = change{at: at, end: end}
-	if t, ok := timeOf(ctx, c.o.Log, before); ok {
-		known.time = &t
+	if t, err := c.o.Log.TimeOf(at); err == nil {
+		known.time = new(t.UTC())
 	}
 	if c.mu.byID == nil {
 		c.mu.byID = map[delta.RelationID]change{}

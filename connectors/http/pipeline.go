@@ -68,7 +68,7 @@ func registerPipeline(api huma.API, o Options) {
 			defer func() { _ = held.Release() }()
 			out := &pipelineOutput{}
 			out.Body.Nodes, out.Body.Edges = []pipelineNode{}, []pipelineEdge{}
-			lag := lagOf(ctx, o.Log, held.Value.At)
+			lag := lagOf(o.Log, held.Value.At)
 			before, _ := o.Log.PositionAt(time.Now().Add(-rateWindow)) // zero: the log is younger
 			snap := o.Catalog.Current().In(catalog.DatabaseID)
 			for _, rel := range snap.Relations() {
@@ -104,7 +104,7 @@ func registerPipeline(api huma.API, o Options) {
 				version.Inspect(o.Versions, rel, func(at *version.Version) {
 					n.Stopped = cmp.Or(v.Reason(rel, at.View(rel.ID).Broken), v.Failure(at, rel))
 					if at.At.Less(held.Value.At) {
-						n.Lag = lagOf(ctx, o.Log, at.At)
+						n.Lag = lagOf(o.Log, at.At)
 					}
 				})
 				out.Body.Nodes = append(out.Body.Nodes, n)
@@ -115,8 +115,8 @@ func registerPipeline(api huma.API, o Options) {
 }
 
 // lagOf returns the age in milliseconds of the first append after a Position, or 0 if there is none.
-func lagOf(ctx context.Context, l log.Log, at log.Position) int64 {
-	if first, behind := timeOf(ctx, l, at); behind {
+func lagOf(l log.Log, at log.Position) int64 {
+	if first, behind := log.TimeAfter(l, at); behind {
 		return max(1, time.Since(first).Milliseconds())
 	}
 	return 0

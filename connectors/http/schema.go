@@ -95,11 +95,11 @@ func registerSchema(api huma.API, o Options) {
 			}
 			version.Inspect(o.Versions, rel, func(at *version.Version) {
 				if v.measures(rel) {
-					r.Changed = changes.last(ctx, at, rel)
+					r.Changed = changes.last(at, rel)
 				}
 				r.Stopped = cmp.Or(v.Reason(rel, at.View(rel.ID).Broken), v.Failure(at, rel))
 				if rel.Kind == catalog.MaterializedView {
-					r.Lag = lagOf(ctx, o.Log, at.At)
+					r.Lag = lagOf(o.Log, at.At)
 				}
 			})
 			out.Body.Relations = append(out.Body.Relations, r)

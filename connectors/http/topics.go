@@ -62,7 +62,7 @@ func registerTopics(api huma.API, o Options) {
 				}
 				out.Body.Topics = append(out.Body.Topics, row)
 			}
-			if shared, ok := o.Log.(log.SharedLog); ok && v.Superuser() {
+			if shared := o.Log.Shared(); shared != nil && v.Superuser() {
 				others, _ := shared.Undeclared(ctx) // during an outage the log's own are still listed
 				for _, t := range others {
 					out.Body.Topics = append(out.Body.Topics, topicRow{Topic: t.Name, Partitions: t.Partitions, Records: t.Records, Undeclared: true})
@@ -89,7 +89,7 @@ func registerTopics(api huma.API, o Options) {
 // a Kafka cluster, as only the server's own Kafka user guards them.
 func (o *Options) readable(ctx context.Context, name string) (log.Log, log.Topic, error) {
 	t, err := o.topic(ctx, name, access.Read)
-	if shared, ok := o.Log.(log.SharedLog); ok && errs.Is(err, errs.NotFound) {
+	if shared := o.Log.Shared(); shared != nil && errs.Is(err, errs.NotFound) {
 		if v, unknown := o.viewer(ctx); unknown == nil && v.Superuser() {
 			return shared.Peek(ctx, name)
 		}

@@ -32,15 +32,9 @@ const (
 	firstPause, longestPause = 100 * time.Millisecond, 10 * time.Second
 )
 
-// Log is a log that tells when an append was made.
-type Log interface {
-	log.Log
-	TimeOf(log.Position) (time.Time, error)
-}
-
 // Options are the parts that a Publisher works with.
 type Options struct {
-	Log     Log
+	Log     log.Log
 	Catalog *catalog.Catalog
 	Views   *heap.Store
 	Bus     *bus.Bus

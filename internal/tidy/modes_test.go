@@ -29,6 +29,7 @@ var asksForTheMode = map[string]string{
 	"server/node/datadir/snapshot.go": "it links the log's files for stopped servers too, which have no mode",
 	"server/node/nodetest":            "tests inspect a member's roles",
 	"server/node/overkafka":           "it implements the modes over Kafka",
+	"server/node/stores.go":           "a Kafka cluster that continues a backup lacks the earlier records",
 	"server/node/tests":               "tests fake a member's roles",
 	"server/runner/exchange":          "it implements the exchange between shards",
 	"server/runner/rebuild.go":        "a shard holds only some partitions",
@@ -68,7 +69,7 @@ func TestOnlyModesAskForTheMode(t *testing.T) {
 	}
 }
 
-// questionsAboutTheMode returns the place and text of each assertion of a log's kind and each test for shards in a file.
+// questionsAboutTheMode returns the place and text of each question about a log's kind and each test for shards in a file.
 // With config, it also returns each use of modeQuestions.
 func questionsAboutTheMode(t *testing.T, path string, config bool) (questions []string) {
 	fset := token.NewFileSet()
@@ -87,6 +88,10 @@ func questionsAboutTheMode(t *testing.T, path string, config bool) (questions []
 			asking = e.List
 		case *ast.BinaryExpr:
 			if strings.HasSuffix(types.ExprString(e.X), ".Shards") && types.ExprString(e.Y) == "nil" {
+				questions = append(questions, fset.Position(e.Pos()).String()+": "+types.ExprString(e))
+			}
+		case *ast.CallExpr:
+			if called := strings.ToLower(types.ExprString(e.Fun)); strings.HasSuffix(called, "log.shared") || called == "l.shared" {
 				questions = append(questions, fset.Position(e.Pos()).String()+": "+types.ExprString(e))
 			}
 		case *ast.SelectorExpr:

@@ -159,7 +159,10 @@ func (b *Broker) LeaderEpoch() int32 {
 	return int32(b.durable.mu.state.term)
 }
 
-// InHistory reports whether p is the Position of an append that no restore or reset has undone.
+// Shared implements log.Log. No other program writes a broker's partitions.
+func (b *Broker) Shared() log.SharedLog { return nil }
+
+// InHistory implements log.Log.
 func (b *Broker) InHistory(p log.Position) bool {
 	b.durable.mu.RLock()
 	defer b.durable.mu.RUnlock()

@@ -15,8 +15,6 @@ import (
 // A bulk is an append that is too large for memory (log.Bulk). It is written as a Kafka transaction under a reserved transactional id, so its
 // records take effect together with the commit marker. It has no timeout: the next run or leader aborts a bulk that was left open.
 
-var _ log.BulkLog = (*Broker)(nil)
-
 // bulkPrefix begins the transactional ids of bulks. Concurrent bulks get different numbers after it.
 const bulkPrefix = "__bulk-"
 
@@ -68,7 +66,7 @@ type bulk struct {
 	written []*log.Ticket
 }
 
-// BeginBulk implements log.BulkLog.
+// BeginBulk implements log.Log.
 func (b *Broker) BeginBulk(ctx context.Context) (log.Bulk, error) {
 	k := &bulk{broker: b, number: b.leadership.bulks.take(), next: map[log.Partition]int32{}}
 	k.id = fmt.Sprint(bulkPrefix, k.number)

@@ -370,9 +370,26 @@ func (b *Broker) PositionOf(p log.Partition, offset int64) (log.Position, error)
 	return b.positionOfOffset(p, offset, false)
 }
 
-// PositionOfGivenUp implements log.GivenUpLog.
+// PositionOfGivenUp implements log.Log.
 func (b *Broker) PositionOfGivenUp(p log.Partition, offset int64) (log.Position, error) {
 	return b.positionOfOffset(p, offset, true)
+}
+
+// LastWrite implements log.Log.
+func (b *Broker) LastWrite(topic log.TopicID) (last log.Position) {
+	t, _ := b.TopicByID(topic)
+	for i := range t.Partitions {
+		p := log.Partition{Topic: topic, Index: i}
+		bounds, err := b.Bounds(p)
+		if err != nil || bounds.Start >= bounds.End {
+			continue
+		}
+		// An error means that the record has just expired, so it was written long ago.
+		if at, _ := b.PositionOf(p, bounds.End-1); last.Less(at) {
+			last = at
+		}
+	}
+	return last
 }
 
 func (b *Broker) positionOfOffset(p log.Partition, offset int64, givenUp bool) (log.Position, error) {

@@ -14,8 +14,6 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-var _ log.BulkLog = (*Log)(nil)
-
 // bulkTime bounds how long a bulk is sent: the cluster aborts a transaction that lasts transactionTimeout.
 const bulkTime = transactionTimeout * 5 / 6
 
@@ -30,7 +28,7 @@ type bulk struct {
 	partitions []log.Partition
 }
 
-// BeginBulk implements log.BulkLog. ctx bounds the wait for the commit.
+// BeginBulk implements log.Log. ctx bounds the wait for the commit.
 func (l *Log) BeginBulk(ctx context.Context) (log.Bulk, error) {
 	f, err := os.CreateTemp(l.opts.Dir, "bulk-")
 	if err != nil {

@@ -261,8 +261,8 @@ func (l *Log) deniedCommits(fault error) error {
 // Role implements log.Replicated. It never changes, and the leader is not known.
 func (f *Follower) Role() (log.Role, <-chan struct{}) { return log.Role{Term: 1, Log: f}, nil }
 
-// Members implements log.Replicated.
-func (f *Follower) Members() []log.Member { return nil }
+// Shared returns the follower instead of the Log that it embeds, whose CatchUp does not wait for the writer.
+func (f *Follower) Shared() log.SharedLog { return f }
 
 // BeginBulk fails with log.ErrNotLeader.
 func (f *Follower) BeginBulk(context.Context) (log.Bulk, error) { return nil, errFollows }

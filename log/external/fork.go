@@ -71,7 +71,7 @@ func (s forkState) check() error {
 		WithHint("Start one restored directory of each shard with --brokers-resume.")
 }
 
-// ForkedAt is the Position up to which the log lacks the records of all relations; zero: the log is no fork.
+// ForkedAt implements log.SharedLog.
 func (l *Log) ForkedAt() log.Position {
 	forks := l.History().Forks
 	if len(forks) == 0 {

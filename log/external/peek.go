@@ -136,6 +136,10 @@ func (k *peeked) Aborted(_ log.Partition, _, to int64) ([]log.AbortedTxn, int64,
 
 func (k *peeked) PositionOf(log.Partition, int64) (log.Position, error) { return log.Position{}, nil }
 
+func (k *peeked) PositionOfGivenUp(p log.Partition, offset int64) (log.Position, error) {
+	return k.PositionOf(p, offset)
+}
+
 func (k *peeked) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int64, err error) {
 	return k.cluster.offsetForTime(k, k.topic.Name, p, ms)
 }

@@ -111,7 +111,7 @@ func (l *Log) PositionAt(t time.Time) (_ log.Position, err error) {
 	return l.position(uint64(n)), err
 }
 
-// TimeOf is when an append was made. Errors: NotFound.
+// TimeOf implements log.Log.
 func (l *Log) TimeOf(p log.Position) (time.Time, error) {
 	if p.Sequence == 0 || p.Sequence > l.End().Sequence {
 		return time.Time{}, errs.New(errs.NotFound, "there is no append at %v", p)
@@ -173,7 +173,7 @@ func (c *cluster) offsetForTime(l log.Log, topic string, p log.Partition, ms int
 	return -1, -1, r.Err()
 }
 
-// LastWrite implements log.LastWrite.
+// LastWrite implements log.Log.
 func (l *Log) LastWrite(topic log.TopicID) log.Position {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

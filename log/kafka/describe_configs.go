@@ -139,7 +139,7 @@ func (s *Server) topicSources(levels brokerLevels, t *log.Topic, name string) (a
 	switch {
 	case own:
 		all = append(all, newSynonym(name, t.Setting(name), kmsg.ConfigSourceDynamicTopicConfig))
-	case (name == "retention.ms" || name == "retention.bytes") && s.keepsRecords(t):
+	case (name == "retention.ms" || name == "retention.bytes") && s.log.Keeps(t.ID):
 		return []synonym{newSynonym(name, "-1", kmsg.ConfigSourceDefaultConfig)}
 	}
 	if inherits {
@@ -149,12 +149,6 @@ func (s *Server) topicSources(levels brokerLevels, t *log.Topic, name string) (a
 		all = append(all, newSynonym(cmp.Or(def.Node, name), def.Default, kmsg.ConfigSourceDefaultConfig))
 	}
 	return all
-}
-
-// keepsRecords reports whether a topic is that of a stream, which keeps its records unless the topic itself limits them.
-func (s *Server) keepsRecords(t *log.Topic) bool {
-	l, ok := s.log.(interface{ Keeps(log.TopicID) bool })
-	return ok && l.Keeps(t.ID)
 }
 
 var configTypes = map[log.ConfigKind]kmsg.ConfigType{log.ConfigBoolean: kmsg.ConfigTypeBoolean, log.ConfigString: kmsg.ConfigTypeString,

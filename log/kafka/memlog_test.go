@@ -274,7 +274,16 @@ func (l *memLog) TopicByID(id log.TopicID) (log.Topic, bool) {
 	return log.Topic{}, false
 }
 
+func (l *memLog) Keeps(log.TopicID) bool { return false }
+
 // What log/kafka never calls.
+func (l *memLog) BeginBulk(context.Context) (log.Bulk, error)                      { panic("BeginBulk") }
+func (l *memLog) TimeOf(log.Position) (time.Time, error)                           { panic("TimeOf") }
+func (l *memLog) LastWrite(log.TopicID) log.Position                               { panic("LastWrite") }
+func (l *memLog) InHistory(log.Position) bool                                      { panic("InHistory") }
+func (l *memLog) Members() []log.Member                                            { panic("Members") }
+func (l *memLog) Shared() log.SharedLog                                            { panic("Shared") }
+func (l *memLog) PositionOfGivenUp(log.Partition, int64) (log.Position, error)     { panic("GivenUp") }
 func (l *memLog) End() log.Position                                                { panic("End") }
 func (l *memLog) ReadFrom(context.Context, log.Position, int) ([]log.Entry, error) { panic("ReadFrom") }
 func (l *memLog) PositionOf(log.Partition, int64) (log.Position, error)            { panic("PositionOf") }

@@ -40,6 +40,8 @@ type Log interface {
 	// taken from limit is released before it returns.
 	Section(p log.Partition, offset int64, limit log.ReadLimit) (_ log.Section, ok bool)
 	Transactions
+	// Keeps reports whether a topic is that of a stream, which keeps its records unless the topic itself limits them.
+	Keeps(log.TopicID) bool
 	// Producers returns the idempotent producers that a partition remembers. Size returns the bytes of a partition's records on disk.
 	Producers(p log.Partition) []log.ActiveProducer
 	Size(p log.Partition) int64

@@ -136,6 +136,9 @@ func testPositions(s *suite) {
 			if got, err := s.EndAt(pa, w.Position); err != nil || got != w.Offsets[0]+2 {
 				s.Fatalf("the end at %v: %d, %v; want %d", w.Position, got, err, w.Offsets[0]+2)
 			}
+			if got, err := s.TimeOf(w.Position); err != nil || !got.Equal(w.Time) || !s.InHistory(w.Position) {
+				s.Fatalf("the time of %v: %v, %v; want %v", w.Position, got, err, w.Time)
+			}
 			got, err := s.PositionAt(w.Time)
 			if err != nil || got.Less(w.Position) || i+1 < len(at) && at[i+1].Position.Less(got) {
 				s.Fatalf("at the time of %d: %v, %v; want %v", i, got, err, w.Position)
@@ -143,6 +146,12 @@ func testPositions(s *suite) {
 		}
 		if got, err := s.PositionOf(pa, 1<<40); err != nil || got != at[len(at)-1].Position {
 			s.Fatalf("of a later offset: %v, %v", got, err)
+		}
+		if got := s.LastWrite(pa.Topic); got.Less(at[len(at)-1].Position) {
+			s.Fatalf("the last write is at %v, before %v", got, at[len(at)-1].Position)
+		}
+		if got, ok := log.TimeAfter(s.contract, s.End()); ok {
+			s.Fatalf("an append after the last one has the time %v", got)
 		}
 		if got, err := s.PositionAt(time.Unix(1, 0)); err != nil || !got.IsZero() {
 			s.Fatalf("before the first append: %v, %v", got, err)

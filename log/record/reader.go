@@ -181,8 +181,8 @@ func (r *Reader) Batch() Batch { return r.batch }
 // Position returns the Position of the batch's append. It fails with ErrOffsetOutOfRange if the batch has been deleted meanwhile.
 func (r *Reader) Position() (log.Position, error) {
 	// Ask by the last offset, because the partition may begin within the batch.
-	if l, ok := r.log.(log.GivenUpLog); ok && r.givenUp {
-		return l.PositionOfGivenUp(r.partition, r.batch.LastOffset())
+	if r.givenUp {
+		return r.log.PositionOfGivenUp(r.partition, r.batch.LastOffset())
 	}
 	return r.log.PositionOf(r.partition, r.batch.LastOffset())
 }

@@ -48,9 +48,7 @@ func (n *Node) historyHolds() (list []pgcatalog.HistoryHold) {
 	for _, h := range holds {
 		one := pgcatalog.HistoryHold{Holder: h.Holder, Name: h.Name, Keeps: string(h.Keeps), Position: h.After.String()}
 		one.Relation, _ = snap.ByID(h.Relation)
-		if h.After.Less(n.Log.End()) {
-			one.Since, _ = n.Log.TimeOf(log.Position{Epoch: h.After.Epoch, Sequence: h.After.Sequence + 1}) // it may be too old to be known
-		}
+		one.Since, _ = log.TimeAfter(n.Log, h.After)
 		list = append(list, one)
 	}
 	return list

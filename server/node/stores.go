@@ -187,8 +187,8 @@ func (n *Node) hasOlderMembers() bool { return log.HasOlderMembers(n.Log) }
 // checkForked refuses stores that would need records from before the Position at which this log continues a backup. The log does not have
 // those records.
 func (n *Node) checkForked() error {
-	l, ok := n.Log.(interface{ ForkedAt() log.Position })
-	if !ok || l.ForkedAt().IsZero() || n.acceptsLoss() {
+	l := n.Log.Shared()
+	if l == nil || l.ForkedAt().IsZero() || n.acceptsLoss() {
 		return nil
 	}
 	at := l.ForkedAt()

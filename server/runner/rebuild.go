@@ -278,7 +278,7 @@ func (c *lineage) missing(ctx context.Context, id log.TopicID, kind catalog.Kind
 	}
 	for i := range o.partitions {
 		p, first := log.Partition{Topic: id, Index: i}, int64(0)
-		if shared, ok := c.log.(log.SharedLog); ok && !shared.Holds(p) {
+		if shared := c.log.Shared(); shared != nil && !shared.Holds(p) {
 			continue
 		}
 		if int(i) < len(o.starts) {

@@ -369,7 +369,7 @@ func (p *Procedures) tableTransactions(id delta.RelationID) (row.Value, error) {
 	return p.withDurable(p.s.Context(), func(v *version.Version) (row.Value, error) {
 		var list []transaction
 		err := v.Tables.Appends(rel.ID, func(at log.Position, rows int64) bool {
-			t, _ := p.reader.TimeOf(log.Position{Epoch: at.Epoch, Sequence: at.Sequence - 1})
+			t, _ := p.o.Log.TimeOf(at)
 			t = t.Add(time.Microsecond - 1).Truncate(time.Microsecond) // the first timestamp that includes it
 			list = append(list, transaction{at.String(), t.In(p.s.Location()), rows})
 			return len(list) < maxTransactions

@@ -28,7 +28,7 @@ func LastInput(l log.Log, snap *catalog.Snapshot, view *catalog.Relation) (last 
 	sources := snap.WithSources(view)
 	for i := 0; i < len(sources); i++ {
 		in := sources[i]
-		last = slices.MaxFunc([]log.Position{last, in.Since, log.LastWrite(l, in.Topic)}, log.Position.Compare)
+		last = slices.MaxFunc([]log.Position{last, in.Since, l.LastWrite(in.Topic)}, log.Position.Compare)
 		causes := []delta.RelationID{in.Of}
 		for _, fk := range in.ForeignKeys { // a record of the referred table may change this one
 			causes = append(causes, fk.Table)

@@ -140,11 +140,11 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 	if at != asked && s.isPassedCommit(v, asked) {
 		return at, catchingUp()
 	}
-	if _, shared := s.o.Log.(log.SharedLog); at != asked && (shared || !v.Replicated) { // replays and followers catch up in long ticks
-		first, _ := s.TimeOf(at)
-		last, _ := s.TimeOf(asked) // the asked state has lasted until the next append
+	if at != asked && (s.o.Log.Shared() != nil || !v.Replicated) { // replays and followers catch up in long ticks
+		first, _ := log.TimeAfter(s.o.Log, at)
+		last, _ := log.TimeAfter(s.o.Log, asked) // the asked state has lasted until the next append
 		if v.Replicated {
-			last, _ = s.TimeOf(before(asked))
+			last, _ = s.o.Log.TimeOf(asked)
 		}
 		if last.Sub(first) > longestTick {
 			return at, catchingUp()
@@ -207,7 +207,7 @@ func (s *Reader) tooEarly(at log.Position, cause error) error {
 	if floor.Less(at) {
 		floor = at
 	}
-	earliest, _ := s.TimeOf(floor)
+	earliest, _ := log.TimeAfter(s.o.Log, floor)
 	return s.beforeHistory(earliest)
 }
 
@@ -219,18 +219,6 @@ func (s *Reader) beforeHistory(earliest time.Time) error {
 		return e
 	}
 	return e.WithDetail("The earliest is %s.", earliest.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
-}
-
-// TimeOf returns the time of the first append after a Position.
-func (s *Reader) TimeOf(p log.Position) (time.Time, bool) {
-	if !p.Less(s.o.Log.End()) {
-		return time.Time{}, false
-	}
-	entries, err := s.o.Log.ReadFrom(s.session.Context(), p, 1)
-	if err != nil || len(entries) == 0 {
-		return time.Time{}, false
-	}
-	return entries[0].Time, true
 }
 
 // existed fails when a relation was not there at a Position, or had rows of another shape.
@@ -246,7 +234,7 @@ func (s *Reader) existed(ctx context.Context, rel *catalog.Relation, at log.Posi
 	if err != nil {
 		return err
 	}
-	made, _ := s.TimeOf(before(rel.Since))
+	made, _ := s.o.Log.TimeOf(rel.Since)
 	when := made.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00")
 	switch {
 	case first == 1 && rel.Replaces != 0:

@@ -60,8 +60,8 @@ func (d *definer) dropWithTopic(ctx context.Context, rel *catalog.Relation) erro
 
 // deletes reports whether dropping a topic removes its records. In a Kafka cluster, another program's topic stays.
 func (s *Changer) deletes(ctx context.Context, t log.Topic) bool {
-	shared, ok := s.db.o.Log.(log.SharedLog)
-	if !ok {
+	shared := s.db.o.Log.Shared()
+	if shared == nil {
 		return true
 	}
 	there, err := shared.Describe(ctx, t.Name)

@@ -13,16 +13,13 @@ import (
 )
 
 // shared reports whether the log is a Kafka cluster.
-func (db *Database) shared() bool {
-	_, shared := db.o.Log.(log.SharedLog)
-	return shared
-}
+func (db *Database) shared() bool { return db.o.Log.Shared() != nil }
 
 // followExisting makes a new relation fit the topic that a Kafka cluster already has for it: its partitions, and how its producers write keys.
 func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) error {
 	s, ctx := d.s, d.s.session.Context()
-	shared, ok := s.db.o.Log.(log.SharedLog)
-	if !ok {
+	shared := s.db.o.Log.Shared()
+	if shared == nil {
 		return nil
 	}
 	if t, known := shared.Topic(topic.Name); known && t.ID != rel.Topic {

@@ -42,8 +42,8 @@ func (d *definer) shardTopic(rel *catalog.Relation, topic *log.TopicRecord, befo
 
 // warnOfMisplaced warns if the newest records of a topic that a Kafka cluster already has are not in the partitions of their shard keys.
 func (d *definer) warnOfMisplaced(rel *catalog.Relation, topic string) {
-	shared, ok := d.s.db.o.Log.(log.SharedLog)
-	if !ok {
+	shared := d.s.db.o.Log.Shared()
+	if shared == nil {
 		return
 	}
 	ctx := d.s.session.Context()

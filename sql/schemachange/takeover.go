@@ -10,8 +10,8 @@ import (
 
 // refuseOtherDatabase fails when another database of a Kafka cluster has created the topic of a name.
 func (d *definer) refuseOtherDatabase(name string) error {
-	shared, ok := d.s.db.o.Log.(log.SharedLog)
-	if !ok {
+	shared := d.s.db.o.Log.Shared()
+	if shared == nil {
 		return nil
 	}
 	t, err := shared.Describe(d.s.session.Context(), name)
@@ -29,7 +29,7 @@ func (d *definer) mayTakeOver(name string) error {
 	if own := s.session.Tx().Topic(t.ID); exists && own != nil && own.Dropped {
 		t, exists = log.Topic{}, false
 	}
-	if shared, ok := s.db.o.Log.(log.SharedLog); ok && !exists {
+	if shared := s.db.o.Log.Shared(); shared != nil && !exists {
 		there, err := shared.Describe(s.session.Context(), name)
 		if err != nil {
 			return err

@@ -13,7 +13,7 @@ import (
 // miracledb.read = latest it waits for all such records. Otherwise, and for DDL without a query, it waits for those of the tables that the
 // statement changes, and of the tables that foreign keys connect with them.
 func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
-	if _, shared := s.db.o.Log.(log.SharedLog); !shared || !p.TakesSnapshot() {
+	if s.db.o.Log.Shared() == nil || !p.TakesSnapshot() {
 		return nil
 	}
 	defines := p.ChangesCatalog() && p.Input() == nil
@@ -56,7 +56,7 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 // LargestBatch returns the size in bytes of the largest batch that a table's topic accepts. Zero means that only the embedded log's own limit
 // applies.
 func (r *Replica) LargestBatch(table *catalog.Relation) int {
-	if shared, ok := r.s.db.o.Log.(log.SharedLog); ok {
+	if shared := r.s.db.o.Log.Shared(); shared != nil {
 		return shared.LargestBatch(table.Topic)
 	}
 	return 0

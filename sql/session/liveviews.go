@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/admin"
 	"github.com/miracledb/miracledb/sql/dist"
@@ -139,10 +140,8 @@ func (e *environment) LiveViews() (list []version.Status) {
 	// A view lags at least as far as the newest version does, even if it has no work of its own.
 	waiting := time.Duration(0)
 	if newest, ok := o.Versions.Newest(); ok {
-		if at := newest.Value.At; at.Less(o.Log.End()) {
-			if appended, ok := e.s.reader.TimeOf(at); ok {
-				waiting = max(0, o.Clock.Now().Sub(appended))
-			}
+		if appended, ok := log.TimeAfter(o.Log, newest.Value.At); ok {
+			waiting = max(0, o.Clock.Now().Sub(appended))
 		}
 		_ = newest.Release() // it only closes snapshots
 	}

@@ -48,8 +48,7 @@ func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, err
 }
 
 func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (*log.Ticket, error) {
-	l, _ := tx.seq.large()
-	k, err := l.BeginBulk(ctx)
+	k, err := tx.seq.o.Log.BeginBulk(ctx)
 	if err != nil {
 		return nil, err
 	}

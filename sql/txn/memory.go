@@ -6,7 +6,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/spill"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/txn/buffer"
 )
 
@@ -30,17 +29,8 @@ func (tx *Tx) limitMemory(most limit.Bytes) error {
 	return nil
 }
 
-// large reports whether the log takes transactions of any size.
-func (s *Sequencer) large() (log.BulkLog, bool) {
-	l, ok := s.o.Log.(log.BulkLog)
-	return l, ok && s.o.Space != nil
-}
-
 // spills reports whether the transaction's changes may go to disk.
-func (tx *Tx) spills() bool {
-	_, large := tx.seq.large()
-	return large && !tx.temporary
-}
+func (tx *Tx) spills() bool { return tx.seq.o.Space != nil && !tx.temporary }
 
 // spill moves the write buffer and the row locks to disk. A full disk loses nothing, so a rollback to a savepoint may follow.
 func (tx *Tx) spill() error {

@@ -39,7 +39,7 @@ func (tx *Tx) holdStream(ctx context.Context, stream *catalog.Relation) error {
 	if err := s.o.OrderStream(ctx, stream); err != nil {
 		return err
 	}
-	if _, shared := s.o.Log.(log.SharedLog); !shared {
+	if s.o.Log.Shared() == nil {
 		if err := s.Current(ctx, stream.ID); err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (p *Party) SetWorking(on bool) {
 
 // holdsBack reports whether a batch for a relation has to wait. The caller holds mu.
 func (s *Sequencer) holdsBack(rel delta.RelationID) bool {
-	if _, shared := s.o.Log.(log.SharedLog); shared || !s.Barred(rel) {
+	if s.o.Log.Shared() != nil || !s.Barred(rel) {
 		return false
 	}
 	return slices.ContainsFunc(s.mu.locks.holders(Resource{ID: rel}), func(h holder) bool { return h.modes&steady.set() != 0 && h.tx.doomed == nil })

@@ -42,7 +42,7 @@ type Options struct {
 	Hurry func()
 	// Codec returns a record codec of one version of a table, which the caller does not have to share.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
-	// Space stores the transactions that are too large for memory. It is used only with a log.BulkLog. If it is nil, they stay in memory.
+	// Space stores the transactions that are too large for memory. If it is nil, they stay in memory.
 	Space *spill.Space
 	// Spill is about how much of its changes, by Tx.Size, a transaction holds in memory before it moves them to Space. Default 64 MiB.
 	Spill limit.Bytes

@@ -40,7 +40,7 @@ func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (
 		}
 		return t, err
 	}
-	if _, shared := s.o.Log.(log.SharedLog); !shared {
+	if s.o.Log.Shared() == nil {
 		return take(ctx, a, submit)
 	}
 	a.Turn = log.Turn{Take: take, First: len(tx.reads) > 0 || tx.holdsProducers(), Check: func() error {
@@ -53,8 +53,8 @@ func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (
 
 // CatchUp waits until the heap has every record that a log.SharedLog's cluster has acknowledged for the topics; without topics, for all.
 func (s *Sequencer) CatchUp(ctx context.Context, topics ...log.TopicID) error {
-	shared, ok := s.o.Log.(log.SharedLog)
-	if !ok {
+	shared := s.o.Log.Shared()
+	if shared == nil {
 		return nil
 	}
 	if err := shared.CatchUp(ctx, topics...); err != nil {

@@ -42,7 +42,7 @@ func WithGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 // Undecided returns the error of a commit whose wait for l was canceled.
 func Undecided(l log.Log) *errs.Error {
 	reason := "it was canceled while it waited for the disk, or for a majority of the members"
-	if _, shared := l.(log.SharedLog); shared {
+	if l.Shared() != nil {
 		reason = "the Kafka cluster does not answer"
 	}
 	return &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the outcome of the commit is not known: " + reason,

@@ -31,7 +31,7 @@ func Reached(ctx context.Context, l log.Log, p log.Position) (bool, error) {
 // RefuseUndone fails for a Position of an earlier epoch that a restore or the reset of a cluster has undone. Such a Position compares as
 // less than the log's end, although the log does not contain it. Errors: Invalid.
 func RefuseUndone(l log.Log, p log.Position) error {
-	if h, ok := l.(interface{ InHistory(log.Position) bool }); ok && p.Epoch < l.End().Epoch && !h.InHistory(p) {
+	if p.Epoch < l.End().Epoch && !l.InHistory(p) {
 		return errs.SQL(codes.InvalidParameterValue, "position %v is not in this log's history", p).
 			WithDetail("A restore or the reset of a cluster has continued from an earlier position.")
 	}

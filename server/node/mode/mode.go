@@ -7,7 +7,6 @@ import (
 	"time"
 
 	httpapi "github.com/miracledb/miracledb/connectors/http"
-	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
@@ -135,7 +134,6 @@ func NewParts(l Log, dir *datadir.Dir) Parts {
 // Log is the node's log: its own, or a Kafka cluster.
 type Log interface {
 	httpapi.Log
-	publish.Log
 	AdmitTxns(log.TxnHook)
 	RefuseUntil(ready <-chan struct{})
 	Run(context.Context) error

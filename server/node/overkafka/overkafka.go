@@ -214,7 +214,7 @@ func (k *overKafka) openCluster(ctx context.Context, connect connector) error {
 		return err
 	}
 	l := k.external
-	k.shared = k.Log.(log.SharedLog)
+	k.shared = k.Log.Shared()
 	if l.CopiesSchemas() { // a registry that copies from another takes no schemas of its own, whose ids could collide
 		k.schemasReadOnly = errs.New(errs.Denied, "this registry mirrors another one (--registry), and is read-only").WithHint("Register the schema there.")
 	}

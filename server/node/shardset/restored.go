@@ -93,6 +93,7 @@ func (l frozenLog) Members() []log.Member             { return nil }
 func (l frozenLog) Confirm(context.Context) (log.Position, error) { return l.End(), nil }
 
 func (frozenLog) Submit(context.Context, log.Append) (*log.Ticket, error) { return nil, errRestoredSet }
+func (frozenLog) BeginBulk(context.Context) (log.Bulk, error)             { return nil, errRestoredSet }
 func (frozenLog) Produce(context.Context, log.Append) (*log.Ticket, error) {
 	return nil, errRestoredSet
 }

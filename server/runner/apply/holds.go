@@ -6,7 +6,6 @@ import (
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -20,8 +19,8 @@ func (a *Applier) endsWait(e *log.Entry) bool { return a.ordersOf(e).Waited }
 // findPreviousTime returns the time of the last append that was applied, even if that was before a restart. It is zero if the log does not
 // know it.
 func (a *Applier) findPreviousTime() time.Time {
-	if l, ok := a.o.Log.(tick.DatedLog); ok && a.lastTime.IsZero() {
-		a.lastTime, _ = l.TimeOf(a.pos)
+	if a.lastTime.IsZero() {
+		a.lastTime, _ = a.o.Log.TimeOf(a.pos)
 	}
 	return a.lastTime
 }

@@ -151,7 +151,7 @@ func (c *copier) removeDropped(ctx context.Context) error {
 		return err
 	}
 	if sharded, ok := snap.ShardedPartials(); ok {
-		if v.At.Less(log.LastWrite(c.Log, sharded.Topic)) { // The shards cannot show those rows yet.
+		if v.At.Less(c.Log.LastWrite(sharded.Topic)) { // The shards cannot show those rows yet.
 			return nil
 		}
 		if err := c.scanParts(ctx, sharded, dropped, c.remove); err != nil {

@@ -95,13 +95,12 @@ const (
 // It returns nil for any other start.
 func (o *options) findRestoredCuts(from log.Position) (cuts []log.Position) {
 	forks := o.Log.History().Forks
-	l, dated := o.Log.(tick.DatedLog)
-	if len(forks) == 0 || !forks[len(forks)-1].Resumed.IsZero() || !dated {
+	if len(forks) == 0 || !forks[len(forks)-1].Resumed.IsZero() {
 		return nil
 	}
 	for at := o.Log.End(); from.Less(at) && len(cuts) < restoredAppends+restoredSeconds; {
 		cuts = append(cuts, at)
-		t, err := l.TimeOf(at)
+		t, err := o.Log.TimeOf(at)
 		if len(cuts) >= restoredAppends {
 			t = t.Truncate(time.Second)
 		}

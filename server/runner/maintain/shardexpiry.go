@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -17,13 +16,12 @@ const expirySteps = 32
 // columnar.Store.Expirable to all shards. The leader does not have the rows of other shards, so it estimates their age from the times of the
 // log's appends.
 func (c *source) expirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
-	l, dated := c.o.Log.(tick.DatedLog)
-	if c.o.Shard.Whole() || !dated || !c.catalog.Sharded(rel) {
+	if c.o.Shard.Whole() || !c.catalog.Sharded(rel) {
 		return c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
 	}
 	last := c.lastArrival(rel)
 	if held := c.o.Columnar.Held(rel.ID); held.Less(last) {
-		read, err := l.TimeOf(held)
+		read, err := c.o.Log.TimeOf(held)
 		if err != nil {
 			return until, false
 		}
@@ -34,14 +32,14 @@ func (c *source) expirableInShards(rel *catalog.Relation, until int64, now time.
 	if due || until < ordered+step {
 		return until, due
 	}
-	written, err := l.TimeOf(last) // the stores round the instant of an expiration down by a fraction of its age
+	written, err := c.o.Log.TimeOf(last) // the stores round the instant of an expiration down by a fraction of its age
 	return until, err == nil && ordered < written.Add(max(rel.Retention, 5*time.Second)).UnixMicro()
 }
 
 // lastArrival returns a Position after which a sharded stream or append-only view has got no row in any shard.
 func (c *source) lastArrival(rel *catalog.Relation) (last log.Position) {
 	for _, in := range c.catalog.WithSources(rel) {
-		at := log.LastWrite(c.o.Log, in.Topic)
+		at := c.o.Log.LastWrite(in.Topic)
 		if in.Kind == catalog.MaterializedView {
 			if k := c.o.scheduler.find(in.ID); k == nil || !k.Latest().Running || !k.Latest().Program.Stateless { // any append may close a window
 				return c.pos

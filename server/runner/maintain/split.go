@@ -38,7 +38,7 @@ func (c *source) split(ctx context.Context, t *tick.Tick) (err error) {
 	if from.Tables, err = newest.AsOf(c.pos); err != nil {
 		return err
 	}
-	if from.Now, err = o.Log.(tick.DatedLog).TimeOf(c.pos); err != nil {
+	if from.Now, err = o.Log.TimeOf(c.pos); err != nil {
 		return err
 	}
 	c.time.streams.KeepTxns(func(stream *catalog.Relation, partition int32) bool {

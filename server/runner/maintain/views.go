@@ -288,9 +288,7 @@ func (c *source) publishStored() error {
 		return err
 	}
 	c.moment.Shared = found && !m.Local || o.Frozen && c.pos == o.Log.End()
-	if l, ok := o.Log.(tick.DatedLog); ok {
-		c.moment.Now, _ = l.TimeOf(c.pos) // an empty log has no time
-	}
+	c.moment.Now, _ = o.Log.TimeOf(c.pos) // an empty log has no time
 	s.mu.newest.Moment.Now = c.moment.Now
 	for _, k := range *s.tasks.Load() {
 		if err := k.settle(); err != nil {

@@ -171,8 +171,3 @@ func (o *Options) Tally() *spill.Tally {
 
 // ScratchDir returns a new name in the scratch folder.
 func (o *Options) ScratchDir() string { return o.FS.PathJoin(o.Dir, ScratchName, rand.Text()) }
-
-// DatedLog is a log that knows the time of each append.
-type DatedLog interface {
-	TimeOf(log.Position) (time.Time, error)
-}
