@@ -12,7 +12,7 @@ export GOFLAGS    := $(filter-out -gcflags=% -trimpath $(MOLD),$(shell $(GO) env
 export CGO_CFLAGS := -O2 -g $(shell $(shell $(GO) env CC) -gtoggle -E -xc /dev/null >/dev/null 2>&1 && echo -gtoggle)
 VERSION ?= $(shell git log -1 --format=0.%cd+%h --date=format:%Y%m%d 2>/dev/null)
 
-.PHONY: package run build env test components lint lint-web check simulate bench conformance conformance-kafka race race-short fuzz clean
+.PHONY: package run build env test components lint lint-web check simulate bench figures conformance conformance-kafka race race-short fuzz clean
 
 run: build ## build, serve, stream the flights sample, print what to try
 	@$(BIN) demo
@@ -90,6 +90,9 @@ bench: build ## FLIGHTS names a Parquet file of real flights; without it they ar
 	@$(BIN) bench flights $(if $(FLIGHTS),--data-file $(FLIGHTS))
 	@$(BIN) bench pgbench
 	@$(BIN) bench log
+
+figures: build components ## run the benchmarks of the manual, and write their tables into it; an interrupted run continues
+	@$(GO) run ./cmd/figures $(BIN)
 
 package: ## a Debian package and an archive, into bin
 	@deploy/package.sh bin
