@@ -13,7 +13,7 @@ import (
 )
 
 // emptyLog has no topics.
-type emptyLog struct{ Log }
+type emptyLog struct{ log.Log }
 
 func (emptyLog) Topic(string) (log.Topic, bool) { return log.Topic{}, false }
 
