@@ -91,7 +91,10 @@ bench: build ## FLIGHTS names a Parquet file of real flights; without it they ar
 	@$(BIN) bench pgbench
 	@$(BIN) bench log
 
-figures: build components ## run the benchmarks of the manual, and write their tables into it; an interrupted run continues
+figures: ## run the benchmarks of the manual, and write their tables into it; an interrupted run of the same commit continues
+	@git diff --quiet HEAD || (echo "commit your changes first: the figures name the release"; exit 1)
+	@command -v pgbackrest >/dev/null || (echo "install pgbackrest, the peer of the backups"; exit 1)
+	@$(MAKE) -s build components
 	@$(GO) run ./cmd/figures $(BIN)
 
 package: ## a Debian package and an archive, into bin

@@ -65,13 +65,18 @@ func TestSuiteContinuesWithinOneRelease(t *testing.T) {
 	if err := measure(root, next, []run{second}, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readReports(root, []run{first, second}); err == nil {
-		t.Error("the reports of two releases were accepted together")
+	published := t.TempDir()
+	err := copyReports(root, published, []run{first, second})
+	if copied, _ := os.ReadDir(published); err == nil || len(copied) > 0 {
+		t.Errorf("%d reports of two releases were accepted together: %v", len(copied), err)
 	}
 	if err := measure(root, next, []run{first, second}, io.Discard); err != nil || nextRuns() != 4 {
 		t.Fatalf("%d runs of the next release, want 4: %v", nextRuns(), err)
 	}
-	if all, err := readReports(root, []run{first, second}); err != nil || len(all["first"].Results) != 3 {
+	if err := copyReports(root, published, []run{first, second}); err != nil {
+		t.Fatal(err)
+	}
+	if all, err := readReports(published, []run{first, second}); err != nil || len(all["first"].Results) != 3 {
 		t.Errorf("%+v, %v", all, err)
 	}
 }

@@ -168,5 +168,5 @@ func formatCommands(all reports, runs []string) string {
 			commands = append(commands, command)
 		}
 	}
-	return "From " + strings.Join(commands, ", ") + ".\n"
+	return "From " + strings.Join(commands, ",\n") + ".\n"
 }

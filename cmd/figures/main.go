@@ -23,7 +23,10 @@ func main() {
 
 func update(programs []string) error {
 	for _, program := range programs {
-		if err := measure(".", program, suite, os.Stdout); err != nil {
+		if err := measure(stagingFolder, program, suite, os.Stdout); err != nil {
+			return err
+		}
+		if err := copyReports(stagingFolder, reportFolder, suite); err != nil {
 			return err
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 // measure executes the runs that have not yet been reported for the program's release, so an interrupted suite continues where it ended.
 // A run that fails does not stop the others, which take hours together.
-func measure(root, program string, runs []run, progress io.Writer) error {
+func measure(dir, program string, runs []run, progress io.Writer) error {
 	version, err := exec.Command(program, "--version").Output()
 	if err != nil {
 		return fmt.Errorf("%s --version: %w", program, err)
@@ -23,7 +23,7 @@ func measure(root, program string, runs []run, progress io.Writer) error {
 	release := strings.TrimSpace(strings.TrimPrefix(string(version), "miracledb version "))
 	var failures []error
 	for _, r := range runs {
-		if err := complete(root, program, release, r, progress); err != nil {
+		if err := complete(dir, program, release, r, progress); err != nil {
 			fmt.Fprintf(progress, "%s failed: %v\n", r.name, err)
 			failures = append(failures, fmt.Errorf("%s failed", r.name))
 		}
@@ -32,8 +32,8 @@ func measure(root, program string, runs []run, progress io.Writer) error {
 }
 
 // complete repeats a run until its report has enough results of the release.
-func complete(root, program, release string, r run, progress io.Writer) error {
-	stored, err := readReport(root, r.name)
+func complete(dir, program, release string, r run, progress io.Writer) error {
+	stored, err := readReport(dir, r.name)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func complete(root, program, release string, r run, progress io.Writer) error {
 			return err
 		}
 		stored.Results = append(stored.Results, result)
-		if err := writeReport(root, r.name, stored); err != nil {
+		if err := writeReport(dir, r.name, stored); err != nil {
 			return err
 		}
 		fmt.Fprintf(progress, "%s, run %d of %d: %s\n", r.name, len(stored.Results), r.repeats, time.Since(start).Round(time.Second))

@@ -21,7 +21,7 @@ type block interface {
 
 // fillPages returns the text that each page should have, by its path.
 func fillPages(root string) (map[string]string, error) {
-	all, err := readReports(root, suite)
+	all, err := readReports(filepath.Join(root, reportFolder), suite)
 	if err != nil {
 		return nil, err
 	}

@@ -12,8 +12,13 @@ import (
 	"github.com/miracledb/miracledb/server/bench"
 )
 
-// reportFolder is where the reports are kept, relative to the repository's root.
-const reportFolder = "cmd/figures/reports"
+// These folders are relative to the repository's root.
+const (
+	// reportFolder has the reports that the pages show.
+	reportFolder = "cmd/figures/reports"
+	// stagingFolder collects the reports of a suite until it is complete, so that an interrupted one leaves the repository unchanged.
+	stagingFolder = "bin/figures"
+)
 
 // A report has what one run of the suite printed, and the release that it measured.
 type report struct {
@@ -22,14 +27,12 @@ type report struct {
 	Results   []bench.Result `json:"results"`
 }
 
-func reportPath(root, name string) string {
-	return filepath.Join(root, reportFolder, name+".json")
-}
+func reportPath(dir, name string) string { return filepath.Join(dir, name+".json") }
 
 // readReport returns an empty report if there is none.
-func readReport(root, name string) (report, error) {
+func readReport(dir, name string) (report, error) {
 	var r report
-	data, err := os.ReadFile(reportPath(root, name))
+	data, err := os.ReadFile(reportPath(dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
@@ -42,25 +45,29 @@ func readReport(root, name string) (report, error) {
 	return r, nil
 }
 
-func writeReport(root, name string, r report) error {
+func writeReport(dir, name string, r report) error {
 	data, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Join(root, reportFolder), 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return os.WriteFile(reportPath(root, name), append(data, '\n'), 0o644)
+	path := reportPath(dir, name)
+	if err := os.WriteFile(path+".new", append(data, '\n'), 0o644); err != nil {
+		return err
+	}
+	return os.Rename(path+".new", path)
 }
 
 // reports has the report of each run by its name.
 type reports map[string]report
 
 // readReports fails unless every run has its complete report, and all are of one release.
-func readReports(root string, runs []run) (reports, error) {
+func readReports(dir string, runs []run) (reports, error) {
 	all := reports{}
 	for _, r := range runs {
-		stored, err := readReport(root, r.name)
+		stored, err := readReport(dir, r.name)
 		if err != nil {
 			return nil, err
 		}
@@ -91,4 +98,18 @@ func (all reports) cases(run, name string) ([]bench.Case, error) {
 		return nil, fmt.Errorf("the report %q has no case %q", run, name)
 	}
 	return found, nil
+}
+
+// copyReports copies the reports of all runs, or none if they are not complete.
+func copyReports(from, to string, runs []run) error {
+	all, err := readReports(from, runs)
+	if err != nil {
+		return err
+	}
+	for name, r := range all {
+		if err := writeReport(to, name, r); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -115,7 +115,7 @@ var neighboursTable = grid{
 		{label: "a new final view with `lag`", name: "final"},
 		{label: "an index on a view", name: "index"},
 		{label: "a new view with `lookup`", name: "lookup"},
-		{label: "a replacement", name: "replacement"},
+		{label: "`CREATE OR REPLACE` of a view", name: "replacement"},
 	},
 }
 
@@ -138,12 +138,14 @@ var logTable = comparison{peer: "Kafka", rows: []compared{
 	{"Java consumer, 1,000 B: records/s", "log", "Java consumer: 200000 records of 1000 B", eventRate},
 	{"Java producer at 10,000/s: p99, ms", "log", "Java producer at 10,000/s: p99", p99},
 	{"prebuilt batches: records/s", "log", "lean producer, 100 B: records/s", eventRate},
-	{"the same, synced", "log", "lean producer, Kafka with flush.messages=1: records/s", eventRate},
+	{"their p99, ms", "log", "lean producer, 100 B: records/s", p99},
+	{"prebuilt batches, synced: records/s", "log", "lean producer, Kafka with flush.messages=1: records/s", eventRate},
 	{"a consumer that only reads bytes: MB/s", "log", "lean consumer: MB/s", rate},
 	{"from send to a waiting consumer at 1,000/s, synced: p99, ms", "log", "consumer's lag at 1,000/s, Kafka with flush.messages=1: from send", p99},
 	{"a producer at 1,000/s during compaction, synced: p99, ms", "log", "while its partition is compacted", p99},
-	{"transactions/s of 16 producers, each of 10 records in 3 partitions", "log", "transactions of 10 records over 3 partitions, 16 producers", rate},
-	{"memory after the load, MiB", "log", "resident after the load", memory},
+	{"that compaction of 200 MB, s", "log", "while its partition is compacted", seconds},
+	{"transactions/s of 16 producers, each of 10 records in 3 partitions, synced", "log", "transactions of 10 records over 3 partitions, 16 producers", rate},
+	{"memory 12 s after the load, MiB", "log", "resident after the load", memory},
 }}
 
 func pgbenchTable() comparison {
@@ -153,6 +155,8 @@ func pgbenchTable() comparison {
 			name := fmt.Sprintf("%s -c %d", script, clients)
 			t.rows = append(t.rows, compared{"`" + name + "`: transactions/s", "pgbench", name, rate})
 		}
+		name := script + " -c 8"
+		t.rows = append(t.rows, compared{"`" + name + "`: p99, ms", "pgbench", name, p99})
 	}
 	return t
 }
@@ -161,6 +165,7 @@ var tpccTable = comparison{peer: "PostgreSQL", rows: []compared{
 	{"transactions/s", "tpcc", "mix", rate},
 	{"CPU time for each, ms", "tpcc", "mix", cpuEach},
 	{"p99, ms", "tpcc", "mix", p99},
+	{"p99 of stock-level alone, ms", "tpcc", "stock-level", p99},
 }}
 
 var copyTable = comparison{peer: "PostgreSQL", rows: []compared{
@@ -172,8 +177,8 @@ var copyTable = comparison{peer: "PostgreSQL", rows: []compared{
 }}
 
 var eventsTable = comparison{peer: "PostgreSQL", rows: []compared{
-	{"reads of one key/s", "events", "read one key", rate},
-	{"conditional appends/s", "events", "conditional append", rate},
+	{"reads by key, per second", "events", "read one key", rate},
+	{"conditional appends, per second", "events", "conditional append", rate},
 }}
 
 var tpchTable = comparison{peer: "DuckDB", rows: []compared{
@@ -182,6 +187,7 @@ var tpchTable = comparison{peer: "DuckDB", rows: []compared{
 	{"cached; DuckDB on its own tables in memory", "tpch", "sum, peer on its tables", seconds},
 	{"the same, q22 alone", "tpch", "q22, peer on its tables", seconds},
 	{"geometric mean of the best of the first three runs; DuckDB on its own tables", "tpch", "geometric mean of the best of three first runs, peer on its tables", seconds},
+	{"peak memory, MiB; DuckDB on Parquet files", "tpch", "", memory},
 }}
 
 func timeseriesTable() comparison {
@@ -189,7 +195,7 @@ func timeseriesTable() comparison {
 	for _, kind := range []string{"table", "stream"} {
 		run := "timeseries-" + kind
 		t.rows = append(t.rows, compared{kind + ", load: metrics/s", run, "load", eventRate}, compared{kind + ", geometric mean of the 15 types: ms", run, "", p50})
-		for _, query := range []string{"single-groupby-5-1-1", "cpu-max-all-1", "cpu-max-all-8", "double-groupby-all", "high-cpu-all", "lastpoint"} {
+		for _, query := range []string{"single-groupby-5-1-1", "cpu-max-all-1", "cpu-max-all-8", "double-groupby-all", "high-cpu-1", "high-cpu-all", "lastpoint"} {
 			t.rows = append(t.rows, compared{kind + ", `" + query + "`", run, query, p50})
 		}
 	}
@@ -210,7 +216,7 @@ var restoreTable = comparison{peer: "pgBackRest", rows: []compared{
 	{"restore `--without-history`, s", "restore", "restore without history", seconds},
 }}
 
-var clusterTable = comparison{peer: "peer", rows: []compared{
+var clusterTable = comparison{peer: "what it is beside", rows: []compared{
 	{"records/s, beside one node", "cluster", "produce, beside one node", eventRate},
 	{"beside Kafka", "cluster", "produce, beside Kafka", eventRate},
 	{"beside Kafka with `flush.messages=1`", "cluster", "produce, beside Kafka with flush.messages=1", eventRate},
