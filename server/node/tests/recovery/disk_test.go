@@ -56,10 +56,7 @@ func TestFullDiskAllowsDropAndTruncate(t *testing.T) {
 			if err := flushStores(s); err != nil {
 				t.Fatal(err)
 			}
-			until(t, "the disk stays full", func() bool { // The server may still be removing files of the load.
-				disk.Fill(t, tc.left)
-				return disk.Free() < disk.Config().Log.Reserve
-			})
+			disk.KeepFull(t, tc.left)
 			fixture.WantOutcomes(t, c, "INSERT INTO small VALUES (1)", "53100", "CREATE TABLE more (id int)", "53100", tc.statement, "")
 			fixture.WantAnswer(t, s, "", "GET /v1/health", "", 200, `"ready":true`)
 			until(t, "the table's space is free", func() bool { return bytesBelow(s.Data, "tables", "columnar", "log/partitions") < limit.MiB })

@@ -23,7 +23,7 @@ func TestFullDiskTakesWhatFreesSpace(t *testing.T) {
 		"CREATE PUBLICATION p FOR TABLE s, t WITH (topic = 'out.{table}', enabled = false)", "CREATE DATABASE other",
 		"INSERT INTO t VALUES (1, 1, 1, 1)", "INSERT INTO s VALUES (1)")
 	nodetest.Exec(t, c, "CREATE TABLE kept (id int) WITH (append_only, keep_topic)", "INSERT INTO kept VALUES (1)", "DROP TABLE kept")
-	disk.Fill(t, 12*limit.MiB)
+	disk.KeepFull(t, 12*limit.MiB)
 	fixture.WantOutcomes(t, c, "CREATE TABLE kept (id int) WITH (append_only, retention = '1 day')", "53100")
 	for _, needsSpace := range []string{"INSERT INTO s VALUES (2)", "CREATE TABLE more (id int)", "CREATE INDEX ON t (v)", "COMMENT ON TABLE t IS 'x'",
 		"CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT v, sum(u + 1) FROM t GROUP BY v", "ALTER TABLE t ALTER w TYPE text",
@@ -47,7 +47,7 @@ func TestFullDiskHealsByRetention(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE big (id int, v text) WITH (append_only, retention = '1 day')", loadBig)
 	fixture.ProduceValues(t, s.Kafka, "big", "not JSON")
 	fixture.MustSucceed(t, s.Runner.Checkpoint(t.Context()))
-	disk.Fill(t, 12*limit.MiB)
+	disk.KeepFull(t, 12*limit.MiB)
 
 	fixture.WantAnswer(t, s, "", "POST /v1/append", `{"records": [{"topic": "big", "value": {"id": 0}}]}`, 503, `"code":"53100"`)
 	admin := kadm.NewClient(fixture.NewKafkaClient(t, s.Kafka))
@@ -105,7 +105,7 @@ func TestRefusalOfAFullDiskHasNoPath(t *testing.T) {
 	disk := fixture.MountSmallDisk(t)
 	s := nodetest.StartWith(t, disk.Config())
 	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (id int)", "CREATE USER ann", "GRANT INSERT ON t TO ann")
-	disk.Fill(t, 12*limit.MiB)
+	disk.KeepFull(t, 12*limit.MiB)
 	status, answer := fixture.Request(t, s, "ann", "POST", "/v1/query", `{"sql": "INSERT INTO t VALUES (1)"}`)
 	if !strings.Contains(answer, "53100") || strings.Contains(answer, string(disk)) {
 		t.Errorf("%d: %s", status, answer)
