@@ -201,3 +201,37 @@ func TestTokenFromBeforeATypeChanged(t *testing.T) {
 		}
 	}
 }
+
+// A query that is followed row by row has no circuit, and must notice all the same that its text means something else.
+func TestPlainQueriesFollowTheirTypes(t *testing.T) {
+	for _, one := range []struct{ value, change, want string }{
+		{"label::varchar(3)", "ALTER TABLE t ALTER label TYPE varchar(9)", "must_resnapshot"},
+		{"label::level < 'top'", "DROP TYPE level; CREATE TYPE level AS ENUM ('top', 'low')", "must_resnapshot"},
+		{"label::level < 'top'", "ALTER TYPE level RENAME VALUE 'low' TO 'bad'; ALTER TYPE level ADD VALUE 'low'", "must_resnapshot"},
+		{"(point::pair).a", "ALTER TYPE pair RENAME ATTRIBUTE a TO z; ALTER TYPE pair RENAME ATTRIBUTE b TO a", "must_resnapshot"},
+		{"label", "ALTER TABLE t ALTER label TYPE varchar(9)", "insert"},
+		{"label::level < 'top'", "ALTER TYPE level ADD VALUE 'none'", "insert"},
+	} {
+		s := nodetest.Start(t)
+		c := s.Connect(t)
+		nodetest.Exec(t, c, "CREATE TYPE level AS ENUM ('low', 'top')", "CREATE TYPE pair AS (a int, b int)",
+			"CREATE TABLE t (id int PRIMARY KEY, label varchar(3), point text)", "INSERT INTO t VALUES (1, 'low', '(3,4)')")
+		events := fixture.SubscribeEvents(t, s.HTTP, "snapshot=true&query="+url.QueryEscape("SELECT id, "+one.value+" AS v FROM t"))
+		await := func(kinds ...string) string {
+			for {
+				line, err := events.ReadString('\n')
+				fixture.MustSucceed(t, err)
+				for _, kind := range kinds {
+					if strings.Contains(line, `:"`+kind+`"`) {
+						return kind
+					}
+				}
+			}
+		}
+		await("snapshot")
+		nodetest.Exec(t, c, one.change, "INSERT INTO t VALUES (2, 'low', '(5,6)')")
+		if got := await("insert", "must_resnapshot"); got != one.want {
+			t.Errorf("a subscriber to %s gets %s after %s", one.value, got, one.change)
+		}
+	}
+}

@@ -166,31 +166,6 @@ func TestPoliciesThatPrintAlikeShareNoCircuit(t *testing.T) {
 	}
 }
 
-// A query that is followed row by row has no circuit, and must notice all the same that its text means something else.
-func TestPlainQueriesFollowTheirTypes(t *testing.T) {
-	for _, one := range []struct{ query, before, change, after string }{
-		{"SELECT id, label::varchar(3) AS s FROM t", `{"id":1,"s":"low"}`,
-			"ALTER TABLE t ALTER label TYPE varchar(9); UPDATE t SET label = 'lowest', id = 2", `{"id":2,"s":"low"}`},
-		{"SELECT id, label::level < 'top' AS b FROM t", `{"id":1,"b":true}`, "DROP TYPE level; CREATE TYPE level AS ENUM ('top', 'low')", `{"id":1,"b":false}`},
-		{"SELECT id, enum_first(label::level)::text AS s FROM t", `{"id":1,"s":"low"}`,
-			"ALTER TYPE level RENAME VALUE 'low' TO 'bad'; ALTER TYPE level RENAME VALUE 'top' TO 'low'", `{"id":1,"s":"bad"}`},
-		{"SELECT id, (point::pair).a FROM t", `{"id":1,"a":3}`, "ALTER TYPE pair RENAME ATTRIBUTE a TO z; ALTER TYPE pair RENAME ATTRIBUTE b TO a", `{"id":1,"a":4}`},
-		{"SELECT id, to_jsonb(point::pair) ->> 'a' AS a FROM t", `{"id":1,"a":"3"}`, "ALTER TYPE pair RENAME ATTRIBUTE a TO z", `{"id":1,"a":null}`},
-	} {
-		t.Run(one.query, func(t *testing.T) {
-			s := nodetest.Start(t)
-			c := s.Connect(t)
-			nodetest.Exec(t, c, shop[0], "CREATE TYPE level AS ENUM ('low', 'top')", "CREATE TYPE pair AS (a int, b int)",
-				"CREATE TABLE t (id int PRIMARY KEY, label varchar(3), point text)", "INSERT INTO t VALUES (1, 'low', '(3,4)')", "GRANT SELECT ON t TO ann")
-			p := openPage(t, s.HTTP, basic("ann"))
-			r := p.subscribe(one.query)
-			p.await(r, one.before)
-			nodetest.Exec(t, c, one.change)
-			p.await(r, one.after)
-		})
-	}
-}
-
 // The result is computed again when a type changes that only the body of a function names, or that is a field of a column.
 func TestResultsFollowTheirTypes(t *testing.T) {
 	for _, one := range []struct{ query, before, change, after string }{
