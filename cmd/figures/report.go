@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/server/bench"
 )
 
@@ -53,11 +54,7 @@ func writeReport(dir, name string, r report) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	path := reportPath(dir, name)
-	if err := os.WriteFile(path+".new", append(data, '\n'), 0o644); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return vfs.Replace(vfs.Default, reportPath(dir, name), append(data, '\n'))
 }
 
 // reports has the report of each run by its name.
