@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The catalog stores expressions as text, so a renamed label must be spelled anew wherever a literal has it. The plan of ALTER TYPE brings
+// The catalog stores expressions as text, so a renamed label must be rewritten wherever a literal has it. The plan of ALTER TYPE brings
 // the rewritten relations and domains. This file rewrites the other definitions. It runs before the type's own record is added, because the
 // old texts can be bound only to the old labels.
 

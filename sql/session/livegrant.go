@@ -35,8 +35,8 @@ type liveGrant struct {
 	}
 }
 
-// Meaning is equal for two plans of one text that are for the same role, read the same relations, and compute the same expressions with the
-// same settings.
+// Meaning is equal for two plans of one text that are for the same role, read the same relations, and compute with the same settings, type
+// modifiers and field names.
 func (l *Live) Meaning() string { return l.grant.meaning }
 
 func (l *Live) meaningIn(s *Session) string {
