@@ -29,9 +29,11 @@ type Index struct {
 type File struct {
 	Name string `json:"name"` // relative to the data directory
 	Size int64  `json:"size"`
-	// Inode and Modified tell the next backup that the file has not changed.
-	Inode    uint64    `json:"inode"`
-	Modified time.Time `json:"modified"`
+	// Directory, Inode and Modified tell the next backup that the file has not changed. Directory is Image.Directory, or empty if the file was
+	// so new that a further change might leave Modified as it is.
+	Directory string    `json:"directory,omitempty"`
+	Inode     uint64    `json:"inode"`
+	Modified  time.Time `json:"modified"`
 	// Standalone is set for a file that depends on no Position, such as a key: a restore takes it from a later snapshot if need be.
 	Standalone bool `json:"standalone,omitempty"`
 	// Covered is set for a file that holds nothing but the history of Index.Covered.

@@ -46,6 +46,11 @@ type Image struct {
 	// Dir is the directory that stands for the data directory. Files are below it, and do not change until Close.
 	Dir   string
 	Files []vfs.Extent
+	// Directory identifies the data directory. Members of a cluster give equal names to different files at the same moment, so the size, inode
+	// and time of a file identify it only within one directory. If it is empty, the next backup reads every file.
+	Directory string
+	// Began is a time before any of the files was linked.
+	Began time.Time
 	// Standalone names files: see File.
 	Standalone []string
 	// Covered may be nil. CoveredPaths are the files that hold it.
@@ -83,6 +88,9 @@ func (image *Image) check(ctx context.Context, before map[string]*File) error {
 	return err
 }
 
+// coarsestFileTime is the longest interval in which a file system gives all changes the same time.
+const coarsestFileTime = 2 * time.Second
+
 // describe returns the entry of a file, without its blocks.
 func (image *Image) describe(e vfs.Extent) (f File, err error) {
 	if f.Name, err = filepath.Rel(image.Dir, e.Path); err != nil {
@@ -99,13 +107,19 @@ func (image *Image) describe(e vfs.Extent) (f File, err error) {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
 		f.Inode = stat.Ino
 	}
+	if image.Began.Sub(f.Modified) > coarsestFileTime {
+		f.Directory = image.Directory
+	}
 	f.Standalone = slices.Contains(image.Standalone, f.Name)
 	_, f.Covered = slices.BinarySearch(image.CoveredPaths, e.Path)
 	return f, nil
 }
 
 func (f *File) unchangedSince(before *File) bool {
-	return before != nil && before.Size == f.Size && before.Inode == f.Inode && before.Modified.Equal(f.Modified)
+	if before == nil || before.Directory == "" {
+		return false
+	}
+	return before.Directory == f.Directory && before.Size == f.Size && before.Inode == f.Inode && before.Modified.Equal(f.Modified)
 }
 
 // copySnapshot takes the snapshot and uploads it. It returns where the backup ends.

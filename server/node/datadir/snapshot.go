@@ -43,6 +43,8 @@ func (d *Dir) Snapshot(ctx context.Context, l log.Log, c clock.Clock, linkStores
 	to := d.at(filepath.Join(d.Join(LinksFolder), name))
 	s := &Snapshot{Image: backup.Image{FS: d.FS, Dir: to.Path, Standalone: []string{SigningKey}, Close: func() error { return d.FS.RemoveAll(to.Path) }}}
 	s.Check = s.CheckFiles
+	s.Directory = d.identity()
+	s.Began = clock.OrSystem(c).Now()
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.Close())
@@ -82,6 +84,19 @@ func (d *Dir) Snapshot(ctx context.Context, l log.Log, c clock.Clock, linkStores
 	}
 	s.Time = clock.OrSystem(c).Now().UTC()
 	return s, nil
+}
+
+// identityName is the file with the directory's identity. No snapshot includes it, so a restored or cloned directory gets its own.
+const identityName = "directory.id"
+
+// identity returns backup.Image.Directory, which the first snapshot chooses.
+func (d *Dir) identity() string {
+	if stored, err := vfs.ReadFile(d.FS, d.Join(identityName)); err == nil {
+		return string(stored)
+	}
+	id := rand.Text()
+	_ = vfs.Replace(d.FS, d.Join(identityName), []byte(id)) // A full disk must not fail the snapshot. The next backup then reads every file.
+	return id
 }
 
 // LinkStores links the stores of a stopped server as they are, also after a crash. Where the lowest one stands is not known.
