@@ -259,14 +259,16 @@ func (m *Map) write(key []byte, add func() error) error {
 	if err := add(); err != nil {
 		return mapError(err)
 	}
-	most := m.memTable / 16
-	if !m.run.isBroken {
+	most, isRun := m.memTable/16, !m.run.isBroken
+	if isRun {
 		most = m.runSize()
 	}
 	if unprepared != nil || m.out.Len() < most {
 		return unprepared
 	}
-	return m.commitBatch()
+	err := m.commitBatch()
+	m.run.isContinuation = isRun
+	return err
 }
 
 // Commit makes the writes visible.
@@ -299,7 +301,7 @@ func (m *Map) commitBatch() error {
 		return mapError(err)
 	}
 	m.out.Reset()
-	m.run.last, m.run.isBroken = m.run.last[:0], false
+	m.run.last, m.run.isBroken, m.run.isContinuation = m.run.last[:0], false, false
 	return m.awaitRun()
 }
 
