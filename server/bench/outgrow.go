@@ -208,7 +208,7 @@ func (r *outgrowRun) count(ctx context.Context, work func(context.Context, *pgx.
 	if err := work(ctx, conn); err != nil {
 		return err
 	}
-	err = s.waitIdle(ctx, idleWindow/4)
+	err = s.waitIdle(ctx, idleWindow)
 	r.load.CPU = round(r.load.CPU + (s.cpu() - cpu).Seconds())
 	r.load.MiB = round(r.load.MiB + float64(s.written()-written)/(1<<20))
 	return err

@@ -35,6 +35,10 @@ const checkpointPause = 10
 // longSteps triggers a checkpoint when the steps since the last one have taken this long in total, however few records they had.
 const longSteps = 2 * time.Second
 
+// quietPause is how long no record must have arrived for a checkpoint to cut short the checkpointPause. Its cost then delays nobody, and
+// without it a crash long after a load would repeat much of that load.
+const quietPause = 500 * time.Millisecond
+
 // farBehind is the lag, in records, beyond which it is not worth copying a view's state ahead of a checkpoint: see gainsFromImages.
 const farBehind = 200_000
 
@@ -44,9 +48,13 @@ type checkpoints struct {
 	at     log.Position
 	newest *checkpoint.Checkpoint
 	past   past
-	// saving is the checkpoint that is being written, or nil. Before the time rested, the length of the replay triggers no checkpoint.
+	// saving is the checkpoint that is being written, or nil.
 	saving *saving
-	rested time.Time
+	// worked is the working time of the last checkpoint, and ended is when that ended.
+	worked time.Duration
+	ended  time.Time
+	// lastRecord is when the source last took a tick with records, or waited for room to take one.
+	lastRecord time.Time
 	// isWanted asks for a checkpoint to begin, and requests wait for the next checkpoint that begins. isOwed says that a checkpoint must be
 	// written before the next version is published.
 	isWanted, isOwed bool
@@ -132,8 +140,17 @@ func (c *source) isCheckpointDue() bool {
 	if k.saving != nil || c.pos.Less(c.o.ReplayEnd) {
 		return false
 	}
-	isLong := c.o.UnsavedRecords.Load() >= c.o.CheckpointRecords || time.Duration(c.o.unsavedSteps.Load()) >= longSteps
-	return k.isWanted || len(k.requests) > 0 || isLong && time.Now().After(k.rested)
+	steps := time.Duration(c.o.unsavedSteps.Load())
+	isLong := c.o.UnsavedRecords.Load() >= c.o.CheckpointRecords || steps >= longSteps
+	return k.isWanted || len(k.requests) > 0 || isLong && k.isAffordable(time.Now(), steps)
+}
+
+// isAffordable reports whether a checkpoint that spares a restart some steps may begin: see checkpointPause and quietPause.
+func (k *checkpoints) isAffordable(now time.Time, steps time.Duration) bool {
+	if now.Sub(k.ended) > checkpointPause*k.worked {
+		return true
+	}
+	return now.Sub(k.lastRecord) > quietPause && steps > k.worked
 }
 
 // resetUnsaved restarts the measures of how much a restart would replay. It is called when a checkpoint's Position has been chosen.
@@ -348,7 +365,7 @@ func (c *source) endCheckpoint() error {
 		s.cancel()
 		<-s.done
 	}
-	k.saving, k.rested = nil, time.Now().Add(checkpointPause*s.mu.worked)
+	k.saving, k.ended, k.worked = nil, time.Now(), s.mu.worked
 	c.o.scheduler.noteSavedThrough(s.cutTick) // even after a failure, or a full disk would keep rows from expiring
 	if s.writer != nil {
 		s.writer.Close()

@@ -125,6 +125,7 @@ func (r *Views) follow(ctx context.Context) error {
 		ticks, freed := r.queue.ticks, r.awaitsRoom()
 		if freed != nil {
 			ticks, poll = nil, time.After(queuePoll)
+			c.checkpoints.lastRecord = time.Now()
 		}
 		select {
 		case t, ok := <-ticks:
@@ -200,6 +201,9 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	c.pos = t.To
 	c.isReplaying.Store(c.pos.Less(c.o.ReplayEnd))
 	c.o.UnsavedRecords.Add(t.Records)
+	if t.Records > 0 {
+		c.checkpoints.lastRecord = time.Now()
+	}
 	c.cuts.noteTick(t)
 	return c.conclude(t, made)
 }
