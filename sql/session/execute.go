@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"syscall"
 	"time"
@@ -163,6 +164,9 @@ func (w *watched) Next(context.Context) ([]row.Row, error) {
 		return nil, errs.New(errs.Internal, "a COPY has no rows to read")
 	}
 	b, err := w.rows.Next(w.ctx)
+	if err == io.EOF && w.ctx.Err() == nil {
+		return b, err
+	}
 	return b, w.s.clientError(w.ctx, err)
 }
 
