@@ -69,6 +69,7 @@ func (m *Map) CommitDeferred() error {
 	for _, d := range m.deferred {
 		d.beginDraining()
 	}
+	defer m.reclaimer.wake()
 	return m.Commit()
 }
 

@@ -12,7 +12,8 @@
 // No store has Pebble's write-ahead log: the server's log takes its place.
 //
 // Map is a temporary ordered map on such a DB, for data that outgrows memory. Its writes fail on a full disk instead of waiting. The Maps of a
-// Cache hold evicted state: they write sorted runs as files (run.go), share a filter of keys (filter.go), and defer deletions (deferred.go).
+// Cache hold evicted state: they write sorted runs as files (run.go), share a filter of keys (filter.go), defer deletions (deferred.go), and
+// free the space of deleted keys (reclaim.go).
 //
 // The package deliberately knows nothing of keys and values.
 package lsm

@@ -39,6 +39,9 @@ type Map struct {
 	run      run
 	// deferred has the deletions that are not written yet (deferred.go).
 	deferred []*deletions
+	// reclaimer is nil unless the Map has a Cache and is open.
+	reclaimer *reclaimer
+	reclaims  atomic.Int64
 	// shrinkCache takes back the room that an open Map has added to its Cache.
 	shrinkCache func()
 }
@@ -117,6 +120,7 @@ func (m *Map) open() (err error) {
 		// Otherwise a few Maps would leave no room in the cache that they share, and each search would read its filters from disk.
 		m.shrinkCache = m.options.Cache.Reserve(-2 * m.memTable)
 	}
+	m.reclaimer = m.startReclaimer()
 	return nil
 }
 
@@ -156,6 +160,7 @@ func (m *Map) Resume() error {
 }
 
 func (m *Map) closeDB() error {
+	m.reclaimer.stop()
 	if m.run.ingested != nil {
 		m.db.StopWaiting()
 		<-m.run.ingested
@@ -164,7 +169,7 @@ func (m *Map) closeDB() error {
 		m.shrinkCache()
 	}
 	err := errors.Join(m.out.Close(), m.db.Close())
-	m.db, m.out, m.shrinkCache = nil, nil, nil
+	m.db, m.out, m.shrinkCache, m.reclaimer = nil, nil, nil, nil
 	return err
 }
 
@@ -183,6 +188,7 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 		// Most keys are written more often than they are read. So merges are rare, and blocks are by row.
 		o.L0CompactionThreshold = 32
 		o.Experimental.ReadSamplingMultiplier = -1
+		o.Experimental.TombstoneDenseCompactionThreshold = -1 // The reclaimer takes its place.
 		o.Experimental.EnableColumnarBlocks = func() bool { return false }
 		o.Levels[0].Compression = snappyWhereItPays
 		o.Levels[0].IndexBlockSize = 32 << 10
@@ -259,16 +265,14 @@ func (m *Map) write(key []byte, add func() error) error {
 	if err := add(); err != nil {
 		return mapError(err)
 	}
-	most, isRun := m.memTable/16, !m.run.isBroken
-	if isRun {
+	most := m.memTable / 16
+	if !m.run.isBroken {
 		most = m.runSize()
 	}
 	if unprepared != nil || m.out.Len() < most {
 		return unprepared
 	}
-	err := m.commitBatch()
-	m.run.isContinuation = isRun
-	return err
+	return m.commitBatch()
 }
 
 // Commit makes the writes visible.
@@ -301,7 +305,7 @@ func (m *Map) commitBatch() error {
 		return mapError(err)
 	}
 	m.out.Reset()
-	m.run.last, m.run.isBroken, m.run.isContinuation = m.run.last[:0], false, false
+	m.run.last, m.run.isBroken = m.run.last[:0], false
 	return m.awaitRun()
 }
 
@@ -339,6 +343,7 @@ func (m *Map) flush() error {
 		return mapError(err)
 	}
 	m.unflushed = 0
+	m.reclaimer.wake()
 	return nil
 }
 

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -25,8 +23,6 @@ type run struct {
 	// last is the batch's last key, and isBroken says that the batch is no run.
 	last     []byte
 	isBroken bool
-	// isContinuation says that the previous batch was a run that ended only because it was full. This one then counts as long at any size.
-	isContinuation bool
 	// ingested is closed when the previous run is in the database. It is nil once that is known.
 	ingested <-chan struct{}
 }
@@ -43,7 +39,7 @@ func (r *run) accepts(key []byte) bool {
 func (m *Map) runSize() int { return min(2*m.memTable, 8<<20) * 7 / 8 }
 
 func (m *Map) hasLongRun() bool {
-	return !m.run.isBroken && (m.run.isContinuation || m.out.Len() >= min(m.memTable, m.runSize())/4)
+	return !m.run.isBroken && m.out.Len() >= min(m.memTable, m.runSize())/4
 }
 
 // prepare precedes the write of a key, or of a range for nil. It commits a long run that the write would break. The write must follow
@@ -100,56 +96,12 @@ func (m *Map) awaitRun() error {
 	return mapError(err)
 }
 
-// sparseShare is how many stored keys a run must span for each of its tombstones, so that these may wait for an ordinary merge. Fewer than
-// sparseShare runs overlap before such a merge, so less than half of the keys are dead.
-const sparseShare = 32
-
-// hasSparseTombstones reports whether the run deletes few of the keys that it spans, as the reads of random keys do. Pebble sees only that
-// the file consists of tombstones, and would merge it at once with files of up to forty times its size.
-func (m *Map) hasSparseTombstones() (bool, error) {
-	var first []byte
-	tombstones := 0
-	for entries := m.out.Reader(); ; {
-		kind, key, _, ok, err := entries.Next()
-		if err != nil {
-			return false, err
-		}
-		if !ok {
-			break
-		}
-		if first == nil {
-			first = key
-		}
-		if kind == pebble.InternalKeyKindDelete {
-			tombstones++
-		}
-	}
-	if tombstones < 2 {
-		return false, nil
-	}
-	levels, err := m.db.SSTables(pebble.WithKeyRangeFilter(first, m.run.last), pebble.WithApproximateSpanBytes(), pebble.WithProperties())
-	spanned := 0.0
-	for _, table := range slices.Concat(levels...) {
-		keys := table.Properties.NumEntries - table.Properties.NumDeletions
-		spanned += float64(keys) * float64(table.ApproximateSpanBytes) / float64(table.Size)
-	}
-	return spanned > float64(sparseShare*tombstones), err
-}
-
 func (m *Map) writeRun(path string) (err error) {
-	isSparse, err := m.hasSparseTombstones()
-	if err != nil {
-		return err
-	}
-	options := m.run.writer
-	if isSparse {
-		options.NumDeletionsThreshold, options.DeletionSizeRatioThreshold = math.MaxInt, math.MaxFloat32
-	}
 	f, err := withBuffer(m.fs.Create(path, vfs.WriteCategory))
 	if err != nil {
 		return err
 	}
-	w := sstable.NewRawWriter(objstorageprovider.NewFileWritable(f), options)
+	w := sstable.NewRawWriter(objstorageprovider.NewFileWritable(f), m.run.writer)
 	defer func() { err = errors.Join(err, w.Close()) }()
 	for entries := m.out.Reader(); ; {
 		kind, key, value, ok, err := entries.Next()

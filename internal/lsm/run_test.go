@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -167,43 +166,5 @@ func TestManyMapsLeaveRoomInTheirCache(t *testing.T) {
 	}
 	if misses > 0 {
 		t.Errorf("the second read of a key has missed %d blocks", misses)
-	}
-}
-
-// Reads of a few random keys must not make Pebble rewrite the others, but the deletion of most keys must free their space.
-func TestTombstonesCauseAMergeOnlyWhereTheyAreDense(t *testing.T) {
-	t.Parallel()
-	const keys = 100_000
-	for _, every := range []int{100, 2} {
-		t.Run(fmt.Sprint(every), func(t *testing.T) {
-			m, err := openRuns(vfs.NewMem(), "map", 0)
-			must(t, err)
-			defer func() { must(t, m.Close()) }()
-			wide := func(i int) []byte { return append(keyIn('a', i), make([]byte, 100)...) }
-			for _, step := range []int{5, 1} { // The level below the tombstones is then small beside the keys that wait to be merged into it.
-				for i := 0; i < keys; i += step {
-					must(t, m.Put(wide(i), nil))
-				}
-			}
-			must(t, m.Commit())
-			for i := 0; i < keys; i += every {
-				must(t, m.Delete(wide(i)))
-			}
-			must(t, m.CommitDeferred())
-			awaitMerges(m)
-			if merges := m.db.Metrics().Compact.TombstoneDensityCount; (merges > 0) != (every == 2) {
-				t.Errorf("the deletion of one key in %d has caused %d merges", every, merges)
-			}
-		})
-	}
-}
-
-// awaitMerges waits until Pebble has looked at all files, and has ended the merges that they cause.
-func awaitMerges(m *Map) {
-	for quiet := 0; quiet < 5; time.Sleep(10 * time.Millisecond) {
-		quiet++
-		if now := m.db.Metrics(); now.Table.PendingStatsCollectionCount > 0 || now.Compact.NumInProgress > 0 {
-			quiet = 0
-		}
 	}
 }

@@ -117,6 +117,10 @@ func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapsho
 	if k.o.EvictAlways && v.store != nil {
 		_ = v.store.Suspend() // Add meets the error again.
 	}
+	if v.store != nil && v.store.Reclaims() != v.savedReclaims { // A link to the last file would keep the space of deleted keys taken.
+		v.savedReclaims = v.store.Reclaims()
+		v.edition++
+	}
 	c := v.describeCircuit()
 	c.Definitions = v.findOutdated(snap)
 	if k.isRebuildable() {

@@ -84,6 +84,8 @@ type view struct {
 	store *lsm.Map
 	// edition grows whenever the circuit's state may have changed, so that a checkpoint can reuse the file of an unchanged view.
 	edition int64
+	// savedReclaims is the store's Reclaims at the last checkpoint.
+	savedReclaims int64
 	// state is the last result of describeState.
 	state *version.State
 	// classified is the last catalog that classify has seen, and checked is the last program that checkInputs has accepted.
