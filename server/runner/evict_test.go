@@ -403,4 +403,16 @@ func TestDamagedManifestIsReported(t *testing.T) {
 	if isDamaged, isUsed := check(bytes.Replace(released, []byte(`"epoch":1`), []byte(`"epoch":3`), 1)); !isDamaged || isUsed {
 		t.Errorf("a manifest of another position is reported: %v, and used: %v", isDamaged, isUsed)
 	}
+	if err := os.Mkdir(filepath.Join(dir, "1-1"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if isDamaged, isUsed := check(whole); isDamaged || !isUsed {
+		t.Errorf("the rest of an older checkpoint is reported: %v, and the newer one is used: %v", isDamaged, isUsed)
+	}
+	if err := os.Remove(paths[0]); err != nil {
+		t.Fatal(err)
+	}
+	if err := checkpoint.FindDamage(vfs.Default, dir); !errs.Is(err, errs.Corrupt) {
+		t.Errorf("a missing manifest is reported as %v", err)
+	}
 }

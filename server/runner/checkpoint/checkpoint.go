@@ -147,17 +147,21 @@ func removeCheckpoint(fs vfs.FS, dir string) error {
 // FindDamage reads the checkpoints in dir, and returns a Corrupt error for the first damaged file, or nil if
 // there is none. A start ignores a damaged file.
 func FindDamage(fs vfs.FS, dir string) error {
-	folders, _ := fs.List(dir) // FindNewest reports what cannot be listed
+	folders, _ := vfs.Matching(fs, dir, folderPattern) // FindNewest reports what cannot be listed
+	incomplete := 0
 	for _, folder := range folders {
-		m, err := readManifest(fs, fs.PathJoin(dir, folder))
+		m, err := readManifest(fs, folder)
 		if errs.Is(err, errs.Corrupt) {
 			return err
+		}
+		if m == nil && err == nil {
+			incomplete++
 		}
 		if m == nil {
 			continue
 		}
 		for name, sum := range m.Files {
-			err := readSaved(fs, fs.PathJoin(dir, folder, name), sum, func(s State) (err error) {
+			err := readSaved(fs, fs.PathJoin(folder, name), sum, func(s State) (err error) {
 				if s.pieces.list != nil {
 					_, err = io.Copy(io.Discard, s)
 				}
@@ -167,6 +171,9 @@ func FindDamage(fs vfs.FS, dir string) error {
 				return err
 			}
 		}
+	}
+	if incomplete > 0 && incomplete == len(folders) {
+		return errs.New(errs.Corrupt, "checkpoint %s is missing", fs.PathJoin(folders[0], manifestName))
 	}
 	return nil
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A checkpoint is a folder with one file for each circuit, and a manifest. The manifest is written last and renamed
-// into place, so a folder without a manifest is an unfinished checkpoint and is ignored.
+// A checkpoint is a folder with one file for each circuit, and a manifest. The folder gets its name once it is complete, and loses its manifest
+// only while it is removed in favor of a newer one. Earlier releases wrote the manifest after the rename.
 const (
 	manifestName    = "manifest.json"
 	manifestVersion = 1
@@ -48,24 +48,23 @@ func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch,
 // folder returns the name of the checkpoint's folder.
 func (m *manifest) folder() string { return fmt.Sprintf("%d-%d", m.Epoch, m.Sequence) }
 
-// write completes the checkpoint in dir.
+// folderPattern matches the results of folder.
+const folderPattern = "[0-9]*-[0-9]*"
+
+// write completes the checkpoint in the temporary folder dir.
 func (m *manifest) write(fs vfs.FS, dir string) error {
-	path := fs.PathJoin(dir, manifestName)
 	text, err := json.Marshal(m)
 	if err != nil {
 		return err
 	}
-	_, err = writeSummed(fs, path+".new", func(w io.Writer) error {
+	_, err = writeSummed(fs, fs.PathJoin(dir, manifestName), func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "%s\n%s", text, sumLine(text))
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if err := fs.Rename(path+".new", path); err != nil {
-		return err
-	}
-	return errors.Join(vfs.SyncDir(fs, dir), vfs.SyncDir(fs, fs.PathDir(dir)))
+	return vfs.SyncDir(fs, dir)
 }
 
 // sumLine returns the second line of a manifest, given the first.

@@ -166,13 +166,16 @@ func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
 		m.Files[name] = f.sum
 		c.files[f.program] = f.movedTo(w.fs.PathJoin(c.dir, name))
 	}
+	if err := m.write(w.fs, w.dir); err != nil {
+		return nil, err
+	}
 	if err := w.fs.RemoveAll(c.dir); err != nil {
 		return nil, err
 	}
 	if err := w.fs.Rename(w.dir, c.dir); err != nil {
 		return nil, err
 	}
-	if err := m.write(w.fs, c.dir); err != nil {
+	if err := vfs.SyncDir(w.fs, root); err != nil {
 		return nil, err
 	}
 	return c, nil
