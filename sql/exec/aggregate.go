@@ -20,6 +20,8 @@ type aggCall struct {
 	distinct bool
 	nulls    bool // rows with NULL arguments count
 	direct   int
+	// isSized says that the call's accumulators are expr.Sized.
+	isSized bool
 }
 
 func (c *compiler) aggCall(fn *expr.Func, direct, args []expr.Expr, star bool, typ row.Type) (*aggCall, error) {
@@ -61,6 +63,8 @@ type aggState struct {
 	acc  expr.Accumulator
 	seen *table  // DISTINCT
 	list []keyed // ORDER BY: arguments waiting for their order
+	// counted is the most that an accumulator which is expr.Sized has taken.
+	counted int64
 }
 
 func (call *aggCall) start() aggState {
@@ -100,7 +104,7 @@ func (call *aggCall) add(x *execution, s *aggState, r row.Row) (bytes int64, err
 		if x.argument[0], err = call.args[0](ectx, r); err != nil || x.argument[0].IsNull() {
 			return 0, err
 		}
-		return 0, s.acc.Add(ectx, x.argument[:])
+		return call.accumulate(ectx, s, x.argument[:])
 	}
 	args, ok, err := call.arguments(ectx, r)
 	if !ok {
@@ -123,7 +127,18 @@ func (call *aggCall) add(x *execution, s *aggState, r row.Row) (bytes int64, err
 	if call.collects() {
 		bytes += row.Row(args).Bytes()
 	}
-	return bytes, s.acc.Add(ectx, args)
+	grown, err := call.accumulate(ectx, s, args)
+	return bytes + grown, err
+}
+
+// accumulate passes arguments to the accumulator, and returns by how much that has outgrown its largest size so far.
+func (call *aggCall) accumulate(ectx *expr.Ctx, s *aggState, args []row.Value) (grown int64, err error) {
+	if err := s.acc.Add(ectx, args); err != nil || !call.isSized {
+		return 0, err
+	}
+	grown = max(s.acc.(expr.Sized).Bytes()-s.counted, 0)
+	s.counted += grown
+	return grown, nil
 }
 
 func (call *aggCall) result(ectx *expr.Ctx, s *aggState) (row.Value, error) {
@@ -169,7 +184,9 @@ func (c *compiler) aggregate(n *plan.Aggregate) (operator, error) {
 		}
 		op.calls = append(op.calls, call)
 		op.stateBytes += 64
-		if a, ok := call.start().acc.(expr.Additive); ok {
+		acc := call.start().acc
+		_, call.isSized = acc.(expr.Sized)
+		if a, ok := acc.(expr.Additive); ok {
 			op.stateBytes += 8 * int64(a.Words())
 		}
 	}
@@ -311,6 +328,9 @@ func (op *aggregateOp) addRow(x *execution, g *grouping, all row.Row, r row.Row)
 			return err
 		}
 		g.mem.grow(n)
+		if n > 0 && g.overflow != nil && len(g.set) > 0 { // Only a single group gains nothing from waiting for its arguments.
+			g.overflow.deferCall(x, i, call)
+		}
 	}
 	if g.overflow == nil && g.mem.full() {
 		return op.startOverflow(x, g)

@@ -15,7 +15,7 @@ type groupOverflow struct {
 	// rows are those of new groups, each after the values of the group expressions. Each part is aggregated later by itself.
 	rows *partitions
 	both row.Row
-	// deferred has, for each call that keeps its arguments, those that came later; nil for other calls.
+	// deferred has, for each call that keeps its arguments or whose state has grown again, those that came later; nil for other calls.
 	deferred []*deferredArgs
 }
 
@@ -35,14 +35,7 @@ func (op *aggregateOp) startOverflow(x *execution, g *grouping) error {
 		if !call.distinct && call.order == nil && !call.collects() {
 			continue
 		}
-		keys := ascending(row.T(row.Int8))
-		if call.order != nil {
-			keys = keys.then(call.order)
-		}
-		if call.distinct {
-			keys = keys.then(ascending(call.types...))
-		}
-		o.deferred[i] = &deferredArgs{call: call, sorter: newSorter(x, keys)}
+		o.deferCall(x, i, call)
 		for entry, states := range g.states {
 			for _, k := range states[i].list {
 				if err := o.deferred[i].put(entry, k.keys, k.row); err != nil {
@@ -53,6 +46,18 @@ func (op *aggregateOp) startOverflow(x *execution, g *grouping) error {
 		}
 	}
 	return nil
+}
+
+// deferCall makes the later arguments of the call with an index wait until the result of their group is computed.
+func (o *groupOverflow) deferCall(x *execution, index int, call *aggCall) {
+	keys := ascending(row.T(row.Int8))
+	if call.order != nil {
+		keys = keys.then(call.order)
+	}
+	if call.distinct {
+		keys = keys.then(ascending(call.types...))
+	}
+	o.deferred[index] = &deferredArgs{call: call, sorter: newSorter(x, keys)}
 }
 
 // addRow keeps a row of a group that is not in memory.

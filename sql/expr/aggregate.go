@@ -129,6 +129,7 @@ func (e *extreme) Add(_ *Ctx, args []row.Value) error {
 }
 
 func (e *extreme) Result(*Ctx) (row.Value, error) { return e.best, nil }
+func (e *extreme) Bytes() int64                   { return e.best.ContentBytes() }
 
 func newExtreme(sign int) aggregate {
 	return func(types []row.Type, _ row.Type) Accumulator { return &extreme{t: types[0], sign: sign} }

@@ -258,6 +258,7 @@ func (e *collatedExtreme) Add(ctx *Ctx, args []row.Value) error {
 }
 
 func (e *collatedExtreme) Result(*Ctx) (row.Value, error) { return e.best, nil }
+func (e *collatedExtreme) Bytes() int64                   { return e.best.ContentBytes() + int64(len(e.key)) }
 
 func newCollatedExtreme(sign int) aggregate {
 	return func(types []row.Type, _ row.Type) Accumulator { return &collatedExtreme{t: types[0], sign: sign} }

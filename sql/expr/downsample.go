@@ -60,3 +60,4 @@ func (e *endpoint) Add(_ *Ctx, args []row.Value) error {
 }
 
 func (e *endpoint) Result(*Ctx) (row.Value, error) { return e.value, nil }
+func (e *endpoint) Bytes() int64                   { return e.value.ContentBytes() + e.at.ContentBytes() }

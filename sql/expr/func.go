@@ -76,6 +76,13 @@ type Accumulator interface {
 	Result(ctx *Ctx) (row.Value, error)
 }
 
+// Sized is an Accumulator whose state may take much memory although it does not keep all its arguments.
+type Sized interface {
+	Accumulator
+	// Bytes is about what the state refers to beyond its own fields.
+	Bytes() int64
+}
+
 // Collector is an Accumulator that needs all its items to compute a small result. An executor may keep the items for it, on disk.
 type Collector interface {
 	Accumulator

@@ -51,6 +51,11 @@ func (h *histogram) Add(_ *Ctx, args []row.Value) error {
 	return h.bins(args[0], func(bin uint64, count int64) { h.counts[bin] += count })
 }
 
+func (h *histogram) Bytes() int64 {
+	const binBytes = 32 // A map has spare room beside each bin and its count.
+	return binBytes * int64(len(h.counts))
+}
+
 func (h *histogram) Result(*Ctx) (row.Value, error) {
 	return StoreHistogram(func(yield func(uint64, int64) bool) {
 		for _, bin := range slices.Sorted(maps.Keys(h.counts)) {
@@ -214,18 +219,18 @@ func distinctCount(stored row.Value) (row.Value, error) {
 
 // estimate is a histogram whose result is read at once. A second argument of the aggregate is the percentile.
 type estimate struct {
-	Accumulator
+	Sized
 	fraction row.Value
 	distinct bool
 }
 
 func (e *estimate) Add(ctx *Ctx, args []row.Value) error {
 	e.fraction = args[len(args)-1]
-	return e.Accumulator.Add(ctx, args)
+	return e.Sized.Add(ctx, args)
 }
 
 func (e *estimate) Result(ctx *Ctx) (row.Value, error) {
-	stored, err := e.Accumulator.Result(ctx)
+	stored, err := e.Sized.Result(ctx)
 	switch {
 	case err == nil && e.distinct:
 		return distinctCount(stored)
@@ -237,6 +242,6 @@ func (e *estimate) Result(ctx *Ctx) (row.Value, error) {
 
 func estimated(state aggregate) aggregate {
 	return func(args []row.Type, result row.Type) Accumulator {
-		return &estimate{Accumulator: state(args, result), distinct: len(args) == 1}
+		return &estimate{Sized: state(args, result).(Sized), distinct: len(args) == 1}
 	}
 }

@@ -59,5 +59,8 @@ func (a *accumulator) Result(ctx *expr.Ctx) (row.Value, error) {
 	return a.Final(ctx, row.Row{last})
 }
 
+// Bytes implements expr.Sized.
+func (a *accumulator) Bytes() int64 { return a.state.ContentBytes() }
+
 func (a *accumulator) State() row.Row        { return row.Row{a.state, row.NewBool(a.started)} }
 func (a *accumulator) Resume(stored row.Row) { a.state, a.started = stored[0], stored[1].Bool() }

@@ -28,6 +28,10 @@ func spillQueries() []string {
 	unordered := []string{
 		"SELECT k, count(*), avg(n), min(s), count(DISTINCT n), array_agg(id) FROM a GROUP BY k",
 		"SELECT id % 3, array_agg(k), array_agg(DISTINCT k ORDER BY k DESC), count(DISTINCT s) FILTER (WHERE id > 9) FROM a GROUP BY 1",
+		// These have few groups, whose states are large without keeping all arguments. Some grow only after others have filled the memory.
+		"SELECT id % 12, max(repeat(s, 20)), min(repeat(s, 20)) FILTER (WHERE id > 5000) FROM a GROUP BY 1",
+		"SELECT id % 12, last(repeat(s, 20), id) FROM a GROUP BY 1",
+		"SELECT id % 12, approx_count_distinct(id) FROM a GROUP BY 1",
 		"SELECT k, s, grouping(k, s), sum(id) FROM a GROUP BY CUBE (k, s)",
 		"SELECT id, rank() OVER (PARTITION BY n ORDER BY k), sum(id) OVER (PARTITION BY k), lag(s) OVER (ORDER BY id) FROM a",
 		"SELECT id, avg(n) OVER (), lag(s, k) OVER (ORDER BY n), row_number() OVER (), first(id, k) OVER (ORDER BY n ROWS 3 PRECEDING) FROM a", // peers keep their order
