@@ -68,20 +68,14 @@ const ValueBytes = 40
 func (r Row) Bytes() int64 {
 	n := int64(24 + ValueBytes*len(r))
 	for i := range r {
-		n += r[i].ContentBytes()
+		switch r[i].kind {
+		case KindText, KindBytes, KindNumeric, KindExtended:
+			n += int64(len(r[i].s))
+		case KindList, KindRecord:
+			n += Row(r[i].List()).Bytes()
+		}
 	}
 	return n
-}
-
-// ContentBytes is about what the value takes in memory beyond ValueBytes.
-func (v Value) ContentBytes() int64 {
-	switch v.kind {
-	case KindText, KindBytes, KindNumeric, KindExtended:
-		return int64(len(v.s))
-	case KindList, KindRecord:
-		return Row(v.List()).Bytes()
-	}
-	return 0
 }
 
 // Null is SQL's NULL.

@@ -35,8 +35,8 @@ const checkpointPause = 10
 // longSteps triggers a checkpoint when the steps since the last one have taken this long in total, however few records they had.
 const longSteps = 2 * time.Second
 
-// quietPause is how long no record must have arrived for a checkpoint to cut short the checkpointPause. Its cost then delays nobody, and
-// without it a crash long after a load would repeat much of that load.
+// quietPause is how long no record must have arrived for a checkpoint to cut short the checkpointPause. Otherwise a crash long after a load
+// would repeat much of that load. Such a checkpoint is expected to cost less than the steps that it saves.
 const quietPause = 500 * time.Millisecond
 
 // farBehind is the lag, in records, beyond which it is not worth copying a view's state ahead of a checkpoint: see gainsFromImages.
@@ -230,7 +230,6 @@ func (c *source) beginCheckpoint() error {
 	}
 	switch {
 	case s.mu.err != nil:
-		c.o.resetUnsaved()
 		s.cutTick = ^schedule.Tick(0)
 		return c.endCheckpoint()
 	case s.writer != nil && c.o.scheduler.gainsFromImages():
@@ -371,6 +370,9 @@ func (c *source) endCheckpoint() error {
 		s.writer.Close()
 	}
 	err := s.mu.err
+	if err != nil { // The next attempt must wait for more work, or a full disk would meet one after the other.
+		c.o.resetUnsaved()
+	}
 	if s.result != nil {
 		k.at, k.newest = s.at, s.result
 		_ = c.retainFrom(k.at) // the pin stays where it was
