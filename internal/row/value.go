@@ -78,6 +78,26 @@ func (r Row) Bytes() int64 {
 	return n
 }
 
+// ContentBytes estimates what the value takes in memory beyond ValueBytes. It takes the last element of an array for typical, so its cost
+// does not grow with the array.
+func (v Value) ContentBytes() int64 {
+	switch v.kind {
+	case KindText, KindBytes, KindNumeric, KindExtended:
+		return int64(len(v.s))
+	case KindList:
+		if list := v.List(); len(list) > 0 {
+			return int64(len(list)) * (ValueBytes + list[len(list)-1].ContentBytes())
+		}
+	case KindRecord:
+		sum := int64(0)
+		for _, field := range v.List() {
+			sum += ValueBytes + field.ContentBytes()
+		}
+		return sum
+	}
+	return 0
+}
+
 // Null is SQL's NULL.
 var Null Value
 

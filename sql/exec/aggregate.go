@@ -328,7 +328,8 @@ func (op *aggregateOp) addRow(x *execution, g *grouping, all row.Row, r row.Row)
 			return err
 		}
 		g.mem.grow(n)
-		if n > 0 && g.overflow != nil && len(g.set) > 0 { // Only a single group gains nothing from waiting for its arguments.
+		// A single group must fit in memory anyway.
+		if n > 0 && g.overflow != nil && g.mem.spillable > g.overflow.mostBytes && len(g.set) > 0 {
 			g.overflow.deferCall(x, i, call)
 		}
 	}

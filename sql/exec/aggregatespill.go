@@ -9,14 +9,16 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// groupOverflow is what a grouping writes to disk once memory is full. The groups that it has stay in memory and stop growing.
+// groupOverflow is what a grouping writes to disk once memory is full. The groups that it has stay in memory and soon stop growing.
 type groupOverflow struct {
 	file *spill.File
 	// rows are those of new groups, each after the values of the group expressions. Each part is aggregated later by itself.
 	rows *partitions
 	both row.Row
-	// deferred has, for each call that keeps its arguments or whose state has grown again, those that came later; nil for other calls.
-	deferred []*deferredArgs
+	// deferred has the later arguments of each call that keeps its arguments, or whose states have grown while the groups took more than
+	// mostBytes. It has nil for other calls.
+	deferred  []*deferredArgs
+	mostBytes int64
 }
 
 // deferredArgs are arguments of one call, sorted by group, by the call's ORDER BY and, with DISTINCT, by themselves.
@@ -29,7 +31,7 @@ type deferredArgs struct {
 
 // startOverflow also moves the arguments that wait for their order to disk.
 func (op *aggregateOp) startOverflow(x *execution, g *grouping) error {
-	o := &groupOverflow{file: x.newFile(), deferred: make([]*deferredArgs, len(op.calls))}
+	o := &groupOverflow{file: x.newFile(), deferred: make([]*deferredArgs, len(op.calls)), mostBytes: g.mem.spillable * 5 / 4}
 	o.rows, g.overflow = newPartitions(o.file, g.level), o
 	for i, call := range op.calls {
 		if !call.distinct && call.order == nil && !call.collects() {
