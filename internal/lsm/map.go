@@ -121,6 +121,7 @@ func (m *Map) open() (err error) {
 		m.shrinkCache = m.options.Cache.Reserve(-2 * m.memTable)
 	}
 	m.reclaimer = m.startReclaimer()
+	m.reclaimer.wake() // A Suspend or a stop may have ended it early.
 	return nil
 }
 

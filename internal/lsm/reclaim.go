@@ -21,7 +21,8 @@ const (
 	deadShare = 3
 	// leastReclaimed is the least dead space that is worth a merge, in memtables of the Map.
 	leastReclaimed = 4
-	// mergedTables bounds the files of one merge, because Pebble's Close and its ordinary merges wait for it.
+	// mergedTables is the width of one merge, because Pebble's Close and its ordinary merges wait for it. Pebble widens it by the files of
+	// level 0 that overlap, as it does for an ordinary merge.
 	mergedTables = 64
 	// Pebble counts the entries of a new file in the background. The pause of the reclaimer for that doubles between these bounds.
 	firstPause, lastPause = 10 * time.Millisecond, 10 * time.Second
@@ -123,7 +124,7 @@ func (r *reclaimer) reclaim(ctx context.Context) error {
 }
 
 // estimateDead returns about how many bytes of a section's files belong to deleted keys, and how many they have in all. It assumes that
-// each tombstone deletes a value of the average size.
+// each tombstone deletes one value of the average size. Overwritten values are left to the ordinary merges, which bound their number.
 func estimateDead(tables []pebble.SSTableInfo) (dead, total uint64) {
 	var entries, tombstones uint64
 	for _, table := range tables {

@@ -86,7 +86,7 @@ func (d *Dir) Snapshot(ctx context.Context, l log.Log, c clock.Clock, linkStores
 	return s, nil
 }
 
-// identityName is the file with the directory's identity. No snapshot includes it, so a restored or cloned directory gets its own.
+// identityName is the file with the directory's identity. No snapshot includes it, so a directory that is built from one gets its own.
 const identityName = "directory.id"
 
 // identity returns backup.Image.Directory, which the first snapshot chooses.
