@@ -28,12 +28,11 @@ func fillTwice(t *testing.T, sections string) *Map {
 	return m
 }
 
-// deleteShare deletes one of every hundred keys in the section "a", and ends as a checkpoint does.
+// deleteShare deletes one of every hundred keys in the section "a".
 func deleteShare(t *testing.T, m *Map, first int) {
 	for i := first; i < reclaimedKeys; i += 100 {
 		must(t, m.Delete(keyIn('a', i)))
 	}
-	must(t, m.flush())
 }
 
 func TestFewDeletionsRewriteNothing(t *testing.T) {
@@ -41,6 +40,7 @@ func TestFewDeletionsRewriteNothing(t *testing.T) {
 	m := fillTwice(t, "a")
 	for first := range 5 {
 		deleteShare(t, m, first)
+		must(t, m.flush())
 	}
 	must(t, m.reclaimer.reclaim(t.Context()))
 	if merges := m.db.Metrics().Compact.Count; merges > 0 {
@@ -55,6 +55,7 @@ func TestDeletedKeysFreeTheirSpace(t *testing.T) {
 	for first := range 95 {
 		deleteShare(t, m, first)
 	}
+	must(t, m.flush()) // A flush for each share would pile up files, and ordinary merges might then free the space first.
 	for deadline := time.Now().Add(time.Minute); m.Bytes() > full*11/20 || m.Reclaims() == 0; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d of %d bytes are left after %d merges", m.Bytes(), full, m.Reclaims())
