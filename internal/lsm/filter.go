@@ -90,15 +90,13 @@ func (c *coverage) filter() *filter {
 	return f
 }
 
-func (c *coverage) sectionOf(key []byte) []byte { return key[:min(c.cache.layout.Section, len(key))] }
-
 // lacks reports whether a key certainly does not exist, nor any other of its group. c may be nil.
 func (c *coverage) lacks(key []byte) bool {
 	if c == nil {
 		return false
 	}
 	f, prefix := c.filter(), c.cache.layout.prefixOf(key)
-	if !c.sections[string(c.sectionOf(key))].covers(prefix) {
+	if !c.sections[string(c.cache.layout.sectionOf(key))].covers(prefix) {
 		return false
 	}
 	word, mask := f.locate(prefix, c.seed)
@@ -110,7 +108,7 @@ func (c *coverage) noteMiss(key []byte) {
 	if c == nil || len(key) < c.cache.layout.Section {
 		return
 	}
-	name := c.sectionOf(key)
+	name := c.cache.layout.sectionOf(key)
 	s := c.sections[string(name)]
 	if s == nil {
 		s = &section{cursor: bytes.Clone(name)}
@@ -138,7 +136,7 @@ func (c *coverage) addBatch(b *pebble.Batch) error {
 		if kind != pebble.InternalKeyKindSet && kind != pebble.InternalKeyKindMerge {
 			continue
 		}
-		if prefix := c.cache.layout.prefixOf(key); c.sections[string(c.sectionOf(key))].covers(prefix) {
+		if prefix := c.cache.layout.prefixOf(key); c.sections[string(c.cache.layout.sectionOf(key))].covers(prefix) {
 			f.add(prefix, c.seed)
 			added++
 		}

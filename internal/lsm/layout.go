@@ -21,9 +21,12 @@ func (l *Layout) configure(o *pebble.Options) {
 	o.Comparer = new(*pebble.DefaultComparer)
 	o.Comparer.Split = func(key []byte) int { return len(l.prefixOf(key)) }
 	o.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) {
-		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, appendEnd(nil, key[:min(l.Section, len(key))]), nil
+		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, appendEnd(nil, l.sectionOf(key)), nil
 	}
 }
+
+// sectionOf returns the bytes of a key that name its section.
+func (l *Layout) sectionOf(key []byte) []byte { return key[:min(l.Section, len(key))] }
 
 // prefixOf returns what Bloom filters hold of a key: the prefix of its group, or else the whole key.
 func (l *Layout) prefixOf(key []byte) []byte {

@@ -30,9 +30,9 @@ const (
 
 // reclaimer frees the space of deleted keys, in a goroutine that runs while a DB is open.
 type reclaimer struct {
-	db      *DB
-	section int
-	least   uint64
+	db     *DB
+	layout *Layout
+	least  uint64
 	// merges counts the sections that were merged. It outlives the reclaimer.
 	merges *atomic.Int64
 	wanted chan struct{}
@@ -46,7 +46,7 @@ func (m *Map) startReclaimer() *reclaimer {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &reclaimer{db: m.db, section: m.layout.Section, least: uint64(leastReclaimed * m.memTable), merges: &m.reclaims,
+	r := &reclaimer{db: m.db, layout: m.layout, least: uint64(leastReclaimed * m.memTable), merges: &m.reclaims,
 		wanted: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(r.done)
@@ -106,8 +106,7 @@ func (r *reclaimer) reclaim(ctx context.Context) error {
 	}
 	sections := map[string][]pebble.SSTableInfo{}
 	for _, table := range all {
-		first := table.Smallest.UserKey
-		name := string(first[:min(r.section, len(first))])
+		name := string(r.layout.sectionOf(table.Smallest.UserKey))
 		sections[name] = append(sections[name], table)
 	}
 	for _, tables := range sections {
