@@ -51,6 +51,10 @@ func (p *Pool) Used() Bytes { return Bytes(p.state.Load() + p.work.Load()) }
 // Busy reports whether half of the room for working memory is taken: work that can wait should.
 func (p *Pool) Busy() bool { return p != nil && Bytes(p.work.Load()) > p.room()/2 }
 
+// Overdrawn reports whether the pool is overdrawn by more than a quarter, not counting the caller's own memory. Holders that can spill
+// overdraw it that far only if there are very many of them.
+func (p *Pool) Overdrawn(own Bytes) bool { return p != nil && p.Used()-own > p.Size+p.Size/4 }
+
 // Exhausted is the error (53200) of a holder that cannot have more.
 func (p *Pool) Exhausted(what string, size Bytes) error {
 	return errs.SQL(codes.OutOfMemory, "out of memory: %s needs %v, and %s share %v", what, size, p.Name, p.Size).

@@ -14,7 +14,7 @@ const (
 	indexBlockBytes = 2 << 10
 	// A block is at least runBlockKeys times as long as its first key, because a seekable run keeps that key in memory.
 	runBlockKeys = 64
-	// runTransfer is how much of a run is written, or read by a merge, at once.
+	// runTransfer is how much of a run is written at once, and the most that a merge reads of it at once.
 	runTransfer = 128 << 10
 	// runFilterBytes bounds the filter of a run, which otherwise has two bytes for each key.
 	runFilterBytes = 32 << 20
@@ -113,9 +113,10 @@ func (r *run) find(key []byte) (_ []byte, err error) {
 	return nil, nil
 }
 
-// cursor returns the entries whose keys have a prefix, and strips the prefix. The bytes are the caller's to keep.
-func (r *run) cursor(prefix []byte) Cursor {
-	blocks := Reader{File: r.file, End: r.file.Flushed(), Ahead: runTransfer}
+// cursor returns the entries whose keys have a prefix, and strips the prefix. It reads ahead bytes at once. The bytes are the
+// caller's to keep.
+func (r *run) cursor(prefix []byte, ahead int) Cursor {
+	blocks := Reader{File: r.file, End: r.file.Flushed(), Ahead: ahead}
 	if i := sort.Search(len(r.firsts), func(i int) bool { return r.firsts[i] >= string(prefix) }); i > 0 {
 		blocks.At = r.starts[i-1]
 	}

@@ -161,8 +161,10 @@ func (s *Sorter) merge(runs []*run, prefix []byte) Cursor {
 	entries := s.mu.buffer.cursor(prefix)
 	if len(runs) > 0 {
 		cursors := make([]Cursor, 0, len(runs)+1)
+		// The buffers of a merge take about as much memory as the Sorter's own.
+		ahead := min(max(int(s.o.Memory)/len(runs), runBlockBytes), runTransfer)
 		for _, r := range runs {
-			cursors = append(cursors, r.cursor(prefix))
+			cursors = append(cursors, r.cursor(prefix, ahead))
 		}
 		entries = newMerger(append(cursors, entries)).next
 	}

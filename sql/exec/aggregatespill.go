@@ -32,7 +32,7 @@ type deferredArgs struct {
 // startOverflow also moves the arguments that wait for their order to disk.
 func (op *aggregateOp) startOverflow(x *execution, g *grouping) error {
 	o := &groupOverflow{file: x.newFile(), deferred: make([]*deferredArgs, len(op.calls)), mostBytes: g.mem.spillable * 5 / 4}
-	o.rows, g.overflow = newPartitions(o.file, g.level), o
+	o.rows, g.overflow = x.newPartitions(o.file, g.level), o
 	for i, call := range op.calls {
 		if !call.distinct && call.order == nil && !call.collects() {
 			continue

@@ -14,7 +14,7 @@ const joinLevels = 2
 func (op *joinOp) partitioned(x *execution, left, right cursor, mem *reservation) (cursor, error) {
 	file, hasher := x.newFile(), newTable(op.keyTypes)
 	divide := func(in cursor, keys []expr.Evaluator) (*partitions, error) {
-		parts := newPartitions(file, op.level)
+		parts := x.newPartitions(file, op.level)
 		return parts, eachRow(x, opened{in}, func(r row.Row) error {
 			key, err := evalRow(x.ectx, keys, r)
 			if err != nil {

@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"github.com/miracledb/miracledb/internal/limit"
@@ -11,6 +12,8 @@ import (
 const (
 	// blockBytes is how much of a run is written and read at once.
 	blockBytes = 32 << 10
+	// crowdedBlockBytes replaces blockBytes for partitions while many statements spill at once, because each keeps a block for each partition.
+	crowdedBlockBytes = 8 << 10
 	// partitionBits is how many bits of a key's hash choose its partition at one level of partitioning.
 	partitionBits = 5
 	// leastShare is the part of the budget that an operator may take even when others have taken all of it.
@@ -35,8 +38,19 @@ func (r *reservation) grow(n int64) {
 // than the least share do.
 func (r *reservation) full() bool {
 	all := r.s.used + r.s.spillable
-	pressed := r.s.short() || all > 2*r.s.budget
-	return all > r.s.budget && r.spillable > r.s.budget/leastShare || pressed && r.spillable > blockBytes<<partitionBits
+	pressed := r.s.short() || all > 2*r.s.budget || r.s.isCrowded()
+	return all > r.s.budget && r.spillable > r.s.budget/leastShare || pressed && r.spillable > int64(r.s.partitionBlock())<<partitionBits
+}
+
+// isCrowded reports whether the statement can spill, and so many others run that their least shares overdraw the pool.
+func (s *shared) isCrowded() bool { return s.canSpill() && s.account.Pool.Overdrawn(0) }
+
+// partitionBlock returns the size of the blocks of new partitions.
+func (s *shared) partitionBlock() int {
+	if s.isCrowded() {
+		return crowdedBlockBytes
+	}
+	return blockBytes
 }
 
 // temporary is a file or a sorter of the statement's space.
@@ -87,6 +101,8 @@ type run struct {
 	file   *spill.File
 	blocks []spill.Block
 	last   []byte // rows that do not fill a block yet
+	// blockBytes is the size of a block; 0: the constant blockBytes.
+	blockBytes int
 }
 
 func (r *run) encode(values row.Row) {
@@ -104,7 +120,7 @@ func decodeNext(data []byte) (values row.Row, rest []byte, err error) {
 
 func (r *run) add(values row.Row) error {
 	r.encode(values)
-	if len(r.last) < blockBytes {
+	if len(r.last) < cmp.Or(r.blockBytes, blockBytes) {
 		return nil
 	}
 	return r.flush()
@@ -197,10 +213,10 @@ type partitions struct {
 	level int // how often the rows were partitioned before
 }
 
-func newPartitions(file *spill.File, level int) *partitions {
+func (s *shared) newPartitions(file *spill.File, level int) *partitions {
 	p := &partitions{level: level}
 	for i := range p.runs {
-		p.runs[i].file = file
+		p.runs[i] = run{file: file, blockBytes: s.partitionBlock()}
 	}
 	return p
 }

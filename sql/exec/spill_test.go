@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/spill"
 )
@@ -35,6 +37,32 @@ func TestRowSetOnDisk(t *testing.T) {
 	}
 	if set.close(); s.spillable != 0 || len(s.temporaries) != 0 || space.Bytes() != 0 {
 		t.Errorf("%d bytes of memory and %d bytes in %d files are left", s.spillable, space.Bytes(), len(s.temporaries))
+	}
+}
+
+// The least that a query holds before it spills must not add up to a multiple of the pool.
+func TestManyQueriesSpillEarly(t *testing.T) {
+	space, err := spill.Open(spill.Options{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const queries = 100
+	pool := &limit.Pool{Size: 16 * limit.MiB}
+	var growing []*reservation
+	for range queries {
+		s := &shared{budget: int64(pool.Size), spill: Spill{Space: space}, account: limit.Account{Pool: pool}}
+		growing = append(growing, &reservation{s: s})
+	}
+	total := limit.Bytes(0)
+	for len(growing) > 0 {
+		growing = slices.DeleteFunc(growing, func(r *reservation) bool {
+			r.grow(4 << 10)
+			total += 4 << 10
+			return r.full()
+		})
+	}
+	if total > 2*pool.Size {
+		t.Errorf("%d queries hold %v before they spill", queries, total)
 	}
 }
 

@@ -76,12 +76,6 @@ func sparedResults(pool *limit.Pool) limit.Bytes {
 	return limit.MiB
 }
 
-// overdrawn reports whether the pool is overdrawn by more than a quarter, not counting the caller's own memory. Users of the pool that can
-// spill never overdraw it that far.
-func overdrawn(pool *limit.Pool, own limit.Bytes) bool {
-	return pool != nil && pool.Used()-own > pool.Size+pool.Size/4
-}
-
 // openResults counts the batches that the cursors and portals of one session hold. A client decides how many of them there are.
 type openResults struct {
 	mu struct {
@@ -98,7 +92,7 @@ func (o *openResults) resize(held *limit.Bytes, size limit.Bytes) error {
 	others := memory.Work() - *held
 	*held = size
 	memory.SetWork(others + size)
-	if size > 0 && others+size > sparedResults(memory.Pool) && overdrawn(memory.Pool, size) {
+	if size > 0 && others+size > sparedResults(memory.Pool) && memory.Pool.Overdrawn(size) {
 		return memory.Pool.Exhausted("keeping the cursors and portals of this session open", others+size)
 	}
 	return nil

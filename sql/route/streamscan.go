@@ -158,7 +158,7 @@ func (c *columnIterator) hold(rec arrow.Record) error {
 		size += sizeOf(column.Data())
 	}
 	c.memory.SetWork(size)
-	if size > sparedResults(c.memory.Pool) && overdrawn(c.memory.Pool, size) {
+	if size > sparedResults(c.memory.Pool) && c.memory.Pool.Overdrawn(size) {
 		return c.memory.Pool.Exhausted("the scan of a stream", size)
 	}
 	return nil
