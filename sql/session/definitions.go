@@ -112,29 +112,52 @@ func (s defining) EachOf(ctx context.Context, query string, fn func(row.Row) err
 }
 
 // awaitDefined waits after a commit until what it defined can be used: tables at once, a materialized view once it has
-// been computed, and a relation over existing records once its rows are in a checkpoint.
+// been computed, and a relation over existing records once its rows are in a checkpoint. It also waits for the column store to erase the
+// events of a key, because the next erasure would hold up all ticks until then.
 func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos log.Position) error {
 	for _, r := range rs {
-		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView && (r.Version > 1 || r.Relation.Starts == nil) {
+		rel := s.findAwaited(r)
+		if rel == nil {
 			continue
 		}
-		held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{At: pos, Views: version.IDs(append(s.db.o.Catalog.Current().PartsOf(r.Relation), r.Relation)...)})
+		err := s.awaitRelation(ctx, rel, pos)
 		cause, interrupted := errors.AsType[*errs.Error](context.Cause(ctx))
 		if err != nil && interrupted && cause.State == codes.AdminShutdown {
 			return nil // The session is ending, and its last answer must be that it has committed.
 		}
 		if err != nil && interrupted && cause.State == codes.QueryCanceled { // An error would suggest that the commit failed.
-			s.warn(codes.Warning, "canceling the wait for %s %q: the transaction has committed", r.Relation.Kind.Word(), r.Relation.Name)
+			s.warn(codes.Warning, "canceling the wait for %s %q: the transaction has committed", rel.Kind.Word(), rel.Name)
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if err := held.Release(); err != nil {
-			return err
-		}
 	}
 	return nil
+}
+
+// findAwaited returns the relation that awaitDefined waits for because of a record, or nil.
+func (s *Session) findAwaited(r *catalog.Record) *catalog.Relation {
+	if r.Erasure != nil {
+		if rel, ok := s.db.o.Catalog.Current().ByTopic(r.Erasure.Topic); ok && rel.Events != nil {
+			return rel
+		}
+	}
+	if r.Relation != nil && (r.Relation.Kind == catalog.MaterializedView || r.Version <= 1 && r.Relation.Starts != nil) {
+		return r.Relation
+	}
+	return nil
+}
+
+func (s *Session) awaitRelation(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
+	held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{At: pos, Views: version.IDs(append(s.db.o.Catalog.Current().PartsOf(rel), rel)...)})
+	if err != nil {
+		return err
+	}
+	if rel.Events != nil {
+		err = held.Value.AwaitColumns(ctx, rel.ID)
+	}
+	return errors.Join(err, held.Release())
 }
 
 // internal returns a session for the server's own work, with the privileges of the bootstrap superuser.

@@ -3,6 +3,7 @@ package columnar
 import (
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -38,7 +39,7 @@ type RelationChange struct {
 	// as Decode is the same function.
 	Edits  iter.Seq[Edit]
 	Decode Decoder
-	// Erase, unless it is nil, selects rows to delete from a relation without keys.
+	// Erase, unless it is nil, selects rows to delete from a relation without keys (erase.go). Only Apply takes it.
 	Erase *Selection
 	// Drop removes the relation and all its rows; nothing else may be set.
 	Drop bool
@@ -56,7 +57,14 @@ type RelationChange struct {
 // Unavailable if there is no file descriptor or disk space; the caller then applies the same tick again. After an error in the middle of
 // the changes the store is Stopped, and must be reopened.
 func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
+	erases := slices.ContainsFunc(changes, func(c RelationChange) bool { return c.Erase != nil })
+	if erases {
+		s.erasing.Lock()
+	}
 	full, err := s.applyTick(pos, true, changes)
+	if erases {
+		go func() { _ = s.finishErasures() }() // A failure stops the store.
+	}
 	if err != nil || !full {
 		return err
 	}
@@ -277,9 +285,7 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		r.expire(c.Expire, c.Time, s.held(r.id))
 	}
 	if c.Erase != nil {
-		if err := s.erase(r, c.Erase); err != nil {
-			return err
-		}
+		s.beginErasure(r, c.Erase)
 	}
 	for _, key := range c.Deletes {
 		r.markDead(hashKey(s.apply.seed, key))

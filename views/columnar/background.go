@@ -81,7 +81,7 @@ func (g *Background) End(failure error) {
 	}
 }
 
-// Await waits until the Backgrounds that the relation lacks have ended. Snapshot.Relation waits too, but cannot be canceled.
+// Await waits until the Backgrounds or the erasure that the relation lacks have ended. Snapshot.Relation waits too, but cannot be canceled.
 func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
 	r, ok := s.v.relations.get(id)
 	if !ok || r.debt == nil || r.debt.ended == nil {
@@ -103,9 +103,12 @@ func (s *Store) positionOf(r *relation) delta.Position {
 	return s.apply.position
 }
 
-// show returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a Background is
-// changing r. Caller holds apply.
+// show returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a Background or an
+// erasure is changing r. Caller holds apply.
 func (s *Store) show(r *relation) *Relation {
+	if r.erasure != nil {
+		return s.showErasing(r)
+	}
 	if len(r.background) == 0 {
 		return r.owe(s.view(r))
 	}

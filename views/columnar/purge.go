@@ -6,47 +6,9 @@ import (
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2"
-	"github.com/apache/arrow/go/v17/arrow"
-	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/vfs"
 )
-
-// Selection chooses rows by one column, which the relation must have had since it was created.
-type Selection struct {
-	Column int
-	// Has is called with a record of that column alone.
-	Has func(column arrow.Record, row int) bool
-}
-
-// erase marks the selected rows of a relation without keys dead. Caller holds apply.
-func (s *Store) erase(r *relation, selected *Selection) error {
-	mark := func(dead *deadRows, first int64, column arrow.Record) {
-		for i := range int(column.NumRows()) {
-			if n := uint32(first) + uint32(i); selected.Has(column, i) && !dead.has(n) {
-				dead.add(n)
-				r.live--
-			}
-		}
-	}
-	for _, g := range r.segments {
-		err := s.readSegment(g.segment, []int{selected.Column}, func(first int64, column arrow.Record) error {
-			mark(&g.dead, first, column)
-			return nil
-		})
-		if err != nil && !s.tolerates(err) { // nothing can read a damaged segment
-			return err
-		}
-	}
-	for _, t := range r.tails() {
-		first, schema := int64(0), arrow.NewSchema([]arrow.Field{t.schema.Field(selected.Column)}, nil)
-		for _, rec := range slices.Concat(t.sealed, t.open) {
-			mark(&t.dead, first, array.NewRecord(schema, []arrow.Array{rec.Column(selected.Column)}, rec.NumRows()))
-			first += rec.NumRows()
-		}
-	}
-	return nil
-}
 
 // livingRuns divides runs (the ranges of rows that came with one append) at their dead rows, so that each living row keeps its Origin.
 func livingRuns(runs []run, dead *roaring.Bitmap) (living []run) {

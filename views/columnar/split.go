@@ -7,17 +7,16 @@ import (
 // Remove erases the selected rows of a relation without keys between two ticks, so that the next Snapshot lacks them. No replay repeats
 // that: the caller must discard the store if it crashes before a Flush.
 func (s *Store) Remove(id delta.RelationID, selected Selection) error {
+	s.erasing.Lock()
 	s.apply.Lock()
-	defer s.apply.Unlock()
-	r := s.apply.relations[id]
-	if r == nil {
-		return nil
+	if r := s.apply.relations[id]; r != nil {
+		s.beginErasure(r, &selected)
+		r.dirty = true
+		s.noteChange(r)
+		s.publish()
 	}
-	err := s.erase(r, &selected)
-	r.dirty = true
-	s.noteChange(r)
-	s.publish()
-	return err
+	s.apply.Unlock()
+	return s.finishErasures()
 }
 
 // Held returns the Position after which a relation's rows must not expire: see Hold.

@@ -104,6 +104,8 @@ type Store struct {
 
 	// flushing is held for the duration of a flush. It is locked before apply.
 	flushing iolock.Mutex
+	// erasing is held for the duration of an erasure (erase.go). It is locked after flushing, and before apply.
+	erasing iolock.Mutex
 	// flushedChanges is apply.derivedChanges as of the last flush of their source. Guarded by flushing.
 	flushedChanges uint64
 
@@ -123,6 +125,7 @@ type Store struct {
 		failed    error
 		flushErr  error // of the last flush
 
+		erasures       []*erasure   // whose searches have yet to start
 		flushSource    func() error // see DeriveFrom
 		derivedChanges uint64       // counts the changes of derived relations
 
@@ -439,6 +442,8 @@ func (s *Store) Close() error {
 
 // closeSegments releases all files without removing any segment.
 func (s *Store) closeSegments() {
+	s.erasing.Lock()
+	defer s.erasing.Unlock()
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	for _, r := range s.apply.relations {

@@ -66,7 +66,7 @@ func (v *Version) Columns(id delta.RelationID) (_ *columnar.Relation, ok bool) {
 	return v.columns.Relation(id)
 }
 
-// AwaitColumns waits until Columns need not wait for a table that is behind.
+// AwaitColumns waits until Columns need not wait for a table that is behind, or for an erasure.
 func (v *Version) AwaitColumns(ctx context.Context, id delta.RelationID) error {
 	if v.Of != nil {
 		v = v.Of.Value
