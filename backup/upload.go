@@ -2,10 +2,10 @@ package backup
 
 import (
 	"context"
-	"runtime"
 	"sync"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/workers"
 )
 
 // uploads packs and writes blocks on all processors, and keeps their order. Memory is a block for each worker.
@@ -40,9 +40,9 @@ func (o *CreateOptions) newUploads(ctx context.Context, from *origin) *uploads {
 // blocksAtOnce is how many blocks are on their way to or from a store: enough for the processors, and for an object store's latency.
 func blocksAtOnce(s Store) int {
 	if s.Leased() {
-		return max(runtime.GOMAXPROCS(0)+1, 8)
+		return max(workers.Cores()+1, 8)
 	}
-	return runtime.GOMAXPROCS(0) + 1
+	return workers.Cores() + 1
 }
 
 // add hands one block to a worker, once one is free. An error is that of any worker.

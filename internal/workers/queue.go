@@ -40,6 +40,7 @@ func (q *Queue) Add(size int64, run func() error, end func(error)) *Job {
 		job.err = earlier.Wait(context.Background())
 		q.room.Release(size)
 		if job.err == nil {
+			defer BeginLong()()
 			job.err = errs.Guard(run)
 		}
 		end(job.err)

@@ -5,7 +5,6 @@ package workers
 
 import (
 	"cmp"
-	"runtime"
 	"sync"
 	"sync/atomic"
 
@@ -13,7 +12,7 @@ import (
 )
 
 // Count returns how many workers Each uses for a number of tasks.
-func Count(tasks int) int { return min(tasks, runtime.GOMAXPROCS(0)) }
+func Count(tasks int) int { return min(tasks, Cores()) }
 
 // Each calls do for every task in [0, tasks), and returns the error of the lowest task that failed. A panic counts as an error.
 func Each(tasks int, do func(task int) error) error {

@@ -5,10 +5,11 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
-	"runtime"
 	"sync"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/miracledb/miracledb/internal/workers"
 )
 
 // maxProven is how many passwords are remembered that were right: HTTP clients send theirs with each request, and to salt one takes
@@ -28,7 +29,7 @@ type proofs struct {
 }
 
 func (p *proofs) init() {
-	p.salting = semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))
+	p.salting = semaphore.NewWeighted(int64(max(1, workers.Cores()/2)))
 	_, _ = rand.Read(p.key[:])
 	p.mu.right = map[[32]byte]*Credential{}
 }

@@ -3,10 +3,10 @@ package admission
 import (
 	"fmt"
 	"math"
-	"runtime"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 )
@@ -21,7 +21,7 @@ const (
 // decompressors has one iterator for each processor. A compressed batch waits for one, so that any number of producers together take a
 // bounded amount of memory, however far their batches expand.
 var decompressors = func() chan *record.Iterator {
-	c := make(chan *record.Iterator, runtime.GOMAXPROCS(0))
+	c := make(chan *record.Iterator, workers.Cores())
 	for range cap(c) {
 		c <- new(record.Iterator)
 	}

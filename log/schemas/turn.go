@@ -2,11 +2,11 @@ package schemas
 
 import (
 	"context"
-	"runtime"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/schema"
+	"github.com/miracledb/miracledb/internal/workers"
 )
 
 // Schemas are read and compared in two lanes: a schema of 512 KiB takes a second of a processor and tens of MiB, and whoever sends many
@@ -29,7 +29,7 @@ const (
 type lane chan struct{}
 
 func newLanes() [2]lane {
-	return [2]lane{small: make(lane, smallAtOnce), large: make(lane, max(1, runtime.GOMAXPROCS(0)/2))}
+	return [2]lane{small: make(lane, smallAtOnce), large: make(lane, max(1, workers.Cores()/2))}
 }
 
 // turn is a place in a lane. It belongs to one goroutine.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/server/node"
 )
 
@@ -56,6 +57,7 @@ func serve(ctx context.Context, cmd *cobra.Command, c node.Config) error {
 		l.Warn("ignoring an unknown environment variable; miracledb serve --help lists the options", "name", name)
 	}
 	c.LimitHeap()
+	workers.AllowSpareThreads()
 	c.WarmEngine = true
 	c.Version = version()
 	return node.Serve(ctx, c, l, func(n *node.Node) error {

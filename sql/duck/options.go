@@ -3,13 +3,13 @@ package duck
 import (
 	"fmt"
 	"os"
-	"runtime"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/sql/duck/internal/worker"
 )
 
@@ -80,7 +80,7 @@ func (o Options) withDefaults() Options {
 		o.ColumnCache = o.MemoryLimit / 3
 	}
 	if o.Threads == 0 {
-		o.Threads = runtime.GOMAXPROCS(0)
+		o.Threads = workers.Cores()
 	}
 	if o.TempDir == "" {
 		o.TempDir = fmt.Sprintf("%s/miracledb-duck-%d", os.TempDir(), os.Getpid())

@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
@@ -237,6 +238,15 @@ func (s *shared) canceled(err error) error {
 		return errs.SQL(codes.QueryCanceled, "canceling statement due to statement timeout")
 	}
 	return errs.SQL(codes.QueryCanceled, "canceling statement due to user request")
+}
+
+// noteScanned counts rows that were read from the source.
+func (s *shared) noteScanned(rows int) {
+	const longScan = 32 << 10
+	if (s.scanned+rows)/longScan > s.scanned/longScan {
+		workers.NoteLong()
+	}
+	s.scanned += rows
 }
 
 // tick counts one step of a loop over rows, and checks the context once in a batch.

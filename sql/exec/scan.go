@@ -78,7 +78,7 @@ func (c *scanCursor) next() (rows []row.Row, err error) {
 			c.it.Close()
 			c.it = nil
 		} else {
-			c.x.scanned += len(rows)
+			c.x.noteScanned(len(rows))
 		}
 		if err == nil {
 			err = c.x.check()

@@ -45,7 +45,7 @@ func (c *skipScanCursor) next() (out []row.Row, _ error) {
 		if err != nil || len(rows) == 0 {
 			return nil, err
 		}
-		c.x.scanned += len(rows)
+		c.x.noteScanned(len(rows))
 		for _, r := range rows {
 			c.passed++
 			if c.last.IsNull() || row.CompareTyped(typ, r[c.op.column], c.last) != 0 {

@@ -1,8 +1,9 @@
 package pgwire
 
 import (
-	"runtime"
 	"time"
+
+	"github.com/miracledb/miracledb/internal/workers"
 )
 
 const (
@@ -29,7 +30,7 @@ func (c *conn) poll() {
 		p.streak = 0
 	}
 	p.streak++
-	if p.streak < pollAfter || c.watch.conn == nil || runtime.GOMAXPROCS(0) < 2 {
+	if p.streak < pollAfter || c.watch.conn == nil || workers.Cores() < 2 {
 		return
 	}
 	hit := false

@@ -2,7 +2,6 @@ package route
 
 import (
 	"context"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
@@ -95,7 +95,7 @@ type Stores struct {
 
 // New returns the Stores of a server.
 func New(o Options) *Stores {
-	return &Stores{o: o, statistics: statistics.NewCache(o.Catalog), filling: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	return &Stores{o: o, statistics: statistics.NewCache(o.Catalog), filling: make(chan struct{}, workers.Cores())}
 }
 
 // Forget frees what is cached of a dropped temporary table.

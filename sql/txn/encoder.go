@@ -2,13 +2,13 @@ package txn
 
 import (
 	"context"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -115,7 +115,7 @@ func (e *encoder) isCurrent() bool {
 // start begins to encode the next run of changes. If finishing is set, the last run is encoded on the caller's goroutine.
 func (e *encoder) start(finishing bool) (err error) {
 	p := &piece{}
-	if n := len(e.running); n > 0 && n >= min(2*runtime.GOMAXPROCS(0), maxPieces) {
+	if n := len(e.running); n > 0 && n >= min(2*workers.Cores(), maxPieces) {
 		if p, err = e.collect(); err != nil {
 			return err
 		}

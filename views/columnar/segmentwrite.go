@@ -3,7 +3,6 @@ package columnar
 import (
 	"encoding/binary"
 	"io"
-	"runtime"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -44,7 +43,7 @@ type segmentWriter struct {
 }
 
 func newSegmentWriter(to io.Writer, schema *arrow.Schema) *segmentWriter {
-	return &segmentWriter{to: to, schema: schema, cores: runtime.GOMAXPROCS(0)}
+	return &segmentWriter{to: to, schema: schema, cores: workers.Cores()}
 }
 
 // write adds the rows of rec.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"sync/atomic"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/internal/lsm"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/views"
 )
 
@@ -188,7 +188,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		L0StopWritesThreshold:       24,
 		LBaseMaxBytes:               lsm.BaseLevel(s.opts.MemTable),
 		MaxOpenFiles:                500,
-		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, runtime.GOMAXPROCS(0)/2) },
+		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, workers.Cores()/2) },
 	}
 	o.Experimental.SpanPolicyFunc = s.fileEnd
 	// Random updates rewrite a level, and lose its cached blocks, whenever the level above has filled up. Pebble's factor is 10.

@@ -1,0 +1,79 @@
+package workers
+
+import (
+	"os"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// While long computations occupy all of Go's threads, a goroutine that wakes up may wait 10 ms for its turn, and a request wakes many in a
+// row. With spare threads the operating system decides instead, and it prefers a thread that has slept. The spare threads exist only during
+// long work, because idle threads that look for work make short statements cost a third more CPU time.
+const (
+	// mostSpare bounds the number of spare threads. Each has allocation caches of its own.
+	mostSpare = 8
+	// longAfter is the duration from which work is long.
+	longAfter = 20 * time.Millisecond
+	// spareKept is how long the spare threads outlast the work, which the stores' flushes and merges often follow.
+	spareKept = 500 * time.Millisecond
+)
+
+var (
+	// cores is 0 unless AllowSpareThreads has taken effect.
+	cores atomic.Int32
+	// longWork counts the long work that runs, or has ended less than spareKept ago.
+	longWork struct {
+		sync.Mutex
+		count int
+	}
+)
+
+// Cores returns how many goroutines should compute side by side. Use it instead of GOMAXPROCS, which may include spare threads.
+func Cores() int {
+	if n := cores.Load(); n > 0 {
+		return int(n)
+	}
+	return runtime.GOMAXPROCS(0)
+}
+
+// AllowSpareThreads lets BeginLong change GOMAXPROCS, which applies to the whole process. It has no effect if the operator has set that
+// variable, or if Go has lowered it to a CPU quota, which more threads would exhaust early.
+func AllowSpareThreads() {
+	if n := runtime.NumCPU(); os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) == n {
+		cores.Store(int32(n))
+	}
+}
+
+// BeginLong precedes background work that may compute for long. If it does, Go gets spare threads until shortly after the call of end.
+func BeginLong() (end func()) {
+	if cores.Load() == 0 {
+		return func() {}
+	}
+	timer := time.AfterFunc(longAfter, func() { countLong(1) })
+	return func() {
+		if !timer.Stop() {
+			time.AfterFunc(spareKept, func() { countLong(-1) })
+		}
+	}
+}
+
+// NoteLong says that the caller has computed for long, and gives Go spare threads for a short time. It is for work that may also wait.
+func NoteLong() {
+	if cores.Load() > 0 {
+		go countLong(1) // A change of GOMAXPROCS waits for a garbage collection to end.
+		time.AfterFunc(spareKept, func() { countLong(-1) })
+	}
+}
+
+func countLong(change int) {
+	longWork.Lock()
+	defer longWork.Unlock()
+	longWork.count += change
+	threads := Cores()
+	if longWork.count > 0 {
+		threads += min(2*threads, mostSpare)
+	}
+	runtime.GOMAXPROCS(threads)
+}
