@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -47,8 +48,8 @@ const (
 // disk watches the data directory's volume and the stores on it. It implements session.Disk and raftmember.Disk.
 type disk struct {
 	n *Node
-	// circuits is the damage that the start has found in a checkpoint, or nil.
-	circuits error
+	// circuits is the first damage that was found in a checkpoint, or nil.
+	circuits atomic.Pointer[error]
 	ballast  sync.Mutex
 }
 
@@ -181,13 +182,22 @@ type damage struct {
 	err    error
 }
 
+// noteCircuits records damage in a checkpoint, unless err is nil.
+func (d *disk) noteCircuits(err error) {
+	if err != nil {
+		d.circuits.CompareAndSwap(nil, &err)
+	}
+}
+
 func (d *disk) damages() (found []damage) {
 	n := d.n
-	for _, one := range []damage{{"tables", n.Tables.Damage()}, {"views", n.Views.Damage()}, {"columnar", n.Columnar.Damage()},
-		{"circuits", d.circuits}} {
+	for _, one := range []damage{{"tables", n.Tables.Damage()}, {"views", n.Views.Damage()}, {"columnar", n.Columnar.Damage()}} {
 		if one.err != nil {
 			found = append(found, one)
 		}
+	}
+	if err := d.circuits.Load(); err != nil {
+		found = append(found, damage{"circuits", *err})
 	}
 	return found
 }

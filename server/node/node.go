@@ -246,7 +246,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err := n.findStartSpace(); err != nil { // a clone or a restore may have taken the space
 		return err
 	}
-	n.disk.circuits = checkpoint.FindDamage(n.dir.FS, n.dir.Join("circuits"))
+	n.disk.noteCircuits(checkpoint.FindDamagedManifest(n.dir.FS, n.dir.Join("circuits")))
 	if err := n.dir.FS.RemoveAll(n.dir.Join(datadir.LinksFolder)); err != nil {
 		return err
 	}
@@ -320,7 +320,7 @@ func (n *Node) openSQL() (err error) {
 		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.Meta.Shard, Split: n.dir.Meta.Split,
 		OlderMembers:      func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
 		CheckpointRecords: n.config.Spill.Checkpoint, CheckpointInterval: n.config.Spill.CheckpointInterval,
-		Sizes: n.config.Spill.Circuit, RecoveryPatience: n.recoveryPatience()})
+		Sizes: n.config.Spill.Circuit, Damaged: n.disk.noteCircuits, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {
 		return err
 	}

@@ -11,12 +11,14 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/log/record"
@@ -334,4 +336,51 @@ func TestAlteredInputFailsNoReaderOfASlowView(t *testing.T) {
 		t.Fatal(err)
 	}
 	answers(t, c, "TABLE above", "1")
+}
+
+// slowFile is a file system on which opening one file waits until a channel is closed.
+type slowFile struct {
+	vfs.FS
+	name string
+	open <-chan struct{}
+}
+
+func (fs slowFile) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
+	if filepath.Base(path) == fs.name {
+		<-fs.open
+	}
+	return fs.FS.Open(path, options...)
+}
+
+func TestOthersAreServedWhileAViewLoadsItsState(t *testing.T) {
+	if nodetest.OverKafka() {
+		t.Skip("only a single node serves early")
+	}
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), RecoveryPatience: time.Millisecond}
+	s := nodetest.StartWith(t, config)
+	c := s.Connect(t)
+	table(t, c, 100)
+	nodetest.Exec(t, c, "CREATE TABLE e (k int) WITH (append_only)", "CREATE MATERIALIZED VIEW m AS "+sums,
+		"CREATE MATERIALIZED VIEW v AS SELECT k, count(*) AS n FROM e GROUP BY k", "CREATE MATERIALIZED VIEW w AS SELECT max(n) FROM v",
+		"INSERT INTO e VALUES (1), (1), (2)", "ALTER TABLE e SET (retention = '1 second')")
+	nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0") // Only the checkpoint has these events now.
+	rel, _ := s.Catalog.Current().Lookup("public", "v")
+	s.Stop(t)
+
+	open := make(chan struct{})
+	release := sync.OnceFunc(func() { close(open) })
+	config.Host.FS = slowFile{vfs.Default, fmt.Sprint(rel.ID, ".circuit"), open}
+	defer time.AfterFunc(time.Minute, release).Stop()
+	s = nodetest.StartWith(t, config)
+	t.Cleanup(release) // before the server stops
+	c = latest(t, s)
+	nodetest.Exec(t, c, "UPDATE t SET v = 0 WHERE id < 11", "INSERT INTO e VALUES (1)")
+	equals(t, c, "m", sums)
+	nodetest.Exec(t, c, "SET statement_timeout = '200ms'")
+	fails(t, c, "TABLE v", "57014")
+	fails(t, c, "TABLE w", "57014")
+	release()
+	c = latest(t, s)
+	answers(t, c, "SELECT string_agg(k || ':' || n, ' ' ORDER BY k) FROM v", "1:3 2:1")
+	answers(t, c, "TABLE w", "3")
 }

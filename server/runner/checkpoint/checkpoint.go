@@ -3,8 +3,8 @@ package checkpoint
 import (
 	"errors"
 	"io"
-	stdfs "io/fs"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -20,8 +20,21 @@ type Checkpoint struct {
 	fs       vfs.FS
 	dir      string
 	manifest *manifest
-	// files has the circuits that were written to the checkpoint or read from it. The next checkpoint reuses their files.
-	files map[*ivm.Program]savedFile
+	// files maps each *ivm.Program that was written to the checkpoint or read from it to its savedFile, which the next checkpoint reuses.
+	// One view may still read the checkpoint while others write the next.
+	files sync.Map
+}
+
+// findFile returns the file of a program that was written to the checkpoint or read from it. c may be nil.
+func (c *Checkpoint) findFile(p *ivm.Program) (_ savedFile, ok bool) {
+	if c == nil {
+		return savedFile{}, false
+	}
+	f, ok := c.files.Load(p)
+	if !ok {
+		return savedFile{}, false
+	}
+	return f.(savedFile), true
 }
 
 // FindNewest returns the newest complete checkpoint in the folder root, or nil if there is none.
@@ -33,11 +46,11 @@ func FindNewest(fs vfs.FS, root string) (newest *Checkpoint, _ error) {
 	for _, name := range names {
 		dir := fs.PathJoin(root, name)
 		m, err := readManifest(fs, dir)
-		if err != nil && !errs.Is(err, errs.Corrupt) { // FindDamage reports that, and the circuits are computed from their inputs.
+		if err != nil && !errs.Is(err, errs.Corrupt) { // FindDamagedManifest reports that, and the circuits are computed from their inputs.
 			return nil, err
 		}
 		if m != nil && (newest == nil || newest.Position().Less(m.position())) {
-			newest = &Checkpoint{fs: fs, dir: dir, manifest: m, files: map[*ivm.Program]savedFile{}}
+			newest = &Checkpoint{fs: fs, dir: dir, manifest: m}
 		}
 	}
 	return newest, nil
@@ -89,7 +102,7 @@ func (c *Checkpoint) Time() time.Time { return time.UnixMicro(c.manifest.Time) }
 func (c *Checkpoint) Streams() ivm.Streams { return c.manifest.Streams }
 
 // Read passes the saved state of a view to load, which must restore it into the program into. The next checkpoint reuses the file if that
-// program's Circuit.Edition is still 0. Errors: Corrupt.
+// program's Circuit.Edition is still 0. Errors: Corrupt, and Conflict for a file that an earlier release has removed on purpose.
 func (c *Checkpoint) Read(id delta.RelationID, into *ivm.Program, load func(State) error) error {
 	name := circuitName(id)
 	f := savedFile{path: c.fs.PathJoin(c.dir, name), sum: c.manifest.Files[name]}
@@ -98,7 +111,10 @@ func (c *Checkpoint) Read(id delta.RelationID, into *ivm.Program, load func(Stat
 		return load(s)
 	})
 	if err == nil {
-		c.files[into] = f
+		c.files.Store(into, f)
+	}
+	if c.manifest.excuses(err) {
+		return errs.New(errs.Conflict, "the view has stopped since the checkpoint")
 	}
 	return err
 }
@@ -144,32 +160,44 @@ func removeCheckpoint(fs vfs.FS, dir string) error {
 	return fs.RemoveAll(dir)
 }
 
-// FindDamage reads the checkpoints in dir, and returns a Corrupt error for the first damaged file, or nil if
-// there is none. A start ignores a damaged file.
+// FindDamagedManifest returns a Corrupt error if a manifest of the checkpoints in dir is damaged or missing, or else nil. A start ignores
+// such a checkpoint.
+func FindDamagedManifest(fs vfs.FS, dir string) error {
+	return inspectManifests(fs, dir, func(string, *manifest) error { return nil })
+}
+
+// FindDamage is FindDamagedManifest that also reads the files of all circuits.
 func FindDamage(fs vfs.FS, dir string) error {
+	discard := func(s State) (err error) {
+		if s.pieces.list != nil {
+			_, err = io.Copy(io.Discard, s)
+		}
+		return err
+	}
+	return inspectManifests(fs, dir, func(folder string, m *manifest) error {
+		for name, sum := range m.Files {
+			if err := readSaved(fs, fs.PathJoin(folder, name), sum, discard); errs.Is(err, errs.Corrupt) && !m.excuses(err) {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// inspectManifests calls inspect with the manifest of each checkpoint in dir, and returns the first damage.
+func inspectManifests(fs vfs.FS, dir string, inspect func(folder string, m *manifest) error) error {
 	folders, _ := vfs.Matching(fs, dir, folderPattern) // FindNewest reports what cannot be listed
 	incomplete := 0
 	for _, folder := range folders {
 		m, err := readManifest(fs, folder)
-		if errs.Is(err, errs.Corrupt) {
-			return err
-		}
-		if m == nil && err == nil {
+		switch {
+		case m != nil:
+			err = inspect(folder, m)
+		case err == nil:
 			incomplete++
 		}
-		if m == nil {
-			continue
-		}
-		for name, sum := range m.Files {
-			err := readSaved(fs, fs.PathJoin(folder, name), sum, func(s State) (err error) {
-				if s.pieces.list != nil {
-					_, err = io.Copy(io.Discard, s)
-				}
-				return err
-			})
-			if errs.Is(err, errs.Corrupt) && !(m.isReleased && errors.Is(err, stdfs.ErrNotExist)) {
-				return err
-			}
+		if errs.Is(err, errs.Corrupt) {
+			return err
 		}
 	}
 	if incomplete > 0 && incomplete == len(folders) {

@@ -43,6 +43,9 @@ type manifest struct {
 	isReleased bool
 }
 
+// excuses reports whether the error of reading a circuit's file is no damage: see isReleased.
+func (m *manifest) excuses(err error) bool { return m.isReleased && errors.Is(err, os.ErrNotExist) }
+
 func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch, Sequence: m.Sequence} }
 
 // folder returns the name of the checkpoint's folder.

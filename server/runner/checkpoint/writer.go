@@ -40,7 +40,7 @@ type Circuit struct {
 type Writer struct {
 	fs       vfs.FS
 	dir      string
-	previous map[*ivm.Program]savedFile
+	previous *Checkpoint
 	now      int64
 	streams  ivm.Streams
 	mu       struct {
@@ -60,10 +60,7 @@ type Writer struct {
 // NewWriter begins a checkpoint in the new temporary folder dir. previous is the last checkpoint, or nil. The Writer keeps small states in
 // memory until Commit, up to memory bytes in total, so that their views wait for no sync.
 func NewWriter(fs vfs.FS, dir string, previous *Checkpoint, memory int64) (*Writer, error) {
-	w := &Writer{fs: fs, dir: dir}
-	if previous != nil {
-		w.previous = previous.files
-	}
+	w := &Writer{fs: fs, dir: dir, previous: previous}
 	w.mu.images = map[*ivm.Program]*pieceWriter{}
 	w.mu.operators = map[*op.Partitioned]*pieceWriter{}
 	w.mu.definitions = map[string][]*catalog.Relation{}
@@ -73,7 +70,7 @@ func NewWriter(fs vfs.FS, dir string, previous *Checkpoint, memory int64) (*Writ
 }
 
 func (w *Writer) newFile(c Circuit) *circuitFile {
-	previous, ok := w.previous[c.Program]
+	previous, ok := w.previous.findFile(c.Program)
 	return &circuitFile{program: c.Program, edition: c.Edition, path: w.fs.PathJoin(w.dir, circuitName(c.View)),
 		previous: previous, unchanged: ok && previous.edition == c.Edition}
 }
@@ -157,14 +154,14 @@ func (w *Writer) serialize(f *circuitFile, c Circuit) error {
 func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
 	m := &manifest{Version: manifestVersion, Epoch: at.Epoch, Sequence: at.Sequence, Files: map[string]uint64{}, Definitions: w.mu.definitions,
 		Time: w.now, Streams: w.streams, Progress: w.mu.progress}
-	c := &Checkpoint{fs: w.fs, dir: w.fs.PathJoin(root, m.folder()), manifest: m, files: map[*ivm.Program]savedFile{}}
+	c := &Checkpoint{fs: w.fs, dir: w.fs.PathJoin(root, m.folder()), manifest: m}
 	for _, f := range w.mu.files {
 		if err := f.finish(w.fs); err != nil {
 			return nil, err
 		}
 		name := w.fs.PathBase(f.path)
 		m.Files[name] = f.sum
-		c.files[f.program] = f.movedTo(w.fs.PathJoin(c.dir, name))
+		c.files.Store(f.program, f.movedTo(w.fs.PathJoin(c.dir, name)))
 	}
 	if err := m.write(w.fs, w.dir); err != nil {
 		return nil, err

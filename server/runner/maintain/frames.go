@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/version"
@@ -58,6 +59,8 @@ type frame struct {
 	version held
 	// visit is set for a frame that repeatFrame has added, which has no changes and the same Position as the frame before it.
 	visit *visit
+	// saved is set for the first frame after a start, which repeatFrame has added too, if the views load this checkpoint in their steps to it.
+	saved *checkpoint.Checkpoint
 }
 
 // forgetClosed reports whether the frame's version has closed, and if so clears the pointer. A closed version still references the rows that
@@ -366,7 +369,7 @@ func (s *scheduler) findComplete() log.Position {
 }
 
 // repeatFrame adds a tick without changes at the newest Position, which no step merges with its neighbours, and wakes the tasks in wanted.
-// The tick is for v, a function that each view runs there as for a checkpoint, or for the start of a backfill.
+// The tick is for v, a function that each view runs there as for a checkpoint, or for the start of a backfill or of the server.
 func (s *scheduler) repeatFrame(v *visit, wanted []*task) {
 	s.endGroup()
 	before := s.mu.newest

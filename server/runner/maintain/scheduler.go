@@ -2,7 +2,6 @@ package maintain
 
 import (
 	"context"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views/version"
@@ -104,7 +104,7 @@ func (s *scheduler) next() *step {
 	if light, heavy := s.mu.plan.Waiting(); !light && !heavy || !s.mu.started {
 		return nil
 	}
-	now, patience, places := time.Now(), heavyPatience, runtime.GOMAXPROCS(0)
+	now, patience, places := time.Now(), heavyPatience, workers.Cores()
 	if s.o.Memory.Busy() {
 		patience, places = crowdedPatience, 1
 	}
@@ -169,7 +169,7 @@ func (s *scheduler) work(t *step) {
 		if t = s.finish(t, t.take(s.ctx)); t != nil {
 			continue
 		}
-		if int(s.parked.Add(1)) <= runtime.GOMAXPROCS(0) {
+		if int(s.parked.Add(1)) <= workers.Cores() {
 			select {
 			case t = <-s.handoff:
 			case <-s.ctx.Done():
@@ -321,6 +321,7 @@ func (s *scheduler) start() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.started = true
+	s.dispatch()
 }
 
 // stop interrupts the steps and waits for them. It reports whether all views have reached the newest tick undisturbed.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/sql/ivm"
@@ -104,9 +105,15 @@ type step struct {
 // take runs the step in a worker, after any work for a checkpoint that is due. An error stops all views.
 func (t *step) take(ctx context.Context) error {
 	k := t.planned.Task.Value
+	if t.IsHeavy {
+		defer workers.BeginLong()()
+	}
 	if t.visitDue != nil {
 		k.doVisit(t.visitDue)
 		t.visitDue = nil
+	}
+	if t.end.saved != nil {
+		return t.restore(k)
 	}
 	if visit := t.end.visit; visit != nil && k.Fill == nil {
 		if visit.do != nil {
@@ -122,6 +129,15 @@ func (t *step) take(ctx context.Context) error {
 	k.s.o.unsavedSteps.Add(int64(time.Since(began)))
 	k.s.o.noteDefined(t.Definition != nil && !t.IsSaved)
 	return nil
+}
+
+// restore loads the view's state, and reports it to the views that read it.
+func (t *step) restore(k *task) error {
+	if err := k.Restore(t.end.saved); err != nil {
+		return err
+	}
+	t.Timed = true // Every view must take the first tick of the log.
+	return k.SettleStart(&t.Step)
 }
 
 func (k *task) NoteCompiled(isRecomputed bool) {

@@ -131,7 +131,8 @@ func (o *options) findCuts(stores, stops []log.Position) ([]log.Position, error)
 	return slices.Compact(cuts), err
 }
 
-// Restore compiles the views of the catalog and loads their checkpoints.
+// Restore compiles the views of the catalog. If the start may serve clients before the views have recovered, each view loads its checkpoint
+// in a step, so that only its own readers wait for that. Otherwise Restore loads all of them.
 func (r *Views) Restore() error {
 	o := &r.o
 	o.scheduler = newScheduler(o)
@@ -149,12 +150,13 @@ func (r *Views) Restore() error {
 			return err
 		}
 	}
-	for _, k := range tasks {
-		if err := k.Restore(r.saved); err != nil {
+	saved := r.saved
+	r.saved = nil // It refers to the programs, which must not outlive their views.
+	if o.RecoveryPatience == 0 {
+		if err := restoreAll(tasks, saved); err != nil {
 			return err
 		}
 	}
-	r.saved = nil // It refers to the programs, which must not outlive their views.
 	r.source.registerHolds()
 	if err := r.source.retainFrom(r.start); err != nil {
 		return err
@@ -164,10 +166,32 @@ func (r *Views) Restore() error {
 			return err
 		}
 	}
-	if o.MayFollow() && r.start == o.ReplayEnd {
+	if o.RecoveryPatience > 0 {
+		o.scheduler.addRestoringFrame(saved)
+	} else if o.MayFollow() && r.start == o.ReplayEnd {
 		return r.source.publishStored()
 	}
 	return nil
+}
+
+func restoreAll(tasks []*task, saved *checkpoint.Checkpoint) error {
+	for _, k := range tasks {
+		if err := k.Restore(saved); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addRestoringFrame adds the tick in whose step each view loads its state from a checkpoint, unless that is nil.
+func (s *scheduler) addRestoringFrame(saved *checkpoint.Checkpoint) {
+	if saved == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.repeatFrame(nil, nil)
+	s.mu.newest.saved = saved
 }
 
 // Stop ends all work after Follow has returned, and discards ticks until EndOfTicks is called.

@@ -65,6 +65,8 @@ type Options struct {
 	// for hasPast, see version.State.
 	Rejected func(rel *catalog.Relation, records int)
 	Broken   func(view *catalog.Relation, hasPast bool, cause error)
+	// Damaged, unless it is nil, is called when a view finds damage in its checkpoint.
+	Damaged func(err error)
 	// Delayed is called when an operation fails for lack of file descriptors or disk space, and will be retried.
 	Delayed func(err error)
 

@@ -20,7 +20,7 @@ func (o *Env) NewTask(place Place) *Task {
 	return k
 }
 
-// Open compiles a view that exists when the server starts. The caller then calls Restore for all views, and then SettleStart for all views.
+// Open compiles a view that exists when the server starts. The view is empty until Restore. SettleStart must follow each of the two.
 func (k *Task) Open(rel *catalog.Relation, snap *catalog.Snapshot) error {
 	k.v, k.catalog = &view{task: k}, snap
 	if err := k.takeStored(rel); err != nil {

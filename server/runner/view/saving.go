@@ -45,7 +45,12 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 		v.start()
 		v.program.MoveTo(saved.Position()) // The file may be that of an earlier checkpoint.
 	case k.stopIfPanicked(err):
-	case errs.Is(err, errs.Conflict), errs.Is(err, errs.Corrupt):
+	case errs.Is(err, errs.Conflict):
+		k.open(v.rel)
+	case errs.Is(err, errs.Corrupt):
+		if k.o.Damaged != nil {
+			k.o.Damaged(err)
+		}
 		k.open(v.rel)
 	case errs.Is(err, errs.Limit): // An eviction has met a damaged store, which concerns this view alone.
 		k.stopView(err)

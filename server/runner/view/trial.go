@@ -15,7 +15,7 @@ func (b *Backfill) NeedsTrial(old *Task) bool {
 		return false
 	}
 	was := old.Latest()
-	return was.Running && was.Rel.Query != b.Rel.Query
+	return was.Program != nil && was.Rel.Query != b.Rel.Query
 }
 
 // Try computes the view at a version in the caller's goroutine, in place of Begin. It discards the result and the failing rows, and returns
