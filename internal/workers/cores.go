@@ -14,8 +14,8 @@ import (
 const (
 	// mostSpare bounds the number of spare threads. Each has allocation caches of its own.
 	mostSpare = 8
-	// longAfter is the duration from which work is long.
-	longAfter = 20 * time.Millisecond
+	// longAfter is the duration from which work is long. It exceeds the steps of a steady load, which spare threads would slow down.
+	longAfter = 300 * time.Millisecond
 	// spareKept is how long the spare threads outlast the work, which the stores' flushes and merges often follow.
 	spareKept = 500 * time.Millisecond
 )

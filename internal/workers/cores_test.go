@@ -34,7 +34,7 @@ func TestSpareThreadsLastAsLongAsLongWork(t *testing.T) {
 		t.Errorf("there are %d cores and %d workers instead of %d", Cores(), Count(1000), n)
 	}
 	endFirst()
-	time.Sleep(spareKept + 10*longAfter)
+	time.Sleep(spareKept + longAfter)
 	if threads := runtime.GOMAXPROCS(0); threads <= n || threads > n+mostSpare {
 		t.Errorf("the second work has %d threads", threads)
 	}
@@ -53,7 +53,7 @@ func TestChosenNumberOfThreadsStays(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			allowSpareThreads(t, c.variable, c.threads)
 			defer BeginLong()()
-			time.Sleep(10 * longAfter)
+			time.Sleep(2 * longAfter)
 			if threads := runtime.GOMAXPROCS(0); threads != c.threads {
 				t.Errorf("%d threads became %d", c.threads, threads)
 			}

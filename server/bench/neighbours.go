@@ -51,9 +51,10 @@ var loads = []load{
 		"CREATE MATERIALIZED VIEW heavy AS SELECT k, count(DISTINCT note) FROM big GROUP BY k"}, []string{"SELECT erase_key('big', 7)", readHeavy}},
 	{"lookup", []string{bigStream, "CREATE TABLE names (k int PRIMARY KEY, name text); INSERT INTO names SELECT i, md5(i::text) FROM generate_series(0, 4999) i"},
 		[]string{"CREATE MATERIALIZED VIEW heavy AS SELECT id, name FROM big JOIN lookup(names) n ON n.k = big.k"}},
+	// The deleted row has about a quarter of the tree below it.
 	{"recursion", []string{"CREATE TABLE big (id int PRIMARY KEY, parent int); INSERT INTO big SELECT i, i / 4 FROM generate_series(1, $rows) i",
 		"CREATE MATERIALIZED VIEW heavy AS WITH RECURSIVE below AS (SELECT 1 AS id UNION SELECT big.id FROM big JOIN below ON parent = below.id) SELECT count(*) FROM below"},
-		[]string{"DELETE FROM big WHERE id = $rows", readHeavy}},
+		[]string{"DELETE FROM big WHERE id = 4", readHeavy}},
 	{"replacement", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, note FROM big"},
 		[]string{"CREATE OR REPLACE MATERIALIZED VIEW heavy AS SELECT id, upper(note) AS note FROM big"}},
 	// The slow view reads the view that the probes read.

@@ -242,8 +242,8 @@ func (s *shared) canceled(err error) error {
 
 // noteScanned counts rows that were read from the source.
 func (s *shared) noteScanned(rows int) {
-	const longScan = 32 << 10
-	if (s.scanned+rows)/longScan > s.scanned/longScan {
+	const longScan, noteEvery = 100_000, 32 << 10
+	if s.scanned >= longScan && (s.scanned+rows)/noteEvery > s.scanned/noteEvery {
 		workers.NoteLong()
 	}
 	s.scanned += rows
