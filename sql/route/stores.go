@@ -117,9 +117,7 @@ func (d *Stores) Estimate(rel *catalog.Relation) int64 {
 	case rel.OnlyAdds():
 		if h, ok := d.o.Versions.NewestWith(rel.ID); ok {
 			defer func() { _ = h.Release() }()
-			if r, ok := h.Value.Columns(rel.ID); ok {
-				return r.Rows
-			}
+			return h.Value.ColumnSize(rel.ID).Rows
 		}
 	}
 	return 0
@@ -135,16 +133,7 @@ func (d *Stores) Size(rel *catalog.Relation) int64 {
 	case rel.OnlyAdds():
 		if h, ok := d.o.Versions.NewestWith(rel.ID); ok {
 			defer func() { _ = h.Release() }()
-			if r, ok := h.Value.Columns(rel.ID); ok {
-				n := d.o.Views.Stats(rel.ID).Bytes // the copy for the indexes of a view
-				for _, seg := range r.Segments {
-					n += seg.Bytes
-				}
-				for _, t := range r.Tails {
-					n += t.Bytes
-				}
-				return n
-			}
+			return h.Value.ColumnSize(rel.ID).Bytes + d.o.Views.Stats(rel.ID).Bytes // The heap has a copy for the indexes of a view.
 		}
 	}
 	return 0

@@ -25,6 +25,11 @@ func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator
 	if s.held == nil {
 		return nil, errs.New(errs.Internal, "stream %q is read without a version", q.Relation.Name)
 	}
+	if q.Relation.Events != nil { // The iterator would wait for an erasure too, but could not be canceled.
+		if err := s.held.Value.AwaitColumns(ctx, q.Relation.ID); err != nil {
+			return nil, err
+		}
+	}
 	if s.past() {
 		return s.pastStream(ctx, q.Relation, s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, nil))
 	}

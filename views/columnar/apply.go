@@ -3,7 +3,6 @@ package columnar
 import (
 	"fmt"
 	"iter"
-	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -57,14 +56,7 @@ type RelationChange struct {
 // Unavailable if there is no file descriptor or disk space; the caller then applies the same tick again. After an error in the middle of
 // the changes the store is Stopped, and must be reopened.
 func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
-	erases := slices.ContainsFunc(changes, func(c RelationChange) bool { return c.Erase != nil })
-	if erases {
-		s.erasing.Lock()
-	}
-	full, err := s.applyTick(pos, true, changes)
-	if erases {
-		go func() { _ = s.finishErasures() }() // A failure stops the store.
-	}
+	full, err := s.applyErasing(pos, changes)
 	if err != nil || !full {
 		return err
 	}

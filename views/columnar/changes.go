@@ -83,6 +83,9 @@ type cursor struct {
 // visit merges the runs in [from, through] of all segments and tails. A merge is needed because a flush that combines segments does not
 // keep their order.
 func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip int64, fn Visitor) error {
+	if r.failure != nil {
+		return r.failure
+	}
 	waiting := cursors(r, from, through)
 	var open []*cursor
 	defer func() {

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/workers"
 )
@@ -49,6 +50,17 @@ type erasure struct {
 	failure error
 }
 
+// applyErasing is applyTick for the last part of a tick, which may begin erasures. It leaves their searches to a goroutine.
+func (s *Store) applyErasing(pos delta.Position, changes []RelationChange) (full bool, err error) {
+	if slices.ContainsFunc(changes, func(c RelationChange) bool { return c.Erase != nil }) {
+		s.erasing.Lock()
+		defer func() {
+			go func() { _ = s.finishErasures() }() // A failure stops the store.
+		}()
+	}
+	return s.applyTick(pos, true, changes)
+}
+
 // beginErasure erases the selected rows of a relation without keys. Caller holds erasing and apply, and then calls finishErasures.
 func (s *Store) beginErasure(r *relation, selected *Selection) {
 	for _, t := range r.tails() {
@@ -87,7 +99,9 @@ func (s *Store) showErasing(r *relation) *Relation {
 		shown.failure = e.failure
 		return shown
 	}
-	shown.debt.paid.Store(s.view(r))
+	paid := s.view(r)
+	shown.size = paid.size
+	shown.debt.paid.Store(paid)
 	e.shown = append(slices.DeleteFunc(e.shown, func(old *Relation) bool { return old.refs.Load() == 0 }), shown)
 	return shown
 }

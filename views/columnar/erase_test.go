@@ -64,6 +64,9 @@ func TestTicksGoOnDuringAnErasure(t *testing.T) {
 	if err := later.Await(canceled, stream); err == nil {
 		t.Error("the stream can be read before the erasure has ended")
 	}
+	if size := later.SizeOf(stream); size.Rows != 10 || size.Bytes == 0 {
+		t.Errorf("during the erasure the stream has %+v", size)
+	}
 	close(resume)
 	wantValues(t, erased, 1, 3, 5, 6, 7, 8, 11)
 	wantValues(t, later, 1, 3, 5, 6, 7, 8, 11, 2)
@@ -89,6 +92,10 @@ func TestFailedErasureShowsNoRow(t *testing.T) {
 	r, _ := snap.Relation(stream)
 	if _, err := r.Open(); err == nil || len(r.Segments) > 0 {
 		t.Errorf("the stream has %d segments, and the error %v", len(r.Segments), err)
+	}
+	skip := func(Origin, arrow.Record, int) error { return nil }
+	if r.Appended(t.Context(), at(0), at(2), skip) == nil || r.RowsAt(t.Context(), at(2), skip) == nil {
+		t.Error("a follower takes the stream for empty")
 	}
 	if s.Stopped() == nil || s.Flush() == nil {
 		t.Error("the store goes on without the erasure")

@@ -56,6 +56,17 @@ func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
 	return r.complete(), ok
 }
 
+// Size is about how large a relation is.
+type Size struct{ Rows, Bytes int64 }
+
+// SizeOf returns the size of a relation without keys. It does not wait for an erasure, and counts that erasure's rows.
+func (s *Snapshot) SizeOf(id delta.RelationID) Size {
+	if r, ok := s.v.relations.get(id); ok {
+		return r.size
+	}
+	return Size{}
+}
+
 // Relations gives the ids of all relations, in no order.
 func (s *Snapshot) Relations() []delta.RelationID {
 	ids := []delta.RelationID{}
@@ -84,6 +95,7 @@ type Relation struct {
 
 	counted
 	store    *Store
+	size     Size
 	debt     *debt // the changes that the relation lacks, or nil
 	failure  error // the error of decoding its Edits, or of its Background or erasure
 	tailRows []tailRows
@@ -213,8 +225,10 @@ func (s *Store) publish() {
 // view returns an immutable copy of a relation's current state, which holds references to its segments and tails.
 func (s *Store) view(r *relation) *Relation {
 	w := &Relation{ID: r.id, Schema: r.schema, Keyed: r.keyed, Rows: r.live, Mark: r.mark, History: r.history, Derived: r.copyDerived(), store: s}
+	w.size.Rows = r.live
 	var held []*counted
 	for _, g := range r.segments {
+		w.size.Bytes += g.data.Bytes
 		w.Segments = append(w.Segments, Segment{
 			Path: g.path, Rows: g.rows, Bytes: g.data.Bytes, Deleted: g.dead.share(), Schema: g.schema, segment: g.segment,
 		})
@@ -230,6 +244,7 @@ func (s *Store) view(r *relation) *Relation {
 		}
 		held = append(held, &t.counted)
 		if t.sealedRows > 0 {
+			w.size.Bytes += t.sealedBytes
 			w.Tails = append(w.Tails, Tail{file: &t.file, Bytes: t.sealedBytes, Rows: t.sealedRows, Deleted: dead, Batches: t.sealed, Schema: t.schema, NaNColumns: t.nan})
 		}
 	}

@@ -57,13 +57,21 @@ func (v *Version) Position() log.Position { return v.At }
 
 // Columns returns the column store's data of a table, a stream or an append-only view. ok is false if the relation has never had a row.
 func (v *Version) Columns(id delta.RelationID) (_ *columnar.Relation, ok bool) {
+	return v.columnsWith(id).Relation(id)
+}
+
+// ColumnSize returns the size of a stream or an append-only view, without waiting for an erasure.
+func (v *Version) ColumnSize(id delta.RelationID) columnar.Size { return v.columnsWith(id).SizeOf(id) }
+
+// columnsWith returns the snapshot of the column store from which a relation is read.
+func (v *Version) columnsWith(id delta.RelationID) *columnar.Snapshot {
 	if v.Of != nil {
-		return v.Of.Value.Columns(id)
+		return v.Of.Value.columnsWith(id)
 	}
 	if _, missing := v.Missing[id]; missing {
-		return v.View(id).columns.Relation(id)
+		return v.View(id).columns
 	}
-	return v.columns.Relation(id)
+	return v.columns
 }
 
 // AwaitColumns waits until Columns need not wait for a table that is behind, or for an erasure.
