@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -383,4 +385,33 @@ func TestOthersAreServedWhileAViewLoadsItsState(t *testing.T) {
 	c = latest(t, s)
 	answers(t, c, "SELECT string_agg(k || ':' || n, ' ' ORDER BY k) FROM v", "1:3 2:1")
 	answers(t, c, "TABLE w", "3")
+}
+
+// scarceFiles is a file system on which the first attempts to open a view's checkpoint find no descriptor.
+type scarceFiles struct {
+	vfs.FS
+	failures *atomic.Int32
+}
+
+func (fs scarceFiles) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
+	if strings.HasSuffix(path, ".circuit") && fs.failures.Add(-1) >= 0 {
+		return nil, syscall.EMFILE
+	}
+	return fs.FS.Open(path, options...)
+}
+
+func TestLackOfDescriptorsLosesNoCheckpoint(t *testing.T) {
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data")}
+	s := nodetest.StartWith(t, config)
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE e (k int) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT k, count(*) FROM e GROUP BY k",
+		"INSERT INTO e VALUES (1), (1)", "ALTER TABLE e SET (retention = '1 second')")
+	nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0")
+	s.Stop(t)
+	var failures atomic.Int32
+	failures.Store(3)
+	config.Host.FS = scarceFiles{vfs.Default, &failures}
+	c = latest(t, nodetest.StartWith(t, config))
+	nodetest.Exec(t, c, "INSERT INTO e VALUES (1)")
+	answers(t, c, "TABLE v", "1|3")
 }

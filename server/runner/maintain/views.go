@@ -66,7 +66,7 @@ func Open(with tick.Options) (r *Views, err error) {
 	if err := errors.Join(vfs.MakeDir(o.FS, o.Dir), o.FS.RemoveAll(o.FS.PathJoin(o.Dir, tick.ScratchName))); err != nil {
 		return nil, err
 	}
-	if r.saved, err = checkpoint.FindNewest(o.FS, o.Dir); err != nil {
+	if r.saved, err = checkpoint.FindNewest(vfs.Patient(o.FS, o.Stopping.Done()), o.Dir); err != nil {
 		return nil, err
 	}
 	stores := slices.AppendSeq(append(o.Columnar.Positions(), o.Views.Complete(), o.Views.Position()), maps.Values(o.Views.Ahead()))

@@ -3,8 +3,10 @@ package view
 import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -47,6 +49,10 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	case k.stopIfPanicked(err):
 	case errs.Is(err, errs.Conflict):
 		k.open(v.rel)
+	case k.o.Stopping != nil && k.o.Stopping.Err() != nil: // The stop may have ended a wait for a file descriptor, which is no damage.
+		return k.o.Stopping.Err()
+	case vfs.Scarce(err) && k.o.Watch.IsSuperseded(v.rel): // The view is being dropped, perhaps to free the disk.
+		k.stopView(watchdog.ErrSuperseded)
 	case errs.Is(err, errs.Corrupt):
 		if k.o.Damaged != nil {
 			k.o.Damaged(err)
@@ -90,6 +96,8 @@ func (v *view) load(s checkpoint.State, fits bool) error {
 func (k *Task) reserve(size limit.Bytes) (fits bool) {
 	for !k.v.account.SetState(size) {
 		if !k.o.Neighbours.EvictIdle() {
+			// The state goes to disk as it is read. Its whole size would leave no memory for anybody else meanwhile.
+			k.v.account.SetState(k.o.Memory.Limit() / leastShare)
 			return false
 		}
 	}
