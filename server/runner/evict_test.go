@@ -416,3 +416,18 @@ func TestDamagedManifestIsReported(t *testing.T) {
 		t.Errorf("a missing manifest is reported as %v", err)
 	}
 }
+
+// One append changes more groups of a tier than fit into memory. Some of them have expired, and live on in the coarser tier.
+func TestLargeChangeOfATier(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
+	nodetest.Exec(t, c, "CREATE TABLE e (k text, at timestamptz) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW minutes WITH (retention = '30 days') AS SELECT k, time_bucket('1 minute', at) AS at, count(*) AS n FROM e GROUP BY 1, 2",
+		"CREATE MATERIALIZED VIEW days AS SELECT time_bucket('1 day', at) AS at, sum(n) AS n FROM minutes GROUP BY 1")
+	const load = `INSERT INTO e SELECT repeat(md5(i::text), 32), '%s'::timestamptz - CASE WHEN i %% 30 = 0 THEN interval '60 days' ELSE '0' END
+		FROM generate_series(1, 30000) i`
+	for round, now := 1, time.Now().Format(time.RFC3339); round <= 2; round++ {
+		nodetest.Exec(t, c, fmt.Sprintf(load, now))
+		answers(t, c, "SELECT count(*), sum(n) FROM minutes", fmt.Sprint("29000|", 29000*round))
+		answers(t, c, "SELECT min(n), max(n) FROM days", fmt.Sprint(1000*round, "|", 29000*round))
+	}
+}

@@ -39,7 +39,10 @@ func (p *Program) HoldsFanOut() bool { return p.time.holdsOutput() && p.graph.Fa
 // holdsOutput reports whether the graph's output for a step must be kept whole, because the view's change is computed from all of it.
 // Otherwise a large output may overflow: it is handed on in pieces during the step.
 func (t *timed) holdsOutput() bool {
-	return t.tier != nil || t.history != nil && t.history.shape != finalRows || t.watermarks != nil && t.watermarks.shared
+	if t.tier != nil {
+		return t.history != nil || t.watermarks != nil
+	}
+	return t.history != nil && t.history.shape != finalRows || t.watermarks != nil && t.watermarks.shared
 }
 
 // graphOverflow returns the Overflow for the graph's output, given that for the view's.
@@ -56,6 +59,32 @@ func (t *timed) graphOverflow(view processors.Overflow) processors.Overflow {
 		}
 		return view.Take(b)
 	}}
+}
+
+// tierStepper returns the stepper for timed.stepTier. Under a context with an Overflow, the rows of a large change go there in pieces. The
+// rows of hidden buckets stay in the step's result, as do the retractions of buckets that expire, because both belong to Program.Expired.
+func (t *timed) tierStepper(ctx context.Context, to delta.Position) stepper {
+	overflow := processors.OverflowOf(ctx)
+	whole := t.stepper(processors.WithOverflow(ctx, processors.Overflow{}), to)
+	return func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
+		if inputs == nil || overflow.Take == nil {
+			return whole(inputs)
+		}
+		var hidden []processors.Batch
+		takeShown := func(b processors.Batch) error {
+			if expired := t.tier.part(b, true); expired.Len() > 0 {
+				hidden = append(hidden, expired)
+			}
+			return t.tier.shown(overflow.Take)(b)
+		}
+		rest, err := t.stepper(processors.WithOverflow(ctx, processors.Overflow{Bytes: overflow.Bytes, Take: takeShown}), to)(inputs)
+		if err != nil || hidden == nil {
+			return rest, err
+		}
+		all, err := concatBatches(append(hidden, rest)...)
+		defer all.Release()
+		return t.Consolidate(all), err
+	}
 }
 
 // gatheredOutput collects the results of the graph's steps in one tick. When they grow too large, it hands them to the Overflow in order.

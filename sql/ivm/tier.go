@@ -137,7 +137,7 @@ func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta,
 	if more := tier.buckets.RetractPart(from, until, int(t.piece)); !more {
 		tier.horizon = until
 	}
-	gone, err := t.stepper(ctx, to)(nil)
+	gone, err := t.tierStepper(ctx, to)(nil)
 	if err == nil && t.history != nil {
 		gone, err = t.history.retractions(gone, from, tier.horizon)
 	}
@@ -198,7 +198,7 @@ func (t *tier) forgettable(in *keptInput) int64 {
 	return t.forgotten
 }
 
-// shown wraps the yield function of a backfill, so that it gets no rows of expired buckets.
+// shown wraps a function that takes the view's rows, so that it gets no rows of expired buckets.
 func (t *tier) shown(yield func(processors.Batch) error) func(processors.Batch) error {
 	return func(b processors.Batch) error {
 		shown := t.part(b, false)

@@ -233,7 +233,7 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 		defer b.Release()
 		b = t.Consolidate(b)
 	case t.tier != nil:
-		b, err = t.stepTier(inputs, step)
+		b, err = t.stepTier(inputs, t.tierStepper(ctx, to))
 	default:
 		b, err = t.history.continued(step(inputs))
 	}
