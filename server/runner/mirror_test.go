@@ -213,3 +213,17 @@ func TestFirstScanPassesAStalledMaintainer(t *testing.T) {
 	}
 	wantMirrors(t, s, 1)
 }
+
+// Without a copy by column the analytical engine needs all rows in memory, which the number of rows alone does not bound.
+func TestWideRowsGetNoImage(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
+	const query = "SELECT count(*), sum(length(v)) FROM wide"
+	nodetest.Exec(t, c, "CREATE TEMPORARY TABLE wide (id int PRIMARY KEY, v text)", "SET miracledb.route = analytic")
+	for i, want := range []string{"Executor: analytical engine", "too large for an image"} {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO wide SELECT %d + i, repeat('x', 1000) FROM generate_series(1, 3000) i", 3000*i))
+		if plan := nodetest.Text(t, c, "EXPLAIN ANALYZE "+query); !strings.Contains(plan, want) {
+			t.Errorf("the plan lacks %q:\n%s", want, plan)
+		}
+	}
+	answers(t, c, query, "6000|6000000")
+}

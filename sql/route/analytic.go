@@ -38,7 +38,7 @@ func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Re
 			return columns(src, r, bounds)
 		}
 		if d.Estimate(rel) > maxImage {
-			return nil, declined(&duck.Unsupported{Reason: "a view without a mirror is too large for an image in memory"})
+			return nil, declined(errLargeImage)
 		}
 		return src, d.images.fill(ctx, src, v.View(rel.ID).Rows(), rel, v.View(rel.ID).Changed)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/duck"
@@ -26,7 +27,11 @@ const (
 	leastCached = 256
 	// imageIdle is how long an image is kept without a query.
 	imageIdle = 10 * time.Minute
+	// An image may take 1/imageShare of the queries' memory. Sending it to the engine takes two more copies.
+	imageShare = 4
 )
+
+var errLargeImage = &duck.Unsupported{Reason: "a relation without a copy by column is too large for an image in memory"}
 
 // imageSerial numbers images for the engine's cache.
 var imageSerial atomic.Uint64
@@ -34,7 +39,9 @@ var imageSerial atomic.Uint64
 // images caches the images of relations. An image is a copy of a relation's rows as Arrow records in memory. The analytical engine reads
 // temporary tables that way, and views that have no copy (mirror) in the column store.
 type images struct {
-	mu struct {
+	// most bounds the size of one image.
+	most limit.Bytes
+	mu   struct {
 		sync.Mutex
 		byID map[delta.RelationID]*image
 	}
@@ -56,7 +63,7 @@ func (im *images) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel
 	im.mu.Unlock()
 	if have == nil || have.changed != changed {
 		have = &image{changed: changed}
-		if err := have.read(ctx, r, rel); err != nil {
+		if err := have.read(ctx, r, rel, im.most); err != nil {
 			return err
 		}
 	}
@@ -86,7 +93,7 @@ func (im *images) forget(id delta.RelationID) {
 	delete(im.mu.byID, id)
 }
 
-func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation) (err error) {
+func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation, room limit.Bytes) (err error) {
 	b := row.NewBuilder(nil, rel.RowSchema())
 	defer b.Release()
 	var values row.Row
@@ -100,6 +107,10 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation) 
 			values, err = rows.DecodeBorrowed(rel, encoded, values)
 		}
 		for ; times > 0 && err == nil; times-- {
+			room -= limit.Bytes(len(encoded) + 8*len(values))
+			if room < 0 {
+				return errors.Join(declined(errLargeImage), it.Close())
+			}
 			b.AppendRow(values)
 			if b.Len() == imageRows {
 				m.Records, err = append(m.Records, b.NewRecord()), ctx.Err()

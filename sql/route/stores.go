@@ -95,7 +95,7 @@ type Stores struct {
 
 // New returns the Stores of a server.
 func New(o Options) *Stores {
-	return &Stores{o: o, statistics: statistics.NewCache(o.Catalog), filling: make(chan struct{}, workers.Cores())}
+	return &Stores{o: o, images: images{most: o.Memory.Limit() / imageShare}, statistics: statistics.NewCache(o.Catalog), filling: make(chan struct{}, workers.Cores())}
 }
 
 // Forget frees what is cached of a dropped temporary table.
