@@ -248,11 +248,13 @@ func (w *pieceWriter) finish() error {
 }
 
 // discard removes the new pack unless it is finished. w may be nil.
-func (w *pieceWriter) discard() {
-	if w != nil && w.pack != nil {
-		_, _ = w.pack.Close(), w.fs.Remove(w.fs.PathJoin(w.dir, w.name)) // else the pack goes with its folder
-		w.pack = nil
+func (w *pieceWriter) discard() error {
+	if w == nil || w.pack == nil {
+		return nil
 	}
+	_ = w.pack.Close() // Its contents no longer matter.
+	w.pack = nil
+	return w.fs.Remove(w.fs.PathJoin(w.dir, w.name))
 }
 
 // movedTo describes the finished checkpoint after its packs have moved to the folder dir. A nil writer has no pieces.

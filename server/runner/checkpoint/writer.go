@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -117,8 +118,7 @@ func (w *Writer) Add(c Circuit) error {
 	f := w.newFile(c)
 	if !f.unchanged {
 		if err := w.serialize(f, c); err != nil {
-			f.packs.discard()
-			return err
+			return errors.Join(err, f.packs.discard())
 		}
 	}
 	w.mu.Lock()
@@ -163,6 +163,12 @@ func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
 		m.Files[name] = f.sum
 		c.files.Store(f.program, f.movedTo(w.fs.PathJoin(c.dir, name)))
 	}
+	// The images of a circuit that was replaced before its Add may have erased values, and later checkpoints would link them.
+	for _, packs := range w.mu.images {
+		if err := packs.discard(); err != nil {
+			return nil, err
+		}
+	}
 	if err := m.write(w.fs, w.dir); err != nil {
 		return nil, err
 	}
@@ -181,10 +187,10 @@ func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
 // Close removes the files of a checkpoint that was not committed. If that fails, the next start removes them.
 func (w *Writer) Close() {
 	for _, packs := range w.mu.images {
-		packs.discard()
+		_ = packs.discard()
 	}
 	for _, f := range w.mu.files {
-		f.packs.discard()
+		_ = f.packs.discard()
 	}
 	_ = w.fs.RemoveAll(w.dir)
 }
