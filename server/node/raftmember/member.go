@@ -227,10 +227,7 @@ func (r *raftMember) clusterOptions() *broker.Cluster {
 		Report: func() raft.Report {
 			applied := r.Tables.Position()
 			report := raft.Report{Position: applied, Lag: lag.Measure(time.Now(), r.broker.End(), applied), Age: r.replica.Age(), Notes: r.set.Notes(),
-				Damage: r.storeDamage()}
-			if d := r.repair.stopped.Load(); d != nil {
-				report.Lacks = d.Reason
-			}
+				Damage: r.storeDamage(), Lacks: r.repair.findLack()}
 			if r.WithoutViews {
 				report.Lacks = "it runs with --without-views"
 			}

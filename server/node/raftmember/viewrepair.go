@@ -46,6 +46,8 @@ type viewRepair struct {
 	stopped, differing atomic.Pointer[viewDefect]
 	// hasStopped is set when a view stops, and mayDiffer when that view has a past.
 	hasStopped, mayDiffer atomic.Bool
+	// hasCompared is set once the member, after its start, has asked the others or has had no reason to.
+	hasCompared atomic.Bool
 }
 
 // noteStopped is mode.Parts.ViewStopped.
@@ -54,6 +56,18 @@ func (r *raftMember) noteStopped(hasPast bool) {
 		r.repair.mayDiffer.Store(true)
 	}
 	r.repair.hasStopped.Store(true)
+}
+
+// findLack returns why the member should not lead, or "". A member that starts with a stopped view must not be elected before it has asked the
+// others, because it would then show fewer final rows than they have shown.
+func (v *viewRepair) findLack() string {
+	if d := v.stopped.Load(); d != nil {
+		return d.Reason
+	}
+	if v.mayDiffer.Load() && !v.hasCompared.Load() {
+		return "it has started with a stopped materialized view"
+	}
+	return ""
 }
 
 // findDamage returns the defect that needs a clone, or nil.
@@ -123,6 +137,7 @@ func (r *raftMember) watchViews(ctx context.Context) error {
 	for isWatching := false; clock.Sleep(ctx, compareViewsEvery); {
 		isWatching = r.repair.hasStopped.Swap(false) || isWatching
 		if !isWatching {
+			r.repair.hasCompared.Store(true)
 			continue
 		}
 		own, err := r.findStopped(ctx, r.broker.End())
@@ -130,6 +145,7 @@ func (r *raftMember) watchViews(ctx context.Context) error {
 			continue
 		}
 		r.repair.stopped.Store(r.compareStopped(ctx, own))
+		r.repair.hasCompared.Store(true)
 		isWatching = len(own.Stopped) > 0 || time.Now().Before(nextCheck) ||
 			slices.ContainsFunc(r.Runner.Status(), func(s version.Status) bool { return s.Broken != nil })
 		if isWatching || !r.repair.mayDiffer.Swap(false) {
