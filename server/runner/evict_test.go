@@ -431,3 +431,25 @@ func TestLargeChangeOfATier(t *testing.T) {
 		answers(t, c, "SELECT min(n), max(n) FROM days", fmt.Sprint(1000*round, "|", 29000*round))
 	}
 }
+
+// A replaced tier merges changes into its stored percentiles, which works only if the deletes of an expired bucket reach it together with
+// the rows that cancel them.
+func TestTierExpiresDuringALargeChange(t *testing.T) {
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, Spill: node.Spill{Tick: 100, Circuit: circuit.Sizes{Piece: 2000}}}))
+	const days = `MATERIALIZED VIEW days AS SELECT time_bucket('1 day', at) AS at, approx_percentile(p, 0.5) AS p
+		FROM minutes WHERE k <> %d GROUP BY 1`
+	day := time.Now().UTC().AddDate(0, 0, -10).Truncate(24 * time.Hour)
+	retentionFrom := func(hour time.Duration) string {
+		return fmt.Sprintf("ALTER MATERIALIZED VIEW minutes SET (retention = '%d seconds')", int(time.Since(day.Add(hour*time.Hour)).Seconds()))
+	}
+	insert := func(hour time.Duration, value, rows int) string {
+		return fmt.Sprintf("INSERT INTO e SELECT i, '%s', %d FROM generate_series(1, %d) i", day.Add(hour*time.Hour).Format(time.RFC3339), value, rows)
+	}
+	nodetest.Exec(t, c, "CREATE TABLE e (k int, at timestamptz, v float8) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW minutes AS SELECT k, time_bucket('1 minute', at) AS at, approx_percentile(v, 0.5) AS p FROM e GROUP BY 1, 2",
+		fmt.Sprintf("CREATE "+days, -1), insert(1, 1000, 1), insert(5, 1, 3), insert(9, 1000, 4), retentionFrom(3))
+	nodetest.Eventually(t, c, "SELECT count(*) FROM minutes", "7")
+	nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE "+days, -2), "BEGIN", retentionFrom(7), insert(48, 1, 2000), "COMMIT")
+	answers(t, c, "SELECT count(*) FROM minutes", "2004")
+	answers(t, c, "SELECT p > 500 FROM days ORDER BY at", "t\nf")
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
@@ -34,7 +35,9 @@ func (p *Program) EndParts() { p.graph.EndParts() }
 func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned() }
 
 // HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make.
-func (p *Program) HoldsFanOut() bool { return p.time.holdsOutput() && p.graph.FansOut() }
+func (p *Program) HoldsFanOut() bool {
+	return (p.time.holdsOutput() || p.time.tier != nil) && p.graph.FansOut()
+}
 
 // holdsOutput reports whether the graph's output for a step must be kept whole, because the view's change is computed from all of it.
 // Otherwise a large output may overflow: it is handed on in pieces during the step.
@@ -61,19 +64,31 @@ func (t *timed) graphOverflow(view processors.Overflow) processors.Overflow {
 	}}
 }
 
-// tierStepper returns the stepper for timed.stepTier. Under a context with an Overflow, the rows of a large change go there in pieces. The
-// rows of hidden buckets stay in the step's result, as do the retractions of buckets that expire, because both belong to Program.Expired.
+// ExpiresFirst reports whether rows expire at the moment of At, in a tier whose large changes overflow. A step in which rows expire holds its
+// whole output, so the caller should take one without input first.
+func (p *Program) ExpiresFirst() bool {
+	t := p.time
+	return t.tier != nil && !t.holdsOutput() && t.expires(t.moment.Now)
+}
+
+// tierStepper returns the stepper for timed.stepTier. Under a context with an Overflow, the rows of a large change go there in pieces, apart
+// from those of hidden buckets, which belong to Program.Expired. Nothing overflows in a step in which buckets expire, because a coarser tier
+// must get their deletes together with the rows that cancel them.
 func (t *timed) tierStepper(ctx context.Context, to delta.Position) stepper {
 	overflow := processors.OverflowOf(ctx)
-	whole := t.stepper(processors.WithOverflow(ctx, processors.Overflow{}), to)
+	if overflow.Take == nil || t.expires(t.moment.Now) {
+		return t.stepper(processors.WithOverflow(ctx, processors.Overflow{}), to)
+	}
 	return func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
-		if inputs == nil || overflow.Take == nil {
-			return whole(inputs)
-		}
 		var hidden []processors.Batch
+		size := limit.Bytes(0)
 		takeShown := func(b processors.Batch) error {
 			if expired := t.tier.part(b, true); expired.Len() > 0 {
 				hidden = append(hidden, expired)
+				size += limit.Bytes(expired.Footprint())
+			}
+			if pool := t.meter.Pool(); size > pool.Limit() {
+				return pool.Exhausted("one change of a tier's expired buckets", size)
 			}
 			return t.tier.shown(overflow.Take)(b)
 		}

@@ -80,9 +80,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	}
 	v.settle()
 	t.runs = append(t.runs, v.program.TakeRuns()...)
-	// If the change waits in v.pending, a coarser tier gets the expired rows before the deletes that they cancel. It can take them in that
-	// order, because no weight then becomes negative.
-	t.addOutput(v.program.Expired())
+	t.addOutput(v.program.Expired()) // These rows cancel none of the deletes in v.pending: see ivm.Program.ExpiresFirst.
 	if v.pending != nil {
 		defer d.Release()
 		return k.fail(ctx, errs.Guard(func() error { return v.pending.Add(d, 1) }))

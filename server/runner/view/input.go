@@ -122,7 +122,7 @@ func (t *Step) feed(ctx context.Context, v *view, took func(last bool) error) er
 		}
 		return errNotRunning
 	}
-	if err := t.feedExpiry(v, run); err != nil {
+	if err := t.feedExpiry(v, len(inputs) > 0, run); err != nil {
 		return unlessStopped(err)
 	}
 	part := func(deltas changes.Deltas) error { return run(deltas, t.From, t.moment(t.From)) }
@@ -148,19 +148,22 @@ func unlessStopped(err error) error {
 	return err
 }
 
-// feedExpiry steps a tier (a downsampling view) without input until it has removed from its result the expired time buckets whose state is
-// on disk. Those buckets may not fit into memory together.
-func (t *Step) feedExpiry(v *view, run func(changes.Deltas, delta.Position, ivm.Moment) error) error {
-	if v.store == nil {
+// feedExpiry steps a tier (a downsampling view) without input until it has removed the expired time buckets from its result. Those whose
+// state is on disk may not fit into memory together. The others go first only if the step has input, whose change may be large.
+func (t *Step) feedExpiry(v *view, hasInput bool, run func(changes.Deltas, delta.Position, ivm.Moment) error) error {
+	if _, isTier := v.program.Tier(); !isTier {
 		return nil
 	}
 	m := t.moment(t.From)
 	m.Expiring = true
 	v.program.At(m, v.rel.Timing)
-	for v.program.ExpiresInParts() {
+	for v.store != nil && v.program.ExpiresInParts() {
 		if err := run(nil, t.From, m); err != nil {
 			return err
 		}
+	}
+	if hasInput && v.program.ExpiresFirst() {
+		return run(nil, t.From, t.moment(t.From))
 	}
 	return nil
 }
