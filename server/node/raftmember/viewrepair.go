@@ -58,8 +58,8 @@ func (r *raftMember) noteStopped(hasPast bool) {
 	r.repair.hasStopped.Store(true)
 }
 
-// findLack returns why the member should not lead, or "". A member that starts with a stopped view must not be elected before it has asked the
-// others, because it would then show fewer final rows than they have shown.
+// findLack returns why the member should not lead, or "". A member that starts with a stopped view should leave elections to the others until it has
+// asked them, because it may show fewer final rows than they have shown.
 func (v *viewRepair) findLack() string {
 	if d := v.stopped.Load(); d != nil {
 		return d.Reason

@@ -254,7 +254,10 @@ func (w *pieceWriter) discard() error {
 	}
 	_ = w.pack.Close() // Its contents no longer matter.
 	w.pack = nil
-	return w.fs.Remove(w.fs.PathJoin(w.dir, w.name))
+	if err := w.fs.Remove(w.fs.PathJoin(w.dir, w.name)); err != nil {
+		return err
+	}
+	return vfs.SyncDir(w.fs, w.dir)
 }
 
 // movedTo describes the finished checkpoint after its packs have moved to the folder dir. A nil writer has no pieces.

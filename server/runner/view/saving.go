@@ -53,6 +53,8 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 		return k.o.Stopping.Err()
 	case vfs.Scarce(err) && k.o.Watch.IsSuperseded(v.rel): // The view is being dropped, perhaps to free the disk.
 		k.stopView(watchdog.ErrSuperseded)
+	case vfs.Scarce(err): // The file is intact, and may have the only copy of the state.
+		return err
 	case errs.Is(err, errs.Corrupt):
 		if k.o.Damaged != nil {
 			k.o.Damaged(err)
