@@ -71,13 +71,18 @@ func (p *Program) ExpiresFirst() bool {
 	return t.tier != nil && !t.holdsOutput() && t.expires(t.moment.Now)
 }
 
+// wholeStepper returns a stepper whose result is the graph's whole output, even under a context with an Overflow.
+func (t *timed) wholeStepper(ctx context.Context, to delta.Position) stepper {
+	return t.stepper(processors.WithOverflow(ctx, processors.Overflow{}), to)
+}
+
 // tierStepper returns the stepper for timed.stepTier. Under a context with an Overflow, the rows of a large change go there in pieces, apart
 // from those of hidden buckets, which belong to Program.Expired. Nothing overflows in a step in which buckets expire, because a coarser tier
 // must get their deletes together with the rows that cancel them.
 func (t *timed) tierStepper(ctx context.Context, to delta.Position) stepper {
 	overflow := processors.OverflowOf(ctx)
 	if overflow.Take == nil || t.expires(t.moment.Now) {
-		return t.stepper(processors.WithOverflow(ctx, processors.Overflow{}), to)
+		return t.wholeStepper(ctx, to)
 	}
 	return func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
 		var hidden []processors.Batch

@@ -137,7 +137,7 @@ func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta,
 	if more := tier.buckets.RetractPart(from, until, int(t.piece)); !more {
 		tier.horizon = until
 	}
-	gone, err := t.stepper(processors.WithOverflow(ctx, processors.Overflow{}), to)(nil)
+	gone, err := t.wholeStepper(ctx, to)(nil)
 	if err == nil && t.history != nil {
 		gone, err = t.history.retractions(gone, from, tier.horizon)
 	}
