@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/workers"
 )
 
-// An erasure must read a column of the whole relation, so later ticks do not wait for it:
+// An erasure reads a column of the whole relation. That takes too long for later ticks to wait, so it has three steps:
 //
 //  1. The tick marks the erased rows of the tails dead, and begins a search of the segments.
 //  2. While the search runs, the relation takes new rows as usual. Snapshots have a placeholder for it, whose readers wait.

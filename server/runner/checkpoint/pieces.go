@@ -252,7 +252,7 @@ func (w *pieceWriter) discard() error {
 	if w == nil || w.pack == nil {
 		return nil
 	}
-	_ = w.pack.Close() // Its contents no longer matter.
+	_ = w.pack.Close() // The pack is removed next, so a failure to close it loses nothing.
 	w.pack = nil
 	if err := w.fs.Remove(w.fs.PathJoin(w.dir, w.name)); err != nil {
 		return err
