@@ -84,12 +84,12 @@ func (b *Buckets) RetractPart(from, to int64, size int) (more bool) {
 	next := b.unretracted
 	if next == nil {
 		b.Evict() // With all groups on disk, one key separates the retracted groups from the others.
-		next = appendTime(nil, from)
+		next = AppendTime(nil, from)
 	}
 	b.unretracted = nil
 	var keys state.Rows
 	keys.Reset(0)
-	b.timers.cold.Peek(next, appendTime(nil, to), func(key, record []byte) bool {
+	b.timers.cold.Peek(next, AppendTime(nil, to), func(key, record []byte) bool {
 		if size < 0 {
 			b.unretracted = slices.Clone(key)
 			return false

@@ -128,7 +128,7 @@ func (s *Sequence) admit(b processors.Batch) processors.Batch {
 	defer orders.Release()
 	var order []byte
 	for i := range b.Len() {
-		order = append(appendTime(order[:0], TimeAt(b.Rows.Column(s.spec.Time), i)), stringAt(b.Rows.Column(s.rows.Order), i)...)
+		order = append(AppendTime(order[:0], TimeAt(b.Rows.Column(s.spec.Time), i)), stringAt(b.Rows.Column(s.rows.Order), i)...)
 		if s.spec.ByArrival {
 			s.arrivals++
 			order = binary.BigEndian.AppendUint64(order, s.arrivals)
@@ -284,7 +284,7 @@ func (s *Sequence) endTurn(g uint32, turn *Turn, released [][]byte, watermark in
 	s.notes.rows.Clear(s.notes.roots[g])
 	s.notes.roots[g] = 0
 	if kept > 0 || turn.Carry != nil {
-		entry := append(appendTime(appendTime(nil, watermark), turn.Wake), turn.Carry...)
+		entry := append(AppendTime(AppendTime(nil, watermark), turn.Wake), turn.Carry...)
 		s.notes.roots[g] = s.notes.rows.Add(0, entry, 1)
 	}
 	s.touch(g)
@@ -309,7 +309,7 @@ func (s *Sequence) nextTurn(g uint32) int64 {
 	last := s.noteOf(g)
 	next := max(last.wake, last.through)
 	var from [8]byte
-	s.rows.rows.AscendFrom(s.rows.roots[g], appendTime(from[:0], last.through), func(n uint32, _ int64) bool {
+	s.rows.rows.AscendFrom(s.rows.roots[g], AppendTime(from[:0], last.through), func(n uint32, _ int64) bool {
 		next = min(next, timeOf(s.rows.entry(n)))
 		return false
 	})

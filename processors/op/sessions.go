@@ -96,7 +96,7 @@ func (s *Sessions) withOrder(b processors.Batch) processors.Batch {
 	orders := array.NewBinaryBuilder(memory.DefaultAllocator, arrow.BinaryTypes.Binary)
 	defer orders.Release()
 	for i := range b.Len() {
-		s.key = appendTime(s.key[:0], TimeAt(b.Rows.Column(s.spec.Time), i))
+		s.key = AppendTime(s.key[:0], TimeAt(b.Rows.Column(s.spec.Time), i))
 		orders.Append(s.key)
 	}
 	col := orders.NewArray()
@@ -108,7 +108,7 @@ func (s *Sessions) withOrder(b processors.Batch) processors.Batch {
 func (s *Sessions) from(set *sortedRows, g uint32, t int64) int64 {
 	var key [8]byte
 	found := Never
-	set.rows.AscendFrom(set.roots[g], appendTime(key[:0], t), func(n uint32, _ int64) bool { found = s.timeAt(set, n); return false })
+	set.rows.AscendFrom(set.roots[g], AppendTime(key[:0], t), func(n uint32, _ int64) bool { found = s.timeAt(set, n); return false })
 	return found
 }
 
@@ -116,7 +116,7 @@ func (s *Sessions) from(set *sortedRows, g uint32, t int64) int64 {
 func (s *Sessions) before(set *sortedRows, g uint32, t int64) int64 {
 	var key [8]byte
 	found := Before
-	set.rows.DescendBelow(set.roots[g], appendTime(key[:0], t), func(n uint32, _ int64) bool { found = s.timeAt(set, n); return false })
+	set.rows.DescendBelow(set.roots[g], AppendTime(key[:0], t), func(n uint32, _ int64) bool { found = s.timeAt(set, n); return false })
 	return found
 }
 
@@ -129,7 +129,7 @@ func (s *Sessions) startOf(g uint32, t int64) int64 { return s.before(s.starts, 
 
 // within returns a group's rows in [from, to).
 func (s *Sessions) within(g uint32, from, to int64) (rows []change) {
-	s.rows.rows.AscendFrom(s.rows.roots[g], appendTime(nil, from), func(n uint32, count int64) bool {
+	s.rows.rows.AscendFrom(s.rows.roots[g], AppendTime(nil, from), func(n uint32, count int64) bool {
 		entry := s.rows.entry(n)
 		if timeOf(entry) >= to {
 			return false
@@ -165,7 +165,7 @@ func (s *Sessions) apply(g uint32, changes []change) (moved []boundary) {
 		}
 	}
 	for _, b := range moved {
-		start := change{entry: appendTime(nil, b.at), weight: 1}
+		start := change{entry: AppendTime(nil, b.at), weight: 1}
 		if b.was == b.at {
 			start.weight = -1
 		}
@@ -250,7 +250,7 @@ func (s *Sessions) close(g uint32, end int64, size int) int {
 	}
 	s.rows.apply(g, rows)
 	if whole {
-		s.starts.apply(g, []change{{entry: appendTime(nil, start), weight: -1}})
+		s.starts.apply(g, []change{{entry: AppendTime(nil, start), weight: -1}})
 	}
 	return size
 }

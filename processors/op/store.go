@@ -83,7 +83,7 @@ type store struct {
 	one state.Rows
 }
 
-// timeBytes is the length of what appendTime appends.
+// timeBytes is the length of what AppendTime appends.
 const timeBytes = 8
 
 // isByTime reports whether each group is stored on disk under the time at which it is due, followed by its key. The first of the store's
@@ -106,7 +106,7 @@ func (c *store) attach(d Disk) {
 			t.cold = new(d.Part(firstTimersPart + i))
 		}
 		if t.cold.Used() {
-			t.next = appendTime(nil, Before)
+			t.next = AppendTime(nil, Before)
 		}
 	}
 }
@@ -236,7 +236,7 @@ func (c *store) evict() {
 	}
 	if c.directory != nil {
 		for _, g := range groups {
-			record = appendTime(record[:0], c.timers[0].index.times[g])
+			record = AppendTime(record[:0], c.timers[0].index.times[g])
 			c.directory.Put(table.Key(g), record)
 		}
 	}

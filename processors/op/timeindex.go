@@ -31,7 +31,7 @@ func (x *timeIndex) set(g uint32, t int64) {
 	x.remove(g)
 	x.times, x.links = extend(x.times, int(g)+1), extend(x.links, int(g)+1)
 	x.times[g] = t
-	count := x.firsts.Count(x.root, appendTime(x.key[:0], t))
+	count := x.firsts.Count(x.root, AppendTime(x.key[:0], t))
 	if count == 0 {
 		x.links[g] = ringLink{next: g, previous: g, listed: true, isFirst: true}
 		x.root = x.firsts.Add(x.root, x.key[:], int64(g)+1)
@@ -55,7 +55,7 @@ func (x *timeIndex) remove(g uint32) {
 			x.links[l.next].isFirst = true
 			change += int64(l.next) + 1
 		}
-		x.root = x.firsts.Add(x.root, appendTime(x.key[:0], x.times[g]), change)
+		x.root = x.firsts.Add(x.root, AppendTime(x.key[:0], x.times[g]), change)
 	}
 	x.links[g] = ringLink{}
 }
@@ -71,7 +71,7 @@ func (x *timeIndex) memory() int64 {
 
 // between returns the earliest groups whose time is in [from, to), up to most of them.
 func (x *timeIndex) between(from, to int64, most int) (groups []uint32) {
-	x.firsts.AscendFrom(x.root, appendTime(x.key[:0], from), func(_ uint32, count int64) bool {
+	x.firsts.AscendFrom(x.root, AppendTime(x.key[:0], from), func(_ uint32, count int64) bool {
 		first := uint32(count - 1)
 		if x.times[first] >= to {
 			return false

@@ -30,8 +30,8 @@ func TimeAt(col arrow.Array, i int) int64 {
 	return int64(col.(*array.Timestamp).Value(i))
 }
 
-// appendTime appends eight bytes whose order is that of the times; timeOf reads them.
-func appendTime(dst []byte, t int64) []byte {
+// AppendTime appends eight bytes whose order is that of the times; timeOf reads them.
+func AppendTime(dst []byte, t int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(t)^1<<63)
 }
 func timeOf(b []byte) int64 { return int64(binary.BigEndian.Uint64(b) ^ 1<<63) }
@@ -57,7 +57,7 @@ type timers struct {
 
 // addTimers registers timers with the store, which keeps them up to date from then on.
 func (c *store) addTimers(t timers) *timers {
-	t.store, t.next = c, appendTime(nil, Never)
+	t.store, t.next = c, AppendTime(nil, Never)
 	c.timers = append(c.timers, &t)
 	return &t
 }
@@ -66,7 +66,7 @@ func withTimes(times []int64, keys [][]byte) [][]byte {
 	out := make([][]byte, len(keys))
 	var block scratch
 	for i, key := range keys {
-		out[i] = append(appendTime(block.take(timeBytes+len(key)), times[i]), key...)
+		out[i] = append(AppendTime(block.take(timeBytes+len(key)), times[i]), key...)
 	}
 	return out
 }
@@ -125,7 +125,7 @@ func (t *timers) eachInOrder(groups []uint32, fn func(g uint32, key []byte)) {
 	var key []byte
 	for _, e := range entries {
 		g := groups[e.place]
-		key = append(appendTime(key[:0], e.time), t.store.of.table().Key(g)...)
+		key = append(AppendTime(key[:0], e.time), t.store.of.table().Key(g)...)
 		if bytes.Compare(key, t.next) < 0 {
 			t.next = slices.Clone(key)
 		}
@@ -142,7 +142,7 @@ func (t *timers) load(from []byte, to int64, size int) []byte {
 	for c := t.store; size > 0 && timeOf(from) < to; {
 		var groups []uint32
 		var keys [][]byte
-		from = t.cold.TakeRange(from, appendTime(nil, to), func(key, record []byte) bool {
+		from = t.cold.TakeRange(from, AppendTime(nil, to), func(key, record []byte) bool {
 			size -= dueGroupBytes + len(key) + len(record)
 			if t.cold == &c.Cold {
 				groups = append(groups, c.install(key[timeBytes:], record))
@@ -154,7 +154,7 @@ func (t *timers) load(from []byte, to int64, size int) []byte {
 		c.noteTaken(groups, t)
 		size -= c.take(keys, t)
 		if from == nil {
-			from = appendTime(nil, Never)
+			from = AppendTime(nil, Never)
 		}
 	}
 	return from
@@ -180,7 +180,7 @@ func (t *timers) between(from, to int64) []uint32 {
 	if from <= timeOf(t.next) {
 		t.next = t.load(t.next, to, math.MaxInt)
 	} else {
-		t.load(appendTime(nil, from), to, math.MaxInt)
+		t.load(AppendTime(nil, from), to, math.MaxInt)
 	}
 	return t.inMemory(from, to, math.MaxInt)
 }
@@ -196,7 +196,7 @@ func (t *timers) has(from, to int64) bool {
 // hasEvicted is has for the groups on disk.
 func (t *timers) hasEvicted(from, to int64) bool {
 	from = max(from, timeOf(t.next))
-	return from < to && t.cold.Any(appendTime(nil, from), appendTime(nil, to))
+	return from < to && t.cold.Any(AppendTime(nil, from), AppendTime(nil, to))
 }
 
 // dueGroupBytes is about the working memory that an operator needs for a due group, beside the group's state.

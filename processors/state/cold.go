@@ -167,6 +167,12 @@ func (c *Cold) Clear() {
 	c.used = false
 }
 
+// DeleteRange removes the records in [from, to).
+func (c *Cold) DeleteRange(from, to []byte) {
+	must(c.backing.DeleteRange(slices.Concat(c.prefix, from), slices.Concat(c.prefix, to)))
+	c.Commit()
+}
+
 // Take is Find that removes the records.
 func (c *Cold) Take(keys [][]byte, yield func(key, record []byte)) {
 	c.Find(keys, func(key, record []byte) {

@@ -453,3 +453,35 @@ func TestTierExpiresDuringALargeChange(t *testing.T) {
 	answers(t, c, "SELECT count(*) FROM minutes", "2004")
 	answers(t, c, "SELECT p > 500 FROM days ORDER BY at", "t\nf")
 }
+
+// The rows that a replaced tier keeps of expired input are several times its memory. They take late events, survive a restart, and expire.
+func TestReplacedTierBeyondMemory(t *testing.T) {
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory}
+	start := func(ahead time.Duration) (*nodetest.Server, *pgx.Conn) {
+		config.Log.Clock, config.Log.CleanInterval = nodetest.Ahead(ahead), 20*time.Millisecond
+		s := nodetest.StartWith(t, config)
+		return s, latest(t, s)
+	}
+	const hours = `MATERIALIZED VIEW hours WITH (retention = '10 hours') AS SELECT k, time_bucket('1 hour', at) AS at, sum(n) AS n
+		FROM e WHERE n <> %d GROUP BY 1, 2`
+	now := time.Now().Format(time.RFC3339)
+	insert := func(rows, hoursLater int) string {
+		return fmt.Sprintf("INSERT INTO e SELECT %s, '%s'::timestamptz + interval '%d hours', 1 FROM generate_series(1, %d) i", wide("i"), now, hoursLater, rows)
+	}
+	s, c := start(0)
+	nodetest.Exec(t, c, "CREATE TABLE e (k text, at timestamptz, n int) WITH (append_only, retention = '1 hour')", fmt.Sprintf("CREATE "+hours, -1),
+		"CREATE MATERIALIZED VIEW days AS SELECT time_bucket('1 day', at) AS at, sum(n) AS n FROM hours GROUP BY 1", insert(25000, 0), "TABLE days")
+	s.Stop(t)
+	s, c = start(3 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0")
+	nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE "+hours, -2), insert(100, 0), insert(25000, 9))
+	answers(t, c, "SELECT count(*), sum(n), max(n) FROM hours", "50000|50100|2")
+	s.Stop(t)
+	s, c = start(4 * time.Hour)
+	nodetest.Exec(t, c, insert(10, 0))
+	answers(t, c, "SELECT count(*), sum(n), max(n) FROM hours", "50000|50110|3")
+	s.Stop(t)
+	_, c = start(13 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*), sum(n) FROM hours", "25000|25000")
+	answers(t, c, "SELECT sum(n) FROM days", "50110")
+}

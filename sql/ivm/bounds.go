@@ -63,20 +63,37 @@ func RunOptions(ctx context.Context) exec.Options {
 // Memory is the size of the program's state.
 func (p *Program) Memory() limit.Bytes { return p.graph.Memory() + p.time.history.memory() }
 
-// UseDisk is circuit.Circuit.UseDisk.
-func (p *Program) UseDisk(d circuit.Disk, evicted bool) error { return p.graph.UseDisk(d, evicted) }
+// UseDisk is circuit.Circuit.UseDisk. Like the four methods that follow, it also covers the stored rows that the view continues from.
+func (p *Program) UseDisk(d circuit.Disk, evicted bool) error {
+	p.time.disk = d
+	return p.graph.UseDisk(d, evicted)
+}
 
 // Evictable is circuit.Circuit.Evictable.
-func (p *Program) Evictable() limit.Bytes { return p.graph.Evictable() }
+func (p *Program) Evictable() limit.Bytes {
+	if sum := p.Movable(); sum >= p.time.disk.Least {
+		return sum
+	}
+	return 0
+}
 
 // Movable is circuit.Circuit.Movable.
-func (p *Program) Movable() limit.Bytes { return p.graph.Movable() }
+func (p *Program) Movable() limit.Bytes { return p.graph.Movable() + p.time.history.movable() }
 
 // Evict is circuit.Circuit.Evict.
-func (p *Program) Evict() error { return p.graph.Evict() }
+func (p *Program) Evict() error {
+	if h := p.time.history; h.movable() > p.Movable()/16 { // A few rows are not worth the reads.
+		if err := errs.Guard(h.rows.evict); err != nil {
+			return err
+		}
+	}
+	return p.graph.Evict()
+}
 
 // MayExceed is circuit.Circuit.MayExceed.
-func (p *Program) MayExceed() bool { return p.graph.MayExceed(p.time.history.memory()) }
+func (p *Program) MayExceed() bool {
+	return p.graph.MayExceed(p.time.history.memory() - p.time.history.movable())
+}
 
 // Discard frees the state of a program that will not be stepped again. Its descriptive fields remain valid.
 func (p *Program) Discard(reason error) {

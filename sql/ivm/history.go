@@ -2,13 +2,13 @@ package ivm
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
+	"math"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors"
@@ -30,13 +30,15 @@ type history struct {
 	schema *row.Schema
 	merger *merger
 
-	// groups has the stored rows of a view with groupedRows, by key. ordered has the same groups, in the order of a tier's buckets if sorted
-	// is set.
-	groups     map[string]*storedGroup
-	ordered    []*storedGroup
-	sorted     bool
-	timeColumn int // -1 unless the view is a tier
-	bytes      int
+	// rows has the stored rows of a view with groupedRows. A tier has retracted those with keys below unretracted, and has removed those of
+	// the buckets before forgotten.
+	rows        historyRows
+	timeColumn  int // -1 unless the view is a tier
+	unretracted []byte
+	forgotten   int64
+	// held are the changes of stored groups that have overflowed in the running step, and heldBytes is their size.
+	held      []processors.Batch
+	heldBytes limit.Bytes
 	// floors has, in a final view, the greatest stored value of each window column. Rows that do not exceed one of them were emitted
 	// before. Only a view that an earlier release has left without a Progress has floors.
 	floors []int64
@@ -53,17 +55,9 @@ type history struct {
 	key    []byte
 }
 
-type storedGroup struct {
-	key  string
-	time int64
-	rows [][]byte // a row that the view has several times is here as often
-}
-
-// groupBytes is about what a storedGroup takes beside its key and rows.
-const groupBytes = 160
-
 func newHistory(p *Program) *history {
-	h := &history{continuation: p.continuation(), schema: &row.Schema{}, groups: map[string]*storedGroup{}, timeColumn: -1, first: op.Never}
+	h := &history{continuation: p.continuation(), schema: &row.Schema{}, timeColumn: -1, first: op.Never, forgotten: op.Before}
+	h.rows.disk = &p.time.disk
 	for _, c := range p.Output {
 		h.schema.Columns = append(h.schema.Columns, row.Column{Name: c.Name, Type: c.Type})
 	}
@@ -164,8 +158,8 @@ func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 	return nil
 }
 
-// Keep reports whether a stored row stays as it is. The Fill then yields nothing in its place.
-func (p *Program) Keep(r row.Row, weight int64) bool {
+// Keep reports whether a stored row stays as it is. The Fill then yields nothing in its place. It fails if the row cannot be moved to disk.
+func (p *Program) Keep(r row.Row, weight int64) (bool, error) {
 	h := p.time.history
 	if h.shape != groupedRows {
 		for i, c := range h.keys {
@@ -173,18 +167,20 @@ func (p *Program) Keep(r row.Row, weight int64) bool {
 				h.floors[i] = max(h.floors[i], t)
 			}
 		}
-		return true
+		return true, nil
 	}
 	if h.timeColumn >= 0 {
 		h.first = min(h.first, timeOf(r[h.timeColumn]))
 	}
 	if !h.incomplete(r) {
-		return false
+		return false, nil
 	}
-	for range weight {
-		h.add(r)
-	}
-	return true
+	return true, errs.Guard(func() (err error) {
+		for i := int64(0); i < weight && err == nil; i++ {
+			err = h.add(r)
+		}
+		return err
+	})
 }
 
 // Kept follows the last Keep. It notes a gap if the old circuit may have had state that no stored row shows: an open window with expired rows,
@@ -213,23 +209,17 @@ func timeOf(v row.Value) int64 {
 	return v.Int()
 }
 
-func (h *history) add(r row.Row) {
-	key := h.keyOf(func(c int) row.Value { return r[c] })
-	g := h.groups[string(key)]
-	if g == nil {
-		g = (&storedGroup{key: string(key), time: op.Never})
-		if h.timeColumn >= 0 {
-			g.time = timeOf(r[h.timeColumn])
-		}
-		h.groups[g.key], h.ordered, h.sorted = g, append(h.ordered, g), false
-		h.bytes += groupBytes + len(g.key)
-	}
-	g.rows = append(g.rows, row.EncodeRow(nil, r))
-	h.bytes += len(g.rows[len(g.rows)-1])
+func (h *history) add(r row.Row) error {
+	return h.rows.add(h.keyOf(func(c int) row.Value { return r[c] }), row.EncodeRow(nil, r))
 }
 
+// keyOf returns the key of a row's group, which is valid until the next call.
 func (h *history) keyOf(value func(column int) row.Value) []byte {
-	h.key = h.key[:0]
+	bucket := op.Never
+	if h.timeColumn >= 0 {
+		bucket = timeOf(value(h.timeColumn))
+	}
+	h.key = op.AppendTime(h.key[:0], bucket)
 	for _, c := range h.keys {
 		if v := value(c); v.IsNull() {
 			h.key = append(h.key, 0)
@@ -240,9 +230,9 @@ func (h *history) keyOf(value func(column int) row.Value) []byte {
 	return h.key
 }
 
-// groupOf returns the stored group to which row i of a batch belongs, or nil.
-func (h *history) groupOf(b processors.Batch, i int) *storedGroup {
-	return h.groups[string(h.keyOf(func(c int) row.Value { return row.PeekArrow(b.Rows.Column(c), i, h.schema.Columns[c].Type) }))]
+// groupOf returns the first stored row of the group to which row i of a batch belongs, or nil.
+func (h *history) groupOf(b processors.Batch, i int) *historyRow {
+	return h.rows.find(h.keyOf(func(c int) row.Value { return row.PeekArrow(b.Rows.Column(c), i, h.schema.Columns[c].Type) }))
 }
 
 // isNew reports whether row i of a batch lies outside what the stored rows cover.
@@ -270,57 +260,102 @@ func (h *history) onlyNewRows(yield func(processors.Batch) error) func(processor
 	}
 }
 
-// continued turns the result of a step of the graph into the change of the view, by merging changes of stored groups into their stored rows.
-// It takes ownership of b.
-func (h *history) continued(b processors.Batch, err error) (processors.Batch, error) {
-	if h == nil || err != nil || len(h.groups) == 0 && (!h.closes || len(h.keys) == 0) {
-		return b, err
+// continuedPiece is continued for a piece of the graph's output that overflows. The old and the new row of a stored group must be merged
+// together, so they are held until the end of the step. It takes ownership of b.
+func (t *timed) continuedPiece(b processors.Batch) (processors.Batch, error) {
+	h := t.history
+	if h == nil || h.shape == finalRows || h.rows.isEmpty() {
+		return t.continued(b, nil)
 	}
 	defer b.Release()
+	isNew := make([]bool, b.Len())
+	for i := range isNew {
+		isNew[i] = h.isNew(b, i)
+	}
+	if stored := op.Where(b, func(i int) bool { return !isNew[i] }); stored.Len() > 0 {
+		h.held = append(h.held, stored)
+		h.heldBytes += limit.Bytes(stored.Footprint())
+	}
+	if pool := t.meter.Pool(); h.heldBytes > pool.Limit() {
+		return processors.Batch{}, pool.Exhausted("one change of the groups whose input has expired", h.heldBytes)
+	}
+	return op.Where(b, func(i int) bool { return isNew[i] }), nil
+}
+
+// continued turns the result of a step of the graph into the change of the view, by merging changes of stored groups into their stored rows.
+// It takes ownership of b.
+func (t *timed) continued(b processors.Batch, err error) (processors.Batch, error) {
+	h := t.history
+	if h == nil || err != nil || h.rows.isEmpty() && (!h.closes || len(h.keys) == 0) {
+		return b, err
+	}
 	if h.shape == finalRows {
+		defer b.Release()
 		return op.Where(b, func(i int) bool { return h.isNew(b, i) }), nil
 	}
-	var touched []*storedGroup
-	changes := map[*storedGroup][2]row.Row{} // old and new
+	if h.held != nil {
+		all, err := concatBatches(append(h.held, b)...)
+		h.held, h.heldBytes = nil, 0
+		if err != nil {
+			return all, err
+		}
+		defer all.Release()
+		b = t.Consolidate(all)
+	}
+	defer b.Release()
+	return h.mergeAll(b)
+}
+
+// groupChange is the old and the new row that the graph has computed for a stored group.
+type groupChange struct {
+	stored *historyRow
+	rows   [2]row.Row
+}
+
+// mergeAll returns b with the changes of stored groups replaced by the changes of their stored rows.
+func (h *history) mergeAll(b processors.Batch) (processors.Batch, error) {
+	var changes []*groupChange
+	byKey := map[string]*groupChange{}
 	others := op.Where(b, func(i int) bool {
-		g := h.groupOf(b, i)
-		if g == nil {
+		stored := h.groupOf(b, i)
+		if stored == nil {
 			return true
 		}
-		change, known := changes[g]
-		if !known {
-			touched, change = append(touched, g), [2]row.Row{make(row.Row, len(h.schema.Columns)), make(row.Row, len(h.schema.Columns))}
-			changes[g] = change
+		change := byKey[string(stored.key)]
+		if change == nil {
+			change = &groupChange{stored, [2]row.Row{make(row.Row, len(h.schema.Columns)), make(row.Row, len(h.schema.Columns))}}
+			changes, byKey[string(stored.key)] = append(changes, change), change
 		}
-		r := change[min(max(b.Weight(i), 0), 1)]
+		r := change.rows[min(max(b.Weight(i), 0), 1)]
 		for c := range r {
 			r[c] = row.FromArrow(b.Rows.Column(c), i, h.schema.Columns[c].Type)
 		}
 		return false
 	})
 	var gone, come [][]byte
-	for _, g := range touched {
-		if was := g.rows[0]; h.merge(g, changes[g]) {
-			gone, come = append(gone, was), append(come, g.rows[0])
+	for _, change := range changes {
+		if was, is := change.stored.row, h.merge(change); !bytes.Equal(was, is) {
+			h.rows.replace(change.stored, is)
+			gone, come = append(gone, was), append(come, is)
 		}
+	}
+	if gone != nil {
+		h.rows.commit()
 	}
 	return concatBatches(h.batch(gone, -1), others, h.batch(come, 1))
 }
 
-// merge applies a change, given as the old and the new computed row, to a stored group. It reports whether the stored row has changed.
-func (h *history) merge(g *storedGroup, change [2]row.Row) bool {
+// merge returns the stored row of a group after a change.
+func (h *history) merge(change *groupChange) []byte {
 	if h.merger == nil {
 		h.setAside++
-		return false
+		return change.stored.row
 	}
-	merged, whole := h.merger.merge(h.decode(g.rows[0]), change[0], change[1])
+	merged, whole := h.merger.merge(h.decode(change.stored.row), change.rows[0], change.rows[1])
 	if !whole {
 		h.setAside++
 	}
-	was := g.rows[0]
-	g.rows[0] = row.EncodeRow(nil, merged)
-	h.bytes += len(g.rows[0]) - len(was)
-	return !bytes.Equal(was, g.rows[0])
+	return row.EncodeRow(nil, merged)
 }
 
 // decode reads a row that add has encoded.
@@ -344,41 +379,43 @@ func (h *history) batch(rows [][]byte, weight int64) processors.Batch {
 	return processors.Batch{Rows: b.NewRecord(), Weights: slices.Repeat([]int64{weight}, len(rows))}
 }
 
-// between returns the stored groups whose time bucket is in [from, to).
-func (h *history) between(from, to int64) []*storedGroup {
-	if h == nil {
-		return nil
+// shownBetween returns the range of keys of the stored rows that a tier still shows in the buckets in [from, to).
+func (h *history) shownBetween(from, to int64) (first, end []byte) {
+	first, end = op.AppendTime(nil, from), op.AppendTime(nil, to)
+	if bytes.Compare(first, h.unretracted) < 0 {
+		first = h.unretracted
 	}
-	if !h.sorted {
-		slices.SortStableFunc(h.ordered, func(a, b *storedGroup) int { return cmp.Compare(a.time, b.time) })
-		h.sorted = true
-	}
-	place := func(t int64) int {
-		return sort.Search(len(h.ordered), func(i int) bool { return h.ordered[i].time >= t })
-	}
-	return h.ordered[place(from):place(to)]
+	return first, end
+}
+
+// has reports whether a tier shows stored rows in the buckets in [from, to).
+func (h *history) has(from, to int64) bool { return h != nil && h.rows.has(h.shownBetween(from, to)) }
+
+// hasEvicted is has for the rows on disk.
+func (h *history) hasEvicted(from, to int64) bool {
+	return h != nil && h.rows.cold != nil && h.has(from, to)
+}
+
+// retractPart returns the retractions of the next stored rows in the buckets in [from, to). Of rows on disk, it takes about size bytes.
+func (h *history) retractPart(from, to int64, size int) processors.Batch {
+	first, end := h.shownBetween(from, to)
+	var rows [][]byte
+	rows, h.unretracted = h.rows.read(first, end, size)
+	return h.batch(rows, -1)
 }
 
 // retractions returns the retractions of the buckets in [from, to). It replaces the rows of stored groups in computed, the graph's
 // retractions, with the stored rows. It takes ownership of computed.
 func (h *history) retractions(computed processors.Batch, from, to int64) (processors.Batch, error) {
 	defer computed.Release()
-	var rows [][]byte
-	for _, g := range h.between(from, to) {
-		rows = append(rows, g.rows...)
-	}
-	return concatBatches(h.batch(rows, -1), op.Where(computed, func(i int) bool { return h.groupOf(computed, i) == nil }))
+	return concatBatches(h.retractPart(from, to, math.MaxInt), op.Where(computed, func(i int) bool { return h.groupOf(computed, i) == nil }))
 }
 
 // forget removes the buckets before a time, as the graph has.
 func (h *history) forget(before int64) {
-	for _, g := range h.between(op.Before, before) {
-		delete(h.groups, g.key)
-		h.bytes -= groupBytes + len(g.key)
-		for _, r := range g.rows {
-			h.bytes -= len(r)
-		}
-		h.ordered[0], h.ordered = nil, h.ordered[1:]
+	if h != nil && before > h.forgotten {
+		h.rows.forget(before)
+		h.forgotten = before
 	}
 }
 
@@ -395,7 +432,15 @@ func (h *history) memory() limit.Bytes {
 	if h == nil {
 		return 0
 	}
-	return limit.Bytes(h.bytes)
+	return h.rows.bytes
+}
+
+// movable is the memory that moving the stored rows to disk frees.
+func (h *history) movable() limit.Bytes {
+	if h == nil {
+		return 0
+	}
+	return h.rows.movable()
 }
 
 // warnings tell what the view's rows lack.

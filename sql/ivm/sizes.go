@@ -36,16 +36,14 @@ func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned()
 
 // HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make.
 func (p *Program) HoldsFanOut() bool {
-	return (p.time.holdsOutput() || p.time.tier != nil) && p.graph.FansOut()
+	t := p.time
+	return (t.holdsOutput() || t.tier != nil || t.history != nil && t.history.shape != finalRows) && p.graph.FansOut()
 }
 
 // holdsOutput reports whether the graph's output for a step must be kept whole, because the view's change is computed from all of it.
 // Otherwise a large output may overflow: it is handed on in pieces during the step.
 func (t *timed) holdsOutput() bool {
-	if t.tier != nil {
-		return t.history != nil || t.watermarks != nil
-	}
-	return t.history != nil && t.history.shape != finalRows || t.watermarks != nil && t.watermarks.shared
+	return t.watermarks != nil && (t.tier != nil || t.watermarks.shared)
 }
 
 // graphOverflow returns the Overflow for the graph's output, given that for the view's.
@@ -54,7 +52,7 @@ func (t *timed) graphOverflow(view processors.Overflow) processors.Overflow {
 		return processors.Overflow{}
 	}
 	return processors.Overflow{Bytes: view.Bytes, Take: func(b processors.Batch) error {
-		b, err := t.history.continued(b.Retain(), nil)
+		b, err := t.continuedPiece(b.Retain())
 		b = t.owned(b)
 		defer b.Release()
 		if err != nil || b.Len() == 0 {

@@ -93,7 +93,7 @@ func (t *tier) horizonAt(timing catalog.Timing, now time.Time) int64 {
 // expires reports whether rows of a tier expire at a time.
 func (t *timed) expires(now time.Time) bool {
 	from, to := t.tier.horizon, t.tier.horizonAt(t.timing, now)
-	return to > from && (t.tier.buckets.Has(from, to) || len(t.history.between(from, to)) > 0)
+	return to > from && (t.tier.buckets.Has(from, to) || t.history.has(from, to))
 }
 
 // retractions returns a tier's rows of the buckets in [from, to), with weight -1.
@@ -127,20 +127,17 @@ func (t *tier) part(b processors.Batch, hidden bool) processors.Batch {
 // with Expiring steps for as long as this holds.
 func (p *Program) ExpiresInParts() bool {
 	t := p.time
-	return t.tier != nil && t.tier.buckets.HasEvicted(t.tier.horizon, t.tier.horizonAt(t.timing, t.moment.Now))
+	if t.tier == nil {
+		return false
+	}
+	from, until := t.tier.horizon, t.tier.horizonAt(t.timing, t.moment.Now)
+	return t.tier.buckets.HasEvicted(from, until) || t.history.hasEvicted(from, until)
 }
 
-// expirePart retracts some of the expired rows from the view. The last call moves tier.horizon, the earliest bucket that is shown.
+// expirePart retracts some of the expired rows from the view.
 func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta, error) {
 	tier, out := t.tier, delta.Delta{Relation: t.View(), From: t.Position(), To: to}
-	from, until := tier.horizon, tier.horizonAt(t.timing, t.moment.Now)
-	if more := tier.buckets.RetractPart(from, until, int(t.piece)); !more {
-		tier.horizon = until
-	}
-	gone, err := t.wholeStepper(ctx, to)(nil)
-	if err == nil && t.history != nil {
-		gone, err = t.history.retractions(gone, from, tier.horizon)
-	}
+	gone, err := t.retractPart(t.wholeStepper(ctx, to))
 	if err != nil {
 		return out, err
 	}
@@ -151,6 +148,24 @@ func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta,
 	return out, nil
 }
 
+// retractPart returns the retractions of the next expired rows on disk: first the stored rows, and then the graph's. The last of the graph's
+// parts moves tier.horizon, the earliest bucket that is shown. If there is none, the tick's next step does that.
+func (t *timed) retractPart(step stepper) (processors.Batch, error) {
+	tier := t.tier
+	from, until := tier.horizon, tier.horizonAt(t.timing, t.moment.Now)
+	if t.history.hasEvicted(from, until) {
+		return t.history.retractPart(from, until, int(t.piece)), nil
+	}
+	if more := tier.buckets.RetractPart(from, until, int(t.piece)); !more {
+		tier.horizon = until
+	}
+	gone, err := step(nil)
+	if err != nil || t.history == nil {
+		return gone, err
+	}
+	return t.history.retractions(gone, from, tier.horizon)
+}
+
 // stepTier retracts the buckets that have expired, and then takes the tick's rows.
 func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	tier, horizon := t.tier, t.tier.horizonAt(t.timing, t.moment.Now)
@@ -159,7 +174,7 @@ func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) 
 		return gone, err
 	}
 	tier.horizon = horizon
-	changes, err := t.history.continued(step(inputs))
+	changes, err := t.continued(step(inputs))
 	if err != nil || horizon == op.Before {
 		return changes, err
 	}

@@ -129,7 +129,8 @@ type timed struct {
 	closer     *closer // the same, but nil unless the view is final
 	tier       *tier   // nil unless the view groups by a bucket
 	kept       []*keptInput
-	history    *history // nil unless the view has rows that its state does not cover
+	history    *history     // nil unless the view has rows that its state does not cover
+	disk       circuit.Disk // for the history
 	program    *Program
 	own        func(arrow.Record, int) bool // see Restrict
 	arrivals   *Arrivals                    // Options.Arrivals
@@ -229,13 +230,13 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 			return t.Consolidate(all), err
 		})
 	case t.watermarks != nil:
-		b, err = t.history.continued(t.watermarks.step(t.moment, inputs, step))
+		b, err = t.continued(t.watermarks.step(t.moment, inputs, step))
 		defer b.Release()
 		b = t.Consolidate(b)
 	case t.tier != nil:
 		b, err = t.stepTier(inputs, t.tierStepper(ctx, to))
 	default:
-		b, err = t.history.continued(step(inputs))
+		b, err = t.continued(step(inputs))
 	}
 	b = t.owned(b)
 	out.Rows, out.Weights = b.Rows, b.Weights
@@ -273,6 +274,7 @@ func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source
 		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.shown(yield)
 	}
 	if t.history != nil {
+		t.history.rows.commit()
 		yield = t.history.onlyNewRows(yield)
 	}
 	byTime := t.canFillByTime()

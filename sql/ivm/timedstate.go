@@ -24,6 +24,8 @@ import (
 const (
 	timedMagic   = "MIRACLET"
 	timedVersion = 3
+	// withEvictedRows is timedVersion for a view whose stored rows are on disk. A release that reads only timedVersion would overlook them.
+	withEvictedRows = 4
 	// withoutHolds is the version without open transactions and failing events. It is still written for a view that uses nothing of
 	// catalog.WatermarkSemantics, so that cluster members of earlier releases can read it.
 	withoutHolds = 2
@@ -145,6 +147,9 @@ func (s *streamState) txnFields(f fields) {
 
 // version returns the oldest format of the checkpoint's times section that can hold the view's times.
 func (t *timed) version() byte {
+	if t.history != nil && t.history.rows.cold != nil {
+		return withEvictedRows
+	}
 	if c := t.watermarks; c != nil && (c.keepsProgress || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return !s.rules.released() })) {
 		return timedVersion
 	}
@@ -185,6 +190,11 @@ func (t *timed) fields(f fields, version byte) error {
 	if f.w == nil {
 		t.history = newHistory(t.program)
 	}
+	if f.w == nil && version == withEvictedRows {
+		if err := t.history.rows.attach(); err != nil {
+			return err
+		}
+	}
 	return t.history.fields(f)
 }
 
@@ -198,20 +208,21 @@ func (h *history) fields(f fields) error {
 	for i := range h.floors {
 		f.words(&h.floors[i])
 	}
-	var rows [][]byte
-	for _, g := range h.ordered {
-		rows = append(rows, g.rows...)
-	}
-	for i := range f.count(len(rows), math.MaxInt) {
+	for i := range f.count(len(h.rows.ordered), math.MaxInt) {
 		if f.w != nil {
-			f.w.Bytes(rows[i])
+			f.w.Bytes(h.rows.ordered[i].row)
 			continue
 		}
 		r, _, err := row.DecodeRow(f.r.Bytes(int(limit.GiB)), make(row.Row, len(h.schema.Columns)), nil)
+		if err == nil {
+			err = h.add(r)
+		}
 		if err != nil {
 			return err
 		}
-		h.add(r)
+	}
+	if f.w == nil {
+		h.rows.commit()
 	}
 	return nil
 }
@@ -259,12 +270,12 @@ func (t *timed) Restore(in io.Reader) error {
 	switch version {
 	case 1:
 		t.restoreFirstVersion(fields{r: r}, buffered)
-	case withoutHolds, timedVersion:
+	case withoutHolds, timedVersion, withEvictedRows:
 		if err := t.fields(fields{r: r}, version); err != nil {
 			return err
 		}
 	default:
-		return errs.New(errs.Conflict, "a view's times of format %d, want %d", version, timedVersion)
+		return errs.New(errs.Conflict, "a view's times of format %d, want at most %d", version, withEvictedRows)
 	}
 	if err := r.Close(); err != nil {
 		return err

@@ -89,7 +89,10 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	}
 	err = viewstore.ScanStored(ctx, v.rel, from.Heap(v.rel), func(key, encoded []byte, weight int64) error {
 		r, err := rows.Decode(v.rel, encoded)
-		if err != nil || v.program.Keep(r, weight) {
+		if err != nil {
+			return err
+		}
+		if kept, err := v.program.Keep(r, weight); kept || err != nil {
 			return err
 		}
 		return v.pending.AddStored(key, encoded, -weight)

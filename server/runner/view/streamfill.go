@@ -109,7 +109,11 @@ func (k *Task) continueStream(ctx context.Context, t *Step, from *viewstore.Read
 		return err
 	}
 	if v.rel.Final {
-		if err := from.EachStored(ctx, v.rel, func(r row.Row, weight int64) error { v.program.Keep(r, weight); return nil }); err != nil {
+		keep := func(r row.Row, weight int64) error {
+			_, err := v.program.Keep(r, weight)
+			return err
+		}
+		if err := from.EachStored(ctx, v.rel, keep); err != nil {
 			return err
 		}
 		if of, ok := from.ColumnsOf(v.rel.ID); ok {
@@ -117,7 +121,9 @@ func (k *Task) continueStream(ctx context.Context, t *Step, from *viewstore.Read
 			for column, instant := range of.History.Newest {
 				newest[column] = row.NewTimestamp(instant)
 			}
-			v.program.Keep(newest, 1)
+			if err := keep(newest, 1); err != nil {
+				return err
+			}
 		}
 	}
 	return v.computeRest(ctx, from, result.Add)

@@ -1,0 +1,212 @@
+package ivm
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+	"slices"
+	"sort"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// historyRows has the encoded rows of a history, by group and in the order of a tier's buckets. They are either all in memory or all in the
+// view's store of evicted state. They never return from there, because few of them change again. A failure of that store is a panic, as in
+// an operator.
+type historyRows struct {
+	disk *circuit.Disk
+	// cold is nil while the rows are in memory. end, unless it is nil, is above all keys there, which spares a tier's new buckets a read.
+	cold *state.Cold
+	end  []byte
+	// first has the first row of each group in memory. ordered has all rows in memory, in the order of their keys if sorted is set.
+	first   map[string]*historyRow
+	ordered []*historyRow
+	sorted  bool
+	bytes   limit.Bytes
+	added   uint64
+}
+
+// historyRow is one row. Its key is that of its group, which begins with the time of its bucket, followed by a number.
+type historyRow struct{ key, row []byte }
+
+const (
+	// historyOperator takes the place of an operator's index in the keys of the store.
+	historyOperator = math.MaxInt32
+	numberBytes     = 8
+	// historyRowBytes is about what a historyRow takes beside its key and row.
+	historyRowBytes = 128
+	// historyShare is the multiple of circuit.Disk.Least from which rows move to disk while they are still being added.
+	historyShare = 4
+)
+
+func (r *historyRow) group() []byte { return r.key[:len(r.key)-numberBytes] }
+
+func (r *historyRow) size() limit.Bytes {
+	return limit.Bytes(historyRowBytes + 2*len(r.key) + len(r.row))
+}
+
+func (s *historyRows) isEmpty() bool { return s.cold == nil && len(s.ordered) == 0 }
+
+// add adds a row to a group. All rows are added before the first is read, and commit follows the last.
+func (s *historyRows) add(group, encoded []byte) error {
+	s.added++
+	r := &historyRow{binary.BigEndian.AppendUint64(slices.Clone(group), s.added), encoded}
+	if s.cold != nil {
+		s.cold.Put(r.key, r.row)
+		return nil
+	}
+	if s.first == nil {
+		s.first = map[string]*historyRow{}
+	}
+	if s.first[string(group)] == nil {
+		s.first[string(group)] = r
+	}
+	s.ordered, s.sorted = append(s.ordered, r), false
+	s.bytes += r.size()
+	if s.movable() > historyShare*s.disk.Least {
+		return s.evict()
+	}
+	return nil
+}
+
+// commit makes the writes on disk visible to reads.
+func (s *historyRows) commit() {
+	if s.cold != nil {
+		s.cold.Commit()
+	}
+}
+
+// movable is the memory that evict frees.
+func (s *historyRows) movable() limit.Bytes {
+	if s.disk.Open == nil {
+		return 0
+	}
+	return s.bytes
+}
+
+// attach makes s use the rows that are on disk.
+func (s *historyRows) attach() error {
+	backing, err := s.disk.Open()
+	if err == nil {
+		s.cold = new(state.NewCold(backing, historyOperator, 0, nil).Part(0))
+	}
+	return err
+}
+
+func (s *historyRows) evict() error {
+	if err := s.attach(); err != nil {
+		return err
+	}
+	s.sort()
+	for _, r := range s.ordered {
+		s.cold.Put(r.key, r.row)
+	}
+	s.first, s.ordered, s.bytes = nil, nil, 0
+	s.commit()
+	return nil
+}
+
+// find returns the first row of a group, or nil.
+func (s *historyRows) find(group []byte) (found *historyRow) {
+	if s.cold == nil {
+		return s.first[string(group)]
+	}
+	if s.end != nil && bytes.Compare(group, s.end) >= 0 {
+		return nil
+	}
+	isPastEnd := true
+	s.cold.Peek(group, nil, func(key, row []byte) bool {
+		isPastEnd = false
+		if bytes.HasPrefix(key, group) {
+			found = &historyRow{slices.Clone(key), slices.Clone(row)}
+		}
+		return false
+	})
+	if isPastEnd {
+		s.end = slices.Clone(group)
+	}
+	return found
+}
+
+// replace changes a row that find has returned. commit must follow.
+func (s *historyRows) replace(r *historyRow, encoded []byte) {
+	if s.cold != nil {
+		s.cold.Put(r.key, encoded)
+	} else {
+		s.bytes += limit.Bytes(len(encoded) - len(r.row))
+	}
+	r.row = encoded
+}
+
+func (s *historyRows) sort() {
+	if !s.sorted {
+		slices.SortFunc(s.ordered, func(a, b *historyRow) int { return bytes.Compare(a.key, b.key) })
+		s.sorted = true
+	}
+}
+
+// inMemory returns the rows in memory whose keys are in [from, to).
+func (s *historyRows) inMemory(from, to []byte) []*historyRow {
+	s.sort()
+	place := func(key []byte) int {
+		return sort.Search(len(s.ordered), func(i int) bool { return bytes.Compare(s.ordered[i].key, key) >= 0 })
+	}
+	return s.ordered[place(from):place(to)]
+}
+
+// has reports whether a row may have a key in [from, to). It does not panic, so it may be called between steps.
+func (s *historyRows) has(from, to []byte) bool {
+	switch {
+	case bytes.Compare(from, to) >= 0:
+		return false
+	case s.cold != nil:
+		return s.cold.Any(from, to)
+	}
+	return len(s.inMemory(from, to)) > 0
+}
+
+// read returns the rows whose keys are in [from, to), and the key at which the next call continues. Rows on disk end after about size bytes.
+func (s *historyRows) read(from, to []byte, size int) (rows [][]byte, next []byte) {
+	switch {
+	case bytes.Compare(from, to) >= 0:
+		return nil, from
+	case s.cold == nil:
+		for _, r := range s.inMemory(from, to) {
+			rows = append(rows, r.row)
+		}
+		return rows, to
+	}
+	next = to
+	s.cold.Peek(from, to, func(key, row []byte) bool {
+		if size < 0 {
+			next = slices.Clone(key)
+			return false
+		}
+		size -= historyRowBytes + len(row)
+		rows = append(rows, slices.Clone(row))
+		return true
+	})
+	return rows, next
+}
+
+// forget removes the rows of the buckets before a time.
+func (s *historyRows) forget(before int64) {
+	from, to := op.AppendTime(nil, op.Before), op.AppendTime(nil, before)
+	if !s.has(from, to) {
+		return
+	}
+	if s.cold != nil {
+		s.cold.DeleteRange(from, to)
+		return
+	}
+	gone := s.inMemory(from, to)
+	for _, r := range gone {
+		delete(s.first, string(r.group()))
+		s.bytes -= r.size()
+	}
+	clear(gone)
+	s.ordered = s.ordered[len(gone):]
+}
