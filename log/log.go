@@ -302,7 +302,7 @@ type KeyReader interface {
 type AdmissionHook func(ctx context.Context, a Append, submit func(Append) (*Ticket, error)) (*Ticket, error)
 
 // TxnHook runs before a producer's Kafka transaction commits, as an AdmissionHook runs before an append. batches are the transaction's batches
-// for the topics that have admission hooks.
+// for the topics that have admission hooks. If they do not fit in memory, each of their partitions has a batch without bytes instead.
 type TxnHook func(ctx context.Context, batches []PartitionBatch, submit func() (*Ticket, error)) (*Ticket, error)
 
 // Ticket is the future outcome of an append that is ordered and may not be durable yet.

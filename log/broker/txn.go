@@ -323,7 +323,24 @@ func (b *Broker) admitEnd(ctx context.Context, e *ending, submit func() (*log.Ti
 	if err := written.Wait(ctx); err != nil {
 		return nil, err
 	}
-	var batches []log.PartitionBatch
+	batches, err := b.readTxn(ctx, ranges)
+	if err == errLargeTxn {
+		batches, err = nil, nil
+		for _, r := range ranges {
+			batches = append(batches, log.PartitionBatch{Partition: r.Partition})
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return hook(ctx, batches, submit)
+}
+
+var errLargeTxn = errors.New("the transaction does not fit in memory")
+
+// readTxn returns the batches of an open transaction, or errLargeTxn if they take more than Options.TailBytes.
+func (b *Broker) readTxn(ctx context.Context, ranges []log.TxnRange) (batches []log.PartitionBatch, _ error) {
+	room := int(b.opts.TailBytes)
 	for _, r := range ranges {
 		bounds, err := b.Bounds(r.Partition)
 		if err != nil {
@@ -332,13 +349,17 @@ func (b *Broker) admitEnd(ctx context.Context, e *ending, submit func() (*log.Ti
 		r.Marker = bounds.End
 		err = record.Committed(ctx, b, r, func(pb log.PartitionBatch) error {
 			batches = append(batches, pb)
+			room -= len(pb.Batch)
+			if room < 0 {
+				return errLargeTxn
+			}
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
-	return hook(ctx, batches, submit)
+	return batches, nil
 }
 
 // hookedRanges returns where a transaction's records begin in the topics that have an admission hook, and a ticket that is done when all its

@@ -182,19 +182,24 @@ func (w *writer) orderEnd(ctx context.Context, c *scan, a arrival) error {
 	return nil
 }
 
-// records returns the batches of an open foreign transaction below an offset. What the cluster has removed of them is left out.
+// records returns the batches of an open foreign transaction below an offset, for a log.TxnHook. What the cluster has removed of them is left out.
 func (w *writer) records(ctx context.Context, c *scan, producer, below int64) (out []log.PartitionBatch, err error) {
 	t := c.open[producer]
 	if start := w.log.start(c.partition); t.batches != nil && t.first >= start {
 		return t.batches, nil
 	}
 	var it record.Iterator
+	room := int(w.log.opts.TailBytes)
 	err = w.log.cluster.each(ctx, c.topic, c.partition.Index, t.first, below, func(b record.Batch) {
-		if b.ProducerID == producer && b.Transactional() && !b.Control() && readable(&it, b) {
+		if room >= 0 && b.ProducerID == producer && b.Transactional() && !b.Control() && readable(&it, b) {
 			data, _ := cut(b, b.BaseOffset, b.LastOffset()+1, producerOf(b)) // a whole batch is only copied
 			out = append(out, log.PartitionBatch{Partition: c.partition, Batch: data, BaseOffset: b.BaseOffset, Records: b.Offsets()})
+			room -= len(data)
 		}
 	})
+	if room < 0 {
+		out = []log.PartitionBatch{{Partition: c.partition}}
+	}
 	return out, err
 }
 

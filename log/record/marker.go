@@ -47,27 +47,44 @@ func Marker(b Batch, partition log.Partition) (r log.TxnRange, commit, ok bool) 
 	return r, rec.Key[3] == 1, true
 }
 
-// Committed visits the batches of a committed transaction in one partition, in order. It includes batches below the partition's start offset
+// TxnReader reads the batches of a committed transaction in one partition, in order. It includes batches below the partition's start offset
 // as long as they are stored. The first batch lacks the records that were deleted before the transaction ended.
+type TxnReader struct {
+	batches  *Reader
+	producer int64
+}
+
+// NewTxnReader returns a reader at the first batch of a transaction.
+func NewTxnReader(l log.Log, t log.TxnRange) *TxnReader {
+	return &TxnReader{NewReader(l, t.Partition, t.First, t.Marker).GivenUp(), t.Producer}
+}
+
+// Next returns the next batch. ok is false after the last.
+func (r *TxnReader) Next(ctx context.Context) (_ log.PartitionBatch, ok bool, _ error) {
+	for r.batches.Next(ctx) {
+		if b := r.batches.Batch(); b.ProducerID == r.producer && b.Transactional() && !b.Control() {
+			cut, err := r.batches.Cut()
+			return cut, err == nil, err
+		}
+	}
+	if errors.Is(r.batches.Err(), log.ErrUnknownPartition) {
+		return log.PartitionBatch{}, false, nil // dropped meanwhile
+	}
+	return log.PartitionBatch{}, false, r.batches.Err()
+}
+
+// Committed visits all batches that a TxnReader reads.
 func Committed(ctx context.Context, l log.Log, t log.TxnRange, visit func(log.PartitionBatch) error) error {
-	r := NewReader(l, t.Partition, t.First, t.Marker).GivenUp()
-	for r.Next(ctx) {
-		b := r.Batch()
-		if b.ProducerID != t.Producer || !b.Transactional() || b.Control() {
-			continue
-		}
-		cut, err := r.Cut()
-		if err != nil {
+	r := NewTxnReader(l, t)
+	for {
+		b, ok, err := r.Next(ctx)
+		if !ok {
 			return err
 		}
-		if err := visit(cut); err != nil {
+		if err := visit(b); err != nil {
 			return err
 		}
 	}
-	if errors.Is(r.Err(), log.ErrUnknownPartition) {
-		return nil // dropped meanwhile
-	}
-	return r.Err()
 }
 
 // Effects visits the batches of wanted topics that take effect with an append: its own, except those of an open Kafka transaction, and those

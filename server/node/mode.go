@@ -127,7 +127,7 @@ func (n *Node) raftOptions() raftmember.Options {
 func (n *Node) kafkaOptions() overkafka.Options {
 	c := n.config
 	return overkafka.Options{Env: n.env(), Connection: c.Cluster.options, Brokers: c.Brokers, Registry: c.Registry, Shard: c.Shard, Follow: c.Follow,
-		Version: c.Version, Clock: c.Log.Clock,
+		Version: c.Version, Clock: c.Log.Clock, TailBytes: c.Log.TailBytes / 2,
 		AcceptsLoss: n.acceptsLoss, AnnounceLosses: n.announceLosses, RaiseExchangeFault: n.raiseExchangeFault, Fatal: n.fatal,
 		MakeRoom: func() { n.disk.removeBallast() }}
 }

@@ -129,9 +129,16 @@ func (tx *Tx) disableFastPath(rel delta.RelationID) {
 	if _, ok := tx.strong[rel]; ok {
 		return
 	}
+	tx.seq.mu.Lock()
+	defer tx.seq.mu.Unlock()
+	tx.disableFastPathLocked(rel)
+}
+
+func (tx *Tx) disableFastPathLocked(rel delta.RelationID) {
+	if _, ok := tx.strong[rel]; ok {
+		return
+	}
 	s := tx.seq
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	if tx.strong == nil {
 		tx.strong = map[delta.RelationID]modes{}
 	}

@@ -101,3 +101,25 @@ func Referring(snap *catalog.Snapshot, rel *catalog.Relation) iter.Seq2[*catalog
 		}
 	}
 }
+
+// Connected returns a table and all tables that foreign keys connect to it, in either direction and also through other tables.
+func Connected(snap *catalog.Snapshot, rel *catalog.Relation) []*catalog.Relation {
+	tables, isListed := []*catalog.Relation{rel}, map[delta.RelationID]bool{rel.ID: true}
+	add := func(table *catalog.Relation) {
+		if !isListed[table.ID] {
+			isListed[table.ID] = true
+			tables = append(tables, table)
+		}
+	}
+	for i := 0; i < len(tables); i++ {
+		for child := range Referring(snap, tables[i]) {
+			add(child)
+		}
+		for _, fk := range tables[i].ForeignKeys {
+			if parent, ok := snap.ByID(fk.Table); ok {
+				add(parent)
+			}
+		}
+	}
+	return tables
+}

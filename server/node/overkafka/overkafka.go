@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/features/zk/merkle"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/external"
@@ -51,6 +52,8 @@ type Options struct {
 	Version string
 	// Clock is nil for the machine's.
 	Clock clock.Clock
+	// TailBytes is that of external.Options.
+	TailBytes limit.Bytes
 
 	// AcceptsLoss reports whether the operator lets this start go on with what is left.
 	AcceptsLoss func() bool
@@ -189,6 +192,7 @@ func (k *overKafka) logOptions() (external.Options, error) {
 	options.Brokers, options.Fatal, options.Warn = k.Brokers, k.Fatal, func(text string) { k.Logger.Warn(text) }
 	options.Dir, options.Shard = k.Dir.Join(indexFolder), k.Shard
 	options.CopiesSchemas, options.Clock = k.Registry.URL != "", k.Clock
+	options.TailBytes = k.TailBytes
 	return options, err
 }
 

@@ -1,0 +1,145 @@
+package txn
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// The records of a Kafka transaction are ordered among SQL's commits all at once, when it commits. Its changes of tables are then pending like
+// those of any produced batch (admit.go). If they do not fit in memory, the transaction counts as a change of every row instead: it
+// overtakes the tables' writers, and holds an EXCLUSIVE lock of the tables until it is applied.
+
+// AdmitTxn returns the hook for the commits of Kafka transactions with records of tables.
+func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnHook {
+	return func(ctx context.Context, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+		var relations []*catalog.Relation
+		current := func() []*catalog.Relation {
+			relations = relations[:0]
+			for _, b := range batches {
+				if r := table(b.Partition.Topic); r != nil && !slices.Contains(relations, r) {
+					relations = append(relations, r)
+				}
+			}
+			return relations
+		}
+		return s.admitInTurn(ctx, current, func() (*log.Ticket, error) { return s.admitTxn(relations, batches, submit) })
+	}
+}
+
+// admitTxn decodes the batches of tables by the given definitions, and submits the end of their transaction.
+func (s *Sequencer) admitTxn(relations []*catalog.Relation, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+	changes, fits, err := s.decodeTxn(relations, batches)
+	if err != nil {
+		return nil, err
+	}
+	if !fits {
+		return s.admitLargeTxn(relations, submit)
+	}
+	return s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) { s.produced(r, changes[r], t) })
+}
+
+// changeOverhead is about what a pending change takes beside its key and row.
+const changeOverhead = 256
+
+// decodeTxn returns the changes of the tables among relations, unless they take more than Options.Spill.
+func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.PartitionBatch) (changes map[*catalog.Relation][]ingest.RecordChange, fits bool, _ error) {
+	changes = map[*catalog.Relation][]ingest.RecordChange{}
+	room := s.o.Spill
+	for _, r := range relations {
+		if r.Kind != catalog.Table {
+			continue
+		}
+		codec, err := s.o.Codec(r)
+		if err != nil {
+			return nil, false, err
+		}
+		for _, b := range batches {
+			if b.Partition.Topic != r.Topic {
+				continue
+			}
+			if b.Batch == nil {
+				return nil, false, nil
+			}
+			d, err := codec.DecodeWithin(b.Batch, ingest.Place{Topic: r.Topic, Partition: b.Partition.Index}, room)
+			if errs.Is(err, errs.Limit) {
+				return nil, false, nil
+			}
+			if err != nil {
+				return nil, false, err
+			}
+			for _, c := range d.Changes {
+				room -= limit.Bytes(len(c.Key)+len(c.Encoded)+changeOverhead) + limit.Bytes(c.Row.Bytes())
+			}
+			changes[r] = append(changes[r], d.Changes...)
+		}
+	}
+	return changes, room >= 0, nil
+}
+
+// orderTxn submits the end of a transaction, and calls wrote under mu for each table among relations.
+func (s *Sequencer) orderTxn(relations []*catalog.Relation, submit func() (*log.Ticket, error), wrote func(*catalog.Relation, *log.Ticket)) (*log.Ticket, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.mayAdmit(relations...) {
+		return nil, errAdmitAgain
+	}
+	t, err := submit()
+	if err != nil || t.Position.IsZero() { // a zero Position means a retry: the transaction had already ended
+		return t, err
+	}
+	s.mu.last = t
+	for _, r := range relations {
+		if r.Kind == catalog.Table {
+			wrote(r, t)
+		} else {
+			s.producedTo(r, t)
+		}
+	}
+	return t, nil
+}
+
+// admitLargeTxn submits the end of a transaction whose rows are not known one by one. It never waits for a lock, as no produced record does.
+func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+	owner := s.Begin(ReadCommitted)
+	t, err := s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) {
+		// A record may break a foreign key that a writer of another table has checked already.
+		for _, table := range rows.Connected(s.o.Catalog.Current(), r) {
+			owner.seize(table.ID, r)
+		}
+		s.produced(r, nil, t)
+		s.wroteUntracked(r.ID, t.Position)
+		s.mayCascade(r, t.Position)
+	})
+	if err != nil {
+		owner.Rollback()
+		return nil, err
+	}
+	go func() { // The log completes every ticket, and WaitApplied returns when the applier stops.
+		defer owner.Rollback()
+		if ctx := context.Background(); t.Wait(ctx) == nil {
+			_ = s.o.WaitApplied(ctx, t.Position)
+		}
+	}()
+	return t, nil
+}
+
+// seize gives tx an EXCLUSIVE lock of a table at once. The transactions that write the table or lock its rows fail, because records were
+// produced into the table produced. The caller holds the sequencer's mutex.
+func (tx *Tx) seize(table delta.RelationID, produced *catalog.Relation) {
+	s, res := tx.seq, Resource{ID: table}
+	tx.disableFastPathLocked(table)
+	for _, h := range s.mu.locks.holders(res) {
+		if h.modes&(RowShare.set()|RowExclusive.set()) != 0 {
+			h.tx.overtake(produced)
+		}
+	}
+	s.mu.locks.lockOf(res).grant(holder{tx, Exclusive.set()}, res)
+}
