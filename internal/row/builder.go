@@ -32,6 +32,18 @@ func (b *Builder) Schema() *Schema { return b.schema }
 // Len is the number of rows since the last record.
 func (b *Builder) Len() int { return b.rows }
 
+// Bytes estimates the memory of the rows since the last record.
+func (b *Builder) Bytes() (n int) {
+	for i := range b.columns {
+		c := &b.columns[i]
+		n += 8*b.rows + len(c.text.values)
+		if values, ok := c.arrow.(*array.BinaryBuilder); ok {
+			n += values.DataLen()
+		}
+	}
+	return n
+}
+
 // Reserve announces n more rows.
 func (b *Builder) Reserve(n int) {
 	for i := range b.columns {

@@ -142,13 +142,18 @@ func (t *StreamTracker) change(id delta.RelationID) *trackedStream {
 	return s
 }
 
-// TakePart reads some rows of a large transaction of SQL. Take follows, with the last rows.
-func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, rows delta.Delta) {
+// TakePart reads some rows that one append brings to a stream, as PartDeltas returns them. Take follows, with the last rows.
+func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, stream delta.RelationID, deltas map[delta.RelationID]delta.Delta) {
 	t.follow(snap, now.UnixMicro())
-	if s := t.change(rows.Relation); s != nil {
-		s.read(Append{Partition: Everywhere, End: rows.Len(), Time: now}, rows)
-		s.seen = 0
+	s, rows := t.change(stream), deltas[stream]
+	if s == nil {
+		return
 	}
+	for _, a := range partAppends(stream, now, deltas) {
+		s.read(a, rows)
+	}
+	s.read(Append{Partition: Everywhere, End: rows.Len(), Time: now}, rows)
+	s.seen = 0
 }
 
 // Take applies a tick.
@@ -177,8 +182,8 @@ func (t *StreamTracker) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta
 		}
 		uncommitted = uncommitted[:0]
 	}
-	for _, rows := range deltas {
-		t.TakePart(snap, m.Now, rows)
+	for id := range deltas {
+		t.TakePart(snap, m.Now, id, deltas)
 	}
 	for _, s := range t.changed {
 		s.commit(now)

@@ -110,10 +110,7 @@ func (c *closer) follows(id delta.RelationID) bool {
 // inputs returns what the closer reads beside the inputs of the graph.
 func (c *closer) inputs() (ids []delta.RelationID) {
 	for _, s := range c.streams {
-		ids = append(ids, s.id)
-		if s.stage {
-			ids = append(ids, watermarksOf(s.id))
-		}
+		ids = append(ids, s.id, watermarksOf(s.id))
 	}
 	return ids
 }
@@ -227,7 +224,11 @@ func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []App
 			s.seeStored(s.rows.Rows.Column(s.column), now)
 			s.seen = s.rows.Len()
 		}
-		appends = append(appends, stageAppends(m, s.id, inputs[watermarksOf(s.id)])...)
+		if s.stage {
+			appends = append(appends, stageAppends(m, s.id, inputs[watermarksOf(s.id)])...)
+		} else if earlier := partAppends(s.id, m.Now, inputs); earlier != nil { // A transaction's rows precede the event of its commit.
+			appends = append(earlier, appends...)
+		}
 		appends = append(appends, Append{Relation: s.id, Partition: Everywhere, End: s.rows.Len(), Time: m.Now, More: true})
 		delete(inputs, watermarksOf(s.id))
 	}

@@ -36,7 +36,7 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	}
 	a.parts = appendTxnEvents(a.appendAbandoned(a.parts, e), a.o.Catalog.Current(), e)
 	for i, part := range a.parts {
-		part.Time, part.More = e.Time, i < len(a.parts)-1 || part.Txn != 0 && len(t.Bulk.Commits) > 0 // a large transaction's rows follow
+		part.Time, part.More = e.Time, i < len(a.parts)-1
 		t.Moment.Appends = append(t.Moment.Appends, part)
 	}
 	a.parts = a.parts[:0]

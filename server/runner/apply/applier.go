@@ -79,8 +79,10 @@ type Applier struct {
 	waits    map[string]int
 	settling bool
 	freed    []string
-	// large says that the tick's changes are too many for memory. Its readers get the changes of the touched relations from the heap.
-	large bool
+	// large says that the changes of the tick's tables are too many for memory. Its readers get those of the touched relations from the
+	// heap. unbounded says that the tick may turn out to be large, and editBytes is then the size of its edits: see large.go.
+	large, unbounded bool
+	editBytes        int64
 	// loading are the topics that were created for tables whose definitions are not committed yet.
 	loading map[string]bool
 	it      record.Iterator
@@ -141,7 +143,7 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 		}
 		events = events || writes(&entries[i], a.temporal.events)
 		until = a.arrivesBy(&entries[i], until)
-		if a.standsAlone(&entries[i]) {
+		if a.standsAlone(&entries[i]) || isUnbounded(&entries[i]) {
 			return max(i, 1)
 		}
 		if a.endsTick(&entries[i]) {
@@ -149,11 +151,6 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 		}
 	}
 	return len(entries)
-}
-
-// isLarge reports whether an append has too many records to hold its changes in memory. Such an append is a tick of its own.
-func (a *Applier) isLarge(e *log.Entry) bool {
-	return sumRecords(e, func(log.TopicID) int64 { return 1 }) > a.o.LargeTick
 }
 
 // skipsTables reports whether replayed ticks omit the changes of tables, which the log and the undo records may no longer have.
@@ -164,39 +161,49 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	to := entries[len(entries)-1].Position
 	t := &tick.Tick{From: a.pos, To: to, Began: entries[0].Time, Deltas: map[delta.RelationID]delta.Delta{}, Edits: map[delta.RelationID][]heap.Edit{}}
 	replaying := !a.o.Tables.Position().Less(to)
-	if a.large = a.isLarge(&entries[0]); a.large {
+	a.beginMeasuring(entries)
+	if a.large {
 		defer a.o.Tables.Frugal()()
 	}
-	err := a.noteCut(t, &entries[len(entries)-1])
-	if err != nil {
+	if err := a.complete(ctx, t, entries, replaying); err != nil {
+		t.Release()
 		return nil, err
-	}
-	if err := a.write(ctx, t, entries, replaying); err != nil {
-		return nil, err
-	}
-	if !replaying || a.o.MayFollow() && a.o.Tables.Position() == to {
-		if t.Tables, err = a.o.Tables.Snapshot(); err != nil {
-			return nil, err
-		}
-	}
-	if replaying {
-		a.touchReferring()
-	}
-	if a.skipsTables() && replaying {
-		clear(a.touched)
-	} else if a.large {
-		t.Large = slices.Collect(maps.Values(a.touched))
-		clear(a.touched)
-	} else if replaying {
-		if err := a.replayed(t); err != nil {
-			return nil, err
-		}
 	}
 	a.takeChanges(t)
 	a.widths.learn(t)
 	t.Merged, t.Span = a.widths.severalWrite(entries), a.spanOf(t, entries)
 	a.pos = to
 	return t, nil
+}
+
+// complete applies the appends of a tick, and gives the tick its snapshot and the changes of its tables.
+func (a *Applier) complete(ctx context.Context, t *tick.Tick, entries []log.Entry, replaying bool) error {
+	defer clear(a.touched)
+	err := a.noteCut(t, &entries[len(entries)-1])
+	if err != nil {
+		return err
+	}
+	if err := a.write(ctx, t, entries, replaying); err != nil {
+		return err
+	}
+	if !replaying || a.o.MayFollow() && a.o.Tables.Position() == t.To {
+		if t.Tables, err = a.o.Tables.Snapshot(); err != nil {
+			return err
+		}
+	}
+	if replaying && a.skipsTables() {
+		return nil
+	}
+	if replaying {
+		a.touchReferring()
+	}
+	if replaying && !a.large {
+		err = a.readReplayed(t)
+	}
+	if a.large {
+		t.Large = slices.Collect(maps.Values(a.touched))
+	}
+	return err
 }
 
 // write applies the appends of a tick. In a replay the heap has them already, and there is no batch.
@@ -273,21 +280,6 @@ func (a *Applier) takeChanges(t *tick.Tick) {
 	}
 	clear(a.active)
 	t.Catalog, a.active = a.o.Catalog.Current(), a.active[:0]
-}
-
-// replayed takes the changes of the keyed tables of a replayed tick from the heap's undo records.
-func (a *Applier) replayed(t *tick.Tick) error {
-	for id := range a.touched {
-		err := a.o.Tables.Changes(id, t.From, t.To, func(ch heap.Difference) error {
-			t.Edits[id] = append(t.Edits[id], heap.Edit{Key: ch.Key, Row: ch.New, Old: ch.Old})
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	clear(a.touched)
-	return nil
 }
 
 // changes returns the builder that gathers a stream's rows for the tick.

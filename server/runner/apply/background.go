@@ -98,22 +98,14 @@ func findUsedTables(snap *catalog.Snapshot, entries []log.Entry) (list []tableSe
 // add adds a table and its relation of rejected records. If connected is set, it also adds all tables that are connected to it by foreign
 // keys.
 func (s tableSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connected bool) {
-	if s[rel.ID] != nil {
-		return
+	tables := []*catalog.Relation{rel}
+	if connected {
+		tables = rows.Connected(snap, rel)
 	}
-	s[rel.ID] = rel
-	if rejected, ok := snap.RejectedOf(rel.ID); ok {
-		s[rejected.ID] = rejected
-	}
-	if !connected {
-		return
-	}
-	for child := range rows.Referring(snap, rel) {
-		s.add(snap, child, true)
-	}
-	for _, fk := range rel.ForeignKeys {
-		if parent, ok := snap.ByID(fk.Table); ok {
-			s.add(snap, parent, true)
+	for _, table := range tables {
+		s[table.ID] = table
+		if rejected, ok := snap.RejectedOf(table.ID); ok {
+			s[rejected.ID] = rejected
 		}
 	}
 }
@@ -175,7 +167,8 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 
 // writeOmitted writes the tables in o, which the first Applier has left out of its batch. It is the Apply of the background's Applier.
 func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []log.Entry) (err error) {
-	a.edits, a.behind, a.large = map[delta.RelationID][]heap.Edit{}, tableSet{}, a.isLarge(&entries[0])
+	a.edits, a.behind = map[delta.RelationID][]heap.Edit{}, tableSet{}
+	a.beginMeasuring(entries)
 	for _, id := range o.IDs {
 		a.behind[id], _ = a.o.Catalog.Current().ByID(id)
 	}

@@ -3,7 +3,6 @@ package apply
 import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
@@ -13,7 +12,7 @@ import (
 // stream. This file also stores them in the heap of tables, by key and revision, so that transactions and index scans can read them.
 
 // events applies a batch of a keyed stream: to the tick as the rows of a stream, and to the heap as those of a table.
-func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBatch) error {
+func (a *Applier) events(rel *catalog.Relation, b log.PartitionBatch) error {
 	d, err := a.reader(rel).Decode(b.Batch, a.place(b))
 	if err != nil {
 		return err
@@ -21,7 +20,7 @@ func (a *Applier) events(t *tick.Tick, rel *catalog.Relation, b log.PartitionBat
 	for i := range d.Changes {
 		c := &d.Changes[i]
 		c.Relation = rel.AsTable()
-		if c.Row != nil && len(t.Bulk.Commits) == 0 { // the rows of a large transaction are read from the log later
+		if c.Row != nil {
 			a.changes(rel).Add(c.Row, 1)
 		}
 		if a.batch != nil {

@@ -71,6 +71,9 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 				return err
 			}
 		}
+		if err := a.cutParts(t); err != nil {
+			return err
+		}
 		b, err := first.without(erased)
 		if err != nil {
 			return err
@@ -98,7 +101,7 @@ type pastRecords struct {
 	until     log.Position
 	start     int64 // the partition's start offset, below which records are ignored
 	reader    *record.Reader
-	committed []log.PartitionBatch // the remaining batches of the transaction whose commit marker was read last
+	committed *record.TxnReader // of the transaction whose commit marker was read last, until its end
 
 	current *log.PartitionBatch // nil at the end
 	at      log.Position
@@ -134,7 +137,15 @@ func (p *pastRecords) without(erased *ingest.ErasedRecords) (log.PartitionBatch,
 func (p *pastRecords) advance() error {
 	ctx := context.Background()
 	p.current = nil
-	for len(p.committed) == 0 {
+	for {
+		if p.committed != nil {
+			b, ok, err := p.committed.Next(ctx)
+			if ok || err != nil {
+				p.current = &b
+				return err
+			}
+			p.committed = nil
+		}
 		if !p.reader.Next(ctx) {
 			return p.reader.Err()
 		}
@@ -158,15 +169,7 @@ func (p *pastRecords) advance() error {
 		}
 		if r, commit, ok := record.Marker(b, p.partition); ok && commit {
 			r.First = max(r.First, p.start)
-			err = record.Committed(ctx, p.log, r, func(b log.PartitionBatch) error {
-				p.committed = append(p.committed, b)
-				return nil
-			})
-			if err != nil {
-				return err
-			}
+			p.committed = record.NewTxnReader(p.log, r)
 		}
 	}
-	p.current, p.committed = &p.committed[0], p.committed[1:]
-	return nil
 }

@@ -56,10 +56,6 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 // applyRecords applies the records of an append to the relations that the Applier owns.
 func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	a.at, a.fromSQL = e.Position, e.Txn != 0
-	bulk := a.large && a.fromSQL && len(e.Commits) > 0
-	if bulk {
-		t.Bulk = *e
-	}
 	attached, _ := e.Attachment.(*ingest.Decoded)
 	if attached != nil && attached.Incomplete {
 		attached = nil
@@ -75,7 +71,7 @@ func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) 
 	related := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
 		return ok && topic != log.CatalogTopicID && a.owns(rel.ID) &&
-			(rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream && !bulk || rel.Events != nil)
+			(rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream)
 	}
 	if a.inHeap(snap, e) {
 		return nil
@@ -87,8 +83,11 @@ func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) 
 		case catalog.Table:
 			return a.table(rel, b, attached)
 		case catalog.Stream:
+			if err := a.cutParts(t); err != nil {
+				return err
+			}
 			if rel.Events != nil {
-				return a.events(t, rel, b)
+				return a.events(rel, b)
 			}
 			return a.stream(snap, rel, b)
 		}

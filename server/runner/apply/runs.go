@@ -9,10 +9,6 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// runBytes bounds the size of the row changes that wait to be sorted and written (see tableRun). It matters for a tick that is too large
-// for memory.
-const runBytes = 16 << 20
-
 // tableRun holds changes of a table that are not in the batch yet. Changes that no constraint can reject wait in it until the end of the
 // tick, or until a constraint check reads the batch. They are then sorted by key, which makes both reading their old rows and writing them
 // much cheaper.
@@ -24,7 +20,7 @@ type tableRun struct {
 // gather adds a change to those of its table that writeRuns will sort and write together.
 func (a *Applier) gather(c *ingest.RecordChange) error {
 	r := a.runs[c.Relation.ID]
-	if r != nil && r.rel.Version != c.Relation.Version || a.gathered > runBytes {
+	if r != nil && r.rel.Version != c.Relation.Version || a.gathered > a.o.PieceBytes() {
 		if err := a.writeRuns(); err != nil {
 			return err
 		}
@@ -36,9 +32,9 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 	}
 	r.Add(a.batch.Position(), heap.Edit{Key: c.Key, Row: c.Encoded, Old: c.Old}, c.OldKnown)
 	a.gathered += len(c.Key) + len(c.Encoded)
-	if a.large && c.OldKnown {
+	if a.unbounded && c.OldKnown {
 		a.gathered += len(c.Old)
-	} else if a.large {
+	} else if a.unbounded {
 		a.gathered += unknownWidth // for the old row
 	}
 	return nil
@@ -85,14 +81,7 @@ func (a *Applier) row(c *ingest.RecordChange) (err error) {
 // wrote passes edits that are in the batch on to the tick, and writes their index entries. It keeps the slice.
 func (a *Applier) wrote(rel *catalog.Relation, edits []heap.Edit) error {
 	edits = slices.DeleteFunc(edits, func(e heap.Edit) bool { return e.Old == nil && e.Row == nil })
-	switch earlier := a.edits[rel.ID]; {
-	case a.large:
-		a.touched[rel.ID] = rel
-	case earlier != nil:
-		a.edits[rel.ID] = append(earlier, edits...)
-	case len(edits) > 0:
-		a.edits[rel.ID] = edits
-	}
+	a.keepEdits(rel, edits)
 	indexes := indexesOf(rel)
 	for i := 0; i < len(edits) && len(indexes) > 0; i++ {
 		if err := a.indexEdit(rel, indexes, &edits[i], a.batch.SetIndex); err != nil {

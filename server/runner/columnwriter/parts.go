@@ -6,12 +6,11 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
 )
-
-// partBytes is the size at which a part of a table's changes ends, even if it has fewer than tick.PartRows rows.
-const partBytes = 8 << 20
 
 // applyParts applies the changes of a tick that is too large for memory to the column store and passes them on, one part
 // at a time. The last part of each relation is left in t, and the caller applies it like any other tick.
@@ -19,7 +18,9 @@ func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
 	if err := c.applyTableParts(ctx, t, t.Tables); err != nil {
 		return err
 	}
-	return c.applyStreamParts(ctx, t)
+	return t.Parts.Drain(func(stream delta.RelationID, deltas changes.Deltas) error {
+		return c.applyStreamPart(ctx, t, stream, deltas)
+	})
 }
 
 // applyTableParts applies the changes of the tables in t.Large, which it reads from the heap's undo records a part at a time.
@@ -46,7 +47,7 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 			}
 			return c.applyPartOf(ctx, t, &tick.Tick{Edits: map[delta.RelationID][]heap.Edit{rel.ID: edits}, Deltas: map[delta.RelationID]delta.Delta{}})
 		}
-		if err := eachPart(tables, rel.ID, t.To, apply); err != nil {
+		if err := c.eachPart(tables, rel.ID, t.To, apply); err != nil {
 			return err
 		}
 	}
@@ -55,11 +56,11 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 
 // eachPart calls fn with the changes that one append has made to a table, in parts that are never empty. Another goroutine
 // reads the next part meanwhile. fn may keep only the last part.
-func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn func(edits []heap.Edit, last bool) error) error {
+func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn func(edits []heap.Edit, last bool) error) error {
 	var edits, spare []heap.Edit
 	parts, stop, rows, size := make(chan []heap.Edit), make(chan struct{}), 0, 0
 	add := func(ch heap.Difference) error {
-		if rows >= tick.PartRows || size > partBytes {
+		if rows >= tick.PartRows || size > c.o.PieceBytes()/2 { // Two parts are in memory at once.
 			select {
 			case parts <- edits: // once this send succeeds, fn has finished with spare
 			case <-stop:
@@ -91,14 +92,22 @@ func eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn 
 	return fn(edits, true)
 }
 
-// applyPart applies the stream rows that have been collected in rows, and empties rows.
-func (c *Writer) applyPart(ctx context.Context, t *tick.Tick, rows *tick.Changes) error {
-	d := rows.Delta(t.From, t.To)
-	c.notePart(d)
-	return c.applyPartOf(ctx, t, &tick.Tick{Deltas: map[delta.RelationID]delta.Delta{rows.Rel.ID: d}})
+// applyStreamPart applies one of the tick's Parts to the column store, and passes it on.
+func (c *Writer) applyStreamPart(ctx context.Context, t *tick.Tick, stream delta.RelationID, deltas changes.Deltas) error {
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	c.notePart(stream, deltas)
+	change := columnar.RelationChange{Relation: stream, Rows: deltas[stream].Rows, Time: t.Moment.Now.UnixMicro()}
+	change.Rows.Retain()
+	err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, change) })
+	if err != nil || !c.readers.IsRead(stream) {
+		return err
+	}
+	return c.readers.PassOn(stream, deltas, 0)
 }
 
-// applyPartOf applies some changes of the tick t to the column store, passes them on, and releases them.
+// applyPartOf applies some changes of the tables in the tick t to the column store, passes them on, and releases them.
 func (c *Writer) applyPartOf(ctx context.Context, t, part *tick.Tick) error {
 	defer part.Release()
 	part.From, part.To, part.Catalog = t.From, t.To, t.Catalog

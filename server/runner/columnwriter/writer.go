@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/workers"
+	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -21,7 +22,7 @@ type Readers interface {
 	// IsRead reports whether a view needs the changes that a relation has in the tick in progress.
 	IsRead(delta.RelationID) bool
 	// PassOn takes ownership of some of those changes. appends is the number of appends that brought them.
-	PassOn(id delta.RelationID, d delta.Delta, appends int) error
+	PassOn(id delta.RelationID, deltas changes.Deltas, appends int) error
 }
 
 // Writer applies ticks in their order. It is not safe for concurrent use.
@@ -29,7 +30,7 @@ type Writer struct {
 	o        *tick.Options
 	replay   tick.Replay
 	readers  Readers
-	notePart func(delta.Delta)
+	notePart func(stream delta.RelationID, deltas changes.Deltas)
 	decoders map[delta.RelationID]*tableDecoder
 	// behind are the tables whose changes go through queue: see background.go. background is set only in the Writers that run the queue's
 	// jobs.
@@ -40,7 +41,7 @@ type Writer struct {
 
 // New returns a writer of o.Columnar. If a tick has too many rows of a stream for memory, they are applied in parts, and notePart is called
 // with each part but the last.
-func New(o *tick.Options, replay tick.Replay, readers Readers, notePart func(delta.Delta)) *Writer {
+func New(o *tick.Options, replay tick.Replay, readers Readers, notePart func(stream delta.RelationID, deltas changes.Deltas)) *Writer {
 	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, notePart: notePart,
 		behind: map[delta.RelationID]bool{}, queue: workers.NewQueue(o.QueueBytes())}
 }
@@ -103,7 +104,7 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) []columnar.RelationChange {
 
 // erasedEvents returns the changes that remove a tick's erased keys from the columns of keyed streams. The erased rows of tables are
 // ordinary deletions, and the same tick computes the views again.
-func (c *Writer) erasedEvents(t *tick.Tick) (changes []columnar.RelationChange) {
+func (c *Writer) erasedEvents(t *tick.Tick) (list []columnar.RelationChange) {
 	for rel, keys := range catalog.KeysByRelation(t.Erasures) {
 		if rel.Events == nil {
 			continue
@@ -116,12 +117,12 @@ func (c *Writer) erasedEvents(t *tick.Tick) (changes []columnar.RelationChange) 
 		})
 		key, event := rel.Events.Key, make(row.Row, len(rel.Columns))
 		schema := &row.Schema{Columns: rel.RowSchema().Columns[key : key+1]}
-		changes = append(changes, columnar.RelationChange{Relation: rel.ID, Erase: &columnar.Selection{Column: key, Has: func(column arrow.Record, i int) bool {
+		list = append(list, columnar.RelationChange{Relation: rel.ID, Erase: &columnar.Selection{Column: key, Has: func(column arrow.Record, i int) bool {
 			viewstore.Peek(column, i, schema, event[key:key+1])
 			return erased.Has(event)
 		}}})
 	}
-	return changes
+	return list
 }
 
 // passOn passes on the changes of a tick, or of a part of it, that views read.
@@ -134,7 +135,7 @@ func (c *Writer) passOn(t *tick.Tick) error {
 			continue
 		}
 		d.Rows.Retain()
-		if err := c.readers.PassOn(id, d, len(t.Appends[id])); err != nil {
+		if err := c.readers.PassOn(id, changes.Deltas{id: d}, len(t.Appends[id])); err != nil {
 			return err
 		}
 	}

@@ -25,11 +25,11 @@ func (d *delivery) IsRead(id delta.RelationID) bool {
 	return s.mu.plan.IsRead(id, d.number)
 }
 
-func (d *delivery) PassOn(id delta.RelationID, rows delta.Delta, appends int) error {
+func (d *delivery) PassOn(id delta.RelationID, deltas changes.Deltas, appends int) error {
 	if !slices.Contains(d.changed, id) {
 		d.changed = append(d.changed, id)
 	}
-	return d.o.Changes.Add(id, changes.Chunk{Tick: d.number, Appends: appends}, changes.Deltas{id: rows})
+	return d.o.Changes.Add(id, changes.Chunk{Tick: d.number, Appends: appends}, deltas)
 }
 
 // startRest applies, in the background, the large table changes that the newest tick has put off, and then lets the readers of those tables

@@ -134,7 +134,7 @@ type leftovers struct {
 // noteLeftovers updates c.leftovers. It must be called before the tick gets its version.
 func (c *source) noteLeftovers(t *tick.Tick) {
 	c.leftovers.retired = c.o.Columnar.Retired()
-	if len(t.Edits)+len(t.Large)+len(t.Streams)+len(t.Bulk.Commits) > 0 || t.Rest != nil {
+	if len(t.Edits)+len(t.Large)+len(t.Streams) > 0 || t.Parts != nil || t.Rest != nil {
 		c.leftovers.undo = t.To
 	} else if c.isUndoLeft() {
 		c.leftovers.undo = log.Position{}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -45,7 +46,9 @@ func (c *source) loadStreams(at delta.Position) {
 	}
 }
 
-func (c *source) notePart(rows delta.Delta) { c.time.streams.TakePart(c.catalog, c.moment.Now, rows) }
+func (c *source) notePart(stream delta.RelationID, deltas changes.Deltas) {
+	c.time.streams.TakePart(c.catalog, c.moment.Now, stream, deltas)
+}
 
 // trackStreams gives a tick the event times that the streams have reached at its end.
 func (c *source) trackStreams(t *tick.Tick) {

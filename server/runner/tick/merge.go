@@ -107,3 +107,11 @@ func (t *Tick) TakeStream(c *Changes) {
 	t.Streams[c.Rel.ID], t.Appends[c.Rel.ID] = c.pieces, c.Appends
 	c.pieces, c.inPieces, c.Appends = nil, 0, nil
 }
+
+// TakePart removes the rows that a stream has received so far from the tick's only append.
+func (c *Changes) TakePart(from, to delta.Position) (delta.Delta, error) {
+	c.endPiece()
+	rec, err := concatenate(c.pieces)
+	c.pieces, c.inPieces = nil, 0
+	return delta.Delta{Relation: c.Rel.ID, From: from, To: to, Rows: rec}, err
+}

@@ -29,8 +29,8 @@ type Tick struct {
 	Appends map[delta.RelationID][]columnar.Append
 	// Large lists the keyed tables whose changes do not fit in memory and are stored only in the heap. Such a tick has one append.
 	Large []*catalog.Relation
-	// Bulk is the append of a large tick, if SQL has committed it in pieces. The rows that it adds to streams must be read from the log.
-	Bulk log.Entry
+	// Parts has the rows of streams that precede those in Streams and do not fit in memory, or is nil. Such a tick has one append.
+	Parts *Parts
 	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table whose writes have moved to
 	// the background because of a large append.
 	Rest *Rest
@@ -75,8 +75,9 @@ type Rest struct {
 // Definition is one change of the catalog.
 type Definition struct{ Before, After *catalog.Relation }
 
-// Release releases the tick's deltas and its snapshot.
+// Release releases the tick's deltas, its parts and its snapshot.
 func (t *Tick) Release() {
+	t.Parts.Close()
 	for _, d := range t.Deltas {
 		d.Release()
 	}

@@ -1,0 +1,125 @@
+package apply
+
+import (
+	"errors"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+)
+
+// Two kinds of append take effect with records that are elsewhere in the log, and so may bring any number of rows: the commit of a
+// transaction that was written in pieces, and the declaration of a relation over an existing topic. The size of those rows is known only
+// once they are decoded. Such an append is therefore alone in its tick, and the applier measures what it gathers:
+//
+//   - The rows of streams move to tick.Parts whenever they fill a piece.
+//   - The changes of tables are dropped once they are too large, and the tick's readers get them from the heap's undo records.
+
+// smallTransaction is the number of records up to which a Kafka transaction shares its tick, because a tick costs more than they do.
+const smallTransaction = 32
+
+// isUnbounded reports whether an append may bring far more than its own records.
+func isUnbounded(e *log.Entry) bool {
+	records := int64(0)
+	for _, r := range e.Commits {
+		records += r.Marker - r.First
+	}
+	return records > smallTransaction || definesRelations(e)
+}
+
+// isLarge reports whether the number of an append's records alone shows that its changes do not fit in memory.
+func (a *Applier) isLarge(e *log.Entry) bool {
+	return sumRecords(e, func(log.TopicID) int64 { return 1 }) > a.o.LargeTick
+}
+
+// beginMeasuring is called before the appends of a tick are applied.
+func (a *Applier) beginMeasuring(entries []log.Entry) {
+	a.large = a.isLarge(&entries[0])
+	a.unbounded = a.large || isUnbounded(&entries[0])
+	a.editBytes = 0
+}
+
+// cutParts moves the rows that streams have gathered to the tick's Parts, if they fill a piece. It is called before each batch that was
+// read back from the log.
+func (a *Applier) cutParts(t *tick.Tick) error {
+	rows, bytes := 0, 0
+	for _, c := range a.grown {
+		rows += c.Len()
+		bytes += c.Rows.Bytes()
+	}
+	if !a.unbounded || rows < a.o.PieceRows() && bytes < a.o.PieceBytes() {
+		return nil
+	}
+	if t.Parts == nil {
+		t.Parts = a.o.NewParts()
+	}
+	for _, c := range a.grown {
+		if c.Len() == 0 {
+			continue
+		}
+		part, err := c.TakePart(t.From, t.To)
+		if err != nil {
+			return err
+		}
+		if err := t.Parts.Add(c.Rel.ID, ivm.PartDeltas(part, a.parts)); err != nil {
+			return err
+		}
+	}
+	a.parts = a.parts[:0]
+	clear(a.noted)
+	return nil
+}
+
+// keepEdits adds edits of a table to the tick, or notes that its readers must get them from the heap. It may keep the slice.
+func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
+	if a.unbounded && !a.large {
+		a.editBytes += tick.EditBytes(edits...)
+		if a.editBytes > a.o.QueueBytes() {
+			a.dropEdits()
+		}
+	}
+	switch earlier := a.edits[rel.ID]; {
+	case a.large:
+		a.touched[rel.ID] = rel
+	case earlier != nil:
+		a.edits[rel.ID] = append(earlier, edits...)
+	case len(edits) > 0:
+		a.edits[rel.ID] = edits
+	}
+}
+
+// dropEdits makes the tick a large one.
+func (a *Applier) dropEdits() {
+	a.large = true
+	for id := range a.edits {
+		if rel, ok := a.o.Catalog.Current().ByID(id); ok {
+			a.touched[id] = rel
+		}
+	}
+	clear(a.edits)
+}
+
+// errLarge ends the reading of a replayed tick's changes.
+var errLarge = errors.New("the changes do not fit in memory")
+
+// readReplayed takes the changes of the tables of a replayed tick from the heap's undo records, unless they turn out to be too large.
+func (a *Applier) readReplayed(t *tick.Tick) error {
+	for _, rel := range a.touched {
+		err := a.o.Tables.Changes(rel.ID, t.From, t.To, func(d heap.Difference) error {
+			a.keepEdits(rel, []heap.Edit{{Key: d.Key, Row: d.New, Old: d.Old}})
+			if a.large {
+				return errLarge
+			}
+			return nil
+		})
+		if a.large {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,161 @@
+package runner_test
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
+)
+
+func newProducer(t *testing.T, s *nodetest.Server, options ...kgo.Opt) *kgo.Client {
+	options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	return fixture.NewKafkaClient(t, s.Kafka, options...)
+}
+
+func send(t *testing.T, producer *kgo.Client, topic string, partition int, value string) {
+	t.Helper()
+	record := &kgo.Record{Topic: topic, Partition: int32(partition), Value: []byte(value)}
+	fixture.MustSucceed(t, producer.ProduceSync(t.Context(), record).FirstErr())
+}
+
+// Partition 1 is far behind partition 0, and only it may close windows, although the rows reach the views in many parts.
+func TestPartsKeepTheirPartitions(t *testing.T) {
+	const stream = "CREATE TABLE s (ts timestamptz) WITH (append_only, %s event_time = 'ts', watermark = '5 s', idle_timeout = '1 hour')"
+	const view = "CREATE MATERIALIZED VIEW %s WITH (emit = 'on_window_close') AS " + fixture.ByMinutes
+	fill := func(t *testing.T, producer *kgo.Client) {
+		for i := range 40 {
+			send(t, producer, "s", 0, fmt.Sprintf(`{"ts": "2026-01-01T10:%02d:30Z"}`, i+10))
+			send(t, producer, "s", 1, fmt.Sprintf(`{"ts": "2026-01-01T10:%02d:30Z"}`, i/10))
+			send(t, producer, "s", 1, `{"ts": "no time"}`)
+		}
+	}
+	for name, arrive := range map[string]func(*testing.T, *nodetest.Server, func(...string)){
+		"transaction": func(t *testing.T, s *nodetest.Server, exec func(...string)) {
+			exec(fmt.Sprintf(stream, "partitions = 2,"), fmt.Sprintf(view, "older"))
+			producer := newProducer(t, s, kgo.TransactionalID("large"))
+			fixture.MustSucceed(t, producer.BeginTransaction())
+			fill(t, producer)
+			fixture.MustSucceed(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+		},
+		"existing topic": func(t *testing.T, s *nodetest.Server, exec func(...string)) {
+			producer := newProducer(t, s)
+			_, err := kadm.NewClient(producer).CreateTopic(t.Context(), 2, 1, nil, "s")
+			fixture.MustSucceed(t, err)
+			fill(t, producer)
+			exec(fmt.Sprintf(stream, ""), fmt.Sprintf(view, "older"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := nodetest.StartWith(t, node.Config{Spill: node.Spill{Tick: 3}})
+			c := latest(t, s)
+			arrive(t, s, func(statements ...string) { nodetest.Exec(t, c, statements...) })
+			nodetest.Eventually(t, c, "SELECT count(*), (SELECT count(*) FROM s__rejected) FROM s", "80|40")
+			nodetest.Exec(t, c, fmt.Sprintf(view, "newer"))
+			const closed = "SELECT sum(n), (SELECT sum(n) FROM newer), (SELECT sum(late_rows) FROM miracledb_views) FROM older"
+			answers(t, c, closed, "30|30|0")
+			send(t, newProducer(t, s), "s", 1, `{"ts": "2026-01-01T10:12:30Z"}`)
+			answers(t, c, closed, "42|42|0")
+		})
+	}
+}
+
+// watchHeap returns a function that gives the most by which the live heap has grown since the call.
+func watchHeap(t *testing.T) (growth func() limit.Bytes) {
+	measure := func() int64 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		runtime.GC()
+		runtime.ReadMemStats(&after)
+		return int64(after.HeapAlloc) - int64(after.TotalAlloc-before.TotalAlloc) // What is allocated during a collection survives it.
+	}
+	var peak atomic.Int64
+	before := measure()
+	go func() {
+		for t.Context().Err() == nil {
+			peak.Store(max(peak.Load(), measure()-before))
+			time.Sleep(20 * time.Millisecond)
+		}
+	}()
+	return func() limit.Bytes { return limit.Bytes(peak.Load()) }
+}
+
+// The records are few and wide, so their number does not show that they are too large for memory.
+func TestWideRecordsTakeEffectInParts(t *testing.T) {
+	const records, width = 300, 400_000
+	for kind, definition := range map[string]string{
+		"stream": "CREATE TABLE r (id int, text text) WITH (append_only)",
+		"table":  "CREATE TABLE r (id int PRIMARY KEY, text text)",
+	} {
+		for _, isDeclaredLater := range []bool{false, true} {
+			t.Run(fmt.Sprint(kind, " declared later ", isDeclaredLater), func(t *testing.T) {
+				s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+				c, producer := latest(t, s), newProducer(t, s, kgo.TransactionalID("wide"))
+				define := func() {
+					nodetest.Exec(t, c, definition, "CREATE MATERIALIZED VIEW total AS SELECT count(*), sum(length(text)) FROM r")
+				}
+				if isDeclaredLater {
+					_, err := kadm.NewClient(producer).CreateTopic(t.Context(), 1, 1, nil, "r")
+					fixture.MustSucceed(t, err)
+				} else {
+					define()
+				}
+				fixture.MustSucceed(t, producer.BeginTransaction())
+				for i := range records {
+					send(t, producer, "r", 0, fmt.Sprintf(`{"id": %d, "text": "%s"}`, i, strings.Repeat("x", width)))
+				}
+				growth := watchHeap(t)
+				fixture.MustSucceed(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+				if isDeclaredLater {
+					define()
+				}
+				nodetest.Eventually(t, c, "TABLE total", fmt.Sprint(records, "|", records*width))
+				if growth() > records*width*3/4 {
+					t.Errorf("the heap grew by %v", growth())
+				}
+			})
+		}
+	}
+}
+
+// A Kafka transaction whose rows are too many to list fails the open writers of its table and of the referenced one, and no other
+// transaction. A later writer sees its rows.
+func TestLargeKafkaTransactionOvertakesWriters(t *testing.T) {
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{BeforeStep: slow.wait, Spill: node.Spill{Tick: 10, Transaction: limit.KiB}})
+	t.Cleanup(slow.open)
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE parent (id int PRIMARY KEY)", "INSERT INTO parent VALUES (1)", "CREATE TABLE other (id int)",
+		"CREATE TABLE r (id int PRIMARY KEY, n int, parent int REFERENCES parent) WITH (partitions = 1)", "INSERT INTO r VALUES (1, 0), (2, 0)")
+	open := func(statement string) *pgx.Conn {
+		session := s.Connect(t)
+		nodetest.Exec(t, session, "BEGIN", statement)
+		return session
+	}
+	writer, remover, reader, unrelated := open("UPDATE r SET n = 7 WHERE id = 1"), open("DELETE FROM parent"), open("TABLE r"), open("INSERT INTO other VALUES (1)")
+	producer := newProducer(t, s, kgo.TransactionalID("large"))
+	fixture.MustSucceed(t, producer.BeginTransaction())
+	for i := range 50 {
+		send(t, producer, "r", 0, fmt.Sprintf(`{"id": %d, "n": 100, "parent": 1}`, i))
+	}
+	slow.hold(findView(s, "parent"))
+	fixture.MustSucceed(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	later := background(s.Connect(t), "UPDATE r SET n = n + 1 WHERE id = 2")
+	nodetest.Exec(t, unrelated, "COMMIT")
+	slow.open()
+	fails(t, writer, "COMMIT", "40001")
+	fails(t, remover, "COMMIT", "40001")
+	nodetest.Exec(t, reader, "COMMIT")
+	fixture.MustSucceed(t, <-later)
+	answers(t, c, "SELECT count(*), sum(n), (SELECT count(*) FROM parent) FROM r", "50|5001|1")
+}

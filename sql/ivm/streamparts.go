@@ -1,0 +1,43 @@
+package ivm
+
+import (
+	"time"
+
+	"github.com/apache/arrow/go/v17/arrow/array"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// If one append brings a stream more rows than fit in memory, they are passed on in parts, and Moment.Appends describes only the last part.
+// Each earlier part has a second delta that says which partition brought which of its rows. That delta takes the id under which a view
+// passes on its watermarks (stages.go), so it is stored and delivered together with the rows.
+
+var partitionsSchema = &row.Schema{Columns: []row.Column{{Type: row.T(row.Int8)}, {Type: row.T(row.Int8)}}}
+
+// PartDeltas returns the deltas of one part of a stream's rows. Those of appends that belong to the stream divide the rows among its
+// partitions.
+func PartDeltas(rows delta.Delta, appends []Append) map[delta.RelationID]delta.Delta {
+	b := row.NewBuilder(nil, partitionsSchema)
+	defer b.Release()
+	for _, a := range appends {
+		if a.Relation == rows.Relation {
+			b.AppendRow(row.Row{row.NewInt(int64(a.Partition)), row.NewInt(int64(a.End))})
+		}
+	}
+	deltas := map[delta.RelationID]delta.Delta{rows.Relation: rows}
+	if id := watermarksOf(rows.Relation); b.Len() > 0 {
+		deltas[id] = delta.Delta{Relation: id, Rows: b.NewRecord()}
+	}
+	return deltas
+}
+
+// partAppends returns the Appends that PartDeltas has encoded for a stream.
+func partAppends(stream delta.RelationID, now time.Time, deltas map[delta.RelationID]delta.Delta) (appends []Append) {
+	d := deltas[watermarksOf(stream)]
+	for i := range d.Len() {
+		partition, end := d.Rows.Column(0).(*array.Int64).Value(i), d.Rows.Column(1).(*array.Int64).Value(i)
+		appends = append(appends, Append{Relation: stream, Partition: int32(partition), End: int(end), Time: now, More: true})
+	}
+	return appends
+}
