@@ -272,14 +272,39 @@ func (t *timed) continuedPiece(b processors.Batch) (processors.Batch, error) {
 	for i := range isNew {
 		isNew[i] = h.isNew(b, i)
 	}
-	if stored := op.Where(b, func(i int) bool { return !isNew[i] }); stored.Len() > 0 {
-		h.held = append(h.held, stored)
-		h.heldBytes += limit.Bytes(stored.Footprint())
-	}
-	if pool := t.meter.Pool(); h.heldBytes > pool.Limit() {
-		return processors.Batch{}, pool.Exhausted("one change of the groups whose input has expired", h.heldBytes)
+	if err := t.hold(op.Where(b, func(i int) bool { return !isNew[i] })); err != nil {
+		return processors.Batch{}, err
 	}
 	return op.Where(b, func(i int) bool { return isNew[i] }), nil
+}
+
+// hold takes ownership of changes of stored groups. Pieces may change the same groups again, so they are consolidated whenever they have
+// doubled.
+func (t *timed) hold(b processors.Batch) error {
+	h := t.history
+	if b.Len() == 0 {
+		return nil
+	}
+	h.held = append(h.held, b)
+	h.heldBytes += limit.Bytes(b.Footprint())
+	if h.heldBytes < 2*limit.Bytes(h.held[0].Footprint()) {
+		return nil
+	}
+	net, err := t.takeHeld(processors.Batch{})
+	h.held, h.heldBytes = []processors.Batch{net}, limit.Bytes(net.Footprint())
+	if pool := t.meter.Pool(); err == nil && h.heldBytes > pool.Limit() {
+		return pool.Exhausted("one change of the groups whose input has expired", h.heldBytes)
+	}
+	return err
+}
+
+// takeHeld returns the net change of the held rows and last, which it takes ownership of.
+func (t *timed) takeHeld(last processors.Batch) (processors.Batch, error) {
+	h := t.history
+	all, err := concatBatches(append(h.held, last)...)
+	h.held, h.heldBytes = nil, 0
+	defer all.Release()
+	return t.Consolidate(all), err
 }
 
 // continued turns the result of a step of the graph into the change of the view, by merging changes of stored groups into their stored rows.
@@ -293,14 +318,10 @@ func (t *timed) continued(b processors.Batch, err error) (processors.Batch, erro
 		defer b.Release()
 		return op.Where(b, func(i int) bool { return h.isNew(b, i) }), nil
 	}
-	if h.held != nil {
-		all, err := concatBatches(append(h.held, b)...)
-		h.held, h.heldBytes = nil, 0
-		if err != nil {
-			return all, err
+	if h.held != nil || t.watermarks != nil { // A tick with late rows takes several steps of the graph, which may change one group.
+		if b, err = t.takeHeld(b); err != nil {
+			return b, err
 		}
-		defer all.Release()
-		b = t.Consolidate(all)
 	}
 	defer b.Release()
 	return h.mergeAll(b)
@@ -405,10 +426,20 @@ func (h *history) retractPart(from, to int64, size int) processors.Batch {
 }
 
 // retractions returns the retractions of the buckets in [from, to). It replaces the rows of stored groups in computed, the graph's
-// retractions, with the stored rows. It takes ownership of computed.
+// retractions, with the stored rows that are still shown. It takes ownership of computed.
 func (h *history) retractions(computed processors.Batch, from, to int64) (processors.Batch, error) {
+	return h.replaceStored(computed, h.retractPart(from, to, math.MaxInt))
+}
+
+// hidden is retractions for the buckets before horizon, which a tier has retracted already.
+func (h *history) hidden(computed processors.Batch, horizon int64) (processors.Batch, error) {
+	rows, _ := h.rows.read(op.AppendTime(nil, op.Before), op.AppendTime(nil, horizon), math.MaxInt)
+	return h.replaceStored(computed, h.batch(rows, -1))
+}
+
+func (h *history) replaceStored(computed, stored processors.Batch) (processors.Batch, error) {
 	defer computed.Release()
-	return concatBatches(h.retractPart(from, to, math.MaxInt), op.Where(computed, func(i int) bool { return h.groupOf(computed, i) == nil }))
+	return concatBatches(stored, op.Where(computed, func(i int) bool { return h.groupOf(computed, i) == nil }))
 }
 
 // forget removes the buckets before a time, as the graph has.

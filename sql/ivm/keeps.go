@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
@@ -142,8 +143,11 @@ func (p *Program) StandOn(id delta.RelationID, finer *Program) {
 func (p *Program) TakeHidden(ctx context.Context) error {
 	for _, k := range p.time.kept {
 		if finer := k.finer; finer != nil && finer.expiring() {
-			finer.meter = processors.Meter{}
-			rows, err := finer.retractions(op.Before, finer.tier.horizon, finer.stepper(ctx, finer.Position()))
+			var rows processors.Batch
+			err := errs.Guard(func() (err error) { // A failure of the finer view's store is a panic.
+				rows, err = finer.retractHidden(ctx)
+				return err
+			})
 			k.unseen = finer.owned(negated(rows))
 			rows.Release()
 			if err != nil {
@@ -152,6 +156,17 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// retractHidden returns a tier's rows of all hidden buckets, with weight -1.
+func (t *timed) retractHidden(ctx context.Context) (processors.Batch, error) {
+	t.meter = processors.Meter{}
+	t.tier.buckets.Retract(op.Before, t.tier.horizon)
+	computed, err := t.stepper(ctx, t.Position())(nil)
+	if err != nil || t.history == nil {
+		return computed, err
+	}
+	return t.history.hidden(computed, t.tier.horizon)
 }
 
 // Preserves returns an input whose expired or earlier rows live on in a view, or in the windows or partial states of the views over it. Such
