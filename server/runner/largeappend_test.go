@@ -57,7 +57,7 @@ func TestPartsKeepTheirPartitions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := nodetest.StartWith(t, node.Config{Spill: node.Spill{Tick: 3}})
+			s := nodetest.StartWith(t, node.Config{Spill: node.Spill{Tick: 3, Changes: 100}})
 			c := latest(t, s)
 			arrive(t, s, func(statements ...string) { nodetest.Exec(t, c, statements...) })
 			nodetest.Eventually(t, c, "SELECT count(*), (SELECT count(*) FROM s__rejected) FROM s", "80|40")

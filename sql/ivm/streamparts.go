@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// If one append brings a stream more rows than fit in memory, they are passed on in parts, and Moment.Appends describes only the last part.
-// Each earlier part has a second delta that says which partition brought which of its rows. That delta takes the id under which a view
+// If one append brings a stream more rows than fit in memory, they are passed on in parts, which Moment.Appends does not describe.
+// Each part has a second delta that says which partition brought which of its rows. That delta takes the id under which a view
 // passes on its watermarks (stages.go), so it is stored and delivered together with the rows.
 
 var partitionsSchema = &row.Schema{Columns: []row.Column{{Type: row.T(row.Int8)}, {Type: row.T(row.Int8)}}}

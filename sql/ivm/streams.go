@@ -142,7 +142,7 @@ func (t *StreamTracker) change(id delta.RelationID) *trackedStream {
 	return s
 }
 
-// TakePart reads some rows that one append brings to a stream, as PartDeltas returns them. Take follows, with the last rows.
+// TakePart reads some rows that one append brings to a stream, as PartDeltas returns them. Take follows the last part.
 func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, stream delta.RelationID, deltas map[delta.RelationID]delta.Delta) {
 	t.follow(snap, now.UnixMicro())
 	s, rows := t.change(stream), deltas[stream]

@@ -226,8 +226,8 @@ func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []App
 		}
 		if s.stage {
 			appends = append(appends, stageAppends(m, s.id, inputs[watermarksOf(s.id)])...)
-		} else if earlier := partAppends(s.id, m.Now, inputs); earlier != nil { // A transaction's rows precede the event of its commit.
-			appends = append(earlier, appends...)
+		} else if part := partAppends(s.id, m.Now, inputs); part != nil { // A transaction's rows precede the event of its commit.
+			appends = append(part, appends...)
 		}
 		appends = append(appends, Append{Relation: s.id, Partition: Everywhere, End: s.rows.Len(), Time: m.Now, More: true})
 		delete(inputs, watermarksOf(s.id))

@@ -72,6 +72,9 @@ func TestSpilledBatch(t *testing.T) {
 			if a, b := changes(t, small, rel, from, 6), changes(t, large, rel, from, 6); a != b {
 				t.Errorf("relation %d since %d:\n%s\n%s", rel, from, a, b)
 			}
+			if a, b := changesAt(t, small, rel, from+1), changesAt(t, large, rel, from+1); a != b {
+				t.Errorf("relation %d at %d:\n%s\n%s", rel, from+1, a, b)
+			}
 		}
 	}
 }
@@ -146,4 +149,20 @@ func TestSpilledBatchCrash(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func changesAt(t *testing.T, s *heap.Store, rel delta.RelationID, seq uint64) (text string) {
+	snap, err := s.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = snap.Close() }()
+	err = snap.ChangesAt(rel, at(seq), func(d heap.Difference) error {
+		text += fmt.Sprintf("%s: %q to %q\n", d.Key, d.Old, d.New)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
 }

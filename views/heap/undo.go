@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
+	"math"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 )
 
 // An undo record holds the row that a key had before an append changed it. Its key is the relation, the append's Position and the row's
@@ -134,7 +137,7 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 }
 
 // ChangesAt calls fn, in key order, for each key of rel that the append at pos changed. It is for appends whose changes do not fit in
-// memory: it holds only the changes after pos there. fn may keep the bytes.
+// memory: it is faster than Changes if few changes follow pos. fn may keep the bytes.
 func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(Difference) error) error {
 	s, err := s.snapshotFor(rel)
 	if err != nil {
@@ -142,9 +145,12 @@ func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(D
 	}
 	var later map[string][]byte
 	if pos.Less(s.pos) {
-		if later, err = s.undo(rel, pos, s.pos); err != nil {
-			return err
-		}
+		later, err = s.undo(rel, pos, s.pos, s.state.store.opts.Batch)
+	}
+	if err == errMuchUndo {
+		return s.Changes(rel, delta.Position{Epoch: pos.Epoch, Sequence: pos.Sequence - 1}, pos, fn)
+	} else if err != nil {
+		return err
 	}
 	undone, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, pos, nil), UpperBound: appendUndoKey(nil, rel, after(pos), nil)})
 	if err != nil {
@@ -242,7 +248,7 @@ func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
 	if err := of.checkRemembered(metaRowsFrom, rel, p.at); err != nil {
 		return nil, err
 	}
-	m, err := of.undo(rel, p.at, of.pos)
+	m, err := of.undo(rel, p.at, of.pos, math.MaxInt64)
 	if err != nil {
 		return nil, err
 	}
@@ -284,8 +290,11 @@ func (s *Snapshot) checkKept(pos delta.Position) error {
 	return nil
 }
 
-// undo maps the Pebble key of each row that changed in (from, to] to the row at from, which is nil if the key was absent.
-func (s *Snapshot) undo(rel delta.RelationID, from, to delta.Position) (map[string][]byte, error) {
+var errMuchUndo = errors.New("the undo records do not fit in memory")
+
+// undo maps the Pebble key of each row that changed in (from, to] to the row at from, which is nil if the key was absent. It fails with
+// errMuchUndo if that takes more than room.
+func (s *Snapshot) undo(rel delta.RelationID, from, to delta.Position, room limit.Bytes) (map[string][]byte, error) {
 	it, err := s.s.NewIter(&pebble.IterOptions{
 		LowerBound: appendUndoKey(nil, rel, after(from), nil),
 		UpperBound: appendUndoKey(nil, rel, after(to), nil),
@@ -300,6 +309,10 @@ func (s *Snapshot) undo(rel delta.RelationID, from, to delta.Position) (map[stri
 		full = appendKey(full[:0], spaceRow, rel, key)
 		if _, seen := m[string(full)]; !seen { // the earliest record holds what was there at from
 			m[string(full)] = bytes.Clone(old)
+			room -= limit.Bytes(len(full) + len(old))
+		}
+		if room < 0 {
+			return errMuchUndo
 		}
 		return nil
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/ivm"
@@ -83,6 +84,10 @@ type Applier struct {
 	// heap. unbounded says that the tick may turn out to be large, and editBytes is then the size of its edits: see large.go.
 	large, unbounded bool
 	editBytes        int64
+	// emit takes the rows of streams in parts, and is nil while they fit in memory. declared are the streams whose past the append has read:
+	// see reread.go.
+	emit     func(stream delta.RelationID, deltas changes.Deltas) error
+	declared []*catalog.Relation
 	// loading are the topics that were created for tables whose definitions are not committed yet.
 	loading map[string]bool
 	it      record.Iterator

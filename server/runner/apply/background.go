@@ -143,7 +143,7 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 		return err
 	}
 	entries = slices.Clone(entries)
-	rest := &tick.Rest{Tables: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, IsLarge: a.large}
+	rest := &tick.Rest{Tables: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, IsLarge: a.unbounded}
 	for i := range entries {
 		if attached, ok := entries[i].Attachment.(*ingest.Decoded); ok {
 			entries[i].Attachment = new(*attached) // A copy, because the sequencer clears the original when the tick has ended.
@@ -179,7 +179,7 @@ func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []l
 		return err
 	}
 	defer a.discard()
-	err = a.writeEach(entries, func(e *log.Entry) error { return a.applyRecords(ctx, new(tick.Tick), e) })
+	err = a.writeEach(entries, func(e *log.Entry) error { return a.applyRecords(ctx, e) })
 	if err != nil {
 		return err
 	}

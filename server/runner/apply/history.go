@@ -21,6 +21,9 @@ func (a *Applier) history(t *tick.Tick, rel *catalog.Relation, pos log.Position)
 		a.touch(rel)
 		return nil
 	}
+	if rel.Kind == catalog.Stream {
+		a.declared = append(a.declared, rel)
+	}
 	err := a.past(t, rel, pos)
 	if errors.Is(err, log.ErrUnknownPartition) {
 		return nil // the topic has been dropped, and the drop follows in the log
@@ -70,9 +73,6 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 			if err := a.settle(); err != nil {
 				return err
 			}
-		}
-		if err := a.cutParts(t); err != nil {
-			return err
 		}
 		b, err := first.without(erased)
 		if err != nil {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -14,8 +13,10 @@ import (
 // transaction that was written in pieces, and the declaration of a relation over an existing topic. The size of those rows is known only
 // once they are decoded. Such an append is therefore alone in its tick, and the applier measures what it gathers:
 //
-//   - The rows of streams move to tick.Parts whenever they fill a piece.
 //   - The changes of tables are dropped once they are too large, and the tick's readers get them from the heap's undo records.
+//   - The rows of streams are dropped likewise, and the readers decode them from the log again (reread.go).
+//
+// So the applier needs no temporary files, and never waits for the tick's readers.
 
 // smallTransaction is the number of records up to which a Kafka transaction shares its tick, because a tick costs more than they do.
 const smallTransaction = 32
@@ -38,45 +39,14 @@ func (a *Applier) isLarge(e *log.Entry) bool {
 func (a *Applier) beginMeasuring(entries []log.Entry) {
 	a.large = a.isLarge(&entries[0])
 	a.unbounded = a.large || isUnbounded(&entries[0])
-	a.editBytes = 0
-}
-
-// cutParts moves the rows that streams have gathered to the tick's Parts, if they fill a piece. It is called before each batch that was
-// read back from the log.
-func (a *Applier) cutParts(t *tick.Tick) error {
-	rows, bytes := 0, 0
-	for _, c := range a.grown {
-		rows += c.Len()
-		bytes += c.Rows.Bytes()
-	}
-	if !a.unbounded || rows < a.o.PieceRows() && bytes < a.o.PieceBytes() {
-		return nil
-	}
-	if t.Parts == nil {
-		t.Parts = a.o.NewParts()
-	}
-	for _, c := range a.grown {
-		if c.Len() == 0 {
-			continue
-		}
-		part, err := c.TakePart(t.From, t.To)
-		if err != nil {
-			return err
-		}
-		if err := t.Parts.Add(c.Rel.ID, ivm.PartDeltas(part, a.parts)); err != nil {
-			return err
-		}
-	}
-	a.parts = a.parts[:0]
-	clear(a.noted)
-	return nil
+	a.editBytes, a.emit, a.declared = 0, nil, nil
 }
 
 // keepEdits adds edits of a table to the tick, or notes that its readers must get them from the heap. It may keep the slice.
 func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
 	if a.unbounded && !a.large {
 		a.editBytes += tick.EditBytes(edits...)
-		if a.editBytes > a.o.QueueBytes() {
+		if a.editBytes > a.o.TickBytes() {
 			a.dropEdits()
 		}
 	}

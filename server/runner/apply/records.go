@@ -50,12 +50,19 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 		t.Orders.Faults = orders.Faults
 		return a.expireRejected(orders.Rejected)
 	}
-	return a.applyRecords(ctx, t, e)
+	if err := a.applyRecords(ctx, e); err != nil {
+		return err
+	}
+	return a.leaveStreams(t, e)
 }
 
 // applyRecords applies the records of an append to the relations that the Applier owns.
-func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) error {
+func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	a.at, a.fromSQL = e.Position, e.Txn != 0
+	bulk := a.large && a.fromSQL && len(e.Commits) > 0
+	if bulk {
+		a.emit = dropPart
+	}
 	attached, _ := e.Attachment.(*ingest.Decoded)
 	if attached != nil && attached.Incomplete {
 		attached = nil
@@ -71,7 +78,7 @@ func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) 
 	related := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
 		return ok && topic != log.CatalogTopicID && a.owns(rel.ID) &&
-			(rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream)
+			(rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream && !bulk || rel.Events != nil)
 	}
 	if a.inHeap(snap, e) {
 		return nil
@@ -83,12 +90,6 @@ func (a *Applier) applyRecords(ctx context.Context, t *tick.Tick, e *log.Entry) 
 		case catalog.Table:
 			return a.table(rel, b, attached)
 		case catalog.Stream:
-			if err := a.cutParts(t); err != nil {
-				return err
-			}
-			if rel.Events != nil {
-				return a.events(rel, b)
-			}
 			return a.stream(snap, rel, b)
 		}
 		return nil
@@ -116,7 +117,14 @@ func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
 	return all
 }
 
+// stream applies a batch of a stream's topic.
 func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.PartitionBatch) error {
+	if err := a.limitStreams(); err != nil {
+		return err
+	}
+	if rel.Events != nil {
+		return a.events(rel, b)
+	}
 	faults, retried, err := a.decodeStream(rel, b)
 	if a.watermarked[rel.ID] && !a.fromSQL {
 		a.notePart(rel.ID, b.Partition.Index)

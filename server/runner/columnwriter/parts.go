@@ -8,17 +8,21 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
 )
 
 // applyParts applies the changes of a tick that is too large for memory to the column store and passes them on, one part
-// at a time. The last part of each relation is left in t, and the caller applies it like any other tick.
+// at a time. The last part of each table is left in t, and the caller applies it like any other tick.
 func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
 	if err := c.applyTableParts(ctx, t, t.Tables); err != nil {
 		return err
 	}
-	return t.Parts.Drain(func(stream delta.RelationID, deltas changes.Deltas) error {
+	if err := c.dropDeclared(ctx, t); err != nil || t.Parts == nil {
+		return err
+	}
+	return t.Parts(ctx, func(stream delta.RelationID, deltas changes.Deltas) error {
 		return c.applyStreamPart(ctx, t, stream, deltas)
 	})
 }
@@ -92,13 +96,31 @@ func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.P
 	return fn(edits, true)
 }
 
+// dropDeclared removes the parts that a crash has left of the streams which a tick declares over existing topics. The store would skip as
+// many rows, but the topics may have lost their first records since.
+func (c *Writer) dropDeclared(ctx context.Context, t *tick.Tick) error {
+	if !t.Declared || c.replay.ReplayEnd.Less(t.To) {
+		return nil
+	}
+	var drops []columnar.RelationChange
+	for _, d := range t.Changed {
+		if d.Before == nil && d.After.Kind == catalog.Stream {
+			drops = append(drops, columnar.RelationChange{Relation: d.After.ID, Drop: true})
+		}
+	}
+	return c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, drops...) })
+}
+
 // applyStreamPart applies one of the tick's Parts to the column store, and passes it on.
 func (c *Writer) applyStreamPart(ctx context.Context, t *tick.Tick, stream delta.RelationID, deltas changes.Deltas) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
+	rows := deltas[stream]
+	rows.From, rows.To = t.From, t.To
+	deltas[stream] = rows
 	c.notePart(stream, deltas)
-	change := columnar.RelationChange{Relation: stream, Rows: deltas[stream].Rows, Time: t.Moment.Now.UnixMicro()}
+	change := columnar.RelationChange{Relation: stream, Rows: rows.Rows, Time: t.Moment.Now.UnixMicro()}
 	change.Rows.Retain()
 	err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, change) })
 	if err != nil || !c.readers.IsRead(stream) {

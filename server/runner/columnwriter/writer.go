@@ -40,7 +40,7 @@ type Writer struct {
 }
 
 // New returns a writer of o.Columnar. If a tick has too many rows of a stream for memory, they are applied in parts, and notePart is called
-// with each part but the last.
+// with each part.
 func New(o *tick.Options, replay tick.Replay, readers Readers, notePart func(stream delta.RelationID, deltas changes.Deltas)) *Writer {
 	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, notePart: notePart,
 		behind: map[delta.RelationID]bool{}, queue: workers.NewQueue(o.QueueBytes())}

@@ -159,5 +159,5 @@ func tickBytes(t *tick.Tick) (n int64) {
 	for _, rec := range t.EachRecord {
 		n += int64(processors.Batch{Rows: rec}.Bytes()) + rec.NumCols()*columnOverhead
 	}
-	return n + t.Parts.Bytes() + tick.Overhead
+	return n + tick.Overhead
 }

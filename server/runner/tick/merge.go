@@ -108,10 +108,10 @@ func (t *Tick) TakeStream(c *Changes) {
 	c.pieces, c.inPieces, c.Appends = nil, 0, nil
 }
 
-// TakePart removes the rows that a stream has received so far from the tick's only append.
-func (c *Changes) TakePart(from, to delta.Position) (delta.Delta, error) {
+// TakePart removes the rows that a stream has received so far from one append. The delta has no Positions.
+func (c *Changes) TakePart() (delta.Delta, error) {
 	c.endPiece()
 	rec, err := concatenate(c.pieces)
 	c.pieces, c.inPieces = nil, 0
-	return delta.Delta{Relation: c.Rel.ID, From: from, To: to, Rows: rec}, err
+	return delta.Delta{Relation: c.Rel.ID, Rows: rec}, err
 }

@@ -1,6 +1,10 @@
 package tick
 
-import "github.com/miracledb/miracledb/internal/limit"
+import (
+	"cmp"
+
+	"github.com/miracledb/miracledb/internal/limit"
+)
 
 const (
 	// PartRows is the number of changes of a large tick that are applied at once.
@@ -19,3 +23,9 @@ func (o *Options) PieceBytes() int { return int(min(MaxPieceBytes, o.Memory.Limi
 // QueueBytes is the memory limit of the ticks that wait between the applier and runner/maintain. The changes that wait for the views have a
 // separate limit of the same size.
 func (o *Options) QueueBytes() int64 { return int64(min(o.Memory.Limit()/16, MaxQueued)) }
+
+// TickBytes is the size up to which the changes that one append makes to tables, or to streams, are held in memory.
+func (o *Options) TickBytes() int64 {
+	share := o.Memory.Limit() / 8
+	return int64(cmp.Or(o.ChangeMemory, share))
+}

@@ -1,6 +1,7 @@
 package tick
 
 import (
+	"context"
 	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -9,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -29,8 +31,9 @@ type Tick struct {
 	Appends map[delta.RelationID][]columnar.Append
 	// Large lists the keyed tables whose changes do not fit in memory and are stored only in the heap. Such a tick has one append.
 	Large []*catalog.Relation
-	// Parts has the rows of streams that precede those in Streams and do not fit in memory, or is nil. Such a tick has one append.
-	Parts *Parts
+	// Parts, unless it is nil, yields the rows of all streams instead of Streams, because they do not fit in memory. It reads them from the
+	// log. Such a tick has one append.
+	Parts func(ctx context.Context, yield func(stream delta.RelationID, deltas changes.Deltas) error) error
 	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table whose writes have moved to
 	// the background because of a large append.
 	Rest *Rest
@@ -64,7 +67,7 @@ type Rest struct {
 	// Tables are the relations that it may change, and Bytes estimates its memory.
 	Tables []delta.RelationID
 	Bytes  int64
-	// IsLarge says that the changes do not fit into memory, so that Large will list the changed tables instead of Edits having their rows.
+	// IsLarge says that the changes may not fit into memory. Large then lists the changed tables instead of Edits having their rows.
 	// Both are set when Job has succeeded.
 	IsLarge bool
 	Job     *workers.Job
@@ -75,9 +78,8 @@ type Rest struct {
 // Definition is one change of the catalog.
 type Definition struct{ Before, After *catalog.Relation }
 
-// Release releases the tick's deltas, its parts and its snapshot.
+// Release releases the tick's deltas and its snapshot.
 func (t *Tick) Release() {
-	t.Parts.Close()
 	for _, d := range t.Deltas {
 		d.Release()
 	}

@@ -188,7 +188,7 @@ func (t *Step) addInput(deltas changes.Deltas, v *view, chunks []*changes.Chunk)
 
 // feedParts passes the chunks of the large inputs to part one at a time, those of append-only inputs last. It returns the chunks that are
 // left for the circuit's last call in the step: the last chunk of each large input, and all chunks of each small one. If the events of a
-// temporal join are large, it passes on all chunks of the joined table first, because the join must see them before the first event.
+// temporal join or a final view are large, it passes on all chunks of the joined tables first, which the first event must see.
 func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Deltas) error) (rest []changedInput, _ error) {
 	eventsInParts := slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge && in.rel.OnlyAdds() })
 	for _, events := range []bool{false, true} {
@@ -197,7 +197,7 @@ func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Delta
 				continue
 			}
 			first := 0
-			if eventsInParts && !events && v.rel.Temporal {
+			if eventsInParts && !events && (v.rel.Temporal || v.rel.Final) {
 				first = len(in.chunks)
 			} else if in.isLarge {
 				first = len(in.chunks) - 1

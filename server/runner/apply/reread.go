@@ -1,0 +1,98 @@
+package apply
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// The rows that one append brings to streams may not fit in memory (large.go). The applier then decodes the records only to find those that
+// it must reject, or not at all if SQL has written them. The tick gets a function, tick.Parts, which decodes them with an Applier of its
+// own and passes the rows on in parts.
+
+// dropPart is Applier.emit for rows that will be decoded again.
+func dropPart(delta.RelationID, changes.Deltas) error { return nil }
+
+// limitStreams bounds the rows that streams have gathered in the current append. It is called before each of their batches.
+func (a *Applier) limitStreams() error {
+	if !a.unbounded {
+		return nil
+	}
+	rows, bytes := 0, 0
+	for _, c := range a.grown {
+		rows += c.Len()
+		bytes += c.Rows.Bytes()
+	}
+	if a.emit == nil && int64(bytes) > a.o.TickBytes() {
+		a.emit = dropPart
+	}
+	if a.emit == nil || rows < a.o.PieceRows() && bytes < a.o.PieceBytes() {
+		return nil
+	}
+	return a.emitParts()
+}
+
+// emitParts passes the rows that each stream has gathered to a.emit.
+func (a *Applier) emitParts() error {
+	for _, c := range a.grown {
+		if c.Len() == 0 {
+			continue
+		}
+		if a.watermarked[c.Rel.ID] {
+			a.notePart(c.Rel.ID, ivm.Everywhere)
+		}
+		part, err := c.TakePart()
+		if err != nil {
+			return err
+		}
+		if err := a.emit(c.Rel.ID, ivm.PartDeltas(part, a.parts)); err != nil {
+			return err
+		}
+	}
+	a.parts = a.parts[:0]
+	clear(a.noted)
+	return nil
+}
+
+// leaveStreams is called at the end of an append. If some of its rows were dropped, it drops the rest and gives the tick its Parts.
+func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
+	if a.emit == nil {
+		return nil
+	}
+	o, snap, declared, entry := a.o, a.o.Catalog.Current(), a.declared, *e
+	t.Parts = func(ctx context.Context, yield func(delta.RelationID, changes.Deltas) error) error {
+		second := newApplier(o)
+		second.unbounded, second.emit, second.noted = true, yield, map[delta.RelationID]int{}
+		return second.reread(ctx, snap, declared, &entry)
+	}
+	return a.emitParts()
+}
+
+// reread decodes the past of the streams that an append has declared, and then the records of streams that take effect with it. It writes
+// nothing, because the Applier has no batch.
+func (a *Applier) reread(ctx context.Context, snap *catalog.Snapshot, declared []*catalog.Relation, e *log.Entry) error {
+	for _, rel := range declared {
+		if err := a.history(new(tick.Tick), rel, e.Position); err != nil {
+			return err
+		}
+	}
+	a.at, a.fromSQL = e.Position, e.Txn != 0
+	isStream := func(topic log.TopicID) bool {
+		rel, ok := snap.ByTopic(topic)
+		return ok && rel.Kind == catalog.Stream
+	}
+	err := record.Effects(ctx, a.o.Log, e, isStream, func(b log.PartitionBatch) error {
+		rel, _ := snap.ByTopic(b.Partition.Topic)
+		return a.stream(snap, rel, b)
+	})
+	if err != nil {
+		return err
+	}
+	return a.emitParts()
+}
