@@ -163,6 +163,9 @@ func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position
 		if err := Restarted(v, r.rel, at); err != nil {
 			return err
 		}
+		if err := v.AwaitColumns(ctx, r.rel.ID); err != nil {
+			return err
+		}
 		if of, ok := v.Columns(r.rel.ID); ok {
 			return r.inSharedOrder(v, func(fn visitor) error { return of.RowsAt(ctx, at, r.inserted(fn)) }, fn)
 		}
@@ -186,6 +189,9 @@ func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position
 func (r *reader) appended(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
 	if !r.rel.OnlyAdds() {
 		return ingest.Appended(ctx, r.o.Log, r.rel, nil, from, to, numbered(fn))
+	}
+	if err := v.AwaitColumns(ctx, r.rel.ID); err != nil {
+		return err
 	}
 	of, ok := v.Columns(r.rel.ID)
 	if !ok {

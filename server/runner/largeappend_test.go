@@ -1,6 +1,7 @@
 package runner_test
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -158,4 +160,67 @@ func TestLargeKafkaTransactionOvertakesWriters(t *testing.T) {
 	nodetest.Exec(t, reader, "COMMIT")
 	fixture.MustSucceed(t, <-later)
 	answers(t, c, "SELECT count(*), sum(n), (SELECT count(*) FROM parent) FROM r", "50|5001|1")
+}
+
+// holdLargeAppend commits a transaction into the stream s, which stays behind until finish is called. Two appends follow it.
+func holdLargeAppend(t *testing.T, config node.Config, bySQL bool) (s *nodetest.Server, c *pgx.Conn, finish func()) {
+	var slow heldViews
+	config.BeforeStep, config.Spill = slow.wait, node.Spill{Tick: 20, Transaction: limit.KiB}
+	s = nodetest.StartWith(t, config)
+	t.Cleanup(slow.open)
+	c = latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz) WITH (append_only, partitions = 2, event_time = 'ts', watermark = '5 s', idle_timeout = '1 hour')",
+		"CREATE MATERIALIZED VIEW older WITH (emit = 'on_window_close') AS "+fixture.ByMinutes,
+		"CREATE TABLE events (id int) WITH (append_only)", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM events", "CHECKPOINT")
+	slow.hold(findView(s, "s"))
+	if bySQL {
+		nodetest.Exec(t, s.Connect(t), "INSERT INTO s SELECT '2026-01-01T10:00:30Z'::timestamptz + i / 20 * interval '1 minute' FROM generate_series(0, 59) i")
+	} else {
+		producer := newProducer(t, s, kgo.TransactionalID("large"))
+		fixture.MustSucceed(t, producer.BeginTransaction())
+		for i := range 60 {
+			send(t, producer, "s", i%2, fmt.Sprintf(`{"ts": "2026-01-01T10:%02d:30Z"}`, i/20))
+		}
+		fixture.MustSucceed(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	}
+	producer := newProducer(t, s)
+	send(t, producer, "s", 0, `{"ts": "2026-01-01T10:09:30Z"}`)
+	send(t, producer, "s", 1, `{"ts": "no time"}`)
+	nodetest.Exec(t, c, "INSERT INTO events VALUES (1)", "CREATE TABLE later (id int)", "INSERT INTO events VALUES (2)")
+	answers(t, c, "SELECT count, (SELECT max(id) FROM events) FROM other", "2|2")
+	return s, c, slow.open
+}
+
+// expectLargeAppend checks the result of holdLargeAppend. Partition 1 holds back the last window of the transaction, also in a new view.
+func expectLargeAppend(t *testing.T, c *pgx.Conn) {
+	t.Helper()
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW IF NOT EXISTS newer WITH (emit = 'on_window_close') AS "+fixture.ByMinutes)
+	answers(t, c, "SELECT count(*), (SELECT count(*) FROM s__rejected) FROM s", "61|1")
+	answers(t, c, "SELECT sum(n), (SELECT sum(n) FROM newer), (SELECT sum(late_rows) FROM miracledb_views) FROM older", "40|40|0")
+}
+
+func TestLargeAppendToAStreamDelaysNoOtherRelation(t *testing.T) {
+	for _, bySQL := range []bool{false, true} {
+		s, c, finish := holdLargeAppend(t, node.Config{}, bySQL)
+		waits(t, c, "TABLE s")
+		waits(t, c, "TABLE older")
+		created := background(s.Connect(t), "CREATE MATERIALIZED VIEW newer WITH (emit = 'on_window_close') AS "+fixture.ByMinutes)
+		nodetest.Exec(t, c, "INSERT INTO events VALUES (3)")
+		answers(t, c, "TABLE other", "3")
+		finish()
+		fixture.MustSucceed(t, <-created)
+		expectLargeAppend(t, c)
+	}
+}
+
+func TestCrashWhileAStreamIsBehind(t *testing.T) {
+	for _, bySQL := range []bool{false, true} {
+		disk, crashed := vfs.NewCrashableMem(), t.TempDir()
+		s, _, finish := holdLargeAppend(t, node.Config{Data: "/data", Host: node.Host{FS: disk}}, bySQL)
+		fixture.MustSucceed(t, errors.Join(s.Tables.Flush(), s.Views.Flush(), s.Columnar.Flush()))
+		_, err := vfs.Clone(disk.CrashClone(vfs.CrashCloneCfg{}), vfs.Default, "/data", crashed)
+		fixture.MustSucceed(t, err)
+		finish()
+		expectLargeAppend(t, latest(t, nodetest.StartWith(t, node.Config{Data: crashed})))
+	}
 }

@@ -24,6 +24,17 @@ type StreamProgress struct {
 	// Floor is the stream's watermark at the time when its watermark delay was last raised, or nil. The watermarks of older views stay there
 	// until the stream has caught up.
 	Floor *int64 `json:"floor,omitempty"`
+
+	// known, unless it is nil, is closed once the fields after Stream are set: see deferredticks.go.
+	known chan struct{}
+}
+
+// awaited returns p once it is known.
+func (p *StreamProgress) awaited() *StreamProgress {
+	if p.known != nil {
+		<-p.known
+	}
+	return p
 }
 
 // Streams has the progress of all streams with a watermark, in the order of their ids. It is immutable.
@@ -36,7 +47,7 @@ func (list Streams) find(id delta.RelationID) (int, bool) {
 // decode returns the progress of a stream. Nothing is known of one that the list lacks.
 func (list Streams) decode(id delta.RelationID) (known streamState, incomplete bool) {
 	i, found := list.find(id)
-	if !found || decodeWords(list[i].State, known.fields) != nil {
+	if !found || decodeWords(list[i].awaited().State, known.fields) != nil {
 		return noState, true
 	}
 	return known, list[i].Incomplete
@@ -44,7 +55,7 @@ func (list Streams) decode(id delta.RelationID) (known streamState, incomplete b
 
 // floorOf returns the StreamProgress.Floor of a stream, or op.Before.
 func (list Streams) floorOf(id delta.RelationID) int64 {
-	if i, found := list.find(id); found && list[i].Floor != nil {
+	if i, found := list.find(id); found && list[i].awaited().Floor != nil {
 		return *list[i].Floor
 	}
 	return op.Before
@@ -58,6 +69,9 @@ type StreamTracker struct {
 	// changed are the streams whose entries in last are out of date.
 	changed []*trackedStream
 	last    Streams
+	// lent are the streams that other trackers follow. In such a tracker, only is its stream.
+	lent map[delta.RelationID]loan
+	only delta.RelationID
 }
 
 type trackedStream struct {
@@ -68,7 +82,7 @@ type trackedStream struct {
 // NewStreamTracker returns a tracker that continues after a tick with the catalog snap and the time now. saved is the result of Streams for
 // that tick, or nil.
 func NewStreamTracker(snap *catalog.Snapshot, now time.Time, saved Streams) *StreamTracker {
-	t := &StreamTracker{now: now.UnixMicro()}
+	t := &StreamTracker{now: now.UnixMicro(), lent: map[delta.RelationID]loan{}}
 	t.follow(snap, t.now)
 	for id, s := range t.streams {
 		s.streamState, s.incomplete = saved.decode(id)
@@ -85,7 +99,11 @@ func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
 	before := t.streams
 	t.streams, t.changed, t.last = map[delta.RelationID]*trackedStream{}, nil, nil
 	for _, rel := range snap.Relations() {
-		if rel.Kind != catalog.Stream {
+		if rel.Kind != catalog.Stream || t.only != 0 && rel.ID != t.only {
+			continue
+		}
+		if l, isLent := t.lent[rel.ID]; isLent {
+			t.last = append(t.last, l.progress)
 			continue
 		}
 		if _, ok := plan.Watermark(rel); !ok || rulesOf(rel).released() {

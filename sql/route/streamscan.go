@@ -25,10 +25,8 @@ func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator
 	if s.held == nil {
 		return nil, errs.New(errs.Internal, "stream %q is read without a version", q.Relation.Name)
 	}
-	if q.Relation.Events != nil { // The iterator would wait for an erasure too, but could not be canceled.
-		if err := s.held.Value.AwaitColumns(ctx, q.Relation.ID); err != nil {
-			return nil, err
-		}
+	if err := s.s.awaitColumns(ctx, s.held, q.Relation); err != nil {
+		return nil, err
 	}
 	if s.past() {
 		return s.pastStream(ctx, q.Relation, s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, nil))
@@ -40,6 +38,14 @@ func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator
 	return it, nil
 }
 
+// awaitColumns waits for a relation that is behind or is being erased from. An iterator would wait too, but could not be canceled.
+func (s *Reader) awaitColumns(ctx context.Context, held Version, rel *catalog.Relation) error {
+	if !held.Value.IsBehind(rel.ID) {
+		return nil
+	}
+	return s.o.AwaitStores(ctx, func(ctx context.Context) error { return held.Value.AwaitColumns(ctx, rel.ID) })
+}
+
 // EachStored calls fn with every committed row of a stream.
 func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(row.Row) error) (err error) {
 	if err := s.Whole(rel, "a change that checks or rewrites the stored rows"); err != nil && !s.uncommitted(rel) {
@@ -48,6 +54,9 @@ func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(
 	held, err := s.acquire(ctx, false, rel)
 	if err != nil {
 		return err
+	}
+	if err := s.awaitColumns(ctx, held, rel); err != nil {
+		return errors.Join(err, held.Release())
 	}
 	it := s.newColumnIterator(ctx, held, rel, nil)
 	defer func() { err = errors.Join(err, it.Close()) }()

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Background applies the changes that one large tick has for some keyed relations, while later ticks are applied to the other relations.
+// Background applies the changes that one large tick has for some relations, while later ticks are applied to the other relations.
 // Until it ends, its relations keep their old Position in the manifest, their readers wait, and only later Backgrounds may change them, in
 // order.
 type Background struct {
@@ -19,31 +19,48 @@ type Background struct {
 	shown map[*relation]*Relation
 }
 
-// Leave begins a Background for the relations in schemas. It is called before the Apply of the tick that ends at to. The caller must call
-// End.
-func (s *Store) Leave(to delta.Position, schemas map[delta.RelationID]*arrow.Schema) *Background {
+// Leave begins a Background for some relations with keys and some without, given by their schemas. It is called before the Apply of the
+// tick that ends at to. The caller must call End. No relation may have an unfinished erasure.
+func (s *Store) Leave(to delta.Position, keyed, unkeyed map[delta.RelationID]*arrow.Schema) *Background {
 	a := &s.apply
 	a.Lock()
 	defer a.Unlock()
 	g := &Background{store: s, from: a.position, to: to, shown: map[*relation]*Relation{}}
-	for id, schema := range schemas {
-		r := a.relations[id]
-		if r == nil { // A manifest without the relation would say that it is empty at the store's Position.
-			r = &relation{id: id, keyed: true, schema: schema, dirty: true}
-			a.relations[id] = r
-		}
-		shown := s.view(&relation{id: id, keyed: true, schema: schema})
-		shown.debt = &debt{ended: make(chan struct{})}
-		g.shown[r] = shown
-		r.background = append(r.background, g)
-		s.noteChange(r)
+	for id, schema := range keyed {
+		g.add(&relation{id: id, keyed: true, schema: schema})
+	}
+	for id, schema := range unkeyed {
+		g.add(&relation{id: id, schema: schema})
 	}
 	return g
 }
 
-// Apply applies some of the changes of one relation. Other ticks wait meanwhile, so a call should have few changes. Errors: those of
-// Store.Apply.
-func (g *Background) Apply(change RelationChange) error {
+// add adds a relation, given as it is without rows. Caller holds apply.
+func (g *Background) add(empty *relation) {
+	s := g.store
+	shown := s.view(empty)
+	shown.debt = &debt{ended: make(chan struct{})}
+	r := s.apply.relations[empty.id]
+	if r == nil { // A manifest without the relation would say that it is empty at the store's Position.
+		r = empty
+		r.dirty = true
+		s.apply.relations[r.id] = r
+	}
+	shown.size.Rows = r.live
+	g.shown[r] = shown
+	r.background = append(r.background, g)
+	s.noteChange(r)
+}
+
+// Apply applies some of the changes of one relation. Other ticks wait meanwhile, so a call should have few changes. Rows without keys must
+// belong to a tick of one append, as for Store.ApplyPart. Errors: those of Store.Apply.
+func (g *Background) Apply(change RelationChange) error { return g.apply(change, false) }
+
+// Finish applies the last change of a relation without keys, and makes its changes visible. No flush sees the one without the other, so
+// the rows may belong to several appends.
+func (g *Background) Finish(change RelationChange) error { return g.apply(change, true) }
+
+func (g *Background) apply(change RelationChange, isLast bool) error {
 	s := g.store
 	s.apply.Lock()
 	isCrowded := s.apply.memory >= 3*int64(s.opts.AllTails)/2 // The other ticks would soon have to wait for the flush.
@@ -58,7 +75,11 @@ func (g *Background) Apply(change RelationChange) error {
 	if err := s.applyChanges(g.to, []RelationChange{change}); err != nil {
 		return err
 	}
-	return s.feed(s.apply.relations[change.Relation])
+	r := s.apply.relations[change.Relation]
+	if isLast {
+		g.reveal(r)
+	}
+	return s.feed(r)
 }
 
 // End makes the changes visible. After a failure, all reads of the relations fail until the store is opened again.
@@ -67,26 +88,39 @@ func (g *Background) End(failure error) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	for r, shown := range g.shown {
-		if failure != nil {
+		if failure == nil {
+			g.reveal(r)
+		} else {
 			shown.failure = failure
 			close(shown.debt.ended)
-			continue
 		}
-		shown.debt.paid.Store(r.owe(s.view(r)))
-		close(shown.debt.ended)
-		shown.release()
-		r.background = slices.Delete(r.background, 0, 1)
-		r.dirty = true
-		s.noteChange(r)
 	}
+}
+
+// reveal ends the Background for one relation. Caller holds apply.
+func (g *Background) reveal(r *relation) {
+	s, shown := g.store, g.shown[r]
+	delete(g.shown, r)
+	shown.debt.paid.Store(r.owe(s.view(r)))
+	close(shown.debt.ended)
+	shown.release()
+	r.background = slices.Delete(r.background, 0, 1)
+	r.unfinished, r.dirty = unfinished{}, true
+	s.noteChange(r)
+}
+
+// IsBehind reports whether a Background or an erasure was changing the relation when the snapshot was taken.
+func (s *Snapshot) IsBehind(id delta.RelationID) bool {
+	r, ok := s.v.relations.get(id)
+	return ok && r.debt != nil && r.debt.ended != nil
 }
 
 // Await waits until the Backgrounds or the erasure that the relation lacks have ended. Snapshot.Relation waits too, but cannot be canceled.
 func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
-	r, ok := s.v.relations.get(id)
-	if !ok || r.debt == nil || r.debt.ended == nil {
+	if !s.IsBehind(id) {
 		return nil
 	}
+	r, _ := s.v.relations.get(id)
 	select {
 	case <-r.debt.ended:
 		return r.failure

@@ -24,7 +24,7 @@ func (u *unfinished) take(rec arrow.Record) arrow.Record {
 func (s *Store) endTick() {
 	for id := range s.apply.unfinished {
 		if r := s.apply.relations[id]; r != nil && r.unfinished.rows > 0 {
-			if !r.saved.Position.Less(s.apply.position) {
+			if !r.saved.Position.Less(s.apply.position) || len(r.background) > 0 {
 				continue
 			}
 			r.unfinished, r.dirty = unfinished{}, true

@@ -74,7 +74,15 @@ func (v *Version) columnsWith(id delta.RelationID) *columnar.Snapshot {
 	return v.columns
 }
 
-// AwaitColumns waits until Columns need not wait for a table that is behind, or for an erasure.
+// IsBehind reports whether AwaitColumns may have to wait.
+func (v *Version) IsBehind(id delta.RelationID) bool {
+	if v.Of != nil {
+		v = v.Of.Value
+	}
+	return v.columns.IsBehind(id)
+}
+
+// AwaitColumns waits until Columns need not wait for a relation that is behind, or for an erasure.
 func (v *Version) AwaitColumns(ctx context.Context, id delta.RelationID) error {
 	if v.Of != nil {
 		v = v.Of.Value

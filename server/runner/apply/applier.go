@@ -114,7 +114,7 @@ func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
 func newApplier(o *tick.Options) *Applier {
 	return &Applier{o: o, codecs: map[delta.RelationID]*ingest.Codec{}, watermarked: map[delta.RelationID]bool{},
 		committed: map[delta.RelationID]*ingest.Committed{}, open: map[delta.RelationID]*tick.Changes{}, touched: map[delta.RelationID]*catalog.Relation{},
-		referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}, widths: widths{}, runs: map[delta.RelationID]*tableRun{}}
+		noted: map[delta.RelationID]int{}, referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}, widths: widths{}, runs: map[delta.RelationID]*tableRun{}}
 }
 
 // Next returns the next entries of the log, and waits until there is at least one.

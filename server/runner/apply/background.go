@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"iter"
 	"maps"
 	"slices"
 
@@ -19,8 +20,11 @@ import (
 // the first continues with all other relations. The second Applier also takes the later changes of those tables, until it has caught up. A
 // catalog change that concerns them waits for that, and so does an expiration of rejected records. The heap makes the readers of those
 // tables wait, and records what a crash would lose: see heap.Omission.
+//
+// A stream falls behind here only with its rejected records. The second Applier decodes its batches to find those, and the first still
+// supplies the rows.
 
-// tableSet has tables and rejected relations by their ids.
+// tableSet has tables, streams and rejected relations by their ids.
 type tableSet map[delta.RelationID]*catalog.Relation
 
 // background is the first Applier's state for the tables that are behind.
@@ -78,21 +82,34 @@ func findUsedTables(snap *catalog.Snapshot, entries []log.Entry) (list []tableSe
 	isProduced := map[log.TopicID]bool{}
 	for i := range entries {
 		e := &entries[i]
-		for _, b := range e.Batches {
-			isProduced[b.Partition.Topic] = isProduced[b.Partition.Topic] || e.Txn == 0
-		}
-		for _, r := range e.Commits {
-			isProduced[r.Partition.Topic] = isProduced[r.Partition.Topic] || e.Txn == 0
+		for topic := range topicsOf(e) {
+			isProduced[topic] = isProduced[topic] || e.Txn == 0
 		}
 	}
-	for topic, checksReferences := range isProduced {
-		if rel, ok := snap.ByTopic(topic); ok && rel.Kind == catalog.Table {
+	for topic, produced := range isProduced {
+		if rel, ok := snap.ByTopic(topic); ok && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream && rel.Events == nil && produced) {
 			used := tableSet{}
-			used.add(snap, rel, checksReferences)
+			used.add(snap, rel, produced && rel.Kind == catalog.Table)
 			list = append(list, used)
 		}
 	}
 	return list
+}
+
+// topicsOf yields the topics whose records take effect with an append, some of them several times.
+func topicsOf(e *log.Entry) iter.Seq[log.TopicID] {
+	return func(yield func(log.TopicID) bool) {
+		for _, b := range e.Effective() {
+			if !yield(b.Partition.Topic) {
+				return
+			}
+		}
+		for _, r := range e.Commits {
+			if !yield(r.Partition.Topic) {
+				return
+			}
+		}
+	}
 }
 
 // add adds a table and its relation of rejected records. If connected is set, it also adds all tables that are connected to it by foreign
@@ -169,6 +186,7 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []log.Entry) (err error) {
 	a.edits, a.behind = map[delta.RelationID][]heap.Edit{}, tableSet{}
 	a.beginMeasuring(entries)
+	a.emit = dropPart
 	for _, id := range o.IDs {
 		a.behind[id], _ = a.o.Catalog.Current().ByID(id)
 	}

@@ -59,10 +59,6 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 // applyRecords applies the records of an append to the relations that the Applier owns.
 func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	a.at, a.fromSQL = e.Position, e.Txn != 0
-	bulk := a.large && a.fromSQL && len(e.Commits) > 0
-	if bulk {
-		a.emit = dropPart
-	}
 	attached, _ := e.Attachment.(*ingest.Decoded)
 	if attached != nil && attached.Incomplete {
 		attached = nil
@@ -77,8 +73,10 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	snap := a.o.Catalog.Current()
 	related := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
-		return ok && topic != log.CatalogTopicID && a.owns(rel.ID) &&
-			(rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil) || rel.Kind == catalog.Stream && !bulk || rel.Events != nil)
+		if ok && rel.Kind == catalog.Stream {
+			return a.decodes(rel, e)
+		}
+		return ok && topic != log.CatalogTopicID && a.owns(rel.ID) && rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil)
 	}
 	if a.inHeap(snap, e) {
 		return nil
@@ -98,6 +96,19 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 		return err
 	}
 	return a.settle()
+}
+
+// decodes reports whether this Applier must decode the records of a stream that take effect with an append. If it leaves their rows to the
+// tick's readers, it sets a.emit.
+func (a *Applier) decodes(rel *catalog.Relation, e *log.Entry) bool {
+	if a.background == nil {
+		return a.owns(rel.ID) && !a.fromSQL
+	}
+	if !a.large || len(e.Commits) == 0 || !a.fromSQL && a.owns(rel.ID) {
+		return true
+	}
+	a.emit = dropPart
+	return rel.Events != nil // The heap needs its events.
 }
 
 // inHeap handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed tables, which saves
@@ -129,10 +140,10 @@ func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.Pa
 	if a.watermarked[rel.ID] && !a.fromSQL {
 		a.notePart(rel.ID, b.Partition.Index)
 	}
-	if err == nil {
-		err = a.unreject(rel, retried)
+	if err != nil || !a.owns(rel.ID) {
+		return err
 	}
-	if err != nil {
+	if err := a.unreject(rel, retried); err != nil {
 		return err
 	}
 	return a.reject(snap, rel, b.Partition.Index, faults)

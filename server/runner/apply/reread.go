@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
@@ -13,7 +14,7 @@ import (
 )
 
 // The rows that one append brings to streams may not fit in memory (large.go). The applier then decodes the records only to find those that
-// it must reject, or not at all if SQL has written them. The tick gets a function, tick.Parts, which decodes them with an Applier of its
+// it must reject, in the background if it can (background.go), and not at all if SQL has written them. The tick gets a function, tick.Parts, which decodes them with an Applier of its
 // own and passes the rows on in parts.
 
 // dropPart is Applier.emit for rows that will be decoded again.
@@ -66,9 +67,18 @@ func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 		return nil
 	}
 	o, snap, declared, entry := a.o, a.o.Catalog.Current(), a.declared, *e
+	t.InParts = slices.Clone(declared)
+	for topic := range topicsOf(e) {
+		if rel, ok := snap.ByTopic(topic); ok && rel.Kind == catalog.Stream && !slices.Contains(t.InParts, rel) {
+			t.InParts = append(t.InParts, rel)
+		}
+	}
+	if len(t.InParts) == 0 {
+		return nil
+	}
 	t.Parts = func(ctx context.Context, yield func(delta.RelationID, changes.Deltas) error) error {
 		second := newApplier(o)
-		second.unbounded, second.emit, second.noted = true, yield, map[delta.RelationID]int{}
+		second.unbounded, second.emit = true, yield
 		return second.reread(ctx, snap, declared, &entry)
 	}
 	return a.emitParts()

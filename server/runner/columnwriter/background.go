@@ -8,8 +8,10 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
@@ -20,7 +22,9 @@ import (
 
 // Rest is the part of a tick that is applied in the background.
 type Rest struct {
-	tables  []delta.RelationID
+	tables []delta.RelationID
+	// streams has an entry for each stream among tables.
+	streams map[delta.RelationID]*ivm.DeferredTick
 	tick    tick.Tick
 	bytes   int64
 	columns *columnar.Background
@@ -29,47 +33,77 @@ type Rest struct {
 // Background returns the last background job. Once it has ended, the column store has all ticks so far.
 func (c *Writer) Background() *workers.Job { return c.queue.Last() }
 
-// Divide removes from a tick the changes of the tables that are written in the background, and returns them, or nil if the tick has none.
-// It is called before Apply. The caller must pass a result that is not nil to Start.
+// Divide removes from a tick the changes of the relations that are written in the background, and returns them, or nil if the tick has
+// none. It is called before Apply. The caller must pass a result that is not nil to Start.
 func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
-	isBehind := func(rel *catalog.Relation) bool { return rel != nil && c.behind[rel.ID] }
-	if slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isBehind(d.Before) }) {
+	defer func() { c.catalog = t.Catalog }()
+	if c.needsBackground(t) {
 		if err := c.Background().Wait(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if c.Background().HasSucceeded() {
+	if len(c.behind) > 0 && c.Background().HasSucceeded() {
 		clear(c.behind)
+		c.tracker().Reclaim()
 	}
-	if t.Rest == nil && len(c.behind) == 0 {
+	if t.Rest == nil && len(c.behind) == 0 && !c.mayDeferParts(t) {
 		return nil, nil
 	}
 	r := &Rest{bytes: tick.Overhead}
-	r.tick = tick.Tick{From: t.From, To: t.To, Catalog: t.Catalog, Rest: t.Rest, Edits: map[delta.RelationID][]heap.Edit{}, Deltas: map[delta.RelationID]delta.Delta{}}
+	r.tick = tick.Tick{From: t.From, To: t.To, Catalog: t.Catalog, Moment: t.Moment, Rest: t.Rest, Edits: map[delta.RelationID][]heap.Edit{},
+		Deltas: map[delta.RelationID]delta.Delta{}}
+	c.divideTables(t, r)
+	c.divideStreams(t, r)
+	if len(r.tables) == 0 {
+		return nil, nil
+	}
+	tables, streams := map[delta.RelationID]*arrow.Schema{}, map[delta.RelationID]*arrow.Schema{}
+	for _, id := range r.tables {
+		if rel, _ := t.Catalog.ByID(id); rel.Kind == catalog.Table {
+			tables[id] = c.decoderOf(rel).empty.Schema()
+		} else if rel.Kind == catalog.Stream {
+			streams[id] = row.ArrowSchema(rel.RowSchema())
+		}
+	}
+	r.columns = c.o.Columnar.Leave(t.To, tables, streams)
+	return r, nil
+}
+
+// needsBackground reports whether a tick changes a relation that is behind in a way that cannot be left to the background.
+func (c *Writer) needsBackground(t *tick.Tick) bool {
+	if len(c.behind) == 0 {
+		return false
+	}
+	isBehind := func(rel *catalog.Relation) bool { return rel != nil && c.behind[rel.ID] != nil }
+	for id := range t.Orders.Expire {
+		if c.behind[id] != nil {
+			return true
+		}
+	}
+	return slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.InParts, isBehind) && !c.mayDeferParts(t) ||
+		slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isBehind(d.Before) })
+}
+
+// divideTables moves from a tick to its Rest the changes of the tables that are behind.
+func (c *Writer) divideTables(t *tick.Tick, r *Rest) {
 	for id, edits := range t.Edits {
-		if c.behind[id] {
+		if c.behind[id] != nil {
 			r.tick.Edits[id] = edits
 			r.tables = append(r.tables, id)
 			r.bytes += tick.EditBytes(edits...)
 			delete(t.Edits, id)
 		}
 	}
-	if t.Rest != nil {
-		r.tables = slices.Concat(r.tables, t.Rest.Tables)
-		r.bytes += t.Rest.Bytes
+	if t.Rest == nil {
+		return
 	}
-	if len(r.tables) == 0 {
-		return nil, nil
-	}
-	schemas := map[delta.RelationID]*arrow.Schema{}
-	for _, id := range r.tables {
-		c.behind[id] = true
-		if rel, _ := t.Catalog.ByID(id); rel.Kind == catalog.Table {
-			schemas[id] = c.decoderOf(rel).empty.Schema()
+	r.bytes += t.Rest.Bytes
+	for _, id := range t.Rest.Tables {
+		if rel, _ := t.Catalog.ByID(id); rel.Kind != catalog.Stream { // Of a stream, the applier has put off only the rejected records.
+			c.behind[id] = rel
+			r.tables = append(r.tables, id)
 		}
 	}
-	r.columns = c.o.Columnar.Leave(t.To, schemas)
-	return r, nil
 }
 
 // Tables returns the relations that the Rest may change.
@@ -86,20 +120,31 @@ func (r *Rest) IsLarge() bool { return r.tick.Rest != nil && r.tick.Rest.IsLarge
 // Abandon is called instead of Start after a failure.
 func (r *Rest) Abandon(failure error) {
 	if r != nil {
-		r.columns.End(failure)
+		r.end(failure)
+	}
+}
+
+func (r *Rest) end(failure error) {
+	r.columns.End(failure)
+	for _, progress := range r.streams {
+		progress.End()
 	}
 }
 
 // Start applies a Rest in the background, and then calls end. tables is the heap at the end of its tick, which only a large tick needs.
 func (c *Writer) Start(ctx context.Context, r *Rest, tables *heap.Snapshot, readers Readers, end func(error)) {
 	second := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
-	c.queue.Add(r.bytes, func() error { return second.applyRest(ctx, &r.tick, tables) }, func(err error) {
-		r.columns.End(err)
+	c.queue.Add(r.bytes, func() error { return second.applyRest(ctx, r, tables) }, func(err error) {
+		r.end(err)
 		end(err)
 	})
 }
 
-func (c *Writer) applyRest(ctx context.Context, t *tick.Tick, tables *heap.Snapshot) error {
+func (c *Writer) applyRest(ctx context.Context, r *Rest, tables *heap.Snapshot) error {
+	if err := c.applyStreamsBehind(ctx, r); err != nil {
+		return err
+	}
+	t := &r.tick
 	if t.Rest != nil {
 		if err := t.Rest.Job.Wait(ctx); err != nil {
 			return err

@@ -19,11 +19,12 @@ func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
 	if err := c.applyTableParts(ctx, t, t.Tables); err != nil {
 		return err
 	}
-	if err := c.dropDeclared(ctx, t); err != nil || t.Parts == nil {
+	if err := c.dropDeclared(ctx, t); err != nil {
 		return err
 	}
-	return t.Parts(ctx, func(stream delta.RelationID, deltas changes.Deltas) error {
-		return c.applyStreamPart(ctx, t, stream, deltas)
+	apply := func(change columnar.RelationChange) error { return c.o.Columnar.ApplyPart(t.To, change) }
+	return c.applyStreamParts(ctx, t, apply, func(stream delta.RelationID, deltas changes.Deltas) {
+		c.tracker().TakePart(t.Catalog, t.Moment.Now, stream, deltas)
 	})
 }
 
@@ -109,24 +110,6 @@ func (c *Writer) dropDeclared(ctx context.Context, t *tick.Tick) error {
 		}
 	}
 	return c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, drops...) })
-}
-
-// applyStreamPart applies one of the tick's Parts to the column store, and passes it on.
-func (c *Writer) applyStreamPart(ctx context.Context, t *tick.Tick, stream delta.RelationID, deltas changes.Deltas) error {
-	if err := context.Cause(ctx); err != nil {
-		return err
-	}
-	rows := deltas[stream]
-	rows.From, rows.To = t.From, t.To
-	deltas[stream] = rows
-	c.notePart(stream, deltas)
-	change := columnar.RelationChange{Relation: stream, Rows: rows.Rows, Time: t.Moment.Now.UnixMicro()}
-	change.Rows.Retain()
-	err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, change) })
-	if err != nil || !c.readers.IsRead(stream) {
-		return err
-	}
-	return c.readers.PassOn(stream, deltas, 0)
 }
 
 // applyPartOf applies some changes of the tables in the tick t to the column store, passes them on, and releases them.

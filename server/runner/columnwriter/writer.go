@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
@@ -30,20 +31,20 @@ type Writer struct {
 	o        *tick.Options
 	replay   tick.Replay
 	readers  Readers
-	notePart func(stream delta.RelationID, deltas changes.Deltas)
+	tracker  func() *ivm.StreamTracker
 	decoders map[delta.RelationID]*tableDecoder
-	// behind are the tables whose changes go through queue: see background.go. background is set only in the Writers that run the queue's
-	// jobs.
-	behind     map[delta.RelationID]bool
+	// behind are the relations whose changes go through queue: see background.go. catalog is that of the last tick. background is set only in
+	// the Writers that run the queue's jobs.
+	behind     map[delta.RelationID]*catalog.Relation
+	catalog    *catalog.Snapshot
 	queue      *workers.Queue
 	background *columnar.Background
 }
 
-// New returns a writer of o.Columnar. If a tick has too many rows of a stream for memory, they are applied in parts, and notePart is called
-// with each part.
-func New(o *tick.Options, replay tick.Replay, readers Readers, notePart func(stream delta.RelationID, deltas changes.Deltas)) *Writer {
-	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, notePart: notePart,
-		behind: map[delta.RelationID]bool{}, queue: workers.NewQueue(o.QueueBytes())}
+// New returns a writer of o.Columnar. It gives tracker the rows of streams that come in parts or are applied in the background.
+func New(o *tick.Options, replay tick.Replay, readers Readers, tracker func() *ivm.StreamTracker) *Writer {
+	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, tracker: tracker,
+		behind: map[delta.RelationID]*catalog.Relation{}, queue: workers.NewQueue(o.QueueBytes())}
 }
 
 // Apply applies the changes of a tick's tables and streams to the column store, and passes them on. The expirations come last, because
@@ -88,10 +89,9 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) []columnar.RelationChange {
 			cs = append(cs, empty)
 		}
 	}
-	for id, d := range t.Deltas {
+	for id := range t.Deltas {
 		if rel, ok := t.Catalog.ByID(id); ok && rel.Kind == catalog.Stream {
-			d.Rows.Retain()
-			cs = append(cs, columnar.RelationChange{Relation: id, Rows: d.Rows, Appends: t.Appends[id], Time: t.Moment.Now.UnixMicro()})
+			cs = append(cs, streamChange(t, id))
 		}
 	}
 	for id, edits := range t.Edits {

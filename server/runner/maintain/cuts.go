@@ -118,6 +118,9 @@ func (c *source) cut(ctx context.Context) (wait time.Duration) {
 func (c *source) expirable(now time.Time) map[delta.RelationID]int64 {
 	orders := map[delta.RelationID]int64{}
 	for _, rel := range c.time.expiring {
+		if c.columns.IsBehind(rel.ID) {
+			continue
+		}
 		until := rel.Horizon(now)
 		if c.pos != c.o.Log.End() { // the column store cannot tell whether later rows are held
 			until = min(until, c.moment.Now.UnixMicro()-1)

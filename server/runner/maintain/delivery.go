@@ -32,7 +32,7 @@ func (d *delivery) PassOn(id delta.RelationID, deltas changes.Deltas, appends in
 	return d.o.Changes.Add(id, changes.Chunk{Tick: d.number, Appends: appends}, deltas)
 }
 
-// startRest applies, in the background, the large table changes that the newest tick has put off, and then lets the readers of those tables
+// startRest applies, in the background, the changes that the newest tick has put off, and then lets the readers of those relations
 // take the tick. made is a counted reference to the tick's version, or nil.
 func (c *source) startRest(ctx context.Context, rest *columnwriter.Rest, made held) {
 	if rest == nil {

@@ -58,14 +58,14 @@ type source struct {
 // pendingFrame collects what the tick in progress gives the views, until addFrame passes it to the scheduler.
 type pendingFrame struct {
 	delivery
-	// owed are the tables whose changes are delivered in the background.
+	// owed are the tables and streams whose changes are delivered in the background.
 	owed        []delta.RelationID
 	expirations []columnar.RelationChange
 }
 
 func newSource(o *options, start log.Position) *source {
 	c := &source{o: o, pos: start, catalog: o.Catalog.Current()}
-	c.columns = columnwriter.New(&o.Options, o.Replay, &c.pending, c.notePart)
+	c.columns = columnwriter.New(&o.Options, o.Replay, &c.pending, func() *ivm.StreamTracker { return c.time.streams })
 	c.checkpoints = checkpoints{at: start, isOwed: o.Rebuild != tick.FromLog}
 	c.isReplaying.Store(start.Less(o.ReplayEnd))
 	c.listExpiring()
@@ -208,7 +208,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	return c.conclude(t, made)
 }
 
-// advance brings the stores and the schedule to the end of a tick, apart from the tables in owed, which follow in the background. It
+// advance brings the stores and the schedule to the end of a tick, apart from the relations in owed, which follow in the background. It
 // returns a counted reference to the tick's version, or nil if the tick has none.
 func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []delta.RelationID) (held, error) {
 	s := c.o.scheduler

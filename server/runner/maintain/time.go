@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -44,10 +43,6 @@ func (c *source) loadStreams(at delta.Position) {
 	} else if c.time.streams == nil {
 		c.time.streams = ivm.NewStreamTracker(c.catalog, time.Time{}, nil)
 	}
-}
-
-func (c *source) notePart(stream delta.RelationID, deltas changes.Deltas) {
-	c.time.streams.TakePart(c.catalog, c.moment.Now, stream, deltas)
 }
 
 // trackStreams gives a tick the event times that the streams have reached at its end.
@@ -201,6 +196,9 @@ func (s *scheduler) holdsExpiry() bool {
 // expirations are the changes that remove the rows of streams which have outlived their retention at a time.
 func (c *source) expirations(now time.Time) (changes []columnar.RelationChange) {
 	for _, rel := range c.time.expiring {
+		if c.columns.IsBehind(rel.ID) {
+			continue
+		}
 		if until := rel.Horizon(now); !rel.Reprieved(c.o.Log.History().Reprieve(), now) && c.o.Columnar.Expiring(rel.ID, until) {
 			changes = append(changes, columnar.RelationChange{Relation: rel.ID, Time: now.UnixMicro(), Expire: until})
 		}

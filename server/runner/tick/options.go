@@ -94,7 +94,7 @@ type Options struct {
 	EvictAlways bool
 	// ChangeMemory limits the memory of the changes that wait for views. The default depends on Memory.
 	ChangeMemory limit.Bytes
-	// BeforeStep, unless it is nil, is called before each step of a view, or of a table that is behind. It lets tests make them slow.
+	// BeforeStep, unless it is nil, is called before each step of a view, or of a relation that is behind. It lets tests make them slow.
 	BeforeStep func(context.Context, delta.RelationID)
 	// Sizes say when circuits divide their work. The default depends on Memory.
 	Sizes circuit.Sizes

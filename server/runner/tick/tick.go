@@ -32,8 +32,9 @@ type Tick struct {
 	// Large lists the keyed tables whose changes do not fit in memory and are stored only in the heap. Such a tick has one append.
 	Large []*catalog.Relation
 	// Parts, unless it is nil, yields the rows of all streams instead of Streams, because they do not fit in memory. It reads them from the
-	// log. Such a tick has one append.
-	Parts func(ctx context.Context, yield func(stream delta.RelationID, deltas changes.Deltas) error) error
+	// log. Such a tick has one append. InParts are the streams that may have such rows.
+	Parts   func(ctx context.Context, yield func(stream delta.RelationID, deltas changes.Deltas) error) error
+	InParts []*catalog.Relation
 	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table whose writes have moved to
 	// the background because of a large append.
 	Rest *Rest

@@ -1,0 +1,121 @@
+package columnwriter
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/server/runner/changes"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+)
+
+// A stream whose rows come in parts (tick.Parts) falls behind like a table (background.go). Its later rows, and all that concerns its
+// watermark, then go through the background too, until it has caught up. Its rows do not expire meanwhile.
+
+// IsBehind reports whether the column store may lack changes of a relation from the ticks so far.
+func (c *Writer) IsBehind(id delta.RelationID) bool {
+	return c.behind[id] != nil && !c.Background().HasSucceeded()
+}
+
+// mayDeferParts reports whether a tick has parts that can be applied in the background. Nothing waits for the single appends of a replay.
+// A definition, a split and the erasure of a key need the stream as it is at their tick.
+func (c *Writer) mayDeferParts(t *tick.Tick) bool {
+	isKeyed := func(rel *catalog.Relation) bool { return rel.Events != nil }
+	return t.Parts != nil && c.replay.ReplayEnd.Less(t.To) && len(t.Changed) == 0 && t.From != c.o.Split.At && !slices.ContainsFunc(t.InParts, isKeyed)
+}
+
+// divideStreams moves from a tick to its Rest what concerns the streams that are behind.
+func (c *Writer) divideStreams(t *tick.Tick, r *Rest) {
+	concerned := map[delta.RelationID]bool{}
+	if c.mayDeferParts(t) {
+		r.tick.Parts, t.Parts = t.Parts, nil
+		for _, rel := range t.InParts {
+			c.behind[rel.ID], concerned[rel.ID] = rel, true
+		}
+	}
+	for _, a := range t.Moment.Appends {
+		concerned[a.Relation] = true
+	}
+	r.tick.Streams, r.tick.Appends = map[delta.RelationID][]arrow.Record{}, map[delta.RelationID][]columnar.Append{}
+	r.streams = map[delta.RelationID]*ivm.DeferredTick{}
+	for id, rel := range c.behind {
+		pieces := t.Streams[id]
+		if rel.Kind != catalog.Stream || pieces == nil && !concerned[id] && !t.Moment.Waited && t.Catalog == c.catalog {
+			continue
+		}
+		r.tables = append(r.tables, id)
+		r.streams[id] = c.tracker().Defer(id)
+		if pieces == nil {
+			continue
+		}
+		r.tick.Streams[id], r.tick.Appends[id] = pieces, t.Appends[id]
+		delete(t.Streams, id)
+		for _, piece := range pieces {
+			r.bytes += int64(processors.Batch{Rows: piece}.Bytes())
+		}
+	}
+}
+
+// applyStreamsBehind applies the rows of a Rest's streams to the column store, and passes on those that come in parts. The others are left
+// in its Deltas.
+func (c *Writer) applyStreamsBehind(ctx context.Context, r *Rest) error {
+	t := &r.tick
+	if c.o.BeforeStep != nil && t.Parts != nil {
+		c.o.BeforeStep(ctx, slices.Min(slices.Collect(maps.Keys(r.streams))))
+	}
+	if err := t.JoinStreams(); err != nil {
+		return err
+	}
+	err := c.applyStreamParts(ctx, t, r.columns.Apply, func(stream delta.RelationID, deltas changes.Deltas) {
+		r.streams[stream].TakePart(t.Catalog, &t.Moment, deltas)
+	})
+	if err != nil {
+		return err
+	}
+	for id, progress := range r.streams {
+		progress.Take(t.Catalog, &t.Moment, t.Deltas)
+		last := streamChange(t, id)
+		if err := c.o.RetryColumnWrite(ctx, func() error { return r.columns.Finish(last) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// streamChange returns the change that the rows in a tick's Deltas make to a stream in the column store.
+func streamChange(t *tick.Tick, id delta.RelationID) columnar.RelationChange {
+	rows := t.Deltas[id].Rows
+	if rows != nil {
+		rows.Retain()
+	}
+	return columnar.RelationChange{Relation: id, Rows: rows, Appends: t.Appends[id], Time: t.Moment.Now.UnixMicro()}
+}
+
+// applyStreamParts gives each of a tick's Parts to note, writes it to the column store with apply, and passes it on.
+func (c *Writer) applyStreamParts(ctx context.Context, t *tick.Tick, apply func(columnar.RelationChange) error, note func(delta.RelationID, changes.Deltas)) error {
+	if t.Parts == nil {
+		return nil
+	}
+	return t.Parts(ctx, func(stream delta.RelationID, deltas changes.Deltas) error {
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
+		rows := deltas[stream]
+		rows.From, rows.To = t.From, t.To
+		deltas[stream] = rows
+		note(stream, deltas)
+		change := streamChange(&tick.Tick{Deltas: deltas, Moment: t.Moment}, stream)
+		err := c.o.RetryColumnWrite(ctx, func() error { return apply(change) })
+		if err != nil || !c.readers.IsRead(stream) {
+			return err
+		}
+		return c.readers.PassOn(stream, deltas, 0)
+	})
+}
