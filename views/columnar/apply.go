@@ -206,6 +206,9 @@ func (s *Store) savedPosition(id delta.RelationID) delta.Position {
 	if r, ok := s.apply.relations[id]; ok && r.saved.Schemas != nil {
 		return r.saved.Position
 	}
+	if at, ok := s.apply.droppedFrom[id]; ok {
+		return at
+	}
 	return s.apply.durable
 }
 
@@ -254,6 +257,9 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		}
 	}
 	if c.Drop {
+		if !s.apply.durable.Less(pos) {
+			s.apply.droppedFrom[c.Relation] = s.savedPosition(c.Relation)
+		}
 		if r != nil {
 			s.drop(r)
 		}

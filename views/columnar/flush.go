@@ -141,7 +141,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 			if err != nil {
 				return nil, nil, nil, err
 			}
-			m.Relations = append(m.Relations, manifestRelation{ID: r.id, Keyed: r.keyed, Position: a.durable, Schemas: [][]manifestField{b}, History: r.savedHistory(),
+			m.Relations = append(m.Relations, manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.savedPosition(r.id), Schemas: [][]manifestField{b}, History: r.savedHistory(),
 				Derived: r.emptyDerived()})
 		}
 	}

@@ -46,3 +46,23 @@ func TestStreamPartsOverRestarts(t *testing.T) {
 		t.Errorf("the stream has %v", got)
 	}
 }
+
+// The manifest is ahead of a relation that a replay drops and fills again. Its rows are not skipped, also after a second crash.
+func TestRelationFilledAgainInAReplay(t *testing.T) {
+	fs := vfs.NewMem()
+	other := RelationChange{Relation: stream + 1, Rows: record(make([]string, 5000), make([]int64, 5000))}
+	for seq := range uint64(3) {
+		s := openStore(t, Options{FS: fs, RelationTail: 10_000})
+		var refill []error
+		if seq > 0 {
+			refill = append(refill, s.ApplyPart(at(1), RelationChange{Relation: stream, Drop: true}))
+		}
+		refill = append(refill, s.Apply(at(1), streamRows(1, 2)))
+		for later := range seq + 1 {
+			refill = append(refill, s.Apply(at(later+2), other))
+		}
+		snap := snapshotOf(t, s, append(refill, s.flush(false))...)
+		wantValues(t, snap, 1, 2)
+		fs = fs.CrashClone(vfs.CrashCloneCfg{})
+	}
+}

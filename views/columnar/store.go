@@ -132,6 +132,9 @@ type Store struct {
 		// These sets spare a tick from visiting every relation. They hold the relations that differ from the newest version, whose tails are
 		// due for a flush, and that may have rows of a tick whose last part has not been applied.
 		changed, due, unfinished relationSet
+		// droppedFrom has the saved Positions of the relations that a replay has dropped at or below durable. They may be filled again, and
+		// the manifest does not have those rows.
+		droppedFrom map[delta.RelationID]delta.Position
 	}
 }
 
@@ -153,6 +156,7 @@ func Open(opts Options) (*Store, error) {
 	s := &Store{opts: opts, fs: opts.FS, dir: opts.FS.PathJoin(opts.Dir, "segments"), due: time.NewTicker(opts.FlushEvery), kick: make(chan struct{}, 1)}
 	s.apply.relations = map[delta.RelationID]*relation{}
 	s.apply.changed, s.apply.due, s.apply.unfinished = relationSet{}, relationSet{}, relationSet{}
+	s.apply.droppedFrom = map[delta.RelationID]delta.Position{}
 	for _, dir := range []string{opts.Dir, s.dir, opts.TailDir} {
 		if err := vfs.MakeDir(s.fs, dir); err != nil {
 			return nil, fileError("create", dir, err)
