@@ -320,6 +320,18 @@ func (c *Cold) Peek(from, to []byte, yield func(key, record []byte) bool) {
 	must(c.backing.Scan(c.bounds(from, to), func(_ int, key, record []byte) bool { return yield(key[len(c.prefix):], record) }))
 }
 
+// PeekEach is Peek for several ranges in ascending order, all of whose records it yields with the index of their range.
+func (c *Cold) PeekEach(ranges [][2][]byte, yield func(index int, key, record []byte)) {
+	full := make([][2][]byte, len(ranges))
+	for i, r := range ranges {
+		full[i] = c.bounds(r[0], r[1])[0]
+	}
+	must(c.backing.Scan(full, func(i int, key, record []byte) bool {
+		yield(i, key[len(c.prefix):], record)
+		return true
+	}))
+}
+
 // Any reports whether [from, to) may have a record; a nil bound is none. It does not panic: the next read reports the failure.
 func (c *Cold) Any(from, to []byte) bool {
 	found, _ := c.search(from, to)

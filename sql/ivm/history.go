@@ -230,28 +230,43 @@ func (h *history) keyOf(value func(column int) row.Value) []byte {
 	return h.key
 }
 
-// groupOf returns the first stored row of the group to which row i of a batch belongs, or nil.
-func (h *history) groupOf(b processors.Batch, i int) *historyRow {
-	return h.rows.find(h.keyOf(func(c int) row.Value { return row.PeekArrow(b.Rows.Column(c), i, h.schema.Columns[c].Type) }))
+// groupsOf returns, for each row of a batch, the first stored row of its group, or nil.
+func (h *history) groupsOf(b processors.Batch) []*historyRow {
+	stored := make([]*historyRow, b.Len())
+	if len(stored) == 0 {
+		return nil
+	}
+	keys := make([]string, b.Len())
+	for i := range keys {
+		keys[i] = string(h.keyOf(func(c int) row.Value { return row.PeekArrow(b.Rows.Column(c), i, h.schema.Columns[c].Type) }))
+	}
+	found := h.rows.find(keys)
+	for i, key := range keys {
+		stored[i] = found[key]
+	}
+	return stored
 }
 
-// isNew reports whether row i of a batch lies outside what the stored rows cover.
-func (h *history) isNew(b processors.Batch, i int) bool {
+// isNew returns a function that reports whether a row of a batch lies outside what the stored rows cover.
+func (h *history) isNew(b processors.Batch) func(i int) bool {
 	if h.shape == groupedRows {
-		return h.groupOf(b, i) == nil
+		stored := h.groupsOf(b)
+		return func(i int) bool { return stored[i] == nil }
 	}
-	for k, c := range h.keys {
-		if t := op.TimeAt(b.Rows.Column(c), i); t > h.floors[k] && t != op.Never {
-			return true
+	return func(i int) bool {
+		for k, c := range h.keys {
+			if t := op.TimeAt(b.Rows.Column(c), i); t > h.floors[k] && t != op.Never {
+				return true
+			}
 		}
+		return false
 	}
-	return false
 }
 
 // onlyNewRows wraps the yield function of a backfill, so that it gets only the rows that the kept rows do not cover.
 func (h *history) onlyNewRows(yield func(processors.Batch) error) func(processors.Batch) error {
 	return func(b processors.Batch) error {
-		rows := op.Where(b, func(i int) bool { return h.isNew(b, i) })
+		rows := op.Where(b, h.isNew(b))
 		defer rows.Release()
 		if rows.Len() == 0 {
 			return nil
@@ -268,14 +283,11 @@ func (t *timed) continuedPiece(b processors.Batch) (processors.Batch, error) {
 		return t.continued(b, nil)
 	}
 	defer b.Release()
-	isNew := make([]bool, b.Len())
-	for i := range isNew {
-		isNew[i] = h.isNew(b, i)
-	}
-	if err := t.hold(op.Where(b, func(i int) bool { return !isNew[i] })); err != nil {
+	isNew := h.isNew(b)
+	if err := t.hold(op.Where(b, func(i int) bool { return !isNew(i) })); err != nil {
 		return processors.Batch{}, err
 	}
-	return op.Where(b, func(i int) bool { return isNew[i] }), nil
+	return op.Where(b, isNew), nil
 }
 
 // hold takes ownership of changes of stored groups. Pieces may change the same groups again, so they are consolidated whenever they have
@@ -316,7 +328,7 @@ func (t *timed) continued(b processors.Batch, err error) (processors.Batch, erro
 	}
 	if h.shape == finalRows {
 		defer b.Release()
-		return op.Where(b, func(i int) bool { return h.isNew(b, i) }), nil
+		return op.Where(b, h.isNew(b)), nil
 	}
 	if h.held != nil || t.watermarks != nil { // A tick with late rows takes several steps of the graph, which may change one group.
 		if b, err = t.takeHeld(b); err != nil {
@@ -336,16 +348,16 @@ type groupChange struct {
 // mergeAll returns b with the changes of stored groups replaced by the changes of their stored rows.
 func (h *history) mergeAll(b processors.Batch) (processors.Batch, error) {
 	var changes []*groupChange
-	byKey := map[string]*groupChange{}
+	groups, byGroup := h.groupsOf(b), map[*historyRow]*groupChange{}
 	others := op.Where(b, func(i int) bool {
-		stored := h.groupOf(b, i)
+		stored := groups[i]
 		if stored == nil {
 			return true
 		}
-		change := byKey[string(stored.key)]
+		change := byGroup[stored]
 		if change == nil {
 			change = &groupChange{stored, [2]row.Row{make(row.Row, len(h.schema.Columns)), make(row.Row, len(h.schema.Columns))}}
-			changes, byKey[string(stored.key)] = append(changes, change), change
+			changes, byGroup[stored] = append(changes, change), change
 		}
 		r := change.rows[min(max(b.Weight(i), 0), 1)]
 		for c := range r {
@@ -439,7 +451,10 @@ func (h *history) hidden(computed processors.Batch, horizon int64) (processors.B
 
 func (h *history) replaceStored(computed, stored processors.Batch) (processors.Batch, error) {
 	defer computed.Release()
-	return concatBatches(stored, op.Where(computed, func(i int) bool { return h.groupOf(computed, i) == nil }))
+	if h.shape != groupedRows {
+		return computed.Retain(), nil
+	}
+	return concatBatches(stored, op.Where(computed, h.isNew(computed)))
 }
 
 // forget removes the buckets before a time, as the graph has.

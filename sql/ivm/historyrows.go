@@ -18,9 +18,8 @@ import (
 // an operator.
 type historyRows struct {
 	disk *circuit.Disk
-	// cold is nil while the rows are in memory. end, unless it is nil, is above all keys there, which spares a tier's new buckets a read.
+	// cold is nil while the rows are in memory.
 	cold *state.Cold
-	end  []byte
 	// first has the first row of each group in memory. ordered has all rows in memory, in the order of their keys if sorted is set.
 	first   map[string]*historyRow
 	ordered []*historyRow
@@ -109,25 +108,22 @@ func (s *historyRows) evict() error {
 	return nil
 }
 
-// find returns the first row of a group, or nil.
-func (s *historyRows) find(group []byte) (found *historyRow) {
+// find returns a map that has the first row of each of some groups, unless the group has none.
+func (s *historyRows) find(groups []string) map[string]*historyRow {
 	if s.cold == nil {
-		return s.first[string(group)]
+		return s.first
 	}
-	if s.end != nil && bytes.Compare(group, s.end) >= 0 {
-		return nil
+	groups = slices.Compact(slices.Sorted(slices.Values(groups)))
+	ranges := make([][2][]byte, len(groups))
+	for i, group := range groups {
+		ranges[i] = [2][]byte{[]byte(group), binary.BigEndian.AppendUint64([]byte(group), math.MaxUint64)}
 	}
-	isPastEnd := true
-	s.cold.Peek(group, nil, func(key, row []byte) bool {
-		isPastEnd = false
-		if bytes.HasPrefix(key, group) {
-			found = &historyRow{slices.Clone(key), slices.Clone(row)}
+	found := map[string]*historyRow{}
+	s.cold.PeekEach(ranges, func(i int, key, row []byte) {
+		if found[groups[i]] == nil {
+			found[groups[i]] = &historyRow{slices.Clone(key), slices.Clone(row)}
 		}
-		return false
 	})
-	if isPastEnd {
-		s.end = slices.Clone(group)
-	}
 	return found
 }
 
