@@ -224,3 +224,23 @@ func TestCrashWhileAStreamIsBehind(t *testing.T) {
 		expectLargeAppend(t, latest(t, nodetest.StartWith(t, node.Config{Data: crashed})))
 	}
 }
+
+// A few records of a large transaction break a constraint, and wait for its end. They do not keep the other rows in memory.
+func TestWaitingRecordsHoldNoOtherRows(t *testing.T) {
+	const records, width = 12_000, 5000
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+	c, producer := latest(t, s), newProducer(t, s, kgo.TransactionalID("large"), kgo.MaxBufferedRecords(100))
+	nodetest.Exec(t, c, "CREATE TABLE r (id int PRIMARY KEY, u int UNIQUE, text text) WITH (partitions = 1)")
+	fixture.MustSucceed(t, producer.BeginTransaction())
+	for i := range records {
+		value := fmt.Appendf(nil, `{"id": %d, "u": %d, "text": "%s"}`, i, i*min(i%50, 1), strings.Repeat("x", width))
+		producer.Produce(t.Context(), &kgo.Record{Topic: "r", Value: value}, nil)
+	}
+	fixture.MustSucceed(t, producer.Flush(t.Context()))
+	growth := watchHeap(t)
+	fixture.MustSucceed(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	nodetest.Eventually(t, c, "SELECT count(*) FROM r__rejected", fmt.Sprint(records/50-1))
+	if growth() > records*width {
+		t.Errorf("the heap grew by %v", growth())
+	}
+}

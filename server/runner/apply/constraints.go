@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -104,6 +105,13 @@ func (a *Applier) admitOrWait(c *ingest.RecordChange, partition int32) (err erro
 	o, err := a.admit(c)
 	if err != nil || o == nil {
 		return err
+	}
+	// A copy, or the change would keep all rows of its batch in memory.
+	c = &ingest.RecordChange{Relation: c.Relation, Key: bytes.Clone(c.Key), Encoded: bytes.Clone(c.Encoded), Index: c.Index, Generated: c.Generated}
+	if c.Encoded != nil {
+		if c.Row, err = rows.Decode(c.Relation, c.Encoded); err != nil {
+			return err
+		}
 	}
 	a.waits[place(c.Relation.ID, c.Key)] = len(a.waiting)
 	a.waiting = append(a.waiting, waiting{change: c, partition: partition, fault: ingest.Fault{Index: c.Index, Reason: o.reason}})
