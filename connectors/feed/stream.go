@@ -23,6 +23,9 @@ func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.
 	if err := Restarted(v, rel, after); err != nil {
 		return err
 	}
+	if err := v.AwaitColumns(ctx, rel.ID); err != nil {
+		return err
+	}
 	of, ok := v.Columns(rel.ID)
 	if !ok {
 		return nil // it has had no rows

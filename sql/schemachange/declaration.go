@@ -3,6 +3,7 @@ package schemachange
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -229,6 +230,9 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 	held, err := d.s.db.o.Versions.AcquireFor(ctx, views.Need{At: d.s.db.o.Log.End()})
 	if err != nil {
 		return false, err
+	}
+	if err := held.Value.AwaitColumns(ctx, rel.ID); err != nil {
+		return false, errors.Join(err, held.Release())
 	}
 	stored, ok := held.Value.Columns(rel.ID)
 	return !ok || stored.Rows == 0, held.Release()

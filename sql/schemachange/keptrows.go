@@ -39,6 +39,9 @@ func (d *definer) stored(rel *catalog.Relation, test func(v *version.Version, co
 		return true
 	}
 	defer func() { _ = held.Release() }()
+	if held.Value.AwaitColumns(ctx, rel.ID) != nil {
+		return true
+	}
 	columns, _ := held.Value.Columns(rel.ID)
 	return test(held.Value, columns)
 }

@@ -54,13 +54,13 @@ func (g *Background) add(empty *relation) {
 
 // Apply applies some of the changes of one relation. Other ticks wait meanwhile, so a call should have few changes. Rows without keys must
 // belong to a tick of one append, as for Store.ApplyPart. Errors: those of Store.Apply.
-func (g *Background) Apply(change RelationChange) error { return g.apply(change, false) }
+func (g *Background) Apply(change RelationChange) error { return g.apply(false, change) }
 
-// Finish applies the last change of a relation without keys, and makes its changes visible. No flush sees the one without the other, so
+// Finish applies the last changes of one relation without keys, and makes all of them visible. No flush sees the one without the other, so
 // the rows may belong to several appends.
-func (g *Background) Finish(change RelationChange) error { return g.apply(change, true) }
+func (g *Background) Finish(changes ...RelationChange) error { return g.apply(true, changes...) }
 
-func (g *Background) apply(change RelationChange, isLast bool) error {
+func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 	s := g.store
 	s.apply.Lock()
 	isCrowded := s.apply.memory >= 3*int64(s.opts.AllTails)/2 // The other ticks would soon have to wait for the flush.
@@ -72,10 +72,10 @@ func (g *Background) apply(change RelationChange, isLast bool) error {
 	}
 	s.apply.Lock()
 	defer s.apply.Unlock()
-	if err := s.applyChanges(g.to, []RelationChange{change}); err != nil {
+	if err := s.applyChanges(g.to, changes); err != nil {
 		return err
 	}
-	r := s.apply.relations[change.Relation]
+	r := s.apply.relations[changes[0].Relation]
 	if isLast {
 		g.reveal(r)
 	}

@@ -99,7 +99,9 @@ type Applier struct {
 	widths    widths
 	decoders  decoders
 	// behind are the tables that a second Applier writes in the background: see background.go. In that second Applier, background is nil.
+	// leaves says that the tick has work for it.
 	behind     tableSet
+	leaves     bool
 	background *background
 }
 
@@ -213,8 +215,8 @@ func (a *Applier) complete(ctx context.Context, t *tick.Tick, entries []log.Entr
 
 // write applies the appends of a tick. In a replay the heap has them already, and there is no batch.
 func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, replaying bool) error {
-	leaves, err := a.chooseBehind(entries)
-	if err != nil {
+	var err error
+	if a.leaves, err = a.chooseBehind(entries); err != nil {
 		return err
 	}
 	if replaying {
@@ -240,7 +242,7 @@ func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 	switch {
 	case err != nil || replaying:
 		return err
-	case leaves:
+	case a.leaves:
 		return a.commitLeaving(ctx, t, entries)
 	}
 	return a.commit()

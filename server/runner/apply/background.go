@@ -21,8 +21,8 @@ import (
 // catalog change that concerns them waits for that, and so does an expiration of rejected records. The heap makes the readers of those
 // tables wait, and records what a crash would lose: see heap.Omission.
 //
-// A stream falls behind here only with its rejected records. The second Applier decodes its batches to find those, and the first still
-// supplies the rows.
+// A stream falls behind here only with its rejected records. The second Applier decodes the large append to find those. The first
+// decodes the later appends as usual, and hands on only the ticks in which it meets a rejected or retried record.
 
 // tableSet has tables, streams and rejected relations by their ids.
 type tableSet map[delta.RelationID]*catalog.Relation
@@ -57,7 +57,7 @@ func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 	}
 	behind := tableSet{}
 	maps.Copy(behind, a.behind)
-	for _, used := range findUsedTables(a.o.Catalog.Current(), entries) {
+	for _, used := range findUsedTables(a.o.Catalog.Current(), entries, a.large) {
 		if a.large || used.overlaps(a.behind) {
 			maps.Copy(behind, used)
 			changes = true
@@ -77,8 +77,9 @@ func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 	return changes, nil
 }
 
-// findUsedTables returns, for each table that some appends write, the relations that its changes may read or write.
-func findUsedTables(snap *catalog.Snapshot, entries []log.Entry) (list []tableSet) {
+// findUsedTables returns, for each table that some appends write, the relations that its changes may read or write. withStreams
+// adds the streams without a key that get produced records.
+func findUsedTables(snap *catalog.Snapshot, entries []log.Entry, withStreams bool) (list []tableSet) {
 	isProduced := map[log.TopicID]bool{}
 	for i := range entries {
 		e := &entries[i]
@@ -87,7 +88,7 @@ func findUsedTables(snap *catalog.Snapshot, entries []log.Entry) (list []tableSe
 		}
 	}
 	for topic, produced := range isProduced {
-		if rel, ok := snap.ByTopic(topic); ok && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream && rel.Events == nil && produced) {
+		if rel, ok := snap.ByTopic(topic); ok && (rel.Kind == catalog.Table || withStreams && produced && rel.Kind == catalog.Stream && rel.Events == nil) {
 			used := tableSet{}
 			used.add(snap, rel, produced && rel.Kind == catalog.Table)
 			list = append(list, used)

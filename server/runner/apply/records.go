@@ -140,8 +140,12 @@ func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.Pa
 	if a.watermarked[rel.ID] && !a.fromSQL {
 		a.notePart(rel.ID, b.Partition.Index)
 	}
-	if err != nil || !a.owns(rel.ID) {
+	if err != nil {
 		return err
+	}
+	if !a.owns(rel.ID) {
+		a.leaves = a.leaves || len(faults)+len(retried) > 0
+		return nil
 	}
 	if err := a.unreject(rel, retried); err != nil {
 		return err

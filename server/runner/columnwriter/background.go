@@ -25,9 +25,11 @@ type Rest struct {
 	tables []delta.RelationID
 	// streams has an entry for each stream among tables.
 	streams map[delta.RelationID]*ivm.DeferredTick
-	tick    tick.Tick
-	bytes   int64
-	columns *columnar.Background
+	// expirations are those of the streams.
+	expirations []columnar.RelationChange
+	tick        tick.Tick
+	bytes       int64
+	columns     *columnar.Background
 }
 
 // Background returns the last background job. Once it has ended, the column store has all ticks so far.
@@ -66,21 +68,20 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
 		}
 	}
 	r.columns = c.o.Columnar.Leave(t.To, tables, streams)
+	c.unstarted = r
 	return r, nil
 }
 
-// needsBackground reports whether a tick changes a relation that is behind in a way that cannot be left to the background.
+// needsBackground reports whether a tick waits for the background. It must if it changes a relation that is behind in a way that cannot be
+// left to a job.
 func (c *Writer) needsBackground(t *tick.Tick) bool {
 	if len(c.behind) == 0 {
 		return false
 	}
 	isBehind := func(rel *catalog.Relation) bool { return rel != nil && c.behind[rel.ID] != nil }
-	for id := range t.Orders.Expire {
-		if c.behind[id] != nil {
-			return true
-		}
-	}
-	return slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.InParts, isBehind) && !c.mayDeferParts(t) ||
+	// Under a steady load the last job would never have ended when the next tick begins.
+	isAlmostLevel := c.allButLast.HasSucceeded() && !c.isLastLarge
+	return isAlmostLevel || slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.InParts, isBehind) && !c.mayDeferParts(t) ||
 		slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isBehind(d.Before) })
 }
 
@@ -134,6 +135,7 @@ func (r *Rest) end(failure error) {
 // Start applies a Rest in the background, and then calls end. tables is the heap at the end of its tick, which only a large tick needs.
 func (c *Writer) Start(ctx context.Context, r *Rest, tables *heap.Snapshot, readers Readers, end func(error)) {
 	second := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
+	c.unstarted, c.allButLast, c.isLastLarge = nil, c.queue.Last(), r.IsLarge() || r.tick.Parts != nil
 	c.queue.Add(r.bytes, func() error { return second.applyRest(ctx, r, tables) }, func(err error) {
 		r.end(err)
 		end(err)

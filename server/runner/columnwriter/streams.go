@@ -17,11 +17,12 @@ import (
 )
 
 // A stream whose rows come in parts (tick.Parts) falls behind like a table (background.go). Its later rows, and all that concerns its
-// watermark, then go through the background too, until it has caught up. Its rows do not expire meanwhile.
+// watermark, then go through the background too, until it has caught up. This node does not decide meanwhile that
+// any of its rows expire, but carries out what a leader has decided.
 
 // IsBehind reports whether the column store may lack changes of a relation from the ticks so far.
 func (c *Writer) IsBehind(id delta.RelationID) bool {
-	return c.behind[id] != nil && !c.Background().HasSucceeded()
+	return c.behind[id] != nil && (c.unstarted != nil || !c.Background().HasSucceeded())
 }
 
 // mayDeferParts reports whether a tick has parts that can be applied in the background. Nothing waits for the single appends of a replay.
@@ -43,6 +44,9 @@ func (c *Writer) divideStreams(t *tick.Tick, r *Rest) {
 	for _, a := range t.Moment.Appends {
 		concerned[a.Relation] = true
 	}
+	for id := range t.Orders.Expire {
+		concerned[id] = true
+	}
 	r.tick.Streams, r.tick.Appends = map[delta.RelationID][]arrow.Record{}, map[delta.RelationID][]columnar.Append{}
 	r.streams = map[delta.RelationID]*ivm.DeferredTick{}
 	for id, rel := range c.behind {
@@ -63,6 +67,19 @@ func (c *Writer) divideStreams(t *tick.Tick, r *Rest) {
 	}
 }
 
+// deferExpirations leaves the expirations of the streams that are behind to the tick's Rest, and returns the others.
+func (c *Writer) deferExpirations(all []columnar.RelationChange) (others []columnar.RelationChange) {
+	r := c.unstarted
+	for _, change := range all {
+		if r != nil && slices.Contains(r.tables, change.Relation) {
+			r.expirations = append(r.expirations, change)
+		} else {
+			others = append(others, change)
+		}
+	}
+	return others
+}
+
 // applyStreamsBehind applies the rows of a Rest's streams to the column store, and passes on those that come in parts. The others are left
 // in its Deltas.
 func (c *Writer) applyStreamsBehind(ctx context.Context, r *Rest) error {
@@ -81,8 +98,13 @@ func (c *Writer) applyStreamsBehind(ctx context.Context, r *Rest) error {
 	}
 	for id, progress := range r.streams {
 		progress.Take(t.Catalog, &t.Moment, t.Deltas)
-		last := streamChange(t, id)
-		if err := c.o.RetryColumnWrite(ctx, func() error { return r.columns.Finish(last) }); err != nil {
+		last := []columnar.RelationChange{streamChange(t, id)}
+		for _, change := range r.expirations {
+			if change.Relation == id {
+				last = append(last, change)
+			}
+		}
+		if err := c.o.RetryColumnWrite(ctx, func() error { return r.columns.Finish(last...) }); err != nil {
 			return err
 		}
 	}

@@ -39,6 +39,10 @@ type Writer struct {
 	catalog    *catalog.Snapshot
 	queue      *workers.Queue
 	background *columnar.Background
+	// unstarted is the Rest of the tick in progress, or nil. allButLast is the job before the queue's last.
+	unstarted   *Rest
+	allButLast  *workers.Job
+	isLastLarge bool
 }
 
 // New returns a writer of o.Columnar. It gives tracker the rows of streams that come in parts or are applied in the background.
@@ -64,7 +68,7 @@ func (c *Writer) Apply(ctx context.Context, t *tick.Tick, expirations []columnar
 	if err := c.rebuildColumns(ctx, t); err != nil {
 		return err
 	}
-	columns := append(c.collectColumnChanges(t), expirations...)
+	columns := append(c.collectColumnChanges(t), c.deferExpirations(expirations)...)
 	if err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.Apply(t.To, columns...) }); err != nil {
 		return err
 	}
