@@ -165,7 +165,7 @@ func TestLargeKafkaTransactionOvertakesWriters(t *testing.T) {
 // holdLargeAppend commits a transaction into the stream s, which stays behind until finish is called. Two appends follow it.
 func holdLargeAppend(t *testing.T, config node.Config, bySQL bool) (s *nodetest.Server, c *pgx.Conn, finish func()) {
 	var slow heldViews
-	config.BeforeStep, config.Spill = slow.wait, node.Spill{Tick: 20, Transaction: limit.KiB}
+	config.BeforeStep, config.Spill.Tick, config.Spill.Transaction = slow.wait, 50, limit.KiB
 	s = nodetest.StartWith(t, config)
 	t.Cleanup(slow.open)
 	c = latest(t, s)
@@ -242,5 +242,29 @@ func TestWaitingRecordsHoldNoOtherRows(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT count(*) FROM r__rejected", fmt.Sprint(records/50-1))
 	if growth() > records*width {
 		t.Errorf("the heap grew by %v", growth())
+	}
+}
+
+// While a stream is behind, a transaction turns out to be too large for memory halfway. Its invalid record is still rejected.
+func TestRejectedRecordOfAWideTransaction(t *testing.T) {
+	for range 2 { // The records take effect in the order of their topics' random ids, and some table must come before the stream.
+		s, c, finish := holdLargeAppend(t, node.Config{Memory: node.LeastMemory, Spill: node.Spill{Changes: 2000}}, false)
+		producer := newProducer(t, s, kgo.TransactionalID("wide"))
+		var tables []string
+		for i := range 8 {
+			tables = append(tables, fmt.Sprint("wide", i))
+			nodetest.Exec(t, c, "CREATE TABLE "+tables[i]+" (id int PRIMARY KEY, text text) WITH (partitions = 1)")
+		}
+		fixture.MustSucceed(t, producer.BeginTransaction())
+		for _, table := range tables {
+			for i := range 5 {
+				send(t, producer, table, 0, fmt.Sprintf(`{"id": %d, "text": "%s"}`, i, strings.Repeat("x", 500_000)))
+			}
+		}
+		send(t, producer, "s", 1, "no JSON")
+		fixture.MustSucceed(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+		nodetest.Eventually(t, c, "SELECT count(*) FROM wide7", "5")
+		finish()
+		answers(t, c, "SELECT count(*) FROM s__rejected", "2")
 	}
 }

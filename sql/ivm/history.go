@@ -451,7 +451,7 @@ func (h *history) hidden(computed processors.Batch, horizon int64) (processors.B
 
 func (h *history) replaceStored(computed, stored processors.Batch) (processors.Batch, error) {
 	defer computed.Release()
-	if h.shape != groupedRows {
+	if h.shape != groupedRows { // Such a history has no rows, so stored is empty.
 		return computed.Retain(), nil
 	}
 	return concatBatches(stored, op.Where(computed, h.isNew(computed)))

@@ -259,6 +259,8 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 	if c.Drop {
 		if !s.apply.durable.Less(pos) {
 			s.apply.droppedFrom[c.Relation] = s.savedPosition(c.Relation)
+		} else {
+			delete(s.apply.droppedFrom, c.Relation)
 		}
 		if r != nil {
 			s.drop(r)

@@ -64,6 +64,9 @@ func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 	s := g.store
 	s.apply.Lock()
 	isCrowded := s.apply.memory >= 3*int64(s.opts.AllTails)/2 // The other ticks would soon have to wait for the flush.
+	if isLast {                                               // A tick may be waiting for this call already.
+		isCrowded = s.full()
+	}
 	s.apply.Unlock()
 	if isCrowded {
 		if err := s.flush(false); err != nil {

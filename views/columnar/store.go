@@ -132,8 +132,8 @@ type Store struct {
 		// These sets spare a tick from visiting every relation. They hold the relations that differ from the newest version, whose tails are
 		// due for a flush, and that may have rows of a tick whose last part has not been applied.
 		changed, due, unfinished relationSet
-		// droppedFrom has the saved Positions of the relations that a replay has dropped at or below durable. They may be filled again, and
-		// the manifest does not have those rows.
+		// droppedFrom has the saved Positions of the relations that a replay has dropped at or below durable. The replay may fill such a
+		// relation again, with rows that the manifest does not have.
 		droppedFrom map[delta.RelationID]delta.Position
 	}
 }

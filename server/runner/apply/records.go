@@ -108,7 +108,8 @@ func (a *Applier) decodes(rel *catalog.Relation, e *log.Entry) bool {
 		return true
 	}
 	a.emit = dropPart
-	return rel.Events != nil // The heap needs its events.
+	a.leaves = a.leaves || !a.fromSQL // The tick may have become large only after chooseBehind.
+	return rel.Events != nil          // The heap needs its events.
 }
 
 // inHeap handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed tables, which saves

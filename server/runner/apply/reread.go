@@ -14,13 +14,13 @@ import (
 )
 
 // The rows that one append brings to streams may not fit in memory (large.go). The applier then decodes the records only to find those that
-// it must reject, in the background if it can (background.go), and not at all if SQL has written them. The tick gets a function, tick.Parts, which decodes them with an Applier of its
-// own and passes the rows on in parts.
+// it must reject, in the background if it can (background.go), and not at all if SQL has written them. The tick gets a function,
+// tick.Parts, which decodes them with an Applier of its own and passes the rows on in parts.
 
 // dropPart is Applier.emit for rows that will be decoded again.
 func dropPart(delta.RelationID, changes.Deltas) error { return nil }
 
-// limitStreams bounds the rows that streams have gathered in the current append. It is called before each of their batches.
+// limitStreams bounds the rows that streams have gathered in the current append. It is called before a batch is decoded.
 func (a *Applier) limitStreams() error {
 	if !a.unbounded {
 		return nil

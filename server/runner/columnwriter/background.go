@@ -18,7 +18,8 @@ import (
 )
 
 // A table that the applier writes in the background (see apply/background.go) falls behind in the column store too. A second Writer applies
-// its changes in the background until it has caught up, which happens after the heap has caught up.
+// its changes in the background until it has caught up, which happens after the heap has caught up. Streams use the same
+// queue (streams.go).
 
 // Rest is the part of a tick that is applied in the background.
 type Rest struct {
@@ -73,15 +74,16 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
 }
 
 // needsBackground reports whether a tick waits for the background. It must if it changes a relation that is behind in a way that cannot be
-// left to a job.
+// left to a job. It also waits if only one quick job is left, because under a steady load a stream would otherwise never catch up.
 func (c *Writer) needsBackground(t *tick.Tick) bool {
 	if len(c.behind) == 0 {
 		return false
 	}
 	isBehind := func(rel *catalog.Relation) bool { return rel != nil && c.behind[rel.ID] != nil }
-	// Under a steady load the last job would never have ended when the next tick begins.
-	isAlmostLevel := c.allButLast.HasSucceeded() && !c.isLastLarge
-	return isAlmostLevel || slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.InParts, isBehind) && !c.mayDeferParts(t) ||
+	if c.isLastQuick && c.allButLast.HasSucceeded() {
+		return true
+	}
+	return slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.InParts, isBehind) && !c.mayDeferParts(t) ||
 		slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isBehind(d.Before) })
 }
 
@@ -115,7 +117,7 @@ func (r *Rest) Tables() []delta.RelationID {
 	return r.tables
 }
 
-// IsLarge reports whether the changes are read from the heap.
+// IsLarge reports whether the changes of tables may have to be read from the heap.
 func (r *Rest) IsLarge() bool { return r.tick.Rest != nil && r.tick.Rest.IsLarge }
 
 // Abandon is called instead of Start after a failure.
@@ -135,7 +137,8 @@ func (r *Rest) end(failure error) {
 // Start applies a Rest in the background, and then calls end. tables is the heap at the end of its tick, which only a large tick needs.
 func (c *Writer) Start(ctx context.Context, r *Rest, tables *heap.Snapshot, readers Readers, end func(error)) {
 	second := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
-	c.unstarted, c.allButLast, c.isLastLarge = nil, c.queue.Last(), r.IsLarge() || r.tick.Parts != nil
+	c.unstarted, c.allButLast = nil, c.queue.Last()
+	c.isLastQuick = r.tick.Rest == nil && r.tick.Parts == nil && len(r.tick.Edits) == 0
 	c.queue.Add(r.bytes, func() error { return second.applyRest(ctx, r, tables) }, func(err error) {
 		r.end(err)
 		end(err)

@@ -39,10 +39,11 @@ type Writer struct {
 	catalog    *catalog.Snapshot
 	queue      *workers.Queue
 	background *columnar.Background
-	// unstarted is the Rest of the tick in progress, or nil. allButLast is the job before the queue's last.
+	// unstarted is the Rest of the tick in progress, or nil. allButLast is the job before the queue's last, and isLastQuick
+	// says that the last has nothing but the rows that an ordinary tick brings to streams.
 	unstarted   *Rest
 	allButLast  *workers.Job
-	isLastLarge bool
+	isLastQuick bool
 }
 
 // New returns a writer of o.Columnar. It gives tracker the rows of streams that come in parts or are applied in the background.

@@ -94,7 +94,7 @@ type saving struct {
 	catalog *catalog.Snapshot
 	at      log.Position
 	cutTick schedule.Tick
-	// tables is the background work that brings the column store's tables up to the cut.
+	// tables is the background work that brings the column store's tables and streams up to the cut.
 	tables *workers.Job
 
 	phase phase

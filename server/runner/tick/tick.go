@@ -35,8 +35,8 @@ type Tick struct {
 	// log. Such a tick has one append. InParts are the streams that may have such rows.
 	Parts   func(ctx context.Context, yield func(stream delta.RelationID, deltas changes.Deltas) error) error
 	InParts []*catalog.Relation
-	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table whose writes have moved to
-	// the background because of a large append.
+	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table, or a stream's rejected
+	// records, whose writes have moved to the background because of a large append.
 	Rest *Rest
 	// Catalog is the catalog at To. Changed lists the definitions that the tick changes. Only its last append can change any.
 	Catalog *catalog.Snapshot
