@@ -132,7 +132,7 @@ func TestDistinctCountsChooseTheBuildSide(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE sales (item int, buyer int, name varchar(9), flag int) WITH (append_only)", "CREATE TABLE items (id int) WITH (append_only)",
 		"INSERT INTO sales SELECT i, i / 3, i / 3, (i / 3 = 7)::int FROM generate_series(1, 100000) i",
 		"INSERT INTO items SELECT generate_series(3000, 1, -1)")
-	flushColumns(t, s, c, "items")
+	flushColumns(t, s, c, "sales, items WHERE id = item")
 	const bySales, byItems = "21\n22\n23", "23\n22\n21"
 	for filter, want := range map[string]string{"buyer = 7": byItems, "'7' = name": byItems, "flag = 1": bySales} {
 		if got := nodetest.Text(t, c, "SELECT id FROM sales JOIN items ON id = item WHERE "+filter); got != want {
