@@ -115,6 +115,12 @@ func (k *Task) Describe() {
 	k.status.described.Store(d)
 }
 
+// hasNewState reports whether the view has been computed, emptied or stopped since Describe.
+func (k *Task) hasNewState() bool {
+	last, v := k.status.described.Load(), k.v
+	return last != nil && v != nil && (last.Backfilling != v.isEmpty() || (last.Broken == nil) != (v.broken == nil))
+}
+
 // measure sets the rate and the usage of the view, and returns those of each node of its circuit.
 func (d *described) measure(now time.Time) []ivm.Activity {
 	first := d.now

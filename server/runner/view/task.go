@@ -92,9 +92,9 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	if err := k.conclude(t); err != nil {
 		return err
 	}
-	// Publish the status of a new definition now. A reader of the status may be unable to get at a busy task for a long time, and would
-	// otherwise not find the view at all.
-	if t.Definition != nil {
+	// Publish the status of a new definition or state now. A reader of the status may be unable to get at a busy task for a long time, and
+	// would otherwise find the old one.
+	if t.Definition != nil || k.hasNewState() {
 		k.Describe()
 	}
 	return nil
