@@ -268,3 +268,27 @@ func TestRejectedRecordOfAWideTransaction(t *testing.T) {
 		answers(t, c, "SELECT count(*) FROM s__rejected", "2")
 	}
 }
+
+// Every record of a large transaction waits for its end. A third reference the last record, a third reference each other in pairs, and
+// the rest reference no row.
+func TestWaitingRecordsOutgrowMemory(t *testing.T) {
+	const records, width = 18_000, 5000
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+	c, producer := latest(t, s), newProducer(t, s, kgo.TransactionalID("large"), kgo.MaxBufferedRecords(100))
+	nodetest.Exec(t, c, "CREATE TABLE r (id int PRIMARY KEY, parent int REFERENCES r, text text) WITH (partitions = 1)")
+	fixture.MustSucceed(t, producer.BeginTransaction())
+	for i := range records {
+		parent := []int{records, i ^ 1, -1}[i/2%3]
+		value := fmt.Appendf(nil, `{"id": %d, "parent": %d, "text": "%s"}`, i, parent, strings.Repeat("x", width))
+		producer.Produce(t.Context(), &kgo.Record{Topic: "r", Value: value}, nil)
+	}
+	send(t, producer, "r", 0, fmt.Sprintf(`{"id": %d}`, records))
+	growth := watchHeap(t)
+	fixture.MustSucceed(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	nodetest.Eventually(t, c, "SELECT count(*) FROM r__rejected", fmt.Sprint(records/3))
+	if growth() > records*width {
+		t.Errorf("the heap grew by %v", growth())
+	}
+	answers(t, c, "SELECT count(*), count(*) FILTER (WHERE parent = 18000) FROM r", "12001|6000")
+	answers(t, c, `SELECT count(*) FROM r__rejected WHERE _value LIKE '{"id": ' || _offset || ', "parent": -1,%'`, "6000")
+}

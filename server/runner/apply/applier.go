@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
@@ -72,14 +73,10 @@ type Applier struct {
 	active []*tick.Changes
 	// grown are the entries of open that may have received rows in the current append.
 	grown []*tick.Changes
-	// referring is the net number of referencing rows that the batch has added, by foreign key and referenced key.
-	referring map[string]int
-	// waiting are the append's changes that a constraint has blocked so far, and waits finds them by row: see constraints.go. While settle
-	// runs, settling is set and freed collects the rows, unique values and references that have changed, which may unblock a waiting change.
-	waiting  []waiting
-	waits    map[string]int
-	settling bool
-	freed    []string
+	// referring is the net number of referencing rows that the batch has added, by foreign key and referenced key. waiting has the append's
+	// changes that a constraint has blocked so far. Each is nil while it is empty.
+	referring *spill.Index
+	waiting   *waitList
 	// large says that the changes of the tick's tables are too many for memory. Its readers get those of the touched relations from the
 	// heap. unbounded says that the tick may turn out to be large, and editBytes is then the size of its edits: see large.go.
 	large, unbounded bool
@@ -114,9 +111,18 @@ func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
 }
 
 func newApplier(o *tick.Options) *Applier {
-	return &Applier{o: o, codecs: map[delta.RelationID]*ingest.Codec{}, watermarked: map[delta.RelationID]bool{},
-		committed: map[delta.RelationID]*ingest.Committed{}, open: map[delta.RelationID]*tick.Changes{}, touched: map[delta.RelationID]*catalog.Relation{},
-		noted: map[delta.RelationID]int{}, referring: map[string]int{}, loading: map[string]bool{}, waits: map[string]int{}, widths: widths{}, runs: map[delta.RelationID]*tableRun{}}
+	return &Applier{
+		o:           o,
+		codecs:      map[delta.RelationID]*ingest.Codec{},
+		committed:   map[delta.RelationID]*ingest.Committed{},
+		open:        map[delta.RelationID]*tick.Changes{},
+		touched:     map[delta.RelationID]*catalog.Relation{},
+		runs:        map[delta.RelationID]*tableRun{},
+		watermarked: map[delta.RelationID]bool{},
+		noted:       map[delta.RelationID]int{},
+		loading:     map[string]bool{},
+		widths:      widths{},
+	}
 }
 
 // Next returns the next entries of the log, and waits until there is at least one.
@@ -228,7 +234,6 @@ func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 		return err
 	}
 	defer a.discard()
-	clear(a.referring)
 	a.noted, a.edits = map[delta.RelationID]int{}, t.Edits
 	a.decoders.decodeAhead(a.o, a.o.Catalog.Current(), entries)
 	err = a.writeEach(entries, func(e *log.Entry) error {
@@ -269,8 +274,13 @@ func (a *Applier) commit() error {
 	return b.Commit()
 }
 
-// discard ends the batch, if there is one.
+// discard ends the batch, if there is one, and removes the temporary data of its checks.
 func (a *Applier) discard() {
+	a.endWaits()
+	if a.referring != nil {
+		a.referring.Close()
+		a.referring = nil
+	}
 	if a.batch != nil {
 		a.batch.Discard()
 		a.batch = nil

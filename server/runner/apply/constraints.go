@@ -1,13 +1,12 @@
 package apply
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
-	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
@@ -21,101 +20,91 @@ import (
 // records of a Kafka transaction take effect with the append that commits it. So a change that violates a constraint is not rejected at
 // once. It waits until the end of the append, where settle tries it again, and rejects it only if the violation remains.
 
-// waiting is a producer's change of a row that a constraint has blocked.
-type waiting struct {
-	change    *ingest.RecordChange
-	partition int32
-	fault     ingest.Fault // its Reason is cleared when the change is applied
-	over      bool         // the change was applied, or superseded by a later change of the same row
-}
-
-// settle applies the waiting changes that are now valid, and rejects the others. It tries each change once, and again whenever the row,
-// unique value or reference that has blocked it changes.
+// settle applies the waiting changes that are now valid, and rejects the others.
 func (a *Applier) settle() error {
-	if len(a.waiting) == 0 {
+	l := a.waiting
+	if l == nil {
 		return nil
 	}
-	a.settling = true
-	met := map[string][]int{}
-	next := make([]int, len(a.waiting))
-	for i := range next {
-		next[i] = i
-	}
-	for len(next) > 0 {
-		for _, i := range next {
-			w := &a.waiting[i]
-			if w.over {
-				continue
-			}
-			o, err := a.admit(w.change)
-			if err != nil {
-				return err
-			}
-			if o != nil {
-				met[o.at] = append(met[o.at], i)
-				continue
-			}
-			w.over, w.fault.Reason = true, ""
-		}
-		next = next[:0]
-		for _, at := range a.freed {
-			next = append(next, met[at]...)
-			delete(met, at)
-		}
-		a.freed = a.freed[:0]
-		slices.Sort(next)
-	}
-	a.settling = false
-	if err := a.admitCycles(); err != nil {
+	defer a.endWaits()
+	if err := a.retry(l); err != nil {
 		return err
 	}
-	for i := range a.waiting {
-		w := &a.waiting[i]
-		if w.fault.Reason == "" {
+	if err := a.admitCycles(l); err != nil {
+		return err
+	}
+	for i := range l.entries {
+		if l.entries[i].state == admitted {
 			continue
+		}
+		w, err := l.load(i)
+		if err != nil {
+			return err
 		}
 		if err := a.reject(a.o.Catalog.Current(), w.change.Relation, w.partition, []ingest.Fault{w.fault}); err != nil {
 			return err
 		}
 	}
-	clear(a.waiting)
-	a.waiting = a.waiting[:0]
-	clear(a.waits)
 	return nil
 }
 
-// supersede ends the wait of an earlier change of the same row.
-func (a *Applier) supersede(c *ingest.RecordChange) {
-	if len(a.waiting) > 0 {
-		if i, ok := a.waits[place(c.Relation.ID, c.Key)]; ok {
-			a.waiting[i].over = true
-		}
+func (a *Applier) endWaits() {
+	if a.waiting != nil {
+		a.waiting.close()
+		a.waiting = nil
 	}
 }
 
-// admitOrWait applies a producer's change of a row. If that violates a constraint, the change waits for another try at the end of the
-// append.
-func (a *Applier) admitOrWait(c *ingest.RecordChange, partition int32) (err error) {
+// retry tries each waiting change once, and again whenever the row, unique value or reference that has blocked it changes.
+func (a *Applier) retry(l *waitList) (err error) {
+	l.isSettling = true
+	defer func() { l.isSettling = false }()
+	next := make([]int, len(l.entries))
+	for i := range next {
+		next[i] = i
+	}
+	for len(next) > 0 {
+		for _, i := range next {
+			if err := a.retryChange(l, i); err != nil {
+				return err
+			}
+		}
+		if next, err = l.takeUnblocked(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *Applier) retryChange(l *waitList, i int) error {
+	if l.entries[i].state != stillBlocked {
+		return nil
+	}
+	w, err := l.load(i)
+	if err != nil {
+		return err
+	}
+	o, err := a.admit(w.change)
+	if err != nil {
+		return err
+	}
+	if o == nil {
+		l.entries[i].state = admitted
+	} else if err := l.block(i, o.at); err != nil {
+		return err
+	}
+	return l.makeRoom()
+}
+
+// tryProduced applies a producer's change of a row, or returns the violation of a constraint that blocks it.
+func (a *Applier) tryProduced(c *ingest.RecordChange) (_ *obstacle, err error) {
 	if c.Row != nil && len(c.Row) == 0 {
 		c = new(*c) // a copy, because the sequencer shares the original
 		if c.Row, err = rows.Decode(c.Relation, c.Encoded); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	o, err := a.admit(c)
-	if err != nil || o == nil {
-		return err
-	}
-	// A copy, or the change would keep all rows of its batch in memory.
-	c = &ingest.RecordChange{Relation: c.Relation, Key: bytes.Clone(c.Key), Encoded: bytes.Clone(c.Encoded), Index: c.Index, Generated: c.Generated}
-	if c.Encoded != nil {
-		if c.Row, err = rows.Decode(c.Relation, c.Encoded); err != nil {
-			return err
-		}
-	}
-	a.waits[place(c.Relation.ID, c.Key)] = len(a.waiting)
-	a.waiting = append(a.waiting, waiting{change: c, partition: partition, fault: ingest.Fault{Index: c.Index, Reason: o.reason}})
-	return nil
+	return a.admit(c)
 }
 
 // obstacle is what blocks a change: a referenced row that is missing, or a unique entry or a reference that exists. at identifies that row,
@@ -130,14 +119,13 @@ func place(id delta.RelationID, key []byte) string {
 // free records that a row was added, or that an index entry or a reference changed. settle retries the changes that were blocked by that
 // row, entry or reference.
 func (a *Applier) free(id delta.RelationID, key []byte) {
-	if a.settling {
-		a.freed = append(a.freed, place(id, key))
+	if l := a.waiting; l != nil && l.isSettling {
+		l.freed.Add([]byte(place(id, key)))
 	}
 }
 
-// copyRecords copies the records of waiting changes into their ingest.Faults, which are stored if the changes are rejected. All of ws come
-// from b, in its order.
-func (a *Applier) copyRecords(ws []waiting, b log.PartitionBatch) error {
+// storeBlocked stores the changes that were last added to the waitList, each with its record. All of them come from b, in its order.
+func (a *Applier) storeBlocked(ws []blockedChange, b log.PartitionBatch) error {
 	index := int32(0)
 	for h, err := range record.Batches(b.Batch) {
 		if err == nil && len(ws) > 0 {
@@ -147,10 +135,15 @@ func (a *Applier) copyRecords(ws []waiting, b log.PartitionBatch) error {
 			return err
 		}
 		for ; len(ws) > 0 && a.it.Next(); index++ {
-			if index == ws[0].change.Index {
-				ws[0].fault = ingest.NewFault(index, a.it.Record(), ws[0].fault.Reason)
-				ws = ws[1:]
+			if index != ws[0].change.Index {
+				continue
 			}
+			w := ws[0]
+			w.fault = ingest.NewFault(index, a.it.Record(), w.fault.Reason)
+			if err := a.waiting.store(len(a.waiting.entries)-len(ws), &w); err != nil {
+				return err
+			}
+			ws = ws[1:]
 		}
 	}
 	if len(ws) > 0 {
@@ -242,7 +235,10 @@ func (a *Applier) isThere(to rows.Reference, c *ingest.RecordChange) (bool, erro
 // isReferenced reports whether any row references key, a key of the row old that c replaces or deletes. old itself does not count. The result
 // combines the stored index, which lacks the batch's changes, with a.referring.
 func (a *Applier) isReferenced(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, c *ingest.RecordChange, old row.Row) (bool, error) {
-	n := a.referring[place(fk.ID, key)]
+	n, err := a.countNewReferences(fk.ID, key)
+	if err != nil {
+		return false, err
+	}
 	if child.ID == c.Relation.ID {
 		if to, ok := rows.Referred(child, child, fk, old); ok && string(to) == string(key) {
 			n--
@@ -255,15 +251,35 @@ func (a *Applier) isReferenced(child *catalog.Relation, fk *catalog.ForeignKey, 
 	return n > 0, it.Close()
 }
 
-// refer counts an entry of a foreign key's index that the batch has added (n is 1) or removed (n is -1). The entry ends with key, the key
-// of the referencing row.
-func (a *Applier) refer(x *catalog.Index, entry, key []byte, n int) {
+// countNewReferences returns the net number of rows that the batch has made reference a key through a foreign key.
+func (a *Applier) countNewReferences(fk delta.RelationID, key []byte) (int64, error) {
+	if a.referring == nil {
+		return 0, nil
+	}
+	n, err := a.referring.Get(uint32(fk), key)
+	return int64(n), err
+}
+
+// refer counts an entry of a foreign key's index that the batch has added (change is 1) or removed (change is -1). The entry ends with key,
+// the key of the referencing row.
+func (a *Applier) refer(x *catalog.Index, entry, key []byte, change int64) error {
 	if !x.Foreign || a.large && a.fromSQL { // a large SQL transaction has many entries, and needs no checks
-		return
+		return nil
 	}
 	to := entry[:len(entry)-len(key)]
-	a.referring[place(x.ID, to)] += n
-	if n < 0 {
+	if change < 0 {
 		a.free(x.ID, to)
 	}
+	n, err := a.countNewReferences(x.ID, to)
+	if err != nil {
+		return err
+	}
+	if a.referring == nil {
+		a.referring = a.o.PatientSpill().NewIndex(limit.Bytes(a.o.TickBytes() / waitShare))
+	}
+	a.referring.Set(uint32(x.ID), to, uint64(n+change))
+	if !a.unbounded { // The size of the tick bounds the counts.
+		return nil
+	}
+	return a.referring.MakeRoom()
 }

@@ -16,7 +16,7 @@ import (
 //   - The changes of tables are dropped once they are too large, and the tick's readers get them from the heap's undo records.
 //   - The rows of streams are dropped likewise, and the readers decode them from the log again (reread.go).
 //
-// So the applier needs no temporary files, and never waits for the tick's readers.
+// So these changes need no temporary files, and the applier never waits for the tick's readers.
 
 // smallTransaction is the number of records up to which a Kafka transaction shares its tick, because a tick costs more than they do.
 const smallTransaction = 32

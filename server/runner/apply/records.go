@@ -194,34 +194,54 @@ func (a *Applier) table(rel *catalog.Relation, b log.PartitionBatch, d *ingest.D
 // rows applies row changes. b is the batch that they come from, which is needed to reject a record that violates a constraint. It is empty
 // for the rows that SQL attached, which were validated before they were appended.
 func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err error) {
-	before, produced := len(a.waiting), b.Batch != nil && !a.fromSQL
+	produced := b.Batch != nil && !a.fromSQL
 	var passes []bool
 	if produced {
 		if passes, err = a.screen(cs); err != nil {
 			return err
 		}
 	}
+	var blocked []blockedChange
 	for i := range cs {
 		c := &cs[i]
 		if a.batch == nil {
 			a.touch(c.Relation)
 			continue
 		}
-		a.supersede(c)
-		if produced && (passes == nil || !passes[i]) && a.mayReject(c) {
-			if err := a.admitOrWait(c, b.Partition.Index); err != nil {
-				return err
-			}
-			continue
-		}
-		if err := a.gather(c); err != nil {
+		o, err := a.change(c, produced && (passes == nil || !passes[i]))
+		if err != nil {
 			return err
 		}
+		if o != nil {
+			blocked = append(blocked, blockedChange{c, b.Partition.Index, ingest.Fault{Reason: o.reason}})
+		}
 	}
-	if len(a.waiting) > before {
-		return a.copyRecords(a.waiting[before:], b)
+	if len(blocked) > 0 {
+		return a.storeBlocked(blocked, b)
 	}
 	return nil
+}
+
+// change applies the change of a row. If isUnchecked is set and the change violates a constraint, it adds the change to the waitList
+// instead, and returns the violation.
+func (a *Applier) change(c *ingest.RecordChange, isUnchecked bool) (*obstacle, error) {
+	if a.waiting != nil {
+		if err := a.waiting.supersede(c); err != nil {
+			return nil, err
+		}
+	}
+	if !isUnchecked || !a.mayReject(c) {
+		return nil, a.gather(c)
+	}
+	o, err := a.tryProduced(c)
+	if err != nil || o == nil {
+		return nil, err
+	}
+	if a.waiting == nil {
+		a.waiting = newWaitList(a.o)
+	}
+	a.waiting.add(c)
+	return o, nil
 }
 
 // index updates one index for a change. set writes a new entry.
@@ -231,13 +251,17 @@ func (a *Applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row
 		if err := a.unindex(x, entry, c.Key); err != nil {
 			return err
 		}
-		a.refer(x, entry, c.Key, -1)
+		if err := a.refer(x, entry, c.Key, -1); err != nil {
+			return err
+		}
 	}
 	for _, entry := range come {
 		if x.Unique {
 			a.free(x.ID, entry) // a waiting change may reference this value
 		}
-		a.refer(x, entry, c.Key, 1)
+		if err := a.refer(x, entry, c.Key, 1); err != nil {
+			return err
+		}
 		if err := set(x.ID, entry, c.Key); err != nil {
 			return err
 		}

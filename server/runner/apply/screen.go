@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Checking a Kafka producer's record against constraints by itself (admitOrWait) costs a read for each of its constraints, and a separate
+// Checking a Kafka producer's record against constraints by itself (tryProduced) costs a read for each of its constraints, and a separate
 // write. A batch is therefore screened first, with reads in key order. A change that passes whatever happens to the batch's other changes
 // is written with its table's other changes, in key order. Only the remaining changes are checked one by one.
 

@@ -1,59 +1,39 @@
 package apply
 
 import (
+	"cmp"
+	"errors"
+
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
 // admitCycles applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
 // at first that all waiting rows exist, then repeatedly excludes the rows that would still violate a constraint, and applies the rest.
-func (a *Applier) admitCycles() error {
-	at := map[string]int{} // the waiting change that supplies each row or unique value
-	in := make([]bool, len(a.waiting))
-	for i := range a.waiting {
-		w := &a.waiting[i]
-		if w.over || w.fault.Reason == "" || w.change.Row == nil {
-			continue
-		}
-		if takes, err := a.takesReferredValue(w.change); err != nil {
-			return err
-		} else if takes {
-			continue
-		}
-		in[i] = true
-		at[place(w.change.Relation.ID, w.change.Key)] = i
-		for x, entry := range rows.Unique(w.change.Relation, w.change.Row) {
-			if _, taken := at[place(x.ID, entry)]; taken {
-				in[i] = false // of two rows with the same unique value, only the first can be applied
-				break
-			}
-			at[place(x.ID, entry)] = i
-		}
-	}
-	needed := map[int][]int{}
-	queue := make([]int, 0, len(in))
+func (a *Applier) admitCycles(l *waitList) error {
+	in := make([]bool, len(l.entries))
+	var queue []int
 	for i := range in {
-		queue = append(queue, i)
+		var err error
+		if in[i], err = a.assumeAdded(l, i); err != nil {
+			return err
+		}
+		if in[i] {
+			queue = append(queue, i)
+		}
 	}
-	for len(queue) > 0 {
+	needed := map[int][]int{} // the changes that reference what each change adds
+	for ; len(queue) > 0; queue = queue[1:] {
 		i := queue[0]
-		queue = queue[1:]
 		if !in[i] {
 			continue
 		}
-		o, err := a.conflict(a.waiting[i].change, func(to rows.Reference) bool {
-			id := to.Index
-			if id == 0 {
-				id = to.Parent.ID
-			}
-			j, ok := at[place(id, to.Key)]
-			if ok && in[j] {
-				needed[j] = append(needed[j], i)
-			}
-			return ok && in[j]
-		})
+		suppliers, o, err := a.checkInCycle(l, i, in)
 		if err != nil {
 			return err
+		}
+		for _, j := range suppliers {
+			needed[j] = append(needed[j], i)
 		}
 		if o != nil {
 			in[i] = false
@@ -64,13 +44,63 @@ func (a *Applier) admitCycles() error {
 		if !in[i] {
 			continue
 		}
-		w := &a.waiting[i]
-		w.over, w.fault.Reason = true, ""
+		w, err := l.load(i)
+		if err != nil {
+			return err
+		}
+		l.entries[i].state = admitted
 		if err := a.row(w.change); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// assumeAdded notes the row and the unique values that a waiting change would add, and reports whether the change may be part of a cycle.
+func (a *Applier) assumeAdded(l *waitList, i int) (bool, error) {
+	if l.entries[i].state != stillBlocked {
+		return false, nil
+	}
+	w, err := l.load(i)
+	if err != nil || w.change.Row == nil {
+		return false, err
+	}
+	c := w.change
+	if takes, err := a.takesReferredValue(c); takes || err != nil {
+		return false, err
+	}
+	if err := l.makeRoom(); err != nil {
+		return false, err
+	}
+	l.set(bySupplied, place(c.Relation.ID, c.Key), i)
+	for x, entry := range rows.Unique(c.Relation, c.Row) {
+		at := place(x.ID, entry)
+		if _, taken, err := l.find(bySupplied, at); taken || err != nil {
+			return false, err // Of two rows with the same unique value, only the first can be applied.
+		}
+		l.set(bySupplied, at, i)
+	}
+	return true, nil
+}
+
+// checkInCycle returns the obstacle of a waiting change, if the changes that are set in assumed were applied with it. suppliers are those
+// of them that add a row which it references.
+func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []int, _ *obstacle, _ error) {
+	w, err := l.load(i)
+	if err != nil {
+		return nil, nil, err
+	}
+	var failure error
+	o, err := a.conflict(w.change, func(to rows.Reference) bool {
+		j, found, err := l.find(bySupplied, place(cmp.Or(to.Index, to.Parent.ID), to.Key))
+		failure = errors.Join(failure, err)
+		if !found || !assumed[j] {
+			return false
+		}
+		suppliers = append(suppliers, j)
+		return true
+	})
+	return suppliers, o, errors.Join(failure, err)
 }
 
 // takesReferredValue reports whether a change replaces a unique value that a foreign key may reference. Only admit checks the referencing

@@ -36,7 +36,7 @@ type Options struct {
 	Mirrors  *columnar.Store // columns of the views that the analytical engine reads
 	Versions *views.Latest[*version.Version]
 	Clock    clock.Clock
-	Spill    *spill.Space // for the Tallies that outgrow memory
+	Spill    *spill.Space // for temporary data that outgrows memory
 
 	// Codec returns a record codec for one version of a table or stream, which no other caller shares.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
@@ -165,11 +165,12 @@ const retryAfter = time.Second
 // ScratchName is the folder beside the checkpoints that holds evicted state and unfinished checkpoints. It is emptied at each start.
 const ScratchName = "scratch"
 
-// Tally returns a spill.Tally, a multiset that can spill to disk, for work that must not fail on a full disk. The tally waits for space
-// until the runner stops.
-func (o *Options) Tally() *spill.Tally {
-	return o.Spill.With(spill.Terms{Retry: o.RetryScarce}).NewTally()
-}
+// PatientSpill returns the space for the temporary data of work that must not fail on a full disk. Its writes wait for space until the
+// runner stops.
+func (o *Options) PatientSpill() *spill.Space { return o.Spill.With(spill.Terms{Retry: o.RetryScarce}) }
+
+// Tally returns a spill.Tally, a multiset that can spill to disk, in the space of PatientSpill.
+func (o *Options) Tally() *spill.Tally { return o.PatientSpill().NewTally() }
 
 // ScratchDir returns a new name in the scratch folder.
 func (o *Options) ScratchDir() string { return o.FS.PathJoin(o.Dir, ScratchName, rand.Text()) }
