@@ -19,17 +19,9 @@ import (
 // And the members of a cluster agree on its rows only at shared cuts (Positions at which all members compute all views), and not always on
 // their order.
 
-// restartedAt returns the last Position at which all rows of an append-only view were replaced; zero if there is none.
-func restartedAt(v *version.Version, rel *catalog.Relation) log.Position {
-	if of, ok := v.Columns(rel.ID); ok && of.Derived != nil {
-		return of.Derived.Restarted
-	}
-	return log.Position{}
-}
-
 // Restarted fails with NotFound if the rows that an append-only view had at a Position have been replaced.
 func Restarted(v *version.Version, rel *catalog.Relation, at log.Position) error {
-	if restarted := restartedAt(v, rel); !at.IsZero() && at.Less(restarted) {
+	if restarted := v.Restarted(rel); !at.IsZero() && at.Less(restarted) {
 		return errs.New(errs.NotFound, "materialized view %q was computed again at position %v, and has other rows", rel.Name, restarted)
 	}
 	return nil
@@ -44,10 +36,13 @@ func (o *Options) isViewOfEvents(rel *catalog.Relation) bool {
 // view has been computed again, the rows that replaced the old ones are sent only to a follower that has received nothing. A follower that
 // had not received all of the old rows cannot continue, because the new rows do not have their Positions.
 func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
-	of, ok := v.Columns(r.rel.ID)
-	restarted := restartedAt(v, r.rel)
+	of, err := v.Columns(ctx, r.rel.ID)
+	if of == nil {
+		return err
+	}
+	restarted := v.Restarted(r.rel)
 	switch {
-	case !ok || !from.Less(restarted):
+	case !from.Less(restarted):
 	case from.IsZero() && !r.rel.Expires():
 		if err := Restarted(v, r.rel, to); err != nil {
 			return err
@@ -65,9 +60,9 @@ func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to lo
 // viewHistory visits the new rows of an append-only view after from, transaction by transaction. Rows that have replaced earlier rows, when
 // the view was computed again, are not new events, so it leaves them out.
 func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place, fn visitor) error {
-	of, ok := v.Columns(r.rel.ID)
-	if !ok {
-		return nil // it has had no rows
+	of, err := v.Columns(ctx, r.rel.ID)
+	if of == nil {
+		return err
 	}
 	after := from.After
 	if restarted := of.Derived.Restarted; after.Less(restarted) && !after.Less(of.History.Expired) {

@@ -165,10 +165,11 @@ func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer
 // keptEvents visits a stream's events for a subscriber that follows events and has received none. For such a subscriber it is no error that
 // the oldest have expired.
 func (r *reader) keptEvents(ctx context.Context, v *version.Version, through log.Position, fn visitor) error {
-	if err := v.AwaitColumns(ctx, r.rel.ID); err != nil {
+	of, err := v.Columns(ctx, r.rel.ID)
+	if err != nil {
 		return err
 	}
-	if of, ok := v.Columns(r.rel.ID); ok && of.History.Unplaced.IsZero() {
+	if of != nil && of.History.Unplaced.IsZero() {
 		return of.Living(ctx, log.Position{}, through, r.inserted(fn))
 	}
 	return r.appended(ctx, v, log.Position{}, through, fn)

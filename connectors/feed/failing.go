@@ -62,7 +62,7 @@ func (r *reader) outages(v *version.Version, after log.Position) (list []outage,
 // snapshotAt returns the Position at which to read a snapshot that was requested for at. That is at itself, or a later Position whose state
 // may be sent, such as the end of a period in which the view had faults.
 func (r *reader) snapshotAt(v *version.Version, at log.Position) (log.Position, error) {
-	at, err := r.findErasure(v, later(at, restartedAt(v, r.rel)))
+	at, err := r.findErasure(v, later(at, v.Restarted(r.rel)))
 	if err != nil {
 		return at, err
 	}

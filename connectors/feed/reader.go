@@ -163,13 +163,11 @@ func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position
 		if err := Restarted(v, r.rel, at); err != nil {
 			return err
 		}
-		if err := v.AwaitColumns(ctx, r.rel.ID); err != nil {
+		of, err := v.Columns(ctx, r.rel.ID)
+		if of == nil {
 			return err
 		}
-		if of, ok := v.Columns(r.rel.ID); ok {
-			return r.inSharedOrder(v, func(fn visitor) error { return of.RowsAt(ctx, at, r.inserted(fn)) }, fn)
-		}
-		return nil
+		return r.inSharedOrder(v, func(fn visitor) error { return of.RowsAt(ctx, at, r.inserted(fn)) }, fn)
 	}
 	if r.store() == nil {
 		return errs.New(errs.Unsupported, "there is no snapshot of raw topic %q: use from=0/0", r.rel.Name)
@@ -190,12 +188,9 @@ func (r *reader) appended(ctx context.Context, v *version.Version, from, to log.
 	if !r.rel.OnlyAdds() {
 		return ingest.Appended(ctx, r.o.Log, r.rel, nil, from, to, numbered(fn))
 	}
-	if err := v.AwaitColumns(ctx, r.rel.ID); err != nil {
+	of, err := v.Columns(ctx, r.rel.ID)
+	if of == nil {
 		return err
-	}
-	of, ok := v.Columns(r.rel.ID)
-	if !ok {
-		return nil // it has had no rows
 	}
 	if unplaced := earlier(of.History.Unplaced, to); from.Less(unplaced) {
 		if err := r.released(ctx, from, unplaced, numbered(fn)); err != nil {

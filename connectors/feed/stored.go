@@ -46,8 +46,8 @@ func (s Stored) Difference(ctx context.Context, from, to *version.Version, yield
 		}
 		return err
 	})
-	if err == nil && s.r.rel.OnlyAdds() && s.living(from)+added != s.living(to) {
-		return errs.New(errs.NotFound, "rows of %q have been removed", s.r.rel.Name)
+	if err == nil && s.r.rel.OnlyAdds() {
+		err = s.checkNoneRemoved(ctx, from, to, added)
 	}
 	if err != nil {
 		return err
@@ -60,9 +60,20 @@ func (s Stored) Differs(ctx context.Context, from, to *version.Version) bool {
 	return from != to && s.Difference(ctx, from, to, func(row.Row, int64) error { return errFound }) != nil
 }
 
-func (s Stored) living(v *version.Version) int64 {
-	if of, ok := v.Columns(s.r.rel.ID); ok {
-		return of.Rows
+// checkNoneRemoved fails with NotFound unless the rows of an append-only relation in two versions differ only by those that were added.
+func (s Stored) checkNoneRemoved(ctx context.Context, from, to *version.Version, added int64) error {
+	var rows [2]int64
+	for i, v := range []*version.Version{from, to} {
+		of, err := v.Columns(ctx, s.r.rel.ID)
+		if err != nil {
+			return err
+		}
+		if of != nil {
+			rows[i] = of.Rows
+		}
 	}
-	return 0
+	if rows[0]+added != rows[1] {
+		return errs.New(errs.NotFound, "rows of %q have been removed", s.r.rel.Name)
+	}
+	return nil
 }

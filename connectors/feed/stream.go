@@ -23,12 +23,9 @@ func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.
 	if err := Restarted(v, rel, after); err != nil {
 		return err
 	}
-	if err := v.AwaitColumns(ctx, rel.ID); err != nil {
+	of, err := v.Columns(ctx, rel.ID)
+	if of == nil {
 		return err
-	}
-	of, ok := v.Columns(rel.ID)
-	if !ok {
-		return nil // it has had no rows
 	}
 	visit := (&reader{o: &f.o, rel: rel}).inserted(func(_ origin, _, one row.Row) error { return fn(one) })
 	switch {

@@ -92,6 +92,8 @@ type Fault struct {
 type Decoded struct {
 	Changes []RecordChange
 	Faults  []Fault
+	// Bytes is about the memory that Changes and Faults take. Only DecodeWithin sets it.
+	Bytes limit.Bytes
 	// Columns are rows of Stream, in place of Changes.
 	Columns []arrow.Record
 	Stream  *catalog.Relation
@@ -275,6 +277,7 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decod
 		size += changeBytes + limit.Bytes(len(ch.Key)+2*len(ch.Encoded))
 		return nil
 	})
+	d.Bytes = size
 	d.Retried, d.provisional = c.retried, c.mapped != nil && c.mapped.provisional
 	return d, err
 }

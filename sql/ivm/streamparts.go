@@ -13,21 +13,18 @@ import (
 // Each part has a second delta that says which partition brought which of its rows. That delta takes the id under which a view
 // passes on its watermarks (stages.go), so it is stored and delivered together with the rows.
 
-var partitionsSchema = &row.Schema{Columns: []row.Column{{Type: row.T(row.Int8)}, {Type: row.T(row.Int8)}}}
-
 // PartDeltas returns the deltas of one part of a stream's rows. Those of appends that belong to the stream divide the rows among its
 // partitions.
 func PartDeltas(rows delta.Delta, appends []Append) map[delta.RelationID]delta.Delta {
-	b := row.NewBuilder(nil, partitionsSchema)
-	defer b.Release()
+	var runs []row.Row
 	for _, a := range appends {
 		if a.Relation == rows.Relation {
-			b.AppendRow(row.Row{row.NewInt(int64(a.Partition)), row.NewInt(int64(a.End))})
+			runs = append(runs, row.Row{row.NewInt(int64(a.Partition)), row.NewInt(int64(a.End))})
 		}
 	}
 	deltas := map[delta.RelationID]delta.Delta{rows.Relation: rows}
-	if id := watermarksOf(rows.Relation); b.Len() > 0 {
-		deltas[id] = delta.Delta{Relation: id, Rows: b.NewRecord()}
+	if len(runs) > 0 {
+		deltas[watermarksOf(rows.Relation)] = runsDelta(rows.Relation, runs)
 	}
 	return deltas
 }

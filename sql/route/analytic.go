@@ -25,12 +25,9 @@ func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Re
 	}
 	switch {
 	case rel.Kind == catalog.Table, rel.OnlyAdds():
-		if err := d.o.AwaitStores(ctx, func(ctx context.Context) error { return v.AwaitColumns(ctx, rel.ID) }); err != nil {
-			return nil, err
-		}
-		r, ok := v.Columns(rel.ID)
-		if !ok {
-			return src, nil // no row was ever there
+		r, err := d.findColumns(ctx, v, rel)
+		if r == nil {
+			return src, err
 		}
 		return columns(src, r, bounds)
 	case rel.Kind == catalog.MaterializedView:

@@ -316,9 +316,9 @@ func (s *source) pastStream(ctx context.Context, rel *catalog.Relation, all exec
 // appendedSince calls fn with the rows that a stream has got after the moment that is read.
 func (s *source) appendedSince(ctx context.Context, rel *catalog.Relation, fn func(log.Position, row.Row) error) error {
 	from, to := s.held.Value.At, s.held.Value.Of.Value.At
-	stored, ok := s.held.Value.Columns(rel.ID)
-	if !ok {
-		return nil
+	stored, err := s.held.Value.Columns(ctx, rel.ID)
+	if stored == nil {
+		return err
 	}
 	if stored.Derived != nil && from.Less(stored.Derived.Restarted) {
 		return errs.SQL(snapshotTooOld, "the rows of %q were computed again at position %v: its history begins there", rel.Name, stored.Derived.Restarted)

@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/rows"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // stream reads an append-only relation from the columnar store, and the transaction's own rows.
@@ -25,25 +26,30 @@ func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator
 	if s.held == nil {
 		return nil, errs.New(errs.Internal, "stream %q is read without a version", q.Relation.Name)
 	}
-	if err := s.s.awaitColumns(ctx, s.held, q.Relation); err != nil {
+	stored, err := s.s.findColumns(ctx, s.held.Value, q.Relation)
+	if err != nil {
 		return nil, err
 	}
 	if s.past() {
-		return s.pastStream(ctx, q.Relation, s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, nil))
+		return s.pastStream(ctx, q.Relation, s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, stored, nil))
 	}
-	it := s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, q.Columns)
+	it := s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, stored, q.Columns)
 	if s.own.Changed(q.Relation.ID) {
 		return &chained{first: &ownRows{changes: s.own.Read(q.Relation.ID)}, second: it}, nil
 	}
 	return it, nil
 }
 
-// awaitColumns waits for a relation that is behind or is being erased from. An iterator would wait too, but could not be canceled.
-func (s *Reader) awaitColumns(ctx context.Context, held Version, rel *catalog.Relation) error {
-	if !held.Value.IsBehind(rel.ID) {
-		return nil
+// findColumns is Version.Columns, whose wait ends with an error if the stores have no disk space.
+func (d *Stores) findColumns(ctx context.Context, v *version.Version, rel *catalog.Relation) (stored *columnar.Relation, err error) {
+	if !v.IsBehind(rel.ID) {
+		return v.Columns(ctx, rel.ID)
 	}
-	return s.o.AwaitStores(ctx, func(ctx context.Context) error { return held.Value.AwaitColumns(ctx, rel.ID) })
+	err = d.o.AwaitStores(ctx, func(ctx context.Context) (err error) {
+		stored, err = v.Columns(ctx, rel.ID)
+		return err
+	})
+	return stored, err
 }
 
 // EachStored calls fn with every committed row of a stream.
@@ -55,10 +61,11 @@ func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(
 	if err != nil {
 		return err
 	}
-	if err := s.awaitColumns(ctx, held, rel); err != nil {
+	stored, err := s.findColumns(ctx, held.Value, rel)
+	if err != nil {
 		return errors.Join(err, held.Release())
 	}
-	it := s.newColumnIterator(ctx, held, rel, nil)
+	it := s.newColumnIterator(ctx, held, rel, stored, nil)
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for {
 		batch, err := it.Next()
@@ -107,11 +114,11 @@ var (
 	errFilled = errors.New("the file has enough rows")
 )
 
-func (s *Reader) newColumnIterator(ctx context.Context, held Version, rel *catalog.Relation, columns []int) *columnIterator {
+// newColumnIterator reads stored, the result of findColumns.
+func (s *Reader) newColumnIterator(ctx context.Context, held Version, rel *catalog.Relation, stored *columnar.Relation, columns []int) *columnIterator {
 	c := &columnIterator{reader: s, held: held, rel: rel, columns: []int{}, memory: limit.Account{Pool: s.o.Memory}}
-	stored, ok := held.Value.Columns(rel.ID)
 	for i, column := range rel.RowSchema().Columns {
-		if ok && i >= stored.Schema.NumFields() {
+		if stored != nil && i >= stored.Schema.NumFields() {
 			break
 		}
 		c.types = append(c.types, column.Type)
@@ -120,7 +127,7 @@ func (s *Reader) newColumnIterator(ctx context.Context, held Version, rel *catal
 		}
 	}
 	c.next, c.stop = iter.Pull(func(yield func([]row.Row) bool) {
-		if !ok {
+		if stored == nil {
 			return // It has had no rows.
 		}
 		c.stored, c.yield = stored, yield

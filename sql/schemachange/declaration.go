@@ -231,11 +231,11 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 	if err != nil {
 		return false, err
 	}
-	if err := held.Value.AwaitColumns(ctx, rel.ID); err != nil {
+	stored, err := held.Value.Columns(ctx, rel.ID)
+	if err != nil {
 		return false, errors.Join(err, held.Release())
 	}
-	stored, ok := held.Value.Columns(rel.ID)
-	return !ok || stored.Rows == 0, held.Release()
+	return stored == nil || stored.Rows == 0, held.Release()
 }
 
 // chooseMapping returns the Mapping for a new definition of a table or stream.

@@ -39,11 +39,8 @@ func (d *definer) stored(rel *catalog.Relation, test func(v *version.Version, co
 		return true
 	}
 	defer func() { _ = held.Release() }()
-	if held.Value.AwaitColumns(ctx, rel.ID) != nil {
-		return true
-	}
-	columns, _ := held.Value.Columns(rel.ID)
-	return test(held.Value, columns)
+	columns, err := held.Value.Columns(ctx, rel.ID)
+	return err != nil || test(held.Value, columns)
 }
 
 // hasEmitted reports whether a materialized view has rows or, if it is append-only, has ever had any. A sharded view may
@@ -129,23 +126,22 @@ func (d *definer) keepsHeldWindows(old *catalog.Relation) (refusal error) {
 		if !isFailing || failure.Origin.SkipsFaults() || was == nil || v.View(old.ID).Broken != nil {
 			return false
 		}
-		if was.HoldsExpired(v.View(old.ID).Watermarks, expiryAt(v)) {
+		expiry := func(in *catalog.Relation, column int) (newest int64, some bool) {
+			columns, err := v.Columns(d.ctx, in.ID)
+			if err != nil {
+				refusal = err
+			} else if columns != nil {
+				newest, some, _ = columns.History.NewestExpired(column)
+			}
+			return newest, some
+		}
+		if was.HoldsExpired(v.View(old.ID).Watermarks, expiry) {
 			refusal = errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q would lose the rows that a fault holds back, because their events have expired", old.Name).
 				WithHint("First commit ALTER MATERIALIZED VIEW %q SET (on_fault = 'skip'), which releases them.", failure.Origin.Name)
 		}
 		return true
 	})
 	return refusal
-}
-
-// expiryAt returns what the column store has recorded of expired rows.
-func expiryAt(v *version.Version) ivm.Expiry {
-	return func(in *catalog.Relation, column int) (newest int64, some bool) {
-		if columns, ok := v.Columns(in.ID); ok {
-			newest, some, _ = columns.History.NewestExpired(column)
-		}
-		return newest, some
-	}
 }
 
 func findMembers(snap *catalog.Snapshot, rel *catalog.Relation) []*catalog.Member {

@@ -155,7 +155,7 @@ func (s *Session) awaitRelation(ctx context.Context, rel *catalog.Relation, pos 
 		return err
 	}
 	if rel.Events != nil {
-		err = held.Value.AwaitColumns(ctx, rel.ID)
+		_, err = held.Value.Columns(ctx, rel.ID)
 	}
 	return errors.Join(err, held.Release())
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -46,9 +45,6 @@ func (s *Sequencer) admitTxn(relations []*catalog.Relation, batches []log.Partit
 	return s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) { s.produced(r, changes[r], t) })
 }
 
-// changeOverhead is about what a pending change takes beside its key and row.
-const changeOverhead = 256
-
 // decodeTxn returns the changes of the tables among relations, unless they take more than Options.Spill.
 func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.PartitionBatch) (changes map[*catalog.Relation][]ingest.RecordChange, fits bool, _ error) {
 	changes = map[*catalog.Relation][]ingest.RecordChange{}
@@ -75,9 +71,7 @@ func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.Parti
 			if err != nil {
 				return nil, false, err
 			}
-			for _, c := range d.Changes {
-				room -= limit.Bytes(len(c.Key)+len(c.Encoded)+changeOverhead) + limit.Bytes(c.Row.Bytes())
-			}
+			room -= d.Bytes
 			changes[r] = append(changes[r], d.Changes...)
 		}
 	}

@@ -46,7 +46,7 @@ func (g *Background) add(empty *relation) {
 		r.dirty = true
 		s.apply.relations[r.id] = r
 	}
-	shown.size.Rows = r.live
+	shown.size = r.measure()
 	g.shown[r] = shown
 	r.background = append(r.background, g)
 	s.noteChange(r)

@@ -59,7 +59,21 @@ func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
 // Size is about how large a relation is.
 type Size struct{ Rows, Bytes int64 }
 
-// SizeOf returns the size of a relation without keys. It does not wait for an erasure, and counts that erasure's rows.
+// measure returns the size of a relation's files. Caller holds apply.
+func (r *relation) measure() Size {
+	size := Size{Rows: r.live}
+	for _, g := range r.segments {
+		size.Bytes += g.data.Bytes
+	}
+	for _, t := range r.tails() {
+		if t.sealedRows > 0 {
+			size.Bytes += t.sealedBytes
+		}
+	}
+	return size
+}
+
+// SizeOf returns the size of a relation without keys. For one that is behind it does not wait, and returns an earlier size.
 func (s *Snapshot) SizeOf(id delta.RelationID) Size {
 	if r, ok := s.v.relations.get(id); ok {
 		return r.size
@@ -225,10 +239,9 @@ func (s *Store) publish() {
 // view returns an immutable copy of a relation's current state, which holds references to its segments and tails.
 func (s *Store) view(r *relation) *Relation {
 	w := &Relation{ID: r.id, Schema: r.schema, Keyed: r.keyed, Rows: r.live, Mark: r.mark, History: r.history, Derived: r.copyDerived(), store: s}
-	w.size.Rows = r.live
+	w.size = r.measure()
 	var held []*counted
 	for _, g := range r.segments {
-		w.size.Bytes += g.data.Bytes
 		w.Segments = append(w.Segments, Segment{
 			Path: g.path, Rows: g.rows, Bytes: g.data.Bytes, Deleted: g.dead.share(), Schema: g.schema, segment: g.segment,
 		})
@@ -244,7 +257,6 @@ func (s *Store) view(r *relation) *Relation {
 		}
 		held = append(held, &t.counted)
 		if t.sealedRows > 0 {
-			w.size.Bytes += t.sealedBytes
 			w.Tails = append(w.Tails, Tail{file: &t.file, Bytes: t.sealedBytes, Rows: t.sealedRows, Deleted: dead, Batches: t.sealed, Schema: t.schema, NaNColumns: t.nan})
 		}
 	}

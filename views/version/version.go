@@ -55,18 +55,37 @@ func StoresOf(views *heap.Snapshot, columns *columnar.Snapshot) Stores { return 
 // Position returns the log position of the version.
 func (v *Version) Position() log.Position { return v.At }
 
-// Columns returns the column store's data of a table, a stream or an append-only view. ok is false if the relation has never had a row.
-func (v *Version) Columns(id delta.RelationID) (_ *columnar.Relation, ok bool) {
-	return v.columnsWith(id).Relation(id)
+// Columns returns the column store's data of a table, a stream or an append-only view, or nil if the relation has never had a row. It
+// waits for a relation that is behind.
+func (v *Version) Columns(ctx context.Context, id delta.RelationID) (*columnar.Relation, error) {
+	columns := v.ColumnSnapshot(id)
+	if err := columns.Await(ctx, id); err != nil {
+		return nil, err
+	}
+	stored, _ := columns.Relation(id)
+	return stored, nil
 }
 
-// ColumnSize returns the size of a stream or an append-only view, without waiting for an erasure.
-func (v *Version) ColumnSize(id delta.RelationID) columnar.Size { return v.columnsWith(id).SizeOf(id) }
+// Restarted returns the last Position at which all rows of an append-only view were replaced. It is zero if there is none, and for any
+// other relation.
+func (v *Version) Restarted(rel *catalog.Relation) log.Position {
+	if !rel.AppendOnly {
+		return log.Position{}
+	}
+	if stored, ok := v.ColumnSnapshot(rel.ID).Relation(rel.ID); ok && stored.Derived != nil {
+		return stored.Derived.Restarted
+	}
+	return log.Position{}
+}
 
-// columnsWith returns the snapshot of the column store from which a relation is read.
-func (v *Version) columnsWith(id delta.RelationID) *columnar.Snapshot {
+// ColumnSize returns the size of a stream or an append-only view, without waiting for one that is behind.
+func (v *Version) ColumnSize(id delta.RelationID) columnar.Size { return v.ColumnSnapshot(id).SizeOf(id) }
+
+// ColumnSnapshot returns the snapshot of the column store from which a relation is read. Its waits cannot be canceled, so it is for the
+// steps of views, which begin only when their inputs are complete.
+func (v *Version) ColumnSnapshot(id delta.RelationID) *columnar.Snapshot {
 	if v.Of != nil {
-		return v.Of.Value.columnsWith(id)
+		return v.Of.Value.ColumnSnapshot(id)
 	}
 	if _, missing := v.Missing[id]; missing {
 		return v.View(id).columns
@@ -74,21 +93,8 @@ func (v *Version) columnsWith(id delta.RelationID) *columnar.Snapshot {
 	return v.columns
 }
 
-// IsBehind reports whether AwaitColumns may have to wait.
-func (v *Version) IsBehind(id delta.RelationID) bool {
-	if v.Of != nil {
-		v = v.Of.Value
-	}
-	return v.columns.IsBehind(id)
-}
-
-// AwaitColumns waits until Columns need not wait for a relation that is behind, or for an erasure.
-func (v *Version) AwaitColumns(ctx context.Context, id delta.RelationID) error {
-	if v.Of != nil {
-		v = v.Of.Value
-	}
-	return v.columns.Await(ctx, id)
-}
+// IsBehind reports whether Columns may have to wait, for a large append or an erasure.
+func (v *Version) IsBehind(id delta.RelationID) bool { return v.ColumnSnapshot(id).IsBehind(id) }
 
 // Own makes Close close a snapshot.
 func (v *Version) Own(s views.Snapshot) {

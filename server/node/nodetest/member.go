@@ -271,10 +271,11 @@ func controls(n *node.Node) http.Handler {
 			if !ok {
 				return nil, errors.New("there is no such relation")
 			}
-			if stored, ok := held.Value.Columns(rel.ID); ok {
-				return stored.Rows, nil
+			stored, err := held.Value.Columns(r.Context(), rel.ID)
+			if stored == nil {
+				return 0, err
 			}
-			return 0, nil
+			return stored.Rows, nil
 		},
 		"/check": func(r *http.Request) (any, error) {
 			at, err := n.Runner.Check(r.Context())

@@ -14,7 +14,6 @@ import (
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
-	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/ivm"
@@ -77,14 +76,11 @@ type Applier struct {
 	// changes that a constraint has blocked so far. Each is nil while it is empty.
 	referring *spill.Index
 	waiting   *waitList
-	// large says that the changes of the tick's tables are too many for memory. Its readers get those of the touched relations from the
-	// heap. unbounded says that the tick may turn out to be large, and editBytes is then the size of its edits: see large.go.
-	large, unbounded bool
-	editBytes        int64
-	// emit takes the rows of streams in parts, and is nil while they fit in memory. declared are the streams whose past the append has read:
-	// see reread.go.
-	emit     func(stream delta.RelationID, deltas changes.Deltas) error
-	declared []*catalog.Relation
+	// size says whether the changes of the tick's tables fit in memory, and editBytes measures them: see large.go. streams is the same for
+	// the rows of streams: see reread.go.
+	size      tickSize
+	editBytes int64
+	streams   streamParts
 	// loading are the topics that were created for tables whose definitions are not committed yet.
 	loading map[string]bool
 	it      record.Iterator
@@ -97,7 +93,7 @@ type Applier struct {
 	decoders  decoders
 	// behind are the tables that a second Applier writes in the background: see background.go. In that second Applier, background is nil.
 	// leaves says that the tick has work for it.
-	behind     tableSet
+	behind     relationSet
 	leaves     bool
 	background *background
 }
@@ -175,7 +171,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	t := &tick.Tick{From: a.pos, To: to, Began: entries[0].Time, Deltas: map[delta.RelationID]delta.Delta{}, Edits: map[delta.RelationID][]heap.Edit{}}
 	replaying := !a.o.Tables.Position().Less(to)
 	a.beginMeasuring(entries)
-	if a.large {
+	if a.size == large {
 		defer a.o.Tables.Frugal()()
 	}
 	if err := a.complete(ctx, t, entries, replaying); err != nil {
@@ -210,10 +206,10 @@ func (a *Applier) complete(ctx context.Context, t *tick.Tick, entries []log.Entr
 	if replaying {
 		a.touchReferring()
 	}
-	if replaying && !a.large {
+	if replaying && a.size != large {
 		err = a.readReplayed(t)
 	}
-	if a.large {
+	if a.size == large {
 		t.Large = slices.Collect(maps.Values(a.touched))
 	}
 	return err

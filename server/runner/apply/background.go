@@ -24,8 +24,8 @@ import (
 // A stream falls behind here only with its rejected records. The second Applier decodes the large append to find those. The first
 // decodes the later appends as usual, and hands on only the ticks in which it meets a rejected or retried record.
 
-// tableSet has tables, streams and rejected relations by their ids.
-type tableSet map[delta.RelationID]*catalog.Relation
+// relationSet has tables, streams and rejected relations by their ids.
+type relationSet map[delta.RelationID]*catalog.Relation
 
 // background is the first Applier's state for the tables that are behind.
 type background struct {
@@ -51,14 +51,14 @@ func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 	}
 	// A replay writes nothing in the background, because nothing waits for its individual appends. Nor does a cluster with a member of an
 	// earlier release, which may copy the heap and would not know that it lacks the unfinished writes.
-	begins := a.large && a.background.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked
+	begins := a.size == large && a.background.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked
 	if a.behind == nil && !begins {
 		return false, nil
 	}
-	behind := tableSet{}
+	behind := relationSet{}
 	maps.Copy(behind, a.behind)
-	for _, used := range findUsedTables(a.o.Catalog.Current(), entries, a.large) {
-		if a.large || used.overlaps(a.behind) {
+	for _, used := range findUsedRelations(a.o.Catalog.Current(), entries, a.size == large) {
+		if a.size == large || used.overlaps(a.behind) {
 			maps.Copy(behind, used)
 			changes = true
 		}
@@ -77,9 +77,9 @@ func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 	return changes, nil
 }
 
-// findUsedTables returns, for each table that some appends write, the relations that its changes may read or write. withStreams
+// findUsedRelations returns, for each table that some appends write, the relations that its changes may read or write. withStreams
 // adds the streams without a key that get produced records.
-func findUsedTables(snap *catalog.Snapshot, entries []log.Entry, withStreams bool) (list []tableSet) {
+func findUsedRelations(snap *catalog.Snapshot, entries []log.Entry, withStreams bool) (list []relationSet) {
 	isProduced := map[log.TopicID]bool{}
 	for i := range entries {
 		e := &entries[i]
@@ -89,7 +89,7 @@ func findUsedTables(snap *catalog.Snapshot, entries []log.Entry, withStreams boo
 	}
 	for topic, produced := range isProduced {
 		if rel, ok := snap.ByTopic(topic); ok && (rel.Kind == catalog.Table || withStreams && produced && rel.Kind == catalog.Stream && rel.Events == nil) {
-			used := tableSet{}
+			used := relationSet{}
 			used.add(snap, rel, produced && rel.Kind == catalog.Table)
 			list = append(list, used)
 		}
@@ -115,7 +115,7 @@ func topicsOf(e *log.Entry) iter.Seq[log.TopicID] {
 
 // add adds a table and its relation of rejected records. If connected is set, it also adds all tables that are connected to it by foreign
 // keys.
-func (s tableSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connected bool) {
+func (s relationSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connected bool) {
 	tables := []*catalog.Relation{rel}
 	if connected {
 		tables = rows.Connected(snap, rel)
@@ -129,12 +129,12 @@ func (s tableSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connected b
 }
 
 // mayDependOn reports whether a record of the catalog may change how the tables are written, or make another table read them.
-func (s tableSet) mayDependOn(r *catalog.Record) bool {
+func (s relationSet) mayDependOn(r *catalog.Record) bool {
 	refers := r.Relation != nil && slices.ContainsFunc(r.Relation.ForeignKeys, func(fk catalog.ForeignKey) bool { return s[fk.Table] != nil })
 	return refers || s[r.ID] != nil || r.Type != nil || r.Routine != nil || r.Namespace != nil || r.Erasure != nil
 }
 
-func (s tableSet) overlaps(other tableSet) bool {
+func (s relationSet) overlaps(other relationSet) bool {
 	for id := range s {
 		if other[id] != nil {
 			return true
@@ -143,7 +143,7 @@ func (s tableSet) overlaps(other tableSet) bool {
 	return false
 }
 
-func (s tableSet) listWithIndexes() (ids []delta.RelationID) {
+func (s relationSet) listWithIndexes() (ids []delta.RelationID) {
 	for _, rel := range s {
 		ids = append(ids, rel.ID)
 		for x := range rel.IndexesWithEntries() {
@@ -161,12 +161,12 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 		return err
 	}
 	entries = slices.Clone(entries)
-	rest := &tick.Rest{Tables: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, IsLarge: a.unbounded}
+	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, IsLarge: a.size != bounded}
 	for i := range entries {
 		if attached, ok := entries[i].Attachment.(*ingest.Decoded); ok {
 			entries[i].Attachment = new(*attached) // A copy, because the sequencer clears the original when the tick has ended.
 		}
-		if !a.large || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
+		if a.size != large || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
 			rest.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
 	}
@@ -185,13 +185,13 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 
 // writeOmitted writes the tables in o, which the first Applier has left out of its batch. It is the Apply of the background's Applier.
 func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []log.Entry) (err error) {
-	a.edits, a.behind = map[delta.RelationID][]heap.Edit{}, tableSet{}
+	a.edits, a.behind = map[delta.RelationID][]heap.Edit{}, relationSet{}
 	a.beginMeasuring(entries)
-	a.emit = dropPart
+	a.streams.areDropped = true
 	for _, id := range o.IDs {
 		a.behind[id], _ = a.o.Catalog.Current().ByID(id)
 	}
-	if a.large {
+	if a.size == large {
 		defer a.o.Tables.Frugal()()
 	}
 	if a.batch, err = a.o.Tables.BeginOmitted(o, entries[0].Position, entries[len(entries)-1].Position); err != nil {

@@ -16,15 +16,15 @@ import (
 
 // history applies the records that a topic already had when the append at pos declared a relation over it. The relation gets the same rows
 // as if it had existed since the oldest remaining record.
-func (a *Applier) history(t *tick.Tick, rel *catalog.Relation, pos log.Position) error {
+func (a *Applier) history(ctx context.Context, t *tick.Tick, rel *catalog.Relation, pos log.Position) error {
 	if a.batch == nil && rel.Kind == catalog.Table {
 		a.touch(rel)
 		return nil
 	}
 	if rel.Kind == catalog.Stream {
-		a.declared = append(a.declared, rel)
+		a.streams.declared = append(a.streams.declared, rel)
 	}
-	err := a.past(t, rel, pos)
+	err := a.past(ctx, t, rel, pos)
 	if errors.Is(err, log.ErrUnknownPartition) {
 		return nil // the topic has been dropped, and the drop follows in the log
 	}
@@ -32,7 +32,7 @@ func (a *Applier) history(t *tick.Tick, rel *catalog.Relation, pos log.Position)
 }
 
 // past does the work of history. It merges the partitions in the order of their appends.
-func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) error {
+func (a *Applier) past(ctx context.Context, t *tick.Tick, rel *catalog.Relation, pos log.Position) error {
 	topic, _ := a.o.Log.TopicByID(rel.Topic)
 	var parts []*pastRecords
 	for i := range topic.Partitions {
@@ -51,7 +51,7 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 		}
 		p.reader = record.NewReader(p.log, p.partition, p.start, end).GivenUp()
 		t.Declared = t.Declared || p.start < end
-		if err := p.advance(); err != nil {
+		if err := p.advance(ctx); err != nil {
 			return err
 		}
 		parts = append(parts, p)
@@ -74,7 +74,7 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 				return err
 			}
 		}
-		b, err := first.without(erased)
+		b, err := first.without(ctx, erased)
 		if err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func (a *Applier) past(t *tick.Tick, rel *catalog.Relation, pos log.Position) er
 			err = a.stream(snap, rel, b)
 		}
 		if err == nil {
-			err = first.advance()
+			err = first.advance(ctx)
 		}
 		if err != nil {
 			return err
@@ -110,7 +110,7 @@ type pastRecords struct {
 
 // without returns the current batch without its erased records, as the log will have it once it has removed their bytes. The log may still
 // have them, because each member removes them at its own time, and a backup has the records from before the erasure.
-func (p *pastRecords) without(erased *ingest.ErasedRecords) (log.PartitionBatch, error) {
+func (p *pastRecords) without(ctx context.Context, erased *ingest.ErasedRecords) (log.PartitionBatch, error) {
 	left := *p.current
 	if erased.Last.IsZero() || erased.Last.Less(p.at) {
 		return left, nil
@@ -118,7 +118,7 @@ func (p *pastRecords) without(erased *ingest.ErasedRecords) (log.PartitionBatch,
 	if p.effect.Position != p.at {
 		p.effect = log.Effect{Partition: p.partition, Position: p.at}
 		for epoch := p.at.Epoch; epoch > 0; epoch-- { // the previous append may be in an epoch from before a restore
-			entries, err := p.log.ReadFrom(context.Background(), log.Position{Epoch: epoch, Sequence: p.at.Sequence - 1}, 1)
+			entries, err := p.log.ReadFrom(ctx, log.Position{Epoch: epoch, Sequence: p.at.Sequence - 1}, 1)
 			if err == nil {
 				p.effect.BySQL = entries[0].Txn != 0
 				break
@@ -134,8 +134,7 @@ func (p *pastRecords) without(erased *ingest.ErasedRecords) (log.PartitionBatch,
 	return left, err
 }
 
-func (p *pastRecords) advance() error {
-	ctx := context.Background()
+func (p *pastRecords) advance(ctx context.Context) error {
 	p.current = nil
 	for {
 		if p.committed != nil {

@@ -18,6 +18,18 @@ import (
 //
 // So these changes need no temporary files, and the applier never waits for the tick's readers.
 
+// tickSize is what the applier knows about the size of a tick's changes.
+type tickSize int
+
+const (
+	// bounded is a tick whose appends bring only their own records, so that Cut has limited its size.
+	bounded tickSize = iota
+	// measured is a tick that may bring any number of rows, and whose changes of tables have fitted in memory so far.
+	measured
+	// large is a tick whose changes of tables do not fit in memory. Its readers get those of the touched relations from the heap.
+	large
+)
+
 // smallTransaction is the number of records up to which a Kafka transaction shares its tick, because a tick costs more than they do.
 const smallTransaction = 32
 
@@ -37,21 +49,27 @@ func (a *Applier) isLarge(e *log.Entry) bool {
 
 // beginMeasuring is called before the appends of a tick are applied.
 func (a *Applier) beginMeasuring(entries []log.Entry) {
-	a.large = a.isLarge(&entries[0])
-	a.unbounded = a.large || isUnbounded(&entries[0])
-	a.editBytes, a.emit, a.declared = 0, nil, nil
+	switch first := &entries[0]; {
+	case a.isLarge(first):
+		a.size = large
+	case isUnbounded(first):
+		a.size = measured
+	default:
+		a.size = bounded
+	}
+	a.editBytes, a.streams = 0, streamParts{}
 }
 
 // keepEdits adds edits of a table to the tick, or notes that its readers must get them from the heap. It may keep the slice.
 func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
-	if a.unbounded && !a.large {
+	if a.size == measured {
 		a.editBytes += tick.EditBytes(edits...)
 		if a.editBytes > a.o.TickBytes() {
 			a.dropEdits()
 		}
 	}
 	switch earlier := a.edits[rel.ID]; {
-	case a.large:
+	case a.size == large:
 		a.touched[rel.ID] = rel
 	case earlier != nil:
 		a.edits[rel.ID] = append(earlier, edits...)
@@ -62,7 +80,7 @@ func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
 
 // dropEdits makes the tick a large one.
 func (a *Applier) dropEdits() {
-	a.large = true
+	a.size = large
 	for id := range a.edits {
 		if rel, ok := a.o.Catalog.Current().ByID(id); ok {
 			a.touched[id] = rel
@@ -79,12 +97,12 @@ func (a *Applier) readReplayed(t *tick.Tick) error {
 	for _, rel := range a.touched {
 		err := a.o.Tables.Changes(rel.ID, t.From, t.To, func(d heap.Difference) error {
 			a.keepEdits(rel, []heap.Edit{{Key: d.Key, Row: d.New, Old: d.Old}})
-			if a.large {
+			if a.size == large {
 				return errLarge
 			}
 			return nil
 		})
-		if a.large {
+		if a.size == large {
 			return nil
 		}
 		if err != nil {

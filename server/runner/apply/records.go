@@ -41,7 +41,7 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 			continue
 		}
 		if ok && rel.Replaces == 0 && rel.Events == nil && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
-			if err := a.history(t, rel, e.Position); err != nil {
+			if err := a.history(ctx, t, rel, e.Position); err != nil {
 				return fmt.Errorf("reading the past of %q: %w", rel.Name, err)
 			}
 		}
@@ -74,7 +74,7 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	related := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
 		if ok && rel.Kind == catalog.Stream {
-			return a.decodes(rel, e)
+			return a.beginStream(rel, e)
 		}
 		return ok && topic != log.CatalogTopicID && a.owns(rel.ID) && rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil)
 	}
@@ -98,18 +98,19 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	return a.settle()
 }
 
-// decodes reports whether this Applier must decode the records of a stream that take effect with an append. If it leaves their rows to the
-// tick's readers, it sets a.emit.
-func (a *Applier) decodes(rel *catalog.Relation, e *log.Entry) bool {
+// beginStream reports whether this Applier must decode the records of a stream that take effect with an append. It leaves the rows of a
+// large transaction to the tick's readers, and the search for its rejected records to the background.
+func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool) {
+	mayReject := !a.fromSQL
 	if a.background == nil {
-		return a.owns(rel.ID) && !a.fromSQL
+		return mayReject && a.owns(rel.ID)
 	}
-	if !a.large || len(e.Commits) == 0 || !a.fromSQL && a.owns(rel.ID) {
+	if a.size != large || len(e.Commits) == 0 || mayReject && a.owns(rel.ID) {
 		return true
 	}
-	a.emit = dropPart
-	a.leaves = a.leaves || !a.fromSQL // The tick may have become large only after chooseBehind.
-	return rel.Events != nil          // The heap needs its events.
+	a.streams.areDropped = true
+	a.leaves = a.leaves || mayReject // The tick may have become large only after chooseBehind.
+	return rel.Events != nil         // The heap needs its events.
 }
 
 // inHeap handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed tables, which saves

@@ -17,12 +17,19 @@ import (
 // it must reject, in the background if it can (background.go), and not at all if SQL has written them. The tick gets a function,
 // tick.Parts, which decodes them with an Applier of its own and passes the rows on in parts.
 
-// dropPart is Applier.emit for rows that will be decoded again.
-func dropPart(delta.RelationID, changes.Deltas) error { return nil }
+// streamParts is the state of an append whose rows of streams may not fit in memory.
+type streamParts struct {
+	// areDropped says that the rows do not fit, and that the tick's readers will decode them again.
+	areDropped bool
+	// yield takes the parts in the Applier that decodes them again, and is nil in any other.
+	yield func(stream delta.RelationID, deltas changes.Deltas) error
+	// declared are the streams whose past the append has read.
+	declared []*catalog.Relation
+}
 
 // limitStreams bounds the rows that streams have gathered in the current append. It is called before a batch is decoded.
 func (a *Applier) limitStreams() error {
-	if !a.unbounded {
+	if a.size == bounded {
 		return nil
 	}
 	rows, bytes := 0, 0
@@ -30,19 +37,24 @@ func (a *Applier) limitStreams() error {
 		rows += c.Len()
 		bytes += c.Rows.Bytes()
 	}
-	if a.emit == nil && int64(bytes) > a.o.TickBytes() {
-		a.emit = dropPart
+	s := &a.streams
+	if s.yield == nil && int64(bytes) > a.o.TickBytes() {
+		s.areDropped = true
 	}
-	if a.emit == nil || rows < a.o.PieceRows() && bytes < a.o.PieceBytes() {
+	if s.yield == nil && !s.areDropped || rows < a.o.PieceRows() && bytes < a.o.PieceBytes() {
 		return nil
 	}
 	return a.emitParts()
 }
 
-// emitParts passes the rows that each stream has gathered to a.emit.
+// emitParts removes the rows that each stream has gathered, and yields them unless they are dropped.
 func (a *Applier) emitParts() error {
 	for _, c := range a.grown {
 		if c.Len() == 0 {
+			continue
+		}
+		if a.streams.areDropped {
+			c.Discard()
 			continue
 		}
 		if a.watermarked[c.Rel.ID] {
@@ -52,7 +64,7 @@ func (a *Applier) emitParts() error {
 		if err != nil {
 			return err
 		}
-		if err := a.emit(c.Rel.ID, ivm.PartDeltas(part, a.parts)); err != nil {
+		if err := a.streams.yield(c.Rel.ID, ivm.PartDeltas(part, a.parts)); err != nil {
 			return err
 		}
 	}
@@ -63,10 +75,10 @@ func (a *Applier) emitParts() error {
 
 // leaveStreams is called at the end of an append. If some of its rows were dropped, it drops the rest and gives the tick its Parts.
 func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
-	if a.emit == nil {
+	if !a.streams.areDropped {
 		return nil
 	}
-	o, snap, declared, entry := a.o, a.o.Catalog.Current(), a.declared, *e
+	o, snap, declared, entry := a.o, a.o.Catalog.Current(), a.streams.declared, *e
 	t.InParts = slices.Clone(declared)
 	for topic := range topicsOf(e) {
 		if rel, ok := snap.ByTopic(topic); ok && rel.Kind == catalog.Stream && !slices.Contains(t.InParts, rel) {
@@ -78,7 +90,7 @@ func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 	}
 	t.Parts = func(ctx context.Context, yield func(delta.RelationID, changes.Deltas) error) error {
 		second := newApplier(o)
-		second.unbounded, second.emit = true, yield
+		second.size, second.streams.yield = measured, yield
 		return second.reread(ctx, snap, declared, &entry)
 	}
 	return a.emitParts()
@@ -88,7 +100,7 @@ func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 // nothing, because the Applier has no batch.
 func (a *Applier) reread(ctx context.Context, snap *catalog.Snapshot, declared []*catalog.Relation, e *log.Entry) error {
 	for _, rel := range declared {
-		if err := a.history(new(tick.Tick), rel, e.Position); err != nil {
+		if err := a.history(ctx, new(tick.Tick), rel, e.Position); err != nil {
 			return err
 		}
 	}

@@ -32,9 +32,9 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 	}
 	r.Add(a.batch.Position(), heap.Edit{Key: c.Key, Row: c.Encoded, Old: c.Old}, c.OldKnown)
 	a.gathered += len(c.Key) + len(c.Encoded)
-	if a.unbounded && c.OldKnown {
+	if a.size != bounded && c.OldKnown {
 		a.gathered += len(c.Old)
-	} else if a.unbounded {
+	} else if a.size != bounded {
 		a.gathered += unknownWidth // for the old row
 	}
 	return nil

@@ -23,8 +23,8 @@ import (
 
 // Rest is the part of a tick that is applied in the background.
 type Rest struct {
-	tables []delta.RelationID
-	// streams has an entry for each stream among tables.
+	relations []delta.RelationID
+	// streams has an entry for each stream among relations.
 	streams map[delta.RelationID]*ivm.DeferredTick
 	// expirations are those of the streams.
 	expirations []columnar.RelationChange
@@ -57,11 +57,11 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
 		Deltas: map[delta.RelationID]delta.Delta{}}
 	c.divideTables(t, r)
 	c.divideStreams(t, r)
-	if len(r.tables) == 0 {
+	if len(r.relations) == 0 {
 		return nil, nil
 	}
 	tables, streams := map[delta.RelationID]*arrow.Schema{}, map[delta.RelationID]*arrow.Schema{}
-	for _, id := range r.tables {
+	for _, id := range r.relations {
 		if rel, _ := t.Catalog.ByID(id); rel.Kind == catalog.Table {
 			tables[id] = c.decoderOf(rel).empty.Schema()
 		} else if rel.Kind == catalog.Stream {
@@ -92,7 +92,7 @@ func (c *Writer) divideTables(t *tick.Tick, r *Rest) {
 	for id, edits := range t.Edits {
 		if c.behind[id] != nil {
 			r.tick.Edits[id] = edits
-			r.tables = append(r.tables, id)
+			r.relations = append(r.relations, id)
 			r.bytes += tick.EditBytes(edits...)
 			delete(t.Edits, id)
 		}
@@ -101,20 +101,20 @@ func (c *Writer) divideTables(t *tick.Tick, r *Rest) {
 		return
 	}
 	r.bytes += t.Rest.Bytes
-	for _, id := range t.Rest.Tables {
+	for _, id := range t.Rest.Relations {
 		if rel, _ := t.Catalog.ByID(id); rel.Kind != catalog.Stream { // Of a stream, the applier has put off only the rejected records.
 			c.behind[id] = rel
-			r.tables = append(r.tables, id)
+			r.relations = append(r.relations, id)
 		}
 	}
 }
 
-// Tables returns the relations that the Rest may change.
-func (r *Rest) Tables() []delta.RelationID {
+// Relations returns the tables and streams that the Rest may change.
+func (r *Rest) Relations() []delta.RelationID {
 	if r == nil {
 		return nil
 	}
-	return r.tables
+	return r.relations
 }
 
 // IsLarge reports whether the changes of tables may have to be read from the heap.

@@ -54,7 +54,7 @@ func (c *Writer) divideStreams(t *tick.Tick, r *Rest) {
 		if rel.Kind != catalog.Stream || pieces == nil && !concerned[id] && !t.Moment.Waited && t.Catalog == c.catalog {
 			continue
 		}
-		r.tables = append(r.tables, id)
+		r.relations = append(r.relations, id)
 		r.streams[id] = c.tracker().Defer(id)
 		if pieces == nil {
 			continue
@@ -71,7 +71,7 @@ func (c *Writer) divideStreams(t *tick.Tick, r *Rest) {
 func (c *Writer) deferExpirations(all []columnar.RelationChange) (others []columnar.RelationChange) {
 	r := c.unstarted
 	for _, change := range all {
-		if r != nil && slices.Contains(r.tables, change.Relation) {
+		if r != nil && slices.Contains(r.relations, change.Relation) {
 			r.expirations = append(r.expirations, change)
 		} else {
 			others = append(others, change)

@@ -53,7 +53,7 @@ func (c *source) startRest(ctx context.Context, rest *columnwriter.Rest, made he
 			s.fail(err)
 			return
 		}
-		s.mu.plan.Supply(rest.Tables())
+		s.mu.plan.Supply(rest.Relations())
 		s.dispatch()
 	})
 }

@@ -190,7 +190,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.advance(ctx, t, size, rest.Tables())
+	made, err := c.advance(ctx, t, size, rest.Relations())
 	if err != nil {
 		rest.Abandon(err)
 		return err

@@ -115,3 +115,9 @@ func (c *Changes) TakePart() (delta.Delta, error) {
 	c.pieces, c.inPieces = nil, 0
 	return delta.Delta{Relation: c.Rel.ID, Rows: rec}, err
 }
+
+// Discard removes the rows that a stream has received so far from one append.
+func (c *Changes) Discard() {
+	c.endPiece()
+	c.pieces, c.inPieces = nil, 0
+}

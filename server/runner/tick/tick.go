@@ -65,9 +65,9 @@ const Overhead = 1 << 10
 
 // Rest is the part of a tick that the applier writes in the background.
 type Rest struct {
-	// Tables are the relations that it may change, and Bytes estimates its memory.
-	Tables []delta.RelationID
-	Bytes  int64
+	// Relations are those that it may change, and Bytes estimates its memory.
+	Relations []delta.RelationID
+	Bytes     int64
 	// IsLarge says that the changes may not fit into memory. Large then lists the changed tables instead of Edits having their rows.
 	// Both are set when Job has succeeded.
 	IsLarge bool

@@ -42,7 +42,7 @@ func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error
 		if id == self {
 			return columns.Relation(id)
 		}
-		return at.Columns(id)
+		return at.ColumnSnapshot(id).Relation(id)
 	}
 	fn(r)
 	return columns.Close()

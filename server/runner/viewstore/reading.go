@@ -27,7 +27,7 @@ type Reading struct {
 	Now     time.Time
 	Catalog *catalog.Snapshot
 	Tables  heap.Reader
-	// RowsOf returns the heap that has a view, and ColumnsOf is version.Version.Columns.
+	// RowsOf returns the heap that has a view, and ColumnsOf is columnar.Snapshot.Relation.
 	RowsOf    func(delta.RelationID) heap.Reader
 	ColumnsOf func(delta.RelationID) (*columnar.Relation, bool)
 	// Undone is set when Tables is reconstructed from undo records. Its indexes cannot be used then.
@@ -40,7 +40,8 @@ type Reading struct {
 
 func ReadingOf(v *version.Version) *Reading {
 	rowsOf := func(id delta.RelationID) heap.Reader { return v.View(id).Rows() }
-	return &Reading{At: v.At, Now: v.Time, Catalog: v.Catalog, Tables: v.Tables, RowsOf: rowsOf, ColumnsOf: v.Columns}
+	columnsOf := func(id delta.RelationID) (*columnar.Relation, bool) { return v.ColumnSnapshot(id).Relation(id) }
+	return &Reading{At: v.At, Now: v.Time, Catalog: v.Catalog, Tables: v.Tables, RowsOf: rowsOf, ColumnsOf: columnsOf}
 }
 
 // ReadViews calls fn with a Reading of only the views, as the heap reader views sees them. It needs no version.
