@@ -14,10 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 func newProducer(t *testing.T, s *nodetest.Server, options ...kgo.Opt) *kgo.Client {
@@ -291,4 +295,65 @@ func TestWaitingRecordsOutgrowMemory(t *testing.T) {
 	}
 	answers(t, c, "SELECT count(*), count(*) FILTER (WHERE parent = 18000) FROM r", "12001|6000")
 	answers(t, c, `SELECT count(*) FROM r__rejected WHERE _value LIKE '{"id": ' || _offset || ', "parent": -1,%'`, "6000")
+}
+
+// The records are small, but the rows that they replace or delete are not. The appends are sent at once, so that some share a tick.
+func TestSmallRecordsReplaceWideRows(t *testing.T) {
+	const count, width = 600, 300_000
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+	c, producer := latest(t, s), newProducer(t, s, kgo.ProducerBatchMaxBytes(8000))
+	nodetest.Exec(t, c, "CREATE TABLE r (id int PRIMARY KEY, u int UNIQUE, text text) WITH (partitions = 1)",
+		"CREATE MATERIALIZED VIEW total AS SELECT count(*), sum(length(text)) FROM r")
+	for from := 0; from < count; from += 10 {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO r SELECT i, i, repeat('x', %d) FROM generate_series(%d, %d) i", width, from, from+9))
+	}
+	nodetest.Exec(t, c, "INSERT INTO r VALUES (-1, -1, '')", "TABLE total")
+	var records []*kgo.Record
+	for i := range count {
+		records = append(records, &kgo.Record{Topic: "r", Key: fmt.Append(nil, i)})
+		if i%10 == 0 {
+			records[i].Value = fmt.Appendf(nil, `{"id": %d, "u": %d, "text": "y"}`, i, i+count)
+		}
+	}
+	growth := watchHeap(t)
+	fixture.MustSucceed(t, producer.ProduceSync(t.Context(), records...).FirstErr())
+	answers(t, c, "TABLE total", "61|60")
+	if growth() > count*width/3 {
+		t.Errorf("the heap grew by %v", growth())
+	}
+	answers(t, c, "SELECT (SELECT id FROM r WHERE u = 610), (SELECT id FROM r WHERE u = 10), count(*) FROM r", "10||61")
+}
+
+// countInColumns returns the number of rows that the column store has of a relation, once it has reached the log's end.
+func countInColumns(t *testing.T, s *nodetest.Server, id delta.RelationID) int64 {
+	t.Helper()
+	held, err := s.Versions.Acquire(t.Context(), s.Log.End())
+	fixture.MustSucceed(t, err)
+	defer func() { _ = held.Release() }()
+	stored, err := held.Value.Columns(t.Context(), id)
+	fixture.MustSucceed(t, err)
+	return stored.Rows
+}
+
+// A flush may save a part of a tick. If a later append undoes that part, a replay that takes both in one tick must still repair the row.
+func TestReplayRepairsAPartThatWasUndone(t *testing.T) {
+	for _, changes := range []limit.Bytes{0, 1} {
+		disk, crashed := vfs.NewCrashableMem(), t.TempDir()
+		s := nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: disk}})
+		c := latest(t, s)
+		nodetest.Exec(t, c, "CREATE TABLE r (id int PRIMARY KEY, n int)", "INSERT INTO r SELECT generate_series(1, 50), 0")
+		rel, _ := s.Catalog.Current().Lookup("public", "r")
+		before, next := countInColumns(t, s, rel.ID), s.Log.End()
+		next.Sequence++
+		part := columnar.RelationChange{Relation: rel.ID, Deletes: [][]byte{rows.Key(nil, rel, row.Row{row.NewInt(1), row.Null})}}
+		fixture.MustSucceed(t, errors.Join(s.Columnar.ApplyPart(next, part), s.Columnar.Flush()))
+		nodetest.Exec(t, c, "DELETE FROM r WHERE id = 1", "INSERT INTO r VALUES (1, 0)", "UPDATE r SET n = 1 WHERE id > 1", "TABLE r")
+		fixture.MustSucceed(t, s.Tables.Flush())
+		_, err := vfs.Clone(disk.CrashClone(vfs.CrashCloneCfg{}), vfs.Default, "/data", crashed)
+		fixture.MustSucceed(t, err)
+		s = nodetest.StartWith(t, node.Config{Data: crashed, Spill: node.Spill{Changes: changes}})
+		if after := countInColumns(t, s, rel.ID); after != before {
+			t.Errorf("with %v for changes, the column store has %d rows, want %d", changes, after, before)
+		}
+	}
 }

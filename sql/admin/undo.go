@@ -142,7 +142,7 @@ func (p *Procedures) undoTransaction(position string) (row.Value, error) {
 	}
 	return p.withDurable(ctx, func(v *version.Version) (row.Value, error) {
 		changes := func(rel *catalog.Relation, yield func(heap.Difference) error) error {
-			return v.Tables.ChangesAt(rel.ID, at, yield)
+			return v.Tables.WritesAt(rel.ID, at, heap.OnlyChanged(yield))
 		}
 		tables, err := p.writtenAt(ctx, v, at, changes)
 		if err != nil {

@@ -64,9 +64,9 @@ func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
 	return s.flush(false)
 }
 
-// ApplyPart applies some of the changes up to pos, because a tick may be larger than memory. The tick must consist of one append. The
-// caller must not ask for a Snapshot until Apply has applied the rest. After a crash the whole tick is applied again, and the parts that
-// survived are overwritten or skipped.
+// ApplyPart applies some of the changes up to pos, because a tick may be larger than memory. Rows without keys must belong to a tick of
+// one append. The caller must not ask for a Snapshot until Apply has applied the rest. After a crash the whole tick is applied again, and
+// the parts that survived are overwritten or skipped.
 func (s *Store) ApplyPart(pos delta.Position, changes ...RelationChange) error {
 	// The flush comes first. If it failed after the changes were applied, the caller would retry, and the store could not tell the repeated
 	// part from the next part.

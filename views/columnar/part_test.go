@@ -4,6 +4,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -64,5 +67,20 @@ func TestRelationFilledAgainInAReplay(t *testing.T) {
 		snap := snapshotOf(t, s, append(refill, s.flush(false))...)
 		wantValues(t, snap, 1, 2)
 		fs = fs.CrashClone(vfs.CrashCloneCfg{})
+	}
+}
+
+func TestSizeOfAStreamThatIsBehind(t *testing.T) {
+	s := openStore(t, Options{FS: vfs.NewMem()})
+	rows := streamRows(1, 2, 3)
+	schema := rows.Rows.Schema()
+	before := snapshotOf(t, s, s.Apply(at(1), rows), s.Flush())
+	defer before.Close()
+	background := s.Leave(at(2), nil, map[delta.RelationID]*arrow.Schema{stream: schema})
+	defer background.End(nil)
+	behind := snapshotOf(t, s, s.Apply(at(2)))
+	defer behind.Close()
+	if got, want := behind.SizeOf(stream), before.SizeOf(stream); got != want || want.Bytes == 0 {
+		t.Errorf("the stream has %+v while it is behind, and had %+v", got, want)
 	}
 }

@@ -45,24 +45,58 @@ func (r *Run) Add(pos delta.Position, e Edit, oldKnown bool) {
 // because a batch cannot spill in the middle of a run.
 const maxRunBatches = 2
 
-// Write has the effect of a Set or Delete for each edit of a run, at the edit's Position, and sets the Old row of each edit. It reads the
-// old rows in key order, and writes each key once. The batch must have reached the run's last append, and must not have written to rel
-// since the run began.
-func (b *Batch) Write(rel delta.RelationID, r *Run) error {
+// errWide ends the reading of a run's old rows.
+var errWide = errors.New("the old rows do not fit in memory")
+
+// Write has the effect of a Set or Delete for each edit of a run, at the edit's Position. It reads the old rows in key order, and writes
+// each key once. The batch must have reached the run's last append, and must not have written to rel since the run began.
+//
+// done gets the edits in their order, each with its Old row, and may keep them. If the old rows take more than maxOld bytes, the run is
+// written in parts, and done is called after each.
+func (b *Batch) Write(rel delta.RelationID, r *Run, maxOld int, done func([]Edit) error) error {
 	if err := b.wrote(nil); err != nil || len(r.Edits) == 0 {
 		return err
 	}
 	r.order = SortByKey(nil, r.Edits)
-	if b.spilled != nil {
-		return b.writeSingly(rel, r)
+	size, err := b.readOld(rel, r, maxOld)
+	switch {
+	case err == errWide:
+		for _, half := range r.halve() {
+			if err := b.Write(rel, half, maxOld, done); err != nil {
+				return err
+			}
+			*half = Run{}
+		}
+		return nil
+	case err != nil:
+		return err
+	case b.spilled != nil || size > maxRunBatches*int(b.store.opts.Batch):
+		err = b.writeSingly(rel, r)
+	default:
+		err = b.writeWhole(rel, r)
 	}
-	size, err := b.readOld(rel, r)
 	if err != nil {
 		return err
 	}
-	if size > maxRunBatches*int(b.store.opts.Batch) {
-		return b.writeSingly(rel, r)
+	return done(r.Edits)
+}
+
+// halve moves the edits to two runs that share no memory, and forgets the old rows that have been read.
+func (r *Run) halve() [2]*Run {
+	halves := [2]*Run{{}, {}}
+	for i, e := range r.Edits {
+		o := r.origins[i]
+		if !o.oldKnown {
+			e.Old = nil
+		}
+		halves[2*i/len(r.Edits)].Add(r.appends[o.append], e, o.oldKnown)
 	}
+	*r = Run{}
+	return halves
+}
+
+// writeWhole writes a sorted run whose Old rows are set, with its undo records in blocks.
+func (b *Batch) writeWhole(rel delta.RelationID, r *Run) error {
 	undo, err := b.writeRows(rel, r)
 	w := b.newUndoWriter(rel, b.buffers.block, func(key, value []byte) error { return b.b.Set(key, value, nil) })
 	for i, edits := range undo {
@@ -82,31 +116,39 @@ func (b *Batch) Write(rel delta.RelationID, r *Run) error {
 	return b.fail(err)
 }
 
-// writeSingly is Write for a batch that may spill at any key.
-func (b *Batch) writeSingly(rel delta.RelationID, r *Run) (err error) {
+// writeSingly is writeWhole for a batch that may spill at any key.
+func (b *Batch) writeSingly(rel delta.RelationID, r *Run) error {
 	defer func(pos delta.Position) { b.pos = pos }(b.pos)
-	for i := 0; i < len(r.order) && err == nil; i++ {
-		e := &r.Edits[r.order[i].Index]
-		b.pos = r.appends[r.origins[r.order[i].Index].append]
-		if e.Row == nil {
-			e.Old, _, err = b.Delete(rel, e.Key)
-		} else {
-			e.Old, _, err = b.Set(rel, e.Key, e.Row)
+	for _, entry := range r.order {
+		e := &r.Edits[entry.Index]
+		b.pos = r.appends[r.origins[entry.Index].append]
+		if err := b.replace(rel, e.Key, e.Old, b.overlay[string(b.fullKey(spaceRow, rel, e.Key))], e.Row); err != nil {
+			return err
+		}
+		var change counts
+		if change.add(e) {
+			b.count(rel, change.Rows, int(change.Bytes))
 		}
 	}
-	return err
+	return nil
 }
 
-// readOld sets the Old rows of a sorted run, and returns the bytes of its keys and rows.
-func (b *Batch) readOld(rel delta.RelationID, r *Run) (size int, err error) {
+// readOld sets the Old rows of a sorted run, and returns the bytes of its keys and rows. It fails with errWide if it would have to read
+// another row after maxOld bytes.
+func (b *Batch) readOld(rel delta.RelationID, r *Run, maxOld int) (size int, err error) {
 	stored := b.newRisingReader(spaceRow, rel)
 	for entries := range byKey(r.order, r.Edits) {
 		first := &r.Edits[entries[0].Index]
 		row := first.Old
 		if !r.origins[entries[0].Index].oldKnown || b.store.opts.VerifyOld {
+			if maxOld < 0 {
+				err = errWide
+				break
+			}
 			if row, err = stored.read(first.Key); err != nil {
 				break
 			}
+			maxOld -= len(row)
 		}
 		for _, entry := range entries {
 			e := &r.Edits[entry.Index]

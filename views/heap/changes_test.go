@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -44,7 +45,16 @@ func setOrDelete(b *Batch, e Edit) (old []byte, err error) {
 	return old, err
 }
 
-// Runs leave the same rows, statistics and history as single writes, also when both are mixed in one batch, and when the batch spills.
+func writeRun(b *Batch, rel delta.RelationID, run *Run, maxOld int) (edits []Edit, err error) {
+	err = b.Write(rel, run, maxOld, func(part []Edit) error {
+		edits = append(edits, part...)
+		return nil
+	})
+	return edits, err
+}
+
+// Runs leave the same rows, statistics and history as single writes, also when both are mixed in one batch, when the batch spills, and when
+// a run is written in parts.
 func TestRunsEqualSingleWrites(t *testing.T) {
 	singly, commitSingly := cachedStore(t)
 	sorted, commitSorted := cachedStore(t)
@@ -79,8 +89,9 @@ func TestRunsEqualSingleWrites(t *testing.T) {
 						}
 						err = cmp.Or(err, failed)
 					}
-					err = cmp.Or(err, b.Write(7, &run))
-					if !slices.EqualFunc(run.Edits, olds, func(e Edit, old []byte) bool { return bytes.Equal(e.Old, old) }) {
+					edits, failed := writeRun(b, 7, &run, []int{0, 40, math.MaxInt}[random.IntN(3)])
+					err = cmp.Or(err, failed)
+					if !slices.EqualFunc(edits, olds, func(e Edit, old []byte) bool { return bytes.Equal(e.Old, old) }) {
 						return fmt.Errorf("round %d: the old rows differ (%v)", round, err)
 					}
 				}
@@ -117,7 +128,8 @@ func TestRunsRespectSingleUndo(t *testing.T) {
 			var run Run
 			run.Add(b.pos, Edit{Key: []byte("a"), Row: []byte("1")}, false)
 			run.Add(b.pos, Edit{Key: []byte("b"), Row: []byte("2")}, false)
-			return b.Write(7, &run)
+			_, err := writeRun(b, 7, &run, math.MaxInt)
+			return err
 		})
 		if _, found, err := s.get(nil, appendUndoKey(nil, 7, s.Position(), []byte("b"))); found != singly || err != nil {
 			t.Errorf("the second key has its own undo record: %v, want %v (%v)", found, singly, err)
@@ -130,7 +142,8 @@ func TestVerifyOldFindsAWrongRow(t *testing.T) {
 	s.opts.VerifyOld = true
 	commit(func(b *Batch) error {
 		var run Run
-		if run.Add(b.pos, Edit{Key: []byte("a"), Old: []byte("never stored")}, true); b.Write(7, &run) == nil {
+		run.Add(b.pos, Edit{Key: []byte("a"), Old: []byte("never stored")}, true)
+		if _, err := writeRun(b, 7, &run, math.MaxInt); err == nil {
 			t.Error("the run was written")
 		}
 		return nil

@@ -27,6 +27,21 @@ type Difference struct {
 // larger than Options.Batch is sorted on disk. Errors: NotFound when the past is no longer kept, Invalid for Positions out of order, and
 // what fn returns.
 func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
+	return s.Writes(rel, from, to, OnlyChanged(fn))
+}
+
+// OnlyChanged returns a function that calls fn with the differences whose rows are not equal.
+func OnlyChanged(fn func(Difference) error) func(Difference) error {
+	return func(d Difference) error {
+		if (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New) {
+			return nil
+		}
+		return fn(d)
+	}
+}
+
+// Writes is Changes with all keys that were written in between, also those that have the same row, or none, at both Positions.
+func (s *Store) Writes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
 	if s.unchanged(rel, from, to) {
 		return nil
 	}
@@ -41,7 +56,7 @@ func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(D
 	if err := snap.checkRemembered(metaChangesFrom, rel, from); err != nil {
 		return err
 	}
-	return snap.Changes(rel, from, to, fn)
+	return snap.Writes(rel, from, to, fn)
 }
 
 // unchanged reports whether a relation is known to have no change in a range of the kept past.
@@ -53,6 +68,11 @@ func (s *Store) unchanged(rel delta.RelationID, from, to delta.Position) bool {
 
 // Changes is Store.Changes up to the snapshot's Position.
 func (s *Snapshot) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
+	return s.Writes(rel, from, to, OnlyChanged(fn))
+}
+
+// Writes is Store.Writes up to the snapshot's Position.
+func (s *Snapshot) Writes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
 	s, err := s.snapshotFor(rel)
 	if err != nil {
 		return err
@@ -75,7 +95,7 @@ func (s *Snapshot) Changes(rel delta.RelationID, from, to delta.Position, fn fun
 			full = appendKey(full[:0], spaceRow, rel, key)
 			d.New, _, err = get(s.s, nil, full)
 		}
-		if err != nil || (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New) {
+		if err != nil {
 			return err
 		}
 		d.Key = bytes.Clone(key)

@@ -2,6 +2,7 @@ package heap
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -36,8 +37,8 @@ func TestProbesFindStoredKeys(t *testing.T) {
 				for _, e := range edits {
 					run.Add(b.pos, e, false)
 				}
-				err := b.Write(rel, &run)
-				if ok := !slices.ContainsFunc(run.Edits, func(e Edit) bool { return e.Old != nil }); ok != want || err != nil {
+				written, err := writeRun(b, rel, &run, math.MaxInt)
+				if ok := !slices.ContainsFunc(written, func(e Edit) bool { return e.Old != nil }); ok != want || err != nil {
 					return fmt.Errorf("round %d, try %d: all keys are new: %v, %v", round, try, ok, err)
 				}
 			}

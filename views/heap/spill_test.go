@@ -157,10 +157,10 @@ func changesAt(t *testing.T, s *heap.Store, rel delta.RelationID, seq uint64) (t
 		t.Fatal(err)
 	}
 	defer func() { _ = snap.Close() }()
-	err = snap.ChangesAt(rel, at(seq), func(d heap.Difference) error {
+	err = snap.WritesAt(rel, at(seq), heap.OnlyChanged(func(d heap.Difference) error {
 		text += fmt.Sprintf("%s: %q to %q\n", d.Key, d.Old, d.New)
 		return nil
-	})
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}

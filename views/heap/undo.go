@@ -136,9 +136,9 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 	return wrap("read undo", it.Error())
 }
 
-// ChangesAt calls fn, in key order, for each key of rel that the append at pos changed. It is for appends whose changes do not fit in
-// memory: it is faster than Changes if few changes follow pos. fn may keep the bytes.
-func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(Difference) error) error {
+// WritesAt calls fn, in key order, for each key of rel that the append at pos wrote. It is for appends whose changes do not fit in
+// memory: it is faster than Writes if few changes follow pos. fn may keep the bytes.
+func (s *Snapshot) WritesAt(rel delta.RelationID, pos delta.Position, fn func(Difference) error) error {
 	s, err := s.snapshotFor(rel)
 	if err != nil {
 		return err
@@ -148,7 +148,7 @@ func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(D
 		later, err = s.undo(rel, pos, s.pos, s.state.store.opts.Batch)
 	}
 	if err == errMuchUndo {
-		return s.Changes(rel, delta.Position{Epoch: pos.Epoch, Sequence: pos.Sequence - 1}, pos, fn)
+		return s.Writes(rel, delta.Position{Epoch: pos.Epoch, Sequence: pos.Sequence - 1}, pos, fn)
 	} else if err != nil {
 		return err
 	}
@@ -176,9 +176,6 @@ func (s *Snapshot) ChangesAt(rel delta.RelationID, pos delta.Position, fn func(D
 				return wrap("read undo", err)
 			}
 			c.New = copies.clone(nonNil(v))
-		}
-		if (c.Old == nil) == (c.New == nil) && bytes.Equal(c.Old, c.New) {
-			return nil
 		}
 		return fn(c)
 	})

@@ -76,11 +76,9 @@ type Applier struct {
 	// changes that a constraint has blocked so far. Each is nil while it is empty.
 	referring *spill.Index
 	waiting   *waitList
-	// size says whether the changes of the tick's tables fit in memory, and editBytes measures them: see large.go. streams is the same for
-	// the rows of streams: see reread.go.
-	size      tickSize
-	editBytes int64
-	streams   streamParts
+	// size says whether the changes of the tick's tables fit in memory (large.go), and streams whether the rows of its streams do (reread.go).
+	size    tickSize
+	streams streamParts
 	// loading are the topics that were created for tables whose definitions are not committed yet.
 	loading map[string]bool
 	it      record.Iterator
@@ -171,7 +169,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	t := &tick.Tick{From: a.pos, To: to, Began: entries[0].Time, Deltas: map[delta.RelationID]delta.Delta{}, Edits: map[delta.RelationID][]heap.Edit{}}
 	replaying := !a.o.Tables.Position().Less(to)
 	a.beginMeasuring(entries)
-	if a.size == large {
+	if a.size.isLarge {
 		defer a.o.Tables.Frugal()()
 	}
 	if err := a.complete(ctx, t, entries, replaying); err != nil {
@@ -206,10 +204,10 @@ func (a *Applier) complete(ctx context.Context, t *tick.Tick, entries []log.Entr
 	if replaying {
 		a.touchReferring()
 	}
-	if replaying && a.size != large {
+	if replaying && !a.size.isLarge {
 		err = a.readReplayed(t)
 	}
-	if a.size == large {
+	if a.size.isLarge {
 		t.Large = slices.Collect(maps.Values(a.touched))
 	}
 	return err

@@ -51,14 +51,14 @@ func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 	}
 	// A replay writes nothing in the background, because nothing waits for its individual appends. Nor does a cluster with a member of an
 	// earlier release, which may copy the heap and would not know that it lacks the unfinished writes.
-	begins := a.size == large && a.background.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked
+	begins := a.size.isLarge && a.background.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked
 	if a.behind == nil && !begins {
 		return false, nil
 	}
 	behind := relationSet{}
 	maps.Copy(behind, a.behind)
-	for _, used := range findUsedRelations(a.o.Catalog.Current(), entries, a.size == large) {
-		if a.size == large || used.overlaps(a.behind) {
+	for _, used := range findUsedRelations(a.o.Catalog.Current(), entries, a.size.isLarge) {
+		if a.size.isLarge || used.overlaps(a.behind) {
 			maps.Copy(behind, used)
 			changes = true
 		}
@@ -161,12 +161,12 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 		return err
 	}
 	entries = slices.Clone(entries)
-	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, IsLarge: a.size != bounded}
+	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, IsLarge: a.size.isUnbounded}
 	for i := range entries {
 		if attached, ok := entries[i].Attachment.(*ingest.Decoded); ok {
 			entries[i].Attachment = new(*attached) // A copy, because the sequencer clears the original when the tick has ended.
 		}
-		if a.size != large || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
+		if !a.size.isLargeAppend() || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
 			rest.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
 	}
@@ -191,7 +191,7 @@ func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []l
 	for _, id := range o.IDs {
 		a.behind[id], _ = a.o.Catalog.Current().ByID(id)
 	}
-	if a.size == large {
+	if a.size.isLarge {
 		defer a.o.Tables.Frugal()()
 	}
 	if a.batch, err = a.o.Tables.BeginOmitted(o, entries[0].Position, entries[len(entries)-1].Position); err != nil {

@@ -263,7 +263,7 @@ func (a *Applier) countNewReferences(fk delta.RelationID, key []byte) (int64, er
 // refer counts an entry of a foreign key's index that the batch has added (change is 1) or removed (change is -1). The entry ends with key,
 // the key of the referencing row.
 func (a *Applier) refer(x *catalog.Index, entry, key []byte, change int64) error {
-	if !x.Foreign || a.size == large && a.fromSQL { // a large SQL transaction has many entries, and needs no checks
+	if !x.Foreign || a.size.isLargeAppend() && a.fromSQL { // a large SQL transaction has many entries, and needs no checks
 		return nil
 	}
 	to := entry[:len(entry)-len(key)]
@@ -278,7 +278,7 @@ func (a *Applier) refer(x *catalog.Index, entry, key []byte, change int64) error
 		a.referring = a.o.PatientSpill().NewIndex(limit.Bytes(a.o.TickBytes() / waitShare))
 	}
 	a.referring.Set(uint32(x.ID), to, uint64(n+change))
-	if a.size == bounded { // The size of the tick bounds the counts.
+	if !a.size.isUnbounded { // The size of the tick bounds the counts.
 		return nil
 	}
 	return a.referring.MakeRoom()

@@ -9,26 +9,28 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// Two kinds of append take effect with records that are elsewhere in the log, and so may bring any number of rows: the commit of a
-// transaction that was written in pieces, and the declaration of a relation over an existing topic. The size of those rows is known only
-// once they are decoded. Such an append is therefore alone in its tick, and the applier measures what it gathers:
+// The size of a tick's changes is known only once they are decoded and their old rows are read, so the applier measures what it gathers:
 //
 //   - The changes of tables are dropped once they are too large, and the tick's readers get them from the heap's undo records.
 //   - The rows of streams are dropped likewise, and the readers decode them from the log again (reread.go).
 //
 // So these changes need no temporary files, and the applier never waits for the tick's readers.
+//
+// Streams need that only for an unbounded append, whose records are elsewhere in the log: the commit of a transaction that was written in
+// pieces, or the declaration of a relation over an existing topic. Such an append is alone in its tick.
 
-// tickSize is what the applier knows about the size of a tick's changes.
-type tickSize int
+// tickSize is what the applier knows about the size of a tick.
+type tickSize struct {
+	// isUnbounded says that the tick is one append, which may bring any number of rows.
+	isUnbounded bool
+	// isLarge says that the changes of tables do not fit in memory. The tick's readers get those of the touched relations from the heap.
+	isLarge bool
+	// editBytes is the size of the edits so far.
+	editBytes int64
+}
 
-const (
-	// bounded is a tick whose appends bring only their own records, so that Cut has limited its size.
-	bounded tickSize = iota
-	// measured is a tick that may bring any number of rows, and whose changes of tables have fitted in memory so far.
-	measured
-	// large is a tick whose changes of tables do not fit in memory. Its readers get those of the touched relations from the heap.
-	large
-)
+// isLargeAppend reports whether the tick is one unbounded append that has turned out to be large.
+func (s tickSize) isLargeAppend() bool { return s.isUnbounded && s.isLarge }
 
 // smallTransaction is the number of records up to which a Kafka transaction shares its tick, because a tick costs more than they do.
 const smallTransaction = 32
@@ -49,27 +51,24 @@ func (a *Applier) isLarge(e *log.Entry) bool {
 
 // beginMeasuring is called before the appends of a tick are applied.
 func (a *Applier) beginMeasuring(entries []log.Entry) {
-	switch first := &entries[0]; {
-	case a.isLarge(first):
-		a.size = large
-	case isUnbounded(first):
-		a.size = measured
-	default:
-		a.size = bounded
-	}
-	a.editBytes, a.streams = 0, streamParts{}
+	isLarge := a.isLarge(&entries[0])
+	a.size = tickSize{isUnbounded: isLarge || isUnbounded(&entries[0]), isLarge: isLarge}
+	a.streams = streamParts{}
 }
+
+// mostEditBytes is the size up to which a tick holds its edits.
+func (a *Applier) mostEditBytes() int64 { return max(a.o.TickBytes(), tick.Overhead) }
 
 // keepEdits adds edits of a table to the tick, or notes that its readers must get them from the heap. It may keep the slice.
 func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
-	if a.size == measured {
-		a.editBytes += tick.EditBytes(edits...)
-		if a.editBytes > a.o.TickBytes() {
+	if !a.size.isLarge {
+		a.size.editBytes += tick.EditBytes(edits...)
+		if a.size.editBytes > a.mostEditBytes() {
 			a.dropEdits()
 		}
 	}
 	switch earlier := a.edits[rel.ID]; {
-	case a.size == large:
+	case a.size.isLarge:
 		a.touched[rel.ID] = rel
 	case earlier != nil:
 		a.edits[rel.ID] = append(earlier, edits...)
@@ -80,7 +79,7 @@ func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
 
 // dropEdits makes the tick a large one.
 func (a *Applier) dropEdits() {
-	a.size = large
+	a.size.isLarge = true
 	for id := range a.edits {
 		if rel, ok := a.o.Catalog.Current().ByID(id); ok {
 			a.touched[id] = rel
@@ -92,17 +91,18 @@ func (a *Applier) dropEdits() {
 // errLarge ends the reading of a replayed tick's changes.
 var errLarge = errors.New("the changes do not fit in memory")
 
-// readReplayed takes the changes of the tables of a replayed tick from the heap's undo records, unless they turn out to be too large.
+// readReplayed takes the changes of the tables of a replayed tick from the heap's undo records, unless they turn out to be too large. It
+// includes the keys whose changes cancel out, because a crash may have left one of their other versions in the column store.
 func (a *Applier) readReplayed(t *tick.Tick) error {
 	for _, rel := range a.touched {
-		err := a.o.Tables.Changes(rel.ID, t.From, t.To, func(d heap.Difference) error {
+		err := a.o.Tables.Writes(rel.ID, t.From, t.To, func(d heap.Difference) error {
 			a.keepEdits(rel, []heap.Edit{{Key: d.Key, Row: d.New, Old: d.Old}})
-			if a.size == large {
+			if a.size.isLarge {
 				return errLarge
 			}
 			return nil
 		})
-		if a.size == large {
+		if a.size.isLarge {
 			return nil
 		}
 		if err != nil {

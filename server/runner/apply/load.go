@@ -37,7 +37,7 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 	for _, id := range tx.Relations() {
 		switch rel, ok := snap.ByID(id); {
 		case !ok, !rel.Keyed(), !a.owns(id):
-		case a.size == large && a.touched[id] == nil: // otherwise the batch already has rows from the topic's earlier records
+		case a.size.isLargeAppend() && a.touched[id] == nil: // otherwise the batch already has rows from the topic's earlier records
 			err = a.loadSorted(tx, rel)
 		default:
 			err = tx.Each(id, func(key, encoded []byte) error {

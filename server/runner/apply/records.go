@@ -105,7 +105,7 @@ func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool
 	if a.background == nil {
 		return mayReject && a.owns(rel.ID)
 	}
-	if a.size != large || len(e.Commits) == 0 || mayReject && a.owns(rel.ID) {
+	if !a.size.isLargeAppend() || len(e.Commits) == 0 || mayReject && a.owns(rel.ID) {
 		return true
 	}
 	a.streams.areDropped = true

@@ -29,7 +29,7 @@ type streamParts struct {
 
 // limitStreams bounds the rows that streams have gathered in the current append. It is called before a batch is decoded.
 func (a *Applier) limitStreams() error {
-	if a.size == bounded {
+	if !a.size.isUnbounded {
 		return nil
 	}
 	rows, bytes := 0, 0
@@ -90,7 +90,7 @@ func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 	}
 	t.Parts = func(ctx context.Context, yield func(delta.RelationID, changes.Deltas) error) error {
 		second := newApplier(o)
-		second.size, second.streams.yield = measured, yield
+		second.size.isUnbounded, second.streams.yield = true, yield
 		return second.reread(ctx, snap, declared, &entry)
 	}
 	return a.emitParts()

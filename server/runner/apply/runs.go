@@ -32,9 +32,9 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 	}
 	r.Add(a.batch.Position(), heap.Edit{Key: c.Key, Row: c.Encoded, Old: c.Old}, c.OldKnown)
 	a.gathered += len(c.Key) + len(c.Encoded)
-	if a.size != bounded && c.OldKnown {
+	if a.size.isUnbounded && c.OldKnown {
 		a.gathered += len(c.Old)
-	} else if a.size != bounded {
+	} else if a.size.isUnbounded {
 		a.gathered += unknownWidth // for the old row
 	}
 	return nil
@@ -48,13 +48,13 @@ func (a *Applier) mayReject(c *ingest.RecordChange) bool {
 // writeRuns writes all gathered changes to the batch.
 func (a *Applier) writeRuns() error {
 	for id, r := range a.runs {
-		if err := a.batch.Write(id, &r.Run); err != nil {
-			return err
-		}
-		if r.rel.Events != nil { // storeEvent has done the rest
-			continue
-		}
-		if err := a.wrote(r.rel, r.Edits); err != nil {
+		err := a.batch.Write(id, &r.Run, int(a.mostEditBytes()), func(edits []heap.Edit) error {
+			if r.rel.Events != nil { // storeEvent has done the rest
+				return nil
+			}
+			return a.wrote(r.rel, edits)
+		})
+		if err != nil {
 			return err
 		}
 	}

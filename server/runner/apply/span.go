@@ -24,7 +24,7 @@ func (a *Applier) endsTick(e *log.Entry) bool {
 
 // spanOf returns the tick.Span of a tick, which lets the views merge ticks by the same rules as Cut.
 func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
-	inParts := a.size == large || t.Parts != nil || a.size != bounded && t.Rest != nil
+	inParts := a.size.isLarge || t.Parts != nil || a.size.isUnbounded && t.Rest != nil
 	s.Open, s.Closes, s.Commits = !inParts, t.Moment.Shared, len(t.Edits)+len(t.Large) > 0 || t.Rest != nil
 	for i := range entries {
 		e := &entries[i]

@@ -117,7 +117,7 @@ func (r *Rest) Relations() []delta.RelationID {
 	return r.relations
 }
 
-// IsLarge reports whether the changes of tables may have to be read from the heap.
+// IsLarge reports whether the changes of tables will probably have to be read from the heap.
 func (r *Rest) IsLarge() bool { return r.tick.Rest != nil && r.tick.Rest.IsLarge }
 
 // Abandon is called instead of Start after a failure.
@@ -134,7 +134,8 @@ func (r *Rest) end(failure error) {
 	}
 }
 
-// Start applies a Rest in the background, and then calls end. tables is the heap at the end of its tick, which only a large tick needs.
+// Start applies a Rest in the background, and then calls end. tables is the heap at the end of its tick, or nil. It only
+// makes the changes of a large tick quicker to read.
 func (c *Writer) Start(ctx context.Context, r *Rest, tables *heap.Snapshot, readers Readers, end func(error)) {
 	second := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
 	c.unstarted, c.allButLast = nil, c.queue.Last()

@@ -52,16 +52,16 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 			}
 			return c.applyPartOf(ctx, t, &tick.Tick{Edits: map[delta.RelationID][]heap.Edit{rel.ID: edits}, Deltas: map[delta.RelationID]delta.Delta{}})
 		}
-		if err := c.eachPart(tables, rel.ID, t.To, apply); err != nil {
+		if err := c.eachPart(tables, rel.ID, t, apply); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// eachPart calls fn with the changes that one append has made to a table, in parts that are never empty. Another goroutine
+// eachPart calls fn with the changes that a tick has made to a table, in parts that are never empty. Another goroutine
 // reads the next part meanwhile. fn may keep only the last part.
-func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.Position, fn func(edits []heap.Edit, last bool) error) error {
+func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, t *tick.Tick, fn func(edits []heap.Edit, last bool) error) error {
 	var edits, spare []heap.Edit
 	parts, stop, rows, size := make(chan []heap.Edit), make(chan struct{}), 0, 0
 	add := func(ch heap.Difference) error {
@@ -75,7 +75,7 @@ func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.P
 			edits, spare, rows, size = spare[:0], edits, 0, 0
 		}
 		edits = append(edits, heap.Edit{Key: ch.Key, Row: ch.New, Old: ch.Old})
-		rows, size = rows+min(len(ch.New), 1)+min(len(ch.Old), 1), size+len(ch.New)+len(ch.Old)
+		rows, size = rows+max(1, min(len(ch.New), 1)+min(len(ch.Old), 1)), size+len(ch.New)+len(ch.Old)
 		return nil
 	}
 	var reading sync.WaitGroup
@@ -84,7 +84,7 @@ func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.P
 	defer close(stop)
 	reading.Go(func() {
 		defer close(parts)
-		readErr = errs.Guard(func() error { return tables.ChangesAt(id, at, add) })
+		readErr = errs.Guard(func() error { return c.readChanges(tables, id, t, add) })
 	})
 	for part := range parts {
 		if err := fn(part, false); err != nil {
@@ -96,6 +96,21 @@ func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, at delta.P
 	}
 	return fn(edits, true)
 }
+
+// readChanges calls fn with a tick's net changes of a table. A replay also gets the keys whose changes cancel out: see Writer.mayHaveParts.
+func (c *Writer) readChanges(tables *heap.Snapshot, id delta.RelationID, t *tick.Tick, fn func(heap.Difference) error) error {
+	if !c.mayHaveParts(t) {
+		fn = heap.OnlyChanged(fn)
+	}
+	if t.To.Sequence == t.From.Sequence+1 {
+		return tables.WritesAt(id, t.To, fn)
+	}
+	return tables.Writes(id, t.From, t.To, fn)
+}
+
+// mayHaveParts reports whether the column store may have some of a tick's changes of tables from before a crash. Any key that the tick's
+// appends wrote may then have any of its versions there, because the ticks of a replay end at other Positions.
+func (c *Writer) mayHaveParts(t *tick.Tick) bool { return t.From.Less(c.replay.ReplayEnd) }
 
 // dropDeclared removes the parts that a crash has left of the streams which a tick declares over existing topics. The store would skip as
 // many rows, but the topics may have lost their first records since.

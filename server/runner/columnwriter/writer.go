@@ -101,7 +101,7 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) []columnar.RelationChange {
 	}
 	for id, edits := range t.Edits {
 		if rel, ok := t.Catalog.ByID(id); ok && rel.Kind == catalog.Table && !rebuildsColumns(t, rel) {
-			cs = append(cs, c.columnEdits(rel, edits, !t.From.Less(c.replay.ReplayEnd))) // a crash may have left parts of a replayed tick
+			cs = append(cs, c.columnEdits(rel, edits, !c.mayHaveParts(t)))
 		}
 	}
 	return cs

@@ -24,7 +24,7 @@ func (o *Options) PieceBytes() int { return int(min(MaxPieceBytes, o.Memory.Limi
 // separate limit of the same size.
 func (o *Options) QueueBytes() int64 { return int64(min(o.Memory.Limit()/16, MaxQueued)) }
 
-// TickBytes is the size up to which the changes that one append makes to tables, or to streams, are held in memory.
+// TickBytes is the size up to which the changes that one tick makes to tables, or to streams, are held in memory.
 func (o *Options) TickBytes() int64 {
 	share := o.Memory.Limit() / 8
 	return int64(cmp.Or(o.ChangeMemory, share))

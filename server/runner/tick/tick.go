@@ -29,7 +29,7 @@ type Tick struct {
 	Streams map[delta.RelationID][]arrow.Record
 	// Appends divides the rows of a stream's delta among the appends that brought them.
 	Appends map[delta.RelationID][]columnar.Append
-	// Large lists the keyed tables whose changes do not fit in memory and are stored only in the heap. Such a tick has one append.
+	// Large lists the keyed tables whose changes do not fit in memory and are stored only in the heap.
 	Large []*catalog.Relation
 	// Parts, unless it is nil, yields the rows of all streams instead of Streams, because they do not fit in memory. It reads them from the
 	// log. Such a tick has one append. InParts are the streams that may have such rows.
@@ -68,12 +68,12 @@ type Rest struct {
 	// Relations are those that it may change, and Bytes estimates its memory.
 	Relations []delta.RelationID
 	Bytes     int64
-	// IsLarge says that the changes may not fit into memory. Large then lists the changed tables instead of Edits having their rows.
-	// Both are set when Job has succeeded.
+	// IsLarge says that the changes are unlikely to fit into memory.
 	IsLarge bool
-	Job     *workers.Job
-	Edits   map[delta.RelationID][]heap.Edit
-	Large   []*catalog.Relation
+	// Edits and Large are as in a Tick. They are set when Job has succeeded.
+	Job   *workers.Job
+	Edits map[delta.RelationID][]heap.Edit
+	Large []*catalog.Relation
 }
 
 // Definition is one change of the catalog.
